@@ -10,7 +10,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Prints the addresses for a person. A failure prints nothing, because the command has succeeded.
-pub(crate) fn print(globals: &Globals, client: &Client, deployment: &str) {
+pub fn print(globals: &Globals, client: &Client, deployment: &str) {
     if globals.quiet || globals.output != Format::Table {
         return;
     }

@@ -15,7 +15,7 @@ const KEY_START: &str = "AGE-SECRET-KEY-";
 
 /// The user's choice of keys.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum AgeKeys {
+pub enum AgeKeys {
     /// All that the variables of SOPS and its `keys.txt` have.
     #[default]
     Usual,
@@ -26,7 +26,7 @@ pub(crate) enum AgeKeys {
 }
 
 impl AgeKeys {
-    pub(crate) fn of_flag(file: Option<&String>) -> AgeKeys {
+    pub fn of_flag(file: Option<&String>) -> AgeKeys {
         file.cloned().map_or(AgeKeys::Usual, AgeKeys::File)
     }
 

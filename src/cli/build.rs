@@ -21,11 +21,12 @@ use jaco_model::{ErrorCode, Fault, WallMs, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-pub(crate) use missing::{MissingImage, WhenMissing};
+pub(crate) use missing::MissingImage;
+pub use missing::WhenMissing;
 
 /// The results of the builds that services run.
-#[derive(Default)]
-pub(crate) struct Built {
+#[derive(Debug, Default)]
+pub struct Built {
     /// By the references of the services, and by those of the variants.
     images: BTreeMap<String, EngineImage>,
     /// For the reference of a service, those of its builds for other platforms.
@@ -47,7 +48,7 @@ impl Built {
         Built { images, variants: BTreeMap::new() }
     }
 
-    pub(crate) fn add_to(&self, documents: &mut DocumentsRequest) {
+    pub fn add_to(&self, documents: &mut DocumentsRequest) {
         let Some(project) = &mut documents.project else { return };
         project.images.extend(self.images.clone());
         if !self.variants.is_empty() {
@@ -95,7 +96,7 @@ enum Wanted {
 }
 
 /// Builds the image of each service with `build`, for each platform of the nodes that may run it.
-pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Result<Built, Failure> {
+pub fn all(globals: &Globals, client: &Client, checked: &Checked) -> Result<Built, Failure> {
     run(globals, client, checked, &steps(checked)?, Wanted::AllImages)
 }
 

@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 
 /// The result of one check.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Check {
-    pub(crate) id: String,
+pub struct Check {
+    pub id: String,
     /// Hostname; empty for checks of the daemon or of the whole cluster.
-    pub(crate) host: String,
+    pub host: String,
     /// Older name of `host`, kept for compatibility.
-    pub(crate) node: String,
-    pub(crate) result: Grade,
-    pub(crate) message: String,
+    pub node: String,
+    pub result: Grade,
+    pub message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) hint: Option<String>,
+    pub hint: Option<String>,
 }
 
 /// The outcome of a check. Only `Fail` changes the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Grade {
+pub enum Grade {
     Ok,
     /// The facts for the check are missing.
     NotChecked,
@@ -30,7 +30,7 @@ pub(crate) enum Grade {
 }
 
 impl Check {
-    pub(crate) fn ok(id: &str, message: impl Into<String>) -> Check {
+    pub fn ok(id: &str, message: impl Into<String>) -> Check {
         Check {
             id: id.to_owned(),
             host: String::new(),
@@ -41,11 +41,11 @@ impl Check {
         }
     }
 
-    pub(crate) fn warn(id: &str, message: impl Into<String>, hint: &str) -> Check {
+    pub fn warn(id: &str, message: impl Into<String>, hint: &str) -> Check {
         Check { result: Grade::Warn, hint: Some(hint.to_owned()), ..Check::ok(id, message) }
     }
 
-    pub(crate) fn fail(id: &str, message: impl Into<String>, hint: &str) -> Check {
+    pub fn fail(id: &str, message: impl Into<String>, hint: &str) -> Check {
         Check { result: Grade::Fail, hint: Some(hint.to_owned()), ..Check::ok(id, message) }
     }
 
@@ -53,11 +53,11 @@ impl Check {
         Check { result: Grade::NotChecked, ..Check::ok(id, cause) }
     }
 
-    pub(crate) fn on_host(self, name: &str) -> Check {
+    pub fn on_host(self, name: &str) -> Check {
         Check { host: name.to_owned(), node: name.to_owned(), ..self }
     }
 
-    pub(crate) fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.result == Grade::Fail
     }
 
@@ -82,7 +82,7 @@ pub(crate) fn summary(globals: &Globals, checks: &[Check]) -> String {
     paragraphs(globals, &text)
 }
 
-pub(crate) fn table(checks: &[Check], width: Option<usize>) -> String {
+pub fn table(checks: &[Check], width: Option<usize>) -> String {
     Table::of(checks)
         .column("CHECK", |check| &check.id)
         .column("NODE", |check| &check.node)

@@ -39,7 +39,8 @@ use tokio::time::timeout;
 
 /// A client for one cluster. Retryable errors are retried with the same idempotency key, so that no
 /// change is applied twice.
-pub(crate) struct Client {
+#[expect(missing_debug_implementations, reason = "it holds a token")]
+pub struct Client {
     session: Rc<Session>,
     limit: Duration,
 }
@@ -63,7 +64,7 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(50);
 impl Client {
     /// Creates a client, which connects when it is first used. All clients of `globals` share their
     /// connections.
-    pub(crate) fn new(globals: &Globals) -> Result<Client, Failure> {
+    pub fn new(globals: &Globals) -> Result<Client, Failure> {
         let session = match globals.session.get() {
             Some(session) => session,
             None => {
@@ -86,7 +87,7 @@ impl Client {
     }
 
     /// Returns the server that has answered last, or else the first one.
-    pub(crate) fn server(&self) -> &Server {
+    pub fn server(&self) -> &Server {
         self.session.server()
     }
 
@@ -106,12 +107,12 @@ impl Client {
     }
 
     /// Runs a future on the client's runtime.
-    pub(crate) fn block_on<F: Future>(&self, future: F) -> F::Output {
+    pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.session.runtime().block_on(future)
     }
 
     /// Runs `work` on the client's runtime. Returns `None` if the user presses Ctrl-C.
-    pub(crate) fn until_interrupted<T>(
+    pub fn until_interrupted<T>(
         &self,
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Option<Result<T, Failure>> {
@@ -133,8 +134,7 @@ impl Client {
     }
 
     /// Lets SIGTERM act as Ctrl-C from now on, for a command that cleans up at its end.
-    #[cfg(all(feature = "host", target_os = "linux"))]
-    pub(crate) fn take_sigterm_as_interrupt(&self) {
+    pub fn take_sigterm_as_interrupt(&self) {
         let terminations = self.block_on(async { signal(SignalKind::terminate()) });
         self.session.terminations.replace(terminations.ok());
     }
@@ -166,7 +166,7 @@ impl Client {
     }
 
     /// Calls an endpoint, with retries.
-    pub(crate) fn call<E: Endpoint<Reply: Whole>>(&self, call: E) -> Result<Reply<E>, Failure> {
+    pub fn call<E: Endpoint<Reply: Whole>>(&self, call: E) -> Result<Reply<E>, Failure> {
         E::Reply::decode(&self.fetch(call.encode(), RETRIES)?).map_err(undecodable)
     }
 
@@ -191,10 +191,7 @@ impl Client {
     }
 
     /// Like [`Client::call`], but without retries, for callers that poll.
-    pub(crate) fn call_once<E: Endpoint<Reply: Whole>>(
-        &self,
-        call: E,
-    ) -> Result<Reply<E>, Failure> {
+    pub fn call_once<E: Endpoint<Reply: Whole>>(&self, call: E) -> Result<Reply<E>, Failure> {
         E::Reply::decode(&self.fetch(call.encode(), 0)?).map_err(undecodable)
     }
 

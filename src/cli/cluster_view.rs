@@ -7,7 +7,7 @@ use jaco_model::{ErrorCode, Fault};
 
 /// Finds the responding node, whose name differs from `host` if the host was renamed after joining.
 /// It has no last contact time; if several nodes have none, `host` decides.
-pub(crate) fn own_node<'a>(view: &'a ClusterView, host: &str) -> Option<&'a NodeView> {
+pub fn own_node<'a>(view: &'a ClusterView, host: &str) -> Option<&'a NodeView> {
     let uncontacted = || view.nodes.iter().filter(|node| node.last_contact_seconds.is_none());
     if uncontacted().count() == 1 {
         return uncontacted().next();
@@ -22,7 +22,7 @@ pub(crate) fn cannot_remove(node: &NodeView) -> bool {
 
 /// Returns true if the cluster has a majority now, and would have none while `node` restarts. A
 /// single voter does not count, because there is no better time for it.
-pub(crate) fn restart_costs_majority(view: &ClusterView, node: &NodeView) -> bool {
+pub fn restart_costs_majority(view: &ClusterView, node: &NodeView) -> bool {
     let Some(quorum) = view.quorum.filter(|quorum| quorum.voters > 1) else { return false };
     let majority = quorum.voters / 2 + 1;
     // An unfit voter may or may not take part in commits, so both counts matter.
@@ -45,14 +45,14 @@ fn is_unfit(node: &NodeView) -> bool {
 }
 
 /// Returns the error for a restart of `node` that would cost the majority.
-pub(crate) fn majority_fault(node: &str) -> Fault {
+pub fn majority_fault(node: &str) -> Fault {
     let message = format!("the cluster has no majority while {node} restarts");
     Fault::new(ErrorCode::WouldLoseQuorum, message)
         .with("hint", "start the voters that are down first, or accept the pause with --yes")
 }
 
 /// Asks before a restart of `node` that would cost the majority.
-pub(crate) fn confirm_loss_of_majority(globals: &Globals, node: &str) -> Outcome {
+pub fn confirm_loss_of_majority(globals: &Globals, node: &str) -> Outcome {
     if globals.yes {
         return Ok(());
     }
@@ -63,7 +63,7 @@ pub(crate) fn confirm_loss_of_majority(globals: &Globals, node: &str) -> Outcome
 }
 
 /// Describes an upgrade in progress. Returns `None` at the daemon's newest feature level.
-pub(crate) fn way_back(view: &ClusterView) -> Option<String> {
+pub fn way_back(view: &ClusterView) -> Option<String> {
     let features = view.features.as_ref().filter(|features| features.level < features.newest)?;
     Some(match (&features.rises_at, features.waits_for.as_slice()) {
         (Some(at), _) => format!("members can go back to the older version until {at}"),

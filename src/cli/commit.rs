@@ -27,19 +27,19 @@ const LINKS_MAX: u32 = 40;
 
 /// A commit in a directory.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Commit {
-    pub(crate) id: String,
+pub struct Commit {
+    pub id: String,
     /// The absolute path of the directory, without links.
-    pub(crate) root: PathBuf,
+    pub root: PathBuf,
     /// Relative to `root`.
-    pub(crate) submodules: Vec<PathBuf>,
+    pub submodules: Vec<PathBuf>,
     /// Relative to `root`.
-    pub(crate) lfs_files: Vec<PathBuf>,
+    pub lfs_files: Vec<PathBuf>,
 }
 
 impl Commit {
     /// Returns the flags with which `apply` loads a followed project from this commit.
-    pub(crate) fn into_flags(
+    pub fn into_flags(
         self,
         name: Option<&str>,
         project: &FollowProject,

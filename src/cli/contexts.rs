@@ -149,7 +149,7 @@ fn update<T>(
 }
 
 /// Returns the error for a local file that cannot be used.
-pub(crate) fn io_fault(action: &str, path: &Path, error: &io::Error) -> Fault {
+pub fn io_fault(action: &str, path: &Path, error: &io::Error) -> Fault {
     let code = match error.kind() {
         ErrorKind::NotFound => ErrorCode::NotFound,
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => ErrorCode::PermissionDenied,

@@ -9,11 +9,11 @@ use jaco_model::{ErrorCode, Fault};
 use std::process::ExitCode;
 
 /// The result of a verb.
-pub(crate) type Outcome = Result<(), Failure>;
+pub type Outcome = Result<(), Failure>;
 
 /// The error type of all commands.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// An error from the CLI or the server that has not been printed yet.
     Fault(Box<ErrorBody>),
     /// Exit with this code and print nothing more.
@@ -33,40 +33,40 @@ impl Failure {
     }
 
     /// Creates an error for invalid arguments.
-    pub(crate) fn usage(message: impl Into<String>) -> Failure {
+    pub fn usage(message: impl Into<String>) -> Failure {
         Fault::new(ErrorCode::Usage, message).into()
     }
 
     /// Creates a CLI error that fits no other code.
-    pub(crate) fn internal(message: impl Into<String>) -> Failure {
+    pub fn internal(message: impl Into<String>) -> Failure {
         Fault::new(ErrorCode::Internal, message).into()
     }
 
     /// Wraps the errors of a manifest. `faults` must not be empty.
-    pub(crate) fn manifest(faults: Vec<Fault>) -> Failure {
+    pub fn manifest(faults: Vec<Fault>) -> Failure {
         let Some(error) = faults.first().cloned() else { return Failure::Silent(1) };
         Failure::Fault(Box::new(ErrorBody { error, errors: faults }))
     }
 
     /// Returns the primary error, or `None` for a silent failure.
-    pub(crate) fn fault(&self) -> Option<&Fault> {
+    pub fn fault(&self) -> Option<&Fault> {
         match self {
             Failure::Fault(body) => Some(&body.error),
             Failure::Silent(_) => None,
         }
     }
 
-    pub(crate) fn is(&self, code: ErrorCode) -> bool {
+    pub fn is(&self, code: ErrorCode) -> bool {
         self.fault().is_some_and(|fault| fault.code == code)
     }
 
     /// Returns true for a failed installation after which the previous daemon runs again.
-    pub(crate) fn is_rolled_back(&self) -> bool {
+    pub fn is_rolled_back(&self) -> bool {
         self.fault().is_some_and(Fault::is_rolled_back)
     }
 
     /// Prints the failure to standard error and returns the exit code.
-    pub(crate) fn report(self, format: Format) -> ExitCode {
+    pub fn report(self, format: Format) -> ExitCode {
         ExitCode::from(self.print(format))
     }
 

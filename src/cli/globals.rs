@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
     /// Human-readable tables.
     #[default]
     Table,
@@ -28,29 +28,29 @@ pub(crate) enum Format {
 
 /// Values of the global flags. Flags override environment variables.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Globals {
+pub struct Globals {
     pub(crate) access: Access,
     /// Overrides the choice that `access` would make.
     target: Option<Target>,
     /// The connections that the clients of these globals and their copies share.
     pub(crate) session: Rc<OnceCell<Rc<Session>>>,
     /// Compose's flags that select a project, such as `-f` before the verb.
-    pub(crate) project: InputFlags,
+    pub project: InputFlags,
     /// The command is Docker's or Compose's, as `compose ps` and `images` are, so `-q` is theirs too.
     pub(crate) imitates_docker: bool,
     /// The hint for a line that means something else in another tool, in case it fails as typed.
     pub(crate) habit_hint: Option<String>,
-    pub(crate) output: Format,
+    pub output: Format,
     /// `None` enables colour if standard output is a terminal.
     color: Option<bool>,
     /// Print only results and errors.
-    pub(crate) quiet: bool,
-    pub(crate) verbose: bool,
+    pub quiet: bool,
+    pub verbose: bool,
     log_level: Option<Level>,
     /// Timeout of one request. It does not limit waits or streams.
-    pub(crate) request_timeout: Duration,
+    pub request_timeout: Duration,
     /// Answer yes to confirmations.
-    pub(crate) yes: bool,
+    pub yes: bool,
 }
 
 /// Global options that take a value, and their short forms.
@@ -73,7 +73,7 @@ pub(crate) const SWITCHES: &[(&str, Option<char>)] =
 
 impl Globals {
     /// Returns a copy whose request timeout is at least `limit`.
-    pub(crate) fn with_min_timeout(&self, limit: Duration) -> Globals {
+    pub fn with_min_timeout(&self, limit: Duration) -> Globals {
         Globals { request_timeout: self.request_timeout.max(limit), ..self.clone() }
     }
 
@@ -132,7 +132,7 @@ impl Globals {
     }
 
     /// Returns the path of this host's socket, whichever server is selected.
-    pub(crate) fn socket(&self) -> PathBuf {
+    pub fn socket(&self) -> PathBuf {
         self.access.socket()
     }
 
@@ -146,13 +146,13 @@ impl Globals {
         Globals { target: Some(target), session: Rc::default(), ..self.clone() }
     }
 
-    /// Like [`Globals::with_target`], for one server that needs no token.
-    pub(crate) fn with_server(&self, server: Server) -> Globals {
+    /// Like `Globals::with_target`, for one server that needs no token.
+    pub fn with_server(&self, server: Server) -> Globals {
         self.with_target(Target::of(vec![server]))
     }
 
     /// Returns the terminal width, or `None` if standard output is not a terminal.
-    pub(crate) fn width(&self) -> Option<usize> {
+    pub fn width(&self) -> Option<usize> {
         crate::output::columns(std::io::stdout())
     }
 

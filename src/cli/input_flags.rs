@@ -5,19 +5,19 @@ use crate::commit::Commit;
 
 /// The values of the input flags. Fields are named after their flags.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct InputFlags {
-    pub(crate) path: Option<String>,
-    pub(crate) compose: Vec<String>,
-    pub(crate) jaco: Option<String>,
-    pub(crate) name: Option<String>,
-    pub(crate) profile: Vec<String>,
-    pub(crate) env_file: Vec<String>,
-    pub(crate) env: Vec<String>,
-    pub(crate) age_keys: AgeKeys,
-    pub(crate) strict: bool,
-    pub(crate) routes_from_labels: bool,
+pub struct InputFlags {
+    pub path: Option<String>,
+    pub compose: Vec<String>,
+    pub jaco: Option<String>,
+    pub name: Option<String>,
+    pub profile: Vec<String>,
+    pub env_file: Vec<String>,
+    pub env: Vec<String>,
+    pub age_keys: AgeKeys,
+    pub strict: bool,
+    pub routes_from_labels: bool,
     /// Set by a follow, whose paths start at the root of this commit and stay inside it.
-    pub(crate) commit: Option<Commit>,
+    pub commit: Option<Commit>,
 }
 
 /// Declares a verb with the input flags before its own, because argh cannot nest a struct of flags.

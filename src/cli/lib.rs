@@ -1,6 +1,6 @@
 //! The `jaco` command line. Each verb has one file in `verbs` and uses only the HTTP API.
 //!
-//! The exceptions are in `host`, which the client form lacks (ADR 0047).
+//! The exceptions are in the crate `jaco-host`, which the client form lacks (ADR 0047).
 
 #![forbid(unsafe_code)]
 
@@ -14,7 +14,6 @@ mod check;
 mod client;
 mod cluster_view;
 #[cfg(test)]
-#[cfg(all(feature = "host", target_os = "linux"))]
 mod commands_doc;
 mod commit;
 mod contexts;
@@ -23,18 +22,20 @@ mod docker_credentials;
 mod docker_proxies;
 mod encrypted_files;
 mod entry;
+pub mod exports;
 mod failed_revision;
 mod failure;
 mod globals;
 mod guards;
 mod help;
-#[cfg_attr(not(all(feature = "host", target_os = "linux")), path = "host/absent.rs")]
-mod host;
+pub mod host;
 mod input_flags;
 #[cfg(test)]
-#[cfg(all(feature = "host", target_os = "linux"))]
 #[path = "../../tests/interface/mod.rs"]
 mod interface;
+#[cfg(test)]
+#[path = "../../tests/interface/json/mod.rs"]
+mod json_interface;
 mod later_builds;
 mod log_stream;
 mod logging;
@@ -69,16 +70,17 @@ mod verbs;
 mod wait;
 mod work;
 
-pub use host::jacod;
-
-pub(crate) use failure::{Failure, Outcome};
-pub(crate) use globals::{Format, Globals, OPTIONS, SWITCHES};
-pub(crate) use output::{eprint_line, notice, print};
+pub use failure::{Failure, Outcome};
+pub use globals::{Format, Globals};
+pub(crate) use globals::{OPTIONS, SWITCHES};
+pub(crate) use output::print;
+pub use output::{eprint_line, notice};
 
 use std::process::ExitCode;
 
 /// Runs one command. `args` excludes the program name.
-pub fn main(args: &[String]) -> ExitCode {
+pub fn main(args: &[String], host: &'static dyn host::Host) -> ExitCode {
+    host::select(host);
     match run(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err((failure, format)) => failure.report(format),

@@ -9,7 +9,7 @@ use jaco_endpoints::view::{LogItem, LogLine};
 use jaco_endpoints::{GetLogs, LogEvent, LogPosition, LogsQuery, LogsRequest, StreamLogs};
 
 /// Passes each line to `show`, and reports on standard error what cannot be read.
-pub(crate) async fn read(
+pub async fn read(
     globals: &Globals,
     client: &Client,
     request: LogsRequest,

@@ -25,12 +25,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A deployment that was loaded and compiled on the client.
-pub(crate) struct Checked {
-    pub(crate) loaded: Loaded,
+#[expect(missing_debug_implementations, reason = "it holds decrypted secrets")]
+pub struct Checked {
+    pub loaded: Loaded,
     /// The compiled spec with its errors and warnings.
     pub(crate) outcome: Outcome,
     /// The documents to send to the daemon.
-    pub(crate) documents: DocumentsRequest,
+    pub documents: DocumentsRequest,
     /// The uploaded paths that have a [`jaco_archive::Survey::fingerprint`].
     pub(crate) fingerprints: BTreeMap<String, String>,
     /// `--strict` is set.
@@ -317,7 +318,7 @@ fn path_kind(path: &Path) -> PathKind {
 }
 
 /// Like [`load_silently`], and prints the notices and warnings.
-pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
+pub fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
     let checked = load_silently(globals, flags)?;
     report(globals, &checked, &mut Notices::default());
     Ok(checked)
@@ -325,7 +326,7 @@ pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checke
 
 /// Loads and compiles the files for a verb that sends them to the server. Fails on errors, on
 /// unsupported features, and with `--strict` on warnings.
-pub(crate) fn load_silently(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
+pub fn load_silently(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
     let mut rules = Rules::fetch(globals);
     // A commit has no lasting directory, so no mount may be bound to it.
     rules.is_remote |= flags.commit.is_some();

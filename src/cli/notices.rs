@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// Prints notices. The default has no memory, and prints all.
 #[derive(Debug, Default)]
-pub(crate) struct Notices {
+pub struct Notices {
     file: Option<PathBuf>,
     /// The digests of the notices of the last apply, and of this one.
     last: String,

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Returns the origin of the project in `directory`.
-pub(crate) fn of(directory: &Path) -> Origin {
+pub fn of(directory: &Path) -> Origin {
     Origin {
         directory: directory.display().to_string(),
         user: user_at_host(),
@@ -67,7 +67,7 @@ fn repository(directory: &Path) -> Option<String> {
 }
 
 /// Names the project in a directory of a repository, alike for each checkout and for a follow.
-pub(crate) fn in_repository(url: &str, directory: &Path) -> String {
+pub fn in_repository(url: &str, directory: &Path) -> String {
     let prefix = String::from_iter(directory.iter().map(|name| format!("{}/", name.display())));
     format!("{}//{prefix}", host_and_path(url))
 }

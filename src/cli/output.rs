@@ -9,7 +9,7 @@ mod width;
 
 pub(crate) use destination::{Destination, Stream};
 pub(crate) use file::OutputFile;
-pub(crate) use table::Table;
+pub use table::Table;
 pub(crate) use tone::{Tone, coloured, state};
 pub(crate) use width::wrap_message;
 
@@ -23,7 +23,7 @@ use std::os::fd::AsFd;
 
 /// Prints to standard output. If the pipe is closed, the program exits quietly like a Unix filter.
 /// Any other error, such as a full disk, ends it with exit code 1.
-pub(crate) fn print(text: &str) {
+pub fn print(text: &str) {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => {}
@@ -36,7 +36,7 @@ pub(crate) fn print(text: &str) {
 }
 
 /// Prints one line on standard error.
-pub(crate) fn eprint_line(line: &str) {
+pub fn eprint_line(line: &str) {
     // A failure to write to standard error cannot be reported anywhere.
     let _ = writeln!(std::io::stderr(), "{line}");
 }
@@ -48,7 +48,7 @@ pub(crate) fn columns(stream: impl AsFd) -> Option<usize> {
 }
 
 /// Prints a line on standard error unless `-q` was given. A terminal gets it wrapped between words.
-pub(crate) fn notice(globals: &Globals, line: &str) {
+pub fn notice(globals: &Globals, line: &str) {
     if !globals.quiet {
         eprint_line(&wrap_lines(line, columns(std::io::stderr())));
     }
@@ -65,7 +65,7 @@ fn wrap_lines(text: &str, columns: Option<usize>) -> String {
 }
 
 /// Prints a value in the selected format. `table` renders the human-readable form.
-pub(crate) fn show<T: Serialize>(globals: &Globals, value: &T, table: impl FnOnce() -> String) {
+pub fn show<T: Serialize>(globals: &Globals, value: &T, table: impl FnOnce() -> String) {
     match globals.output {
         Format::Table => print(&table()),
         Format::Json => print(&format!("{}\n", json(value))),
@@ -177,7 +177,7 @@ pub(crate) fn one_line(text: &str) -> String {
 }
 
 /// Formats items below a title, one to a line. Without items, the text is empty.
-pub(crate) fn list(title: &str, items: impl IntoIterator<Item: Display>) -> String {
+pub fn list(title: &str, items: impl IntoIterator<Item: Display>) -> String {
     let lines: String = items.into_iter().map(|item| format!("  {item}\n")).collect();
     if lines.is_empty() { lines } else { format!("{title}:\n{lines}") }
 }

@@ -39,13 +39,13 @@ impl WaitResult {
 const PACE: Pace = Pace::every_ms(250);
 
 /// Returns a wait for `goal` on a whole deployment. A `limit` of 0 waits forever.
-pub(crate) fn wait_for(name: &str, goal: WaitFor, revision: Option<u64>, limit: Millis) -> Wait {
+pub fn wait_for(name: &str, goal: WaitFor, revision: Option<u64>, limit: Millis) -> Wait {
     let query = WaitQuery { goal, revision, timeout_ms: limit.0, service: None };
     Wait { name: name.to_owned(), query }
 }
 
-/// Like [`follow`], but fails unless the goal is reached.
-pub(crate) fn reach(globals: &Globals, client: &Client, wanted: &Wait) -> Result<(), Failure> {
+/// Like `follow`, but fails unless the goal is reached.
+pub fn reach(globals: &Globals, client: &Client, wanted: &Wait) -> Result<(), Failure> {
     follow(globals, client, wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
@@ -324,7 +324,7 @@ fn with_activities(mut text: String, activities: &[String]) -> String {
 }
 
 /// Parses `--timeout`; `0` disables the timeout.
-pub(crate) fn parse_timeout(text: &str) -> Result<Millis, Failure> {
+pub fn parse_timeout(text: &str) -> Result<Millis, Failure> {
     parse_duration_flag("--timeout", text)
 }
 

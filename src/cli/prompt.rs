@@ -21,7 +21,7 @@ pub(crate) fn confirm_removal(
 }
 
 /// Returns true if the user can both see a prompt and respond to it.
-pub(crate) fn has_terminal() -> bool {
+pub fn has_terminal() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
@@ -35,8 +35,8 @@ pub(crate) fn require_yes(question: &str) -> Result<(), Failure> {
     }
 }
 
-/// Like [`require_yes`], and says so if the user declines a removal.
-pub(crate) fn ask_to_remove(question: &str) -> Result<(), Failure> {
+/// Like `require_yes`, and says so if the user declines a removal.
+pub fn ask_to_remove(question: &str) -> Result<(), Failure> {
     require_yes(question).inspect_err(|_| eprint_line("Nothing was removed."))
 }
 

@@ -14,25 +14,27 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// A package names its package manager in this file, and the host is then upgraded by that.
-pub(crate) const PACKAGE_MARKER: &str = "/usr/share/jaco/package-manager";
+pub const PACKAGE_MARKER: &str = "/usr/share/jaco/package-manager";
 
 /// The largest list of digests, and the largest signature.
 const LIST_SIZE_MAX: u64 = 1024 * 1024;
 
 /// A Linux binary in memory.
-pub(crate) struct Binary {
+#[expect(missing_debug_implementations, reason = "it holds a whole program")]
+pub struct Binary {
     /// The name in messages.
-    pub(crate) name: String,
-    pub(crate) bytes: Vec<u8>,
+    pub name: String,
+    pub bytes: Vec<u8>,
     pub(crate) processor: Processor,
     /// True if a signature or a digest vouches for it.
     pub(crate) is_verified: bool,
     /// The version that its archive states.
-    pub(crate) version: Option<Version>,
+    pub version: Option<Version>,
 }
 
 /// The place of an archive, beside which its signed list is expected.
-pub(crate) enum Source {
+#[derive(Debug)]
+pub enum Source {
     File(PathBuf),
     Url(Url),
 }
@@ -51,7 +53,7 @@ impl Binary {
 
     /// Reads an archive that is signed with a trusted key. If there are `digests`, it must have one
     /// of them instead, and may be a bare binary.
-    pub(crate) fn verified(
+    pub fn verified(
         globals: &Globals,
         source: &Source,
         digests: &[String],
@@ -100,7 +102,7 @@ impl Binary {
     }
 
     /// Checks that the binary is for `host`, where `uname -m` prints `machine`.
-    pub(crate) fn check_processor(&self, host: &str, machine: &str) -> Result<(), Fault> {
+    pub fn check_processor(&self, host: &str, machine: &str) -> Result<(), Fault> {
         if self.processor.machine() == machine {
             return Ok(());
         }
@@ -112,7 +114,7 @@ impl Binary {
     }
 
     /// Checks the version that the binary has printed against that of its archive.
-    pub(crate) fn check_version(&self, printed: &str) -> Result<(), Fault> {
+    pub fn check_version(&self, printed: &str) -> Result<(), Fault> {
         match &self.version {
             Some(stated) if stated.to_string() != printed => {
                 let why = format!("its jaco has the version {printed}, not {stated}");
@@ -124,7 +126,7 @@ impl Binary {
 
     /// Checks that the binary is not older than what `host` has. `printed` is its version, unless
     /// its archive has told it.
-    pub(crate) fn refuse_downgrade(
+    pub fn refuse_downgrade(
         &self,
         printed: Option<&str>,
         host: &str,
@@ -143,7 +145,7 @@ impl Binary {
 
 impl Source {
     /// Collects the values of `--file` and `--url`.
-    pub(crate) fn list(files: &[PathBuf], urls: &[String]) -> Result<Vec<Source>, Fault> {
+    pub fn list(files: &[PathBuf], urls: &[String]) -> Result<Vec<Source>, Fault> {
         let urls = urls.iter().map(|url| Url::parse(url).map(Source::Url));
         files.iter().map(|file| Ok(Source::File(file.clone()))).chain(urls).collect()
     }
@@ -191,14 +193,14 @@ impl std::fmt::Display for Source {
 }
 
 /// Returns the error for a command that would replace the files of a package on `host`.
-pub(crate) fn packaged_fault(host: &str, manager: &str) -> Fault {
+pub fn packaged_fault(host: &str, manager: &str) -> Fault {
     let message = format!("JACO on {host} was installed from a package, by {manager}");
     Fault::new(ErrorCode::Unsupported, message)
         .with("hint", format!("upgrade, reinstall or remove the package jaco with {manager}"))
 }
 
 /// Returns the error for a verified binary that fails before anything is installed.
-pub(crate) fn does_not_run(name: &str, host: &str, reason: &str) -> Fault {
+pub fn does_not_run(name: &str, host: &str, reason: &str) -> Fault {
     let message = format!("{name} does not run on {host}: {reason}; nothing was changed");
     Fault::new(ErrorCode::UpgradeFailed, message).with("gate", "start").with_host(host)
 }

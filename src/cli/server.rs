@@ -13,7 +13,7 @@ const API_PORT: u16 = 7000;
 
 /// A daemon, and the transport that leads to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Server {
+pub enum Server {
     Socket(PathBuf),
     Ssh(Destination),
     Tls(Address),
@@ -21,7 +21,7 @@ pub(crate) enum Server {
 
 /// A host and a TCP port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Address {
+pub struct Address {
     /// A name or an IP address, without brackets.
     pub(crate) host: String,
     pub(crate) port: u16,

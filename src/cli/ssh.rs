@@ -16,7 +16,7 @@ const NOT_FOUND: i32 = 127;
 
 /// `ssh://[user@]host[:port]`. The user's SSH configuration supplies the missing parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Destination {
+pub struct Destination {
     pub(crate) user: Option<String>,
     pub(crate) host: String,
     pub(crate) port: Option<u16>,
@@ -168,7 +168,7 @@ fn last_line(stderr: &str) -> String {
 }
 
 /// Removes the control characters from text that a remote host has written.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     text.replace(char::is_control, "")
 }
 

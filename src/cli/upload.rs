@@ -23,7 +23,7 @@ pub(crate) fn value(client: &Client, bytes: Vec<u8>) -> Result<ContentId, Failur
 
 /// Uploads everything that a deployment mounts. Returns the documents, completed with the content
 /// ids and the user's local images and registry credentials.
-pub(crate) fn project(
+pub fn project(
     client: &Client,
     checked: &Checked,
     volumes: Option<VolumeChoice>,
@@ -179,7 +179,7 @@ pub(crate) fn excludes(loaded: &Loaded) -> io::Result<Excludes> {
 }
 
 /// Parses `--adopt-volumes`, `--new-volumes` and `--rebind`, of which the first excludes the others.
-pub(crate) fn volume_choice(flags: [bool; 3]) -> Result<Option<VolumeChoice>, Failure> {
+pub fn volume_choice(flags: [bool; 3]) -> Result<Option<VolumeChoice>, Failure> {
     match flags {
         [false, false, false] => Ok(None),
         [true, false, false] => Ok(Some(VolumeChoice::Adopt)),

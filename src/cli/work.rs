@@ -7,7 +7,7 @@ use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
 /// Names the work that a request has met.
-pub(crate) fn announce(globals: &Globals, work: &[WorkView]) {
+pub fn announce(globals: &Globals, work: &[WorkView]) {
     for view in work {
         notice(globals, &line(view));
     }
@@ -21,7 +21,7 @@ pub(crate) fn warn_before_question(work: &[WorkView]) {
 }
 
 /// Returns the lines of a plan for the work that the change would meet.
-pub(crate) fn preview(work: &[WorkView]) -> String {
+pub fn preview(work: &[WorkView]) -> String {
     work.iter().map(|view| preview_line(view) + "\n").collect()
 }
 
@@ -112,7 +112,7 @@ fn is_replica(view: &WorkView) -> bool {
 }
 
 /// Builds the error for a removal that has passed its deadline.
-pub(crate) fn not_removed_yet(host: &str, last_seen: &NodeView) -> Fault {
+pub fn not_removed_yet(host: &str, last_seen: &NodeView) -> Fault {
     let message = format!("{host} has not left yet; the removal continues");
     let fault = Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", "removal");
     with_remaining(fault, last_seen)

@@ -3,14 +3,15 @@
 //! It answers no question and builds nothing. The daemon decides whether the request is applied,
 //! only compared, or skipped.
 
-use crate::build::WhenMissing;
-use crate::client::Client;
-use crate::commit::Commit;
-use crate::manifest::{Checked, load_silently};
-use crate::notices::Notices;
-use crate::server::Server;
-use crate::verbs::apply::{questions, send};
-use crate::{Failure, Format, Globals, Outcome, origin, upload};
+use jaco_cli::exports::build::WhenMissing;
+use jaco_cli::exports::client::Client;
+use jaco_cli::exports::commit::Commit;
+use jaco_cli::exports::manifest::{Checked, load_silently};
+use jaco_cli::exports::notices::Notices;
+use jaco_cli::exports::server::Server;
+use jaco_cli::exports::verbs::apply::{questions, send};
+use jaco_cli::exports::{origin, upload};
+use jaco_cli::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::follow_agent::{
     Ending, Finish, GetTask, PACK, ReportRisks, RouteRisks, SOCKET, Task, WORK,
 };

@@ -13,10 +13,20 @@ const LIMITS: [&str; 4] = [" ignored", " optional", " privileged", " required"];
 
 /// Panics if `found`, generated from the code, is incompatible with the file `list`.
 pub(crate) fn check(list: &str, found: BTreeSet<String>) {
+    check_part(list, found, |_| true);
+}
+
+/// Like [`check`], for a list whose other lines another crate generates.
+pub(crate) fn check_part(list: &str, mut found: BTreeSet<String>, is_own: fn(&str) -> bool) {
     let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let directory = above.map(|path| path.join("tests/interface")).find(|path| path.is_dir());
-    let path = directory.unwrap().join(list);
+    let directory = directory.unwrap();
+    // The other crate's test may be rewriting the list.
+    let lock = std::fs::File::open(&directory).unwrap();
+    lock.lock().unwrap();
+    let path = directory.join(list);
     let known = std::fs::read_to_string(&path).unwrap_or_default();
+    found.extend(known.lines().filter(|line| !is_own(line)).map(str::to_owned));
     let faults = breaking_changes(&known, &found);
     assert!(faults.is_empty(), "{list}: users rely on what this changes:\n{}", faults.join("\n"));
     if std::env::var_os("UPDATE_GOLDEN").is_some() {

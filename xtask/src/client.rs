@@ -41,7 +41,7 @@ impl Client {
 }
 
 /// Builds the client form and runs `tests/client`. Selecting the whole workspace
-/// keeps the features of all dependencies, so only the command line is compiled again.
+/// keeps the features of all dependencies, so only `main.rs` is compiled again.
 pub(crate) fn test(build: DevBuild) -> Result<()> {
     let mut command =
         build.cargo(&["test", "--workspace", "--no-default-features", "--test", "client"])?;

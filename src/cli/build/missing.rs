@@ -16,7 +16,7 @@ use jaco_model::{ErrorCode, Fault};
 
 /// The treatment of an image that exists nowhere and that the project can build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WhenMissing {
+pub enum WhenMissing {
     Build,
     /// `--no-build`.
     Fail,
@@ -25,7 +25,7 @@ pub(crate) enum WhenMissing {
 }
 
 impl WhenMissing {
-    pub(crate) fn of_flag(no_build: bool) -> WhenMissing {
+    pub fn of_flag(no_build: bool) -> WhenMissing {
         if no_build { WhenMissing::Fail } else { WhenMissing::Build }
     }
 }

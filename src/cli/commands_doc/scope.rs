@@ -85,7 +85,9 @@ fn scopes_follow_the_class_and_the_subject() {
 #[test]
 fn the_notes_list_the_guarded_calls_of_the_code() {
     let mut code = String::new();
-    read_sources(Path::new(env!("CARGO_MANIFEST_DIR")), &mut code);
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    read_sources(package, &mut code);
+    read_sources(&package.join("../host"), &mut code);
     let all = notes::all();
     let listed: BTreeSet<&str> =
         all.iter().flat_map(Notes::endpoints).map(|name| &**name).collect();

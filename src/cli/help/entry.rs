@@ -86,6 +86,9 @@ impl Entry {
 
     /// Returns one line without a full stop.
     pub(crate) fn summary(&self) -> String {
+        if crate::host::is_absent(&self.name) {
+            return "Only available on Linux".to_owned();
+        }
         capitalised(&one_line(self.info.description))
     }
 

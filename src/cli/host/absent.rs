@@ -1,80 +1,69 @@
-//! The module `host` of the client form. Its commands report that they need Linux.
+//! The host of the client form.
 
+use super::{CheckHost, Daemon, Host, Install, Restore, SelfUpgrade, Uninstall, Up, needs_linux};
 use crate::check::Check;
 use crate::{Failure, Format, Globals, Outcome};
-use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RecoverRequest, RecoveryView};
 use std::process::ExitCode;
 
-/// True if this binary can run a node.
-pub(crate) const HAS_DAEMON: bool = false;
+/// A host whose commands report that they need Linux.
+#[derive(Debug)]
+pub struct Absent;
 
-/// The commands that are rejected before their flags are parsed.
-const COMMANDS: [&str; 10] = [
-    "install",
-    "self-upgrade",
-    "uninstall",
-    "up",
-    "daemon",
-    "node check",
-    "node join",
-    "node rejoin",
-    "restore",
-    "cluster recover",
-];
+impl Host for Absent {
+    fn has_daemon(&self) -> bool {
+        false
+    }
 
-/// Checks that this binary has a command, such as `node join`.
-pub(crate) fn require(command: &str) -> Outcome {
-    if COMMANDS.contains(&command) { Err(needs_linux(command)) } else { Ok(()) }
+    fn jacod(&self, _: &[String]) -> ExitCode {
+        Failure::needs_linux("jacod").report(Format::Table)
+    }
+
+    fn install(&self, _: &Globals, _: &Install) -> Outcome {
+        Err(needs_linux("install"))
+    }
+
+    fn uninstall(&self, _: &Globals, _: &Uninstall) -> Outcome {
+        Err(needs_linux("uninstall"))
+    }
+
+    fn self_upgrade(&self, _: &Globals, _: &SelfUpgrade) -> Outcome {
+        Err(needs_linux("self-upgrade"))
+    }
+
+    fn restore(&self, _: &Globals, _: &Restore) -> Outcome {
+        Err(needs_linux("restore"))
+    }
+
+    fn up(&self, _: &Globals, _: &Up) -> Outcome {
+        Err(needs_linux("up"))
+    }
+
+    fn daemon(&self, _: &Globals, _: &Daemon) -> Outcome {
+        Err(needs_linux("daemon"))
+    }
+
+    fn check_host(&self, _: &Globals, _: &CheckHost) -> Outcome {
+        Err(needs_linux("node check"))
+    }
+
+    fn check_configuration(&self, _: &Globals, _: Option<&str>) -> Outcome {
+        Err(needs_linux("doctor --config"))
+    }
+
+    fn recover(&self, _: &RecoverRequest) -> Result<RecoveryView, Failure> {
+        Err(needs_linux("cluster recover"))
+    }
+
+    fn checks(&self) -> Vec<Check> {
+        vec![Check::warn("host", "the checks of a host need Linux", "run `jaco doctor` on a node")]
+    }
+
+    fn boot(&self) -> Option<Check> {
+        None
+    }
+
+    fn enable(&self, _: &Globals) {}
+
+    fn warn_about_firewall(&self, _: &Globals) {}
 }
-
-fn needs_linux(command: &str) -> Failure {
-    Failure::needs_linux(&format!("jaco {command}"))
-}
-
-/// The entry point of `jacod`.
-pub fn jacod(_: &[String]) -> ExitCode {
-    Failure::needs_linux("jacod").report(Format::Table)
-}
-
-/// Declares a verb, so that the help text lists it.
-macro_rules! absent_verb {
-    ($verb:ident, $name:tt, $run:ident) => {
-        /// only available on Linux
-        #[derive(Debug, FromArgs, ArgsInfo)]
-        #[argh(subcommand, name = $name)]
-        pub(crate) struct $verb {}
-
-        pub(crate) fn $run(_: &Globals, _: &$verb) -> Outcome {
-            Err(needs_linux($name))
-        }
-    };
-}
-
-absent_verb!(Install, "install", install);
-absent_verb!(SelfUpgrade, "self-upgrade", self_upgrade);
-absent_verb!(Uninstall, "uninstall", uninstall);
-absent_verb!(Restore, "restore", restore);
-absent_verb!(Up, "up", up);
-absent_verb!(Daemon, "daemon", daemon);
-absent_verb!(CheckHost, "check", check_host);
-
-pub(crate) fn check_configuration(_: &Globals, _: Option<&str>) -> Outcome {
-    Err(needs_linux("doctor --config"))
-}
-
-pub(crate) fn recover(_: &RecoverRequest) -> Result<RecoveryView, Failure> {
-    Err(needs_linux("cluster recover"))
-}
-
-pub(crate) fn checks() -> Vec<Check> {
-    vec![Check::warn("host", "the checks of a host need Linux", "run `jaco doctor` on a node")]
-}
-
-pub(crate) fn boot() -> Option<Check> {
-    None
-}
-
-pub(crate) fn enable(_: &Globals) {}
-
-pub(crate) fn warn_about_firewall(_: &Globals) {}

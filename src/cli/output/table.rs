@@ -41,7 +41,7 @@ const REASON_LONG: usize = 30;
 
 /// A table: headings in capitals, two spaces between columns, `-` for empty cells.
 #[derive(Debug)]
-pub(crate) struct Table<'a, T> {
+pub struct Table<'a, T> {
     items: &'a [T],
     layout: Layout,
 }
@@ -59,11 +59,11 @@ struct Layout {
 }
 
 impl<'a, T> Table<'a, T> {
-    pub(crate) fn of(items: &'a [T]) -> Self {
+    pub fn of(items: &'a [T]) -> Self {
         Table { items, layout: Layout::default() }
     }
 
-    pub(crate) fn column<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
+    pub fn column<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
         self.optional(heading, |item| Some(cell(item)))
     }
 
@@ -101,14 +101,14 @@ impl<'a, T> Table<'a, T> {
     }
 
     /// Names the column that is never cut. By default it is the last one.
-    pub(crate) fn whole(mut self, heading: &'static str) -> Self {
+    pub fn whole(mut self, heading: &'static str) -> Self {
         self.layout.whole = Some(heading);
         self
     }
 
     /// Renders the table for a terminal of `limit` columns, or else with one line for each item.
     /// It drops spare columns, then wraps cells between words, and only then cuts words.
-    pub(crate) fn fit(&self, limit: Option<usize>) -> String {
+    pub fn fit(&self, limit: Option<usize>) -> String {
         match limit {
             Some(limit) => render(&self.layout.for_terminal().fit(limit)),
             None => render(&self.layout.fit(usize::MAX)),

@@ -3,7 +3,7 @@
 use super::session::{Held, Session, reason};
 use super::system::{INSTALLED, System};
 use crate::Failure;
-use crate::host::HAS_DAEMON;
+use crate::host::has_daemon;
 use crate::release::{Binary, does_not_run, packaged_fault};
 use crate::ssh::printable;
 use jaco_model::{ErrorCode, Fault};
@@ -37,7 +37,7 @@ pub(super) struct Program {
 
 /// Reads the running binary, if it can run a node.
 pub(super) fn running() -> Option<Binary> {
-    if !HAS_DAEMON {
+    if !has_daemon() {
         return None;
     }
     Binary::read(&std::env::current_exe().ok()?).ok()

@@ -19,25 +19,25 @@ use std::net::SocketAddr;
 
 /// The output of `jaco node check`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct HostReport {
+pub struct HostReport {
     /// True if no check has failed.
-    pub(crate) ok: bool,
+    pub ok: bool,
     /// The name that the node has or would have.
-    pub(crate) node: String,
+    pub node: String,
     /// The cluster whose data the host has.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cluster_id: Option<String>,
+    pub cluster_id: Option<String>,
     /// Known only while the daemon runs.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cluster_name: Option<String>,
+    pub cluster_name: Option<String>,
     /// Omitted unless a daemon responds.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) daemon_version: Option<String>,
+    pub daemon_version: Option<String>,
     /// The highest level that the checking binary supports.
-    pub(crate) feature_level: u32,
-    pub(crate) socket: String,
-    pub(crate) mesh_port: u16,
-    pub(crate) checks: Vec<Check>,
+    pub feature_level: u32,
+    pub socket: String,
+    pub mesh_port: u16,
+    pub checks: Vec<Check>,
 }
 
 /// A host on which commands run as root, and which has the binary to install.

@@ -21,7 +21,7 @@ mod system;
 pub(crate) mod upgrade;
 mod verify;
 
-pub(crate) use host::HostReport;
+pub use host::HostReport;
 
 use crate::check::{self, Check};
 use crate::client::Client;
@@ -38,7 +38,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// The remedy for a closed port.
-pub(crate) const OPEN_PORTS: &str =
+pub const OPEN_PORTS: &str =
     "allow the port between the nodes, in the firewalls of the hosts and of the provider";
 
 /// Long enough for an installation on a slow host. A token that a failed run leaves expires soon.

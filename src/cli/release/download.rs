@@ -29,7 +29,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// An `https` URL, or an `http` one on this machine.
 #[derive(Clone, Debug)]
-pub(crate) struct Url(Uri);
+pub struct Url(Uri);
 
 impl Url {
     pub(super) fn parse(text: &str) -> Result<Url, Fault> {

@@ -24,8 +24,8 @@ use jaco_model::{ErrorCode, Fault, level};
 use recreate::Instances;
 
 pub(crate) use finish::{finish, print_warning};
-pub(crate) use questions::confirm_routes;
-pub(crate) use send::send;
+pub use questions::confirm_routes;
+pub use send::send;
 
 with_input_flags! {
     /// deploy a compose project, or update it

@@ -137,7 +137,7 @@ fn missing_parts(view: &BackupView) -> Option<Fault> {
 }
 
 /// Returns the error for a file that the user has named.
-pub(crate) fn file_fault(path: &str, error: &io::Error) -> Fault {
+pub fn file_fault(path: &str, error: &io::Error) -> Fault {
     let code = match error.kind() {
         io::ErrorKind::NotFound => ErrorCode::NotFound,
         io::ErrorKind::AlreadyExists => ErrorCode::AlreadyExists,

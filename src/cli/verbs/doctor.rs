@@ -50,7 +50,7 @@ const COLUMNS_MAX: usize = 100;
 
 pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     if verb.config {
-        return host::check_configuration(globals, verb.path.as_deref());
+        return host::current().check_configuration(globals, verb.path.as_deref());
     }
     if verb.path.is_some() {
         return Err(Failure::usage("doctor takes a PATH only with --config"));
@@ -83,7 +83,7 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
             &format!("To check the kernel and the firewall of {server}, run `jaco doctor` there."),
         );
     } else {
-        checks.extend(host::checks());
+        checks.extend(host::current().checks());
     }
     let production = Production::new(advice, &checks);
     let report = Report { ok: !checks.iter().any(Check::has_failed), checks, production };
@@ -141,7 +141,7 @@ fn daemon(client: &Client, view: &ClusterView) -> Vec<Check> {
     if !view.initialized {
         checks.push(Check::warn("cluster", "not in a cluster", "jaco cluster init"));
     } else if !client.is_remote() {
-        checks.extend(host::boot());
+        checks.extend(host::current().boot());
     }
     checks
 }

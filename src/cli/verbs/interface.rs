@@ -1,20 +1,14 @@
 //! Compatibility tests of commands, exit codes and JSON against the lists in `tests/interface`.
 
-mod fill;
-
 use super::{Jaco, audit, context, doctor, node, plan, validate, wait};
-use crate::host::install::{Installed, Removed};
-use crate::interface::{breaking_changes, check};
+use crate::interface::{breaking_changes, check, check_part};
+use crate::json_interface::{Fill, List, is_of_host};
 use crate::{OPTIONS, SWITCHES};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, Optionality};
-use fill::Fill;
 use jaco_endpoints::view::*;
 use jaco_model::ErrorCode;
 use jaco_model::entity::AuditEvent;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 #[test]
 fn lists_grow_and_never_shrink() {
@@ -102,7 +96,7 @@ fn json_fields_stay() {
     list_runs(&mut list);
     list_volume_backups(&mut list);
     list_calls(&mut list);
-    check("json.txt", list.lines);
+    check_part("json.txt", list.lines, |line| !is_of_host(line));
 }
 
 fn list_commands(list: &mut List) {
@@ -212,18 +206,13 @@ fn list_resources_and_hosts(list: &mut List) {
     list.printed("node join", Fill::make::<node::join::Joined>);
     list.read("node remove", Fill::make::<RemovedNodeView>);
     list.printed("doctor", Fill::make::<doctor::Report>);
-    list.printed("doctor --config", Fill::make::<crate::host::Settings>);
-    list.printed("install", Fill::make::<Installed>);
-    list.printed("self-upgrade", Fill::make::<crate::host::Upgraded>);
     list.printed("cluster upgrade", Fill::make::<crate::provision::upgrade::Report>);
-    list.printed("uninstall", Fill::make::<Removed>);
     for verb in ["add", "use", "show"] {
         list.printed(&format!("context {verb}"), Fill::make::<context::ContextView>);
     }
     list.printed("context ls", Fill::make::<Vec<context::ContextView>>);
     list.printed("backup", Fill::make::<super::backup::Written>);
     list.read("backup --to", Fill::make::<UploadedBackupView>);
-    list.printed("restore", Fill::make::<jaco_backup::Report>);
     list.read("cluster recover", Fill::make::<RecoveryView>);
     list.read("cluster resume", Fill::make::<ResumedView>);
     for verb in ["create", "rotate"] {
@@ -329,94 +318,4 @@ fn list_calls(list: &mut List) {
         let (error, state, status, revision, restored_revision, services, warnings) = fill.make();
         Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
     });
-}
-
-/// Collects one line per field of each JSON document.
-#[derive(Default)]
-struct List {
-    lines: BTreeSet<String>,
-}
-
-impl List {
-    /// Adds a document that is also deserialised. Fields that must be present are `required`.
-    fn read<T: Serialize + DeserializeOwned>(&mut self, owner: &str, make: impl Fn(Fill) -> T) {
-        self.add(owner, make, |document| {
-            serde_json::to_value(serde_json::from_value::<T>(document).ok()?).ok()
-        });
-    }
-
-    /// Adds a document that is only printed.
-    fn printed<T: Serialize>(&mut self, owner: &str, make: impl Fn(Fill) -> T) {
-        self.add(owner, make, Some);
-    }
-
-    fn add<T: Serialize>(
-        &mut self,
-        owner: &str,
-        make: impl Fn(Fill) -> T,
-        round_trip: impl Fn(Value) -> Option<Value>,
-    ) {
-        let make = |is_full, lists| serde_json::to_value(make(Fill { is_full, lists })).unwrap();
-        let full = make(true, usize::MAX);
-        let least: Vec<_> = (0..4).map(|lists| fields(&make(false, lists))).collect();
-        for (path, kind) in fields(&full) {
-            let (object, key) = path.rsplit_once('.').unwrap_or(("", &path));
-            let inside = format!("{object}.");
-            let is_left_out = |fields: &BTreeMap<String, String>| {
-                let has_object = object.is_empty() || fields.keys().any(|k| k.starts_with(&inside));
-                has_object && !fields.contains_key(&path)
-            };
-            let mut without = full.clone();
-            let pointer = format!("/{}", object.replace("[]", ".0").replace('.', "/"));
-            let pointer = pointer.replace("//", "/");
-            let map = without.pointer_mut(pointer.trim_end_matches('/'));
-            map.and_then(Value::as_object_mut).map(|map| map.remove(key));
-            let limit = match round_trip(without) {
-                _ if least.iter().any(is_left_out) => " optional",
-                None => " required",
-                // The smallest documents lack optional objects, and so say nothing about their fields.
-                Some(again) if owner.ends_with(" body") && is_left_out(&fields(&again)) => {
-                    " optional"
-                }
-                Some(_) => "",
-            };
-            self.lines.insert(format!("{owner}: {path} {kind}{limit}"));
-        }
-    }
-}
-
-/// Maps the path of each field to its type, such as `services[].name` to `text`.
-fn fields(document: &Value) -> BTreeMap<String, String> {
-    fn collect(value: &Value, path: &str, found: &mut BTreeMap<String, String>) {
-        match value {
-            Value::Array(items) => {
-                items.iter().for_each(|item| collect(item, &format!("{path}[]"), found));
-            }
-            Value::Object(map) => {
-                for (key, value) in map.iter().filter(|(key, _)| *key != fill::TEXT) {
-                    let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-                    collect(value, &path, found);
-                    found.insert(path, kind(value));
-                }
-            }
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-        }
-    }
-    let mut found = BTreeMap::new();
-    collect(document, "", &mut found);
-    found
-}
-
-fn kind(value: &Value) -> String {
-    match value {
-        Value::Null => "null".to_owned(),
-        Value::Bool(_) => "bool".to_owned(),
-        Value::Number(_) => "number".to_owned(),
-        Value::String(_) => "text".to_owned(),
-        Value::Array(items) => format!("list of {}", items.first().map(kind).unwrap_or_default()),
-        Value::Object(map) => match map.get(fill::TEXT) {
-            Some(value) => format!("map of {}", kind(value)),
-            None => "object".to_owned(),
-        },
-    }
 }

@@ -22,7 +22,6 @@ mod history;
 mod image;
 mod inspect;
 #[cfg(test)]
-#[cfg(all(feature = "host", target_os = "linux"))]
 mod interface;
 mod job;
 mod logs;
@@ -51,7 +50,7 @@ mod wait;
 mod whoami;
 mod why;
 
-pub(crate) use backup::file_fault;
+pub use backup::file_fault;
 pub(crate) use cluster::Initialized;
 pub(crate) use token::advice_on_tokens;
 
@@ -188,14 +187,14 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Whoami(whoami::Whoami {}) => whoami::run(globals, &client()?),
         Verb::Ca(verb) => ca::run(globals, &client()?, &verb),
         Verb::Backup(verb) => backup::run(globals, &client()?, verb),
-        Verb::Restore(verb) => host::restore(globals, &verb),
+        Verb::Restore(verb) => host::current().restore(globals, &verb),
         Verb::Doctor(verb) => doctor::run(globals, &verb),
-        Verb::Up(verb) => host::up(globals, &verb),
-        Verb::Daemon(verb) => host::daemon(globals, &verb),
+        Verb::Up(verb) => host::current().up(globals, &verb),
+        Verb::Daemon(verb) => host::current().daemon(globals, &verb),
         Verb::DialStdio(dial_stdio::DialStdio {}) => dial_stdio::run(globals),
-        Verb::Install(verb) => host::install(globals, &verb),
-        Verb::SelfUpgrade(verb) => host::self_upgrade(globals, &verb),
-        Verb::Uninstall(verb) => host::uninstall(globals, &verb),
+        Verb::Install(verb) => host::current().install(globals, &verb),
+        Verb::SelfUpgrade(verb) => host::current().self_upgrade(globals, &verb),
+        Verb::Uninstall(verb) => host::current().uninstall(globals, &verb),
         Verb::Completion(verb) => completion::run(globals, &verb),
         Verb::Version(verb) => version::run(globals, &verb),
     }

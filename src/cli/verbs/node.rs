@@ -51,7 +51,7 @@ struct Ls {}
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Node) -> Outcome {
     match verb.verb {
         Verb::Add(verb) => add::run(globals, client, verb),
-        Verb::Check(verb) => host::check_host(globals, &verb),
+        Verb::Check(verb) => host::current().check_host(globals, &verb),
         Verb::Cordon(verb) => maintenance::cordon(globals, client, &verb),
         Verb::Drain(verb) => drain::run(globals, client, &verb),
         Verb::Inspect(verb) => inspect::run(globals, client, &verb),

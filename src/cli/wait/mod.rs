@@ -7,11 +7,11 @@ mod interrupt;
 mod outage;
 mod pace;
 #[cfg(test)]
-#[cfg(all(feature = "host", target_os = "linux"))]
 mod tests;
 mod waiter;
 
 pub(crate) use interrupt::{canceled, or_leave};
 pub(crate) use outage::{is_away, passing};
-pub(crate) use pace::Pace;
-pub(crate) use waiter::{Waiter, within};
+pub use pace::Pace;
+pub use waiter::Waiter;
+pub(crate) use waiter::within;

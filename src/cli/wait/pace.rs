@@ -4,14 +4,14 @@ use std::time::Duration;
 
 /// Pauses that are equal, or grow up to a limit.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pace {
+pub struct Pace {
     next: Duration,
     longest: Duration,
     growth_percent: u32,
 }
 
 impl Pace {
-    pub(crate) const fn every_ms(pause: u64) -> Pace {
+    pub const fn every_ms(pause: u64) -> Pace {
         Pace::growing_ms(pause, pause)
     }
 

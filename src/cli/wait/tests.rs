@@ -51,7 +51,9 @@ fn each_verb_with_a_flag_of_a_wait_is_in_the_table() {
 fn each_file_that_begins_a_wait_is_in_the_table() {
     let mut listed = BTreeSet::from_iter(rows().iter().map(|row| row.wait.file));
     listed.extend(FILES_WITHOUT_ROW);
-    let files = files_with_waiter(Path::new(env!("CARGO_MANIFEST_DIR")));
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut files = files_with_waiter(package);
+    files.extend(files_with_waiter(&package.join("../host")));
     for file in &files {
         assert!(listed.iter().any(|end| file.ends_with(end)), "{} needs a row", file.display());
     }

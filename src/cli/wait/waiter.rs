@@ -13,7 +13,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(300);
 
 /// The state of one wait. A clone has the same deadline.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiter {
+pub struct Waiter {
     pace: Pace,
     clock: Clock,
     limit: Millis,
@@ -23,11 +23,11 @@ pub(crate) struct Waiter {
 
 impl Waiter {
     /// Begins a wait. A `limit` of 0 waits forever.
-    pub(crate) fn new(pace: Pace, limit: Millis) -> Waiter {
+    pub fn new(pace: Pace, limit: Millis) -> Waiter {
         Waiter { pace, clock: Clock::new(), limit, lost_at: None }
     }
 
-    pub(crate) fn without_deadline(pace: Pace) -> Waiter {
+    pub fn without_deadline(pace: Pace) -> Waiter {
         Waiter::new(pace, Millis(0))
     }
 
@@ -35,7 +35,7 @@ impl Waiter {
     ///
     /// # Errors
     /// Returns a final error at once, and that of an outage once it has lasted too long.
-    pub(crate) fn until<T>(
+    pub fn until<T>(
         mut self,
         client: &Client,
         mut look: impl FnMut() -> Result<Option<T>, Failure>,
@@ -82,11 +82,11 @@ impl Waiter {
         self.lost_at = None;
     }
 
-    pub(crate) fn waited(&self) -> Millis {
+    pub fn waited(&self) -> Millis {
         Millis(self.clock.mono().0)
     }
 
-    pub(crate) fn is_late(&self) -> bool {
+    pub fn is_late(&self) -> bool {
         self.limit.0 > 0 && self.waited().0 >= self.limit.0
     }
 
@@ -110,7 +110,7 @@ impl Waiter {
 
     /// Pauses between blocking calls. Ctrl-C ends the process, or fails the pause if the command
     /// catches it. To begin catching it here would disable it in a later question or build.
-    pub(crate) fn pause_blocking(&mut self, client: &Client) -> Outcome {
+    pub fn pause_blocking(&mut self, client: &Client) -> Outcome {
         let pause = async {
             self.pause().await;
             Ok(())
@@ -124,7 +124,7 @@ impl Waiter {
 
     /// Pauses a command that has no client, or that ignores Ctrl-C.
     #[expect(clippy::disallowed_methods, reason = "a command runs on one thread")]
-    pub(crate) fn pause_thread(&mut self) {
+    pub fn pause_thread(&mut self) {
         std::thread::sleep(self.next_pause());
     }
 

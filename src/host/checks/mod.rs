@@ -2,10 +2,10 @@
 
 mod firewall;
 
-use crate::Globals;
-use crate::check::Check;
-use crate::output::notice;
-use crate::time;
+use jaco_cli::Globals;
+use jaco_cli::exports::check::Check;
+use jaco_cli::exports::output::notice;
+use jaco_cli::exports::time;
 use jaco_daemon::config::{self, Loaded};
 use jaco_runtime::Engine;
 use std::path::Path;
@@ -228,7 +228,7 @@ fn mesh() -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::Grade;
+    use jaco_cli::exports::check::Grade;
 
     #[test]
     fn wireguard_counts_before_it_is_loaded() {

@@ -1,6 +1,6 @@
 //! Compares the health of a node before and after a restart of its daemon.
 
-use crate::cluster_view::own_node;
+use jaco_cli::exports::cluster_view::own_node;
 use jaco_endpoints::view::{ClusterView, MeshPath, NodeCondition, NodeState};
 
 /// A daemon's reply to the question for its cluster.

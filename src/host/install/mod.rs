@@ -27,8 +27,9 @@ pub(crate) use remove::{Purge, is_member, remove};
 pub(crate) use settings::configure;
 pub(crate) use user_and_service::{enable, require_root};
 
-use crate::{Failure, Globals, notice};
 use files::{FileInstaller, InstalledPath, Owner};
+use jaco_cli::host::PREFIX;
+use jaco_cli::{Failure, Globals, notice};
 use jaco_model::Fault;
 use serde::Serialize;
 use std::io;
@@ -36,14 +37,11 @@ use std::path::{Path, PathBuf};
 
 /// The files embedded from `dist/`.
 mod dist {
-    pub(super) const SERVICE: &str = include_str!("../../../../dist/systemd/jaco.service");
-    pub(super) const SOCKET: &str = include_str!("../../../../dist/systemd/jaco.socket");
-    pub(super) const SYSUSERS: &str = include_str!("../../../../dist/sysusers.d/jaco.conf");
-    pub(super) const CONFIG: &str = include_str!("../../../../dist/jacod.yaml");
+    pub(super) const SERVICE: &str = include_str!("../../../dist/systemd/jaco.service");
+    pub(super) const SOCKET: &str = include_str!("../../../dist/systemd/jaco.socket");
+    pub(super) const SYSUSERS: &str = include_str!("../../../dist/sysusers.d/jaco.conf");
+    pub(super) const CONFIG: &str = include_str!("../../../dist/jacod.yaml");
 }
-
-/// The default directory of the binary, as written in the units.
-pub(crate) const PREFIX: &str = "/usr/local/bin";
 
 /// A link to the binary for hosts whose sudo does not search its directory.
 const SUDO_LINK: &str = "/usr/bin/jaco";

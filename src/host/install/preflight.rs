@@ -1,7 +1,7 @@
 //! Preflight checks that run before the installation changes anything.
 
 use super::{CONFIG_FILE, Error, STATE_DIR, Target};
-use crate::release::{PACKAGE_MARKER, packaged_fault};
+use jaco_cli::exports::release::{PACKAGE_MARKER, packaged_fault};
 use std::path::{Path, PathBuf};
 
 /// Checks the host. Fails if JACO cannot run, and otherwise returns warnings.

@@ -2,7 +2,7 @@
 
 use super::Target;
 use super::user_and_service::systemctl_output;
-use crate::ssh::printable;
+use jaco_cli::exports::ssh::printable;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::path::{Path, PathBuf};

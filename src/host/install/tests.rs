@@ -233,7 +233,7 @@ fn the_files_of_a_package_are_left_to_its_manager() {
     let (target, settings) = (target(&root), ["node_name=a".to_owned()]);
     for (path, text) in [
         (target.binary(), "packaged"),
-        (target.at(crate::release::PACKAGE_MARKER), "dnf\n"),
+        (target.at(jaco_cli::exports::release::PACKAGE_MARKER), "dnf\n"),
         (other.clone(), "other"),
     ] {
         fs::create_dir_all(path.parent().unwrap()).unwrap();

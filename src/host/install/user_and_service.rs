@@ -1,7 +1,7 @@
 //! Manages the `jaco` user, its groups and the systemd service through the system's own tools.
 
 use super::Error;
-use crate::{Globals, eprint_line};
+use jaco_cli::{Globals, eprint_line};
 use jaco_daemon::find_id;
 use std::fs::Permissions;
 use std::io::{self, Write};
@@ -117,7 +117,7 @@ pub(crate) fn enable(globals: &Globals) {
     match run_tool("systemctl", &["enable", "jaco.service"], None) {
         Ok(ToolStatus::Done) => {}
         Ok(ToolStatus::Missing) => {
-            crate::notice(globals, "notice: no systemctl here; nothing starts jacod at boot");
+            jaco_cli::notice(globals, "notice: no systemctl here; nothing starts jacod at boot");
         }
         Err(error) => eprint_line(&format!("warning: jacod does not start at boot: {error}")),
     }

@@ -1,7 +1,7 @@
 //! `jaco doctor --config`: prints every value of the daemon's configuration with its origin.
 
-use crate::output::{Table, notice, print, show};
-use crate::{Failure, Format, Globals, Outcome};
+use jaco_cli::exports::output::{Table, notice, print, show};
+use jaco_cli::{Failure, Format, Globals, Outcome};
 use jaco_daemon::config::{self, Effective};
 use jaco_manifest::six_fields_notice;
 use jaco_model::{ErrorCode, Fault};

@@ -1,68 +1,18 @@
-//! `jaco install` and `jaco uninstall`: flags, confirmation and output. The changes to the host are
-//! made by `crate::host::install`.
+//! `jaco install` and `jaco uninstall`: confirmation and output. The changes to the host are
+//! made by `crate::install`.
 
 mod leave_cluster;
 mod purge_plan;
 
-use crate::host::install::{self, Error, Installed, Purge, Target};
-use crate::output::{eprint_line, notice, show};
-use crate::prompt::{ask_to_remove, has_terminal};
-use crate::{Failure, Globals, Outcome, work};
-use argh::{ArgsInfo, FromArgs};
+use crate::install::{self, Error, Installed, Purge, Target};
+use jaco_cli::exports::output::{eprint_line, notice, show};
+use jaco_cli::exports::prompt::{ask_to_remove, has_terminal};
+use jaco_cli::exports::work;
+use jaco_cli::host::{Install, Uninstall};
+use jaco_cli::{Failure, Globals, Outcome};
 use jaco_daemon::config;
 use jaco_model::{ErrorCode, Fault};
-use std::path::{Path, PathBuf};
-
-/// install, update or repair JACO on this host
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "install")]
-pub(crate) struct Install {
-    /// the directory of the jaco binary (default: /usr/local/bin)
-    #[argh(option, arg_name = "DIR", default = "PathBuf::from(install::PREFIX)")]
-    prefix: PathBuf,
-    /// write this setting into jacod.yaml; may be repeated
-    #[argh(option, arg_name = "KEY=VALUE")]
-    set: Vec<String>,
-    /// only check that this version can read the data on this host
-    #[argh(switch)]
-    check: bool,
-    /// do not start or restart the daemon
-    #[argh(switch)]
-    no_start: bool,
-    /// do not write systemd units or run systemctl
-    #[argh(switch)]
-    no_systemd: bool,
-    /// install below this directory and change no users or services, as when you build a package
-    #[argh(option, arg_name = "DIR", default = "PathBuf::from(\"/\")")]
-    root: PathBuf,
-}
-
-/// remove JACO from this host
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "uninstall")]
-pub(crate) struct Uninstall {
-    /// the directory of the jaco binary (default: /usr/local/bin)
-    #[argh(option, arg_name = "DIR", default = "PathBuf::from(install::PREFIX)")]
-    prefix: PathBuf,
-    /// also leave the cluster, and delete JACO's containers, networks, configuration, data and user
-    /// on this host
-    #[argh(switch)]
-    purge: bool,
-    /// with --purge, delete the deployments' volumes on this host as well
-    #[argh(switch)]
-    volumes: bool,
-    /// go on even if this node is the last one, cannot leave its cluster, or has the only copy of
-    /// data that is in use
-    #[argh(switch)]
-    force: bool,
-    /// do not run systemctl
-    #[argh(switch)]
-    no_systemd: bool,
-    /// remove JACO below this directory and change no users or services, as when you build a
-    /// package
-    #[argh(option, arg_name = "DIR", default = "PathBuf::from(\"/\")")]
-    root: PathBuf,
-}
+use std::path::Path;
 
 /// Runs `jaco install`.
 pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
@@ -245,7 +195,7 @@ mod tests {
             "started": true, "restarted": false, "warnings": [],
         });
         let done: Installed = serde_json::from_value(document).unwrap();
-        let mut globals = Globals::plain();
+        let mut globals = Globals::default();
         let text = installation_text(&globals, &done, false);
         assert!(text.starts_with("Installed JACO") && text.contains("jaco cluster init"), "{text}");
         globals.verbose = true;

@@ -2,16 +2,16 @@
 //! installation.
 
 use super::install::failure;
-use crate::check::{self, Check};
-use crate::client::Client;
-use crate::host::checks::checks_with;
-use crate::host::install::{self, Target};
-use crate::output::show;
-use crate::provision::{HostReport, OPEN_PORTS};
-use crate::server::Server;
-use crate::{Failure, Globals, Outcome};
-use argh::{ArgsInfo, FromArgs};
+use crate::checks::checks_with;
+use crate::install::{self, Target};
 use futures_util::future::join_all;
+use jaco_cli::exports::check::{self, Check};
+use jaco_cli::exports::client::Client;
+use jaco_cli::exports::output::show;
+use jaco_cli::exports::provision::{HostReport, OPEN_PORTS};
+use jaco_cli::exports::server::Server;
+use jaco_cli::host::CheckHost;
+use jaco_cli::{Failure, Globals, Outcome};
 use jaco_daemon::config::{self, Config, Loaded};
 use jaco_endpoints::{GetCluster, GetVersion};
 use jaco_membership::{Addresses, NodeDir, connect, host_addresses, node_name, resolve_addresses};
@@ -19,18 +19,6 @@ use jaco_model::{ClusterId, ErrorCode, Fault, level};
 use jaco_raft::{HostDisk, Marker};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-
-/// check that this host can become a node
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "check")]
-pub(crate) struct CheckHost {
-    /// also check that this host reaches this port of a node; may be repeated
-    #[argh(option, arg_name = "HOST:PORT")]
-    peer: Vec<String>,
-    /// check as if jacod.yaml had this setting; may be repeated
-    #[argh(option, arg_name = "KEY=VALUE")]
-    set: Vec<String>,
-}
 
 pub(crate) fn run(globals: &Globals, verb: &CheckHost) -> Outcome {
     install::require_root().map_err(failure)?;
@@ -208,7 +196,7 @@ fn is_in_use(address: SocketAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::Grade;
+    use jaco_cli::exports::check::Grade;
 
     #[test]
     fn an_automatic_address_must_route_to_the_cluster() {

@@ -1,61 +1,18 @@
 //! `jaco restore`, and `jaco cluster recover` while the daemon is stopped. Both work on this host's
 //! data directory.
 
-use crate::output::{list, notice, show};
-use crate::verbs::file_fault;
-use crate::verbs::volume::login::LoginFlags;
-use crate::{Failure, Globals, Outcome};
-use argh::{ArgsInfo, FromArgs};
 use jaco_backup::{Download, Identities, Report, RestoreOptions};
+use jaco_cli::exports::output::{list, notice, show};
+use jaco_cli::exports::verbs::file_fault;
+use jaco_cli::exports::verbs::volume::login::LoginFlags;
+use jaco_cli::host::Restore;
+use jaco_cli::{Failure, Globals, Outcome};
 use jaco_daemon::{config, find_id};
 use jaco_endpoints::view::{RecoverRequest, RecoveryView};
 use jaco_membership::Host;
 use jaco_model::{ErrorCode, Fault};
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::path::PathBuf;
-
-/// rebuild a lost cluster on this host from its backup
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "restore")]
-pub(crate) struct Restore {
-    /// the backup file, or - for standard input
-    #[argh(option, arg_name = "FILE")]
-    input: Option<String>,
-    /// fetch the newest backup from this backup target instead; dir:// means a path on this host
-    #[argh(option, arg_name = "URL")]
-    from: Option<String>,
-    /// with --from, fetch the backup of this name instead of the newest
-    #[argh(option, arg_name = "NAME")]
-    backup: Option<String>,
-    /// the file with the private SSH key for an SFTP server
-    #[argh(option, arg_name = "FILE")]
-    identity: Option<String>,
-    /// the file with the login password for an SFTP server
-    #[argh(option, arg_name = "FILE")]
-    ssh_password_file: Option<String>,
-    /// the key or the fingerprint that the SFTP server must have
-    #[argh(option, arg_name = "KEY")]
-    host_key: Option<String>,
-    /// the name of this node in the cluster (default: this host's name)
-    #[argh(option, arg_name = "NAME")]
-    name: Option<String>,
-    /// the file with the recovery key that decrypts the backup
-    #[argh(option, arg_name = "FILE")]
-    key_file: Option<String>,
-    /// only check that the backup is complete and can be read
-    #[argh(switch)]
-    check: bool,
-    /// start no containers, backups or certificate requests until you run `jaco cluster resume`
-    #[argh(switch)]
-    paused: bool,
-    /// revoke all tokens, including those that were revoked after the backup and would work again
-    #[argh(switch)]
-    revoke_tokens: bool,
-    /// only write the files of each deployment into this new directory, ready for `jaco apply`
-    #[argh(option, arg_name = "DIR")]
-    extract: Option<PathBuf>,
-}
 
 pub(crate) fn run(globals: &Globals, verb: &Restore) -> Outcome {
     let modes = [verb.check, verb.extract.is_some(), verb.paused || verb.revoke_tokens];
@@ -254,7 +211,7 @@ mod tests {
 
     #[test]
     fn the_key_is_found_in_each_saved_form() {
-        let text = include_str!("../../../../tests/releases/c8c58d2f/kept/recovery.key");
+        let text = include_str!("../../../tests/releases/c8c58d2f/kept/recovery.key");
         let expected = format!("{:?}", Identities::parse(text).unwrap());
         let file = tempfile::NamedTempFile::new().unwrap();
         for (form, bytes) in jaco_text::samples::commented(text) {

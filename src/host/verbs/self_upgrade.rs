@@ -1,13 +1,13 @@
 //! `jaco self-upgrade`: verifies a release, and runs the `install` of its binary.
 
 use super::install::{failure, target};
-use crate::cluster_view::confirm_loss_of_majority;
-use crate::contexts::io_fault;
-use crate::host::install::{self, Gate, Target, version_of};
-use crate::output::{notice, show};
-use crate::release::{Binary, Source, does_not_run};
-use crate::{Failure, Globals, Outcome};
-use argh::{ArgsInfo, FromArgs};
+use crate::install::{self, Gate, Target, version_of};
+use jaco_cli::exports::cluster_view::confirm_loss_of_majority;
+use jaco_cli::exports::contexts::io_fault;
+use jaco_cli::exports::output::{notice, show};
+use jaco_cli::exports::release::{Binary, Source, does_not_run};
+use jaco_cli::host::SelfUpgrade;
+use jaco_cli::{Failure, Globals, Outcome};
 use jaco_endpoints::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
@@ -19,31 +19,6 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 const HOST: &str = "this host";
-
-/// upgrade JACO on this host to another release
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "self-upgrade")]
-pub(crate) struct SelfUpgrade {
-    /// the .tar.gz file of the release, with SHA256SUMS and SHA256SUMS.minisig in the same
-    /// directory
-    #[argh(option, arg_name = "FILE")]
-    file: Option<PathBuf>,
-    /// download the release from this https:// address
-    #[argh(option, arg_name = "URL")]
-    url: Option<String>,
-    /// accept an unsigned archive or binary if it has this SHA-256 checksum
-    #[argh(option, arg_name = "CHECKSUM")]
-    sha256: Option<String>,
-    /// accept a version that is older than the installed one
-    #[argh(switch)]
-    allow_downgrade: bool,
-    /// only verify the release, and install nothing
-    #[argh(switch)]
-    dry_run: bool,
-    /// the directory of the jaco binary, if it is neither that of jaco.service nor /usr/local/bin
-    #[argh(option, arg_name = "DIR")]
-    prefix: Option<PathBuf>,
-}
 
 /// The result of `self-upgrade`.
 #[derive(Debug, Default, Serialize)]

@@ -3,59 +3,25 @@
 
 mod embedded;
 
-use crate::age_keys::AgeKeys;
-use crate::client::Client;
-use crate::input_flags::InputFlags;
-use crate::manifest::{Checked, load_valid};
-use crate::notices::Notices;
-use crate::output::{notice, print};
-use crate::progress::{parse_timeout, reach, wait_for};
-use crate::server::Server;
-use crate::wait::{Pace, Waiter};
-use crate::{Failure, Globals, Outcome};
-use crate::{addresses, build, log_stream, origin, upload};
-use argh::{ArgsInfo, FromArgs};
 use embedded::Embedded;
+use jaco_cli::exports::age_keys::AgeKeys;
+use jaco_cli::exports::client::Client;
+use jaco_cli::exports::input_flags::InputFlags;
+use jaco_cli::exports::manifest::{Checked, load_valid};
+use jaco_cli::exports::notices::Notices;
+use jaco_cli::exports::output::{notice, print};
+use jaco_cli::exports::progress::{parse_timeout, reach, wait_for};
+use jaco_cli::exports::server::Server;
+use jaco_cli::exports::wait::{Pace, Waiter};
+use jaco_cli::exports::{addresses, build, log_stream, origin, upload};
+use jaco_cli::host::Up;
+use jaco_cli::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{AppliedView, ApplyRequest, LogLine, NodeState, WaitFor};
 use jaco_endpoints::{DeleteDeployment, GetCluster, GetHistory, LogsRequest};
 use jaco_model::{ErrorCode, Fault, Millis};
 use sha2::{Digest, Sha256};
 use std::io;
 use std::path::{Path, PathBuf};
-
-/// run a project on this machine in the foreground
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "up")]
-pub(crate) struct Up {
-    /// a project directory, a compose file or a jaco.yaml (default: .)
-    #[argh(positional, arg_name = "PATH")]
-    path: Option<String>,
-    /// leave the containers running when the command ends
-    #[argh(switch)]
-    keep: bool,
-    /// keep the state of the daemon in this directory (default: below $XDG_STATE_HOME/jaco/up)
-    #[argh(option, arg_name = "DIR")]
-    data_dir: Option<PathBuf>,
-    /// forget the state of earlier runs first
-    #[argh(switch)]
-    fresh: bool,
-    /// build the image of every service that has a `build` section, not only the missing images
-    #[argh(switch)]
-    build: bool,
-    /// fail instead of building an image that is missing
-    #[argh(switch)]
-    no_build: bool,
-    /// keep using the volumes that Docker Compose created for this project
-    #[argh(switch)]
-    adopt_volumes: bool,
-    /// start with empty volumes instead of those that Docker Compose created
-    #[argh(switch)]
-    new_volumes: bool,
-    /// decrypt the project's files only with the keys in this file (default: the keys that
-    /// SOPS uses)
-    #[argh(option, arg_name = "FILE")]
-    age_key_file: Option<String>,
-}
 
 /// Maximum wait for the removal of the containers on exit.
 const STOP_TIMEOUT: Millis = Millis::secs(300);
@@ -65,7 +31,7 @@ pub(crate) fn run(globals: &Globals, verb: &Up) -> Outcome {
     let age_keys = AgeKeys::of_flag(verb.age_key_file.as_ref());
     let checked = load_valid(globals, &InputFlags { path, age_keys, ..globals.project.clone() })?;
     let client = Client::new(globals)?;
-    crate::verbs::apply::confirm_routes(globals, &client, &checked)?;
+    jaco_cli::exports::verbs::apply::confirm_routes(globals, &client, &checked)?;
     let dir = state_dir(verb, &checked.loaded.compose_dir)?;
     let built =
         if verb.build { build::all(globals, &client, &checked)? } else { build::Built::default() };
@@ -160,7 +126,7 @@ impl Session<'_> {
             origin: origin::of(&self.checked.loaded.compose_dir),
             ..ApplyRequest::default()
         };
-        let (applied, headline) = crate::verbs::apply::send(
+        let (applied, headline) = jaco_cli::exports::verbs::apply::send(
             globals,
             client,
             &self.checked,

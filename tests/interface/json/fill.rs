@@ -5,20 +5,20 @@ use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
 use serde::de::{Deserializer, IntoDeserializer, Visitor};
 
 /// The value of every string and map key in a full sample. It also parses as an IP prefix.
-pub(super) const TEXT: &str = "10.0.0.0/8";
+pub(crate) const TEXT: &str = "10.0.0.0/8";
 
 /// Generator settings.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Fill {
+pub(crate) struct Fill {
     /// Options are `Some`, strings are non-empty and numbers are non-zero.
-    pub(super) is_full: bool,
+    pub(crate) is_full: bool,
     /// The nesting depth up to which lists have an element.
-    pub(super) lists: usize,
+    pub(crate) lists: usize,
 }
 
 impl Fill {
     /// Generates a value. Types with flattened fields are not supported.
-    pub(super) fn make<T: Deserialize<'static>>(self) -> T {
+    pub(crate) fn make<T: Deserialize<'static>>(self) -> T {
         T::deserialize(self).unwrap()
     }
 }

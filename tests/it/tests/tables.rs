@@ -57,9 +57,10 @@ fn every_table_fits_a_terminal_and_keeps_its_piped_columns() -> Result<()> {
 #[test]
 fn every_file_with_a_table_has_a_case() -> Result<()> {
     let cases = read_json("cases.json")?;
-    let root = package().join("../../src/cli");
-    for file in files_below(&root)? {
-        let name = file.strip_prefix(&root)?.to_string_lossy().into_owned();
+    let root = package().join("../../src");
+    for file in [files_below(&root.join("cli"))?, files_below(&root.join("host"))?].concat() {
+        let path = file.strip_prefix(&root)?;
+        let name = path.strip_prefix("cli").unwrap_or(path).to_string_lossy().into_owned();
         let has_table = String::from_utf8_lossy(&fs::read(&file)?).contains("Table::of(");
         let has_case = list(&cases)?.iter().any(|case| case["source"] == name.as_str());
         ensure!(!has_table || has_case || WITHOUT_CASE.contains(&&*name), "no case for {name}");

@@ -20,7 +20,7 @@ const SLEEPS: [&str; 5] = ["sleep(", "sleep_until(", "interval(", "interval_at("
 
 /// Returns the violation in the file at this path below the root, starting with `:`.
 pub(super) fn violation(path: &str, text: &str) -> Option<String> {
-    if !path.starts_with("src/cli/") {
+    if !path.starts_with("src/cli/") && !path.starts_with("src/host/") {
         return None;
     }
     let allowed = ALLOWED.iter().find(|(end, _)| path.ends_with(end));

@@ -14,8 +14,7 @@ const CHECKED: [&str; 7] = [
 ];
 
 /// The code that reads the files of the system or of JACO itself.
-const EXEMPT: [&str; 4] =
-    ["src/cli/commands_doc", "src/cli/host/", "src/cli/later_builds.rs", "src/cli/notices.rs"];
+const EXEMPT: [&str; 3] = ["src/cli/commands_doc", "src/cli/later_builds.rs", "src/cli/notices.rs"];
 
 /// Returns true if the rule applies to the file at this path below the root.
 pub(super) fn applies_to(path: &str) -> bool {

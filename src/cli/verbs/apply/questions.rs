@@ -63,7 +63,7 @@ fn naming_advice(name: &str) -> String {
 
 /// Asks for confirmation of each new route derived from labels, because the previous proxy may have
 /// protected it in its own configuration.
-pub(crate) fn confirm_routes(globals: &Globals, client: &Client, checked: &Checked) -> Outcome {
+pub fn confirm_routes(globals: &Globals, client: &Client, checked: &Checked) -> Outcome {
     if globals.yes {
         return Ok(());
     }
@@ -76,7 +76,7 @@ pub(crate) fn confirm_routes(globals: &Globals, client: &Client, checked: &Check
     Ok(())
 }
 
-pub(crate) fn route_risks(client: &Client, checked: &Checked) -> Vec<String> {
+pub fn route_risks(client: &Client, checked: &Checked) -> Vec<String> {
     let unconfirmed = &checked.outcome.unconfirmed_routes;
     if unconfirmed.is_empty() {
         return Vec::new();

@@ -15,7 +15,7 @@ use jaco_model::Millis;
 
 /// Sends the request, and prints the daemon's warnings. Returns the response and a summary line.
 /// It waits up to `limit` for a deletion that is in the way.
-pub(crate) fn send(
+pub fn send(
     globals: &Globals,
     client: &Client,
     checked: &Checked,

@@ -34,7 +34,7 @@ pub(crate) struct TlsAccess {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, init: Init) -> Outcome {
-    if !host::HAS_DAEMON {
+    if !host::has_daemon() {
         return Err(Failure::needs_linux("jaco cluster init"));
     }
     let cluster = client.call(InitCluster { body: InitRequest { name: init.name } })?;
@@ -42,7 +42,7 @@ pub(super) fn run(globals: &Globals, client: &Client, init: Init) -> Outcome {
     let outcome = access.request(client, !init.no_token);
     let result = Initialized { cluster, access };
     if !init.no_systemd_enable {
-        host::enable(globals);
+        host::current().enable(globals);
     }
     show(globals, &result, || result.text(globals));
     // The cluster exists, so the command must not look as if it could be repeated.

@@ -44,7 +44,8 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome 
     }
     let first = client.call_once(RecoverCluster { body: RecoverRequest::default() });
     let is_stopped = first.as_ref().is_err_and(|failure| failure.is(ErrorCode::Unreachable));
-    let view = if is_stopped { host::recover(&RecoverRequest::default()) } else { first }?;
+    let view =
+        if is_stopped { host::current().recover(&RecoverRequest::default()) } else { first }?;
     if confirm.is_none() {
         let best = &view.best;
         let name = &view.name;
@@ -65,8 +66,11 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome 
         )?;
     }
     let body = RecoverRequest { confirm, force };
-    let view =
-        if is_stopped { host::recover(&body) } else { client.call_once(RecoverCluster { body }) }?;
+    let view = if is_stopped {
+        host::current().recover(&body)
+    } else {
+        client.call_once(RecoverCluster { body })
+    }?;
     if !is_stopped {
         wait_for_epoch(client, view.epoch)?;
     }

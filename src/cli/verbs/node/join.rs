@@ -3,7 +3,7 @@
 use crate::client::{Client, is_out_of_cluster};
 use crate::cluster_view::own_node;
 use crate::contexts::io_fault;
-use crate::host::warn_about_firewall;
+use crate::host;
 use crate::output::{eprint_line, notice, show};
 use crate::progress::parse_timeout;
 use crate::user_file::{self, find_token};
@@ -87,7 +87,7 @@ pub(super) fn issue(globals: &Globals, verb: &IssueJoinToken) -> Outcome {
         text
     });
     if !client.is_remote() {
-        warn_about_firewall(globals);
+        host::current().warn_about_firewall(globals);
     }
     Ok(())
 }
@@ -97,12 +97,12 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     let token = token(&verb)?;
     let client = Client::new(&globals.with_min_timeout(JOIN_TIMEOUT))?;
-    warn_about_firewall(globals);
+    host::current().warn_about_firewall(globals);
     let view = client
         .call(JoinCluster { body: JoinRequest { peer: verb.peer, token, force: verb.force } })?;
     // Enable the unit first: the node is already a member, even if the wait is interrupted.
     if !verb.no_systemd_enable {
-        crate::host::enable(globals);
+        host::current().enable(globals);
     }
     finish(globals, view, limit)
 }

@@ -17,16 +17,16 @@ const FILE_MAX_BYTES: usize = 64 << 10;
 
 /// The flags that say how to log in to a target's server.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LoginFlags<'a> {
+pub struct LoginFlags<'a> {
     /// `--identity`
-    pub(crate) identity: Option<&'a str>,
+    pub identity: Option<&'a str>,
     /// `--ssh-password-file`
-    pub(crate) ssh_password_file: Option<&'a str>,
+    pub ssh_password_file: Option<&'a str>,
 }
 
 impl LoginFlags<'_> {
     /// Returns the login that the kind of `url` needs.
-    pub(crate) fn read(self, url: &str) -> Result<TargetLogin, Failure> {
+    pub fn read(self, url: &str) -> Result<TargetLogin, Failure> {
         self.read_with(url, |name| std::env::var(name).ok())
     }
 

@@ -2,12 +2,13 @@
 
 use super::Uninstall;
 use super::purge_plan::{Kind, PACE, PurgePlan};
-use crate::client::Client;
-use crate::host::install;
-use crate::output::notice;
-use crate::progress::{reach, wait_for};
-use crate::wait::Waiter;
-use crate::{Failure, Globals, work};
+use crate::install;
+use jaco_cli::exports::client::Client;
+use jaco_cli::exports::output::notice;
+use jaco_cli::exports::progress::{reach, wait_for};
+use jaco_cli::exports::wait::Waiter;
+use jaco_cli::exports::work;
+use jaco_cli::{Failure, Globals};
 use jaco_endpoints::view::{RemoveNodeRequest, WaitFor, WorkView};
 use jaco_endpoints::{
     DeleteDeployment, DeleteQuery, GetCluster, ListNodes, PlanDelete, PlanNodeRemoval, RemoveNode,

@@ -3,11 +3,11 @@
 //! If other members remain, this node leaves as with `node remove` and they keep the deployments.
 //! Deployments are deleted only when the last member is purged.
 
-use crate::client::Client;
-use crate::cluster_view::own_node;
-use crate::host::install;
-use crate::wait::{Pace, Waiter};
-use crate::{Failure, Globals};
+use crate::install;
+use jaco_cli::exports::client::Client;
+use jaco_cli::exports::cluster_view::own_node;
+use jaco_cli::exports::wait::{Pace, Waiter};
+use jaco_cli::{Failure, Globals};
 use jaco_daemon::config::Config;
 use jaco_endpoints::view::{ClusterView, NodeCondition, NodeState, NodeView, VolumeView};
 use jaco_endpoints::{GetCluster, ListDeployments, ListVolumes};

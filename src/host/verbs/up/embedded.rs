@@ -1,7 +1,7 @@
 //! The daemon that `jaco up` embeds on hosts that are not cluster members.
 
-use crate::Failure;
-use crate::output::eprint_line;
+use jaco_cli::Failure;
+use jaco_cli::exports::output::eprint_line;
 use jaco_daemon::config::{self, Config};
 use jaco_daemon::{Options, run as serve};
 use std::collections::BTreeMap;
