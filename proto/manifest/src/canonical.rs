@@ -3,7 +3,7 @@
 //! The result must load to the same deployment. Relative paths therefore stay relative, and
 //! networks and volumes get no generated `name`.
 
-use crate::compile::units;
+use crate::compile::decode::units;
 use crate::load::Loaded;
 use crate::node::{Entry, Node, Position, Value};
 use serde_json::{Value as Json, json};

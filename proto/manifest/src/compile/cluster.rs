@@ -1,9 +1,9 @@
 //! The cluster that a manifest is compiled for, and the defaults that depend on it.
 
 use super::PathKind;
-use super::context::{Context, Location};
-use super::deploy::default_restart;
-use super::service::Draft;
+use super::decode::context::{Context, Location};
+use super::deploy::deploy_section::default_restart;
+use super::deploy::service::Draft;
 use jaco_model::data::is_broad;
 use jaco_model::entity::Node;
 use jaco_model::name::normalise_path;
@@ -79,14 +79,14 @@ impl Default for ClusterContext<'_> {
 }
 
 impl ClusterContext<'_> {
-    pub(super) fn has_compose_level(&self) -> bool {
+    pub(crate) fn has_compose_level(&self) -> bool {
         self.level >= level::COMPOSE
     }
 
     /// Returns the place of a path that an earlier revision has bound, preferably one that was never
     /// moved. It is kept, so that an apply from another checkout does not point a database at an
     /// empty directory.
-    pub(super) fn kept_home(&self) -> Option<&BoundPath> {
+    pub(crate) fn kept_home(&self) -> Option<&BoundPath> {
         if self.rebinds {
             return None;
         }
@@ -95,7 +95,7 @@ impl ClusterContext<'_> {
 
     /// Returns the place of a new project path that nothing ties to another path: the caller's
     /// checkout if the project has or had paths there, or else the kept home.
-    pub(super) fn default_place(&self) -> Option<BoundPath> {
+    pub(crate) fn default_place(&self) -> Option<BoundPath> {
         let directory = self.bind_directory()?;
         let is_project_node = |node: &&NodeName| {
             let mut known = self.bound.values();
@@ -109,7 +109,7 @@ impl ClusterContext<'_> {
 
     /// Returns the place that a project path has had so far, alone or within a directory above it.
     /// With `--rebind` that is the caller's node, and only the nodes that the path has left are kept.
-    pub(super) fn known_place(&self, path: &str) -> Option<BoundPath> {
+    pub(crate) fn known_place(&self, path: &str) -> Option<BoundPath> {
         let directory = self.bind_directory()?;
         let absolute = normalise_path(&format!("{directory}/{path}"));
         let bound = self.bound.get(&path.to_owned()).copied();
@@ -124,13 +124,13 @@ impl ClusterContext<'_> {
     }
 
     /// Returns true if the caller is on a node, and another node has the project path.
-    pub(super) fn is_on_other_node(&self, path: &str) -> bool {
+    pub(crate) fn is_on_other_node(&self, path: &str) -> bool {
         let nodes = self.known_place(path).zip(self.node.as_ref());
         nodes.is_some_and(|(place, caller)| place.node != *caller)
     }
 
     /// Returns true if a switch has taken the data of a project path off the caller's node.
-    pub(super) fn is_moved_away(&self, path: &str) -> bool {
+    pub(crate) fn is_moved_away(&self, path: &str) -> bool {
         let Some((place, caller)) = self.known_place(path).zip(self.node.as_ref()) else {
             return false;
         };
@@ -138,13 +138,13 @@ impl ClusterContext<'_> {
     }
 
     /// Returns the directory on a node in which project paths are bound.
-    pub(super) fn bind_directory(&self) -> Option<&str> {
+    pub(crate) fn bind_directory(&self) -> Option<&str> {
         let kept = self.kept_home().map(|home| home.directory.as_str());
         if kept.is_none() && self.has_compose_level() { self.directory } else { kept }
     }
 
     /// Returns true if the feature level allows `feature`; otherwise reports an error.
-    pub(super) fn require_level(
+    pub(crate) fn require_level(
         &self,
         cx: &mut Context,
         location: &Location,
@@ -154,7 +154,7 @@ impl ClusterContext<'_> {
     }
 
     /// Like [`ClusterContext::require_level`], for a feature of the level `needed`.
-    pub(super) fn require(
+    pub(crate) fn require(
         &self,
         cx: &mut Context,
         location: &Location,
@@ -174,17 +174,17 @@ impl ClusterContext<'_> {
 
     /// Applies the defaults that depend on the feature level, so that nodes of different versions
     /// compile a manifest identically.
-    pub(super) fn apply_defaults(
+    pub(crate) fn apply_defaults(
         &self,
         cx: &mut Context,
         draft: &mut Draft,
         path_kind: Option<&dyn Fn(&str) -> PathKind>,
     ) {
         if self.level >= level::CASELESS_CONSTRAINTS {
-            super::constraints::ignore_case(draft);
+            super::deploy::constraints::ignore_case(draft);
         }
         if self.level >= level::QUALIFIED_HOSTNAMES {
-            super::constraints::shorten_hostnames(cx, draft);
+            super::deploy::constraints::shorten_hostnames(cx, draft);
         }
         let running = self.current.and_then(|spec| spec.services.get(&draft.name));
         // Keep the policy of a deployed service: a worker that exits after some jobs may rely on

@@ -2,8 +2,9 @@
 //!
 //! The forms listed for a field are those that `testdata/compose` compares with docker compose.
 
-use super::schema::{Key, Treatment};
-use super::{interface_test, service_keys};
+use super::decode::schema::{Key, Treatment};
+use super::deploy::service_keys;
+use super::interface_test;
 use crate::node::{FileId, Node};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -97,7 +98,7 @@ fn page() -> String {
 fn fields() -> BTreeMap<String, &'static Key> {
     let maps = interface_test::maps().into_iter().filter(|(file, ..)| *file == "compose.yaml");
     let keys = maps.flat_map(|(_, path, schema)| {
-        schema.keys.iter().map(move |key| (super::context::join(&path, key.name), key))
+        schema.keys.iter().map(move |key| (super::decode::context::join(&path, key.name), key))
     });
     keys.filter(|(path, key)| !key.legacy && !path.contains("x-jaco")).collect()
 }

@@ -3,12 +3,12 @@
 //! An image that was built or pushed apart from the files is refused once it is pinned.
 
 use super::Input;
-use super::backup::nightly;
-use super::context::{Context, Fields, Item, Location, Spanned};
-use super::schedule::{self, UTC};
-use super::schema::{Schema, closed, honoured};
-use super::service::Draft;
-use super::service_index::Services;
+use super::data::backup::nightly;
+use super::decode::context::{Context, Fields, Item, Location, Spanned};
+use super::decode::schema::{Schema, closed, honoured};
+use super::deploy::service::Draft;
+use super::deploy::service_index::Services;
+use super::jobs::schedule::{self, UTC};
 use crate::Reason;
 use jaco_model::image::{canonical_reference, familiar};
 use jaco_model::level;
@@ -32,14 +32,14 @@ const WORDS: [(&str, Option<bool>); 3] =
 
 /// The content of `follow_image`. `None` means not set.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Keys {
+pub(crate) struct Keys {
     schedule: Option<String>,
     timezone: Option<String>,
     notify: bool,
 }
 
 /// Decodes a short form or the map. The inner value is `None` for `false`.
-pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<Option<Keys>>> {
+pub(crate) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<Option<Keys>>> {
     let item = service.get("follow_image")?;
     if item.is_map() {
         return Some(item.spanned(Some(long_form(cx, &item))));
@@ -60,7 +60,7 @@ fn long_form(cx: &mut Context, item: &Item<'_>) -> Keys {
 }
 
 /// The default time depends only on the reference, so that all its users share one look-up.
-pub(super) fn resolve(draft: &Draft) -> Option<FollowImage> {
+pub(crate) fn resolve(draft: &Draft) -> Option<FollowImage> {
     let keys = draft.options.follow_image.as_ref()?.value.as_ref()?;
     let reference = canonical_reference(&draft.container.image);
     let schedule = keys.schedule.clone().unwrap_or_else(|| nightly(&reference));
@@ -70,7 +70,7 @@ pub(super) fn resolve(draft: &Draft) -> Option<FollowImage> {
 }
 
 /// Checks each followed reference against all services that have it.
-pub(super) fn check(
+pub(crate) fn check(
     cx: &mut Context,
     input: &Input<'_>,
     spec: &DeploymentSpec,

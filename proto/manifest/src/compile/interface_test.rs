@@ -3,8 +3,8 @@
 //! Compiles a manifest that contains every kind of map and lists the keys of each schema, with
 //! types and defaults if the schema has them.
 
-use super::context::MAPS;
-use super::schema::{Key, Schema, Treatment};
+use super::decode::context::MAPS;
+use super::decode::schema::{Key, Schema, Treatment};
 use super::{Input, compile};
 use crate::interface::check;
 use crate::node::FileId;
@@ -93,7 +93,7 @@ x-jaco:
 ";
 
 /// Returns the file, path and schema of every kind of map.
-pub(super) fn maps() -> Vec<(&'static str, String, Schema)> {
+pub(crate) fn maps() -> Vec<(&'static str, String, Schema)> {
     let read = |file| parse_document_of(COMPOSE, &FILES, FileId(file)).unwrap();
     let (document, other) = (read(0), read(1));
     let mut input = Input::new(&document, FILES.map(str::to_owned).to_vec());

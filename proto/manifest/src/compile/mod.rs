@@ -7,97 +7,39 @@
 //! 2. Resolve: apply precedence and defaults.
 //! 3. Cross-check services, routes and ports.
 //!
+//! `decode/` has the tools for this, and each other folder the fields of one topic.
+//!
 //! Client and server run the same code, so offline validation agrees with the server. The file
 //! system is accessed only through [`Input::path_kind`] and [`Input::real_path`].
 
-mod admission;
-mod backup;
-mod backup_checks;
-mod binds;
-mod build;
-mod build_inputs;
-mod build_plan;
-mod capture;
+mod access;
 mod cluster;
 #[cfg(test)]
 mod compose_fields_doc;
-mod constraints;
-mod container;
-mod context;
-mod dependency_graph;
-mod depends_on;
+mod data;
+pub(crate) mod decode;
 mod deploy;
-mod deployed_mounts;
-mod devices;
-mod disabled;
-mod dns_providers;
-mod domain;
-mod extension_keys;
-mod file_names;
 mod follow_image;
-mod healthcheck;
 #[cfg(test)]
 mod interface_test;
-mod job;
-mod mounts;
-mod networks;
-mod path_advice;
-mod path_nodes;
-mod path_uses;
+mod jobs;
 mod pipeline;
-mod port_checks;
-mod ports;
-mod probe;
-mod project_paths;
-mod project_pins;
-mod resolve_mounts;
-mod resolve_service;
-mod resources;
-mod route_access;
-mod route_checks;
-mod route_forward_auth;
-mod route_headers;
-mod route_keys;
-mod route_labels;
-mod route_options;
-mod route_path;
-mod route_secrets;
-mod route_warnings;
-mod routes;
-#[cfg(test)]
-mod routes_doc;
-mod scalar;
-mod schedule;
-mod schedule_labels;
-mod schema;
-mod secrets_configs;
-mod security;
-mod service;
-mod service_index;
-mod service_keys;
-mod service_options;
-mod standby;
-mod standby_checks;
-mod suggest;
-mod templates;
 mod top_level;
-pub(crate) mod units;
-mod volume_devices;
-mod volumes;
+mod traffic;
 
-pub use admission::{ALLOW_LABEL, DEFAULT_BIND_PATHS, gated_fields};
-pub use build::Build;
-pub use build_plan::{BuildStep, plan_builds};
+pub use access::admission::{ALLOW_LABEL, DEFAULT_BIND_PATHS, gated_fields};
 pub use cluster::ClusterContext;
-pub use context::Field;
+pub use data::project_paths::volume_key;
+pub use decode::context::Field;
+pub use decode::schema::Treatment;
+pub use decode::units::{Split, duration as parse_duration, split_command};
+pub use deploy::build::Build;
+pub use deploy::build_plan::{BuildStep, plan_builds};
+pub use deploy::secrets_configs::ObjectSource;
 pub use jaco_model::view::PathKind;
+pub use jobs::schedule::six_fields_notice;
 pub use pipeline::compile;
-pub use project_paths::volume_key;
-pub use route_labels::{DefaultPort, ImagePort, check_removed_proxy};
-pub use schedule::six_fields_notice;
-pub use schema::Treatment;
-pub use secrets_configs::ObjectSource;
-pub use units::{Split, duration as parse_duration, split_command};
+pub use traffic::route_labels::{DefaultPort, ImagePort, check_removed_proxy};
 
 use crate::node::{Node, Position};
 use crate::{Problem, Problems};
@@ -227,7 +169,7 @@ pub enum UploadSource {
 }
 
 impl Upload {
-    fn new(source: UploadSource, location: &context::Location) -> Upload {
+    fn new(source: UploadSource, location: &decode::context::Location) -> Upload {
         Upload { source, at: location.at, field: location.path.clone(), has_default_mode: false }
     }
 }

@@ -1,19 +1,19 @@
 //! Entry point of compilation: runs decoding, resolving and the cross checks in order.
 
-use super::admission::{ALLOW_LABEL, gated_fields, has_label};
-use super::context::{Context, Fields, Item, Spanned};
-use super::dns_providers::Provider;
-use super::resolve_service::{self, Declarations};
-use super::route_secrets::RouteSecrets;
-use super::service::{self, Draft};
-use super::service_index::Services;
-use super::service_options::Options;
+use super::access::admission::{ALLOW_LABEL, gated_fields, has_label};
+use super::data::{backup_checks, project_paths, resolve_mounts, standby_checks, volumes};
+use super::decode::context::{Context, Fields, Item, Spanned};
+use super::deploy::resolve_service::{self, Declarations};
+use super::deploy::service::{self, Draft};
+use super::deploy::service_index::Services;
+use super::deploy::service_options::Options;
+use super::deploy::{dependency_graph, secrets_configs, templates};
+use super::jobs::{disabled, job, schedule};
 use super::top_level::{self, TopLevel};
-use super::{
-    Build, Input, Outcome, backup_checks, dependency_graph, disabled, follow_image, job, networks,
-    port_checks, project_paths, resolve_mounts, route_checks, schedule, secrets_configs,
-    standby_checks, templates, volumes,
-};
+use super::traffic::dns_providers::Provider;
+use super::traffic::route_secrets::RouteSecrets;
+use super::traffic::{networks, port_checks, route_checks, route_labels};
+use super::{Build, Input, Outcome, follow_image};
 use crate::{Problem, Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
@@ -36,7 +36,7 @@ pub fn compile(input: &Input<'_>) -> Outcome {
 }
 
 /// Compiles the enabled services, and `extra` as if it were one of them.
-pub(super) fn compile_documents(
+pub(crate) fn compile_documents(
     cx: &mut Context,
     input: &Input<'_>,
     extra: Option<Draft>,
@@ -64,7 +64,7 @@ pub(super) fn compile_documents(
     templates::expand_mounts(cx, &input.cluster, &name, &mut drafts, &volumes);
     drafts.iter_mut().for_each(|draft| complete_draft(cx, input, &name, &objects, draft));
     templates::expand_volume_names(cx, &input.cluster, &name, &mut drafts, &mut volumes);
-    let devices = super::volume_devices::resolve(cx, input, &drafts, &mut volumes);
+    let devices = super::data::volume_devices::resolve(cx, input, &drafts, &mut volumes);
     let pins = project_paths::resolve(cx, input, &mut drafts, &volumes, &devices);
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
@@ -87,8 +87,8 @@ pub(super) fn compile_documents(
     let acme = overlay.acme.or(extension.acme).unwrap_or(true);
     let mut secrets = RouteSecrets::new(&input.secrets, &input.configs);
     let from_labels = overlay.routes_from_labels || extension.routes_from_labels;
-    let mut routes = super::route_labels::add(cx, routes, from_labels, &services, input, acme);
-    super::route_forward_auth::drop_own_name(&mut routes, &name);
+    let mut routes = route_labels::add(cx, routes, from_labels, &services, input, acme);
+    super::traffic::route_forward_auth::drop_own_name(&mut routes, &name);
     let routes = route_checks::check(cx, routes, &services, &objects, acme, &mut secrets);
     let acme_dns = merge_dns_providers(cx, &mut overlay, &mut extension, &objects, &mut secrets);
     port_checks::check(cx, &services, &input.cluster.freed_ports);
@@ -175,7 +175,7 @@ fn decode_services(cx: &mut Context, input: &Input<'_>, fields: &Fields<'_>) -> 
     let Some(item) = fields.require(cx, "services") else { return Vec::new() };
     let mut drafts: Vec<Draft> = Vec::new();
     let mut by_lower_case: BTreeMap<String, String> = BTreeMap::new();
-    cx.containers = super::security::containers(item.node);
+    cx.containers = super::access::security::containers(item.node);
     for (key, location, value) in item.entries(cx) {
         // Service names become DNS names, which are case-insensitive.
         if let Some(other) = by_lower_case.insert(key.to_ascii_lowercase(), key.to_owned()) {

@@ -1,18 +1,20 @@
 //! Decodes the top-level keys of the compose file, its `x-jaco`, and jaco.yaml.
 
-use super::context::{Context, Fields, Item, Location, Spanned};
-use super::dns_providers::{self, Provider};
-use super::extension_keys;
-use super::routes::{self, Route};
-use super::schema::{Key, Schema, client_only, closed, compose, honoured, no_effect, refused};
-use super::service_options::{self, Options};
+use super::decode::context::{Context, Fields, Item, Location, Spanned};
+use super::decode::extension_keys;
+use super::decode::schema::{
+    Key, Schema, client_only, closed, compose, honoured, no_effect, refused,
+};
+use super::deploy::service_options::{self, Options};
+use super::traffic::dns_providers::{self, Provider};
+use super::traffic::routes::{self, Route};
 use crate::node::Node;
 use crate::{Problem, Reason};
 use jaco_model::{DeploymentName, ErrorCode, name};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Top-level keys of a compose file.
-pub(super) const COMPOSE: Schema = Schema { uncloud: extension_keys::OF_FILE, ..compose(KEYS) };
+pub(crate) const COMPOSE: Schema = Schema { uncloud: extension_keys::OF_FILE, ..compose(KEYS) };
 
 const KEYS: &[Key] = &[
     honoured("configs"),
@@ -52,27 +54,27 @@ const OVERLAY: Schema = top_level_keys!(client_only("compose"));
 const EXTENSION: Schema = top_level_keys!();
 /// The content of jaco.yaml or of the top-level `x-jaco`.
 #[derive(Debug, Default)]
-pub(super) struct TopLevel {
-    pub(super) deployment: Option<Spanned<String>>,
-    pub(super) history: Option<u32>,
-    pub(super) routes: Vec<Route>,
-    pub(super) routes_from_labels: bool,
-    pub(super) services: Vec<(Spanned<String>, Options)>,
+pub(crate) struct TopLevel {
+    pub(crate) deployment: Option<Spanned<String>>,
+    pub(crate) history: Option<u32>,
+    pub(crate) routes: Vec<Route>,
+    pub(crate) routes_from_labels: bool,
+    pub(crate) services: Vec<(Spanned<String>, Options)>,
     /// DNS-01 providers by name.
-    pub(super) providers: BTreeMap<String, Provider>,
+    pub(crate) providers: BTreeMap<String, Provider>,
     /// If false, routes default to `tls: off`.
-    pub(super) acme: Option<bool>,
-    pub(super) acme_email: Option<String>,
+    pub(crate) acme: Option<bool>,
+    pub(crate) acme_email: Option<String>,
 }
 
 /// Decodes jaco.yaml.
-pub(super) fn decode_overlay(cx: &mut Context, item: &Item<'_>) -> TopLevel {
+pub(crate) fn decode_overlay(cx: &mut Context, item: &Item<'_>) -> TopLevel {
     let fields = item.map(cx, &OVERLAY);
     decode(cx, &fields)
 }
 
 /// Decodes the compose file's top-level `x-jaco`.
-pub(super) fn decode_extension(cx: &mut Context, compose: &Fields<'_>) -> TopLevel {
+pub(crate) fn decode_extension(cx: &mut Context, compose: &Fields<'_>) -> TopLevel {
     let fields = compose.section(cx, "x-jaco", &EXTENSION);
     decode(cx, &fields)
 }
@@ -127,7 +129,7 @@ fn email(cx: &mut Context, fields: &Fields<'_>, acme: bool) -> Option<String> {
 }
 
 /// Returns the deployment name. The flag overrides the documents.
-pub(super) fn deployment_name(
+pub(crate) fn deployment_name(
     cx: &mut Context,
     flag: Option<&str>,
     written: Option<&Spanned<String>>,
@@ -160,7 +162,7 @@ pub(super) fn deployment_name(
 }
 
 /// Returns the name set in the manifest. Precedence: jaco.yaml, `x-jaco`, compose's `name`.
-pub(super) fn written_name(
+pub(crate) fn written_name(
     cx: &mut Context,
     overlay: &TopLevel,
     extension: &TopLevel,
@@ -171,7 +173,7 @@ pub(super) fn written_name(
 }
 
 /// Reports a v1 compose file, which has its services at the top level. Returns true if it is one.
-pub(super) fn check_v1(cx: &mut Context, root: &Item<'_>) -> bool {
+pub(crate) fn check_v1(cx: &mut Context, root: &Item<'_>) -> bool {
     if root.node.get("services").is_some() {
         return false;
     }

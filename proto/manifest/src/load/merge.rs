@@ -4,7 +4,7 @@
 //! identity (mount target, port, secret). A few lists, such as `command`, are replaced entirely.
 //! `!reset` removes a field and `!override` replaces it entirely.
 
-use crate::compile::units::split_port;
+use crate::compile::decode::units::split_port;
 use crate::emit::emit;
 use crate::node::{Entry, Node, Position, Value};
 use crate::yaml::{MergeTag, MergeTags};

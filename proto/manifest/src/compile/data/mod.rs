@@ -1,0 +1,19 @@
+//! The data of services: volumes, mounts and project paths, backups and standbys.
+
+pub(crate) mod backup;
+pub(crate) mod backup_checks;
+pub(crate) mod binds;
+pub(crate) mod capture;
+mod deployed_mounts;
+mod file_names;
+pub(crate) mod mounts;
+mod path_advice;
+mod path_nodes;
+mod path_uses;
+pub(crate) mod project_paths;
+mod project_pins;
+pub(crate) mod resolve_mounts;
+pub(crate) mod standby;
+pub(crate) mod standby_checks;
+pub(crate) mod volume_devices;
+pub(crate) mod volumes;

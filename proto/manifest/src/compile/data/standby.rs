@@ -1,0 +1,74 @@
+//! Decodes `standby` and resolves its defaults. `standby_checks.rs` relates it to the data.
+
+use crate::Reason;
+use crate::compile::decode::context::{Context, Fields, Item, Spanned};
+use crate::compile::decode::schema::{Schema, closed, honoured};
+use jaco_model::spec::{Failover, StandbySpec};
+use jaco_model::{Millis, NodeName};
+use std::ops::RangeInclusive;
+
+const STANDBY: Schema = Schema {
+    synonyms: &[("host", "node"), ("interval", "every"), ("mode", "failover"), ("wal", "log")],
+    ..closed(&[
+        honoured("after"),
+        honoured("every"),
+        honoured("failover"),
+        honoured("log"),
+        honoured("max_age"),
+        honoured("node"),
+    ])
+};
+
+const FAILOVERS: [(&str, Failover); 2] = [("auto", Failover::Auto), ("manual", Failover::Manual)];
+const DAY_SECONDS: u64 = 86_400;
+const INTERVALS: RangeInclusive<Millis> = StandbySpec::MIN_EVERY..=Millis::secs(7 * DAY_SECONDS);
+const AGES: RangeInclusive<Millis> = Millis::secs(20)..=Millis::secs(30 * DAY_SECONDS);
+const WAITS: RangeInclusive<Millis> = StandbySpec::MIN_AFTER..=Millis::secs(DAY_SECONDS);
+
+/// Decodes the short form, which is the value of `failover`, or the map.
+pub(crate) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<StandbySpec>> {
+    let item = service.get("standby")?;
+    if item.is_map() {
+        return Some(item.spanned(long_form(cx, &item)));
+    }
+    Some(item.spanned(StandbySpec::new(item.choice(cx, &FAILOVERS)?)))
+}
+
+fn long_form(cx: &mut Context, item: &Item<'_>) -> StandbySpec {
+    let fields = item.map(cx, &STANDBY);
+    let failover = fields.choice(cx, "failover", &FAILOVERS).unwrap_or_default();
+    let every = fields.get("every").and_then(|every| every.duration_in(cx, INTERVALS));
+    let after = fields.get("after").and_then(|after| after.duration_in(cx, WAITS));
+    if let Some(after) = fields.get("after")
+        && fields.get("failover").is_none()
+    {
+        cx.warn(&after.location, "ignored: failover is manual by default; add failover: auto");
+    }
+    let max_age = fields.get("max_age").and_then(|max_age| given_max_age(cx, &max_age, every));
+    StandbySpec {
+        failover,
+        node: fields.string_unless_empty(cx, "node").map(NodeName::new),
+        every,
+        max_age: max_age.unwrap_or_else(|| default_max_age(every)),
+        after: after.unwrap_or(StandbySpec::AFTER),
+        log: fields.boolean(cx, "log").unwrap_or(true),
+    }
+}
+
+fn default_max_age(every: Option<Millis>) -> Millis {
+    every.map_or(StandbySpec::MAX_AGE, |every| StandbySpec::MAX_AGE.max(Millis(every.0 * 3)))
+}
+
+/// Rejects an age that the standby of a busy service would exceed before each refresh.
+fn given_max_age(cx: &mut Context, item: &Item<'_>, every: Option<Millis>) -> Option<Millis> {
+    let max_age = item.duration_in(cx, AGES)?;
+    let every = every.unwrap_or(StandbySpec::EVERY);
+    if max_age > every {
+        return Some(max_age);
+    }
+    let message = format!(
+        "must be longer than every ({every}), or the standby is stale before each refresh; raise \
+         max_age, or set a shorter every"
+    );
+    cx.reject(&item.location, Reason::Conflict, message)
+}
