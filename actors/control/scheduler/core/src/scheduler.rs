@@ -7,13 +7,13 @@
 //!
 //! Tested by `tests/properties.rs` and `tests/golden.rs`.
 
-use crate::allocations::Allocations;
-use crate::backups::Backups;
+use crate::cluster::rebalance::Rebalancer;
+use crate::data::backups::Backups;
+use crate::jobs::schedules::Schedules;
+use crate::pass::timers::LocalState;
 use crate::pass::{Plan, plan};
+use crate::placement::allocations::Allocations;
 use crate::proposal_timer::ProposalTimer;
-use crate::rebalance::Rebalancer;
-use crate::schedules::Schedules;
-use crate::timers::LocalState;
 use crate::{Dirty, Effect, Input, Settings};
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::{Command, RunStep, Step};

@@ -1,0 +1,57 @@
+//! The wait for the leases of data groups, before a switch away from a node that is down.
+//!
+//! The time counts from the visit in which this leader first saw the node down, and not from the
+//! beginning of the promotion. So it runs beside `standby.after`.
+//!
+//! A node that is up goes on renewing its lease. No wait helps there: it stops the containers when
+//! it learns of the switch.
+//!
+//! Tested by `tests/standbys.rs`.
+
+use crate::pass::revisit::Revisit;
+use crate::pass::timers::VisitTimers;
+use jaco_kit_core::Mono;
+use jaco_model::DeploymentName;
+use jaco_model::entity::Instance;
+use jaco_model::lease::DataLease;
+use jaco_model::spec::StandbySpec;
+use jaco_state::{DataGroup, State};
+
+/// Starts or keeps the timers of a deployment's leases on nodes that are down.
+pub(crate) fn keep_timers(state: &State, deployment: &DeploymentName, timers: &mut VisitTimers) {
+    for instance in state.instances_in(deployment) {
+        expiry(state, instance, timers);
+    }
+}
+
+/// Returns true while one of the instances may still run under its lease.
+pub(crate) fn await_expiry(
+    state: &State,
+    instances: &[&Instance],
+    timers: &mut VisitTimers,
+    revisit: &mut Revisit,
+) -> bool {
+    let last = instances.iter().filter_map(|instance| expiry(state, instance, timers)).max();
+    last.is_some_and(|last| revisit.wait_until(last))
+}
+
+/// Returns true while the containers of a removed node may still run under their lease. The removal
+/// has dropped their instances, and has ended the renewals.
+pub(crate) fn await_removed_node(state: &State, group: &DataGroup, revisit: &mut Revisit) -> bool {
+    // No group of a cluster of two nodes has the lease.
+    let may_have_lease =
+        group.standby.as_ref().is_some_and(StandbySpec::is_auto) && state.nodes.len() > 1;
+    let Some(lost) = state.lost_primary(group) else { return false };
+    may_have_lease
+        && !state.nodes.contains_key(&lost.node)
+        && state.tombstones.values().any(|removed| removed.node == lost.node)
+        && revisit.wait_until_cluster_time(lost.since.after(DataLease::SWITCH_AFTER.into()))
+}
+
+fn expiry(state: &State, instance: &Instance, timers: &mut VisitTimers) -> Option<Mono> {
+    if !instance.status.holds_data_lease() || state.is_alive(&instance.node) {
+        return None;
+    }
+    let epoch = state.nodes.get(&instance.node).map(|node| node.liveness_epoch);
+    Some(timers.down_since(&instance.node, epoch).plus(DataLease::SWITCH_AFTER))
+}
