@@ -1,5 +1,5 @@
 //! Checks that pure crates link no I/O, because the simulator has to run them deterministically.
-//! Also checks that few crates link the reports.
+//! Also checks that `actors/lib` links no actor, and that few crates link the reports.
 //!
 //! A crate's path says whether it is pure. The other rule of layers, that the client form links no
 //! daemon, is in `client.rs`.
@@ -27,6 +27,10 @@ fn is_pure(directory: &str) -> bool {
         return false;
     }
     directory.starts_with("proto/") || directory.ends_with("/core")
+}
+
+fn is_library(directory: &str) -> bool {
+    directory.starts_with("actors/lib/")
 }
 
 /// The members of the workspace and the graph of everything they link.
@@ -83,7 +87,12 @@ impl Workspace {
     }
 
     pub(super) fn violations(&self) -> Vec<String> {
-        self.members.iter().flat_map(|(id, directory)| self.check_member(id, directory)).collect()
+        let mut violations = Vec::new();
+        for (id, directory) in &self.members {
+            violations.extend(self.check_library(id, directory));
+            violations.extend(self.check_purity(id, directory));
+        }
+        violations
     }
 
     /// Reports each member that links the reports and is not one of their readers.
@@ -99,7 +108,24 @@ impl Workspace {
         violations
     }
 
-    fn check_member(&self, id: &str, directory: &str) -> Vec<String> {
+    /// Of our crates, a library may link only other libraries and those in `proto`.
+    fn check_library(&self, id: &str, directory: &str) -> Vec<String> {
+        if !is_library(directory) {
+            return Vec::new();
+        }
+        let reachable = self.reachable(id);
+        let mut violations = Vec::new();
+        for (other_id, other) in &self.members {
+            let is_reached = self.names.get(other_id).is_some_and(|name| reachable.contains(name));
+            let is_below = is_library(other) || other.starts_with("proto/");
+            if is_reached && !is_below {
+                violations.push(format!("{directory}: below the actors, but links {other}"));
+            }
+        }
+        violations
+    }
+
+    fn check_purity(&self, id: &str, directory: &str) -> Vec<String> {
         if !is_pure(directory) {
             return Vec::new();
         }
@@ -201,6 +227,25 @@ mod tests {
             let expected = format!("{from}: pure, but links {to}");
             assert_eq!(workspace(&members, &[(from, to, None)]), [expected]);
         }
+    }
+
+    #[test]
+    fn a_library_links_no_actor() {
+        let library = "actors/lib/git";
+        let actor = "actors/control/follow";
+        let members = [library, actor, "actors/lib/kit", "proto/config"];
+        let allowed = [
+            (actor, library, None),
+            (library, "actors/lib/kit", None),
+            (library, "proto/config", None),
+            (library, actor, Some("dev")),
+        ];
+        assert!(workspace(&members, &allowed).is_empty());
+
+        let expected = [format!("{library}: below the actors, but links {actor}")];
+        assert_eq!(workspace(&members, &[(library, actor, None)]), expected);
+        let indirect = [(library, "proto/config", None), ("proto/config", actor, None)];
+        assert_eq!(workspace(&members, &indirect), expected);
     }
 
     #[test]
