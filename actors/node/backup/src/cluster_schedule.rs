@@ -40,7 +40,7 @@ impl Backups {
         let outcome = self.store_in_target(source, state.backup_settings()?, due).await;
         let failure = outcome.err().map(|fault| fault.message);
         if let Some(error) = &failure {
-            tracing::error!(error, "the scheduled backup of the cluster has failed");
+            tracing::error!(target: crate::LOG_TARGET, error, "the scheduled backup of the cluster has failed");
         }
         Some(Command::ReportClusterBackup { node, due, failure })
     }
@@ -60,7 +60,7 @@ impl Backups {
         // The names order the backups of all nodes, so they must not follow this host's clock.
         let now = self.member.time_as_leader().unwrap_or(due);
         let (name, _) = destination.upload(prepared.stream(None), &label, now).await?;
-        tracing::info!(to = settings.target, name, "a backup was uploaded");
+        tracing::info!(target: crate::LOG_TARGET, to = settings.target, name, "a backup was uploaded");
         self.record(label.snapshot_index, label.is_complete).await;
         destination.forget((&name, &label), settings.keep, now).await?;
         match missing.as_slice() {

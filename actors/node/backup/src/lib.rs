@@ -54,3 +54,6 @@ fn failed_at(path: &Path) -> impl Fn(std::io::Error) -> Fault {
 fn internal(error: impl std::error::Error) -> Fault {
     Fault::new(ErrorCode::Internal, jaco_kit::error_chain(&error))
 }
+
+/// The target of each line in the log. `log_level` and the journal call this subsystem `backup`.
+const LOG_TARGET: &str = "jaco_backup";

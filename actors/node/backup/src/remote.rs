@@ -122,7 +122,7 @@ async fn forget(
         };
         if is_obsolete {
             remove(store, &name, files).await?;
-            tracing::info!(name, "a backup of the cluster was forgotten");
+            tracing::info!(target: crate::LOG_TARGET, name, "a backup of the cluster was forgotten");
         }
     }
     Ok(())

@@ -126,7 +126,7 @@ impl Backups {
         if failure != earlier_failure
             && let Some(error) = failure
         {
-            tracing::error!(error, "scheduled backups fail");
+            tracing::error!(target: crate::LOG_TARGET, error, "scheduled backups fail");
         }
     }
 
@@ -134,7 +134,7 @@ impl Backups {
         let path = self.host.config.data_dir.join(STATUS);
         let bytes = serde_json::to_vec(last);
         if let Err(error) = jaco_kit::write_atomic(&path, &bytes.unwrap_or_default()) {
-            tracing::warn!(%error, "cannot store the outcome of the last backup");
+            tracing::warn!(target: crate::LOG_TARGET, %error, "cannot store the outcome of the last backup");
         }
     }
 
@@ -178,7 +178,7 @@ impl Backups {
         let written = write_checked(prepared, &partial, daemon).await;
         let stored = written.and_then(|()| rename_durably(&partial, &path, &directory));
         stored.inspect_err(|_| _ = fs::remove_file(&partial))?;
-        tracing::info!(path = %path.display(), "a backup was written");
+        tracing::info!(target: crate::LOG_TARGET, path = %path.display(), "a backup was written");
         prune(&directory, &prefix, (&path, config.backup.keep)).map_err(failed_at(&directory))?;
         // Each makes its own copy, so the failure of one does not stop the other.
         let uploaded = self
@@ -207,7 +207,7 @@ impl Backups {
         }
         let destination = self.destination(&settings.to, patience).await?;
         let (name, _) = destination.upload(read(path).await?, label, self.now()).await?;
-        tracing::info!(to = settings.to, name, "a backup was uploaded");
+        tracing::info!(target: crate::LOG_TARGET, to = settings.to, name, "a backup was uploaded");
         destination.forget((&name, label), settings.keep, self.now()).await
     }
 
@@ -230,7 +230,7 @@ impl Backups {
         let Some(node) = self.member.me() else { return };
         let command = Command::RecordBackup { node, index, encrypted: true, complete };
         if let Err(fault) = self.member.propose(command).await {
-            tracing::warn!(%fault, "the backup is not in the audit log");
+            tracing::warn!(target: crate::LOG_TARGET, %fault, "the backup is not in the audit log");
         }
     }
 }

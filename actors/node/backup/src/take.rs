@@ -355,7 +355,7 @@ impl Prepared {
         let writer = tokio::spawn(task::awaited("backup-writer", task::blocking(write)));
         let failure = stream::once(writer).filter_map(async |outcome| {
             let error = outcome.unwrap_or_else(|panic| Err(io::Error::other(panic))).err()?;
-            tracing::warn!(%error, "a backup was not finished");
+            tracing::warn!(target: crate::LOG_TARGET, %error, "a backup was not finished");
             let message = format!("cannot write the backup: {error}");
             Some(Err(Fault::new(ErrorCode::StorageFailed, message)))
         });
