@@ -13,7 +13,7 @@ use jaco_api::{
     Admission, Backend, BoxFuture, ByteStream, ChannelDigests, ChannelResult, Cluster, DataSizes,
     NodeConfig, PeerReachability, StandbyReading,
 };
-use jaco_backup::{Backups, Parts};
+use jaco_cluster_backup::{Backups, Parts};
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowRequest, InitView,
     JoinRequest, JoinTokenView, JoinView, LastPolls, MeshPath, MoveProgressView, MovedPartView,
@@ -473,9 +473,8 @@ impl Backend for DaemonBackend {
 
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault> {
         match key {
-            ClusterMeta::RECOVERY_KEY => {
-                value.map_or(Ok(()), |recipient| jaco_backup::check_recipient(key, recipient))
-            }
+            ClusterMeta::RECOVERY_KEY => value
+                .map_or(Ok(()), |recipient| jaco_cluster_backup::check_recipient(key, recipient)),
             _ => config::check_setting(key, value),
         }
     }

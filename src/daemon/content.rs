@@ -4,7 +4,7 @@ use crate::api_backend::{Request, send_request};
 use crate::hub::{HubHandle, StatusChannels};
 use futures_util::future::BoxFuture;
 use jaco_api::Membership;
-use jaco_backup::{Backups, Source};
+use jaco_cluster_backup::{Backups, Source};
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
 use jaco_kit::{Branch, Clock, task};
@@ -102,7 +102,7 @@ impl Cluster for ClusterHandle {
     }
 }
 
-impl jaco_backup::Member for ClusterHandle {
+impl jaco_cluster_backup::Member for ClusterHandle {
     fn source(&self) -> BoxFuture<'static, Result<Source, Fault>> {
         self.hub.run(async |hub| Ok(hub.backup_source().await))
     }

@@ -13,6 +13,6 @@ fn json_fields_stay() {
     list.printed("install", Fill::make::<Installed>);
     list.printed("self-upgrade", Fill::make::<Upgraded>);
     list.printed("uninstall", Fill::make::<Removed>);
-    list.printed("restore", Fill::make::<jaco_backup::Report>);
+    list.printed("restore", Fill::make::<jaco_cluster_backup::Report>);
     check_part("json.txt", list.lines, is_of_host);
 }

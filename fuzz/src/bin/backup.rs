@@ -6,7 +6,7 @@
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use jaco_backup::{Identities, check};
+use jaco_cluster_backup::{Identities, check};
 use libfuzzer_sys::arbitrary::{self, Arbitrary};
 use libfuzzer_sys::fuzz_target;
 use sha2::{Digest, Sha256};

@@ -87,11 +87,11 @@ fn executable(program: &str) -> Result<(), String> {
 }
 
 fn schedule(text: &str) -> Result<(), String> {
-    jaco_backup::check_schedule(text).map_err(|fault| fault.message)
+    jaco_cluster_backup::check_schedule(text).map_err(|fault| fault.message)
 }
 
 fn recipient(text: &str) -> Result<(), String> {
-    jaco_backup::check_recipient("backup.recipients", text).map_err(|fault| fault.message)
+    jaco_cluster_backup::check_recipient("backup.recipients", text).map_err(|fault| fault.message)
 }
 
 fn collector(endpoint: &str) -> Result<(), String> {

@@ -2,7 +2,7 @@
 
 use super::Hub;
 use crate::api_backend::stopping;
-use jaco_backup::Source;
+use jaco_cluster_backup::Source;
 use jaco_membership::Running;
 use jaco_membership_core::messages::LogReport;
 use jaco_model::Fault;

@@ -1,12 +1,12 @@
 //! `jaco restore`, and `jaco cluster recover` while the daemon is stopped. Both work on this host's
 //! data directory.
 
-use jaco_backup::{Download, Identities, Report, RestoreOptions};
 use jaco_cli::exports::output::{list, notice, show};
 use jaco_cli::exports::verbs::file_fault;
 use jaco_cli::exports::verbs::volume::login::LoginFlags;
 use jaco_cli::host::Restore;
 use jaco_cli::{Failure, Globals, Outcome};
+use jaco_cluster_backup::{Download, Identities, Report, RestoreOptions};
 use jaco_daemon::{config, find_id};
 use jaco_endpoints::view::{RecoverRequest, RecoveryView};
 use jaco_membership::Host;
@@ -67,9 +67,9 @@ fn perform(
     identities: &Identities,
 ) -> Outcome {
     let (report, outcome) = if verb.check {
-        (jaco_backup::check(input, identities)?, "The backup is intact.\n".to_owned())
+        (jaco_cluster_backup::check(input, identities)?, "The backup is intact.\n".to_owned())
     } else if let Some(directory) = &verb.extract {
-        let report = jaco_backup::extract(input, identities, directory)?;
+        let report = jaco_cluster_backup::extract(input, identities, directory)?;
         let steps = list("To bring the deployments into a cluster", &report.steps);
         (
             report,
@@ -77,7 +77,7 @@ fn perform(
         )
     } else {
         let host = host(verb.name.as_deref())?;
-        let report = jaco_backup::restore(input, identities, &host, &options(verb))?;
+        let report = jaco_cluster_backup::restore(input, identities, &host, &options(verb))?;
         let text =
             restored(&report, jaco_membership::node_name(&host.config).as_str(), verb.paused);
         (report, text)

@@ -4,7 +4,7 @@
 
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use jaco_backup::{Identities, Report, RestoreOptions, check, extract, restore};
+use jaco_cluster_backup::{Identities, Report, RestoreOptions, check, extract, restore};
 use jaco_content::Local;
 use jaco_membership::{Found, Host};
 use jaco_model::{ErrorCode, Fault, level};
