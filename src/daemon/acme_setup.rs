@@ -27,7 +27,7 @@ impl AcmeSetup {
         let forwarders = forwarders(&config.dns.forwarders);
         let driver = jaco_acme::Config {
             roots: Some(config.acme_ca_root.clone()).filter(|path| !path.as_os_str().is_empty()),
-            resolvers: jaco_acme::Resolvers::configured_or_system(forwarders),
+            resolvers: jaco_dns_providers::Resolvers::configured_or_system(forwarders),
             providers: config.acme_dns.iter().map(with_secret).collect(),
             binding: binding(&config.acme_eab),
             ..jaco_acme::Config::new(clock)

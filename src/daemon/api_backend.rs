@@ -8,12 +8,12 @@ use crate::hub::{
 };
 use crate::network_setup::forwarders;
 use futures_util::future::join_all;
-use jaco_acme::Resolvers;
 use jaco_api::{
     Admission, Backend, BoxFuture, ByteStream, ChannelDigests, ChannelResult, Cluster, DataSizes,
     NodeConfig, PeerReachability, StandbyReading,
 };
 use jaco_cluster_backup::{Backups, Parts};
+use jaco_dns_providers::Resolvers;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowRequest, InitView,
     JoinRequest, JoinTokenView, JoinView, LastPolls, MeshPath, MoveProgressView, MovedPartView,

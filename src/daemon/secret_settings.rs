@@ -4,8 +4,8 @@
 
 use crate::config::SecretValue;
 use futures_util::future::join_all;
-use jaco_acme::dns::Publisher;
 use jaco_content::Store;
+use jaco_dns_providers::Publisher;
 use jaco_kit::Clock;
 use jaco_model::entity::{SecretSetting, SettingText};
 use jaco_model::{ContentId, ErrorCode, Fault};

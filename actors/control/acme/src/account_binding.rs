@@ -1,8 +1,8 @@
 //! External account binding (EAB, RFC 8555 §7.3.4), which links an ACME account to an existing
 //! customer account at the CA.
 
-use super::base64;
 use instant_acme::ExternalAccountKey;
+use jaco_dns_providers::base64;
 use jaco_model::spec::SecretText;
 
 /// The EAB credentials that the CA issued to the operator.

@@ -1,8 +1,7 @@
 //! The configuration of the ACME driver, which can change while it runs.
 
 use super::account_binding::AccountBinding;
-use super::dns::PublisherContext;
-use super::dns_client::Resolvers;
+use jaco_dns_providers::{PublisherContext, Resolvers};
 use jaco_https::{HttpsClient, Trust};
 use jaco_kit::Clock;
 use jaco_model::entity::SecretKey;

@@ -3,7 +3,6 @@
 use super::account_binding::AccountBinding;
 use super::ca_requests;
 use super::config::Config;
-use super::dns::{DnsError, Propagation, Publisher};
 use super::http::{RecordedResponse, Session, error_chain};
 use super::preflight::{addresses, caa_identities, check_caa};
 use super::reachability::{self, points_to_cluster};
@@ -12,6 +11,7 @@ use instant_acme::{Error, ExternalAccountKey};
 use jaco_acme_core::{
     CaaRequest, Call, CallFailure, CallResponse, NameCheck, PreflightFailure, Record,
 };
+use jaco_dns_providers::{DnsError, Propagation, Publisher};
 use jaco_kit::{Branch, QueueFull, task};
 use jaco_kit_core::OpId;
 use jaco_model::WallMs;

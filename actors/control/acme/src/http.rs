@@ -6,7 +6,7 @@ use hyper::header::{DATE, HeaderMap, HeaderName, LINK, LOCATION, RETRY_AFTER, US
 use hyper::{Request, Response};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use jaco_acme_core::is_skewed;
-pub(super) use jaco_https::{CLIENT_NAME, HttpsClient, client};
+pub(super) use jaco_https::{CLIENT_NAME, HttpsClient};
 pub(super) use jaco_kit::error_chain;
 use jaco_model::WallMs;
 use jaco_model::http_date::{http_date, retry_after};

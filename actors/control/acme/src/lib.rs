@@ -4,12 +4,9 @@
 
 mod account_binding;
 mod ari;
-mod base64;
 mod ca_requests;
 mod config;
 mod csr;
-pub mod dns;
-mod dns_client;
 mod driver;
 mod exposed;
 mod http;
@@ -21,7 +18,6 @@ mod spans;
 
 pub use account_binding::AccountBinding;
 pub use config::Config;
-pub use dns_client::{LookupError, Resolvers};
 pub use driver::AcmeDriver;
 pub use preflight::{addresses, caa_identities, check_caa};
 pub use reachability::points_to_cluster;

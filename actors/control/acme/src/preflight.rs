@@ -1,7 +1,6 @@
 //! Checks a domain's address and CAA records before an order, so that users get a clear error
 //! immediately.
 
-use super::dns_client::{self, LookupError, Resolvers};
 use super::http::{CLIENT_NAME, HttpsClient, error_chain};
 use bytes::Bytes;
 use hickory_proto::rr::{Name, RData, RecordType};
@@ -11,6 +10,7 @@ use hyper::header::USER_AGENT;
 use jaco_acme_core::{
     CaaRecord, CaaRequest, PreflightCause, PreflightFailure, caa_names, caa_permits,
 };
+use jaco_dns_providers::{LookupError, Resolvers, dns_client};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::listeners::{check_listeners, responsive_nodes};
 use futures_util::future::join_all;
-use jaco_acme::Resolvers;
+use jaco_dns_providers::Resolvers;
 use jaco_endpoints::view::{WhyQuestion, WhyView};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::spec::TlsMode;

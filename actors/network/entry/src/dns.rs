@@ -1,6 +1,6 @@
 //! [`DnsProviders`]: performs the calls for `entry.names` with the clients of `jaco-acme`.
 
-use jaco_acme::dns::{DnsError, Publisher};
+use jaco_dns_providers::{DnsError, Publisher};
 use jaco_entry_core::{ProviderCall, RecordAction};
 use jaco_kit::task;
 use jaco_model::address_records::AddressRecords;

@@ -2,7 +2,8 @@
 
 use crate::pebble::Pebble;
 use crate::world::World;
-use jaco_acme::{AccountBinding, Config, Resolvers};
+use jaco_acme::{AccountBinding, Config};
+use jaco_dns_providers::Resolvers;
 use jaco_kit::Clock;
 use jaco_lab::PebbleOptions;
 use jaco_model::spec::{Challenge, SecretText};

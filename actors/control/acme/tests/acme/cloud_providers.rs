@@ -2,8 +2,7 @@
 
 use crate::hooks::serve;
 use crate::rfc2136::block_on;
-use jaco_acme::Resolvers;
-use jaco_acme::dns::{DnsError, Publisher, PublisherContext};
+use jaco_dns_providers::{DnsError, Publisher, PublisherContext, Resolvers};
 use jaco_kit::Clock;
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};
 use serde_json::{Value, json};

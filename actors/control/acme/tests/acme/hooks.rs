@@ -1,8 +1,7 @@
 //! Tests of the exec and webhook DNS providers.
 
 use crate::rfc2136::block_on;
-use jaco_acme::Resolvers;
-use jaco_acme::dns::{DnsError, Propagation, Publisher, PublisherContext};
+use jaco_dns_providers::{DnsError, Propagation, Publisher, PublisherContext, Resolvers};
 use jaco_kit::Clock;
 use jaco_lab::{MockDns, loopback, until};
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};

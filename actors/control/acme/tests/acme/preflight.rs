@@ -2,8 +2,9 @@
 
 use crate::pebble::Pebble;
 use crate::rfc2136::block_on;
-use jaco_acme::{Resolvers, addresses, caa_identities, check_caa};
+use jaco_acme::{addresses, caa_identities, check_caa};
 use jaco_acme_core::{CaaRequest, PreflightCause, PreflightFailure};
+use jaco_dns_providers::Resolvers;
 use jaco_lab::{MockDns, PebbleOptions, loopback};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};

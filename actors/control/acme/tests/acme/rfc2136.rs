@@ -1,8 +1,7 @@
 //! Tests of the RFC 2136 provider and the propagation check against a real name server.
 
 use crate::knot::{KEY, KEY_NAME, Knot, OTHER_KEY, ZONE};
-use jaco_acme::Resolvers;
-use jaco_acme::dns::{DnsError, Propagation, Publisher, PublisherContext};
+use jaco_dns_providers::{DnsError, Propagation, Publisher, PublisherContext, Resolvers};
 use jaco_kit::Clock;
 use jaco_lab::loopback;
 use jaco_model::name::challenge_name;

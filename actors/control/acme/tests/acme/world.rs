@@ -3,8 +3,9 @@
 use crate::mock_ca::MockCa;
 use crate::node::{Providers, deployment, init, serve};
 use crate::pebble::Pebble;
-use jaco_acme::{AcmeDriver, Config, Resolvers};
+use jaco_acme::{AcmeDriver, Config};
 use jaco_acme_core::{AcmeCore, Call, CallFailure, CallResponse, Effect, Input, Settings};
+use jaco_dns_providers::Resolvers;
 use jaco_kit::Clock;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::command::{AcmeChange, Command};

@@ -1,6 +1,7 @@
 //! Hosts as network namespaces, each with a driver.
 
-use jaco_acme::{Config, Resolvers};
+use jaco_acme::Config;
+use jaco_dns_providers::Resolvers;
 use jaco_entry::{DnsProviders, EntryDriver};
 use jaco_entry_core::{Binding, Effect, HostNetwork, Input, Interface, Packet};
 use jaco_kit::Clock;

@@ -2,7 +2,7 @@
 
 use super::{WWW, change, foreign, plain, read, request_line};
 use crate::cloud_providers::{Response, TOKEN, publisher_of_mock};
-use jaco_acme::dns::Publisher;
+use jaco_dns_providers::Publisher;
 use jaco_model::spec::DnsMethod;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};

@@ -3,7 +3,7 @@
 use super::{WILDCARD, WWW, change, foreign, plain, read};
 use crate::knot::{KEY, Knot, OTHER_KEY};
 use crate::rfc2136::{publisher, rfc2136_provider};
-use jaco_acme::dns::Publisher;
+use jaco_dns_providers::Publisher;
 use jaco_model::spec::TsigAlgorithm;
 
 const TYPES: &str = "A, AAAA";

@@ -4,7 +4,7 @@ mod cloudflare;
 mod knot;
 mod route53;
 
-use jaco_acme::dns::{DnsError, Publisher};
+use jaco_dns_providers::{DnsError, Publisher};
 use jaco_model::address_records::AddressRecords;
 use percent_encoding::percent_decode_str;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,8 +77,8 @@ async fn only_the_records_that_were_read_are_changed(publisher: &Publisher) {
 #[tokio::test]
 async fn a_program_is_not_asked_for_addresses() {
     let dir = tempfile::tempdir().unwrap();
-    let context = jaco_acme::dns::PublisherContext {
-        resolvers: jaco_acme::Resolvers::Listed(Vec::new()),
+    let context = jaco_dns_providers::PublisherContext {
+        resolvers: jaco_dns_providers::Resolvers::Listed(Vec::new()),
         roots: None,
         api_origin: None,
         clock: jaco_kit::Clock::new(),

@@ -5,7 +5,7 @@ use base64::alphabet::STANDARD;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 
 /// Decodes text with or without padding. Returns `None` if it is not base64.
-pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
+pub fn decode(text: &str) -> Option<Vec<u8>> {
     // Padding and the unused bits of the last digit are ignored.
     let digits = text.trim_end_matches('=').replace('-', "+").replace('_', "/");
     let config = NO_PAD.with_decode_allow_trailing_bits(true);

@@ -2,9 +2,9 @@
 //! requests. It creates before it deletes.
 
 use super::{Cloudflare, items, text};
-use crate::dns::addresses::{ensure_unchanged, family};
-use crate::dns::api_client::encode;
-use crate::dns::{DnsError, TTL};
+use crate::publisher::addresses::{ensure_unchanged, family};
+use crate::publisher::api_client::encode;
+use crate::publisher::{DnsError, TTL};
 use hyper::Method;
 use jaco_model::address_records::AddressRecords;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ const AUTOMATIC_TTL: u32 = 1;
 const PAGES_MAX: u64 = 20;
 
 impl Cloudflare {
-    pub(in crate::dns) async fn read_addresses(
+    pub(in crate::publisher) async fn read_addresses(
         &self,
         name: &str,
     ) -> Result<AddressRecords, DnsError> {
@@ -25,7 +25,7 @@ impl Cloudflare {
         Ok(summary(&self.list(&path, name).await?))
     }
 
-    pub(in crate::dns) async fn change_addresses(
+    pub(in crate::publisher) async fn change_addresses(
         &self,
         name: &str,
         from: &BTreeSet<IpAddr>,

@@ -1,13 +1,13 @@
 //! DNS provider that sends one POST per change to a user's webhook. Any 2xx status is a success.
 
 use super::{Action, DnsError, TTL};
-use crate::http::{CLIENT_NAME, HttpsClient, client, error_chain};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Body;
 use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method, Request, Uri};
-use jaco_https::read_headers;
+use jaco_https::{CLIENT_NAME, HttpsClient, client, read_headers};
+use jaco_kit::error_chain;
 use jaco_model::spec::SecretText;
 use std::path::Path;
 use std::time::Duration;

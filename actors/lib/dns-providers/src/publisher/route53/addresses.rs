@@ -2,9 +2,9 @@
 //! read and creates the new ones.
 
 use super::{CHANGE_LOCK, Route53, change, create, element, elements, is_named, request_body};
-use crate::dns::addresses::{FAMILIES, ensure_unchanged, of_family};
-use crate::dns::api_client::encode;
-use crate::dns::{DnsError, TTL};
+use crate::publisher::addresses::{FAMILIES, ensure_unchanged, of_family};
+use crate::publisher::api_client::encode;
+use crate::publisher::{DnsError, TTL};
 use hyper::Method;
 use jaco_model::address_records::AddressRecords;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use std::net::IpAddr;
 const PAGES_MAX: usize = 20;
 
 impl Route53 {
-    pub(in crate::dns) async fn read_addresses(
+    pub(in crate::publisher) async fn read_addresses(
         &self,
         name: &str,
     ) -> Result<AddressRecords, DnsError> {
@@ -23,7 +23,7 @@ impl Route53 {
         Ok(summary(&self.address_sets(&path, name).await?))
     }
 
-    pub(in crate::dns) async fn change_addresses(
+    pub(in crate::publisher) async fn change_addresses(
         &self,
         name: &str,
         from: &BTreeSet<IpAddr>,

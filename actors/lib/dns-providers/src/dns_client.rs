@@ -54,11 +54,7 @@ impl Resolvers {
     }
 
     /// Tries the resolvers in order and returns the first answer.
-    pub(super) async fn query(
-        &self,
-        name: &Name,
-        kind: RecordType,
-    ) -> Result<Message, LookupError> {
+    pub async fn query(&self, name: &Name, kind: RecordType) -> Result<Message, LookupError> {
         let mut failure = LookupError::NoServer;
         for server in self.servers() {
             match query(server, name, kind, true).await {
@@ -133,7 +129,7 @@ pub enum LookupError {
 }
 
 /// Parses a fully qualified name and converts it to lower case.
-pub(super) fn name(text: &str) -> Result<Name, LookupError> {
+pub fn name(text: &str) -> Result<Name, LookupError> {
     let mut name = Name::from_ascii(text).map_err(|_| LookupError::InvalidName(text.to_owned()))?;
     name.set_fqdn(true);
     Ok(name.to_lowercase())

@@ -2,9 +2,9 @@
 //! atomically and only if its prerequisites hold (RFC 2136 §2.4).
 
 use super::Rfc2136;
-use crate::dns::addresses::{FAMILIES, changed_meanwhile, of_family};
-use crate::dns::{DnsError, TTL};
 use crate::dns_client::{self, Resolvers};
+use crate::publisher::addresses::{FAMILIES, changed_meanwhile, of_family};
+use crate::publisher::{DnsError, TTL};
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use jaco_model::address_records::AddressRecords;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 impl Rfc2136 {
-    pub(in crate::dns) async fn read_addresses(
+    pub(in crate::publisher) async fn read_addresses(
         &self,
         resolvers: &Resolvers,
         name: &Name,
@@ -50,7 +50,7 @@ impl Rfc2136 {
         Ok(answer.metadata.response_code == ResponseCode::NoError)
     }
 
-    pub(in crate::dns) async fn change_addresses(
+    pub(in crate::publisher) async fn change_addresses(
         &self,
         resolvers: &Resolvers,
         name: &Name,

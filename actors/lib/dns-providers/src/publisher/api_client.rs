@@ -1,11 +1,12 @@
 //! HTTPS client for the APIs of DNS providers. It redacts credentials from errors.
 
 use super::{DnsError, PublisherContext};
-use crate::http::{CLIENT_NAME, HttpsClient, client, error_chain};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::USER_AGENT;
 use hyper::http::request::Builder;
 use hyper::{Method, Request, StatusCode};
+use jaco_https::{CLIENT_NAME, HttpsClient, client};
+use jaco_kit::error_chain;
 use jaco_model::spec::SecretText;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::time::Duration;
