@@ -81,6 +81,15 @@ impl AcmeSetup {
     }
 }
 
+/// Returns the DNS providers for the entry's names, which are those of ACME.
+pub(crate) fn entry_providers(acme: &jaco_acme::Config) -> jaco_entry::DnsProviders {
+    jaco_entry::DnsProviders {
+        providers: acme.providers.clone(),
+        unopened: acme.unopened.clone(),
+        context: acme.publisher_context(),
+    }
+}
+
 /// Loads the external account binding. An unreadable key fails only when it is used.
 fn binding(configured: &AccountBinding) -> Option<jaco_acme::AccountBinding> {
     let key = files::binding_key(configured)?

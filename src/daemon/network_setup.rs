@@ -67,7 +67,7 @@ impl NetworkSetup<'_> {
     }
 
     fn entry(&self, acme: &jaco_acme::Config) -> jaco_entry_core::Settings {
-        let dns = jaco_entry::DnsProviders(acme.clone());
+        let dns = crate::acme_setup::entry_providers(acme);
         let driver = jaco_entry::EntryDriver::spawn(dns, self.hub.mailboxes().entry.sender());
         self.hub.update_drivers(|drivers| drivers.entry = started("entry", driver));
         entry_settings(self.config)

@@ -48,7 +48,7 @@ impl Hub {
                 driver.configure(setup.driver.clone());
             }
             if let Some(driver) = &drivers.entry {
-                driver.configure(jaco_entry::DnsProviders(setup.driver.clone()));
+                driver.configure(crate::acme_setup::entry_providers(&setup.driver));
             }
         });
         let mailboxes = self.mailboxes();

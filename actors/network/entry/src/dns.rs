@@ -1,10 +1,12 @@
-//! [`DnsProviders`]: performs the calls for `entry.names` with the clients of `jaco-acme`.
+//! [`DnsProviders`]: performs the calls for `entry.names` with `jaco-dns-providers`.
 
-use jaco_dns_providers::{DnsError, Publisher};
+use jaco_dns_providers::{DnsError, Publisher, PublisherContext};
 use jaco_entry_core::{ProviderCall, RecordAction};
 use jaco_kit::task;
 use jaco_model::address_records::AddressRecords;
 use jaco_model::entity::SecretKey;
+use jaco_model::spec::{DnsProvider, SecretText};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Timeout of one call, including all of its requests.
@@ -12,7 +14,13 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The providers in `acme_dns`.
 #[derive(Debug)]
-pub struct DnsProviders(pub jaco_acme::Config);
+pub struct DnsProviders {
+    /// The providers by name, each with the value of its secret.
+    pub providers: BTreeMap<String, (DnsProvider, Option<SecretText>)>,
+    /// The error for each secret setting that this node cannot open, by key.
+    pub unopened: BTreeMap<String, String>,
+    pub context: PublisherContext,
+}
 
 impl DnsProviders {
     /// Returns the records that the name has after the call. A call that hangs or panics fails.
@@ -47,10 +55,12 @@ impl DnsProviders {
 
     /// Each call gets a new client, so that a retry cannot meet the connection that has failed.
     async fn publisher(&self, name: &str) -> Result<Publisher, DnsError> {
-        self.0.check_opened(SecretKey::Provider(name)).map_err(DnsError::Settings)?;
+        if let Some(error) = self.unopened.get(&SecretKey::Provider(name).to_string()) {
+            return Err(DnsError::Settings(error.clone()));
+        }
         let unknown = || DnsError::Settings(format!("acme_dns has no provider {name}"));
-        let (provider, secret) = self.0.providers.get(name).ok_or_else(unknown)?.clone();
-        let context = self.0.publisher_context();
+        let (provider, secret) = self.providers.get(name).ok_or_else(unknown)?.clone();
+        let context = self.context.clone();
         // It reads the trust store, which must not delay the renewals of the address.
         task::blocking(move || Publisher::new(&provider, secret.as_ref(), &context)).await
     }

@@ -1,11 +1,11 @@
 //! Hosts as network namespaces, each with a driver.
 
-use jaco_acme::Config;
-use jaco_dns_providers::Resolvers;
+use jaco_dns_providers::{PublisherContext, Resolvers};
 use jaco_entry::{DnsProviders, EntryDriver};
 use jaco_entry_core::{Binding, Effect, HostNetwork, Input, Interface, Packet};
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -94,7 +94,9 @@ impl Host {
     pub(crate) fn start(&self) -> Daemon {
         let (sender, inputs) = channel();
         let resolvers = Resolvers::Listed(Vec::new());
-        let dns = DnsProviders(Config { resolvers, ..Config::new(Clock::new()) });
+        let context =
+            PublisherContext { resolvers, roots: None, api_origin: None, clock: Clock::new() };
+        let dns = DnsProviders { providers: BTreeMap::new(), unopened: BTreeMap::new(), context };
         let driver = self.run(move || EntryDriver::spawn(dns, move |input| _ = sender.send(input)));
         let Input::HostChanged(network) = inputs.recv_timeout(TIMEOUT).unwrap() else {
             panic!("the first message is not the host's network")
