@@ -158,7 +158,7 @@ async fn serve(
     let stop = options.stop.take();
     let cluster =
         super::api_backend::cluster(cluster, content.clone(), &host, options.file.clone());
-    channels.follows.set(jaco_follow::Driver::new(cluster.clone(), content.volumes.clone()));
+    channels.follows.set(jaco_follow::Driver::new(cluster.clone(), content.volumes.agents()));
     let settings = host.node_dir().settings();
     let mut daemon = Daemon {
         host,

@@ -1,11 +1,11 @@
 //! Runs one check in an agent, which has nothing of the host but its socket and the pack.
 
+use jaco_agents::{AgentFile, Agents};
 use jaco_api::{Cluster, serve_follow_agent};
 use jaco_endpoints::follow_agent::{PACK, SOCKET, VERB, WORK};
 use jaco_model::command::{FollowCheck, FollowFinding};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_runtime::{AgentEnd, AgentPlan};
-use jaco_volumes::{AgentFile, Volumes};
 use std::sync::Arc;
 
 const CHECK_TIMEOUT: Millis = Millis::secs(10 * 60);
@@ -13,16 +13,16 @@ const CHECK_TIMEOUT: Millis = Millis::secs(10 * 60);
 /// Returns `None` if the commit was applied. Dropping the future removes the agent.
 pub(crate) async fn run(
     cluster: Cluster,
-    volumes: Volumes,
+    agents: Agents,
     pack: Arc<AgentFile>,
     check: FollowCheck,
 ) -> Result<Option<FollowFinding>, Fault> {
-    let socket = volumes.new_agent_file()?;
+    let socket = agents.files().new_file()?;
     let listener = socket.listen()?.into_std().map_err(|error| {
         Fault::new(ErrorCode::Internal, format!("cannot use the agent's socket: {error}"))
     })?;
     let files = [(&socket, SOCKET), (&*pack, PACK)];
-    let mut container = volumes.start_confined_agent(socket.name(), VERB, &files, WORK).await?;
+    let mut container = agents.start_confined(socket.name(), VERB, &files, WORK).await?;
     tokio::select! {
         // An agent exits right after it has sent its result.
         biased;

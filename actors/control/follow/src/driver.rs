@@ -1,6 +1,7 @@
 //! [`Driver`]: performs the effects of the follow core.
 
 use crate::{agent, remote};
+use jaco_agents::{AgentFile, Agents};
 use jaco_api::Cluster;
 use jaco_follow_core::{Effect, Input};
 use jaco_kit::{Mailbox, task};
@@ -9,7 +10,6 @@ use jaco_model::command::{FollowCheck, FollowFinding};
 use jaco_model::entity::FollowSource;
 use jaco_model::{ErrorCode, Fault};
 use jaco_views::FollowPolls;
-use jaco_volumes::{AgentFile, Volumes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::AbortHandle;
@@ -18,17 +18,17 @@ use tokio::task::AbortHandle;
 #[derive(Debug)]
 pub struct Driver {
     cluster: Cluster,
-    volumes: Volumes,
+    agents: Agents,
     tasks: BTreeMap<OpId, AbortHandle>,
     packs: BTreeMap<OpId, Arc<AgentFile>>,
     polls: FollowPolls,
 }
 
 impl Driver {
-    pub fn new(cluster: Cluster, volumes: Volumes) -> Driver {
+    pub fn new(cluster: Cluster, agents: Agents) -> Driver {
         Driver {
             cluster,
-            volumes,
+            agents,
             tasks: BTreeMap::new(),
             packs: BTreeMap::new(),
             polls: FollowPolls::new(),
@@ -64,7 +64,7 @@ impl Driver {
 
     fn fetch(&mut self, op: OpId, source: FollowSource, core: Mailbox<Input>) {
         let reply = move |head| core.send(Input::Answered { op, head });
-        match self.volumes.new_agent_file().map(Arc::new) {
+        match self.agents.files().new_file().map(Arc::new) {
             Ok(pack) => {
                 self.packs.insert(op, pack.clone());
                 self.start(op, remote::fetch(self.cluster.clone(), source, pack), reply);
@@ -84,7 +84,7 @@ impl Driver {
         let Some(pack) = self.packs.get(&pack).cloned() else {
             return reply(Err(Fault::new(ErrorCode::Internal, "the pack of the commit is gone")));
         };
-        self.start(op, agent::run(self.cluster.clone(), self.volumes.clone(), pack, check), reply);
+        self.start(op, agent::run(self.cluster.clone(), self.agents.clone(), pack, check), reply);
     }
 
     fn start<T: Send + 'static>(
@@ -93,10 +93,10 @@ impl Driver {
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,
         reply: impl FnOnce(Result<T, Fault>) + Send + 'static,
     ) {
-        let volumes = self.volumes.clone();
+        let agents = self.agents.clone();
         let work = Box::pin(work);
         let task = tokio::spawn(task::operation(async move {
-            reply(volumes.run_on_worker(work).await);
+            reply(agents.worker().run(work).await);
         }));
         self.tasks.retain(|_, task| !task.is_finished());
         self.tasks.insert(op, task.abort_handle());

@@ -1,11 +1,11 @@
 //! Reaches the git server of a follow.
 
+use jaco_agents::AgentFile;
 use jaco_api::Cluster;
 use jaco_endpoints::view::{BranchView, FollowRequest};
 use jaco_git::{Head, Limits, Remote};
 use jaco_model::Fault;
 use jaco_model::entity::FollowSource;
-use jaco_volumes::AgentFile;
 use std::sync::Arc;
 
 /// Asks for the head of a branch that is not followed yet.

@@ -6,13 +6,13 @@ mod socket;
 
 pub(crate) use connection::Connection;
 pub(crate) use mounts::Mounts;
-pub use socket::AgentFile;
-pub(crate) use socket::{Socket, Sockets};
+pub(crate) use socket::Socket;
 
-use crate::volumes::{Volumes, engine_fault};
+use crate::volumes::Volumes;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use jaco_agents::engine_fault;
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_runtime::{AgentContainer, AgentEnd, AgentPlan, AgentWeight};
 use jaco_targets::Store;
@@ -80,12 +80,12 @@ impl IdleAgent {
     ) -> Result<IdleAgent, Fault> {
         let failure = failure_code(task);
         let engine = volumes.engine().await?;
-        let socket = volumes.sockets.listen()?;
+        let socket = Socket::listen(volumes.agents.files())?;
         let mut all_mounts = mounts.clone();
         all_mounts.socket(socket.path(), SOCKET);
         let plan = AgentPlan {
             name: socket.name().to_owned(),
-            owner: volumes.sockets.owner().to_owned(),
+            owner: volumes.agents.files().owner().to_owned(),
             arguments: vec![VERB.to_owned(), SOCKET.to_owned()],
             mounts: all_mounts.into_list(),
             may_write: may_write(task),

@@ -12,7 +12,8 @@ pub(crate) use neighbours::{Replaced, check_alone, check_name_alone};
 pub(crate) use whole::report_misjudged;
 
 use crate::agent::{Agent, IdleAgent, Mounts};
-use crate::volumes::{Volumes, engine_fault};
+use crate::volumes::Volumes;
+use jaco_agents::engine_fault;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{CopyKey, Marker, Part, PartKind, Role, VolumeCopy};

@@ -158,8 +158,8 @@ fn unavailable(cause: &str) -> Fault {
 mod tests {
     use super::*;
     use crate::agent::{Connection, split};
-    use crate::worker::Worker;
     use futures_util::future::join_all;
+    use jaco_agents::Worker;
 
     /// Returns a store whose server has an agent that serves `directory`.
     fn served(directory: &std::path::Path) -> Arc<dyn Store> {

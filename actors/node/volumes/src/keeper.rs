@@ -1,7 +1,7 @@
 //! Keeps this node's keeper in step with the state and the engine.
 
-use crate::notes::create_private;
 use crate::volumes::Volumes;
+use jaco_agents::create_private;
 use jaco_model::level;
 use jaco_runtime::{EngineFault, recorded_volumes};
 use std::collections::BTreeSet;

@@ -11,7 +11,6 @@
 //! keeper                   the container that protects volumes from a prune
 //! reading, add_target      the requests of the API
 //! agent                    the container that touches the files
-//! other_agents             the same for work that is not about volumes
 //! target, directory        the files of a backup target
 //! pacing                   the limit of the traffic between nodes
 //! ```
@@ -28,7 +27,6 @@ mod dispatch;
 mod keeper;
 mod moves;
 mod notes;
-mod other_agents;
 mod pacing;
 mod parts;
 mod promote;
@@ -43,9 +41,7 @@ mod standbys;
 mod target;
 mod turns;
 mod volumes;
-mod worker;
 
-pub use agent::AgentFile;
 pub use moves::{MeasuredPart, MoveProgress, Room, Survey};
 pub use standbys::StandbyStatus;
 pub use volumes::{Member, Volumes};

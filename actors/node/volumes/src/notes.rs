@@ -1,11 +1,11 @@
 //! Small files in the data directory, which tell a restarted daemon what its predecessor had begun.
 
+use jaco_agents::{create_private, unusable};
 use jaco_kit::task;
 use jaco_model::{ErrorCode, Fault};
 use serde::de::DeserializeOwned;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 /// A directory of notes, which is created with the first one.
@@ -114,17 +114,6 @@ fn damaged(file: &Path) -> Fault {
     let file = file.display();
     let message = format!("{file} is damaged; remove that file to go on without its check");
     Fault::new(ErrorCode::StorageFailed, message)
-}
-
-/// Creates a directory and those above it, for this user alone.
-pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(directory)
-}
-
-pub(crate) fn unusable(directory: &Path, error: &io::Error) -> Fault {
-    let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-    let code = if is_full { ErrorCode::NoSpace } else { ErrorCode::StorageFailed };
-    Fault::new(code, format!("cannot write to {}: {error}", directory.display()))
 }
 
 #[cfg(test)]

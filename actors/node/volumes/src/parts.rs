@@ -2,7 +2,7 @@
 
 use crate::copies::look_up;
 use crate::purpose::Purpose;
-use crate::volumes::engine_fault;
+use jaco_agents::engine_fault;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Role, Slot};
 use jaco_model::spec::{MountKind, ServiceSpec};

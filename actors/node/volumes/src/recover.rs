@@ -1,8 +1,9 @@
 //! Cleans up after a daemon that was killed: its agents, and the `after` hooks that it owed.
 
 use crate::backup::pay_owed_hooks;
-use crate::volumes::{Volumes, engine_fault};
+use crate::volumes::Volumes;
 use crate::{moves, standbys};
+use jaco_agents::engine_fault;
 use jaco_model::Fault;
 use std::collections::BTreeSet;
 
@@ -11,8 +12,8 @@ pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
         return Ok(());
     }
     let engine = volumes.engine().await?;
-    let removed = engine.remove_other_agents(Some(volumes.sockets.owner())).await;
-    volumes.sockets.remove_others();
+    let removed = engine.remove_other_agents(Some(volumes.agents.files().owner())).await;
+    volumes.agents.files().remove_others();
     pay_owed_hooks(volumes).await;
     let needed = BTreeSet::from_iter(volumes.state().data_groups.keys().map(ToString::to_string));
     let is_needed = |owner: &str| {

@@ -1,30 +1,27 @@
 //! [`Volumes`], and the part of the daemon that it needs.
 
 use crate::add_target::ProbeTarget;
-use crate::agent::Sockets;
 use crate::capture::HoldLocks;
 use crate::directory::ServeDirectory;
 use crate::moves::{self, Moves};
 use crate::notes::Notes;
 use crate::reading::READERS_MAX;
 use crate::standbys::{self, Standbys};
-use crate::worker::Worker;
+use jaco_agents::{Agents, Worker, engine_fault};
 use jaco_content::Cluster;
 use jaco_model::entity::GroupKey;
 use jaco_model::spec::IdShift;
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{Fault, WallMs};
 use jaco_peers::rpc::Handlers;
-use jaco_runtime::{DriverHandle, Engine, EngineFault, engine_unavailable};
+use jaco_runtime::{DriverHandle, Engine};
 use jaco_state::{State, host_of};
 use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-/// The wait for the engine, which may start after the daemon.
-const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time in which the backups of a daemon that stops can end their pauses and run their hooks.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -40,11 +37,11 @@ pub trait Member: Cluster {
 pub struct Volumes {
     pub(crate) cluster: Arc<dyn Member>,
     pub(crate) content: Arc<jaco_content::Store>,
-    driver: Arc<OnceLock<DriverHandle>>,
+    pub(crate) agents: Agents,
+    /// The thread of `agents`.
     pub(crate) worker: Worker,
     /// Has the sockets and the notes. It is absent on a node that has never run an agent.
     pub(crate) directory: Arc<Path>,
-    pub(crate) sockets: Arc<Sockets>,
     pub(crate) readers: Arc<Semaphore>,
     /// The `after` hooks that are owed, by group.
     pub(crate) owed_hooks: Notes,
@@ -73,12 +70,12 @@ impl Volumes {
         data_dir: &Path,
     ) -> Volumes {
         let directory = data_dir.join("agents");
+        let agents = Agents::new(driver, directory.join("sockets"));
         Volumes {
             cluster: Arc::new(cluster),
             content,
-            driver,
-            worker: Worker::default(),
-            sockets: Arc::new(Sockets::new(directory.join("sockets"))),
+            worker: agents.worker().clone(),
+            agents,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             owed_hooks: Notes(directory.join("owed-hooks")),
             own_copies: Notes(directory.join("own-copies")),
@@ -92,6 +89,11 @@ impl Volumes {
             directory: directory.into(),
             is_closing: watch::Sender::new(false),
         }
+    }
+
+    /// Returns the agents for other work, whose leftovers are removed with those of volumes.
+    pub fn agents(&self) -> Agents {
+        self.agents.clone()
     }
 
     /// Adds the handlers of the calls about targets, moves and standbys.
@@ -129,25 +131,17 @@ impl Volumes {
     }
 
     pub(crate) fn driver(&self) -> Result<&DriverHandle, Fault> {
-        self.driver.get().ok_or_else(engine_unavailable)
+        self.agents.driver()
     }
 
     pub(crate) async fn engine(&self) -> Result<Engine, Fault> {
-        let connected = async {
-            loop {
-                match self.driver.get().and_then(DriverHandle::engine) {
-                    Some(engine) => return engine,
-                    None => sleep(Duration::from_millis(250)).await,
-                }
-            }
-        };
-        timeout(ENGINE_TIMEOUT, connected).await.map_err(|_| engine_unavailable())
+        self.agents.engine().await
     }
 }
 
 impl fmt::Debug for Volumes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Volumes").field("sockets", &self.sockets).finish_non_exhaustive()
+        f.debug_struct("Volumes").field("agents", &self.agents).finish_non_exhaustive()
     }
 }
 
@@ -168,28 +162,4 @@ pub(crate) async fn id_shift(
 
 pub(crate) fn cluster_id(state: &State) -> String {
     state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string()).unwrap_or_default()
-}
-
-pub(crate) fn engine_fault(fault: EngineFault) -> Fault {
-    let code = fault.code_or(ErrorCode::DockerError);
-    let EngineFault { op, reason, .. } = fault;
-    Fault::new(code, format!("{op}: {reason}")).with_engine_operation(op)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_engine_without_room_gives_no_space() {
-        for (cause, expected) in [
-            ("no space left on device", ErrorCode::NoSpace),
-            ("Disk quota exceeded", ErrorCode::NoSpace),
-            ("permission denied", ErrorCode::DockerError),
-        ] {
-            let reason = format!("mkdir /var/lib/docker/x: {cause}");
-            let fault = engine_fault(EngineFault { op: "create", reason, retry: true });
-            assert_eq!(fault.code, expected, "{cause}");
-        }
-    }
 }

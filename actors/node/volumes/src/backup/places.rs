@@ -2,7 +2,7 @@
 
 use crate::agent::Mounts;
 use crate::parts::{Found, subpath_of};
-use crate::volumes::engine_fault;
+use jaco_agents::engine_fault;
 use jaco_model::Fault;
 use jaco_model::entity::{GroupKey, PartKind};
 use jaco_model::spec::{Mount, MountKind, ServiceSpec};

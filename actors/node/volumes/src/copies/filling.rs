@@ -3,7 +3,8 @@
 use super::{HostDirectory, exists, has_volume, note_as_own, whole};
 use crate::agent::Mounts;
 use crate::purpose::Purpose;
-use crate::volumes::{Volumes, engine_fault};
+use crate::volumes::Volumes;
+use jaco_agents::engine_fault;
 use jaco_model::Fault;
 use jaco_model::entity::{CopyKey, VolumeCopy, numbered_copy};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};

@@ -3,7 +3,7 @@
 use crate::agent::Mounts;
 use crate::notes::unreadable;
 use crate::purpose::Purpose;
-use crate::volumes::engine_fault;
+use jaco_agents::engine_fault;
 use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, PathContent, path_content};

@@ -3,7 +3,8 @@
 
 use super::look_up;
 use crate::purpose::Purpose;
-use crate::volumes::{cluster_id, engine_fault};
+use crate::volumes::cluster_id;
+use jaco_agents::engine_fault;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{DataOperation, GroupKey};
 use jaco_model::{ErrorCode, Fault, NodeId};

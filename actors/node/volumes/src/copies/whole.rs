@@ -5,7 +5,8 @@
 
 use super::{HostDirectory, has_volume, look_up};
 use crate::dispatch::repeat;
-use crate::volumes::{Volumes, engine_fault};
+use crate::volumes::Volumes;
+use jaco_agents::engine_fault;
 use jaco_model::command::{DataReport, FoundCopy};
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, NodeId, level};

@@ -4,7 +4,8 @@
 
 use crate::agent::Mounts;
 use crate::dispatch::repeat;
-use crate::volumes::{Volumes, engine_fault};
+use crate::volumes::Volumes;
+use jaco_agents::engine_fault;
 use jaco_model::Fault;
 use jaco_model::entity::DataOperation;
 use jaco_runtime::{AgentSource, Engine, guarded_options};

@@ -1,10 +1,10 @@
 //! The thread on which the data of backups and moves flows, so that it never delays raft or the probes.
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use jaco_kit::{Branch, task};
 use jaco_model::{ErrorCode, Fault};
-use jaco_peers::rpc::Items;
 use std::fmt::Display;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -15,11 +15,11 @@ const QUEUED_ITEMS: usize = 4;
 
 /// An event loop that starts at its first use. A node without such work never has it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Worker(Arc<OnceCell<Handle>>);
+pub struct Worker(Arc<OnceCell<Handle>>);
 
 impl Worker {
     /// Runs `work` until it ends or the returned future is dropped. A panic becomes an error.
-    pub(crate) async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,
     ) -> Result<T, Fault> {
@@ -27,7 +27,10 @@ impl Worker {
     }
 
     /// Returns the items that `produce` sends, and then its error. It starts at the first read.
-    pub(crate) fn stream<T, F>(&self, produce: impl FnOnce(mpsc::Sender<T>) -> F) -> Items<T>
+    pub fn stream<T, F>(
+        &self,
+        produce: impl FnOnce(mpsc::Sender<T>) -> F,
+    ) -> BoxStream<'static, Result<T, Fault>>
     where
         T: Send + 'static,
         F: Future<Output = Result<(), Fault>> + Send + 'static,
