@@ -5,10 +5,10 @@
 
 mod link;
 
-use crate::backend::{
+use crate::server::backend::{
     Backend, BoxFuture, ByteStream, DataSizes, Membership, PeerReachability, StandbyReading,
 };
-use crate::cluster_handle::{Cluster, NodeConfig};
+use crate::server::cluster_handle::{Cluster, NodeConfig};
 use jaco_content::Store;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, BranchView, FollowRequest, InitView, JoinRequest,

@@ -39,10 +39,10 @@ mod volume_backups;
 mod watching;
 mod work;
 
-use crate::caller::Caller;
-use crate::context::Api;
-use crate::dispatch::Router;
-use crate::response::unknown_endpoint;
+use crate::access::caller::Caller;
+use crate::server::context::Api;
+use crate::server::dispatch::Router;
+use crate::server::response::unknown_endpoint;
 use crate::testing::TestDaemon;
 use actix_web::body::{BoxBody, MessageBody};
 use actix_web::dev::ServiceResponse;

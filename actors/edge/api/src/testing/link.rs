@@ -1,6 +1,6 @@
 //! Connects the stores of the test daemon to its state.
 
-use crate::backend::{BoxFuture, Membership};
+use crate::server::backend::{BoxFuture, Membership};
 use jaco_fixtures as fixtures;
 use jaco_kit::Clock;
 use jaco_model::command::{Command, Envelope, Reply};

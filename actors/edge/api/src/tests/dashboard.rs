@@ -1,7 +1,7 @@
 //! Tests of the dashboard's server: the log-in, and what a cookie can do.
 
-use crate::authenticate::secret_hash;
-use crate::dashboard::add_routes;
+use crate::access::authenticate::secret_hash;
+use crate::observe::dashboard::add_routes;
 use crate::testing::TestDaemon;
 use actix_web::App;
 use actix_web::dev::{Service, ServiceResponse};
@@ -186,7 +186,8 @@ async fn the_route_has_no_ready_replica_while_the_dashboard_is_off() {
     for (enabled, ready) in [("false", 0), ("true", 1)] {
         let set = [("dashboard.enabled".to_owned(), enabled.to_owned())].into();
         daemon.commit(Command::ChangeSettings { set, remove: [].into() }).unwrap();
-        let rows = crate::ingress_routes::rows(&daemon.cluster().states.unfiltered(), None);
+        let rows =
+            crate::traffic::ingress_routes::rows(&daemon.cluster().states.unfiltered(), None);
         assert_eq!((rows[0].ready_replicas, rows[0].total_replicas), (ready, 1));
     }
 }

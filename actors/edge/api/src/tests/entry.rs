@@ -2,7 +2,7 @@
 
 use super::Server;
 use super::runs::shop;
-use crate::backend::Membership;
+use crate::server::backend::Membership;
 use jaco_endpoints::view::{
     ChangeSettingsRequest, DocumentsRequest, DrainNodeRequest, EntryState, EntryView, PlanRequest,
 };

@@ -1,7 +1,7 @@
 //! Rules that hold for all endpoints: routing and the handling of bad requests.
 
 use super::Server;
-use crate::dispatch::BODY_MAX;
+use crate::server::dispatch::BODY_MAX;
 use crate::testing::TestDaemon;
 use jaco_endpoints::{
     AddChunk, Chunk, Chunks, Endpoint, GetCluster, GetOpenApi, GetStatus, InitCluster, ListNodes,

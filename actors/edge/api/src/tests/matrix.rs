@@ -5,8 +5,8 @@ mod cases;
 mod world;
 
 use super::Server;
-use crate::caller::Caller;
-use crate::runs::command;
+use crate::access::caller::Caller;
+use crate::jobs::runs::command;
 use actix_web::test::read_body;
 use cases::{CANNOT_SUCCEED, CASES, Case, Row};
 use jaco_endpoints::*;
@@ -221,7 +221,7 @@ async fn an_error_names_no_other_deployment() {
     let owner = format!("{OTHER}/web");
     let message = format!("port 80/tcp is already published by {owner}");
     let fault = Fault::new(ErrorCode::PortConflict, message).with("port", 80).with("owner", owner);
-    let error = crate::authorize::confine_error(&token.caller.rights, fault.into());
+    let error = crate::access::authorize::confine_error(&token.caller.rights, fault.into());
     assert!(!format!("{error:?}").contains(FOREIGN), "{error:?}");
 }
 
@@ -255,7 +255,7 @@ fn commands(state: &State, name: &str) -> Vec<(Row, Command)> {
         ScheduleKey { deployment: name.into(), service: "web".into(), name: "sweep".into() };
     let image = (**state.images.values().next().unwrap()).clone();
     let group = GroupKey { deployment: name.into(), service: "web".into(), slot: Slot::Index(0) };
-    let data = crate::volume_backups::command;
+    let data = crate::data::volume_backups::command;
     vec![
         (Row::Deploy, data(DataChange::BackUp { group: group.clone() })),
         (Row::Deploy, data(DataChange::Cancel { group: group.clone() })),

@@ -1,8 +1,8 @@
 //! Readiness, and the metrics that a confined token sees.
 
 use super::Server;
-use crate::backend::Membership;
-use crate::metrics::series_of;
+use crate::observe::metrics::series_of;
+use crate::server::backend::Membership;
 use jaco_endpoints::GetReadiness;
 use jaco_model::{ErrorCode, Fault};
 

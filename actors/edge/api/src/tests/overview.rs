@@ -1,7 +1,7 @@
 //! The overview, and the changes between revisions.
 
 use super::{Lines, Server, volume_backups};
-use crate::backend::Membership;
+use crate::server::backend::Membership;
 use crate::testing::TestDaemon;
 use jaco_endpoints::view::{
     ApplyRequest, DocumentsRequest, NodeCondition, OperationKind, OperationPhase, OverviewGroup,

@@ -5,8 +5,8 @@ use super::moves::{
 };
 use super::volume_backups::{report, start};
 use super::{Server, runs};
-use crate::backend::{Membership, StandbyReading};
-use crate::stream::POLL_EVERY;
+use crate::server::backend::{Membership, StandbyReading};
+use crate::server::stream::POLL_EVERY;
 use crate::testing::TestDaemon;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;

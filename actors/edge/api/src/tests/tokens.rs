@@ -1,10 +1,10 @@
 //! Tests of issuing tokens, and of authenticating with them.
 
 use super::Server;
-use crate::authenticate::Authenticator;
-use crate::backend::Membership;
-use crate::caller::Caller;
-use crate::dispatch::Router;
+use crate::access::authenticate::Authenticator;
+use crate::access::caller::Caller;
+use crate::server::backend::Membership;
+use crate::server::dispatch::Router;
 use crate::testing::TestDaemon;
 use actix_web::App;
 use actix_web::dev::ServiceResponse;

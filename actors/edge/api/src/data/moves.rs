@@ -1,0 +1,166 @@
+//! Handlers that preview and start the move of a data group. [`jaco_api_core::moves`] decides.
+//!
+//! | file | job |
+//! |---|---|
+//! | `drain` | the moves of a drain, and the sizes in the refusal of a drain without them |
+//! | `view` | the details of a move that has begun |
+
+pub(crate) mod drain;
+pub(crate) mod view;
+
+use crate::access::caller::Caller;
+use crate::cluster::nodes::find_node;
+use crate::data::volume_backups::{command, groups, operations};
+use crate::deploy::files::collect_writes;
+use crate::server::backend::DataSizes;
+use crate::server::context::{Api, Handle};
+use crate::server::request::RequestContext;
+use crate::server::response::ApiResult;
+use jaco_api_core::moves::{self, Intent, Measurement, Request};
+use jaco_api_core::work::Impact;
+use jaco_endpoints::view::{MovePlanView, MoveRequest, OperationView};
+use jaco_endpoints::{MoveService, PlanMove};
+use jaco_model::command::{Command, DataChange};
+use jaco_model::entity::{DataOperation, MoveOptions, Node};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::{DataGroup, State};
+use std::slice;
+use std::sync::Arc;
+
+impl Handle for PlanMove {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<MovePlanView> {
+        let wanted = Wanted::find(&api, &self.name, &self.body).await?;
+        let Wanted { state, group, .. } = &wanted;
+        match wanted.intent() {
+            Intent::Stay(node) => Ok(moves::outline(state, group, &node.id, &node.id)),
+            Intent::Follow(open) => {
+                let warning = moves::kept_options_warning(state, open, &self.body);
+                let plan = plan_in_progress(state, group, open);
+                Ok(MovePlanView { warnings: Vec::from_iter(warning), ..plan })
+            }
+            Intent::Start => Ok(wanted.plan(&api, &request.caller).await?.1),
+        }
+    }
+}
+
+impl Handle for MoveService {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
+        let request = request.with_body(&self.body);
+        let wanted = Wanted::find(&api, &self.name, &self.body).await;
+        // A retry gets the move of its first attempt, wherever the data is by now.
+        if api.applied_at(&request).is_none()
+            && let Ok(wanted) = &wanted
+            && let Some(answer) = wanted.answer_without_start(&self.body)
+        {
+            return Ok(answer);
+        }
+        let mut work = Vec::new();
+        let prepare = Box::pin(async {
+            let (command, plan) = wanted?.plan(&api, &request.caller).await?;
+            work = plan.work;
+            Ok((command, plan.warnings))
+        });
+        let (reply, warnings) = api.write(&request, prepare).await?;
+        let mut operation = operations::replied(&api, &reply, warnings)?;
+        if let Some(moving) = &mut operation.moving {
+            moving.work = work;
+        }
+        Ok(operation)
+    }
+}
+
+/// Checks and measures a new move, and returns its command and its description.
+pub(crate) async fn plan_new(
+    api: &Api,
+    caller: &Caller,
+    deployment: &str,
+    request: &MoveRequest,
+) -> ApiResult<(Command, MovePlanView)> {
+    Wanted::find(api, deployment, request).await?.plan(api, caller).await
+}
+
+/// A valid request for a move, with the whole state in which its names were found.
+struct Wanted {
+    state: Arc<State>,
+    group: DataGroup,
+    to: Option<Node>,
+    options: MoveOptions,
+}
+
+impl Wanted {
+    async fn find(api: &Api, deployment: &str, request: &MoveRequest) -> ApiResult<Wanted> {
+        let options = moves::options(request.max_downtime_ms, request.discard_writes)?;
+        let visible = api.read(true).await?;
+        moves::check_level(&visible)?;
+        let MoveRequest { service, replica, to, .. } = request;
+        let find = |replica| groups::find(&visible, deployment, service, replica);
+        // Only the search without a replica tells a service without data from a wrong replica.
+        let group = find(replica.as_deref()).map_err(|fault| match find(None) {
+            Err(of_service) if of_service.code == ErrorCode::NotFound => {
+                moves::with_advice_without_data(of_service)
+            }
+            _ => fault,
+        })?;
+        let to = to.as_ref().map(|name| find_node(&visible, name).cloned()).transpose()?;
+        collect_writes(api, Some(&group.key.deployment)).await;
+        let state = api.states.unfiltered();
+        // The caller's part of the state lacks the data of other deployments.
+        let group = state.group(&group.key).unwrap_or(group);
+        Ok(Wanted { state, group, to, options })
+    }
+
+    fn intent(&self) -> Intent<'_> {
+        moves::intent(&self.state, &self.group, self.to.as_ref())
+    }
+
+    /// Returns the response to a request that has nothing to start.
+    fn answer_without_start(&self, request: &MoveRequest) -> Option<OperationView> {
+        match self.intent() {
+            Intent::Stay(node) => Some(view::without_move(&self.group, node)),
+            Intent::Follow(open) => {
+                let mut operation = operations::view(&self.state, open);
+                operation.warnings.extend(moves::kept_options_warning(&self.state, open, request));
+                Some(operation)
+            }
+            Intent::Start => None,
+        }
+    }
+
+    /// Checks and measures a new move, and returns its command and its description.
+    async fn plan(&self, api: &Api, caller: &Caller) -> ApiResult<(Command, MovePlanView)> {
+        let Wanted { state, group, .. } = self;
+        // The preview of the command cannot check this, because it has all rights.
+        if !caller.rights.privileged {
+            state.check_unprivileged_move(group)?;
+        }
+        let request = Request { state, to: self.to.as_ref(), options: self.options };
+        let measured =
+            measure(api, request, group.clone()).await.map_err(moves::with_advice_without_data)?;
+        let chosen = request.choose(slice::from_ref(&measured)).pop();
+        let new = chosen.expect("there is a result for each group")?;
+        let view = moves::describe(state, &measured, &new);
+        let start = command(DataChange::Move(new));
+        api.checked_preview(&start)?;
+        let work = api.work_in(Impact::of_move(api.states.unfiltered(), group)).await;
+        Ok((start, MovePlanView { work, ..view }))
+    }
+}
+
+/// Makes the checks that the state allows, and then asks the nodes about their files.
+async fn measure(api: &Api, request: Request<'_>, group: DataGroup) -> Result<Measurement, Fault> {
+    let (source, candidates) = request.candidates(&group)?;
+    let sizes = api.backend.measure_data(&group.key, &source, candidates).await;
+    let DataSizes { parts, rooms, in_the_way } =
+        sizes.map_err(|fault| moves::naming_group(&group.key, fault))?;
+    Ok(Measurement { group, source, parts, rooms, in_the_way })
+}
+
+fn plan_in_progress(state: &State, group: &DataGroup, open: &DataOperation) -> MovePlanView {
+    let work = open.as_move();
+    let source = work.map_or(&open.node, |work| &work.source);
+    MovePlanView {
+        size: work.and_then(|work| work.estimate).map_or(0, |estimate| estimate.size),
+        in_progress: Some(operations::view(state, open)),
+        ..moves::outline(state, group, source, &open.node)
+    }
+}

@@ -1,0 +1,85 @@
+//! Adds to the views of standbys the facts that only their nodes have. This needs no leader.
+
+use crate::server::backend::StandbyReading;
+use crate::server::cluster_handle::Cluster;
+use futures_util::future::join_all;
+use jaco_endpoints::view::{CopyRole, DeploymentRow, StandbyView, StatusView, VolumeView};
+use jaco_model::entity::{CopyKey, Standby};
+use jaco_state::{State, host_of};
+
+/// A watched status is sent again for the age of a standby only in steps of this size.
+const AGE_STEP_MS: u64 = 10_000;
+
+/// Asks the node of a standby, unless no answer can be expected.
+pub(crate) async fn read(cluster: &Cluster, standby: &Standby) -> Option<StandbyReading> {
+    let node = &standby.place.as_ref()?.node;
+    if cluster.backend.peer_reachability().is_silent(node) {
+        return None;
+    }
+    cluster.backend.read_standby(node, &standby.group).await
+}
+
+/// Completes the standbys in rows that were built from `state`.
+pub(crate) async fn complete_rows<'a>(
+    cluster: &Cluster,
+    state: &State,
+    rows: impl Iterator<Item = &'a mut DeploymentRow>,
+) {
+    let calls = rows.flat_map(|row| &mut row.standbys).map(|shown| async move {
+        let standby =
+            state.standbys.values().find(|record| record.group.to_string() == shown.group);
+        if let Some(standby) = standby
+            && let Some(reading) = read(cluster, standby).await
+        {
+            complete(shown, reading);
+        }
+    });
+    join_all(calls).await;
+}
+
+fn complete(shown: &mut StandbyView, reading: StandbyReading) {
+    if shown.is_whole() {
+        shown.data_as_of = reading.as_of.map(|time| time.to_string());
+        shown.age_ms = reading.age.map(|age| age.0);
+        shown.follows_log = reading.follows_log;
+    } else if let Some(progress) = reading.progress {
+        let percent = progress.done_bytes.saturating_mul(100).checked_div(progress.total_bytes);
+        shown.filled_percent = percent.and_then(|percent| u8::try_from(percent.min(100)).ok());
+    }
+    shown.log_off = reading.log_obstacle;
+    if shown.reason.is_none() {
+        shown.reason = reading.fault.map(|fault| fault.message);
+    }
+}
+
+/// Gives the copies of standbys their times.
+pub(crate) async fn complete_volumes(cluster: &Cluster, state: &State, rows: &mut [VolumeView]) {
+    let calls = state.standbys.values().map(|standby| async move {
+        let place = standby.whole()?;
+        Some((place, read(cluster, standby).await?))
+    });
+    for (place, reading) in join_all(calls).await.into_iter().flatten() {
+        let host = host_of(state, &place.node);
+        for row in rows.iter_mut().filter(|row| row.role == CopyRole::Standby && row.host == host) {
+            let is_row = |key: &CopyKey| key.name == row.name && key.number == row.copy;
+            if place.copies.iter().any(is_row) {
+                row.data_as_of = reading.as_of.map(|time| time.to_string());
+                row.age_ms = reading.age.map(|age| age.0);
+            }
+        }
+    }
+}
+
+/// Returns a status that stays equal while the standbys are refreshed in time.
+pub(crate) fn with_coarse_ages(status: &StatusView) -> StatusView {
+    let mut coarse = status.clone();
+    for standby in coarse.deployments.iter_mut().flat_map(|row| &mut row.standbys) {
+        standby.data_as_of = None;
+        standby.age_ms = standby.age_ms.map(|age| age / AGE_STEP_MS);
+    }
+    // The sentence of a problem may have an age too.
+    for problem in coarse.problems.iter_mut().flatten() {
+        problem.summary.clear();
+    }
+    coarse
+}

@@ -1,0 +1,222 @@
+//! The services `apply` and `plan`, which turn resolved documents into a revision.
+//!
+//! | step | where | I/O |
+//! |---|---|---|
+//! | gather the facts | `gather` | reads the state, the nodes, the registries and the targets |
+//! | decide | [`jaco_api_core::decide`] | none |
+//! | act | `act` | copies files and images, and proposes the revision |
+//!
+//! `plan` has [`jaco_api_core::plan`] in place of the last step.
+
+pub(crate) mod act;
+pub(crate) mod gather;
+#[cfg(test)]
+mod privilege_tests;
+#[cfg(test)]
+mod tests;
+
+use crate::access::caller::Caller;
+use crate::data::volume_backups::operations;
+use crate::deploy::deployments::applied;
+use crate::jobs::schedules;
+use crate::server::cluster_handle::Cluster;
+use crate::server::context::{Api, Handle};
+use crate::server::request::RequestContext;
+use crate::server::response::{ApiError, ApiResult};
+use act::Staged;
+use gather::{Gatherer, Goal};
+use jaco_api_core::{Facts, Options, Scenario, images, without_credentials};
+use jaco_endpoints::view::{
+    AppliedView, ApplyRequest, OperationView, PlanRequest, PreviewView, ProjectFiles, ResolveImage,
+    Warning,
+};
+use jaco_endpoints::{Apply, Plan};
+use jaco_model::command::{Command, RestartTarget};
+use jaco_model::entity::{DataOperation, ImagePin};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision};
+use jaco_reports::deletion_obstacle;
+use jaco_state::{State, being_deleted};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// Limits the computations that run at once. Each may have a copy of the state, or large documents.
+static COMPUTATIONS: Semaphore = Semaphore::const_new(4);
+
+impl Handle for Apply {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
+        if let Some(check) = &api.check {
+            return Box::pin(check.apply(&api.unfiltered(), self.body)).await;
+        }
+        let stopwatch = jaco_kit::Stopwatch::start();
+        let applied = apply(&api.unfiltered(), request, self.body).await?;
+        metrics::histogram!("jaco_apply_duration_seconds").record(stopwatch.elapsed());
+        Ok(applied)
+    }
+}
+
+impl Handle for Plan {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PreviewView> {
+        plan(&api.unfiltered(), &request.caller, self.body).await
+    }
+}
+
+/// Makes the documents the current revision of their deployment.
+async fn apply(
+    cluster: &Cluster,
+    request: RequestContext,
+    wanted: ApplyRequest,
+) -> ApiResult<AppliedView> {
+    let started_at = cluster.now();
+    let name = DeploymentName::new(&wanted.documents.name);
+    let is_restored = wanted.restore_from.is_some();
+    let body = wanted.clone();
+    let request = compute(move || request.with_body(&without_credentials(body))).await?;
+    let options = Options {
+        resolve_image: wanted.resolve_image,
+        expected_revision: wanted.expect_revision.map(Revision),
+        origin: wanted.origin,
+        no_rollback: wanted.no_rollback,
+        discard_writes: wanted.discard_writes,
+        drop_guards: wanted.drop_guards,
+        share_data: wanted.share_data,
+        restore_from: wanted.restore_from,
+        stops_at_objection: true,
+        is_unattended: false,
+    };
+    let prepare = async {
+        cluster.require_majority().await?;
+        check_not_deleting(&*cluster.state()?, &name)?;
+        let (facts, decision) =
+            gather::decide(cluster, &request.caller, wanted.documents, options, Goal::Act).await?;
+        decision.objections.check()?;
+        act::stage(cluster, &request, &facts.state, decision).await
+    };
+    let written = cluster.disrupt(&request, Box::pin(prepare)).await;
+    let (reply, Staged(warnings, given_up, started), work) =
+        written.map_err(|error| with_deletion_obstacle(cluster, &name, error))?;
+    act::give_up(cluster, &request, given_up).await?;
+
+    let mut view =
+        AppliedView { started, work, ..applied(cluster, &name, reply, warnings, started_at)? };
+    if is_restored {
+        view.restores = first_restores(&*cluster.state()?, &name, &request);
+    }
+    Ok(view)
+}
+
+/// Fails before anything is compared with a deployment that is about to be gone.
+fn check_not_deleting(state: &State, name: &DeploymentName) -> Result<(), Fault> {
+    match state.deployments.get(name) {
+        Some(deployment) if deployment.deleting.is_some() => Err(being_deleted(name)),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Adds to a conflict with a deletion what that deletion waits for.
+fn with_deletion_obstacle(
+    cluster: &Cluster,
+    name: &DeploymentName,
+    mut error: ApiError,
+) -> ApiError {
+    for fault in error.faults_mut().filter(|fault| fault.is_during_deletion()) {
+        if let Some(obstacle) = deletion_obstacle(&cluster.states.current(), name) {
+            fault.details.extend(obstacle.details);
+            fault.details.insert("reason".to_owned(), obstacle.message);
+        }
+    }
+    error
+}
+
+/// Returns the effect that an apply would have. It changes nothing.
+async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiResult<PreviewView> {
+    let options = Options {
+        resolve_image: wanted.resolve_image,
+        expected_revision: wanted.expect_revision.map(Revision),
+        no_rollback: wanted.no_rollback,
+        discard_writes: wanted.discard_writes,
+        ..Options::default()
+    };
+    let scenario = Scenario {
+        without_nodes: wanted.without_nodes.into_iter().map(NodeName::new).collect(),
+        force_recreate: wanted.force_recreate,
+    };
+    let (facts, decision) =
+        gather::decide(cluster, caller, wanted.documents, options, Goal::Preview).await?;
+    let mut commands = vec![decision.settled_command()];
+    if scenario.force_recreate {
+        let target = RestartTarget::Deployment { deployment: decision.command.spec.name.clone() };
+        commands.push(Command::Restart { target, in_place: false });
+    }
+    let work = cluster.work_met_by(&commands).await;
+    let preview = compute(move || {
+        let spec = &decision.command.spec;
+        let mut preview = jaco_api_core::plan(&facts.state, &decision, &scenario)?;
+        preview.plan.schedules = schedules::planned(&facts.state, spec, facts.cluster_time);
+        preview.plan.warnings.extend(schedules::removals(&facts.state, spec));
+        Ok::<_, Fault>(preview)
+    });
+    Ok(PreviewView { work, ..preview.await?? })
+}
+
+/// Pins the image of one service of `spec` as an apply would, and makes it available to the nodes.
+pub(crate) async fn pin_alone(
+    cluster: &Cluster,
+    request: &RequestContext,
+    spec: &DeploymentSpec,
+    service: ServiceSpec,
+    mut project: ProjectFiles,
+    warnings: &mut Vec<Warning>,
+) -> ApiResult<Option<ImagePin>> {
+    cluster.require_majority().await?;
+    let caller = &request.caller;
+    let state = cluster.state()?;
+    cluster.check_content(&state, caller, project.content.values().collect())?;
+    // A confined token gets a credential for a new repository only by an apply.
+    if !caller.rights.deploys_all() {
+        project.logins.clear();
+    }
+    let spec =
+        DeploymentSpec { services: [(service.name.clone(), service)].into(), ..spec.clone() };
+    let gatherer =
+        Gatherer::new(cluster, caller, &spec.name, Goal::Act).with_project(&state, project);
+    let pin = {
+        let rights = caller.rights.clone();
+        let spec = spec.clone();
+        let project = gatherer.project().clone();
+        move |facts: &Facts| images::pin(facts, &rights, &spec, &project, ResolveImage::Always)
+    };
+    let (facts, pins) = gatherer.run(gather::facts(cluster, state), pin).await?;
+    pins.check_platforms(&facts.state, &spec)?;
+    warnings.extend(pins.warnings());
+    act::share_images(cluster, request, &spec, &pins, warnings).await?;
+    warnings.extend(pins.availability_warnings(&*cluster.state()?, &spec));
+    Ok(pins.by_service().into_values().next())
+}
+
+/// Runs a long computation on a thread of its own. A panic in it fails only the caller.
+pub(crate) async fn compute<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Fault> {
+    let permit = COMPUTATIONS.acquire().await;
+    let computed = tokio::task::spawn_blocking(move || (work(), permit)).await;
+    computed.map(|(value, _)| value).map_err(|_| {
+        Fault::new(ErrorCode::Internal, "the request has hit a bug; see the daemon's log")
+    })
+}
+
+/// Returns the first restores of a deployment that are in progress, or that `request` has started.
+fn first_restores(
+    state: &State,
+    name: &DeploymentName,
+    request: &RequestContext,
+) -> Vec<OperationView> {
+    let applied_at = state.requests.get(&request.id).map(|record| record.at);
+    let is_listed = |operation: &DataOperation| {
+        operation.group.deployment == *name
+            && operation.blocks_start()
+            && (!operation.phase.has_ended() || applied_at == Some(operation.created_at))
+    };
+    let listed = state.data_operations.values().filter(|operation| is_listed(operation));
+    listed.map(|operation| operations::view(state, operation)).collect()
+}

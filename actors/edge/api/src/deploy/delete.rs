@@ -1,0 +1,96 @@
+//! Handlers that perform and preview the removal of a deployment.
+
+use crate::data::volumes;
+use crate::server::context::{Api, Handle};
+use crate::server::request::RequestContext;
+use crate::server::response::ApiResult;
+use crate::server::target::find_deployment;
+use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
+use jaco_endpoints::view::{DeletedView, DirectoryView};
+use jaco_endpoints::{DeleteDeployment, PlanDelete};
+use jaco_model::DeploymentName;
+use jaco_model::command::Command;
+use jaco_model::entity::Role;
+use jaco_queries::closed_routes;
+use jaco_reports::nodes_to_clear;
+use jaco_state::{State, host_of};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Handle for DeleteDeployment {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<DeletedView> {
+        let DeleteDeployment { name, query } = self;
+        let prepare = async {
+            let state = api.state()?;
+            // A retry without a receipt is recognised by its command, even if the deployment is gone.
+            let deployment = if state.requests.contains_key(&request.id) {
+                DeploymentName::new(name.as_str())
+            } else {
+                find_deployment(&state, &name)?
+            };
+            let view = view(&api, &state, &deployment, query.volumes);
+            Ok((Command::Delete { deployment, volumes: query.volumes }, view))
+        };
+        let (_, view, work) = api.disrupt(&request, prepare).await?;
+        Ok(DeletedView { work, ..view })
+    }
+}
+
+impl Handle for PlanDelete {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<DeletedView> {
+        let state = api.state()?;
+        let deployment = find_deployment(&state, &self.name)?;
+        let volumes = self.query.volumes;
+        let view = view(&api, &state, &deployment, volumes);
+        let work = api.work_met_by(&[Command::Delete { deployment, volumes }]).await;
+        Ok(DeletedView { work, ..view })
+    }
+}
+
+/// Describes a removal that is about to begin.
+fn view(api: &Api, state: &State, deployment: &DeploymentName, with_volumes: bool) -> DeletedView {
+    let current = state.current(deployment);
+    let closed = current.map(|record| closed_routes(state, &record.spec, None, &|_| true));
+    let nodes = nodes_to_clear(state, deployment, with_volumes);
+    let hosts: BTreeSet<String> = nodes.into_iter().map(|node| host_of(state, node)).collect();
+    let mut view = DeletedView {
+        deployment: deployment.to_string(),
+        warnings: closed.unwrap_or_default(),
+        pending_hosts: hosts.into_iter().collect(),
+        ..DeletedView::default()
+    };
+    view.warnings.extend(diverged_warnings(state, deployment));
+    if with_volumes {
+        let own = state.volumes.values().filter(|volume| volume.deployment == *deployment);
+        let (kept, removed): (Vec<_>, Vec<_>) =
+            own.map(|volume| volumes::view(state, volume)).partition(|volume| volume.adopted);
+        view.volumes_removed = removed.into_iter().map(|volume| volume.name).collect();
+        view.volumes_kept = kept;
+        view.directories_kept = directories(state, deployment).into_iter().collect();
+    } else if state.standbys_of(deployment).next().is_some()
+        && let Ok(after) =
+            api.preview(&Command::Delete { deployment: deployment.clone(), volumes: false })
+    {
+        view.warnings.extend(deletion_warnings(state, &after, deployment));
+    }
+    view
+}
+
+/// Returns the host directories that a deployment has written to, and their copies from restores.
+fn directories(state: &State, deployment: &DeploymentName) -> BTreeSet<DirectoryView> {
+    let mut directories = BTreeSet::new();
+    for node in state.nodes.values() {
+        for written in node.directories.iter().filter(|written| written.deployment == *deployment) {
+            let host = node.name.to_string();
+            directories.insert(DirectoryView { host, path: written.path.clone() });
+        }
+    }
+    for copy in state.volume_copies.values() {
+        let is_data = matches!(copy.role, Role::Primary | Role::Retired | Role::Diverged);
+        if copy.group.deployment == *deployment && copy.is_directory() && is_data {
+            let host = host_of(state, &copy.key.node);
+            directories.insert(DirectoryView { host, path: copy.location() });
+        }
+    }
+    directories
+}

@@ -1,0 +1,126 @@
+//! The progress lines of a wait: counts the replicas that are done, and describes the others.
+
+use crate::deploy::replicas::assess_for_users;
+use crate::server::context::Api;
+use jaco_endpoints::view::{ServiceProgress, WaitFor};
+use jaco_model::entity::{InstanceState, RolloutState};
+use jaco_model::spec::ServiceSpec;
+use jaco_model::{Fault, Millis};
+use jaco_reports::{Goal, waiver_of};
+use jaco_state::{Assessment, State, Verdict, host_of, wanted_count};
+use std::collections::BTreeMap;
+
+/// Returns the progress of the goal's services. `stale` is the reason why `state` may be out of
+/// date.
+pub(crate) fn service_progress(
+    api: &Api,
+    state: &State,
+    goal: Goal<'_>,
+    stale: Option<&Fault>,
+) -> Vec<ServiceProgress> {
+    let Some(deployment) = state.deployments.get(goal.deployment) else { return Vec::new() };
+    let progress = |service: &ServiceSpec| {
+        let name = service.name.to_string();
+        let wanted = wanted_count(state, deployment, service);
+        let mut view = ServiceProgress { name, wanted, ..ServiceProgress::default() };
+        let mut doing: BTreeMap<String, u32> = BTreeMap::new();
+        let replicas = goal.replicas(state, service);
+        let waiver = waiver_of(state, goal.deployment, &service.name);
+        let is_scheduled = service.is_scheduled() && replicas.is_empty();
+        // The CLI prints this note instead of the counts.
+        view.doing.extend(waiver.or(is_scheduled.then_some("scheduled")).map(str::to_owned));
+        view.completed = waiver.is_none()
+            && !replicas.is_empty()
+            && replicas
+                .iter()
+                .all(|replica| replica.is_done() && replica.verdict == Verdict::Finished);
+        let mut is_replacing = false;
+        let mut count = |replica: &Assessment<'_>| {
+            let next = awaited_replacement(state, replica);
+            is_replacing |= next.is_some();
+            let what = next.map_or_else(
+                || activity(api, state, replica),
+                |next| format!("to be replaced{}", because(next)),
+            );
+            *doing.entry(what).or_default() += 1;
+        };
+        for replica in replicas {
+            if waiver.is_some() && replica.is_done() && !replica.state.has_ended() {
+                count(&replica);
+            }
+            match replica.verdict {
+                _ if replica.is_done() => view.running += 1,
+                Verdict::Failed(_) if replica.instance.is_some() => view.failed += 1,
+                _ => count(&replica),
+            }
+        }
+        view.doing.extend(doing.into_iter().map(|(what, n)| format!("{n} {what}")));
+        view.doing.extend(stale.map(|cause| format!("as last known ({})", cause.code)));
+        view.replacing = (!view.doing.is_empty()).then_some(is_replacing);
+        let serves = wanted > 0 && view.running == wanted && !view.completed;
+        if serves && view.doing.is_empty() {
+            view.monitor_ms = awaited_monitor(state, goal, service).map(|monitor| monitor.0);
+        }
+        view
+    };
+    goal.services(state).map(progress).collect()
+}
+
+/// Returns the service's `monitor` if the goal waits for an update to a new version.
+fn awaited_monitor(state: &State, goal: Goal<'_>, service: &ServiceSpec) -> Option<Millis> {
+    let rollout = state.rollouts.get(&(goal.deployment.clone(), service.name.clone()))?;
+    let current = state.current(goal.deployment)?;
+    let old_hash = state.revision(goal.deployment, rollout.from?)?.hashes.get(&service.name)?;
+    let is_updating = rollout.state == RolloutState::InProgress
+        && rollout.to == current.number
+        && !rollout.is_rollback
+        && current.hashes.get(&service.name) != Some(old_hash);
+    let is_job = current.spec.job(service).is_some();
+    (goal.condition == WaitFor::Active && is_updating && !is_job).then_some(service.update.monitor)
+}
+
+/// Returns the verdict on the replacement of an old instance that has no successor yet.
+fn awaited_replacement<'a>(state: &State, assessed: &'a Assessment<'_>) -> Option<&'a Verdict> {
+    let old = assessed.instance?;
+    let next = assessed.replacement.as_ref()?;
+    let is_stopping = state.is_stopped(&assessed.replica.deployment, &assessed.replica.service)
+        && assessed.state != InstanceState::Lost;
+    let has_successor =
+        state.instances_of(&old.id.replica).last().is_some_and(|newest| newest.id > old.id);
+    let waits = assessed.verdict.is_available() || next.obstacle().is_some();
+    (waits && !is_stopping && !has_successor).then_some(next)
+}
+
+/// Describes the newest instance of a replica that is not done, or the wait for one.
+fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
+    let is_stopped = state.is_stopped(&assessed.replica.deployment, &assessed.replica.service);
+    let shown = match assessed.instance {
+        None if is_stopped => return "stopped".to_owned(),
+        None => return format!("pending{}", because(&assessed.verdict)),
+        Some(instance) if is_stopped && assessed.state != InstanceState::Lost => {
+            return format!("stopping {}", host_of(state, &instance.node));
+        }
+        Some(instance) => instance,
+    };
+    let successor =
+        state.instances_of(&shown.id.replica).last().filter(|instance| instance.id > shown.id);
+    let instance = match (successor, &assessed.replacement) {
+        (Some(successor), Some(_)) => successor,
+        _ => shown,
+    };
+    let (shown, verdict) = assess_for_users(state, instance);
+    let pull = (shown == InstanceState::Pulling).then(|| api.images.progress(instance));
+    let detail = match (pull.flatten(), verdict.reason()) {
+        (Some(pull), _) => format!(" ({pull})"),
+        (None, Some(fault)) if shown == InstanceState::Lost => format!(" ({})", fault.code),
+        (None, _) => because(&verdict),
+    };
+    format!("{} {}{detail}", shown.as_str(), host_of(state, &instance.node))
+}
+
+fn because(verdict: &Verdict) -> String {
+    verdict
+        .reason()
+        .map(|fault| format!(" ({}): {}", fault.code, fault.message))
+        .unwrap_or_default()
+}

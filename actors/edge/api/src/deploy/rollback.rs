@@ -1,0 +1,105 @@
+//! Handlers that perform and preview a rollback, from one [`rollback::decide`].
+
+use crate::access::caller::Caller;
+use crate::deploy::apply::compute;
+use crate::deploy::apply::gather::{self, Gatherer, Goal};
+use crate::deploy::deployments::{applied, revision};
+use crate::deploy::files;
+use crate::jobs::schedules;
+use crate::server::context::{Api, Handle};
+use crate::server::request::RequestContext;
+use crate::server::response::ApiResult;
+use crate::server::target::find_deployment;
+use jaco_api_core::{Facts, rollback};
+use jaco_endpoints::view::{AppliedView, RollbackPreviewView, RollbackRequest, Warning};
+use jaco_endpoints::{PlanRollback, Rollback};
+use jaco_model::Fault;
+use jaco_model::command::{self, Command};
+use jaco_state::State;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest delay of a rollback by the nodes that have its images.
+const LAYOUTS_TIMEOUT: Duration = Duration::from_secs(4);
+
+impl Handle for Rollback {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
+        let started_at = api.now();
+        let request = request.with_body(&self.body);
+        let prepare = async {
+            let (_, decision) =
+                decide(&api, &request.caller, &self.name, &self.body, Goal::Act).await?;
+            decision.objections.check()?;
+            let deployment = decision.command.deployment.clone();
+            Ok((Command::Rollback(decision.command), (deployment, decision.warnings)))
+        };
+        let (reply, (deployment, warnings), work) = api.disrupt(&request, prepare).await?;
+        Ok(AppliedView { work, ..applied(&api, &deployment, reply, warnings, started_at)? })
+    }
+}
+
+impl Handle for PlanRollback {
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        request: RequestContext,
+    ) -> ApiResult<RollbackPreviewView> {
+        let (facts, decision) =
+            decide(&api, &request.caller, &self.name, &self.query, Goal::Preview).await?;
+        let state = facts.state.clone();
+        let work = api.work_met_by(&[Command::Rollback(decision.command.clone())]).await;
+        let requester = request.caller.requester();
+        let (restored, mut preview) =
+            compute(move || rollback::plan(&requester, &decision, &facts)).await??;
+        preview.work = work;
+        preview.plan.warnings.extend(schedules::removals(&state, &restored.spec));
+        Ok(RollbackPreviewView { restored: revision(&state, &restored), preview })
+    }
+}
+
+async fn decide(
+    api: &Api,
+    caller: &Caller,
+    name: &str,
+    wanted: &RollbackRequest,
+    goal: Goal,
+) -> ApiResult<(Facts, rollback::Decision)> {
+    let deployment = find_deployment(&*api.state()?, name)?;
+    // The collection may propose records, which a caller who only reads must not cause.
+    if caller.rights.deploys(&deployment) {
+        files::collect_writes(api, Some(&deployment)).await;
+    }
+    let facts = gather::facts(api, api.states.unfiltered());
+    let decide = {
+        let requester = caller.requester();
+        let deployment = deployment.clone();
+        let wanted = wanted.clone();
+        move |facts: &Facts| rollback::decide(&requester, &deployment, &wanted, facts)
+    };
+    let (facts, mut decision) =
+        Gatherer::new(api, caller, &deployment, goal).run(facts, decide).await?;
+    let listing = data_changes(api, caller, facts.state.clone(), decision.command.clone());
+    decision.warnings.extend(Box::pin(listing).await?);
+    Ok((facts, decision))
+}
+
+/// Lists the changes to data. Like a preview, it pulls no image.
+async fn data_changes(
+    api: &Api,
+    caller: &Caller,
+    state: Arc<State>,
+    command: command::Rollback,
+) -> Result<Vec<Warning>, Fault> {
+    let deployment = command.deployment.clone();
+    let gatherer = Gatherer::new(api, caller, &deployment, Goal::Preview);
+    let list = {
+        let command = command.clone();
+        move |facts: &Facts| rollback::data_changes(&command, facts)
+    };
+    let listing = gatherer.run(gather::facts(api, state.clone()), list);
+    if let Ok(listed) = tokio::time::timeout(LAYOUTS_TIMEOUT, listing).await {
+        return listed.map(|(_, warnings)| warnings);
+    }
+    let facts = gather::facts(api, state);
+    compute(move || rollback::data_changes_without_images(&command, facts)).await?
+}

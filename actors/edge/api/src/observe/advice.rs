@@ -1,0 +1,51 @@
+//! `GET /v1/advice`: gathers the facts from which the core decides what production needs.
+
+use crate::cluster::recovery::backup_rows;
+use crate::server::backend::ChannelDigests;
+use crate::server::context::{Api, Handle};
+use crate::server::request::RequestContext;
+use crate::server::response::ApiResult;
+use futures_util::future::join_all;
+use jaco_api_core::advice::{Channels, Observed, advise};
+use jaco_endpoints::GetAdvice;
+use jaco_endpoints::view::Advice;
+use jaco_model::NodeId;
+use jaco_model::entity::NodeStatus;
+use jaco_state::State;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Handle for GetAdvice {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<Advice>> {
+        let state = api.with_own_defects(api.state()?);
+        let channels =
+            if state.is_partial() { BTreeMap::new() } else { channels(&api, &state).await };
+        let observed = Observed {
+            now: api.backend.cluster_time(),
+            suspects: api.backend.peer_reachability().suspects,
+            channels,
+            schedules: backup_rows(&api, &state, &request.caller),
+        };
+        Ok(advise(&state, &observed))
+    }
+}
+
+/// Asks all nodes that are not down for their alert channels, and returns the answers.
+async fn channels(api: &Api, state: &State) -> BTreeMap<NodeId, Channels> {
+    let nodes = Vec::from_iter(state.nodes.values().filter(|node| node.status != NodeStatus::Down));
+    let replies = join_all(nodes.iter().map(|node| api.backend.channel_digests(&node.id))).await;
+    let answers = nodes.iter().zip(replies);
+    answers.filter_map(|(node, reply)| Some((node.id.clone(), names(reply.ok()?)))).collect()
+}
+
+fn names(digests: ChannelDigests) -> Channels {
+    let mut channels = Channels::default();
+    for (name, digest) in digests {
+        if digest.is_empty() {
+            channels.unreadable.insert(name);
+        } else {
+            channels.usable.insert(name);
+        }
+    }
+    channels
+}

@@ -1,0 +1,117 @@
+//! The endpoints for logs: the lines of many replicas, merged as they arrive.
+
+mod merge;
+mod roster;
+mod run_logs;
+
+use crate::server::context::{Api, Handle};
+use crate::server::request::RequestContext;
+use crate::server::response::{ApiResult, invalid_field, not_found};
+use crate::server::stream::LineStream;
+use crate::server::target::Target;
+use futures_util::StreamExt;
+use jaco_endpoints::view::{ErrorBody, LogItem};
+use jaco_endpoints::{GetLogs, LogEvent, LogsQuery, LogsRequest, StreamLogs};
+use jaco_model::access::Rights;
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::State;
+use roster::Roster;
+use std::future::ready;
+use std::sync::Arc;
+
+impl Handle for StreamLogs {
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        context: RequestContext,
+    ) -> ApiResult<LineStream<LogEvent>> {
+        open(api, context.caller.rights, self.body).await
+    }
+}
+
+impl Handle for GetLogs {
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        context: RequestContext,
+    ) -> ApiResult<LineStream<LogItem>> {
+        let LogsQuery { target, follow, since, until, tail, previous } = self.query;
+        let targets = vec![target];
+        let request = LogsRequest { targets, follow, since, until, tail, previous, resume: None };
+        let events = open(api, context.caller.rights, request).await?;
+        let items = events.filter_map(move |event| ready(item(event, follow)));
+        // A followed stream of this endpoint ends at the limit of streams.
+        let items = futures_util::stream::unfold(Some(items), move |items| async move {
+            let mut items = items?;
+            let item = items.next().await?;
+            let is_refused = match &item {
+                LogItem::Failed(failure) => failure.error.code == ErrorCode::TooManyRequests,
+                _ => false,
+            };
+            Some((item, (!(follow && is_refused)).then_some(items)))
+        });
+        Ok(items.boxed_local())
+    }
+}
+
+/// Reduces an event to the two kinds of items that every client can decode.
+fn item(event: LogEvent, is_followed: bool) -> Option<LogItem> {
+    // An error would make a client before 0.6 exit with 1 after the kept lines of a container.
+    if !is_followed && matches!(event, LogEvent::Gap(_)) {
+        return None;
+    }
+    match event {
+        LogEvent::Line { line, .. } => Some(LogItem::Log(line)),
+        LogEvent::Gap(error) | LogEvent::Interrupted(error) | LogEvent::Failed(error) => {
+            Some(LogItem::Failed(ErrorBody { error, errors: Vec::new() }))
+        }
+        LogEvent::Positions(_) | LogEvent::Resumed(_) | LogEvent::Stale(_) | LogEvent::End => None,
+    }
+}
+
+async fn open(
+    api: Arc<Api>,
+    rights: Rights,
+    mut request: LogsRequest,
+) -> ApiResult<LineStream<LogEvent>> {
+    if request.previous && request.follow {
+        let message = "previous cannot be combined with follow";
+        return Err(invalid_field("previous", "conflict", message).into());
+    }
+    if request.resume.is_some() && !request.follow {
+        return Err(invalid_field("resume", "conflict", "resume needs follow").into());
+    }
+    // The node that has served the client before may be ahead of this one.
+    let is_current = request.resume.is_none() || merge::catch_up(&api).await;
+    let state = api.state()?;
+    let targets = targets(&state, &request)?;
+    targets.iter().try_for_each(|target| run_logs::check_named(&state, &rights, target))?;
+    let roster = match request.resume.take() {
+        Some(positions) => Roster::resumed(targets, rights, positions),
+        None if request.previous => Roster::of_previous_runs(targets, rights, &state),
+        None => Roster::new(targets, rights, &state),
+    };
+    let may_wait = request.follow && (roster.is_resumed || !roster.is_exhausted());
+    if !may_wait && !roster.has_container(&state) {
+        let what = if request.previous {
+            "no ended container"
+        } else if roster.has_only_ended_runs(&state) {
+            "no log, because it was never started"
+        } else {
+            "no container yet"
+        };
+        let name = request.targets.join(", ");
+        return Err(not_found("container", &name, format!("{name} has {what}")).into());
+    }
+    Ok(merge::merge(api, request, roster, is_current))
+}
+
+/// Parses the targets. A resumed stream goes on as long as one of them still exists.
+fn targets(state: &State, request: &LogsRequest) -> Result<Vec<Target>, Fault> {
+    if request.targets.is_empty() {
+        return Err(invalid_field("targets", "required", "name at least one target"));
+    }
+    let parsed = request.targets.iter().map(|target| Target::parse(state, target));
+    let known: Vec<Target> = parsed.clone().flatten().collect();
+    if request.resume.is_some() && !known.is_empty() { Ok(known) } else { parsed.collect() }
+}

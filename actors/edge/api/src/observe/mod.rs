@@ -1,0 +1,15 @@
+//! Views across all topics: status, problems and advice, events, logs, metrics and use, the
+//! dashboard, and the test of alerts.
+
+mod advice;
+pub(crate) mod dashboard;
+mod events;
+mod logs;
+pub(crate) mod metrics;
+mod notify;
+pub(crate) mod overview;
+mod problems;
+mod stats;
+mod status;
+mod usage;
+mod why;

@@ -1,0 +1,185 @@
+//! [`Cluster`]: the one handle through which handlers and services read and change the cluster.
+
+use crate::access::admission::Admission;
+use crate::access::upload_ledger::UploadLedger;
+use crate::server::backend::{Backend, Membership, PeerReachability};
+use crate::server::request::RequestContext;
+use crate::server::response::{ApiError, ApiResult};
+use crate::server::states::States;
+use jaco_content::Store;
+use jaco_endpoints::view::VersionView;
+use jaco_images::Images;
+use jaco_kit::Clock;
+use jaco_model::access::Rights;
+use jaco_model::command::{Command, Envelope};
+use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_queries::{quorum_lost, reaches_majority};
+use jaco_reports::{with_defects, without_leader};
+use jaco_state::State;
+use std::fmt;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// The cluster as this node reaches it. It works from any thread.
+#[derive(Clone)]
+pub struct Cluster {
+    pub backend: Arc<dyn Backend>,
+    pub membership: watch::Receiver<Membership>,
+    /// The replicated state, which is incomplete unless this daemon is a member.
+    pub states: States,
+    pub content: Arc<Store>,
+    pub images: Arc<Images>,
+    pub uploads: Arc<UploadLedger>,
+    pub clock: Clock,
+    pub config: Arc<NodeConfig>,
+}
+
+/// The values that stay the same while the daemon runs.
+#[derive(Debug, Default)]
+pub struct NodeConfig {
+    pub version: VersionView,
+    /// An address of `api.listen` that clients can use.
+    pub public_api: Option<String>,
+    pub admission: Admission,
+    /// Names of the DNS-01 providers in this node's file.
+    pub dns_providers: Vec<String>,
+    /// Applies unless the cluster has a setting of this name.
+    pub auto_feature_level: bool,
+    /// Applies unless the cluster has the setting `dashboard.enabled`.
+    pub dashboard_disabled: bool,
+}
+
+impl Cluster {
+    pub(crate) fn now(&self) -> WallMs {
+        WallMs(self.clock.wall().0)
+    }
+
+    /// Returns a handle whose states hold only what `rights` may read.
+    pub(crate) fn visible_to(&self, rights: Rights) -> Cluster {
+        Cluster { states: self.states.visible_to(rights), ..self.clone() }
+    }
+
+    /// Returns a handle on the whole state, for decisions that depend on other deployments.
+    pub(crate) fn unfiltered(&self) -> Cluster {
+        self.visible_to(Rights::local())
+    }
+
+    /// Returns the part of the local state that the caller may read. Fails unless this daemon is a
+    /// member.
+    pub(crate) fn state(&self) -> ApiResult<Arc<State>> {
+        self.require_member()?;
+        Ok(self.states.current())
+    }
+
+    /// Like [`Cluster::state`], but with `consistent` the state includes every write acknowledged
+    /// before the call.
+    pub(crate) async fn read(&self, consistent: bool) -> ApiResult<Arc<State>> {
+        self.require_member()?;
+        if consistent {
+            self.backend.read().await?;
+        }
+        self.state()
+    }
+
+    /// Returns `quorum_lost` or `no_leader` if this node has no contact with a leader, and
+    /// `storage_failed` if it cannot follow one.
+    pub(crate) fn missing_leader(&self) -> Option<Fault> {
+        let membership = self.membership.borrow().clone();
+        let Membership::Member { .. } = membership else { return None };
+        let PeerReachability { suspects, stall, .. } = self.backend.peer_reachability();
+        if stall.is_some() {
+            return stall;
+        }
+        if membership.has_leader(&suspects) {
+            return None;
+        }
+        let state = self.states.unfiltered();
+        if reaches_majority(&state, &suspects) {
+            return Some(Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader"));
+        }
+        Some(quorum_lost(&state, &suspects))
+    }
+
+    /// Returns `state` as it may be shown to users, and the reason if it may be out of date.
+    pub(crate) fn shown(&self, state: Arc<State>) -> (Arc<State>, Option<Fault>) {
+        let state = self.with_own_defects(state);
+        let Some(cause) = self.missing_leader() else { return (state, None) };
+        let suspects = self.backend.peer_reachability().suspects;
+        (Arc::new(without_leader(&state, &cause, &suspects)), Some(cause))
+    }
+
+    /// Adds the defects that this node has found in itself, for display.
+    pub(crate) fn with_own_defects(&self, state: Arc<State>) -> Arc<State> {
+        let found = self.backend.peer_reachability().own_defects;
+        match &*self.membership.borrow() {
+            Membership::Member { node, .. } if !found.is_empty() => {
+                Arc::new(with_defects(&state, node, &found))
+            }
+            _ => state,
+        }
+    }
+
+    /// Fails if no change can be committed. Call it before work on other nodes, whose errors would
+    /// hide this cause.
+    pub(crate) async fn require_majority(&self) -> ApiResult<()> {
+        match self.missing_leader() {
+            Some(fault) if fault.code == ErrorCode::QuorumLost => Err(fault.into()),
+            Some(_) => self.read(true).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails unless this daemon is a member of a cluster and has replayed its log.
+    pub(crate) fn require_member(&self) -> ApiResult<()> {
+        match &*self.membership.borrow() {
+            Membership::Member { .. } => Ok(()),
+            Membership::Failed(fault) => Err(fault.clone().into()),
+            Membership::Uninitialized => Err(uninitialized()),
+            Membership::CatchingUp => Err(catching_up()),
+        }
+    }
+
+    /// Proposes an additional command of a request, which must be safe to repeat. The main command
+    /// goes through [`Cluster::write`].
+    pub(crate) async fn propose_extra(
+        &self,
+        request: &RequestContext,
+        command: Command,
+    ) -> Result<(), Fault> {
+        let request = RequestContext::new(request.caller.clone())?;
+        self.backend.propose(self.envelope(&request, command)).await.map(drop)
+    }
+
+    pub(crate) fn envelope(&self, request: &RequestContext, command: Command) -> Envelope {
+        Envelope {
+            request_id: request.id,
+            at: self.now(),
+            identity: request.caller.identity.clone(),
+            os_user: request.caller.os_user.clone(),
+            token: request.caller.token.clone(),
+            receipt: None,
+            trace: None,
+            command,
+        }
+    }
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+/// The error while the log is replayed. Reads would otherwise miss writes that were acknowledged
+/// before the restart.
+pub(crate) fn catching_up() -> ApiError {
+    Fault::new(ErrorCode::NoLeader, "the daemon has just started and is replaying its log")
+        .with_retry_after_seconds(1)
+        .into()
+}
+
+fn uninitialized() -> ApiError {
+    Fault::new(ErrorCode::ClusterUninitialized, "this node is not in a cluster yet")
+        .with("hint", "jaco cluster init")
+        .into()
+}
