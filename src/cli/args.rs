@@ -12,7 +12,7 @@ pub(super) use habits::explain_habit;
 use super::globals::{OPTIONS, SWITCHES};
 use super::verbs::Jaco;
 use super::{Failure, Format, Globals};
-use crate::access::Command;
+use crate::connect::access::Command;
 use crate::help::Topic;
 use crate::help::entry::Entry;
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs};

@@ -1,6 +1,6 @@
 //! Conclusions that several commands draw from a node's view of its cluster.
 
-use crate::prompt::{has_terminal, require_yes};
+use crate::output::prompt::{has_terminal, require_yes};
 use crate::{Globals, Outcome};
 use jaco_endpoints::view::{ClusterView, NodeCondition, NodeState, NodeView, Suffrage};
 use jaco_model::{ErrorCode, Fault};

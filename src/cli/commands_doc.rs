@@ -9,7 +9,7 @@ mod page;
 mod scope;
 
 use crate::help::entry::Entry;
-use crate::unified_diff::unified_diff;
+use crate::output::unified_diff::unified_diff;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

@@ -1,11 +1,11 @@
 //! The parts of the command line that the crate `jaco-host` uses, beside those at the root.
 
 pub mod addresses {
-    pub use crate::addresses::print;
+    pub use crate::output::addresses::print;
 }
 
 pub mod age_keys {
-    pub use crate::age_keys::AgeKeys;
+    pub use crate::project::age_keys::AgeKeys;
 }
 
 pub mod build {
@@ -13,11 +13,11 @@ pub mod build {
 }
 
 pub mod check {
-    pub use crate::check::{Check, Grade, table};
+    pub use crate::output::check::{Check, Grade, table};
 }
 
 pub mod client {
-    pub use crate::client::Client;
+    pub use crate::connect::client::Client;
 }
 
 pub mod cluster_view {
@@ -27,31 +27,31 @@ pub mod cluster_view {
 }
 
 pub mod commit {
-    pub use crate::commit::Commit;
+    pub use crate::project::commit::Commit;
 }
 
 pub mod contexts {
-    pub use crate::contexts::io_fault;
+    pub use crate::connect::contexts::io_fault;
 }
 
 pub mod input_flags {
-    pub use crate::input_flags::InputFlags;
+    pub use crate::project::input_flags::InputFlags;
 }
 
 pub mod log_stream {
-    pub use crate::log_stream::read;
+    pub use crate::connect::log_stream::read;
 }
 
 pub mod manifest {
-    pub use crate::manifest::{Checked, load_silently, load_valid};
+    pub use crate::project::manifest::{Checked, load_silently, load_valid};
 }
 
 pub mod notices {
-    pub use crate::notices::Notices;
+    pub use crate::project::notices::Notices;
 }
 
 pub mod origin {
-    pub use crate::origin::{in_repository, of};
+    pub use crate::project::origin::{in_repository, of};
 }
 
 pub mod output {
@@ -59,11 +59,11 @@ pub mod output {
 }
 
 pub mod progress {
-    pub use crate::progress::{parse_timeout, reach, wait_for};
+    pub use crate::wait::progress::{parse_timeout, reach, wait_for};
 }
 
 pub mod prompt {
-    pub use crate::prompt::{ask_to_remove, has_terminal};
+    pub use crate::output::prompt::{ask_to_remove, has_terminal};
 }
 
 pub mod provision {
@@ -75,11 +75,11 @@ pub mod release {
 }
 
 pub mod server {
-    pub use crate::server::Server;
+    pub use crate::connect::server::Server;
 }
 
 pub mod ssh {
-    pub use crate::ssh::printable;
+    pub use crate::connect::ssh::printable;
 }
 
 pub mod time {
@@ -87,7 +87,7 @@ pub mod time {
 }
 
 pub mod upload {
-    pub use crate::upload::{project, volume_choice};
+    pub use crate::project::upload::{project, volume_choice};
 }
 
 pub mod verbs {
@@ -113,5 +113,5 @@ pub mod wait {
 }
 
 pub mod work {
-    pub use crate::work::{announce, not_removed_yet, preview};
+    pub use crate::output::work::{announce, not_removed_yet, preview};
 }

@@ -1,12 +1,12 @@
 //! Global flags, which every command accepts in any position.
 
 use super::Failure;
-use crate::access::{Access, Target};
-use crate::client::Session;
-use crate::contexts::Contexts;
-use crate::input_flags::InputFlags;
+use crate::connect::access::{Access, Target};
+use crate::connect::client::Session;
+use crate::connect::contexts::Contexts;
+use crate::connect::server::Server;
 use crate::logging::Level;
-use crate::server::Server;
+use crate::project::input_flags::InputFlags;
 use jaco_manifest::parse_duration;
 use std::cell::OnceCell;
 use std::io::IsTerminal;

@@ -4,71 +4,32 @@
 
 #![forbid(unsafe_code)]
 
-mod access;
-mod addresses;
-mod age_keys;
 mod args;
 mod build;
-mod build_command;
-mod check;
-mod client;
 mod cluster_view;
 #[cfg(test)]
 mod commands_doc;
-mod commit;
-mod contexts;
-mod docker;
-mod docker_credentials;
-mod docker_proxies;
-mod encrypted_files;
-mod entry;
+mod connect;
 pub mod exports;
-mod failed_revision;
 mod failure;
 mod globals;
-mod guards;
 mod help;
 pub mod host;
-mod input_flags;
 #[cfg(test)]
 #[path = "../../tests/interface/mod.rs"]
 mod interface;
 #[cfg(test)]
 #[path = "../../tests/interface/json/mod.rs"]
 mod json_interface;
-mod later_builds;
-mod log_stream;
 mod logging;
-mod manifest;
-mod moves;
-mod notices;
-mod operations;
-mod origin;
 mod output;
-mod overrides;
-mod progress;
 mod project;
-mod prompt;
 mod provision;
-mod reconnect;
 mod release;
-mod runs;
-mod server;
-mod ssh;
-mod standbys;
-mod stdio;
-mod stream;
 mod time;
-mod traces;
-mod transfer;
-mod unified_diff;
-mod upload;
-mod upload_cache;
-mod upload_checks;
 mod user_file;
 mod verbs;
 mod wait;
-mod work;
 
 pub use failure::{Failure, Outcome};
 pub use globals::{Format, Globals};
@@ -91,7 +52,7 @@ fn run(args: &[String]) -> Result<(), (Failure, Format)> {
     match args::parse(args)? {
         args::Parsed::Run(globals, verb) => {
             globals.log_level().install();
-            let trace = traces::CommandTrace::start(&globals);
+            let trace = connect::traces::CommandTrace::start(&globals);
             let outcome = verbs::run(&globals, *verb);
             if let Some(trace) = trace {
                 trace.finish(outcome.as_ref().err());

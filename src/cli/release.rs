@@ -3,7 +3,7 @@
 mod download;
 mod keys;
 
-use crate::contexts::io_fault;
+use crate::connect::contexts::io_fault;
 use crate::output::notice;
 use crate::{Failure, Globals};
 use download::Url;

@@ -4,10 +4,10 @@
 //! when the daemon rejects that for want of an image. An apply that succeeds therefore builds nothing.
 
 use super::{Built, Wanted, steps};
-use crate::client::Client;
-use crate::docker;
-use crate::manifest::Checked;
+use crate::build::docker;
+use crate::connect::client::Client;
 use crate::output::notice;
+use crate::project::manifest::Checked;
 use crate::{Failure, Globals};
 use jaco_endpoints::view::DocumentsRequest;
 use jaco_manifest::BuildStep;
@@ -187,8 +187,8 @@ fn bases_of(step: &BuildStep, earlier: Vec<BuildStep>) -> Vec<BuildStep> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::input_flags::InputFlags;
-    use crate::manifest::{Rules, check};
+    use crate::project::input_flags::InputFlags;
+    use crate::project::manifest::{Rules, check};
 
     const COMPOSE: &str = "
 name: shop

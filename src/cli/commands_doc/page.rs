@@ -2,7 +2,7 @@
 
 use super::notes::Notes;
 use super::scope::Rules;
-use crate::access::Command;
+use crate::connect::access::Command;
 use crate::help::entry::{Entry, Row};
 use crate::help::groups::GROUPS;
 use crate::help::texts::{self, Example};

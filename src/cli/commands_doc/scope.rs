@@ -1,7 +1,7 @@
 //! Derives the scopes of a command from the access rules of the endpoints that it calls.
 
 use super::notes::{self, Notes};
-use crate::access::Command;
+use crate::connect::access::Command;
 use jaco_endpoints::{Access, Endpoint, Visit, visit_all};
 use jaco_model::access::TokenScope;
 use jaco_model::prose;

@@ -1,7 +1,7 @@
 //! The text of an error: what has failed and why, where, what runs now, and what to do.
 
-use crate::failed_revision::short_log_tail;
 use crate::output::wrap_message;
+use crate::wait::failed_revision::short_log_tail;
 use jaco_endpoints::view::ErrorBody;
 use jaco_model::Fault;
 use jaco_model::entity::DataChoice;

@@ -1,6 +1,6 @@
 //! [`Entry`]: the usage, summary, arguments and flags of a command, as the parser declares them.
 
-use crate::access::Command;
+use crate::connect::access::Command;
 use crate::verbs::Jaco;
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, Optionality, PositionalInfo};
 

@@ -1,7 +1,7 @@
 //! The host of the client form.
 
 use super::{CheckHost, Daemon, Host, Install, Restore, SelfUpgrade, Uninstall, Up, needs_linux};
-use crate::check::Check;
+use crate::output::check::Check;
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::view::{RecoverRequest, RecoveryView};
 use std::process::ExitCode;

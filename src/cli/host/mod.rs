@@ -9,7 +9,7 @@ mod flags;
 pub use absent::Absent;
 pub use flags::{CheckHost, Daemon, Install, PREFIX, Restore, SelfUpgrade, Uninstall, Up};
 
-use crate::check::Check;
+use crate::output::check::Check;
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{RecoverRequest, RecoveryView};
 use std::process::ExitCode;

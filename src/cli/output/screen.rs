@@ -3,7 +3,7 @@
 
 use super::print;
 use super::width::{Overflow, wrap};
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::{Failure, Outcome};
 use jaco_model::ErrorCode;
 use std::cell::RefCell;

@@ -3,9 +3,9 @@
 use super::session::{Held, Session, reason};
 use super::system::{INSTALLED, System};
 use crate::Failure;
+use crate::connect::ssh::printable;
 use crate::host::has_daemon;
 use crate::release::{Binary, does_not_run, packaged_fault};
-use crate::ssh::printable;
 use jaco_model::{ErrorCode, Fault};
 use jaco_release::Version;
 

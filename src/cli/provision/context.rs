@@ -2,10 +2,10 @@
 
 use super::Summary;
 use crate::Failure;
-use crate::client::Client;
-use crate::contexts::{self, Context, Contexts};
-use crate::server::Server;
-use crate::ssh::Destination;
+use crate::connect::client::Client;
+use crate::connect::contexts::{self, Context, Contexts};
+use crate::connect::server::Server;
+use crate::connect::ssh::Destination;
 
 /// Adds the first node to the context of its cluster, and selects that context. Returns its name.
 pub(super) fn make_current(summary: &Summary, node: &Destination) -> Result<String, Failure> {

@@ -23,9 +23,9 @@ mod verify;
 
 pub use host::HostReport;
 
-use crate::check::{self, Check};
-use crate::client::Client;
-use crate::contexts::Contexts;
+use crate::connect::client::Client;
+use crate::connect::contexts::Contexts;
+use crate::output::check::{self, Check};
 use crate::verbs::Initialized;
 use crate::{Failure, Globals, Outcome};
 use host::Host;

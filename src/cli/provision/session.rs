@@ -4,9 +4,9 @@
 //! command reads until this process closes the pipe, so it ends however this process ends.
 
 use crate::Failure;
-use crate::contexts::io_fault;
-use crate::prompt::{has_terminal, read_hidden};
-use crate::ssh::{Destination, printable};
+use crate::connect::contexts::io_fault;
+use crate::connect::ssh::{Destination, printable};
+use crate::output::prompt::{has_terminal, read_hidden};
 use jaco_endpoints::view::ErrorBody;
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault};

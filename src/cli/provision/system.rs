@@ -1,8 +1,8 @@
 //! Facts about a host that a shell can gather, and the checks that come before a binary is copied.
 
 use super::session::Session;
+use crate::connect::ssh::printable;
 use crate::release::PACKAGE_MARKER;
-use crate::ssh::printable;
 use crate::{Failure, time};
 use jaco_model::{ErrorCode, Fault};
 

@@ -6,10 +6,10 @@
 mod members;
 
 use super::Options;
-use crate::client::Client;
 use crate::cluster_view::{confirm_loss_of_majority, restart_costs_majority, way_back};
+use crate::connect::client::Client;
+use crate::output::prompt::{has_terminal, require_yes};
 use crate::output::{Table, notice};
-use crate::prompt::{has_terminal, require_yes};
 use crate::release::Binary;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};

@@ -2,8 +2,8 @@
 
 use super::OPEN_PORTS;
 use super::host::{self, Host, HostReport};
-use crate::check::Check;
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::check::Check;
 use crate::wait::{self, Pace, Waiter};
 use crate::{Failure, Outcome};
 use jaco_endpoints::CheckPorts;

@@ -9,13 +9,16 @@ mod send;
 
 use super::plan;
 use crate::build::{self, Built, WhenMissing};
-use crate::client::Client;
-use crate::input_flags::with_input_flags;
-use crate::manifest::{Checked, load_silently, load_valid, report};
-use crate::notices::Notices;
+use crate::connect::client::Client;
+use crate::output::addresses;
 use crate::output::{notice, show};
-use crate::progress::parse_timeout;
-use crate::{Failure, Format, Globals, Outcome, addresses, operations, origin, upload};
+use crate::project::input_flags::with_input_flags;
+use crate::project::manifest::{Checked, load_silently, load_valid, report};
+use crate::project::notices::Notices;
+use crate::project::{origin, upload};
+use crate::wait::operations;
+use crate::wait::progress::parse_timeout;
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     AppliedView, ApplyRequest, DocumentsRequest, PlanRequest, ResolveImage, VolumeChoice,

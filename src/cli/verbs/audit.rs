@@ -2,9 +2,9 @@
 
 mod printed;
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::stream::read_items;
 use crate::output::{Table, pairs, print, show, show_item};
-use crate::stream::read_items;
 use crate::time::{now, parse_time_flag};
 use crate::{Failure, Format, Globals, Outcome, wait};
 use argh::{ArgsInfo, FromArgs};

@@ -1,6 +1,6 @@
 //! `jaco backup`: downloads a backup of the cluster into a file, or has it stored in a target.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{OutputFile, notice, show};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

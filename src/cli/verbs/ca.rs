@@ -1,6 +1,6 @@
 //! `jaco ca`: shows the root certificate of the cluster.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::show;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

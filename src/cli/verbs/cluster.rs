@@ -13,11 +13,12 @@ pub(crate) use init::Initialized;
 #[cfg(test)]
 pub(super) use init::TlsAccess;
 
-use crate::client::Client;
 use crate::cluster_view::way_back;
+use crate::connect::client::Client;
 use crate::output::{show, upper};
 use crate::time::now;
-use crate::{Globals, Outcome, entry};
+use crate::wait::entry;
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ClusterView, NodeView, Suffrage};
 use jaco_endpoints::{GetCluster, RaiseLevel, ResumeCluster};

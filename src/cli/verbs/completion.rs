@@ -5,8 +5,8 @@
 
 use super::Jaco;
 use crate::args::is_flag;
-use crate::client::Client;
-use crate::contexts::Contexts;
+use crate::connect::client::Client;
+use crate::connect::contexts::Contexts;
 use crate::help::Topic;
 use crate::output::print;
 use crate::{Failure, Globals, OPTIONS, Outcome, SWITCHES, project};

@@ -1,9 +1,9 @@
 //! `jaco config`: prints the resolved files or, with a subcommand, manages the cluster's configs.
 
 use super::secrets_configs::{Cat, Create, Inspect, Ls, Objects, Rm, Rotate};
-use crate::input_flags::with_input_flags;
-use crate::manifest::{Checked, Rules, check, warn};
 use crate::output::{json, notice, print, show};
+use crate::project::input_flags::with_input_flags;
+use crate::project::manifest::{Checked, Rules, check, warn};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_manifest::Loaded;

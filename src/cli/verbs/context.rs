@@ -2,8 +2,8 @@
 
 mod add;
 
-use crate::access::Target;
-use crate::contexts::{self, Context, Contexts};
+use crate::connect::access::Target;
+use crate::connect::contexts::{self, Context, Contexts};
 use crate::output::{Table, show};
 use crate::{Failure, Globals, Outcome, notice};
 use argh::{ArgsInfo, FromArgs};

@@ -9,7 +9,7 @@ mod transfer;
 mod unpack;
 mod upload;
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::SessionQuery;

@@ -1,10 +1,11 @@
 //! `jaco cron`: lists, runs, pauses and resumes schedules.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
 use crate::output::{Table, Tone, coloured, notice, short_time, show, state};
-use crate::progress::parse_timeout;
-use crate::reconnect::or_too_old;
-use crate::{Failure, Format, Globals, Outcome, project, runs};
+use crate::wait::progress::parse_timeout;
+use crate::wait::runs;
+use crate::{Failure, Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ScheduleRequest, ScheduleView};
 use jaco_endpoints::{ListSchedules, PauseSchedules, ResumeSchedules, RunSchedule};

@@ -1,12 +1,14 @@
 //! `jaco delete`, and `down` and `rm` for users of Compose: removes deployments.
 
-use crate::client::Client;
 use crate::cluster_view::cannot_remove;
+use crate::connect::client::Client;
+use crate::output::prompt::{has_terminal, require_yes};
+use crate::output::work;
 use crate::output::{eprint_line, show};
-use crate::progress::{parse_timeout, reach, wait_for};
 use crate::project::Project;
-use crate::prompt::{has_terminal, require_yes};
-use crate::{Failure, Globals, Outcome, origin, project, work};
+use crate::project::{self, origin};
+use crate::wait::progress::{parse_timeout, reach, wait_for};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{DeletedView, DirectoryView, VolumeView, WaitFor};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery, ListNodes, PlanDelete};

@@ -1,7 +1,7 @@
 //! `jaco dial-stdio`: joins the standard streams to this host's socket, for a client that has logged
 //! in over SSH.
 
-use crate::client::{CONNECTED, socket_fault};
+use crate::connect::client::{CONNECTED, socket_fault};
 use crate::{Failure, Globals, Outcome, eprint_line};
 use argh::{ArgsInfo, FromArgs};
 use std::fs::File;

@@ -1,12 +1,14 @@
 //! `jaco diff`: compares local files with the current revision, or two revisions.
 
-use crate::client::Client;
-use crate::input_flags::with_input_flags;
-use crate::manifest::{Checked, load_valid};
+use crate::connect::client::Client;
+use crate::connect::transfer;
+use crate::output::unified_diff::unified_diff;
 use crate::output::{notice, show};
-use crate::unified_diff::unified_diff;
+use crate::project::input_flags::with_input_flags;
+use crate::project::manifest::{Checked, load_valid};
+use crate::project::{self, upload};
 use crate::verbs::plan::EXIT_CHECK_FAILED;
-use crate::{Failure, Globals, Outcome, project, transfer, upload};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{DiffFile, DiffView, MountedFileView, ProjectFiles};
 use jaco_endpoints::{CompareFiles, DeploymentQuery, GetDeployment};

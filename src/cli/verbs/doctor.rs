@@ -11,8 +11,8 @@ mod problems;
 mod production;
 mod summary;
 
-use crate::check::{self, Check, Grade};
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::check::{self, Check, Grade};
 use crate::output::{notice, one_line, show, wrap_message};
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, host};

@@ -1,8 +1,8 @@
 //! `jaco events`: lists and follows the changes in the cluster.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::{Reconnector, or_too_old, warn};
 use crate::output::{Table, print, show, show_item};
-use crate::reconnect::{Reconnector, or_too_old, warn};
 use crate::time::{format_relative, now, parse_time_flag};
 use crate::{Failure, Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};

@@ -3,8 +3,8 @@
 mod all;
 pub(super) mod attached;
 
-use crate::client::Client;
-use crate::stdio::Input;
+use crate::connect::client::Client;
+use crate::connect::stdio::Input;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::ReplicaState;

@@ -7,9 +7,9 @@ mod resume;
 pub(super) mod table;
 mod wait;
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
 use crate::output::show;
-use crate::reconnect::or_too_old;
 use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListFollows, PauseFollow, RemoveFollow};

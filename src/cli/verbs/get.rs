@@ -6,9 +6,10 @@ pub(super) mod replica;
 mod route;
 
 use super::ps::{row_name, state_cell};
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::standbys;
 use crate::output::{Table, key_values, short_image, short_time, show, state};
-use crate::{Globals, Outcome, standbys};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListDeployments, ListNetworks, ListReplicas, ListVolumes, ReplicasQuery};
 

@@ -1,8 +1,9 @@
 //! `jaco history`: lists the retained revisions of a deployment.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, short_time, show, state};
-use crate::{Globals, Outcome, failed_revision, project};
+use crate::wait::failed_revision;
+use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::RevisionView;
 use jaco_endpoints::{GetHistory, client_user};

@@ -1,10 +1,11 @@
 //! `jaco image`: manages images that are distributed to the nodes without a registry.
 
-use crate::client::Client;
-use crate::docker::{Docker, missing_image};
+use crate::build::docker::{Docker, missing_image};
+use crate::connect::client::Client;
+use crate::connect::transfer;
+use crate::output::prompt::confirm_removal;
 use crate::output::{Table, notice, short_id, show};
-use crate::prompt::confirm_removal;
-use crate::{Failure, Globals, Outcome, time, transfer};
+use crate::{Failure, Globals, Outcome, time};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{EngineImage, ImageView, PruneRequest, PushRequest};
 use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};

@@ -2,7 +2,7 @@
 
 use super::get::{deployment, replica};
 use super::node;
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::show;
 use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};

@@ -1,11 +1,13 @@
 //! `jaco job`: lists runs, shows their logs and cancels them.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::log_stream;
+use crate::connect::reconnect::or_too_old;
 use crate::output::{Table, notice, one_line, short_time, show, show_item, state};
-use crate::progress::parse_timeout;
-use crate::reconnect::or_too_old;
 use crate::time::{format_span, now};
-use crate::{Failure, Globals, Outcome, log_stream, project, runs};
+use crate::wait::progress::parse_timeout;
+use crate::wait::runs;
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RunState, RunTrigger, RunView};
 use jaco_endpoints::{CancelRun, GetRun, ListRuns, LogsRequest, RunsQuery};

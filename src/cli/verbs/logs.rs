@@ -1,9 +1,10 @@
 //! `jaco logs`: prints the container logs of replicas.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::log_stream;
 use crate::output::show_item;
 use crate::time::{now, parse_time_flag};
-use crate::{Failure, Globals, Outcome, log_stream, project};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::LogsRequest;
 use jaco_endpoints::view::LogLine;

@@ -55,8 +55,8 @@ pub(crate) use cluster::Initialized;
 pub(crate) use token::advice_on_tokens;
 
 use super::{Format, Globals, Outcome, host};
-use crate::client::Client;
-use crate::contexts::Contexts;
+use crate::connect::client::Client;
+use crate::connect::contexts::Contexts;
 use crate::output::notice;
 use argh::{ArgsInfo, FromArgs};
 

@@ -1,9 +1,9 @@
 //! `jaco network`: the networks of the cluster, which deployments join with `external: true`.
 
 use super::secrets_configs::labels;
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::prompt::confirm_removal;
 use crate::output::{Table, show};
-use crate::prompt::confirm_removal;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{CreateClusterNetwork, ListClusterNetworks, RemoveClusterNetwork};

@@ -8,7 +8,7 @@ mod list;
 mod maintenance;
 pub(super) mod remove;
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::{Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
 

@@ -1,6 +1,6 @@
 //! `jaco notify`: tests the channels through which the cluster sends alerts.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{hanging, show};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

@@ -3,11 +3,13 @@
 use super::apply::positions::place_in_files;
 use super::apply::{questions, resolve_image};
 use crate::build::{MissingImage, WhenMissing};
-use crate::client::Client;
-use crate::input_flags::with_input_flags;
-use crate::manifest::{Checked, load_valid, warn_from_server};
+use crate::connect::client::Client;
+use crate::output::{guards, overrides, standbys, work};
 use crate::output::{list, notice, show};
-use crate::{Failure, Globals, Outcome, guards, overrides, standbys, upload, work};
+use crate::project::input_flags::with_input_flags;
+use crate::project::manifest::{Checked, load_valid, warn_from_server};
+use crate::project::upload;
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     ChangeView, PlanRequest, PlanView, PlannedEntry, PreviewView, ReplicaAction, RouteAction,

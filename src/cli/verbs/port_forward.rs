@@ -5,10 +5,10 @@
 
 mod listeners;
 
-use crate::client::{Client, Duplex};
+use crate::connect::client::{Client, Duplex};
+use crate::connect::ssh::printable;
+use crate::connect::stdio::QUEUED;
 use crate::output::show_item;
-use crate::ssh::printable;
-use crate::stdio::QUEUED;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, eprint_line, notice, project};
 use argh::{ArgsInfo, FromArgs};

@@ -1,7 +1,7 @@
 //! `jaco ps`: lists replicas in one table.
 
 use super::status::stale_text;
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{
     Table, Tone, coloured, eprint_line, notice, one_line, short_image, show, state,
 };

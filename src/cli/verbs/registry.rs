@@ -1,8 +1,8 @@
 //! `jaco registry`: the cluster's credentials for private registries.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::prompt::read_hidden;
 use crate::output::{Table, notice, short_time, show};
-use crate::prompt::read_hidden;
 use crate::user_file::Passwords;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

@@ -1,9 +1,10 @@
 //! `jaco restart`: replaces containers with an unchanged spec, or restarts them in place.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::show;
-use crate::progress::{parse_timeout, reach_replicas, wait_for};
-use crate::{Globals, Outcome, project, work};
+use crate::output::work;
+use crate::wait::progress::{parse_timeout, reach_replicas, wait_for};
+use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ReplicaRow, ReplicaState, RestartRequest, WaitFor};
 use jaco_endpoints::{ListReplicas, ReplicasQuery};

@@ -2,10 +2,12 @@
 
 use super::apply::{finish, print_warning};
 use super::plan;
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::transfer;
 use crate::output::show;
-use crate::progress::{notify_stopped, parse_timeout};
-use crate::{Failure, Globals, Outcome, guards, project, transfer, work};
+use crate::output::{guards, work};
+use crate::wait::progress::{notify_stopped, parse_timeout};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RevisionState, RevisionView, RollbackRequest};
 use jaco_endpoints::{GetHistory, PlanRollback};

@@ -2,14 +2,16 @@
 
 use super::exec::attached::{End, Signals, Terminal, relay};
 use super::exec::{conclude, environment};
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::{or_too_old, warn};
+use crate::connect::stdio::Input;
 use crate::output::{notice, one_line, show};
-use crate::progress::parse_timeout;
 use crate::project::Project;
-use crate::reconnect::{or_too_old, warn};
-use crate::stdio::Input;
+use crate::project::upload;
+use crate::wait::progress::parse_timeout;
+use crate::wait::runs;
 use crate::wait::{Pace, Waiter};
-use crate::{Failure, Globals, Outcome, runs, upload};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use futures_util::future::maybe_done;
 use jaco_endpoints::view::{RunRequest, RunView};

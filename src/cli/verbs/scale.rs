@@ -1,10 +1,11 @@
 //! `jaco scale`: overrides the replica counts from the files.
 
 use super::apply::print_warning;
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::work;
 use crate::output::{notice, show};
-use crate::progress::{parse_timeout, reach_unless_stopped, wait_for};
-use crate::{Failure, Globals, Outcome, project, work};
+use crate::wait::progress::{parse_timeout, reach_unless_stopped, wait_for};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ReplicaState, ScaleRequest, ScaledView, StatusView, WaitFor};
 use jaco_endpoints::{GetStatus, StatusQuery};

@@ -1,14 +1,15 @@
 //! Subcommands shared by `jaco secret` and `jaco config`.
 
-use crate::client::Client;
-use crate::manifest::OsFiles;
+use crate::connect::client::Client;
+use crate::output::prompt::{confirm_removal, read_hidden};
 use crate::output::{Table, short_time, show, yaml};
-use crate::progress::{
+use crate::project::manifest::OsFiles;
+use crate::project::upload;
+use crate::verbs::apply::print_warning;
+use crate::wait::progress::{
     follow, is_closed_port, is_target_stopped, notify_stopped, parse_timeout, wait_for,
 };
-use crate::prompt::{confirm_removal, read_hidden};
-use crate::verbs::apply::print_warning;
-use crate::{Failure, Globals, Outcome, upload};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ObjectRequest, WaitFor};
 use jaco_endpoints::{
@@ -199,7 +200,7 @@ impl<'a> Objects<'a> {
         show(self.globals, &view, || {
             format!("Stored version {} of {} {}\n", view.version, self.kind, view.name)
         });
-        crate::work::announce(self.globals, &view.work);
+        crate::output::work::announce(self.globals, &view.work);
         if verb.detach || verb.no_roll {
             return Ok(());
         }

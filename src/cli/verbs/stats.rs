@@ -1,9 +1,9 @@
 //! `jaco stats`: the resources that replicas use.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::{too_old, warn};
+use crate::connect::transfer::is_unknown_endpoint;
 use crate::output::{Table, eprint_line, screen, show};
-use crate::reconnect::{too_old, warn};
-use crate::transfer::is_unknown_endpoint;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};

@@ -1,12 +1,13 @@
 //! `jaco status`: the current state of deployments, replicas, routes and certificates.
 
 use super::ps::{row_name, state_cell};
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::stream::read_items;
 use crate::output::{
     Table, notice, one_line, paragraphs, print, screen, short_id, short_time, show, state, yaml,
 };
-use crate::stream::read_items;
-use crate::{Format, Globals, Outcome, failed_revision, project, wait};
+use crate::wait::{self, failed_revision};
+use crate::{Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     BackupRow, CertificateView, DeploymentRow, DeploymentState, Problem, ProblemRow, ReplicaRow,
@@ -91,13 +92,13 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         text += &format!("\nSchedules:\n{}", super::cron::table(globals, &view.schedules));
     }
     text += &paragraphs(globals, &super::follow::table::section(globals, &view.follows));
-    text += &paragraphs(globals, &crate::moves::status::section(&view.deployments));
-    text += &paragraphs(globals, &crate::standbys::section(&view.deployments));
+    text += &paragraphs(globals, &crate::wait::moves::status::section(&view.deployments));
+    text += &paragraphs(globals, &crate::output::standbys::section(&view.deployments));
     text += &paragraphs(globals, &problem_section("Diverged copies", &view.diverged_copies));
     text += &paragraphs(globals, &written_files(&view.written_files));
     text += &backups(globals, &view.backups);
     text += &paragraphs(globals, &problem_section("Backups of volumes", &view.backup_problems));
-    text += &paragraphs(globals, &crate::overrides::section(&view.deployments));
+    text += &paragraphs(globals, &crate::output::overrides::section(&view.deployments));
     text += &paragraphs(globals, &other_problems(view));
     text += &paragraphs(globals, &reasons(globals, view));
     let failures: String =

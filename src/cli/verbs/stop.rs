@@ -1,10 +1,11 @@
 //! `jaco stop` and `jaco start`: end the containers of services, and bring them back.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
+use crate::output::work;
 use crate::output::{notice, show};
-use crate::progress::{follow, parse_timeout, wait_for};
-use crate::reconnect::or_too_old;
-use crate::{Failure, Globals, Outcome, project, work};
+use crate::wait::progress::{follow, parse_timeout, wait_for};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RunTrigger, RunView, SwitchRequest, SwitchedView, WaitFor};
 use jaco_endpoints::{ListRuns, RunsQuery, StartServices, StopServices};

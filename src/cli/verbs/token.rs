@@ -1,6 +1,6 @@
 //! `jaco token`: issues, lists and revokes the tokens of the API.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, notice, short_time, show};
 use crate::time::parse_duration_flag;
 use crate::{Globals, Outcome};

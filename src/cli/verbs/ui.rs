@@ -9,10 +9,10 @@ mod proxy;
 #[cfg(test)]
 mod tests;
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
+use crate::connect::server::Server;
 use crate::output::show_item;
-use crate::reconnect::or_too_old;
-use crate::server::Server;
 use crate::{Failure, Globals, Outcome, notice};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{Endpoint, GetOverview, OverviewQuery, Whoami};

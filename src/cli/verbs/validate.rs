@@ -1,8 +1,8 @@
 //! `jaco validate`: checks the files; no daemon is required.
 
-use crate::input_flags::{InputFlags, with_input_flags};
-use crate::manifest::{Rules, check};
 use crate::output::{Table, eprint_line, notice, print, show};
+use crate::project::input_flags::{InputFlags, with_input_flags};
+use crate::project::manifest::{Rules, check};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_manifest::{Field, Problem, Problems};

@@ -1,6 +1,6 @@
 //! `jaco version`: prints the versions of this binary and the daemon.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::show;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

@@ -11,9 +11,9 @@ mod restore;
 mod switch;
 mod target;
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
 use crate::output::show;
-use crate::reconnect::or_too_old;
 use crate::verbs::get;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

@@ -1,10 +1,11 @@
 //! `jaco wait`: blocks until a deployment, service or run reaches a condition.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
 use crate::output::{print, show};
-use crate::progress::{follow, parse_timeout, wait_for};
-use crate::reconnect::or_too_old;
-use crate::{Failure, Format, Globals, Outcome, project, runs};
+use crate::wait::progress::{follow, parse_timeout, wait_for};
+use crate::wait::runs;
+use crate::{Failure, Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetRun;
 use jaco_endpoints::view::{DeploymentState, WaitFor};

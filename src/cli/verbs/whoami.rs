@@ -1,6 +1,6 @@
 //! `jaco whoami`: shows the caller's identity and rights.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::show;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

@@ -1,8 +1,9 @@
 //! `jaco why`: prints a chain of checks and highlights the first that fails.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{hanging, paragraphs, show};
-use crate::{Failure, Globals, Outcome, failed_revision, project};
+use crate::wait::failed_revision;
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{WhyQuestion, WhyStep, WhyView};
 

@@ -1,7 +1,7 @@
 //! Ends a wait at Ctrl-C. The work in the cluster goes on.
 
 use crate::Failure;
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::eprint_line;
 use jaco_model::ErrorCode;
 

@@ -2,10 +2,19 @@
 //!
 //! A verb says what it waits for, and a [`Waiter`] decides when to look again and when to give up.
 //! `cargo xtask tidy` refuses a sleep in a verb, and `tests` has the table of the verbs that wait.
+//!
+//! The other files have the waits that several verbs share: for rollouts, runs, operations on
+//! volumes, moves and the entry.
 
+pub(crate) mod entry;
+pub(crate) mod failed_revision;
 mod interrupt;
+pub(crate) mod moves;
+pub(crate) mod operations;
 mod outage;
 mod pace;
+pub(crate) mod progress;
+pub(crate) mod runs;
 #[cfg(test)]
 mod tests;
 mod waiter;

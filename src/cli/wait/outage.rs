@@ -1,7 +1,7 @@
 //! Separates the errors that a wait outlasts from final ones.
 
 use crate::Failure;
-use crate::client::is_undecodable;
+use crate::connect::client::is_undecodable;
 use jaco_model::{ErrorCode, Fault};
 
 /// Returns the error of a daemon that is away, starting or without a leader.

@@ -5,8 +5,8 @@ mod home;
 mod table;
 
 use crate::args::{self, Parsed};
+use crate::connect::server::Server;
 use crate::help::entry::Entry;
-use crate::server::Server;
 use crate::{Outcome, verbs};
 use daemon::Daemon;
 use jaco_model::ErrorCode;

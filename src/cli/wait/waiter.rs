@@ -1,7 +1,7 @@
 //! [`Waiter`]: decides when a wait looks again, and when it gives up.
 
 use super::{Pace, canceled, passing};
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::{Failure, Outcome};
 use jaco_kit::Clock;
 use jaco_model::Millis;

@@ -52,6 +52,6 @@ mod tests {
             assert!(violations(&format!("#[cfg(test)]\nmod tests {{{code}")).is_empty());
         }
         assert!(violations("fault.detail(\"hint\"); fault.details.clone()").is_empty());
-        assert!(applies_to("src/cli/upload.rs") && !applies_to("proto/model/src/exit.rs"));
+        assert!(applies_to("src/cli/project/upload.rs") && !applies_to("proto/model/src/exit.rs"));
     }
 }

@@ -14,7 +14,8 @@ const CHECKED: [&str; 7] = [
 ];
 
 /// The code that reads the files of the system or of JACO itself.
-const EXEMPT: [&str; 3] = ["src/cli/commands_doc", "src/cli/later_builds.rs", "src/cli/notices.rs"];
+const EXEMPT: [&str; 3] =
+    ["src/cli/commands_doc", "src/cli/build/later_builds.rs", "src/cli/project/notices.rs"];
 
 /// Returns true if the rule applies to the file at this path below the root.
 pub(super) fn applies_to(path: &str) -> bool {
@@ -39,6 +40,9 @@ mod tests {
         let text =
             "\nfs::read_to_string(path);\n#[cfg(test)]\nmod tests {\nfs::read_to_string(path);";
         assert_eq!(violations(text), [":2: read a user's file with jaco_text::read"]);
-        assert!(applies_to("src/cli/access.rs") && !applies_to("src/cli/access/tests.rs"));
+        assert!(
+            applies_to("src/cli/connect/access.rs")
+                && !applies_to("src/cli/connect/access/tests.rs")
+        );
     }
 }

@@ -86,7 +86,7 @@ mod tests {
             applies_to("src/daemon/serve.rs") && applies_to("actors/network/dns/src/driver.rs")
         );
         for path in [
-            "src/cli/client.rs",
+            "src/cli/connect/client.rs",
             "actors/network/dns/tests/dns.rs",
             "actors/node/content/src/tests.rs",
         ] {

@@ -5,7 +5,7 @@
 //! after the colon is shown if the line has no such word.
 
 use super::{has, split_flag};
-use crate::access::Command;
+use crate::connect::access::Command;
 use jaco_kit::shell_quote;
 
 /// The text in the place of a secret.

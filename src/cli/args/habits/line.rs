@@ -3,7 +3,7 @@
 use super::hints::{Arguments, shown};
 use super::tables::{Answer, COMMANDS, Habit, OF_CONTAINERS};
 use super::{flags, has, is_among, refusal, split_flag, switch_on};
-use crate::input_flags::InputFlags;
+use crate::project::input_flags::InputFlags;
 use crate::{Failure, OPTIONS, SWITCHES};
 
 /// The global flags that select a cluster, or the credentials for it.

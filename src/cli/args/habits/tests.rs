@@ -62,7 +62,7 @@ fn each_command_line_gets_its_answer() {
         assert!(
             found == known,
             "{}",
-            crate::unified_diff::unified_diff(("known", &known), ("found", &found))
+            crate::output::unified_diff::unified_diff(("known", &known), ("found", &found))
         );
     }
 }

@@ -1,15 +1,15 @@
 //! Finds the SSH login of each member, and puts the new binary there.
 
 use super::{Request, find};
-use crate::client::Client;
 use crate::cluster_view::own_node;
+use crate::connect::client::Client;
+use crate::connect::server::{Server, host_and_port};
+use crate::connect::ssh::{Destination, printable};
 use crate::output::notice;
 use crate::provision::host::{Host, HostReport};
 use crate::provision::system::{INSTALLED, System};
 use crate::provision::{Options, binary};
 use crate::release::{Binary, packaged_fault};
-use crate::server::{Server, host_and_port};
-use crate::ssh::{Destination, printable};
 use crate::{Failure, Globals};
 use jaco_endpoints::GetCluster;
 use jaco_endpoints::view::{ClusterView, NodeView};

@@ -1,6 +1,6 @@
 //! Lets an apply wait for the removal of its deployment, or of a volume that it names.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::notice;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};

@@ -1,9 +1,10 @@
 //! Follows the rollout of a new revision, and prints the result of an apply or a rollback.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{eprint_line, notice, print, show};
-use crate::progress::{follow, is_closed_port, wait_for};
-use crate::{Failure, Format, Globals, Outcome, guards, overrides};
+use crate::output::{guards, overrides};
+use crate::wait::progress::{follow, is_closed_port, wait_for};
+use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::view::{AppliedView, RollbackView, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 

@@ -2,7 +2,7 @@
 //! it calls `compose.yaml` and `jaco.yaml`.
 
 use crate::Failure;
-use crate::manifest::Checked;
+use crate::project::manifest::Checked;
 use jaco_manifest::node::{Node, Position};
 use jaco_model::Fault;
 use jaco_model::error::FilePosition;
@@ -56,8 +56,8 @@ fn find(sent: &Node, written: &Node, wanted: Position) -> Option<Position> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::input_flags::InputFlags;
-    use crate::manifest::{Rules, check};
+    use crate::project::input_flags::InputFlags;
+    use crate::project::manifest::{Rules, check};
     use jaco_manifest::{Problem, Reason};
 
     #[test]

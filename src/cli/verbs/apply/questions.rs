@@ -1,10 +1,11 @@
 //! The questions before an apply. An apply asks them, and its plan lists them.
 
-use crate::client::Client;
-use crate::manifest::Checked;
+use crate::connect::client::Client;
 use crate::output::eprint_line;
-use crate::prompt::{has_terminal, require_yes};
-use crate::{Failure, Globals, Outcome, origin};
+use crate::output::prompt::{has_terminal, require_yes};
+use crate::project::manifest::Checked;
+use crate::project::origin;
+use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::ListRoutes;
 use jaco_manifest::NameChoice;
 use jaco_model::entity::Origin;

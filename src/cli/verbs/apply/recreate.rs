@@ -1,9 +1,10 @@
 //! `apply --force-recreate`: replaces the containers that the rollout has kept.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::notice;
-use crate::progress::{reach, wait_for};
-use crate::{Failure, Globals, Outcome, work};
+use crate::output::work;
+use crate::wait::progress::{reach, wait_for};
+use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{ReplicaRow, ReplicaState, RestartRequest, WaitFor};
 use jaco_endpoints::{ListReplicas, ReplicasQuery, Restart};
 use jaco_model::{ErrorCode, Millis};

@@ -3,7 +3,7 @@
 //! The token is a call of its own, so that only a user who is shown the token creates one.
 
 use super::Init;
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{eprint_line, paragraphs, show};
 use crate::{Failure, Globals, Outcome, host};
 use jaco_endpoints::view::{InitRequest, InitView, TokenRequest};
@@ -124,7 +124,7 @@ impl Initialized {
         };
         // A cluster's name is any text, and the line is meant for a shell.
         let name = self.cluster.name.as_str();
-        let name = if crate::contexts::check_name(name).is_ok() { name } else { "NAME" };
+        let name = if crate::connect::contexts::check_name(name).is_ok() { name } else { "NAME" };
         format!(
             "To use the token on your workstation, run there:\n  \
              jaco context add {name} --server {server} --ca-digest {digest}\n"

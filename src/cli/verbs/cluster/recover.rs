@@ -1,8 +1,8 @@
 //! `jaco cluster recover`: rescues a cluster that has lost its majority.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::prompt::{has_terminal, require_yes};
 use crate::output::{Table, eprint_line, list, notice, show};
-use crate::prompt::{has_terminal, require_yes};
 use crate::verbs::node::join;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, host};

@@ -1,8 +1,8 @@
 //! `jaco cluster recovery-key`: makes the key that opens backups. Only its public half is sent.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::prompt::{has_terminal, read_hidden};
 use crate::output::{eprint_line, show};
-use crate::prompt::{has_terminal, read_hidden};
 use crate::verbs::{advice_on_tokens, file_fault};
 use crate::{Failure, Globals, Outcome};
 use age::secrecy::ExposeSecret;

@@ -2,16 +2,17 @@
 
 mod text;
 
-use crate::client::Client;
-use crate::contexts::forget_node;
+use crate::connect::client::Client;
+use crate::connect::contexts::forget_node;
+use crate::connect::server::Server;
+use crate::output::prompt::{has_terminal, require_yes};
+use crate::output::work;
 use crate::output::{eprint_line, notice, show};
-use crate::prompt::{has_terminal, require_yes};
-use crate::server::Server;
 use crate::time::parse_duration_flag;
 use crate::verbs::apply::print_warning;
 use crate::verbs::node::remove::await_removal;
 use crate::wait::{Pace, Waiter};
-use crate::{Failure, Globals, Outcome, work};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RekeyPlanView, RekeyRequest, RekeyView, RemoveNodeRequest};
 use jaco_endpoints::{GetRekey, PlanRekey, RekeyCluster, RemoveNode};

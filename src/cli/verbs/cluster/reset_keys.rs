@@ -1,8 +1,8 @@
 //! `jaco cluster reset-keys`: gives up the content that no node can decrypt.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::prompt::confirm_removal;
 use crate::output::{eprint_line, show};
-use crate::prompt::confirm_removal;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ResetKeysRequest, ResetKeysView};

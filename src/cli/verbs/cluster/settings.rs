@@ -1,8 +1,9 @@
 //! `jaco cluster get` and `jaco cluster set`: cluster-wide settings.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, notice, short_time, show};
-use crate::{Failure, Globals, Outcome, entry};
+use crate::wait::entry;
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_config::{SettingsFile, pack_setting};
 use jaco_endpoints::view::{ChangeSettingsRequest, SettingsView};

@@ -1,6 +1,6 @@
 //! `jaco cluster upgrade`: flags and output. The work is done by `crate::provision::upgrade`.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::show;
 use crate::provision::upgrade::{self, Request};
 use crate::release::{Binary, Source};

@@ -1,12 +1,12 @@
 //! `jaco context add`: tests servers and credentials, then saves them under a name.
 
 use super::ContextView;
-use crate::access::{Access, CaDigest, Target, parse_token};
-use crate::client::{Client, tls};
-use crate::contexts::{self, Context, Contexts};
+use crate::connect::access::{Access, CaDigest, Target, parse_token};
+use crate::connect::client::{Client, tls};
+use crate::connect::contexts::{self, Context, Contexts};
+use crate::connect::server::{Address, Server};
+use crate::output::prompt::{has_terminal, read_hidden};
 use crate::output::show;
-use crate::prompt::{has_terminal, read_hidden};
-use crate::server::{Address, Server};
 use crate::{Failure, Globals, Outcome, eprint_line, notice};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{BearerToken, GetCa, GetCluster, Whoami};

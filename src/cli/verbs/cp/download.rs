@@ -4,7 +4,7 @@ use super::archive::{for_each_entry, leaves_destination, naming, relay};
 use super::transfer::{self, Node, failed};
 use super::unpack::{parent, unpack};
 use super::{Cp, STREAM};
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Destination, Stream};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::frame::READ_SIZE;

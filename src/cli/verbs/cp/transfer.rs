@@ -1,8 +1,8 @@
 //! Connects a copy session to a thread that reads or writes local files.
 
-use crate::client::Client;
-use crate::ssh::printable;
-use crate::stdio::QUEUED;
+use crate::connect::client::Client;
+use crate::connect::ssh::printable;
+use crate::connect::stdio::QUEUED;
 use crate::{Failure, Globals, Outcome, notice};
 use jaco_endpoints::frame::{Control, Frame, READ_SIZE, STDIN, STDOUT};
 use jaco_endpoints::{Body, CopyFiles};

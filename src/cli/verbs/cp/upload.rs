@@ -4,7 +4,7 @@ use super::archive::{naming, relay};
 use super::pack::pack;
 use super::transfer::{self, Node, failed};
 use super::{Cp, STREAM};
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::verbs::exec::replicas_of;
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::frame::READ_SIZE;

@@ -2,8 +2,8 @@
 
 use super::production;
 use crate::Failure;
-use crate::client::Client;
-use crate::reconnect::or_too_old;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
 use jaco_endpoints::view::{CertificateView, ClusterView, ProblemRow, StatusView, TargetView};
 use jaco_endpoints::{
     GetOverview, GetStatus, ListBackupTargets, ListCertificates, OverviewQuery, StatusQuery,

@@ -3,7 +3,7 @@
 use super::answers::{Answer, Answers};
 use super::problems::Problems;
 use super::{backups, children, nodes};
-use crate::check::Check;
+use crate::output::check::Check;
 use jaco_endpoints::view::{
     CertificateState, CertificateView, ClusterView, EntryView, ProblemCode, ProxyView,
 };
@@ -121,14 +121,14 @@ fn entry(view: &EntryView) -> Check {
             Check::fail("entry", &fault.message, fault.detail("hint").unwrap_or(details))
         }
         (None, Some(warning)) => Check::warn("entry", warning, details),
-        (None, None) => Check::ok("entry", crate::entry::summary(view, crate::time::now())),
+        (None, None) => Check::ok("entry", crate::wait::entry::summary(view, crate::time::now())),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::Grade;
+    use crate::output::check::Grade;
     use jaco_endpoints::view::{
         NodeCondition, NodeState, NodeView, ProblemRow, RetiredProxyView, ServingProxyView,
         StatusView,

@@ -2,7 +2,7 @@
 
 use super::is_unreported;
 use super::problems::Problems;
-use crate::check::Check;
+use crate::output::check::Check;
 use jaco_endpoints::view::{DefectView, NodeCondition, NodeState, NodeView, ProblemCode};
 
 pub(super) fn checks(node: &NodeView, problems: &mut Problems) -> Vec<Check> {
@@ -125,7 +125,7 @@ fn remedy(condition: &NodeCondition) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::Grade;
+    use crate::output::check::Grade;
 
     #[test]
     fn a_port_in_use_is_not_an_engine_problem() {

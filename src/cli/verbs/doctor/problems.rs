@@ -3,7 +3,7 @@
 //! Scripts rely on the names of the checks and on the exit code. So a problem takes the name and the
 //! grade of the check that covers it, and any other problem is a warning.
 
-use crate::check::{Check, Grade};
+use crate::output::check::{Check, Grade};
 use jaco_endpoints::view::{ProblemCode, ProblemRow};
 
 /// The problems that no check shows yet.

@@ -2,9 +2,9 @@
 
 use super::fit;
 use crate::Failure;
-use crate::check::{Check, Grade};
-use crate::client::Client;
-use crate::reconnect::or_too_old;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
+use crate::output::check::{Check, Grade};
 use jaco_endpoints::GetAdvice;
 use jaco_endpoints::view::{Advice, AdviceResult, AdviceTopic};
 use serde::Serialize;

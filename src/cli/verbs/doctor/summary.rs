@@ -1,7 +1,7 @@
 //! Formats the checks for a terminal: the problems with their remedies, and a count of the rest.
 
 use super::fit;
-use crate::check::{Check, Grade};
+use crate::output::check::{Check, Grade};
 
 /// Formats `checks` in their order. A check that has passed is shown only if it has a hint.
 pub(super) fn text(checks: &[Check], width: Option<usize>) -> String {

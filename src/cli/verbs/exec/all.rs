@@ -2,9 +2,9 @@
 
 use super::attached::{check_output, explain_cut};
 use super::{replicas_of, with_exit_code};
-use crate::client::Client;
-use crate::ssh::printable;
-use crate::stdio::{Block, write_output};
+use crate::connect::client::Client;
+use crate::connect::ssh::printable;
+use crate::connect::stdio::{Block, write_output};
 use crate::{Failure, Format};
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::frame::{Control, Frame, STDERR, STDIN, STDOUT};

@@ -1,8 +1,8 @@
 //! One command that has the standard streams, the terminal and the signals of this process.
 
-use crate::client::{Client, Duplex};
-use crate::ssh::printable;
-use crate::stdio::{Input, QUEUED, RawMode, read_input, write_output};
+use crate::connect::client::{Client, Duplex};
+use crate::connect::ssh::printable;
+use crate::connect::stdio::{Input, QUEUED, RawMode, read_input, write_output};
 use crate::{Failure, Globals};
 use jaco_endpoints::Exec;
 use jaco_endpoints::frame::{Control, Frame, STDERR, Signal};

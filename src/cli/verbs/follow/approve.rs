@@ -1,10 +1,10 @@
 //! `jaco follow approve`: lets one commit or image go on, and waits like `apply`.
 
 use super::wait::{Waits, current_revision};
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
 use crate::output::{notice, show};
-use crate::progress::parse_timeout;
-use crate::reconnect::or_too_old;
+use crate::wait::progress::parse_timeout;
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::ApproveRequest;

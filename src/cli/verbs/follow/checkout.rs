@@ -1,9 +1,10 @@
 //! The user's checkout, which gives `follow add` its defaults and the paths in the repository.
 
-use crate::commit::directories::is_placeholder;
-use crate::input_flags::InputFlags;
+use crate::Failure;
 use crate::output::one_line;
-use crate::{Failure, origin};
+use crate::project::commit::directories::is_placeholder;
+use crate::project::input_flags::InputFlags;
+use crate::project::origin;
 use jaco_model::entity::FollowProject;
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount};
@@ -111,7 +112,7 @@ impl Checkout {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::{Rules, check};
+    use crate::project::manifest::{Rules, check};
 
     #[test]
     fn the_defaults_are_those_of_the_upstream_and_paths_start_at_the_root() {

@@ -1,9 +1,9 @@
 //! `jaco follow resume`: has the head applied now, and waits like `apply`.
 
 use super::wait::{Waits, current_revision};
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{notice, show};
-use crate::progress::parse_timeout;
+use crate::wait::progress::parse_timeout;
 use crate::{Failure, Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{FollowState, FollowView};

@@ -1,8 +1,8 @@
 //! Waits for the check that a command has caused, and for its rollout.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{notice, print};
-use crate::progress::{self, is_target_stopped, wait_for};
+use crate::wait::progress::{self, is_target_stopped, wait_for};
 use crate::wait::{self, Pace, Waiter};
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::view::{FollowState, FollowView, WaitFor};

@@ -1,7 +1,7 @@
 //! `jaco get certs` and `jaco get cert`.
 
 use super::key_values;
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, show, state};
 use crate::{Globals, Outcome, time};
 use argh::{ArgsInfo, FromArgs};

@@ -1,7 +1,7 @@
 //! `jaco get deployment`: one revision of a deployment, with its documents.
 
 use super::key_values;
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, notice, short_digest, show, state};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};

@@ -1,7 +1,7 @@
 //! `jaco get replica`: one replica with its dependencies and state history.
 
 use super::key_values;
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, pairs, paragraphs, short_digest, short_id, show, state, upper};
 use crate::verbs::ps::state_cell;
 use crate::verbs::status::reason;

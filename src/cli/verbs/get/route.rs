@@ -1,6 +1,6 @@
 //! `jaco get routes` and `jaco get route`.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, show};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

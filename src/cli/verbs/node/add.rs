@@ -1,6 +1,6 @@
 //! `jaco node add`: flags and output. The work is done by `crate::provision`.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::show;
 use crate::provision::{self, Options};
 use crate::{Globals, Outcome};

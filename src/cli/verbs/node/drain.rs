@@ -3,15 +3,15 @@
 mod deadline;
 
 use super::list::find;
-use crate::client::Client;
-use crate::moves::{self, Move, parse_max_downtime};
-use crate::operations::{self, Observation};
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
+use crate::output::work::{self, Remaining};
 use crate::output::{eprint_line, notice, show};
-use crate::reconnect::or_too_old;
 use crate::time::parse_duration_flag;
 use crate::verbs::apply::print_warning;
+use crate::wait::moves::{self, Move, parse_max_downtime};
+use crate::wait::operations::{self, Observation};
 use crate::wait::{Pace, Waiter, canceled};
-use crate::work::{self, Remaining};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use deadline::Deadline;

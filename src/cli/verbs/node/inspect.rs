@@ -1,9 +1,10 @@
 //! `jaco node inspect`: the details of a node.
 
 use super::list::{member, status_cell};
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::work;
 use crate::output::{key_values, pairs, show, upper, yaml};
-use crate::{Globals, Outcome, work};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::NodeView;
 

@@ -1,12 +1,12 @@
 //! `jaco node issue-join-token`, `join` and `rejoin`.
 
-use crate::client::{Client, is_out_of_cluster};
 use crate::cluster_view::own_node;
-use crate::contexts::io_fault;
+use crate::connect::client::{Client, is_out_of_cluster};
+use crate::connect::contexts::io_fault;
 use crate::host;
 use crate::output::{eprint_line, notice, show};
-use crate::progress::parse_timeout;
 use crate::user_file::{self, find_token};
+use crate::wait::progress::parse_timeout;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

@@ -1,6 +1,6 @@
 //! `jaco node list`.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, pairs, show, state, upper};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::ListNodes;

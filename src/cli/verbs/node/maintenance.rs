@@ -1,8 +1,9 @@
 //! Node maintenance: `jaco node cordon`, `uncordon` and `label`.
 
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::work;
 use crate::output::{notice, pairs, show};
-use crate::{Failure, Globals, Outcome, work};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{LabelNodeRequest, NodeState, RestartRequest};
 use jaco_endpoints::{CordonNode, LabelNode, Restart, UncordonNode};

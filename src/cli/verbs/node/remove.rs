@@ -1,14 +1,14 @@
 //! `jaco node remove`.
 
 use super::list::members;
-use crate::client::Client;
-use crate::contexts::forget_node;
+use crate::connect::client::Client;
+use crate::connect::contexts::forget_node;
+use crate::output::prompt::{ask_to_remove, has_terminal};
+use crate::output::work::{self, Remaining};
 use crate::output::{list, notice, show};
-use crate::prompt::{ask_to_remove, has_terminal};
 use crate::time::parse_duration_flag;
 use crate::verbs::apply::print_warning;
 use crate::wait::{Pace, Waiter};
-use crate::work::{self, Remaining};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{CopyRole, NodeView, RemoveNodeRequest, VolumeView};

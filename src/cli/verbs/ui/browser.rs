@@ -5,7 +5,7 @@
 
 use super::login::secret;
 use crate::Failure;
-use crate::contexts::io_fault;
+use crate::connect::contexts::io_fault;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::Write;

@@ -6,8 +6,8 @@
 use super::http::{self, Incoming};
 use super::login::Login;
 use crate::Failure;
-use crate::client::Client;
-use crate::reconnect::or_too_old;
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jaco_dashboard::{FILE_CACHING, MARKER, Provenance, REPLY_CACHING};

@@ -1,7 +1,7 @@
 //! Tests of the proxy, between a scripted browser and a scripted API.
 
 use super::*;
-use crate::access::Target;
+use crate::connect::access::Target;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};

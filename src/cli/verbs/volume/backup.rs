@@ -1,11 +1,12 @@
 //! `jaco volume backup` and `jaco volume backups`.
 
 use super::group::{Group, await_success, is_failed_hook, show_canceled};
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{Table, notice, short_id, show};
 use crate::verbs::apply::print_warning;
 use crate::verbs::stats::size;
-use crate::{Failure, Globals, Outcome, operations};
+use crate::wait::operations;
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     AcknowledgedView, CaptureMethod, ForgottenView, OperationView, VolumeBackupView,

@@ -2,11 +2,12 @@
 
 use super::group::Group;
 use super::restore::Choice;
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::{OutputFile, notice, show};
 use crate::verbs::apply::print_warning;
 use crate::verbs::file_fault;
-use crate::{Failure, Globals, Outcome, operations};
+use crate::wait::operations;
+use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{ExportView, VolumeBackupView};
 use jaco_endpoints::{ExportQuery, ExportVolumeBackup};
 use jaco_model::{ErrorCode, Fault};

@@ -1,9 +1,10 @@
 //! The data group that the verbs for backups, restores and moves act on.
 
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::output::show;
 use crate::verbs::apply::print_warning;
-use crate::{Failure, Format, Globals, Outcome, operations, project};
+use crate::wait::operations;
+use crate::{Failure, Format, Globals, Outcome, project};
 use jaco_endpoints::view::{GroupRequest, OperationView};
 use jaco_model::{ErrorCode, Fault};
 

@@ -2,14 +2,16 @@
 
 use super::group::{Group, show_canceled};
 use super::switch::require_terminal_or_yes;
-use crate::client::Client;
-use crate::moves::{self, Move, parse_max_downtime};
+use crate::connect::client::Client;
+use crate::connect::reconnect::or_too_old;
+use crate::output::prompt::require_yes;
+use crate::output::work;
 use crate::output::{eprint_line, notice, show};
-use crate::progress::parse_timeout;
-use crate::prompt::require_yes;
-use crate::reconnect::or_too_old;
 use crate::verbs::apply::print_warning;
-use crate::{Failure, Format, Globals, Outcome, operations, work};
+use crate::wait::moves::{self, Move, parse_max_downtime};
+use crate::wait::operations;
+use crate::wait::progress::parse_timeout;
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{MovePlanView, MoveRequest, OperationView};
 use jaco_endpoints::{CancelMove, PlanMove};

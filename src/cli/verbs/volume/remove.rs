@@ -1,10 +1,10 @@
 //! `jaco volume rm`: removes a volume or a copy, and waits until its node has deleted it.
 
-use crate::client::Client;
 use crate::cluster_view::cannot_remove;
+use crate::connect::client::Client;
+use crate::output::prompt::{confirm_removal, has_terminal};
 use crate::output::{notice, show};
-use crate::progress::parse_timeout;
-use crate::prompt::{confirm_removal, has_terminal};
+use crate::wait::progress::parse_timeout;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

@@ -9,7 +9,7 @@ pub(super) use choice::Choice;
 
 use super::export::{self, Export};
 use super::group::{Group, show_canceled};
-use crate::client::Client;
+use crate::connect::client::Client;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::CancelRestore;

@@ -2,12 +2,14 @@
 //! and for the services and jobs on the new data.
 
 use super::group::await_success;
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::prompt::{has_terminal, require_yes};
+use crate::output::work;
 use crate::output::{eprint_line, notice, show};
-use crate::progress::reach_service;
-use crate::prompt::{has_terminal, require_yes};
 use crate::verbs::apply::print_warning;
-use crate::{Failure, Globals, Outcome, operations, work};
+use crate::wait::operations;
+use crate::wait::progress::reach_service;
+use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{OperationView, RestartPlanView, Warning};
 use jaco_model::{ErrorCode, Millis};
 

@@ -1,9 +1,9 @@
 //! `jaco volume target`: the places that store backups.
 
 use super::login::{LoginFlags, read_passwords};
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::prompt::confirm_removal;
 use crate::output::{Table, show};
-use crate::prompt::confirm_removal;
 use crate::user_file::Passwords;
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome};

@@ -1,6 +1,6 @@
 //! [`Daemon`]: a server that lets a verb begin its wait, restarts, and then refuses the wait.
 
-use crate::client::tests::{receive, respond};
+use crate::connect::client::tests::{receive, respond};
 use jaco_endpoints::Route;
 use std::io::BufReader;
 use std::os::unix::net::{UnixListener, UnixStream};

@@ -1,7 +1,7 @@
 //! The verbs that wait, each with the answers that lead it to its wait.
 
 use super::daemon::Answer;
-use crate::client::Reply;
+use crate::connect::client::Reply;
 use jaco_endpoints::reply::Whole;
 use jaco_endpoints::view::{ClusterView, ContentView, EntryState, EntryView, OperationView};
 use jaco_endpoints::{self as api, Endpoint, Route};

@@ -1,9 +1,9 @@
 //! Checks the flags of `follow add`, and reads the secrets that they name.
 
 use super::Add;
-use crate::commit::OWN_VARIABLES;
-use crate::input_flags::InputFlags;
-use crate::prompt::{has_terminal, require_yes};
+use crate::output::prompt::{has_terminal, require_yes};
+use crate::project::commit::OWN_VARIABLES;
+use crate::project::input_flags::InputFlags;
 use crate::time::parse_duration_flag;
 use crate::verbs::follow::checkout::Checkout;
 use crate::verbs::volume::login::{read_key, read_passwords};

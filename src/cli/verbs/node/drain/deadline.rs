@@ -1,6 +1,6 @@
 //! [`Deadline`]: the `--deadline` of a drain, whose clock stands still while a move copies data.
 
-use crate::operations::Observation;
+use crate::wait::operations::Observation;
 use jaco_endpoints::view::OperationPhase;
 use jaco_model::Millis;
 use std::time::Duration;

@@ -3,13 +3,15 @@
 //! A data group that is refused, or whose promotion fails, does not hold up the others.
 
 use super::{Promote, Promotion, loss};
-use crate::client::Client;
+use crate::connect::client::Client;
+use crate::output::prompt::require_yes;
+use crate::output::work;
 use crate::output::{eprint_line, list, notice, show};
-use crate::prompt::require_yes;
 use crate::verbs::apply::print_warning;
 use crate::verbs::volume::group::Group;
 use crate::verbs::volume::switch::require_terminal_or_yes;
-use crate::{Failure, Globals, Outcome, operations, work};
+use crate::wait::operations;
+use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{CopyRole, OperationView, StatusView, VolumeView};
 use jaco_endpoints::{GetStatus, ListVolumes, StatusQuery};
 use jaco_model::{ErrorCode, Fault, Millis};

@@ -1,11 +1,12 @@
 //! Replaces the data of a service by a backup: gets the plan, asks, starts the restore and follows it.
 
 use super::Choice;
-use crate::client::Client;
-use crate::progress::parse_timeout;
+use crate::connect::client::Client;
 use crate::verbs::volume::group::Group;
 use crate::verbs::volume::switch::{OldData, Switch, require_terminal_or_yes};
-use crate::{Failure, Globals, Outcome, operations};
+use crate::wait::operations;
+use crate::wait::progress::parse_timeout;
+use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{CopyRole, RestorePlanView, RestoreRequest, VolumeView};
 use jaco_endpoints::{ListVolumes, PlanRestore, RestoreVolumes};
 
