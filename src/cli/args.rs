@@ -84,7 +84,7 @@ fn parser_fault(output: &str, command: &str) -> Fault {
 
 fn refuse(failure: Failure, globals: &Globals) -> (Failure, Format) {
     if globals.access.command.runs_a_program() {
-        (super::verbs::exec::with_exit_code(failure), globals.output)
+        (crate::verbs::jobs::exec::with_exit_code(failure), globals.output)
     } else {
         (failure, globals.output)
     }

@@ -94,16 +94,16 @@ pub mod verbs {
     pub use crate::verbs::file_fault;
 
     pub mod apply {
-        pub use crate::verbs::apply::{confirm_routes, send};
+        pub use crate::verbs::deploy::apply::{confirm_routes, send};
 
         pub mod questions {
-            pub use crate::verbs::apply::questions::route_risks;
+            pub use crate::verbs::deploy::apply::questions::route_risks;
         }
     }
 
     pub mod volume {
         pub mod login {
-            pub use crate::verbs::volume::login::LoginFlags;
+            pub use crate::verbs::data::volume::login::LoginFlags;
         }
     }
 }

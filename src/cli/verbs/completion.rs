@@ -122,7 +122,7 @@ fn next(
             Some("TARGET" | "PATH|REVISION" | "REPLICA") => found = names(Names::Targets),
             Some("SUBJECT") => {
                 found = names(Names::Targets);
-                found.extend(super::why::KINDS.map(str::to_owned));
+                found.extend(super::observe::why::KINDS.map(str::to_owned));
             }
             Some("SERVICE") => found = names(Names::Services),
             Some("SCHEDULE") => found = names(Names::Schedules),

@@ -1,6 +1,10 @@
 //! Compatibility tests of commands, exit codes and JSON against the lists in `tests/interface`.
 
-use super::{Jaco, audit, context, doctor, node, plan, validate, wait};
+use super::Jaco;
+use super::access::{audit, context};
+use super::cluster::node;
+use super::deploy::{plan, validate, wait};
+use super::observe::doctor;
 use crate::interface::{breaking_changes, check, check_part};
 use crate::json_interface::{Fill, List, is_of_host};
 use crate::{OPTIONS, SWITCHES};
@@ -211,7 +215,7 @@ fn list_resources_and_hosts(list: &mut List) {
         list.printed(&format!("context {verb}"), Fill::make::<context::ContextView>);
     }
     list.printed("context ls", Fill::make::<Vec<context::ContextView>>);
-    list.printed("backup", Fill::make::<super::backup::Written>);
+    list.printed("backup", Fill::make::<super::cluster::backup::Written>);
     list.read("backup --to", Fill::make::<UploadedBackupView>);
     list.read("cluster recover", Fill::make::<RecoveryView>);
     list.read("cluster resume", Fill::make::<ResumedView>);
@@ -265,7 +269,7 @@ fn list_volume_backups(list: &mut List) {
     list.read("move --dry-run", Fill::make::<MovePlanView>);
     list.read("node drain --dry-run", Fill::make::<DrainPlanView>);
     list.read("POST /v1/deployments/{name}/moves body", Fill::make::<MoveRequest>);
-    list.printed("volume restore --output", Fill::make::<super::volume::export::Exported>);
+    list.printed("volume restore --output", Fill::make::<super::data::volume::export::Exported>);
     list.read("POST /v1/backup-targets body", Fill::make::<AddTargetRequest>);
     list.read("POST /v1/deployments/{name}/backups body", Fill::make::<GroupRequest>);
     list.read("GET /v1/deployments/{name}/backups/export", Fill::make::<ExportView>);

@@ -1,64 +1,37 @@
 //! The list of subcommands (verbs) and their dispatch.
 
-pub(crate) mod apply;
-mod audit;
-mod backup;
-mod ca;
+mod access;
 mod cluster;
 mod completion;
-mod config;
-mod context;
-mod cp;
-mod cron;
-mod delete;
-mod dial_stdio;
-mod diff;
-mod doctor;
-mod events;
-pub(crate) mod exec;
+pub(crate) mod data;
+pub(crate) mod deploy;
 mod follow;
-mod get;
-mod history;
-mod image;
-mod inspect;
 #[cfg(test)]
 mod interface;
-mod job;
-mod logs;
-mod network;
-mod node;
-mod notify;
-mod plan;
-mod port_forward;
-mod ps;
-mod registry;
-mod restart;
-mod rollback;
-mod run;
-mod scale;
-mod secret;
-mod secrets_configs;
-mod stats;
-mod status;
-mod stop;
-mod token;
-mod ui;
-mod validate;
+pub(crate) mod jobs;
+mod observe;
+mod traffic;
 mod version;
-pub(crate) mod volume;
-mod wait;
-mod whoami;
-mod why;
 
-pub use backup::file_fault;
+pub(crate) use access::token::advice_on_tokens;
 pub(crate) use cluster::Initialized;
-pub(crate) use token::advice_on_tokens;
+pub use cluster::backup::file_fault;
 
 use super::{Format, Globals, Outcome, host};
 use crate::connect::client::Client;
 use crate::connect::contexts::Contexts;
 use crate::output::notice;
+use access::{audit, ca, context, dial_stdio, token, whoami};
 use argh::{ArgsInfo, FromArgs};
+use cluster::{backup, node};
+use data::{cp, volume};
+use deploy::{
+    apply, config, delete, diff, history, image, plan, registry, restart, rollback, scale, secret,
+    stop, validate, wait,
+};
+use jobs::{cron, exec, job, run};
+use observe::{doctor, events, get, inspect, logs, notify, ps, stats, status, ui, why};
+use traffic::{network, port_forward};
 
 /// JACO runs Docker Compose projects on one server or on a small cluster
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -3,7 +3,7 @@
 use crate::connect::client::Client;
 use crate::output::{notice, one_line, print};
 use crate::time::{format_elapsed, now};
-use crate::verbs::apply::print_warning;
+use crate::verbs::deploy::apply::print_warning;
 use crate::wait::{Pace, Waiter};
 use crate::{Format, Globals, Outcome};
 use jaco_endpoints::GetCluster;

@@ -7,7 +7,7 @@ use crate::connect::client::Client;
 use crate::output::screen::{Block, with_resizes};
 use crate::output::{eprint_line, one_line, upper};
 use crate::time::parse_duration_flag;
-use crate::verbs::apply::print_warning;
+use crate::verbs::deploy::apply::print_warning;
 use crate::wait;
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{

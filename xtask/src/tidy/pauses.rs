@@ -36,7 +36,7 @@ mod tests {
     #[test]
     fn a_new_sleep_in_the_command_line_is_found() {
         let sleep = "sleep(PAUSE).await;";
-        assert!(violation("src/cli/verbs/scale.rs", sleep).is_some());
+        assert!(violation("src/cli/verbs/deploy/scale.rs", sleep).is_some());
         assert!(violation("src/cli/connect/stdio.rs", sleep).is_none());
         assert!(violation("src/cli/connect/stdio.rs", &sleep.repeat(2)).is_some());
         assert!(violation("src/daemon/lib.rs", sleep).is_none());

@@ -3,7 +3,7 @@
 use crate::connect::client::Client;
 use crate::output::prompt::{has_terminal, require_yes};
 use crate::output::{Table, eprint_line, list, notice, show};
-use crate::verbs::node::join;
+use crate::verbs::cluster::node::join;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};

@@ -55,7 +55,7 @@ struct Rotate {
 /// JSON output of `cluster recovery-key`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
-pub(in crate::verbs) struct Recorded {
+pub(crate) struct Recorded {
     public_key: String,
     /// The public key of earlier backups.
     previous: Option<String>,

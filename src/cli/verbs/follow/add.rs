@@ -14,7 +14,7 @@ use crate::project::input_flags::{InputFlags, with_input_flags};
 use crate::project::manifest::{Rules, check, load_options, load_valid};
 use crate::project::notices::Notices;
 use crate::project::{origin, upload};
-use crate::verbs::apply::{confirm_routes, questions, send};
+use crate::verbs::deploy::apply::{confirm_routes, questions, send};
 use crate::wait::progress::parse_timeout;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};

@@ -1,0 +1,177 @@
+//! `jaco volume backup` and `jaco volume backups`.
+
+use super::group::{Group, await_success, is_failed_hook, show_canceled};
+use crate::connect::client::Client;
+use crate::output::{Table, notice, short_id, show};
+use crate::verbs::deploy::apply::print_warning;
+use crate::verbs::observe::stats::size;
+use crate::wait::operations;
+use crate::{Failure, Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{
+    AcknowledgedView, CaptureMethod, ForgottenView, OperationView, VolumeBackupView,
+};
+use jaco_endpoints::{
+    AcknowledgeBackups, BackUpVolumes, BackupsQuery, CancelVolumeBackup, CheckVolumeBackups,
+    ListVolumeBackups,
+};
+use jaco_model::ErrorCode;
+
+/// back up the volumes of a service now
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "backup")]
+pub(super) struct Backup {
+    /// a service such as db or shop/db; services that share its data are included
+    #[argh(positional, arg_name = "SERVICE")]
+    service: String,
+    /// if each replica has its own data, the number of the replica, or its node for a global
+    /// service
+    #[argh(option, arg_name = "N")]
+    replica: Option<String>,
+    /// return as soon as the backup has begun
+    #[argh(switch, short = 'd')]
+    detach: bool,
+    /// cancel the running backup instead of starting one
+    #[argh(switch)]
+    cancel: bool,
+    /// instead of a backup, confirm that the data has shrunk on purpose, so that old backups are
+    /// deleted again
+    #[argh(switch)]
+    acknowledge: bool,
+}
+
+/// list the backups of a service's volumes
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "backups")]
+pub(super) struct Backups {
+    /// a service such as db or shop/db; with --target, it need not be deployed
+    #[argh(positional, arg_name = "SERVICE")]
+    service: String,
+    /// if each replica has its own data, the number of the replica, or its node for a global
+    /// service
+    #[argh(option, arg_name = "N")]
+    replica: Option<String>,
+    /// read this backup target instead of the one that the service names in `backup.to`
+    #[argh(option, arg_name = "TARGET")]
+    target: Option<String>,
+    /// also read all data of the backups, and fail if any is missing or damaged
+    #[argh(switch)]
+    check: bool,
+}
+
+pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome {
+    let group = Group::parse(globals, &verb.service, verb.replica.as_deref())?;
+    if verb.cancel && verb.acknowledge {
+        Err(Failure::usage("--cancel and --acknowledge exclude each other"))
+    } else if verb.cancel {
+        cancel(globals, client, group)
+    } else if verb.acknowledge {
+        acknowledge(globals, client, group)
+    } else {
+        back_up(globals, client, group, verb.detach)
+    }
+}
+
+fn back_up(globals: &Globals, client: &Client, group: Group, detach: bool) -> Outcome {
+    let (name, body) = group.into_request();
+    let mut operation = client.call(BackUpVolumes { name, body })?;
+    operation.warnings.iter().for_each(|warning| print_warning(globals, warning));
+    if !detach {
+        await_success(globals, client, &mut operation)?;
+    }
+    show(globals, &operation, || result(&operation) + "\n" + &forgotten(&operation.forgotten));
+    match operation.warnings.into_iter().find(is_failed_hook) {
+        Some(fault) => Err(fault.into()),
+        None => Ok(()),
+    }
+}
+
+fn cancel(globals: &Globals, client: &Client, group: Group) -> Outcome {
+    let (name, body) = group.into_request();
+    show_canceled(globals, &client.call(CancelVolumeBackup { name, body })?);
+    Ok(())
+}
+
+fn acknowledge(globals: &Globals, client: &Client, group: Group) -> Outcome {
+    let (name, body) = group.into_request();
+    let view = client.call(AcknowledgeBackups { name, body })?;
+    view.warnings.iter().for_each(|warning| print_warning(globals, warning));
+    show(globals, &view, || acknowledged(&view));
+    Ok(())
+}
+
+fn acknowledged(AcknowledgedView { group, shrank_from, .. }: &AcknowledgedView) -> String {
+    match shrank_from.map(size) {
+        Some(before) => format!("Accepted that the backups of {group} have shrunk from {before}\n"),
+        None => format!("The backups of {group} have not shrunk\n"),
+    }
+}
+
+fn result(operation: &OperationView) -> String {
+    let OperationView { group, target, backup, .. } = operation;
+    let Some(backup) = backup else { return operations::headline(operation) };
+    let name = operations::name(backup);
+    let whole = size(backup.size);
+    let added = size(backup.added);
+    let held = if backup.capture == CaptureMethod::Stop { "stopped" } else { "paused" };
+    let paused = backup.paused_ms.map(|ms| format!(", {held} for {ms} ms")).unwrap_or_default();
+    format!("Backed up {group} to {target}: {name}, {whole}, {added} added{paused}")
+}
+
+fn forgotten(backups: &[ForgottenView]) -> String {
+    let line =
+        |ForgottenView { id, time }: &ForgottenView| format!("Forgot backup {id:.8} of {time}\n");
+    backups.iter().map(line).collect()
+}
+
+pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcome {
+    let Group { deployment, service, replica } =
+        Group::parse(globals, &verb.service, verb.replica.as_deref())?;
+    let query = BackupsQuery { service, replica, target: verb.target.clone() };
+    let view = if verb.check {
+        client.call(CheckVolumeBackups { name: deployment, body: query })?
+    } else {
+        client.call(ListVolumeBackups { name: deployment, query })?
+    };
+    show(globals, &view, || {
+        if view.backups.is_empty() {
+            notice(globals, &format!("{} has no backup of {}", view.target, view.group));
+        }
+        table(globals, &view.backups)
+    });
+    let (damage, warnings): (Vec<_>, Vec<_>) = view
+        .warnings
+        .iter()
+        .partition(|warning| verb.check && warning.code == ErrorCode::BackupInvalid);
+    warnings.into_iter().for_each(|warning| print_warning(globals, warning));
+    if let Some(&damage) = damage.first() {
+        return Err(damage.clone().into());
+    }
+    if verb.check && !view.backups.is_empty() {
+        notice(
+            globals,
+            &format!("All data of {} in {} was read, and is sound", view.group, view.target),
+        );
+    }
+    Ok(())
+}
+
+fn table(globals: &Globals, backups: &[VolumeBackupView]) -> String {
+    let mut table = Table::of(backups)
+        .column("ID", |backup| short_id(globals, &backup.id))
+        .column("TIME", |backup| &backup.time)
+        .column("SIZE", |backup| size(backup.size))
+        .column("ADDED", |backup| size(backup.added))
+        .column("CAPTURE", |backup| &backup.capture)
+        .column("REVISION", |backup| backup.revision)
+        .column("VERIFIED", |backup| if backup.verified { "yes" } else { "no" });
+    if backups.iter().any(|backup| backup.kept.is_some()) {
+        table = table.optional("KEPT", kept);
+    }
+    table.fit(globals.width())
+}
+
+fn kept(backup: &VolumeBackupView) -> Option<String> {
+    let reasons = backup.kept.as_ref()?;
+    Some(if reasons.is_empty() { "until the next backup".to_owned() } else { reasons.join(", ") })
+}
