@@ -12,8 +12,8 @@
 //! continue from the state. It does not start containers or route traffic: each node acts on the
 //! state itself.
 //!
-//! Tested by `tests/golden.rs`, which runs the scripts in `tests/testdata`, and by
-//! `tests/properties.rs` and `tests/data.rs`.
+//! Tested by `tests/scheduler/golden.rs`, which runs the scripts in `tests/testdata`, and by
+//! `tests/scheduler/properties.rs` and `tests/scheduler/data.rs`.
 
 #![forbid(unsafe_code)]
 

@@ -5,7 +5,7 @@
 //! run only while work is pending: an idle cluster neither wakes nor writes. Schedules and backups
 //! have timers of their own, which start no pass.
 //!
-//! Tested by `tests/properties.rs` and `tests/golden.rs`.
+//! Tested by `tests/scheduler/properties.rs` and `tests/scheduler/golden.rs`.
 
 use crate::cluster::rebalance::Rebalancer;
 use crate::data::backups::Backups;

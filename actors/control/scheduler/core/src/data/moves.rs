@@ -4,7 +4,7 @@
 //! `restores.rs` stops the services, `move_room.rs` keeps their room on the new node, and `backups.rs`
 //! has the limits for a node that is down and for the downtime.
 //!
-//! Tested by `tests/testdata/84_moves.txt` to `87_drains_with_data.txt`, and `tests/data.rs`.
+//! Tested by `tests/testdata/84_moves.txt` to `87_drains_with_data.txt`, and `tests/scheduler/data.rs`.
 
 use crate::data::move_room;
 use crate::pass::decisions::Decisions;

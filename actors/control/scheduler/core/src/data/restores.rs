@@ -7,7 +7,7 @@
 //! and a one-shot that has done its work stays. An instance whose node cannot report is not
 //! retired: the switch ends it, and if the restore fails it may yet return with its node.
 //!
-//! Tested by `tests/testdata/71_restores.txt` to `73_first_restores.txt`, and `tests/data.rs`.
+//! Tested by `tests/testdata/71_restores.txt` to `73_first_restores.txt`, and `tests/scheduler/data.rs`.
 
 use crate::cluster::singleton;
 use crate::data::{data_leases, moves};

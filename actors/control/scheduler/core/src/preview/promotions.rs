@@ -4,7 +4,7 @@
 //! also has the commands with which the dry run then carries those promotions out, so that the plan
 //! shows the services that follow or depend on the promoted ones.
 //!
-//! Tested by `tests/standbys/plans.rs`.
+//! Tested by `tests/scheduler/standbys/plans.rs`.
 
 use crate::cluster::node_status::SilentNodes;
 use crate::data::move_room;
