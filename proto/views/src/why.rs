@@ -52,7 +52,10 @@ pub struct WhyView {
     pub ok: bool,
     /// The conclusion in one sentence.
     pub summary: String,
-    /// The summary without its verdict and step, if a step has not passed. It is not sent.
+    /// Set if a step has not passed: the summary for a reader who also sees the steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headline: Option<String>,
+    /// The summary without its verdict, step and state, if a step has not passed. It is not sent.
     #[serde(skip)]
     pub finding: Option<String>,
     /// Set if a step has not passed: true if it needs only time.
@@ -69,6 +72,18 @@ pub struct WhyView {
 }
 
 impl WhyView {
+    /// Returns the summary without the words that a failed step repeats.
+    pub fn short_summary(&self) -> &str {
+        // Daemons up to 0.7.0 send no headline.
+        let headline = self.headline.as_deref().or_else(|| {
+            let mut failed = self.chain.iter().filter(|step| !step.ok);
+            failed.find_map(|step| {
+                self.summary.strip_suffix(step.detail.as_str())?.strip_suffix(": ")
+            })
+        });
+        headline.unwrap_or(&self.summary)
+    }
+
     /// Returns true if the conclusion is that work is in progress.
     pub fn is_waiting(&self) -> bool {
         // Daemons up to 0.7.0 say so only in the summary.

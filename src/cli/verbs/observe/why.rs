@@ -92,7 +92,7 @@ fn question(words: &[String], from: Option<&str>) -> Result<WhyQuestion, Failure
 /// Formats the summary, the steps in order, and the hint for the first failure.
 fn text(globals: &Globals, view: &WhyView) -> String {
     let summary =
-        if globals.width().is_some() { short_summary(view) } else { view.summary.as_str() };
+        if globals.width().is_some() { view.short_summary() } else { view.summary.as_str() };
     let mut text = paragraphs(globals, &format!("{} {}: {summary}\n", view.kind, view.subject));
     let width = view.chain.iter().map(|link| link.step.len()).max().unwrap_or_default();
     let is_waiting = view.is_waiting();
@@ -118,14 +118,6 @@ fn text(globals: &Globals, view: &WhyView) -> String {
         }
     }
     text
-}
-
-/// Returns the summary without the words that a failed step repeats below it.
-fn short_summary(view: &WhyView) -> &str {
-    let mut failed = view.chain.iter().filter(|link| !link.ok);
-    let start =
-        failed.find_map(|link| view.summary.strip_suffix(link.detail.as_str())?.strip_suffix(": "));
-    start.unwrap_or(&view.summary)
 }
 
 /// Splits a hint at its semicolons, unless one of them is part of a command.
@@ -220,6 +212,7 @@ mod tests {
             kind: SubjectKind::Path,
             ok: false,
             summary: "broken at source_mesh: as found".to_owned(),
+            headline: None,
             finding: None,
             waiting: Some(false),
             chain: vec![
@@ -236,7 +229,9 @@ mod tests {
 Fix: mend it
 ";
         assert_eq!(text(&Globals::plain(), &view), wanted);
-        assert_eq!(short_summary(&view), "broken at source_mesh");
+        assert_eq!(view.short_summary(), "broken at source_mesh");
+        let stated = WhyView { headline: Some("broken".to_owned()), ..view };
+        assert_eq!(stated.short_summary(), "broken");
     }
 
     #[test]

@@ -36,7 +36,9 @@ fn put_first(view: &mut WhyView, cause: &Fault) {
     view.ok = false;
     view.waiting = Some(false);
     view.finding = Some(detail.clone());
-    view.summary = format!("unknown beyond leader: {detail}");
+    let headline = "unknown beyond leader";
+    view.summary = format!("{headline}: {detail}");
+    view.headline = Some(headline.to_owned());
     let hint = cause.detail("hint").unwrap_or("try again in a few seconds, or on another node");
     view.hint = Some(hint.to_owned());
     let step = WhyStep {

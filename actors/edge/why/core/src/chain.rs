@@ -13,6 +13,8 @@ pub(crate) struct Chain {
 pub(crate) struct BrokenLink {
     pub(crate) code: String,
     pub(crate) detail: String,
+    /// The state of the instance, which precedes the detail in a chain, but not in a problem.
+    pub(crate) label: Option<&'static str>,
     pub(crate) fix: String,
     /// True if nothing has failed, and the step needs only time.
     pub(crate) is_in_progress: bool,
@@ -27,7 +29,7 @@ impl BrokenLink {
         let code = code.to_string();
         let detail = detail.into();
         let fix = fix.into();
-        BrokenLink { code, detail, fix, is_in_progress: false }
+        BrokenLink { code, detail, label: None, fix, is_in_progress: false }
     }
 
     /// Creates a broken link from an error. The error's own hint takes precedence over `fix`.
@@ -93,15 +95,18 @@ impl Chain {
         let (code, detail) = match link {
             Ok(detail) => (None, detail),
             Err(broken) => {
+                let label = broken.label.map(|label| format!("{label}: ")).unwrap_or_default();
+                let detail = label + &broken.detail;
                 if self.view.ok {
                     self.view.ok = false;
                     let verdict = verdict(&broken, source);
-                    self.view.summary = format!("{verdict} {step}: {}", broken.detail);
+                    self.view.summary = format!("{verdict} {step}: {detail}");
+                    self.view.headline = Some(format!("{verdict} {step}"));
                     self.view.finding = Some(broken.detail.clone());
                     self.view.waiting = Some(broken.is_waiting());
                     self.view.hint = Some(broken.fix).filter(|fix| !fix.is_empty());
                 }
-                (Some(broken.code), broken.detail)
+                (Some(broken.code), detail)
             }
         };
         // Zero means that the time was never recorded.
@@ -129,6 +134,7 @@ impl Chain {
         }
         if let Err(BrokenLink { detail, fix, .. }) = &link {
             self.view.summary = format!("{}; {detail}", self.view.summary);
+            self.view.headline = Some(self.view.summary.clone());
             self.view.finding = self.view.finding.take().map(|first| format!("{first}; {detail}"));
             let hints = [Some(fix.clone()), self.view.hint.take()];
             self.view.hint = Some(Vec::from_iter(hints.into_iter().flatten()).join("; "));
@@ -175,6 +181,7 @@ mod tests {
         assert!(!chain.add("three", "n1", Err(BrokenLink::new("y", "nor this", "other"))));
         let view = chain.end("all is well");
         assert_eq!(view.summary, "broken at two: not so");
+        assert_eq!(view.headline.as_deref(), Some("broken at two"));
         assert_eq!((view.finding.as_deref(), view.waiting), (Some("not so"), Some(false)));
         assert_eq!(view.hint.as_deref(), Some("mend it"));
         let codes: Vec<_> = view.chain.iter().map(|step| step.code.as_deref()).collect();

@@ -266,7 +266,7 @@ fn conclude(lead: &str, link: Link) -> WhyView {
 fn sentence(lead: &str, view: WhyView) -> WhyView {
     let finding = view.finding.as_ref().unwrap_or(&view.summary);
     let summary = format!("{lead}{finding}");
-    WhyView { summary, ..view }
+    WhyView { summary, headline: None, ..view }
 }
 
 /// Makes a sentence fit to leave the cluster: one bounded line, without the output of a health

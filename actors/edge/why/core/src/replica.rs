@@ -329,13 +329,14 @@ fn current_stage(
                 0 => String::new(),
                 n => format!(", restarted {n} times"),
             };
-            let detail = format!("{state}: {}{restarts}", fault.message);
+            let detail = format!("{}{restarts}", fault.message);
             let fix = if status.state.has_ended() {
                 fix_for(ErrorCode::RestartExhausted, replica)
             } else {
                 fix_of(fault, replica)
             };
-            (Stage::of(fault), BrokenLink::of(fault, detail, fix))
+            let link = BrokenLink::of(fault, detail, fix);
+            (Stage::of(fault), BrokenLink { label: Some(state), ..link })
         }
         Verdict::Progressing(Some(awaited)) => {
             (Stage::of(awaited), waits(awaited.code.as_str(), awaited.message.clone()))

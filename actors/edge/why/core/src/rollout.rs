@@ -43,6 +43,7 @@ pub(crate) fn lead_with_failure(state: &State, name: &DeploymentName, view: &mut
     // A broken link has a cause of its own, and older CLIs read its verdict up to the first colon.
     let cause = if view.ok { cause.as_str() } else { "" };
     view.summary = format!("{outcome}{cause}; now {}", view.summary);
+    view.headline = view.headline.take().map(|headline| format!("{outcome}; now {headline}"));
     view.hint.get_or_insert(hint);
 }
 

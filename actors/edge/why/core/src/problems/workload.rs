@@ -166,11 +166,7 @@ impl Search<'_> {
             ProblemKind::ServiceDown => format!("no replica of {subject} serves: "),
             _ => format!("a replica of {subject} does not serve: "),
         };
-        let mut view = sentence(&lead, replica::explain(cx, &slot));
-        if let Some(instance) = culprit.instance {
-            let labelled = format!("{lead}{}: ", instance.status.state.as_str());
-            view.summary = view.summary.replacen(&labelled, &lead, 1);
-        }
+        let view = sentence(&lead, replica::explain(cx, &slot));
         self.note_wait(&subject, name, culprit.verdict.obstacle());
         self.add(kind, (&subject, Some(name)), id.as_str(), view);
     }
