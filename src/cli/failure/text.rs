@@ -14,7 +14,7 @@ const LAST: [&str; 8] =
     ["output", "log_tail", "now", "replaced", "suggestion", "hint", "next", "cancel"];
 
 /// The details that only programs need, because the message has their meaning.
-const FOR_PROGRAMS: [&str; 13] = [
+const FOR_PROGRAMS: [&str; 14] = [
     "needs",
     DataChoice::DETAIL,
     "line",
@@ -25,6 +25,7 @@ const FOR_PROGRAMS: [&str; 13] = [
     "memory_limit",
     "signal",
     "interrupted",
+    "container_paused",
     "unclean_stop",
     "restart_count",
     "max_attempts",

@@ -25,6 +25,18 @@ marks! {
 }
 
 impl Fault {
+    /// Marks a check that fails because the container is paused.
+    #[must_use]
+    pub fn with_paused_container(self) -> Fault {
+        self.with("container_paused", true)
+    }
+
+    pub fn has_paused_container(&self) -> bool {
+        // Nodes up to 0.7.0 say so only in the output.
+        self.detail("container_paused") == Some("true")
+            || self.output() == Some("the container is paused")
+    }
+
     /// Adds the number of restarts after which the node has given up.
     #[must_use]
     pub fn with_max_attempts(self, value: u32) -> Fault {

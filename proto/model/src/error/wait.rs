@@ -50,4 +50,22 @@ impl Fault {
         let is_node = |key: &str| !matches!(key, "hint" | "host" | "missing" | "others" | "reason");
         self.details.iter().filter(move |(key, _)| is_node(key))
     }
+
+    /// Returns true if a placement has rejected a node with this reason code.
+    pub fn has_rejection(&self, code: &str) -> bool {
+        self.rejections().any(|(found, _)| found == code)
+    }
+
+    /// Returns true if a placement has rejected a node for a constraint on its hostname.
+    pub fn has_hostname_rejection(&self) -> bool {
+        // This is the syntax of a constraint in a compose file.
+        self.rejections().any(|(code, rest)| code == "constraint" && rest.contains("node.hostname"))
+    }
+
+    /// Splits the reasons: `code[: detail]` for a named node, and `code: count` for the others.
+    fn rejections(&self) -> impl Iterator<Item = (&str, &str)> {
+        let named = self.node_reasons().map(|(_, reason)| reason.as_str());
+        let others = self.detail("others").into_iter().flat_map(|groups| groups.split(", "));
+        named.chain(others).map(|reason| reason.split_once(": ").unwrap_or((reason, "")))
+    }
 }

@@ -5,20 +5,18 @@ use jaco_model::exit::is_for_memory;
 use jaco_model::{ErrorCode, Fault, ReplicaId};
 
 const MAKE_ROOM: &str = "lower reservations, change the constraint, or add a node";
-/// The runtime reports this as the output of a paused container's health check.
-const PAUSED_OUTPUT: &str = "the container is paused";
 
 /// Returns the suggested fix for an error, as far as its details narrow it down.
 pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
-    let mentions = |word: &str| fault.details.values().any(|why| why.contains(word));
-    let is_excluded = mentions("constraint: ") || mentions("not_in_hosts");
+    let has_defect = Defect::ALL.iter().any(|defect| fault.has_rejection(defect.as_str()));
+    let is_excluded = fault.has_rejection("constraint") || fault.has_rejection("not_in_hosts");
     match fault.code {
-        _ if mentions("volume_unclear") => {
+        _ if fault.has_rejection("volume_unclear") => {
             "choose the node with `placement: hosts`, or remove a copy with `jaco volume rm`"
                 .to_owned()
         }
         _ if fault.is_during_pause() => "run `jaco cluster resume`".to_owned(),
-        ErrorCode::Unhealthy if fault.output() == Some(PAUSED_OUTPUT) => {
+        ErrorCode::Unhealthy if fault.has_paused_container() => {
             "run `docker unpause` on its node".to_owned()
         }
         ErrorCode::ContainerExited if is_unexplained_kill(fault) => format!(
@@ -29,20 +27,20 @@ pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
         ErrorCode::VolumeWaiting if fault.missing_volume().is_some() => {
             "restore the volume on its node while the service is stopped".to_owned()
         }
-        ErrorCode::Unschedulable if Defect::ALL.iter().any(|defect| mentions(defect.as_str())) => {
+        ErrorCode::Unschedulable if has_defect => {
             "a node has a defect and gets no new replicas; `jaco doctor` shows the cause and the remedy".to_owned()
         }
-        ErrorCode::Unschedulable if mentions("volume_elsewhere") && is_excluded => {
+        ErrorCode::Unschedulable if fault.has_rejection("volume_elsewhere") && is_excluded => {
             "the service stays with its data, so its placement has to allow that node; to run it \
              elsewhere, allow both nodes, apply, and run `jaco move`"
                 .to_owned()
         }
-        ErrorCode::Unschedulable if mentions("volume_elsewhere") => {
+        ErrorCode::Unschedulable if fault.has_rejection("volume_elsewhere") => {
             "the service stays with its data: lower reservations, make room on that node, or take \
              the data to another one with `jaco move`"
                 .to_owned()
         }
-        ErrorCode::Unschedulable if mentions("node.hostname") => format!(
+        ErrorCode::Unschedulable if fault.has_hostname_rejection() => format!(
             "{MAKE_ROOM}; if the constraint is not in your files, it keeps the service with its \
              data, which `jaco move` takes to another node"
         ),
@@ -123,12 +121,26 @@ mod tests {
     }
 
     #[test]
+    fn only_the_code_of_a_rejection_selects_the_advice() {
+        let fix = |key: &str, reason: &str| {
+            let fault = Fault::new(ErrorCode::Unschedulable, "0 of 9 nodes fit").with(key, reason);
+            fix_of(&fault, &ReplicaId::new("shop-db-0"))
+        };
+        assert_eq!(fix("n1", "constraint: node.labels.disk_failing==no"), MAKE_ROOM);
+        assert!(fix("others", "cordoned: 2, disk_failing: 1").contains("has a defect"));
+        assert!(fix("n1", "constraint: node.hostname==n2").contains("`jaco move`"));
+    }
+
+    #[test]
     fn a_paused_container_needs_no_run_of_its_health_check() {
         let replica = ReplicaId::new("shop-web-0");
         let unhealthy = |output: &str| {
             Fault::new(ErrorCode::Unhealthy, "its healthcheck fails").with("output", output)
         };
         assert!(fix_of(&unhealthy("the container is paused"), &replica).contains("docker unpause"));
+        assert!(
+            fix_of(&unhealthy("").with_paused_container(), &replica).contains("docker unpause")
+        );
         assert!(fix_of(&unhealthy("refused"), &replica).contains("`jaco exec shop-web-0`"));
     }
 }

@@ -359,9 +359,10 @@ impl Checks {
             _ => self.streak,
         };
         let message = self.failure().unwrap_or_else(|| "its healthcheck fails".to_owned());
-        Fault::new(ErrorCode::Unhealthy, message)
+        let fault = Fault::new(ErrorCode::Unhealthy, message)
             .with_output(self.output())
-            .with("failing_streak", streak)
+            .with("failing_streak", streak);
+        if self.pause == Pause::TooLong { fault.with_paused_container() } else { fault }
     }
 
     /// The fault of a container that was not ready within `limit`.
