@@ -33,11 +33,11 @@ impl Rewriter<'_> {
         let Some(position) = position else { return fault.into() };
         intended.clone_into(&mut line[position]);
         let refusal = habits::translate(&line, &mut self.globals.clone()).err();
-        let hint = match refusal.as_ref().and_then(|failure| failure.fault()?.detail("hint")) {
-            Some(hint) => hint.to_owned(),
-            None => format!("did you mean `jaco {}`?", repeatable(&line, position).join(" ")),
-        };
-        fault.with("hint", hint).into()
+        if let Some(hint) = refusal.as_ref().and_then(|failure| failure.fault()?.detail("hint")) {
+            return fault.with("hint", hint).into();
+        }
+        let hint = format!("did you mean `jaco {}`?", repeatable(&line, position).join(" "));
+        fault.with("hint", hint).suggested_in_hint().into()
     }
 }
 

@@ -14,7 +14,7 @@ const LAST: [&str; 8] =
     ["output", "log_tail", "now", "replaced", "suggestion", "hint", "next", "cancel"];
 
 /// The details that only programs need, because the message has their meaning.
-const FOR_PROGRAMS: [&str; 14] = [
+const FOR_PROGRAMS: [&str; 15] = [
     "needs",
     DataChoice::DETAIL,
     "line",
@@ -29,6 +29,7 @@ const FOR_PROGRAMS: [&str; 14] = [
     "unclean_stop",
     "restart_count",
     "max_attempts",
+    "suggested_in",
 ];
 
 /// Formats each error as `Error: <code>: <message>`, followed by the details that add to the
@@ -81,17 +82,11 @@ fn is_redundant(fault: &Fault, key: &str, value: &str) -> bool {
         "exit_code" => fault.message.contains(&format!("code {value}")),
         // These words only repeat the message in the terms of programs.
         "reason" if matches!(value, "reach" | "missing") => true,
-        "suggestion" if is_suggested_by_hint(fault, value) => true,
+        "suggestion" if fault.is_suggested_in_hint() => true,
         "replica" if fault.instance().is_some() => true,
         "revision" | "next_attempt_at" if fault.detail("now").is_some() => true,
         _ => fault.message.contains(value),
     }
-}
-
-fn is_suggested_by_hint(fault: &Fault, word: &str) -> bool {
-    fault
-        .detail("hint")
-        .is_some_and(|hint| hint.starts_with("did you mean `") && hint.contains(word))
 }
 
 #[cfg(test)]
@@ -115,6 +110,7 @@ mod tests {
     fn a_suggestion_and_a_reason_that_add_nothing_are_left_out() {
         let typo = Fault::new(ErrorCode::Usage, "unknown command")
             .with("suggestion", "apply")
+            .suggested_in_hint()
             .with("hint", "did you mean `jaco apply`?");
         let expected = "Error: usage: unknown command\n  hint: did you mean `jaco apply`?";
         assert_eq!(fault_text(&typo, None), expected);

@@ -18,6 +18,8 @@ texts! {
 }
 
 marks! {
+    /// The hint has the command line with the suggestion in it.
+    "suggested_in" = "hint": suggested_in_hint, is_suggested_in_hint;
     /// The request may have taken effect.
     "outcome" = "unknown": with_unknown_outcome, has_unknown_outcome;
     /// The command of a session has not started.
