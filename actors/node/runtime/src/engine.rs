@@ -84,8 +84,11 @@ impl Engine {
             .strip_prefix("unix://")
             .filter(|path| path.starts_with('/'))
             .ok_or_else(|| Error::Host(docker_host.to_owned()))?;
-        let unreachable =
-            |error| Error::Unreachable { path: path.to_owned(), reason: error_message(&error) };
+        let unreachable = |error| Error::Unreachable {
+            path: path.to_owned(),
+            reason: error_message(&error),
+            lacks_descriptors: crate::error::lacks_descriptors(&error),
+        };
         let docker =
             Docker::connect_with_unix(path, QUERY_TIMEOUT.as_secs(), bollard::API_DEFAULT_VERSION)
                 .map_err(unreachable)?;

@@ -14,7 +14,7 @@ pub enum Error {
     Host(String),
     /// The socket is missing or closed, or the engine does not respond.
     #[error("Docker Engine at {path} does not answer: {reason}; check: systemctl status docker")]
-    Unreachable { path: String, reason: String },
+    Unreachable { path: String, reason: String, lacks_descriptors: bool },
     /// The engine and JACO have no API version in common.
     #[error(
         "Docker Engine {version} speaks API {oldest} to {newest}, but {} to {} is needed; \
@@ -32,6 +32,13 @@ pub enum Error {
     },
 }
 
+impl Error {
+    /// Returns true if this process has run out of file descriptors.
+    pub fn lacks_descriptors(&self) -> bool {
+        matches!(self, Error::Unreachable { lacks_descriptors: true, .. })
+    }
+}
+
 /// The engine's error message without bollard's prefix.
 pub(crate) fn error_message(error: &ClientError) -> String {
     match error {
@@ -44,7 +51,7 @@ pub(crate) fn error_message(error: &ClientError) -> String {
 }
 
 /// Returns true if this process, and not the engine, has run out of file descriptors.
-fn lacks_descriptors(error: &ClientError) -> bool {
+pub(crate) fn lacks_descriptors(error: &ClientError) -> bool {
     if let ClientError::IOError { err } = error {
         return is_shortage(err);
     }

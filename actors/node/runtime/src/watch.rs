@@ -33,32 +33,54 @@ pub(crate) async fn watch(
     // Set once an outage is reported, to true if its cause was a lack of descriptors.
     let mut reported = None;
     loop {
-        let reason = match attach(&docker_host).await {
+        let Outage { reason, lacks_descriptors } = match attach(&docker_host).await {
             Ok((engine, facts, since)) => {
                 // Publish first: the core reacts to `EngineUp` with operations that need it.
                 current.send_replace(Some(engine.clone()));
                 deliver(Input::EngineUp(facts));
-                let reason = forward_events(&engine, &cluster_id, since, &deliver).await;
+                let outage = forward_events(&engine, &cluster_id, since, &deliver).await;
                 reported = None;
-                reason
+                outage
             }
-            Err(reason) => reason,
+            Err(outage) => outage,
         };
         current.send_replace(None);
-        let lacks_descriptors = reason.contains(EngineFault::NO_DESCRIPTORS);
         if reported != Some(lacks_descriptors) {
-            deliver(Input::EngineDown { reason });
+            deliver(Input::EngineDown { reason, lacks_descriptors });
             reported = Some(lacks_descriptors);
         }
         tokio::time::sleep(RECONNECT).await;
     }
 }
 
+/// The cause of a lost or failed connection.
+struct Outage {
+    reason: String,
+    lacks_descriptors: bool,
+}
+
+impl Outage {
+    fn of_engine(reason: &str) -> Outage {
+        Outage { reason: reason.to_owned(), lacks_descriptors: false }
+    }
+
+    fn of_request(lead: &str, error: &bollard::errors::Error) -> Outage {
+        let reason = format!("{lead}: {}", error_message(error));
+        Outage { reason, lacks_descriptors: crate::error::lacks_descriptors(error) }
+    }
+}
+
 type Attached = (Engine, jaco_runtime_core::EngineFacts, u64);
 
-async fn attach(docker_host: &str) -> Result<Attached, String> {
-    let engine = Engine::connect(docker_host).await.map_err(|error| error.to_string())?;
-    let (facts, since) = engine.facts_and_time().await.map_err(|fault| fault.reason)?;
+async fn attach(docker_host: &str) -> Result<Attached, Outage> {
+    let engine = Engine::connect(docker_host).await.map_err(|error| Outage {
+        reason: error.to_string(),
+        lacks_descriptors: error.lacks_descriptors(),
+    })?;
+    let (facts, since) = engine.facts_and_time().await.map_err(|fault| {
+        let lacks_descriptors = fault.reason == EngineFault::NO_DESCRIPTORS;
+        Outage { reason: fault.reason, lacks_descriptors }
+    })?;
     Ok((engine, facts, since))
 }
 
@@ -71,7 +93,7 @@ async fn forward_events(
     cluster_id: &str,
     since_ms: u64,
     deliver: &Deliver,
-) -> String {
+) -> Outage {
     let filter =
         |values: &[&str]| values.iter().map(|value| (*value).to_owned()).collect::<Vec<String>>();
     let mut filters = cluster_filter(cluster_id);
@@ -93,9 +115,9 @@ async fn forward_events(
                     }
                 }
                 Some(Err(error)) => {
-                    return format!("event stream broke: {}", error_message(&error));
+                    return Outage::of_request("event stream broke", &error);
                 }
-                None => return "event stream ended".to_owned(),
+                None => return Outage::of_engine("event stream ended"),
             }
         }
     };
@@ -106,14 +128,14 @@ async fn forward_events(
 }
 
 /// Pings the engine until a ping fails, and returns the reason.
-async fn ping(engine: &Engine) -> String {
+async fn ping(engine: &Engine) -> Outage {
     let docker = engine.query_client();
     loop {
         tokio::time::sleep(PING_EVERY).await;
         match tokio::time::timeout(PING_TIMEOUT, docker.ping()).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => return format!("ping failed: {}", error_message(&error)),
-            Err(_) => return "Docker hangs: no answer for 10 s".to_owned(),
+            Ok(Err(error)) => return Outage::of_request("ping failed", &error),
+            Err(_) => return Outage::of_engine("Docker hangs: no answer for 10 s"),
         }
     }
 }

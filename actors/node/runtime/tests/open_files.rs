@@ -14,6 +14,8 @@ async fn a_connection_that_cannot_be_opened_is_not_blamed_on_the_engine() {
     setrlimit(Resource::Nofile, Rlimit { current: Some(3), ..limit }).unwrap();
     let connected = Engine::connect(&format!("unix://{}", socket.display())).await;
     setrlimit(Resource::Nofile, limit).unwrap();
-    let reason = connected.unwrap_err().to_string();
+    let error = connected.unwrap_err();
+    assert!(error.lacks_descriptors(), "{error}");
+    let reason = error.to_string();
     assert!(reason.contains(EngineFault::NO_DESCRIPTORS), "{reason}");
 }

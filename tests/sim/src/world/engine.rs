@@ -142,7 +142,8 @@ impl World {
             self.after(delay, Event::EngineReached { incarnation, connection });
         } else {
             // No delay, so that this cannot arrive after a later `EngineUp`.
-            let input = Input::EngineDown { reason: "no answer".to_owned() };
+            let input =
+                Input::EngineDown { reason: "no answer".to_owned(), lacks_descriptors: false };
             self.after(0, Event::Deliver(incarnation, Box::new(Delivery::Runtime(input))));
         }
     }

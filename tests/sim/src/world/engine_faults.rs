@@ -131,7 +131,10 @@ impl World {
                 self.tell_runtime(
                     host,
                     0,
-                    Input::EngineDown { reason: "no answer for 10 s".to_owned() },
+                    Input::EngineDown {
+                        reason: "no answer for 10 s".to_owned(),
+                        lacks_descriptors: false,
+                    },
                 );
             }
             EngineTransition::Up => {
@@ -159,7 +162,11 @@ fn take_engine_down(world: &mut World, host: HostId, time: Micros) {
     this.connection += 1;
     this.is_disconnected = true;
     this.hung.clear();
-    world.tell_runtime(host, MILLI, Input::EngineDown { reason: "connection reset".to_owned() });
+    world.tell_runtime(
+        host,
+        MILLI,
+        Input::EngineDown { reason: "connection reset".to_owned(), lacks_descriptors: false },
+    );
     world.schedule_transition(host, time, EngineTransition::Up);
 }
 

@@ -120,7 +120,7 @@ impl RuntimeCore {
                 self.outage.engine_up(&facts);
                 self.node.engine_up(now.mono, facts);
             }
-            Input::EngineDown { reason } => self.engine_down(now, &reason),
+            Input::EngineDown { lacks_descriptors, .. } => self.engine_down(now, lacks_descriptors),
             Input::Event { container, event } => {
                 if let Some(id) = self.tasks.owner_of(&container) {
                     self.with_task(now, &id, |task, cx| task.handle_event(&event, cx));
@@ -173,12 +173,12 @@ impl RuntimeCore {
         self.state = Some(state);
     }
 
-    fn engine_down(&mut self, now: Now, reason: &str) {
+    fn engine_down(&mut self, now: Now, lacks_descriptors: bool) {
         self.forget_engine_state();
         self.node.engine_down(now.mono);
-        let lacks_descriptors = reason.contains(EngineFault::NO_DESCRIPTORS)
+        let is_exhausted = lacks_descriptors
             && self.state.as_ref().is_some_and(|state| state.feature_level() >= level::OPEN_FILES);
-        self.node.set_condition(Condition::OpenFilesExhausted, lacks_descriptors);
+        self.node.set_condition(Condition::OpenFilesExhausted, is_exhausted);
     }
 
     /// Discards the pending engine operations and everything observed of the engine.

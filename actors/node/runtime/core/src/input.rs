@@ -65,6 +65,8 @@ pub enum Input {
     /// The engine does not respond, or its event stream broke.
     EngineDown {
         reason: String,
+        /// The daemon has run out of open files, so the engine was never asked.
+        lacks_descriptors: bool,
     },
     /// An engine event about one of this cluster's containers.
     Event {

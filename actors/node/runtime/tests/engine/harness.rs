@@ -70,7 +70,7 @@ impl Harness {
 
     pub(crate) async fn engine_down(&mut self) -> String {
         self.wait("engine down", |input| match input {
-            Input::EngineDown { reason } => Some(reason.clone()),
+            Input::EngineDown { reason, .. } => Some(reason.clone()),
             _ => None,
         })
         .await

@@ -342,14 +342,17 @@ impl World {
                 !matches!(scheduled, Scheduled::Deliver(Input::Event { .. }))
             });
         }
-        self.deliver(Input::EngineDown { reason: "connection reset".to_owned() });
+        self.deliver(Input::EngineDown {
+            reason: "connection reset".to_owned(),
+            lacks_descriptors: false,
+        });
     }
 
     /// Cuts the daemon off from an engine that keeps working.
     pub(crate) fn run_out_of_files(&mut self) {
         self.engine_down(false);
         let reason = jaco_runtime_core::EngineFault::NO_DESCRIPTORS.to_owned();
-        self.deliver(Input::EngineDown { reason });
+        self.deliver(Input::EngineDown { reason, lacks_descriptors: true });
     }
 
     pub(crate) fn connect(&mut self) {
