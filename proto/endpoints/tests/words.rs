@@ -31,6 +31,7 @@ const WORDS: &[(&str, &str)] = &[
     ),
     ("EntryState", "ready pending down"),
     ("EventKind", "replica rollout deployment node certificate run"),
+    ("Exemption", "scheduled failed_in_rollback skipped_by_rollback skipped_by_restore"),
     ("FailoverMode", "manual auto"),
     ("FollowState", "current applying retrying failed blocked held paused"),
     ("MeshKind", "kernel userspace"),

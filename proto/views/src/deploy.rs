@@ -166,3 +166,32 @@ pub struct UnplacedView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }
+
+crate::open_enum! {
+    /// The reason why a wait expects no replica of a service.
+    pub enum Exemption {
+        Scheduled = "scheduled",
+        FailedInRollback = "failed_in_rollback",
+        SkippedByRollback = "skipped_by_rollback",
+        SkippedByRestore = "skipped_by_restore",
+    }
+}
+
+impl Exemption {
+    /// Returns its entry in `doing`. Releases up to 0.7.0 know it only by that, so it is fixed.
+    pub fn activity(&self) -> &str {
+        match self {
+            Exemption::Scheduled => "scheduled",
+            Exemption::FailedInRollback => "failed in the rollback",
+            Exemption::SkippedByRollback => "skipped by the rollback",
+            Exemption::SkippedByRestore => "skipped by the restore",
+            Exemption::Other(word) => word,
+        }
+    }
+
+    /// The inverse of [`Exemption::activity`].
+    pub fn of_activity(activity: &str) -> Option<Exemption> {
+        let mut known = Exemption::WORDS.iter().copied().map(Exemption::from);
+        known.find(|exemption| exemption.activity() == activity)
+    }
+}

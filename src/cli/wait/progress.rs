@@ -11,7 +11,7 @@ use crate::verbs::deploy::apply::print_warning;
 use crate::wait;
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{
-    DeploymentState, Progress, RolloutFailure, ServiceProgress, WaitFor, Warning,
+    DeploymentState, Exemption, Progress, RolloutFailure, ServiceProgress, WaitFor, Warning,
 };
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -282,10 +282,10 @@ fn line(service: &ServiceProgress) -> String {
 }
 
 fn counts(service: &ServiceProgress) -> String {
-    let ServiceProgress { wanted, running, failed, completed, doing, .. } = service;
+    let ServiceProgress { wanted, running, failed, completed, .. } = service;
     // The counts say nothing about a scheduled service, or a job that a rollback went on without.
-    if let Some(note) = doing.first().and_then(|activity| note_for(activity)) {
-        return with_activities(note.to_owned(), &doing[1..]);
+    if let Some(exemption) = service.exemption() {
+        return with_activities(note_for(&exemption).to_owned(), service, 1);
     }
     // Old replicas keep serving until they are replaced, so "running" would be misleading.
     let replaced = service.is_replacing();
@@ -300,26 +300,27 @@ fn counts(service: &ServiceProgress) -> String {
     if *failed > 0 {
         text.push_str(&format!(", {failed} {}", upper("failed")));
     }
-    with_activities(text, doing)
+    with_activities(text, service, 0)
 }
 
-/// Returns the words for an activity that takes the place of the counts.
-fn note_for(activity: &str) -> Option<&str> {
-    match activity {
-        "scheduled" | "failed in the rollback" => Some(activity),
-        "skipped by the rollback" => Some("is not started, because a rollback has skipped it"),
-        "skipped by the restore" => Some("is not run after the restore"),
-        _ => None,
+/// Returns the words that take the place of the counts.
+fn note_for(exemption: &Exemption) -> &str {
+    match exemption {
+        Exemption::SkippedByRollback => "is not started, because a rollback has skipped it",
+        Exemption::SkippedByRestore => "is not run after the restore",
+        Exemption::Scheduled | Exemption::FailedInRollback | Exemption::Other(_) => {
+            exemption.activity()
+        }
     }
 }
 
-/// Appends the activities. A semicolon ends a message, whose last word may be a number.
-fn with_activities(mut text: String, activities: &[String]) -> String {
+/// Appends the activities from `first` on. A semicolon ends a message, which may end in a number.
+fn with_activities(mut text: String, service: &ServiceProgress, first: usize) -> String {
     let mut separator = ", ";
-    for activity in activities {
+    for (position, activity) in service.doing.iter().enumerate().skip(first) {
         text.push_str(separator);
         text.push_str(&one_line(activity));
-        separator = if activity.contains(": ") { "; " } else { ", " };
+        separator = if service.has_message(position) { "; " } else { ", " };
     }
     text
 }
@@ -342,6 +343,8 @@ mod tests {
             failed: 0,
             completed: false,
             replacing: None,
+            with_message: None,
+            exemption: None,
             monitor_ms: None,
             failure: None,
             doing: doing.iter().map(|what| (*what).to_owned()).collect(),
@@ -364,6 +367,12 @@ mod tests {
             line(&service(&["skipped by the restore"])),
             "  web is not run after the restore"
         );
+        let exempt = ServiceProgress {
+            exemption: Some(Exemption::Scheduled),
+            with_message: Some(vec![2]),
+            ..service(&["timed", "a: b", "c", "d"])
+        };
+        assert_eq!(line(&exempt), "  web scheduled, a: b, c; d");
         let crashed = service(&["1 pending a (container_exited): code 1", "1 to be replaced"]);
         assert!(line(&crashed).ends_with(": code 1; 1 to be replaced"));
     }

@@ -1,7 +1,7 @@
 //! Requests and responses for changing deployments: apply, plan, rollback, scale, restart, delete.
 
 use super::{
-    DeploymentState, OperationView, OverrideView, PlanView, PlannedEntry, ProjectFiles,
+    DeploymentState, Exemption, OperationView, OverrideView, PlanView, PlannedEntry, ProjectFiles,
     RevisionView, VolumeView, Warning, WorkView,
 };
 use jaco_model::Fault;
@@ -239,6 +239,12 @@ pub struct ServiceProgress {
     /// Activity of the remaining replicas, such as `1 pulling node-1 (2/5 layers)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doing: Vec<String>,
+    /// Set with `doing`: the positions of its entries that end in the message of an error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub with_message: Option<Vec<usize>>,
+    /// Set if the counts do not apply. The first entry of `doing` says the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exemption: Option<Exemption>,
     /// The rollout's `monitor`, while all replicas run a new version that may still fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub monitor_ms: Option<u64>,
@@ -249,6 +255,21 @@ pub struct ServiceProgress {
 }
 
 impl ServiceProgress {
+    /// Returns the reason why the counts do not apply.
+    pub fn exemption(&self) -> Option<Exemption> {
+        // Daemons up to 0.7.0 say so only in an activity.
+        self.exemption.clone().or_else(|| Exemption::of_activity(self.doing.first()?))
+    }
+
+    /// Returns true if an entry of `doing` ends in the message of an error.
+    pub fn has_message(&self, position: usize) -> bool {
+        match &self.with_message {
+            Some(positions) => positions.contains(&position),
+            // Daemons up to 0.7.0 send no positions.
+            None => self.doing.get(position).is_some_and(|what| what.contains(": ")),
+        }
+    }
+
     /// Returns true if an old replica waits for its replacement.
     pub fn is_replacing(&self) -> bool {
         // Daemons up to 0.7.0 say so only in an activity.

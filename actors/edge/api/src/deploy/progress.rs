@@ -2,7 +2,7 @@
 
 use crate::deploy::replicas::assess_for_users;
 use crate::server::context::Api;
-use jaco_endpoints::view::{ServiceProgress, WaitFor};
+use jaco_endpoints::view::{Exemption, ServiceProgress, WaitFor};
 use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{Fault, Millis};
@@ -23,12 +23,12 @@ pub(crate) fn service_progress(
         let name = service.name.to_string();
         let wanted = wanted_count(state, deployment, service);
         let mut view = ServiceProgress { name, wanted, ..ServiceProgress::default() };
-        let mut doing: BTreeMap<String, u32> = BTreeMap::new();
+        let mut doing: BTreeMap<Activity, u32> = BTreeMap::new();
         let replicas = goal.replicas(state, service);
         let waiver = waiver_of(state, goal.deployment, &service.name);
         let is_scheduled = service.is_scheduled() && replicas.is_empty();
-        // The CLI prints this note instead of the counts.
-        view.doing.extend(waiver.or(is_scheduled.then_some("scheduled")).map(str::to_owned));
+        view.exemption = waiver.clone().or(is_scheduled.then_some(Exemption::Scheduled));
+        view.doing.extend(view.exemption.as_ref().map(|exemption| exemption.activity().to_owned()));
         view.completed = waiver.is_none()
             && !replicas.is_empty()
             && replicas
@@ -40,7 +40,7 @@ pub(crate) fn service_progress(
             is_replacing |= next.is_some();
             let what = next.map_or_else(
                 || activity(api, state, replica),
-                |next| format!("to be replaced{}", because(next)),
+                |next| Activity::explained("to be replaced", next),
             );
             *doing.entry(what).or_default() += 1;
         };
@@ -54,8 +54,13 @@ pub(crate) fn service_progress(
                 _ => count(&replica),
             }
         }
-        view.doing.extend(doing.into_iter().map(|(what, n)| format!("{n} {what}")));
+        let mut with_message = Vec::new();
+        for (what, n) in doing {
+            with_message.extend(what.has_message.then_some(view.doing.len()));
+            view.doing.push(format!("{n} {}", what.text));
+        }
         view.doing.extend(stale.map(|cause| format!("as last known ({})", cause.code)));
+        view.with_message = (!view.doing.is_empty()).then_some(with_message);
         view.replacing = (!view.doing.is_empty()).then_some(is_replacing);
         let serves = wanted > 0 && view.running == wanted && !view.completed;
         if serves && view.doing.is_empty() {
@@ -92,13 +97,13 @@ fn awaited_replacement<'a>(state: &State, assessed: &'a Assessment<'_>) -> Optio
 }
 
 /// Describes the newest instance of a replica that is not done, or the wait for one.
-fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
+fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> Activity {
     let is_stopped = state.is_stopped(&assessed.replica.deployment, &assessed.replica.service);
     let shown = match assessed.instance {
-        None if is_stopped => return "stopped".to_owned(),
-        None => return format!("pending{}", because(&assessed.verdict)),
+        None if is_stopped => return Activity::plain("stopped".to_owned()),
+        None => return Activity::explained("pending", &assessed.verdict),
         Some(instance) if is_stopped && assessed.state != InstanceState::Lost => {
-            return format!("stopping {}", host_of(state, &instance.node));
+            return Activity::plain(format!("stopping {}", host_of(state, &instance.node)));
         }
         Some(instance) => instance,
     };
@@ -110,17 +115,31 @@ fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
     };
     let (shown, verdict) = assess_for_users(state, instance);
     let pull = (shown == InstanceState::Pulling).then(|| api.images.progress(instance));
-    let detail = match (pull.flatten(), verdict.reason()) {
-        (Some(pull), _) => format!(" ({pull})"),
-        (None, Some(fault)) if shown == InstanceState::Lost => format!(" ({})", fault.code),
-        (None, _) => because(&verdict),
-    };
-    format!("{} {}{detail}", shown.as_str(), host_of(state, &instance.node))
+    let lead = format!("{} {}", shown.as_str(), host_of(state, &instance.node));
+    match (pull.flatten(), verdict.reason()) {
+        (Some(pull), _) => Activity::plain(format!("{lead} ({pull})")),
+        (None, Some(fault)) if shown == InstanceState::Lost => {
+            Activity::plain(format!("{lead} ({})", fault.code))
+        }
+        (None, _) => Activity::explained(&lead, &verdict),
+    }
 }
 
-fn because(verdict: &Verdict) -> String {
-    verdict
-        .reason()
-        .map(|fault| format!(" ({}): {}", fault.code, fault.message))
-        .unwrap_or_default()
+/// The description of a replica that is not done.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Activity {
+    text: String,
+    /// The text ends in the message of an error.
+    has_message: bool,
+}
+
+impl Activity {
+    fn plain(text: String) -> Activity {
+        Activity { text, has_message: false }
+    }
+
+    fn explained(lead: &str, verdict: &Verdict) -> Activity {
+        let Some(fault) = verdict.reason() else { return Activity::plain(lead.to_owned()) };
+        Activity { text: format!("{lead} ({}): {}", fault.code, fault.message), has_message: true }
+    }
 }

@@ -256,7 +256,11 @@ fn kept_run(state: &State, instance: &Instance) -> Option<Fault> {
         return None;
     };
     let waiver = waiver_of(state, &instance.deployment, &instance.service)?;
-    let message = format!("it {verb} for revision {}; a new run was {waiver}", instance.revision);
+    let message = format!(
+        "it {verb} for revision {}; a new run was {}",
+        instance.revision,
+        waiver.activity()
+    );
     Some(Fault::new(ErrorCode::RunSkipped, message))
 }
 
@@ -272,7 +276,7 @@ fn waived(
     let last =
         last.map(|fault| format!(", and counts as done; its last run: {}; {again}", fault.message));
     let last = last.unwrap_or_default();
-    Some(Fault::new(ErrorCode::RunSkipped, format!("{waiver}{last}")))
+    Some(Fault::new(ErrorCode::RunSkipped, format!("{}{last}", waiver.activity())))
 }
 
 /// The index of a slot, for services that number their replicas.

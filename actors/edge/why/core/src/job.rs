@@ -91,7 +91,7 @@ pub(crate) fn settled(cx: Context<'_>, replica: &Replica, verdict: &Verdict) -> 
         return failure(cx, replica, verdict).map(Err);
     };
     let last = last_run(cx, replica).map(|run| format!("; {}", describe(cx, run)));
-    Some(Ok(format!("{waiver}{}", last.unwrap_or_default())))
+    Some(Ok(format!("{}{}", waiver.activity(), last.unwrap_or_default())))
 }
 
 /// Returns the link for the slot of a job that has failed for good.

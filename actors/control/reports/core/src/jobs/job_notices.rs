@@ -5,7 +5,7 @@ use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
 use jaco_queries::{closed_routes, guard_warnings};
 use jaco_state::State;
-use jaco_views::Warning;
+use jaco_views::{Exemption, Warning};
 
 /// Returns the warnings of the current revision if it is a rollback: the routes that it opens
 /// or closes, the jobs whose effects stay, and those that it ran without success. They name
@@ -54,19 +54,15 @@ pub fn rollback_warnings(
     warnings
 }
 
-/// Returns the words for a job that counts as done only because it is waived.
-pub fn waiver_of(
-    state: &State,
-    name: &DeploymentName,
-    service: &ServiceName,
-) -> Option<&'static str> {
+/// Returns the reason for a job that counts as done only because it is waived.
+pub fn waiver_of(state: &State, name: &DeploymentName, service: &ServiceName) -> Option<Exemption> {
     if state.failed_rollback_of(name, service).is_some() {
-        return Some("failed in the rollback");
+        return Some(Exemption::FailedInRollback);
     }
     if is_skipped_by_restore(state, state.current(name)?, service) {
-        return Some("skipped by the restore");
+        return Some(Exemption::SkippedByRestore);
     }
-    state.is_waived(name, service).then_some("skipped by the rollback")
+    state.is_waived(name, service).then_some(Exemption::SkippedByRollback)
 }
 
 /// Returns true for a skipped job of a deployment that was restored, unless a rollback up to
