@@ -6,7 +6,7 @@
 //! A node that is up goes on renewing its lease. No wait helps there: it stops the containers when
 //! it learns of the switch.
 //!
-//! Tested by `tests/standbys.rs`.
+//! Tested by `tests/scheduler/standbys.rs`.
 
 use crate::pass::revisit::Revisit;
 use crate::pass::timers::VisitTimers;

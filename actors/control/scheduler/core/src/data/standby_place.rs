@@ -4,7 +4,7 @@
 //! do, the order is: in another zone, steady, with the most memory that is not reserved, with the
 //! fewest standbys, and by name.
 //!
-//! Tested by `tests/standbys.rs`.
+//! Tested by `tests/scheduler/standbys.rs`.
 
 use crate::cluster::node_status::SilentNodes;
 use crate::data::move_room;

@@ -8,7 +8,7 @@
 //!
 //! A cordon or a drain leaves it where it is.
 //!
-//! Tested by `tests/standbys.rs`.
+//! Tested by `tests/scheduler/standbys.rs`.
 
 use crate::data::{move_room, standby_place};
 use crate::pass::decisions::Decisions;

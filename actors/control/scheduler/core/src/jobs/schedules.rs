@@ -3,7 +3,7 @@
 //! The state machine decides whether the time is pending, skipped or missed. Schedules are kept
 //! apart from the passes, so one that waits costs no pass and leaves its deployment settled.
 //!
-//! Tested by `tests/schedules.rs` and by the simulator.
+//! Tested by `tests/scheduler/schedules.rs` and by the simulator.
 
 use crate::proposal_timer::timestamp;
 use jaco_kit_core::{Mono, Now};

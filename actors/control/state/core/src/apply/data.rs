@@ -23,7 +23,7 @@
 //! | `reports` | which reports of a node count |
 //!
 //! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
-//! `87_drains_with_data.txt` and its `tests/data.rs`.
+//! `87_drains_with_data.txt` and its `tests/scheduler/data.rs`.
 
 pub(super) mod arrivals;
 mod backups;

@@ -3,7 +3,7 @@
 //! A rescue or a restore of the cluster can set the state back, but no marker. So a marker that the
 //! state cannot explain makes its copy `diverged`, which nothing overwrites or removes.
 //!
-//! Tested by the scheduler's `tests/standbys.rs`.
+//! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 use super::{audit, switch};
 use crate::apply::{Tx, events};

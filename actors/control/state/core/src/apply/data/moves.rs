@@ -7,7 +7,8 @@
 //! | `finishing` | the scheduler's `Finish`, once the old node has reported every stop |
 //! | `switched` | the new node's `Finished` |
 //!
-//! Tested by the scheduler's `84_moves.txt` to `87_drains_with_data.txt`, and its `tests/data.rs`.
+//! Tested by the scheduler's `84_moves.txt` to `87_drains_with_data.txt`, and its
+//! `tests/scheduler/data.rs`.
 
 use super::destinations::{self, Destination};
 use super::{

@@ -10,7 +10,7 @@
 //! | a move elsewhere | gets the new source |
 //! | a restore, or the promotion of another copy | is retired |
 //!
-//! Tested by the scheduler's `tests/standbys.rs`.
+//! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 use super::standby_checks::wants_standby;
 use super::standbys::{self, diverge, give_up, record, release, release_damaged, store};

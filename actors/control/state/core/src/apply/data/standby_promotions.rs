@@ -3,7 +3,7 @@
 //! Its node first ends the refreshes and reports the time of the data. The stop and the switch are
 //! those of any promotion.
 //!
-//! Tested by the scheduler's `tests/standbys.rs`.
+//! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 use super::standbys::{record, set_time, store};
 use super::{fail, failure, find, promotions, restores};

@@ -7,7 +7,7 @@
 //! | `current` | its node's `Whole` or `Current`, or the switch of a move to the standby |
 //! | `stale` | its node's `Stale` |
 //!
-//! Tested by the scheduler's `tests/standbys.rs`.
+//! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 use super::destinations::{self, Destination};
 use super::{audit, copies, find, move_checks, standby_promotions};

@@ -7,7 +7,7 @@
 //!
 //! Only the new revision is admitted. Stored ones are judged to find out what it changes.
 //!
-//! Tested by `actors/edge/api/src/apply/privilege/tests.rs`.
+//! Tested by `actors/edge/api/src/deploy/apply/privilege_tests.rs`.
 //!
 //! [`ContainerSpec::privileged_fields`]: jaco_model::spec::ContainerSpec::privileged_fields
 

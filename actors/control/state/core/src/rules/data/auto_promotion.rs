@@ -3,7 +3,7 @@
 //! The scheduler also checks the room on the standby's node and awaits the leases. That node checks
 //! the exact age of the standby at the loss.
 //!
-//! Tested by the scheduler's `tests/standbys.rs`.
+//! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 use super::data_group::DataGroup;
 use super::data_lease::NoLease;

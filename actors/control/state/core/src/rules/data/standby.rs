@@ -1,6 +1,6 @@
 //! Standbys: their records, and the loss of their primaries.
 //!
-//! Tested by the scheduler's `tests/standbys.rs`.
+//! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 use super::data_group::DataGroup;
 use super::data_operation::arguments_for;
