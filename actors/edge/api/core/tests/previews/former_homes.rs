@@ -1,14 +1,16 @@
 //! A replica gets back to the anonymous volumes that it has left, or the changes to data say so.
 
 use crate::world::{World, answer, shop};
-use jaco_api_core::{Undecided, rollback, scale_warnings};
+use jaco_api_core::{Options, Undecided, rollback, scale_warnings};
 use jaco_endpoints::view::{DATA_CHANGE, RollbackRequest, Warning};
 use jaco_model::Millis;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::NodeStatus;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const WEB: &str = "web: {image: app}";
+const LEAVES_A: &str = "starts_without: shop-cache-0 moves to b without the data that it has on a";
+const ON_A: &str = "placement: {constraints: ['node.hostname == a']}";
 const ON_B: &str = "placement: {constraints: ['node.hostname == b']}";
 
 fn services(deploy: &str) -> String {
@@ -52,13 +54,18 @@ fn changes(warnings: &[Warning]) -> Vec<String> {
 
 /// Rolls back, and returns the changes to data that were listed for it.
 fn roll_back(world: &mut World) -> Vec<String> {
-    let decision = world.decide_rollback(&RollbackRequest::default());
+    changes(&roll_back_to(world, None))
+}
+
+fn roll_back_to(world: &mut World, to: Option<u64>) -> Vec<Warning> {
+    let decision = world.decide_rollback(&RollbackRequest { to, ..RollbackRequest::default() });
     let mut facts = world.facts();
-    world.roll_back();
+    world.send(Command::Rollback(decision.command.clone())).unwrap();
+    world.settle();
     loop {
         match rollback::data_changes(&decision.command, &facts) {
             Err(Undecided::Needs(need)) => answer(*need, &mut facts),
-            outcome => return changes(&outcome.unwrap()),
+            outcome => return outcome.unwrap(),
         }
     }
 }
@@ -106,7 +113,7 @@ fn the_rollback_of_a_placement_returns_to_the_volumes() {
 fn an_apply_and_a_rollback_to_it_keep_the_newer_volumes() {
     let mut world = crowded("");
     apply(&mut world, &services(ON_B));
-    assert_eq!(world.data_changes(&services("")), [missed(&world, "")]);
+    assert_eq!(world.data_changes(&services("")), [""; 0]);
     apply(&mut world, &services(""));
     apply(&mut world, &services(ON_B));
     world.roll_back();
@@ -123,7 +130,8 @@ fn a_way_back_to_a_node_that_is_down_is_listed() {
         let of_apply = world.data_changes(&services(""));
         let of_rollback = roll_back(&mut world);
         assert_eq!(of_rollback, [missed(&world, ", which is unavailable")], "{away}");
-        assert_eq!(of_apply, of_rollback, "{away}");
+        let stays = away == services(ON_B);
+        assert_eq!(of_apply, if stays { Vec::new() } else { of_rollback }, "{away}");
     }
 }
 
@@ -164,4 +172,97 @@ fn the_records_last_as_long_as_the_volumes() {
         world.settle();
         assert_eq!(world.state.deployments["shop"].former_homes.len(), n_records, "{away}");
     }
+}
+
+fn with_command(deploy: &str) -> String {
+    format!("{WEB}, cache: {{image: 'redis:7', command: [other], deploy: {{{deploy}}}}}")
+}
+
+fn label(world: &mut World, node: &str, value: &str) {
+    let set = BTreeMap::from([("db".to_owned(), value.to_owned())]);
+    manage(world, &[node], &NodeAction::Label { set, remove: BTreeSet::new() });
+}
+
+#[test]
+fn the_apply_that_moves_a_replica_after_a_label_lists_it() {
+    let labeled = "placement: {constraints: ['node.labels.db == yes']}";
+    let mut world = World::new();
+    label(&mut world, "a", "yes");
+    apply(&mut world, &services(labeled));
+    label(&mut world, "b", "yes");
+    assert_eq!(world.data_changes(&with_command(labeled)), [""; 0]);
+    label(&mut world, "a", "no");
+    assert_eq!(world.data_changes(&with_command(labeled)), [LEAVES_A]);
+}
+
+#[test]
+fn the_apply_that_moves_a_replica_after_a_constraint_lists_it_once() {
+    let mut world = crowded("");
+    let at_once = world.data_changes(&with_command(ON_B));
+    world.apply(&world.compile(&services(ON_B)));
+    assert_eq!(world.data_changes(&with_command(ON_B)), [LEAVES_A]);
+    assert_eq!(at_once, [LEAVES_A]);
+}
+
+#[test]
+fn a_rollback_that_misses_the_volumes_names_the_one_that_finds_them() {
+    let mut world = crowded("");
+    world.apply(&world.compile(&services(ON_B)));
+    world.apply(&world.compile(&with_command(ON_B)));
+    let warnings = roll_back_to(&mut world, None);
+    assert_eq!(changes(&warnings), [missed(&world, "")]);
+    let hint = &warnings.last().unwrap().details["hint"];
+    assert_eq!(hint, "to use them, run `jaco rollback shop --to 1`");
+    roll_back_to(&mut world, Some(1));
+    assert_eq!(nodes_of_cache(&world), ["a"]);
+}
+
+#[test]
+fn a_second_rollback_to_a_revision_works_like_the_first() {
+    for deploy in [ON_A, ""] {
+        let mut world = crowded(deploy);
+        apply(&mut world, &services(ON_B));
+        let first = changes(&roll_back_to(&mut world, Some(1)));
+        apply(&mut world, &services(ON_B));
+        let second = changes(&roll_back_to(&mut world, Some(1)));
+        assert_eq!(nodes_of_cache(&world), ["a"], "{deploy}");
+        assert_eq!(second, first);
+        assert_eq!(first.len(), 1, "{first:?}");
+    }
+}
+
+#[test]
+fn a_replica_that_stays_with_its_data_blocks_no_commit() {
+    let mut world = crowded(ON_A);
+    apply(&mut world, &services(ON_B));
+    world.roll_back();
+    assert_eq!(world.data_changes(&services("")), [""; 0]);
+    assert_eq!(world.data_changes(&with_command("")), [""; 0]);
+}
+
+#[test]
+fn the_volumes_of_an_earlier_stay_are_named() {
+    let mut world = World::running(&services(ON_B));
+    apply(&mut world, &services(ON_A));
+    apply(&mut world, &services(""));
+    apply(&mut world, &services("replicas: 0"));
+    world.set_status("a", NodeStatus::Down);
+    manage(&mut world, &["c"], &NodeAction::Cordon);
+    let listed = roll_back(&mut world);
+    let rest = ", which is unavailable; it gets the older volumes of an earlier stay on b";
+    assert_eq!(listed, [missed(&world, rest)]);
+}
+
+#[test]
+fn the_delay_for_a_node_names_the_new_volume() {
+    let mut world = World::running(WEB);
+    world.set_status("c", NodeStatus::Down);
+    let mut spec = world.compile("web: {image: app, volumes: ['data:/data']}");
+    let mut volume = spec.volumes["data"].clone();
+    volume.name = "uploads".to_owned();
+    spec.volumes.insert("data".to_owned(), volume);
+    let options = Options { is_unattended: true, ..Options::default() };
+    let delay = world.try_decide(&spec, options).map(drop).unwrap_err();
+    assert!(delay.message.starts_with("the new volume data may "), "{delay:?}");
+    assert!(delay.details["hint"].starts_with("the commit goes on when"), "{delay:?}");
 }
