@@ -65,10 +65,7 @@ pub(in crate::apply) fn on_rollback(
     for (id, homes) in &deployment.former_homes {
         let state = &*tx.state;
         let Some(replica) = state.replicas.get(id) else { continue };
-        let Some(home) = homes.iter().find(|home| is_way_back(state, home, undone, restored))
-        else {
-            continue;
-        };
+        let Some(home) = way_back(state, replica, homes, undone, restored) else { continue };
         // A rollback undoes no restore and no move.
         if state.anonymous_primaries(id).any(|copy| copy.key.node != home.node) {
             continue;
@@ -80,18 +77,43 @@ pub(in crate::apply) fn on_rollback(
     services
 }
 
-fn is_way_back(
+/// A record has only the last stay on its node. So that stay also counts if a rollback to the same
+/// revision began it, or if the restored placement excludes the node on which the replica runs.
+fn way_back<'a>(
+    state: &State,
+    replica: &Replica,
+    homes: &'a [FormerHome],
+    undone: &RevisionRecord,
+    restored: &RevisionRecord,
+) -> Option<&'a FormerHome> {
+    let number = restored.restored_from?;
+    let placement = &restored.spec.services.get(&replica.service)?.placement;
+    let mut nodes =
+        state.instances_of(&replica.id).filter_map(|instance| state.nodes.get(&instance.node));
+    let must_leave = nodes.any(|node| !placement.admits(node));
+    let is_open = |home: &&FormerHome| is_open_again(state, home, undone, restored);
+    if let Some(home) = homes.iter().find(|home| (home.entered_in..home.left_in).contains(&number))
+    {
+        return Some(home).filter(is_open);
+    }
+    let is_repeated = |home: &&FormerHome| {
+        let entered = state.revision(&replica.deployment, home.entered_in);
+        entered.is_some_and(|record| record.restored_from == Some(number))
+    };
+    let repeated = homes.iter().filter(is_open).rfind(is_repeated);
+    repeated.or_else(|| homes.iter().rfind(is_open).filter(|_| must_leave))
+}
+
+fn is_open_again(
     state: &State,
     home: &FormerHome,
     undone: &RevisionRecord,
     restored: &RevisionRecord,
 ) -> bool {
-    let Some(number) = restored.restored_from else { return false };
     let Some(node) = state.nodes.get(&home.node) else { return false };
     let Some(old) = undone.spec.services.get(&home.service) else { return false };
     let Some(new) = restored.spec.services.get(&home.service) else { return false };
-    (home.entered_in..home.left_in).contains(&number)
-        && matches!(home.slot, Slot::Index(_))
+    matches!(home.slot, Slot::Index(_))
         && restored.spec.job(new).is_none()
         && !new.has_explicit_start_first()
         && !old.placement.admits(node)
