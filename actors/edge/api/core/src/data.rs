@@ -12,7 +12,7 @@
 //! | `lost_paths`, `layouts` | find the paths in containers that lose their data, also by their images |
 //! | `emptied_uploads` | finds the mounted directories that the project has lost |
 //! | `left_nodes` | finds the data that stays on a node which its service leaves |
-//! | `former_homes` | finds the replicas that do not get back to their anonymous volumes |
+//! | `former_homes` | finds the replicas that move away from their data, or do not get back to it |
 //! | `protection` | finds the backups and standbys that end or get weaker |
 //! | `separate_volumes` | tells of replicas that do not share a volume as under Compose |
 //! | `data_owner` | finds the other containers that write to the data |
@@ -104,8 +104,9 @@ fn adopt_existing(
         && let Some(fault) = unsearched.first()
     {
         // That node may have the data under the same name, or under that of Compose.
-        let delay = Fault::new(ErrorCode::NodeUnreachable, &fault.message);
-        return Err(delay.with("hint", "your own `jaco apply` adds the volume without it").into());
+        let slot_names = slot_candidates.iter().map(|volume| &volume.name);
+        let names = Vec::from_iter(candidates.keys().chain(slot_names).map(String::as_str));
+        return Err(delay(&names, fault).into());
     }
     existing_data::complete(&mut found, &request.project, facts.home.as_ref());
 
@@ -119,6 +120,14 @@ fn adopt_existing(
     state.check_reach(rights, spec)?;
     existing_data::exclude_lacking_nodes(state, spec, &found);
     Ok(unsearched)
+}
+
+fn delay(volumes: &[&str], unsearched: &Fault) -> Fault {
+    let noun = if volumes.len() == 1 { "volume" } else { "volumes" };
+    let names = volumes.join(", ");
+    let message = format!("the new {noun} {names} may have data already: {}", unsearched.message);
+    let hint = "the commit goes on when the node answers; your own `jaco apply` does not wait";
+    Fault::new(ErrorCode::NodeUnreachable, message).with("hint", hint)
 }
 
 /// Warns about the data that `spec` would miss. Returns the other writers of its

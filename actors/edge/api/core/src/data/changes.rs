@@ -14,7 +14,7 @@ use jaco_model::spec::{DeploymentSpec, ServiceMode};
 use jaco_model::{DeploymentName, ServiceName};
 use jaco_reports::renamed_group_warnings;
 use jaco_state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Lists what `command` takes from the data of the current revision, or from its protection.
@@ -70,8 +70,8 @@ pub fn scale_warnings(
         && let Some(new) = scaled_spec(&after, deployment)
     {
         let is_start_meant = false;
-        left_nodes::check(state, &old, &new, is_start_meant, &mut findings);
-        former_homes::check(facts, deployment, command, &mut findings);
+        let listed = former_homes::check(facts, deployment, command, &mut findings);
+        left_nodes::check(state, &old, &new, is_start_meant, &listed, &mut findings);
     }
     findings.finish().0
 }
@@ -111,10 +111,12 @@ fn compare_revisions(
             findings.warn(kind, [warning]);
         }
     }
-    left_nodes::check(state, &current.spec, spec, is_meant, findings);
-    if !is_meant {
-        former_homes::check(facts, &spec.name, sent, findings);
-    }
+    let listed = if is_meant {
+        BTreeSet::new()
+    } else {
+        former_homes::check(facts, &spec.name, sent, findings)
+    };
+    left_nodes::check(state, &current.spec, spec, is_meant, &listed, findings);
     let emptied = emptied_uploads::warnings(&current.spec, spec, &request.project);
     findings.warn(WarningKind::EmptyStart, emptied);
     findings.warn(WarningKind::LessProtection, protection::warnings(current, spec, facts.now));

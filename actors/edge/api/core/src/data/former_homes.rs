@@ -1,4 +1,4 @@
-//! Finds the replicas that a command does not lead back to the anonymous volumes which they have left.
+//! Finds the replicas that a command takes away from their data, or does not lead back to it.
 //!
 //! The scheduler's dry run names their nodes, so a node that is full counts like one that is down.
 
@@ -6,52 +6,91 @@ use crate::decision::Findings;
 use crate::facts::Facts;
 use crate::request::Requester;
 use crate::warning_kind::WarningKind;
-use jaco_endpoints::view::{PlanView, Warning};
+use jaco_endpoints::view::Warning;
 use jaco_model::command::Command;
-use jaco_model::entity::{FormerHome, RevisionRecord, Slot};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
+use jaco_model::data::declared_parts;
+use jaco_model::entity::{FormerHome, Instance, PartKind, RevisionRecord, Slot};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId, Revision};
 use jaco_scheduler::preview_commands;
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 
-/// Finds nothing for a command that the state machine rejects, because its fault follows.
+/// Returns the replicas that it has listed, each once. Finds nothing for a command that the state
+/// machine rejects, because its fault follows.
 pub(super) fn check(
     facts: &Facts,
     name: &DeploymentName,
     command: Command,
     findings: &mut Findings,
-) {
+) -> BTreeSet<ReplicaId> {
     let state = &*facts.state;
-    let Some(deployment) = state.deployments.get(name) else { return };
-    if deployment.former_homes.is_empty() {
-        return;
+    let mut listed = BTreeSet::new();
+    let Some(deployment) = state.deployments.get(name) else { return listed };
+    let own = state.replicas.values().filter(|replica| replica.deployment == *name);
+    let with_data = own.map(|replica| &replica.id).filter(|id| holder(state, id).is_some());
+    let replicas = BTreeSet::from_iter(with_data.chain(deployment.former_homes.keys()));
+    if replicas.is_empty() {
+        return listed;
     }
-    let Ok((after, _)) = facts.try_command(&Requester::local(), command.clone()) else { return };
-    let mut returning = Vec::new();
-    for (replica, homes) in &deployment.former_homes {
-        let awaiting = awaiting_homes(state, &after, name, homes);
-        if !awaiting.is_empty() {
-            returning.push((replica, awaiting));
+    let Ok((after, _)) = facts.try_command(&Requester::local(), command.clone()) else {
+        return listed;
+    };
+    let is_rollback = matches!(command, Command::Rollback(_));
+    let restored =
+        after.current(name).and_then(|record| record.restored_from).filter(|_| is_rollback);
+    let Ok(plan) = preview_commands(state, name, &[command], &BTreeSet::new()) else {
+        return listed;
+    };
+    for replica in replicas {
+        let homes = deployment.former_homes.get(replica).map(Vec::as_slice).unwrap_or_default();
+        let change = plan.changes.iter().find(|change| change.replica == replica.as_str());
+        let course = Course {
+            replica,
+            homes,
+            awaiting: awaiting_homes(state, &after, name, homes, restored),
+            holder: holder(state, replica),
+            to: change.and_then(|change| change.to_host.as_deref().or(change.host.as_deref())),
+            is_rollback,
+        };
+        let Some((kind, warning)) =
+            course.missed_volumes(&after, name).or_else(|| course.left_data(state))
+        else {
+            continue;
+        };
+        if kind.data_change().is_some() {
+            listed.insert(replica.clone());
         }
+        findings.warn(kind, [warning]);
     }
-    if returning.is_empty() {
-        return;
-    }
-    let Ok(plan) = preview_commands(state, name, &[command], &BTreeSet::new()) else { return };
-    for (replica, homes) in returning {
-        match missed_volumes(state, &plan, replica, &homes) {
-            Some(warning) => findings.warn(WarningKind::EmptyStart, [warning]),
-            None => findings.warn(WarningKind::UnusedData, newer_volumes(&plan, replica)),
-        }
-    }
+    listed
 }
 
-/// Returns the last home of a slot that comes back, or the homes that its placement allows again.
+/// Returns the last instance of a replica, if it has data on a live node that would not follow it.
+fn holder<'a>(state: &'a State, id: &ReplicaId) -> Option<&'a Instance> {
+    let replica = state.replicas.get(id)?;
+    let newest = state.instances_of(&replica.id).last();
+    let last: &Instance = newest.map(AsRef::as_ref).or(replica.past.last())?;
+    let record =
+        state.revision(&last.deployment, last.revision).or(state.current(&last.deployment))?;
+    let service = record.spec.services.get(&last.service)?;
+    let is_scratch_space = record.spec.job(service).is_some() && service.backup.is_none();
+    let has_volumes = record.with_anonymous_volumes.contains(&last.service) && !is_scratch_space;
+    let has_directory = declared_parts(&record.spec, service).iter().any(|(part, source)| {
+        part.kind == PartKind::Directory
+            && state.records_of(source).iter().any(|written| *written.node == last.node)
+    });
+    let is_carried = state.source_of_move(id).is_some() || *state.data_node(last) != last.node;
+    ((has_volumes || has_directory) && !is_carried && state.is_alive(&last.node)).then_some(last)
+}
+
+/// Returns the last home of a slot that comes back, its home in the `restored` revision, or else
+/// the homes that its placement allows again.
 fn awaiting_homes<'a>(
     before: &State,
     after: &State,
     name: &DeploymentName,
     homes: &'a [FormerHome],
+    restored: Option<Revision>,
 ) -> Vec<&'a FormerHome> {
     let Some(last) = homes.last() else { return Vec::new() };
     if !wants_slot(after, name, last) {
@@ -59,6 +98,12 @@ fn awaiting_homes<'a>(
     }
     if !wants_slot(before, name, last) {
         return vec![last];
+    }
+    if let Some(number) = restored
+        && let Some(home) =
+            homes.iter().find(|home| (home.entered_in..home.left_in).contains(&number))
+    {
+        return vec![home];
     }
     let is_allowed_again = |home: &&FormerHome| {
         before.revision(name, home.left_in).is_some_and(|record| !admits(before, record, home))
@@ -83,39 +128,103 @@ fn admits(state: &State, record: &RevisionRecord, home: &FormerHome) -> bool {
     record.spec.services.get(&home.service).is_some_and(|service| service.placement.admits(node))
 }
 
-fn missed_volumes(
-    state: &State,
-    plan: &PlanView,
-    replica: &ReplicaId,
-    homes: &[&FormerHome],
-) -> Option<Warning> {
-    let last = homes.last()?;
-    let is_up = state.can_act(&last.node);
-    let change = plan.changes.iter().find(|change| change.replica == replica.as_str());
-    let event = match change.and_then(|change| change.to_host.as_ref().or(change.host.as_ref())) {
-        Some(host) if homes.iter().any(|home| host_of(state, &home.node) == *host) => return None,
-        Some(host) => format!("runs on {host}"),
-        // The replica waits, and gets its node later.
-        None if is_up && state.nodes[&last.node].schedulable => return None,
-        None => "may start".to_owned(),
-    };
-    let host = host_of(state, &last.node);
-    let cause = if is_up { "" } else { ", which is unavailable" };
-    let message = format!(
-        "{replica} {event} without the anonymous volumes that it has left on {host}{cause}"
-    );
-    let warning = Fault::new(ErrorCode::AlreadyExists, message).with_service(&last.service);
-    Some(warning.with_host(host).with("hint", "to use them, place it there and restart it"))
+/// Where a replica has data, and where the dry run puts it.
+struct Course<'a> {
+    replica: &'a ReplicaId,
+    homes: &'a [FormerHome],
+    /// Those of `homes` to which the user may expect it to return.
+    awaiting: Vec<&'a FormerHome>,
+    holder: Option<&'a Instance>,
+    to: Option<&'a str>,
+    is_rollback: bool,
 }
 
-/// Warns of the data that a replica has written while it was away from the home to which it returns.
-fn newer_volumes(plan: &PlanView, replica: &ReplicaId) -> Option<Warning> {
-    let change = plan.changes.iter().find(|change| change.replica == replica.as_str())?;
-    let from = change.host.as_ref()?;
-    let to = change.to_host.as_ref()?;
-    let message = format!(
-        "{replica} returns to its anonymous volumes on {to}, and leaves those on {from} unused"
-    );
-    let warning = Fault::new(ErrorCode::AlreadyExists, message);
-    Some(warning.with_service(&change.service).with_host(from))
+impl Course<'_> {
+    fn ends_at(&self, state: &State, home: &FormerHome) -> bool {
+        self.to == Some(host_of(state, &home.node).as_str())
+    }
+
+    fn returns(&self, state: &State) -> bool {
+        self.awaiting.iter().any(|home| self.ends_at(state, home))
+    }
+
+    /// Warns of a replica that reaches none of the homes that await it.
+    fn missed_volumes(
+        &self,
+        after: &State,
+        name: &DeploymentName,
+    ) -> Option<(WarningKind, Warning)> {
+        let last = self.awaiting.last().filter(|_| !self.returns(after))?;
+        let is_up = after.can_act(&last.node);
+        let is_open = is_up && after.nodes[&last.node].schedulable;
+        let event = match self.to {
+            Some(host) => format!("runs on {host}"),
+            // The replica waits, and gets its node later.
+            None if is_open => return None,
+            None => "may start".to_owned(),
+        };
+        let host = host_of(after, &last.node);
+        let cause = if is_up { "" } else { ", which is unavailable" };
+        let mut message = format!(
+            "{} {event} without the anonymous volumes that it has left on {host}{cause}",
+            self.replica
+        );
+        let mut kind = WarningKind::EmptyStart;
+        let from = self.holder.map(|instance| host_of(after, &instance.node));
+        match from.zip(self.to) {
+            Some((from, to)) if from != to => {
+                message = format!("{message}, and leaves its data on {from}")
+            }
+            Some(_) if !self.is_rollback => kind = WarningKind::DataAdvice,
+            Some(_) | None => {}
+        }
+        message += &self.older_volumes(after);
+        let hint = match revision_leading_to(after, name, last).filter(|_| is_open) {
+            Some(number) => format!("to use them, run `jaco rollback {name} --to {number}`"),
+            None => "to use them, place it there and restart it".to_owned(),
+        };
+        let warning = Fault::new(ErrorCode::AlreadyExists, message).with_service(&last.service);
+        Some((kind, warning.with_host(host).with("hint", hint)))
+    }
+
+    /// Warns of the data on the node that a replica leaves, for whatever reason.
+    fn left_data(&self, state: &State) -> Option<(WarningKind, Warning)> {
+        let replica = self.replica;
+        let holder = self.holder?;
+        let from = host_of(state, &holder.node);
+        let to = self.to.filter(|to| *to != from)?;
+        let (kind, message) = if self.returns(state) {
+            let message = format!(
+                "{replica} returns to its anonymous volumes on {to}, and leaves those on {from} unused"
+            );
+            (WarningKind::UnusedData, message)
+        } else {
+            let older = self.older_volumes(state);
+            let message =
+                format!("{replica} moves to {to} without the data that it has on {from}{older}");
+            (WarningKind::EmptyStart, message)
+        };
+        let warning = Fault::new(ErrorCode::AlreadyExists, message);
+        Some((kind, warning.with_service(&holder.service).with_host(from)))
+    }
+
+    /// Returns the end of a message, which is empty unless the replica has been on its node before.
+    fn older_volumes(&self, state: &State) -> String {
+        match self.to {
+            Some(to) if self.homes.iter().any(|home| self.ends_at(state, home)) => {
+                format!("; it gets the older volumes of an earlier stay on {to}")
+            }
+            Some(_) | None => String::new(),
+        }
+    }
+}
+
+/// Returns the last revision whose rollback undoes the placement that keeps a replica from `home`.
+fn revision_leading_to(state: &State, name: &DeploymentName, home: &FormerHome) -> Option<u64> {
+    if admits(state, state.current(name)?, home) {
+        return None;
+    }
+    (home.entered_in.0..home.left_in.0).rfind(|number| {
+        state.revision(name, Revision(*number)).is_some_and(|record| admits(state, record, home))
+    })
 }

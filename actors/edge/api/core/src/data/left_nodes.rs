@@ -5,16 +5,20 @@ use crate::move_hints::way_to_other_node;
 use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Node, PartKind, Slot};
+use jaco_model::name::replica_in;
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault, ReplicaId, level};
 use jaco_state::{DataGroup, State};
+use std::collections::BTreeSet;
 
-/// With `is_start_meant`, the user has asked for a start on other data.
+/// With `is_start_meant`, the user has asked for a start on other data. The replicas in `listed`
+/// have their line already.
 pub(super) fn check(
     state: &State,
     current: &DeploymentSpec,
     spec: &DeploymentSpec,
     is_start_meant: bool,
+    listed: &BTreeSet<ReplicaId>,
     findings: &mut Findings,
 ) {
     for group in state.groups_of(&spec.name) {
@@ -37,7 +41,9 @@ pub(super) fn check(
             let message =
                 format!("with fewer replicas, the data of {} on {host} is unused", group.key);
             findings.warn(WarningKind::UnusedData, [warning(message)]);
-        } else if let Some((_, service)) = excluded {
+        } else if let Some((_, service)) = excluded
+            && !listed.contains(&replica_in(&spec.name, &service.name, &group.key.slot))
+        {
             let message = format!(
                 "the placement of {} excludes {host}, so its next container lacks the data that it has there",
                 service.name
