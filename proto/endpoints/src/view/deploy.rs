@@ -392,6 +392,9 @@ pub struct RestartedView {
     /// The work other than replicas that the request ends or leaves going.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub work: Vec<WorkView>,
+    /// The changes to data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 /// Response to `delete`.

@@ -1,5 +1,6 @@
 //! `jaco restart`: replaces containers with an unchanged spec, or restarts them in place.
 
+use super::apply::print_warning;
 use crate::connect::client::Client;
 use crate::output::show;
 use crate::output::work;
@@ -44,6 +45,9 @@ fn restart(
     let body = RestartRequest { target: target.clone(), in_place: verb.in_place };
     let restarted = client.call(jaco_endpoints::Restart { body })?;
     work::announce(globals, &restarted.work);
+    for warning in &restarted.warnings {
+        print_warning(globals, warning);
+    }
     let mut stranded = Vec::new();
     if !verb.detach {
         let wanted = wait_for(&restarted.deployment, WaitFor::Active, None, limit);

@@ -46,8 +46,8 @@ use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, level};
 use left_data::NewMounts;
 
-pub use changes::scale_warnings;
 pub(crate) use changes::{list_changes, list_rollback_changes};
+pub use changes::{restart_warnings, scale_warnings};
 pub(crate) use existing_data::settle_constraints;
 pub(crate) use left_data::has_data;
 pub(crate) use lost_data::{given_up, loss_warnings};

@@ -52,7 +52,7 @@ mod wildcards;
 mod testing;
 
 pub use compile::{AdmissionRules, Compiled, Rejection, compile, without_credentials};
-pub use data::scale_warnings;
+pub use data::{restart_warnings, scale_warnings};
 pub use decide::decide;
 pub use decision::{Decision, GivenUp, Objections};
 pub use facts::{

@@ -1,9 +1,11 @@
 //! Handlers for `/v1/replicas` and `/v1/restart`.
 
+use crate::deploy::apply::{compute, gather};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiError, ApiResult, not_found, rfc3339, unexpected_reply};
 use crate::server::target::{Target, find_deployment};
+use jaco_api_core::restart_warnings;
 use jaco_endpoints::view::{
     DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState, RestartedView,
     TransitionView,
@@ -55,6 +57,8 @@ impl Handle for GetReplica {
 
 impl Handle for Restart {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RestartedView> {
+        // The warnings are no part of the receipt, which nodes of any version must read.
+        let mut warnings = Vec::new();
         let prepare = async {
             let state = api.state()?;
             let target = Target::parse(&state, &self.body.target)?;
@@ -66,6 +70,10 @@ impl Handle for Restart {
                 let after = api.preview(&command)?;
                 started.retain(|service| !after.is_stopped(&deployment, &service.as_str().into()));
             }
+            let facts = gather::facts(&api, api.states.unfiltered());
+            let name = deployment.clone();
+            let restart = command.clone();
+            warnings = compute(move || restart_warnings(&facts, &name, restart)).await?;
             Ok((command, (deployment.to_string(), started)))
         };
         let (reply, (deployment, started), work) =
@@ -74,7 +82,7 @@ impl Handle for Restart {
             return Err(unexpected_reply());
         };
         let restarted = instances.iter().map(ToString::to_string).collect();
-        Ok(RestartedView { deployment, restarted, started, work })
+        Ok(RestartedView { deployment, restarted, started, work, warnings })
     }
 }
 

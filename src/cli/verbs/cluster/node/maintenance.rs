@@ -3,6 +3,7 @@
 use crate::connect::client::Client;
 use crate::output::work;
 use crate::output::{notice, pairs, show};
+use crate::verbs::deploy::apply::print_warning;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{LabelNodeRequest, NodeState, RestartRequest};
@@ -81,10 +82,18 @@ pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome
     for replica in &node.constraint_violated {
         if verb.apply_now {
             let body = RestartRequest { target: replica.clone(), in_place: false };
-            work::announce(globals, &client.call(Restart { body })?.work);
-            notice(globals, &format!("Moving {replica}, unless its data is on {}", verb.host));
+            let restarted = client.call(Restart { body })?;
+            work::announce(globals, &restarted.work);
+            for warning in &restarted.warnings {
+                print_warning(globals, warning);
+            }
+            notice(
+                globals,
+                &format!("Moving {replica}, unless a named volume keeps it on {}", verb.host),
+            );
         } else {
-            let advice = "--apply-now moves it, unless its data is there";
+            let advice = "unless a named volume keeps it there, --apply-now or its next container \
+                          moves it, without its anonymous volumes and host directories";
             notice(globals, &format!("{replica} no longer fits {}; {advice}", verb.host));
         }
     }

@@ -3,6 +3,7 @@
 use crate::connect::client::Client;
 use crate::output::notice;
 use crate::output::work;
+use crate::verbs::deploy::apply::print_warning;
 use crate::wait::progress::{reach, wait_for};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{ReplicaRow, ReplicaState, RestartRequest, WaitFor};
@@ -41,7 +42,11 @@ impl Instances {
         notice(globals, &format!("Recreating: {}", Vec::from_iter(services.clone()).join(", ")));
         for service in services {
             let body = RestartRequest { target: format!("{name}/{service}"), in_place: false };
-            work::announce(globals, &client.call(Restart { body })?.work);
+            let restarted = client.call(Restart { body })?;
+            work::announce(globals, &restarted.work);
+            for warning in &restarted.warnings {
+                print_warning(globals, warning);
+            }
         }
         reach(globals, client, &wait_for(name, WaitFor::Active, None, limit))
     }

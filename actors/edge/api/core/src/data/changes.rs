@@ -1,4 +1,4 @@
-//! The list of what an apply, a rollback or a scaling takes from data or its protection.
+//! The list of what an apply, a rollback, a scaling or a restart takes from data or its protection.
 
 use super::{emptied_uploads, former_homes, layouts, left_nodes, lost_paths, protection};
 use crate::decision::Findings;
@@ -73,6 +73,17 @@ pub fn scale_warnings(
         let listed = former_homes::check(facts, deployment, command, &mut findings);
         left_nodes::check(state, &old, &new, is_start_meant, &listed, &mut findings);
     }
+    findings.finish().0
+}
+
+/// Returns the changes to data that follow from the command `restart`.
+pub fn restart_warnings(
+    facts: &Facts,
+    deployment: &DeploymentName,
+    restart: Command,
+) -> Vec<Warning> {
+    let mut findings = Findings::default();
+    former_homes::check(facts, deployment, restart, &mut findings);
     findings.finish().0
 }
 

@@ -1,7 +1,7 @@
 //! A replica gets back to the anonymous volumes that it has left, or the changes to data say so.
 
 use crate::world::{World, answer, shop};
-use jaco_api_core::{Options, Undecided, rollback, scale_warnings};
+use jaco_api_core::{Options, Undecided, restart_warnings, rollback, scale_warnings};
 use jaco_endpoints::view::{DATA_CHANGE, RollbackRequest, Warning};
 use jaco_model::Millis;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
@@ -265,4 +265,16 @@ fn the_delay_for_a_node_names_the_new_volume() {
     let delay = world.try_decide(&spec, options).map(drop).unwrap_err();
     assert!(delay.message.starts_with("the new volume data may "), "{delay:?}");
     assert!(delay.details["hint"].starts_with("the commit goes on when"), "{delay:?}");
+}
+
+#[test]
+fn a_restart_lists_the_data_that_it_leaves() {
+    let mut world = crowded("");
+    world.apply(&world.compile(&services(ON_B)));
+    let listed = |in_place| {
+        let target = RestartTarget::Deployment { deployment: shop() };
+        changes(&restart_warnings(&world.facts(), &shop(), Command::Restart { target, in_place }))
+    };
+    assert_eq!(listed(false), [LEAVES_A]);
+    assert_eq!(listed(true), [""; 0]);
 }
