@@ -9,11 +9,8 @@ use std::collections::BTreeMap;
 /// A warning, which has the same fields as an error.
 pub type Warning = Fault;
 
-/// The detail of a warning that says what an apply takes from data or from its protection.
-pub const DATA_CHANGE: &str = "data_change";
-
 pub fn is_data_change(warning: &Warning) -> bool {
-    warning.detail(DATA_CHANGE).is_some()
+    warning.data_change().is_some()
 }
 
 /// The condition that a wait request waits for.
@@ -167,7 +164,7 @@ pub struct UnplacedView {
     pub hint: Option<String>,
 }
 
-crate::open_enum! {
+jaco_model::open_enum! {
     /// The reason why a wait expects no replica of a service.
     pub enum Exemption {
         Scheduled = "scheduled",

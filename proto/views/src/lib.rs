@@ -17,7 +17,7 @@ mod volume_backup;
 mod why;
 
 pub use deploy::{
-    ChangeView, DATA_CHANGE, Exemption, OverrideView, PlanView, PlannedPromotion, ReplacementOrder,
+    ChangeView, Exemption, OverrideView, PlanView, PlannedPromotion, ReplacementOrder,
     ReplicaAction, UnplacedView, WaitFor, Warning, is_data_change,
 };
 pub use error::ErrorBody;

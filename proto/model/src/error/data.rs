@@ -13,6 +13,8 @@ texts! {
     "restore_command": with_restore_command, restore_command;
     /// The id of a damaged pack of a repository.
     "pack": with_damaged_pack, damaged_pack;
+    /// The kind of loss that a command means for data or its protection.
+    "data_change": with_data_change, data_change;
 }
 
 marks! {

@@ -3,7 +3,7 @@
 use crate::images::Pins;
 use crate::request::Options;
 use crate::warning_kind::WarningKind;
-use jaco_endpoints::view::{DATA_CHANGE, Warning, is_data_change};
+use jaco_endpoints::view::{Warning, is_data_change};
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::{Fault, NodeId, ServiceName};
 use std::collections::BTreeSet;
@@ -78,7 +78,7 @@ impl Findings {
     pub(crate) fn warn(&mut self, kind: WarningKind, warnings: impl IntoIterator<Item = Warning>) {
         for warning in warnings {
             self.warnings.push(match kind.data_change() {
-                Some(change) => warning.with(DATA_CHANGE, change),
+                Some(change) => warning.with_data_change(change),
                 None => warning,
             });
         }

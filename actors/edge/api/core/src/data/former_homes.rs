@@ -36,8 +36,11 @@ pub(super) fn check(
         return listed;
     };
     let is_rollback = matches!(command, Command::Rollback(_));
-    let restored =
-        after.current(name).and_then(|record| record.restored_from).filter(|_| is_rollback);
+    let restored = if is_rollback {
+        after.current(name).and_then(|record| record.restored_from)
+    } else {
+        None
+    };
     let Ok(plan) = preview_commands(state, name, &[command], &BTreeSet::new()) else {
         return listed;
     };
@@ -128,7 +131,7 @@ fn admits(state: &State, record: &RevisionRecord, home: &FormerHome) -> bool {
     record.spec.services.get(&home.service).is_some_and(|service| service.placement.admits(node))
 }
 
-/// Where a replica has data, and where the dry run puts it.
+/// The nodes on which a replica has data, and the one that the dry run gives it.
 struct Course<'a> {
     replica: &'a ReplicaId,
     homes: &'a [FormerHome],
@@ -154,7 +157,10 @@ impl Course<'_> {
         after: &State,
         name: &DeploymentName,
     ) -> Option<(WarningKind, Warning)> {
-        let last = self.awaiting.last().filter(|_| !self.returns(after))?;
+        if self.returns(after) {
+            return None;
+        }
+        let last = self.awaiting.last()?;
         let is_up = after.can_act(&last.node);
         let is_open = is_up && after.nodes[&last.node].schedulable;
         let event = match self.to {
@@ -173,15 +179,17 @@ impl Course<'_> {
         let from = self.holder.map(|instance| host_of(after, &instance.node));
         match from.zip(self.to) {
             Some((from, to)) if from != to => {
-                message = format!("{message}, and leaves its data on {from}")
+                message = format!("{message}, and leaves its data on {from}");
             }
             Some(_) if !self.is_rollback => kind = WarningKind::DataAdvice,
             Some(_) | None => {}
         }
         message += &self.older_volumes(after);
-        let hint = match revision_leading_to(after, name, last).filter(|_| is_open) {
-            Some(number) => format!("to use them, run `jaco rollback {name} --to {number}`"),
-            None => "to use them, place it there and restart it".to_owned(),
+        let hint = match revision_leading_to(after, name, last) {
+            Some(number) if is_open => {
+                format!("to use them, run `jaco rollback {name} --to {number}`")
+            }
+            Some(_) | None => "to use them, place it there and restart it".to_owned(),
         };
         let warning = Fault::new(ErrorCode::AlreadyExists, message).with_service(&last.service);
         Some((kind, warning.with_host(host).with("hint", hint)))

@@ -2,7 +2,7 @@
 
 use crate::world::{World, answer, shop};
 use jaco_api_core::{Options, Undecided, restart_warnings, rollback, scale_warnings};
-use jaco_endpoints::view::{DATA_CHANGE, RollbackRequest, Warning};
+use jaco_endpoints::view::{RollbackRequest, Warning};
 use jaco_model::Millis;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::NodeStatus;
@@ -47,8 +47,7 @@ fn nodes_of_cache(world: &World) -> Vec<String> {
 }
 
 fn changes(warnings: &[Warning]) -> Vec<String> {
-    let line =
-        |warning: &Warning| Some(format!("{}: {}", warning.detail(DATA_CHANGE)?, warning.message));
+    let line = |warning: &Warning| Some(format!("{}: {}", warning.data_change()?, warning.message));
     warnings.iter().filter_map(line).collect()
 }
 

@@ -5,7 +5,7 @@ use jaco_api_core::{
     AdmissionRules, Compiled, Decision, Facts, Inventory, Need, Options, Request, Requester,
     Undecided, compile, decide, rollback,
 };
-use jaco_endpoints::view::{DATA_CHANGE, DocumentsRequest, RollbackRequest};
+use jaco_endpoints::view::{DocumentsRequest, RollbackRequest};
 use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::access::Rights;
@@ -90,7 +90,7 @@ impl World {
         let decision = self.decide(&self.compile(services), Options::default());
         let changes = decision.data_changes();
         changes
-            .map(|change| format!("{}: {}", change.details[DATA_CHANGE], change.message))
+            .map(|change| format!("{}: {}", change.data_change().unwrap(), change.message))
             .collect()
     }
 

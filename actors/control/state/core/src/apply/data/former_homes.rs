@@ -101,7 +101,10 @@ fn way_back<'a>(
         entered.is_some_and(|record| record.restored_from == Some(number))
     };
     let repeated = homes.iter().filter(is_open).rfind(is_repeated);
-    repeated.or_else(|| homes.iter().rfind(is_open).filter(|_| must_leave))
+    if repeated.is_none() && must_leave {
+        return homes.iter().rfind(is_open);
+    }
+    repeated
 }
 
 fn is_open_again(
