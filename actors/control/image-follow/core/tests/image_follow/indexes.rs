@@ -27,10 +27,15 @@ fn a_failed_image_does_not_return_in_another_index() {
 
 #[test]
 fn each_architecture_with_an_instance_is_compared_and_all_if_there_is_none() {
-    let mut state = following("r.test/app").state;
+    let world = &mut following("r.test/app");
+    let mut unplaced = world.state.clone();
+    run(world, "wait 1 m");
+    let mut placed = world.state.clone();
     let mut arm = fixtures::node("n2", "n2", 2);
     arm.facts.platform.arch = "arm64".to_owned();
-    state.nodes.insert(arm.id.clone(), Arc::new(arm));
+    for state in [&mut unplaced, &mut placed] {
+        state.nodes.insert(arm.id.clone(), Arc::new(arm.clone()));
+    }
     let lookup = TagLookup {
         deployment: "shop".into(),
         reference: "r.test/app:latest".to_owned(),
@@ -38,8 +43,7 @@ fn each_architecture_with_an_instance_is_compared_and_all_if_there_is_none() {
         is_confined: false,
         served: vec!["shop".into()],
     };
-    assert!(lookup.candidates(&state, "v1").is_empty());
-    assert_eq!(lookup.candidates(&state, "v2")[0].platforms.len(), 1);
-    state.instances.clear();
-    assert_eq!(lookup.candidates(&state, "v2")[0].platforms.len(), 2);
+    assert!(lookup.candidates(&placed, "v1").is_empty());
+    assert_eq!(lookup.candidates(&placed, "v2")[0].platforms.len(), 1);
+    assert_eq!(lookup.candidates(&unplaced, "v2")[0].platforms.len(), 2);
 }

@@ -116,9 +116,10 @@ fn a_node_that_is_down_delays_only_a_commit_with_a_new_volume() {
     spec.volumes.get_mut("data").unwrap().name = "from_compose".to_owned();
     let delay = world.try_decide(&spec, unattended()).unwrap_err();
     assert!(delay.code.is_retryable());
-    assert_eq!(delay.message, "c was not searched for existing data: it is down");
+    let cause = "c was not searched for existing data: it is down";
+    assert_eq!(delay.message, format!("the new volume data may have data already: {cause}"));
     let warnings = world.decide(&spec, Options::default()).warnings;
-    assert!(warnings.iter().any(|warning| warning.message == delay.message), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.message == cause), "{warnings:?}");
 
     let decision = world.decide(&world.compile(&web("/srv/site:/site:ro")), unattended());
     assert_eq!(decision.data_changes().count(), 0);

@@ -21,7 +21,11 @@ fn a_rename_deletes_the_volume_of_an_image() {
 fn a_lower_keep_is_less_protection() {
     let keeping =
         |count: u32| db("app", &format!("backup: {{to: offsite, keep: {{last: {count}}}}}"));
-    assert_listed(&World::running(&keeping(20)), &keeping(1), "less_protected: `backup.keep`");
+    assert_listed(
+        &World::running(&keeping(20)),
+        &keeping(1),
+        "less_protected: this revision keeps fewer",
+    );
 }
 
 #[test]
