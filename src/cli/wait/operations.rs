@@ -28,7 +28,7 @@ pub(crate) enum Observation<'a> {
 
 /// Updates a backup, restore or promotion until it has ended, and prints each new phase and each
 /// wait for the target. Ctrl-C does not end the operation.
-pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut OperationView) -> Outcome {
+pub(crate) fn watch(globals: &Globals, client: &Client, operation: &mut OperationView) -> Outcome {
     let mut shown = String::new();
     let mut show = |observation: Observation<'_>| {
         let line = match observation {

@@ -45,14 +45,14 @@ pub fn wait_for(name: &str, goal: WaitFor, revision: Option<u64>, limit: Millis)
     Wait { name: name.to_owned(), query }
 }
 
-/// Like `follow`, but fails unless the goal is reached.
+/// Like `watch`, but fails unless the goal is reached.
 pub fn reach(globals: &Globals, client: &Client, wanted: &Wait) -> Result<(), Failure> {
-    follow(globals, client, wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
+    watch(globals, client, wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Like [`reach`], for a change of replicas that is complete even if no node can open a port.
 pub(crate) fn reach_replicas(globals: &Globals, client: &Client, wanted: &Wait) -> Outcome {
-    match follow(globals, client, wanted)?.error {
+    match watch(globals, client, wanted)?.error {
         Some(error) if is_closed_port(&error) => {
             print_warning(globals, &error);
             Ok(())
@@ -114,7 +114,7 @@ pub(crate) fn notify_stopped(globals: &Globals, name: &str) {
 
 /// Waits, shows progress, and warns of ports that are closed on some nodes. Ctrl-C ends the wait,
 /// but not the rollout.
-pub(crate) fn follow(
+pub(crate) fn watch(
     globals: &Globals,
     client: &Client,
     wanted: &Wait,

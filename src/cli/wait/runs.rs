@@ -18,7 +18,7 @@ pub(crate) fn is_id(word: &str) -> bool {
 }
 
 /// Updates `run` until it has ended or `is_reached` holds, and prints each new reason for the wait.
-pub(crate) async fn follow(
+pub(crate) async fn watch(
     globals: &Globals,
     client: &Client,
     run: &mut RunView,
@@ -77,7 +77,7 @@ pub(crate) fn await_success(
 ) -> Result<Option<Fault>, Failure> {
     let way_on = format!("The run continues; follow it with: jaco wait job/{}", run.run);
     let wait = async {
-        wait::within(limit, follow(globals, client, run, |_| false)).await.unwrap_or(Ok(()))?;
+        wait::within(limit, watch(globals, client, run, |_| false)).await.unwrap_or(Ok(()))?;
         if run.state == RunState::Succeeded {
             return Ok(None);
         }

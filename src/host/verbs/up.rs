@@ -78,7 +78,7 @@ impl Session<'_> {
         let run = || {
             wait_for_engine(&client)?;
             let applied = self.apply(&globals, &client)?;
-            self.follow_until_interrupt(&globals, &client, applied.revision)
+            self.watch_until_interrupt(&globals, &client, applied.revision)
         };
         let outcome = run();
         // Clean up after a failure too, and before the daemon stops.
@@ -110,7 +110,7 @@ impl Session<'_> {
             if let Some(applied_at) = last_applied_at(client, name)? {
                 ownership.write(&applied_at)?;
             }
-            self.follow_until_interrupt(globals, client, applied.revision)
+            self.watch_until_interrupt(globals, client, applied.revision)
         };
         let outcome = run();
         self.clean_up(globals, client).and(outcome)
@@ -140,7 +140,7 @@ impl Session<'_> {
     }
 
     /// Follows the rollout, then the logs until Ctrl-C.
-    fn follow_until_interrupt(&self, globals: &Globals, client: &Client, revision: u64) -> Outcome {
+    fn watch_until_interrupt(&self, globals: &Globals, client: &Client, revision: u64) -> Outcome {
         let name = &self.checked.documents.name;
         let wanted = wait_for(name, WaitFor::Active, Some(revision), parse_timeout("10m")?);
         match reach(globals, client, &wanted) {

@@ -136,7 +136,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     if verb.detach && !verb.wait && !verb.force_recreate {
         return finish(globals, &client, applied, &headline, None);
     }
-    if let Err(failure) = follow_restores(globals, &client, &mut applied) {
+    if let Err(failure) = watch_restores(globals, &client, &mut applied) {
         show_failed_restores(globals, &applied);
         return Err(failure);
     }
@@ -198,9 +198,9 @@ fn documents(
 
 /// Fails unless all restores of `--restore-from` succeed. Their time does not count towards
 /// `--timeout`, because it grows with the data.
-fn follow_restores(globals: &Globals, client: &Client, applied: &mut AppliedView) -> Outcome {
+fn watch_restores(globals: &Globals, client: &Client, applied: &mut AppliedView) -> Outcome {
     for restore in &mut applied.restores {
-        operations::follow(globals, client, restore)?;
+        operations::watch(globals, client, restore)?;
         if let Some(fault) = operations::fault(restore) {
             let next = format!(
                 "its services stay stopped; repeat this command to try again, or start them \

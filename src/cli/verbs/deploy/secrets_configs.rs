@@ -7,7 +7,7 @@ use crate::project::manifest::OsFiles;
 use crate::project::upload;
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::progress::{
-    follow, is_closed_port, is_target_stopped, notify_stopped, parse_timeout, wait_for,
+    is_closed_port, is_target_stopped, notify_stopped, parse_timeout, wait_for, watch,
 };
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -209,7 +209,7 @@ impl<'a> Objects<'a> {
         for (deployment, revision) in view.revisions {
             let wanted =
                 wait_for(&deployment, WaitFor::Active, Some(revision), parse_timeout("10m")?);
-            match follow(self.globals, &self.client, &wanted)?.error {
+            match watch(self.globals, &self.client, &wanted)?.error {
                 Some(fault) if is_closed_port(&fault) => print_warning(self.globals, &fault),
                 Some(fault) if is_target_stopped(&fault) => {
                     notify_stopped(self.globals, &deployment);

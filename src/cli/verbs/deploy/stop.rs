@@ -4,7 +4,7 @@ use crate::connect::client::Client;
 use crate::connect::reconnect::or_too_old;
 use crate::output::work;
 use crate::output::{notice, show};
-use crate::wait::progress::{follow, parse_timeout, wait_for};
+use crate::wait::progress::{parse_timeout, wait_for, watch};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RunTrigger, RunView, SwitchRequest, SwitchedView, WaitFor};
@@ -112,7 +112,7 @@ impl Direction {
             for service in awaited {
                 let mut wanted = wait_for(&changed.deployment, self.goal, None, limit);
                 wanted.query.service = service;
-                let result = follow(globals, client, &wanted)?;
+                let result = watch(globals, client, &wanted)?;
                 if let Some(error) = result.error {
                     return Err(error.into());
                 }

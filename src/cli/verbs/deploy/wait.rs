@@ -3,7 +3,7 @@
 use crate::connect::client::Client;
 use crate::connect::reconnect::or_too_old;
 use crate::output::{print, show};
-use crate::wait::progress::{follow, parse_timeout, wait_for};
+use crate::wait::progress::{parse_timeout, wait_for, watch};
 use crate::wait::runs;
 use crate::{Failure, Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
@@ -62,7 +62,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
     let mut wanted = wait_for(deployment, goal, revision, limit);
     wanted.query.service = service;
     let clock = jaco_kit::Clock::new();
-    let mut ended = follow(globals, client, &wanted)?;
+    let mut ended = watch(globals, client, &wanted)?;
     // A rollout ends without the replicas that wait for a down node, but the deployment is not
     // active without them.
     let is_short = ended.services.iter().any(|service| service.running < service.wanted);
@@ -74,7 +74,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
         let left = limit.0.saturating_sub(clock.mono().0).max(1);
         wanted.query.timeout_ms = if limit.0 == 0 { 0 } else { left };
         wanted.query.goal = WaitFor::Healthy;
-        ended = follow(globals, client, &wanted)?;
+        ended = watch(globals, client, &wanted)?;
     }
     report(globals, &target, awaited, ended.status.as_str(), ended.error)
 }

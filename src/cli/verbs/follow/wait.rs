@@ -77,7 +77,7 @@ impl<'a> Waits<'a> {
             print(&format!("{headline}\n"));
         }
         let wanted = wait_for(name, WaitFor::Active, Some(revision), self.time_left());
-        let ended = progress::follow(self.globals, self.client, &wanted)?;
+        let ended = progress::watch(self.globals, self.client, &wanted)?;
         if let Some(error) = ended.error.filter(|error| !is_target_stopped(error)) {
             return Err(error.into());
         }

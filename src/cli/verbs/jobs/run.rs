@@ -189,7 +189,7 @@ async fn detached(globals: &Globals, client: &Client, mut run: RunView) -> Resul
     let warnings = std::mem::take(&mut run.warnings);
     let is_placed = |run: &RunView| run.instance.is_some();
     // The run exists whatever the wait finds, so its id is printed in any case.
-    let _ = timeout(PLACEMENT_WAIT, runs::follow(globals, client, &mut run, is_placed)).await;
+    let _ = timeout(PLACEMENT_WAIT, runs::watch(globals, client, &mut run, is_placed)).await;
     run.warnings = warnings;
     show(globals, &run, || format!("{}\n", run.run));
     if run.ended && !is_placed(&run) { Err(runs::fault(&run).into()) } else { Ok(0) }

@@ -70,7 +70,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Drain) -> Outcome {
     if verb.detach {
         moves.iter().for_each(|operation| notice(globals, &operations::headline(operation)));
     } else {
-        wait.follow_moves(&mut moves)?;
+        wait.watch_moves(&mut moves)?;
     }
     let node = wait.await_empty_node()?;
     let host = &verb.host;
@@ -120,14 +120,14 @@ struct Wait<'a> {
 }
 
 impl Wait<'_> {
-    /// Follows each move to its end, also after another has failed, as the cluster goes on too.
-    fn follow_moves(&mut self, operations: &mut [OperationView]) -> Outcome {
+    /// Watches each move to its end, also after another has failed, as the cluster goes on too.
+    fn watch_moves(&mut self, operations: &mut [OperationView]) -> Outcome {
         let mut faults = Vec::new();
         for operation in operations {
             notice(self.globals, &operations::headline(operation));
-            let mut followed = Move::new(operation.clone());
-            faults.extend(self.follow_move(&mut followed)?);
-            *operation = followed.operation;
+            let mut watched = Move::new(operation.clone());
+            faults.extend(self.watch_move(&mut watched)?);
+            *operation = watched.operation;
         }
         let Some(first) = faults.first().cloned() else { return Ok(()) };
         let errors = if faults.len() > 1 { faults } else { Vec::new() };
@@ -135,7 +135,7 @@ impl Wait<'_> {
     }
 
     /// Returns the fault of the move, or of its services on the new node.
-    fn follow_move(&mut self, followed: &mut Move) -> Result<Option<Fault>, Failure> {
+    fn watch_move(&mut self, watched: &mut Move) -> Result<Option<Fault>, Failure> {
         let Wait { globals, client, verb, deadline } = self;
         let check = |observation: Observation<'_>| {
             deadline.observe(observation, Instant::now());
@@ -144,15 +144,15 @@ impl Wait<'_> {
             }
             Ok(())
         };
-        followed.await_end(globals, client, check).unwrap_or_else(|| Err(interrupted(verb)))?;
+        watched.await_end(globals, client, check).unwrap_or_else(|| Err(interrupted(verb)))?;
         deadline.resume(Instant::now());
-        if let Some(fault) = followed.fault() {
+        if let Some(fault) = watched.fault() {
             notice(globals, &format!("warning: {}", fault.message));
             return Ok(Some(fault.with("next", way_on(&verb.host))));
         }
-        let started = followed.await_services(globals, client, deadline.left(Instant::now()));
+        let started = watched.await_services(globals, client, deadline.left(Instant::now()));
         if globals.output == Format::Table {
-            crate::print(&followed.result());
+            crate::print(&watched.result());
         }
         match started {
             Ok(()) => Ok(None),

@@ -66,7 +66,7 @@ pub(super) fn await_success(
     operation: &mut OperationView,
 ) -> Outcome {
     let printed = operation.warnings.len();
-    operations::follow(globals, client, operation)?;
+    operations::watch(globals, client, operation)?;
     let new = operation.warnings[printed..].iter().filter(|warning| !is_failed_hook(warning));
     new.for_each(|warning| print_warning(globals, warning));
     let Some(fault) = operations::fault(operation) else { return Ok(()) };

@@ -58,7 +58,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &MoveService) -> Out
     } else if verb.dry_run {
         dry_run(globals, client, verb, &group)
     } else {
-        start_and_follow(globals, client, verb, &group)
+        start_and_watch(globals, client, verb, &group)
     };
     outcome.map_err(|failure| or_too_old(client, "move a service", failure))
 }
@@ -101,7 +101,7 @@ fn plan(
     Ok(plan)
 }
 
-fn start_and_follow(
+fn start_and_watch(
     globals: &Globals,
     client: &Client,
     verb: &MoveService,
@@ -109,11 +109,11 @@ fn start_and_follow(
 ) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     let operation = start(globals, client, group, request(verb, group)?)?;
-    follow_started(globals, client, group, operation, verb.detach, limit)
+    watch_started(globals, client, group, operation, verb.detach, limit)
 }
 
 /// Announces a move that has started, and unless `detaches` waits for its end and its services.
-pub(super) fn follow_started(
+pub(super) fn watch_started(
     globals: &Globals,
     client: &Client,
     group: &Group,
@@ -133,7 +133,7 @@ pub(super) fn follow_started(
         return Ok(());
     }
     notice(globals, &operations::headline(&operation));
-    follow(globals, client, group, Move::new(operation), limit)
+    watch(globals, client, group, Move::new(operation), limit)
 }
 
 /// Asks unless `--yes` has answered. Then starts the move, or gets the one in progress.
@@ -188,27 +188,27 @@ fn question(plan: &MovePlanView, request: &MoveRequest) -> String {
     format!("{text} The old copy stays on {from}.")
 }
 
-fn follow(
+fn watch(
     globals: &Globals,
     client: &Client,
     group: &Group,
-    mut followed: Move,
+    mut watched: Move,
     limit: Millis,
 ) -> Outcome {
-    let Some(outcome) = followed.await_end(globals, client, |_| Ok(())) else {
-        eprint_line(&ways_after_interrupt(group, &followed.operation.node));
+    let Some(outcome) = watched.await_end(globals, client, |_| Ok(())) else {
+        eprint_line(&ways_after_interrupt(group, &watched.operation.node));
         return Err(Failure::Silent(ErrorCode::Canceled.exit_code()));
     };
     outcome?;
-    if let Some(fault) = followed.fault() {
+    if let Some(fault) = watched.fault() {
         if globals.output != Format::Table {
-            show(globals, &followed.operation, String::new);
+            show(globals, &watched.operation, String::new);
         }
         return Err(fault.into());
     }
-    let started = followed.await_services(globals, client, limit);
+    let started = watched.await_services(globals, client, limit);
     // The data has moved, also if a service then fails on the new node.
-    show(globals, &followed.operation, || followed.result());
+    show(globals, &watched.operation, || watched.result());
     started
 }
 

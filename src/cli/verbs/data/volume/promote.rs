@@ -146,7 +146,7 @@ fn promote_service(
         };
         let operation =
             move_service::start(globals, client, group, request).map_err(naming_move)?;
-        return move_service::follow_started(globals, client, group, operation, verb.detach, limit);
+        return move_service::watch_started(globals, client, group, operation, verb.detach, limit);
     }
     let switch = promotion.switch(verb, limit);
     if globals.yes && plan.lost.is_some() {
@@ -154,7 +154,7 @@ fn promote_service(
     }
     switch.confirm(globals, &question(plan), &plan.warnings)?;
     let operation = promotion.start(client)?;
-    switch.follow(globals, client, operation, &promotion.result())
+    switch.watch(globals, client, operation, &promotion.result())
 }
 
 /// Adds the command to the advice for a refused move, because `promote` has no `--to`.

@@ -90,8 +90,8 @@ impl Switch<'_> {
         text
     }
 
-    /// Follows an operation that has started, and prints `result` once the data is replaced.
-    pub(super) fn follow(
+    /// Watches an operation that has started, and prints `result` once the data is replaced.
+    pub(super) fn watch(
         &self,
         globals: &Globals,
         client: &Client,

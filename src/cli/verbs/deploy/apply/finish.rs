@@ -3,7 +3,7 @@
 use crate::connect::client::Client;
 use crate::output::{eprint_line, notice, print, show};
 use crate::output::{guards, overrides};
-use crate::wait::progress::{follow, is_closed_port, wait_for};
+use crate::wait::progress::{is_closed_port, wait_for, watch};
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::view::{AppliedView, RollbackView, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -23,7 +23,7 @@ pub(crate) fn finish(
     }
     let mut code = 0;
     if let Some(limit) = limit {
-        code = follow_rollout(globals, client, &mut applied, limit)?;
+        code = watch_rollout(globals, client, &mut applied, limit)?;
         if is_table {
             notice(globals, &format!("Status: {}", applied.status));
         }
@@ -35,7 +35,7 @@ pub(crate) fn finish(
 }
 
 /// Adds the end of the rollout to `applied`, and returns the exit code.
-fn follow_rollout(
+fn watch_rollout(
     globals: &Globals,
     client: &Client,
     applied: &mut AppliedView,
@@ -43,7 +43,7 @@ fn follow_rollout(
 ) -> Result<u8, Failure> {
     let wanted = wait_for(&applied.deployment, WaitFor::Active, Some(applied.revision), limit);
     let clock = jaco_kit::Clock::new();
-    let ended = follow(globals, client, &wanted)?;
+    let ended = watch(globals, client, &wanted)?;
     let waited_ms = clock.mono().0 as f64;
     let code = ended.code();
     applied.duration_seconds = (applied.duration_seconds * 1_000.0 + waited_ms).round() / 1_000.0;

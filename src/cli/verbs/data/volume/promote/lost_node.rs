@@ -75,7 +75,7 @@ pub(super) fn promote(
     let lines: Vec<String> = if verb.detach {
         started.iter().map(|(_, operation)| operations::headline(operation)).collect()
     } else {
-        follow_switches(globals, client, &mut started, &mut failures)?
+        watch_switches(globals, client, &mut started, &mut failures)?
     };
     // A service may depend on those of another group, so all switches come first.
     for (promotion, operation) in &started {
@@ -92,7 +92,7 @@ pub(super) fn promote(
 }
 
 /// Waits for the end of each operation, and returns a line for each that has succeeded.
-fn follow_switches(
+fn watch_switches(
     globals: &Globals,
     client: &Client,
     started: &mut [(&Promotion, OperationView)],
@@ -101,7 +101,7 @@ fn follow_switches(
     let mut lines = Vec::new();
     for (promotion, operation) in started {
         notice(globals, &operations::headline(operation));
-        if let Err(failure) = operations::follow(globals, client, operation) {
+        if let Err(failure) = operations::watch(globals, client, operation) {
             failures.add(globals, failure)?;
         } else if let Some(fault) = operations::fault(operation) {
             failures.add(globals, fault.into())?;

@@ -63,7 +63,7 @@ pub(super) fn run(
     };
     let operation = client.call(RestoreVolumes { name: deployment.clone(), body })?;
     let result = format!("Restored {group} on {node} from {}", operations::name(backup));
-    switch.follow(globals, client, operation, &result)
+    switch.watch(globals, client, operation, &result)
 }
 
 /// A volume of a removed node counts as lost until a member has one of its name.
