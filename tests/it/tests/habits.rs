@@ -118,9 +118,9 @@ fn status_keeps_the_reason(user: &User<'_>) -> Result<()> {
     })?;
     watch.press(&["C-c"])?;
     ensure!(watch.exit_code()? == 130);
-    watch.wait_for("shop.test")?;
+    watch.wait_for("service_down")?;
     let history = watch.history()?;
-    ensure!(count_replica_tables(&history) == 1, "{history}");
+    ensure!(count_replica_tables(&history) == 1 && history.contains("shop.test"), "{history}");
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use crate::script::Script;
 use jaco_model::command::Step;
 use jaco_model::entity::Deployment;
 use jaco_runtime_core::Input;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 fn removes_a_volume(script: &mut Script) -> bool {
@@ -18,6 +19,8 @@ fn an_anonymous_volume_stays_while_its_service_is_retired() {
     let text = "node up\nservice db anonymous\napply\nengine up\nplace shop-db-0.g1\nrun 9\n\
                 without db\nservice web\napply\nretire shop-db-0.g1\nrun 20";
     text.lines().for_each(|line| script.run_command(line));
+    // The fake engine does not list the volumes that it creates with a container.
+    script.world.engine.volumes.insert("shop-db-0/data".to_owned(), BTreeMap::new());
     let removal = Step::RemoveReplica { replica: "shop-db-0".into() };
     script.world.write(fixture::schedule(vec![removal]));
     assert!(script.world.state.replicas.is_empty(), "{:#?}", script.world.lines);
