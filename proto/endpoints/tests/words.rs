@@ -54,6 +54,13 @@ const WORDS: &[(&str, &str)] = &[
     ("OutputStream", "stdout stderr"),
     ("PathMatch", "segments characters exact"),
     ("PlacementPolicy", "spread pack hosts global"),
+    (
+        "ProblemCode",
+        "no_leader entry_down node_lost node_unfit engine_down service_down restore_failed \
+         rollout_failed disk_full clock_skew certificate_expiring job_failed job_overdue \
+         follow_stuck standby_stale data_diverged backup_failed backup_overdue backup_shrank \
+         backup_maintenance_failed image_outdated service_degraded",
+    ),
     ("ReplacementOrder", "start-first stop-first"),
     ("ReplicaAction", "create recreate move keep remove"),
     (
