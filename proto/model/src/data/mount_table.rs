@@ -151,8 +151,7 @@ impl MountTable {
 }
 
 fn anonymous_owner(spec: &DeploymentSpec, service: &ServiceSpec, slot: &Slot) -> Option<ReplicaId> {
-    let is_scratch_space = spec.job(service).is_some() && service.backup.is_none();
-    if is_scratch_space || service.has_explicit_start_first() {
+    if spec.has_scratch_volumes(service) || service.has_explicit_start_first() {
         return None;
     }
     Some(replica_in(&spec.name, &service.name, slot))

@@ -108,6 +108,11 @@ impl DeploymentSpec {
         service.job.or_else(|| is_awaited().then(JobSpec::default))
     }
 
+    /// Returns true for a job without a backup, whose anonymous volumes are only scratch space.
+    pub fn has_scratch_volumes(&self, service: &ServiceSpec) -> bool {
+        self.job(service).is_some() && service.backup.is_none()
+    }
+
     /// Returns the enabled services, and then the disabled ones.
     pub fn all_services(&self) -> impl Iterator<Item = &ServiceSpec> {
         self.services.values().chain(self.disabled.values())

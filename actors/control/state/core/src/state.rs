@@ -287,6 +287,12 @@ impl State {
         volumes.take_while(move |volume| volume.name == name)
     }
 
+    /// Returns the newest instance that a slot has, or the last one of an empty slot.
+    pub fn present_or_last_instance<'a>(&'a self, replica: &'a Replica) -> Option<&'a Instance> {
+        let newest = self.instances_of(&replica.id).last();
+        newest.map(AsRef::as_ref).or(replica.past.last())
+    }
+
     /// Returns the instances of a slot, oldest first.
     pub fn instances_of<'a>(
         &'a self,

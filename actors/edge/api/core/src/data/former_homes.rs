@@ -71,12 +71,11 @@ pub(super) fn check(
 /// Returns the last instance of a replica, if it has data on a live node that would not follow it.
 fn holder<'a>(state: &'a State, id: &ReplicaId) -> Option<&'a Instance> {
     let replica = state.replicas.get(id)?;
-    let newest = state.instances_of(&replica.id).last();
-    let last: &Instance = newest.map(AsRef::as_ref).or(replica.past.last())?;
+    let last = state.present_or_last_instance(replica)?;
     let record =
         state.revision(&last.deployment, last.revision).or(state.current(&last.deployment))?;
     let service = record.spec.services.get(&last.service)?;
-    let is_scratch_space = record.spec.job(service).is_some() && service.backup.is_none();
+    let is_scratch_space = record.spec.has_scratch_volumes(service);
     let has_volumes = record.with_anonymous_volumes.contains(&last.service) && !is_scratch_space;
     let has_directory = declared_parts(&record.spec, service).iter().any(|(part, source)| {
         part.kind == PartKind::Directory
@@ -121,7 +120,7 @@ fn wants_slot(state: &State, name: &DeploymentName, home: &FormerHome) -> bool {
     let Slot::Index(index) = home.slot else { return false };
     let Some(record) = state.current(name) else { return false };
     let Some(service) = record.spec.services.get(&home.service) else { return false };
-    let is_scratch_space = record.spec.job(service).is_some() && service.backup.is_none();
+    let is_scratch_space = record.spec.has_scratch_volumes(service);
     let wanted = state.wanted_replicas(&state.deployments[name], service);
     !is_scratch_space && wanted.is_some_and(|replicas| index < replicas)
 }

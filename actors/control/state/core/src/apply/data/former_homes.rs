@@ -41,8 +41,7 @@ pub(in crate::apply) fn before_placement(state: &mut State, replica: &Replica, n
 
 /// Returns the node that has anonymous volumes of the slot which `next` does not get.
 fn node_left_by(state: &State, replica: &Replica, next: &Instance) -> Option<NodeId> {
-    let newest = state.instances_of(&replica.id).last();
-    let last: &Instance = newest.map(AsRef::as_ref).or(replica.past.last())?;
+    let last = state.present_or_last_instance(replica)?;
     if last.node == next.node || !has_anonymous_volumes(state, last) {
         return None;
     }
