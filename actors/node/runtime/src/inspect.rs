@@ -129,6 +129,10 @@ fn health_facts(health: Option<&EngineHealth>, retries: Option<u32>) -> (Health,
         Some(HealthStatusEnum::UNHEALTHY) => Health::Unhealthy,
         Some(HealthStatusEnum::NONE | HealthStatusEnum::EMPTY) | None => Health::None,
     };
+    if status == Health::Healthy && streak == 0 {
+        // No error quotes a check that has passed, and hiding secrets in its output costs reads.
+        return (status, String::new(), 0);
+    }
     let last = health.log.as_ref().and_then(|log| log.last());
     let output = last.and_then(|check| check.output.as_deref()).map(last_512).unwrap_or_default();
     (status, output, streak)
