@@ -87,8 +87,7 @@ pub fn is_scratch_space(state: &State, group: &DataGroup) -> bool {
 /// Returns true for a job whose only data is in anonymous volumes, and that asks for no backup.
 fn has_only_scratch_data(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
     let parts = declared_parts(spec, service);
-    spec.job(service).is_some()
-        && service.backup.is_none()
+    spec.has_scratch_volumes(service)
         && parts.iter().all(|(part, _)| part.kind == PartKind::Anonymous)
 }
 

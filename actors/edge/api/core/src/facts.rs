@@ -127,6 +127,8 @@ pub struct LayoutQuery {
 /// The effort for an image that no engine has. A preview makes none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pull {
+    /// A rollback is urgent, so it only asks the nodes.
+    Never,
     /// A person waits, and the apply can do without the image.
     Brief,
     Required,

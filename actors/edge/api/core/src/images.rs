@@ -7,13 +7,13 @@ mod platform;
 use crate::facts::{Facts, Undecided};
 use crate::request::Request;
 use jaco_endpoints::view::Warning;
-use jaco_model::command::ApplyDeployment;
-use jaco_model::entity::RevisionRecord;
+use jaco_model::entity::{ImagePin, RevisionRecord};
 use jaco_model::image::{canonical_reference, short_digest};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_queries::rolled_back_digests;
 use jaco_state::State;
+use std::collections::BTreeMap;
 
 pub(crate) use image_ports::resolve_ports;
 pub use pins::{Pins, pin};
@@ -76,11 +76,11 @@ pub(crate) fn check_followed(
 pub(crate) fn rolled_back(
     state: &State,
     current: &RevisionRecord,
-    command: &ApplyDeployment,
+    images: &BTreeMap<ServiceName, ImagePin>,
 ) -> Vec<Warning> {
-    let rolled_back = rolled_back_digests(state, &command.spec.name);
+    let rolled_back = rolled_back_digests(state, &current.spec.name);
     let mut warnings = Vec::new();
-    for (service, pin) in &command.images {
+    for (service, pin) in images {
         let runs = current.images.get(service).is_some_and(|old| old.digest == pin.digest);
         if !runs && rolled_back.contains(pin.digest.as_str()) {
             let id = short_digest(&pin.digest);

@@ -6,7 +6,7 @@
 use crate::backups::forecast;
 use crate::data;
 use crate::decision::{Findings, Objections};
-use crate::facts::{Facts, Need, Undecided};
+use crate::facts::{Facts, Undecided};
 use crate::plan::{Scenario, simulate};
 use crate::request::Requester;
 use crate::warning_kind::WarningKind;
@@ -69,42 +69,9 @@ pub fn decide(
         check_privileges(state, &requester.rights, restored)?;
         findings.warn(WarningKind::LessProtection, forecast::of_revision(facts, &restored.spec)?);
     }
+    data::list_rollback_changes(facts, &decision.command, &after, restored, &mut findings)?;
     decision.warnings.extend(findings.finish().0);
     Ok(decision)
-}
-
-/// Returns the changes to data that follow from `command`. They are no part of [`decide`], because
-/// they need the layouts of images, for which a rollback must not wait long.
-pub fn data_changes(command: &Rollback, facts: &Facts) -> Result<Vec<Warning>, Undecided> {
-    let mut findings = Findings::default();
-    let trial = facts.try_command(&Requester::local(), Command::Rollback(command.clone()));
-    if let Ok((after, _)) = &trial
-        && let Some(restored) = after.current(&command.deployment)
-    {
-        data::list_rollback_changes(facts, command, restored, &mut findings)?;
-    }
-    Ok(findings.finish().0)
-}
-
-/// Like [`data_changes`], with a warning in place of each image that `facts` lack.
-pub fn data_changes_without_images(
-    command: &Rollback,
-    mut facts: Facts,
-) -> Result<Vec<Warning>, Fault> {
-    loop {
-        let need = match data_changes(command, &facts) {
-            Ok(warnings) => return Ok(warnings),
-            Err(Undecided::Refused(fault)) => return Err(fault),
-            Err(Undecided::Needs(need)) => *need,
-        };
-        let Need::Layouts(queries) = need else {
-            return Err(Fault::new(ErrorCode::Internal, "the changes to data need further facts"));
-        };
-        for query in queries {
-            let cause = Fault::new(ErrorCode::ImagePullFailed, "it was not read in time");
-            facts.layouts.insert(query, Err(cause));
-        }
-    }
 }
 
 /// Returns the revision that `decision` restores, and its effect.

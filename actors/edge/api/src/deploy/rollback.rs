@@ -11,16 +11,10 @@ use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use crate::server::target::find_deployment;
 use jaco_api_core::{Facts, rollback};
-use jaco_endpoints::view::{AppliedView, RollbackPreviewView, RollbackRequest, Warning};
+use jaco_endpoints::view::{AppliedView, RollbackPreviewView, RollbackRequest};
 use jaco_endpoints::{PlanRollback, Rollback};
-use jaco_model::Fault;
-use jaco_model::command::{self, Command};
-use jaco_state::State;
+use jaco_model::command::Command;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The longest delay of a rollback by the nodes that have its images.
-const LAYOUTS_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Handle for Rollback {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
@@ -76,30 +70,5 @@ async fn decide(
         let wanted = wanted.clone();
         move |facts: &Facts| rollback::decide(&requester, &deployment, &wanted, facts)
     };
-    let (facts, mut decision) =
-        Gatherer::new(api, caller, &deployment, goal).run(facts, decide).await?;
-    let listing = data_changes(api, caller, facts.state.clone(), decision.command.clone());
-    decision.warnings.extend(Box::pin(listing).await?);
-    Ok((facts, decision))
-}
-
-/// Lists the changes to data. Like a preview, it pulls no image.
-async fn data_changes(
-    api: &Api,
-    caller: &Caller,
-    state: Arc<State>,
-    command: command::Rollback,
-) -> Result<Vec<Warning>, Fault> {
-    let deployment = command.deployment.clone();
-    let gatherer = Gatherer::new(api, caller, &deployment, Goal::Preview);
-    let list = {
-        let command = command.clone();
-        move |facts: &Facts| rollback::data_changes(&command, facts)
-    };
-    let listing = gatherer.run(gather::facts(api, state.clone()), list);
-    if let Ok(listed) = tokio::time::timeout(LAYOUTS_TIMEOUT, listing).await {
-        return listed.map(|(_, warnings)| warnings);
-    }
-    let facts = gather::facts(api, state);
-    compute(move || rollback::data_changes_without_images(&command, facts)).await?
+    Ok(Gatherer::new(api, caller, &deployment, goal).run(facts, decide).await?)
 }

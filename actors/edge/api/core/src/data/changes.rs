@@ -2,58 +2,76 @@
 
 use super::{emptied_uploads, former_homes, layouts, left_nodes, lost_paths, protection};
 use crate::decision::Findings;
-use crate::facts::{Facts, Undecided};
-use crate::request::{Options, Request, Requester};
+use crate::facts::{Facts, Pull, Undecided};
+use crate::images;
+use crate::request::{Request, Requester};
 use crate::warning_kind::WarningKind;
-use crate::{Compiled, images};
-use jaco_endpoints::view::Warning;
+use jaco_endpoints::view::{ProjectFiles, Warning};
 use jaco_model::command::{ApplyDeployment, Command, Rollback};
 use jaco_model::data::path_changes;
-use jaco_model::entity::{Documents, Origin, RevisionRecord};
+use jaco_model::entity::{ImagePin, RevisionRecord};
 use jaco_model::spec::{DeploymentSpec, ServiceMode};
 use jaco_model::{DeploymentName, ServiceName};
 use jaco_reports::renamed_group_warnings;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-/// Lists what `command` takes from the data of the current revision, or from its protection.
+/// The revision that an apply or a rollback would make the current one.
+pub(super) struct NextRevision<'a> {
+    pub(super) spec: &'a DeploymentSpec,
+    pub(super) images: &'a BTreeMap<ServiceName, ImagePin>,
+    pub(super) pull: Pull,
+    project: &'a ProjectFiles,
+    /// The user has asked for a start on other data.
+    is_start_meant: bool,
+    command: Command,
+    /// The state after `command`, unless the state machine rejects that.
+    outcome: Option<&'a State>,
+}
+
+/// Lists what `apply` takes from the data of the current revision, or from its protection.
 pub(crate) fn list_changes(
     request: &Request,
     facts: &Facts,
-    command: &ApplyDeployment,
+    apply: &ApplyDeployment,
     findings: &mut Findings,
 ) -> Result<(), Undecided> {
-    let settled = ApplyDeployment { discard_writes: true, ..command.clone() };
-    compare_revisions(request, facts, command, Command::Apply(Box::new(settled)), findings)
+    let is_unattended = request.options.is_unattended;
+    let has_flag = request.project.has_new_volumes() || request.project.rebinds();
+    let settled = ApplyDeployment { discard_writes: true, ..apply.clone() };
+    let command = Command::Apply(Box::new(settled));
+    let outcome = outcome_of(facts, &command);
+    let next = NextRevision {
+        spec: &apply.spec,
+        images: &apply.images,
+        pull: if is_unattended { Pull::Required } else { Pull::Brief },
+        project: &request.project,
+        // In an approval, the flags answer only the refusal that was shown.
+        is_start_meant: has_flag && !is_unattended,
+        command,
+        outcome: outcome.as_ref(),
+    };
+    compare_revisions(facts, next, findings)
 }
 
-/// Lists the same for a rollback, as for an apply of the `restored` revision without flags.
+/// Lists the same for a rollback, which leads to the state `outcome` with the revision `restored`.
 pub(crate) fn list_rollback_changes(
     facts: &Facts,
     rollback: &Rollback,
+    outcome: &State,
     restored: &RevisionRecord,
     findings: &mut Findings,
 ) -> Result<(), Undecided> {
-    let spec = DeploymentSpec::clone(&restored.spec);
-    let request = Request {
-        requester: Requester::local(),
-        compiled: Compiled::new(spec.clone(), Documents::default()),
-        project: Arc::default(),
-        options: Options::default(),
+    let next = NextRevision {
+        spec: &restored.spec,
+        images: &restored.images,
+        pull: Pull::Never,
+        project: &ProjectFiles::default(),
+        is_start_meant: false,
+        command: Command::Rollback(rollback.clone()),
+        outcome: Some(outcome),
     };
-    let apply = ApplyDeployment {
-        spec,
-        documents: Documents::default(),
-        images: restored.images.clone(),
-        expected_revision: None,
-        origin: Origin::default(),
-        privileged: BTreeMap::new(),
-        discard_writes: false,
-        restores: Vec::new(),
-        followed: None,
-    };
-    compare_revisions(&request, facts, &apply, Command::Rollback(rollback.clone()), findings)
+    compare_revisions(facts, next, findings)
 }
 
 /// Returns the changes to data that follow from these numbers of replicas.
@@ -65,12 +83,12 @@ pub fn scale_warnings(
     let state = &*facts.state;
     let command = Command::Scale { deployment: deployment.clone(), services };
     let mut findings = Findings::default();
-    if let Ok((after, _)) = facts.try_command(&Requester::local(), command.clone())
+    if let Some(after) = outcome_of(facts, &command)
         && let Some(old) = scaled_spec(state, deployment)
         && let Some(new) = scaled_spec(&after, deployment)
     {
         let is_start_meant = false;
-        let listed = former_homes::check(facts, deployment, command, &mut findings);
+        let listed = former_homes::check(state, &after, deployment, command, &mut findings);
         left_nodes::check(state, &old, &new, is_start_meant, &listed, &mut findings);
     }
     findings.finish().0
@@ -83,8 +101,15 @@ pub fn restart_warnings(
     restart: Command,
 ) -> Vec<Warning> {
     let mut findings = Findings::default();
-    former_homes::check(facts, deployment, restart, &mut findings);
+    if let Some(after) = outcome_of(facts, &restart) {
+        former_homes::check(&facts.state, &after, deployment, restart, &mut findings);
+    }
     findings.finish().0
+}
+
+/// A command that the state machine rejects has no outcome. Its sender gets the fault later.
+fn outcome_of(facts: &Facts, command: &Command) -> Option<State> {
+    facts.try_command(&Requester::local(), command.clone()).ok().map(|(after, _)| after)
 }
 
 /// Returns the current spec with the numbers of `jaco scale`.
@@ -99,38 +124,32 @@ fn scaled_spec(state: &State, name: &DeploymentName) -> Option<DeploymentSpec> {
     Some(spec)
 }
 
-/// Compares the current revision with that of `command`, which the state machine gets as `sent`.
 fn compare_revisions(
-    request: &Request,
     facts: &Facts,
-    command: &ApplyDeployment,
-    sent: Command,
+    next: NextRevision<'_>,
     findings: &mut Findings,
 ) -> Result<(), Undecided> {
     let state = &*facts.state;
-    let spec = &command.spec;
+    let spec = next.spec;
     findings.warn(WarningKind::LessProtection, renamed_group_warnings(state, spec));
     let Some(current) = state.current(&spec.name) else { return Ok(()) };
-    let [before, after] = layouts::read_tables(request, facts, current, command, findings)?;
-    // These flags say that a start on other data is meant. In an approval, they answer only the
-    // refusal that was shown.
-    let has_flag = request.project.has_new_volumes() || request.project.rebinds();
-    let is_meant = has_flag && !request.options.is_unattended;
+    let [before, after] = layouts::read_tables(facts, current, &next, findings)?;
     for change in path_changes(&before, &after) {
         let (kind, warning) = lost_paths::describe(state, &spec.name, &change);
-        if !is_meant || kind == WarningKind::DeletedData {
+        if !next.is_start_meant || kind == WarningKind::DeletedData {
             findings.warn(kind, [warning]);
         }
     }
-    let listed = if is_meant {
-        BTreeSet::new()
-    } else {
-        former_homes::check(facts, &spec.name, sent, findings)
+    let listed = match next.outcome {
+        Some(outcome) if !next.is_start_meant => {
+            former_homes::check(state, outcome, &spec.name, next.command, findings)
+        }
+        Some(_) | None => BTreeSet::new(),
     };
-    left_nodes::check(state, &current.spec, spec, is_meant, &listed, findings);
-    let emptied = emptied_uploads::warnings(&current.spec, spec, &request.project);
+    left_nodes::check(state, &current.spec, spec, next.is_start_meant, &listed, findings);
+    let emptied = emptied_uploads::warnings(&current.spec, spec, next.project);
     findings.warn(WarningKind::EmptyStart, emptied);
     findings.warn(WarningKind::LessProtection, protection::warnings(current, spec, facts.now));
-    findings.warn(WarningKind::RolledBackImage, images::rolled_back(state, current, command));
+    findings.warn(WarningKind::RolledBackImage, images::rolled_back(state, current, next.images));
     Ok(())
 }

@@ -3,8 +3,6 @@
 //! The scheduler's dry run names their nodes, so a node that is full counts like one that is down.
 
 use crate::decision::Findings;
-use crate::facts::Facts;
-use crate::request::Requester;
 use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_model::command::Command;
@@ -15,15 +13,14 @@ use jaco_scheduler::preview_commands;
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 
-/// Returns the replicas that it has listed, each once. Finds nothing for a command that the state
-/// machine rejects, because its fault follows.
+/// Returns the replicas that it has listed, each once. `command` leads from `state` to `after`.
 pub(super) fn check(
-    facts: &Facts,
+    state: &State,
+    after: &State,
     name: &DeploymentName,
     command: Command,
     findings: &mut Findings,
 ) -> BTreeSet<ReplicaId> {
-    let state = &*facts.state;
     let mut listed = BTreeSet::new();
     let Some(deployment) = state.deployments.get(name) else { return listed };
     let own = state.replicas.values().filter(|replica| replica.deployment == *name);
@@ -32,9 +29,6 @@ pub(super) fn check(
     if replicas.is_empty() {
         return listed;
     }
-    let Ok((after, _)) = facts.try_command(&Requester::local(), command.clone()) else {
-        return listed;
-    };
     let is_rollback = matches!(command, Command::Rollback(_));
     let restored = if is_rollback {
         after.current(name).and_then(|record| record.restored_from)
@@ -50,13 +44,13 @@ pub(super) fn check(
         let course = Course {
             replica,
             homes,
-            awaiting: awaiting_homes(state, &after, name, homes, restored),
+            awaiting: awaiting_homes(state, after, name, homes, restored),
             holder: holder(state, replica),
             to: change.and_then(|change| change.to_host.as_deref().or(change.host.as_deref())),
             is_rollback,
         };
         let Some((kind, warning)) =
-            course.missed_volumes(&after, name).or_else(|| course.left_data(state))
+            course.missed_volumes(after, name).or_else(|| course.left_data(state))
         else {
             continue;
         };

@@ -1,11 +1,10 @@
 //! Reads the images whose `VOLUME` or `PGDATA` may decide whether a path keeps its data.
 
+use super::changes::NextRevision;
 use crate::decision::Findings;
 use crate::facts::{ConfigQuery, Facts, LayoutQuery, Need, Pull, Undecided};
-use crate::request::Request;
 use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
-use jaco_model::command::ApplyDeployment;
 use jaco_model::data::{ImageLayout, MountTables, mount_tables};
 use jaco_model::entity::{ImagePin, RevisionRecord};
 use jaco_model::spec::DeploymentSpec;
@@ -17,17 +16,14 @@ use std::collections::BTreeMap;
 /// A needed image that cannot be read delays a follow. A person is told, and a new image is then
 /// taken to be like the old one.
 pub(super) fn read_tables(
-    request: &Request,
     facts: &Facts,
     current: &RevisionRecord,
-    command: &ApplyDeployment,
+    next: &NextRevision<'_>,
     findings: &mut Findings,
 ) -> Result<[MountTables; 2], Undecided> {
-    let is_unattended = request.options.is_unattended;
-    let pull = if is_unattended { Pull::Required } else { Pull::Brief };
-    let services = services_to_compare(current, command);
-    let old_queries = queries(&services, &current.spec, &current.images, pull);
-    let new_queries = queries(&services, &command.spec, &command.images, pull);
+    let services = services_to_compare(current, next);
+    let old_queries = queries(&services, &current.spec, &current.images, next.pull);
+    let new_queries = queries(&services, next.spec, next.images, next.pull);
     // One need for all, so that their time limits run side by side.
     let all = Vec::from_iter(old_queries.values().chain(new_queries.values()).cloned());
     facts.layouts.get_all(&all, Need::Layouts)?;
@@ -40,14 +36,14 @@ pub(super) fn read_tables(
         has_pgdata || current.with_anonymous_volumes.contains(*name)
     });
     for failure in old.failures.into_values().chain(new.failures.into_values()) {
-        if is_unattended {
+        if next.pull == Pull::Required {
             return Err(failure.into());
         }
         findings.warn(WarningKind::Image, [failure]);
     }
     let old_layout = |name: &ServiceName| old.layouts.get(name).copied();
     let new_layout = |name: &ServiceName| new.layouts.get(name).copied().or(old_layout(name));
-    Ok([mount_tables(&current.spec, old_layout), mount_tables(&command.spec, new_layout)])
+    Ok([mount_tables(&current.spec, old_layout), mount_tables(next.spec, new_layout)])
 }
 
 /// The answers about the images of one revision.
@@ -78,20 +74,20 @@ impl<'a> Readings<'a> {
 /// services with data follow, because one may be the same under another name.
 fn services_to_compare<'a>(
     current: &'a RevisionRecord,
-    command: &'a ApplyDeployment,
+    next: &NextRevision<'a>,
 ) -> Vec<&'a ServiceName> {
     let before = mount_tables(&current.spec, |_| None);
-    let after = mount_tables(&command.spec, |_| None);
+    let after = mount_tables(next.spec, |_| None);
     let mut services = Vec::new();
     for (name, service) in &current.spec.services {
         let is_same = before.get(name) == after.get(name)
-            && current.images.get(name) == command.images.get(name);
+            && current.images.get(name) == next.images.get(name);
         if !is_same && current.has_data(service) {
             services.push(name);
         }
     }
     if services.iter().any(|name| !after.contains_key(*name)) {
-        let added = command.spec.services.keys().filter(|name| !before.contains_key(*name));
+        let added = next.spec.services.keys().filter(|name| !before.contains_key(*name));
         services.extend(added.filter(|name| after[*name].has_data()));
     }
     services

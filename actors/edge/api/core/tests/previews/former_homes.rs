@@ -1,11 +1,13 @@
 //! A replica gets back to the anonymous volumes that it has left, or the changes to data say so.
 
-use crate::world::{World, answer, shop};
-use jaco_api_core::{Options, Undecided, restart_warnings, rollback, scale_warnings};
+use crate::world::{World, shop};
+use jaco_api_core::{
+    Facts, Need, Options, Pull, Requester, Undecided, restart_warnings, rollback, scale_warnings,
+};
 use jaco_endpoints::view::{RollbackRequest, Warning};
-use jaco_model::Millis;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::NodeStatus;
+use jaco_model::{ErrorCode, Fault, Millis};
 use std::collections::{BTreeMap, BTreeSet};
 
 const WEB: &str = "web: {image: app}";
@@ -58,15 +60,9 @@ fn roll_back(world: &mut World) -> Vec<String> {
 
 fn roll_back_to(world: &mut World, to: Option<u64>) -> Vec<Warning> {
     let decision = world.decide_rollback(&RollbackRequest { to, ..RollbackRequest::default() });
-    let mut facts = world.facts();
-    world.send(Command::Rollback(decision.command.clone())).unwrap();
+    world.send(Command::Rollback(decision.command)).unwrap();
     world.settle();
-    loop {
-        match rollback::data_changes(&decision.command, &facts) {
-            Err(Undecided::Needs(need)) => answer(*need, &mut facts),
-            outcome => return outcome.unwrap(),
-        }
-    }
+    decision.warnings
 }
 
 fn scale(world: &mut World, replicas: u32) -> Vec<String> {
@@ -147,8 +143,16 @@ fn a_rollback_lists_what_the_same_apply_would() {
 fn a_rollback_names_the_images_that_it_could_not_read() {
     let mut world = World::running(WEB);
     apply(&mut world, &services(""));
-    let command = world.decide_rollback(&RollbackRequest::default()).command;
-    let warnings = rollback::data_changes_without_images(&command, world.facts()).unwrap();
+    let request = RollbackRequest::default();
+    let decide = |facts: &Facts| rollback::decide(&Requester::local(), &shop(), &request, facts);
+    let mut facts = world.facts();
+    let Err(Undecided::Needs(need)) = decide(&facts) else { panic!("it needs no image") };
+    let Need::Layouts(queries) = *need else { panic!("it needs {need:?}") };
+    for query in queries {
+        assert_eq!(query.pull, Pull::Never);
+        facts.layouts.insert(query, Err(Fault::new(ErrorCode::ImagePullFailed, "too slow")));
+    }
+    let warnings = decide(&facts).unwrap().warnings;
     assert!(warnings[0].message.starts_with("cannot tell where"), "{warnings:?}");
 }
 

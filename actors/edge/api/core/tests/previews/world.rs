@@ -113,7 +113,13 @@ impl World {
     }
 
     pub(crate) fn decide_rollback(&self, request: &RollbackRequest) -> rollback::Decision {
-        rollback::decide(&Requester::local(), &shop(), request, &self.facts()).unwrap()
+        let mut facts = self.facts();
+        loop {
+            match rollback::decide(&Requester::local(), &shop(), request, &facts) {
+                Err(Undecided::Needs(need)) => answer(*need, &mut facts),
+                outcome => return outcome.unwrap(),
+            }
+        }
     }
 
     /// Applies `spec` without options, and waits for its rollout.

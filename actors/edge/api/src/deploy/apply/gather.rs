@@ -34,6 +34,8 @@ const FORECAST_TIMEOUT: Duration = Duration::from_secs(15);
 const PULL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Replaces each of these limits in a preview, whose caller waits for 15 s.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
+/// The longest delay of a rollback by the nodes that have its images.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The use of a decision. A preview pulls no image, and waits less for a backup target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -274,17 +276,22 @@ impl<'a> Gatherer<'a> {
 
     async fn layout(&self, query: LayoutQuery) -> Result<ImageLayout, Fault> {
         let image = wanted_image(query.image);
-        let may_pull = self.goal == Goal::Act;
+        let may_pull = self.goal == Goal::Act && query.pull != Pull::Never;
         let backend = &self.cluster.backend;
         let reading =
             backend.image_layout(self.deployment.clone(), image, self.project.clone(), may_pull);
         let unread = |cause: &str| Fault::new(ErrorCode::ImagePullFailed, cause);
-        let layout = if query.pull == Pull::Required {
-            reading.await?
-        } else {
-            let limit = if may_pull { PULL_TIMEOUT } else { PREVIEW_TIMEOUT };
+        let limit = match (query.pull, self.goal) {
+            (Pull::Never, _) => Some(ROLLBACK_TIMEOUT),
+            (Pull::Brief, Goal::Preview) => Some(PREVIEW_TIMEOUT),
+            (Pull::Brief, Goal::Act) => Some(PULL_TIMEOUT),
+            (Pull::Required, _) => None,
+        };
+        let layout = if let Some(limit) = limit {
             let read = tokio::time::timeout(limit, reading).await;
             read.map_err(|_| unread("it was not read in time"))??
+        } else {
+            reading.await?
         };
         layout.ok_or_else(|| unread("no node has that image yet"))
     }
