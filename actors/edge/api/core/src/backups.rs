@@ -23,7 +23,7 @@ use crate::facts::{BackupQuery, Facts, ListPurpose, Undecided};
 use crate::request::{Request, Requester};
 use jaco_endpoints::view::Warning;
 use jaco_model::command::{ApplyDeployment, Command, NewRestore};
-use jaco_model::data::{declared_parts, linked_services};
+use jaco_model::data::{self, declared_parts, linked_services};
 use jaco_model::entity::{PartKind, Role, Slot};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, name};
@@ -65,12 +65,19 @@ fn query(group: &DataGroup, target: &str, purpose: ListPurpose) -> BackupQuery {
     }
 }
 
-/// Returns the services of each data group that has no backup.
-pub(crate) fn services_without_backup(spec: &DeploymentSpec) -> Vec<Vec<String>> {
+/// Returns the services of each data group that has no backup. The volumes of an image count once
+/// the service has run.
+pub(crate) fn services_without_backup(state: &State, spec: &DeploymentSpec) -> Vec<Vec<String>> {
+    let declared = linked_services(spec);
+    let current = state.current(&spec.name);
+    let has_anonymous_volumes = |service: &&ServiceSpec| {
+        current.is_some_and(|record| record.with_anonymous_volumes.contains(&service.name))
+    };
     let mut groups = Vec::new();
-    for services in linked_services(spec) {
+    for services in data::groups(spec) {
+        let has_data = declared.contains(&services) || services.iter().any(has_anonymous_volumes);
         let is_scratch = services.iter().all(|service| has_only_scratch_data(spec, service));
-        if !is_scratch && services.iter().all(|service| service.backup.is_none()) {
+        if has_data && !is_scratch && services.iter().all(|service| service.backup.is_none()) {
             groups.push(services.iter().map(|service| service.name.to_string()).collect());
         }
     }

@@ -53,7 +53,7 @@ pub(crate) fn simulate(
     let current = state.current(&spec.name).map(|record| &*record.spec);
     plan.routes = jaco_queries::route_changes(current, spec);
     plan.uploads = files::changed_uploads(current, spec);
-    plan.without_backup = backups::services_without_backup(spec);
+    plan.without_backup = backups::services_without_backup(state, spec);
     move_hints::add(state, spec, &scenario.without_nodes, &mut plan);
     Ok(plan)
 }
