@@ -98,7 +98,10 @@ fn the_backup_of_a_released_cluster_is_restored_whole() {
     assert_eq!((state.nodes.len(), state.feature_level()), (1, level::NEWEST));
     assert_eq!(state.current(&"shop".into()).unwrap().spec.files().count(), 5);
     let store = Local::open(directory.path(), &state).unwrap();
-    assert_eq!(store.complete().unwrap(), live_content(&state).into_iter().cloned().collect());
+    assert_eq!(
+        store.inventory().unwrap().complete,
+        live_content(&state).into_iter().cloned().collect()
+    );
     let secret = store.reader(&state.objects.values().next().unwrap().content).unwrap();
     assert_eq!(std::io::read_to_string(secret).unwrap(), "a secret of the cluster");
 

@@ -44,6 +44,15 @@ impl Area {
     }
 }
 
+/// The content on one node.
+#[derive(Debug, Default)]
+pub struct Inventory {
+    /// All of its chunks are here.
+    pub complete: BTreeSet<ContentId>,
+    /// A read has failed, so it may be complete.
+    pub unreadable: BTreeSet<ContentId>,
+}
+
 /// The store's directory with the keys that open it.
 pub(crate) struct Disk {
     pub(crate) root: PathBuf,
@@ -137,11 +146,7 @@ impl Disk {
         Ok((self.path(Area::Chunks, id)?.metadata()?.len() as usize).saturating_sub(OVERHEAD))
     }
 
-    pub(crate) fn is_complete(&self, id: &ContentId) -> bool {
-        matches!(self.has(id), Ok(true))
-    }
-
-    /// Like [`Disk::is_complete`], but fails if the disk cannot tell.
+    /// Returns true if all chunks of the content are here. Fails if the disk cannot tell.
     pub(crate) fn has(&self, id: &ContentId) -> Result<bool> {
         let Some(chunks) = self.usable_index(id)? else { return Ok(false) };
         for chunk in &chunks {
@@ -236,10 +241,21 @@ impl Disk {
         Ok(())
     }
 
-    /// Returns the content of which all chunks are here.
-    pub(crate) fn complete(&self) -> Result<BTreeSet<ContentId>> {
-        let ids = self.list(Area::Indexes)?.into_iter().map(|(id, _)| id);
-        Ok(ids.filter(|id| self.is_complete(id)).collect())
+    pub(crate) fn inventory(&self) -> Result<Inventory> {
+        let mut inventory = Inventory::default();
+        for (id, _) in self.list(Area::Indexes)? {
+            match self.has(&id) {
+                Ok(false) => {}
+                Ok(true) => {
+                    inventory.complete.insert(id);
+                }
+                Err(error) => {
+                    tracing::warn!(%id, %error, "cannot read content");
+                    inventory.unreadable.insert(id);
+                }
+            }
+        }
+        Ok(inventory)
     }
 
     /// Returns the files under a key that this node does not have, each with its header.

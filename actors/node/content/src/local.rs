@@ -1,13 +1,12 @@
 //! [`Local`]: this node's files and keys without its peers, for backups, restores and rescues.
 
-use crate::disk::Disk;
+use crate::disk::{Disk, Inventory};
 use crate::error::{Error, Result};
 use crate::keys::{DataKeys, SealKey};
 use crate::store::Store;
 use jaco_model::entity::{Keyring, KeyringMember};
 use jaco_model::{ClusterId, ContentId, NodeId};
 use jaco_state::State;
-use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
@@ -51,9 +50,9 @@ impl Local {
         self.0.keys.to_bytes()
     }
 
-    /// Returns the content of which this node has all chunks.
-    pub fn complete(&self) -> Result<BTreeSet<ContentId>> {
-        self.0.complete()
+    /// Lists this node's content. An unreadable file is no error, because it must not stop a rescue.
+    pub fn inventory(&self) -> Result<Inventory> {
+        self.0.inventory()
     }
 
     pub fn reader(&self, id: &ContentId) -> Result<impl Read + use<'_>> {

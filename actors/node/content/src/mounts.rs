@@ -104,7 +104,7 @@ impl Store {
                 for path in
                     unpacked(root)?.difference(&used).filter(|path| !claimed.contains(*path))
                 {
-                    let is_kept = keeps_writes && writes::origin_path(path).is_file();
+                    let is_kept = keeps_writes && !writes::lacks_origin(path);
                     if path.is_dir() {
                         trees.insert(retire(path)?);
                     } else if !(is_kept && writes::is_written(path)?) {
@@ -133,6 +133,12 @@ impl Store {
         mount_root(&self.data_dir, &self.run_dir, is_secret)
             .join(format!("{deployment}-{}", short_hash(&format!("{} {attributes}", file.content))))
     }
+}
+
+/// Returns true if `path` is a [`Store::mount_path`] of the deployment.
+pub(crate) fn belongs_to(path: &Path, deployment: &DeploymentName) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.rsplit_once('-').is_some_and(|(owner, _)| owner == deployment.as_str())
 }
 
 /// Removes all files of a node's store, except those that services have changed.

@@ -378,9 +378,9 @@ async fn an_insertion_sends_one_chunk_and_garbage_spares_the_shared_ones() {
     let disk = world.store("b").disk().await.unwrap();
     let live = BTreeSet::from([new.clone()]);
     disk.collect_garbage(&live, crate::policy::garbage_age(99)).unwrap();
-    assert!(disk.is_complete(&old), "a recent upload may still be applied");
+    assert!(disk.has(&old).unwrap(), "a recent upload may still be applied");
     disk.collect_garbage(&live, Duration::ZERO).unwrap();
-    assert!(disk.is_complete(&new) && !disk.is_complete(&old));
+    assert!(disk.has(&new).unwrap() && !disk.has(&old).unwrap());
     assert_eq!(entries(&disk.root.join("chunks")).unwrap().len(), disk.index(&new).unwrap().len());
 }
 
@@ -644,4 +644,78 @@ async fn the_chunks_of_an_unreadable_index_are_no_garbage() {
     make_unreadable(&disk.root.join("indexes").join(id.as_str()));
     disk.collect_garbage(&BTreeSet::new(), Duration::ZERO).unwrap_err();
     assert_eq!(world.holders(&id), ["a"]);
+}
+
+#[tokio::test]
+async fn the_inventory_tells_unreadable_content_from_missing_content() {
+    let world = World::new(&["a"]);
+    let whole = world.upload("a", b"one").await;
+    let missing = world.upload("a", b"two").await;
+    let bad_chunk = world.upload("a", b"three").await;
+    let bad_index = world.upload("a", b"four").await;
+    let disk = world.store("a").disk().await.unwrap();
+    std::fs::remove_file(world.chunk_path("a", &missing)).unwrap();
+    make_unreadable(&world.chunk_path("a", &bad_chunk));
+    make_unreadable(&disk.root.join("indexes").join(bad_index.as_str()));
+    let inventory = disk.inventory().unwrap();
+    assert_eq!(inventory.complete, BTreeSet::from([whole]));
+    assert_eq!(inventory.unreadable, BTreeSet::from([bad_chunk, bad_index]));
+}
+
+/// Returns a node with a written file of `shop` and one of `shop-two`, and the path of the first.
+async fn with_written_files() -> (Arc<World>, FileMount, PathBuf) {
+    let world = World::new(&["a"]);
+    world.change(|state| {
+        Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::NEWEST;
+    });
+    let store = world.store("a");
+    std::fs::write(world.root.path().join("users"), "old").unwrap();
+    let content = world.upload("a", &packed(world.root.path(), "users")).await;
+    let source = FileSource::Project("users".into());
+    let file = FileMount { source, content, target: "/u".into(), read_only: false };
+    // Only the cleanups of the test may run from here on.
+    store.remove_unused_mounts().await.unwrap();
+    world.tasks.lock().unwrap().values().for_each(JoinHandle::abort);
+    for deployment in ["shop", "shop-two"] {
+        let path = store.unpack(&deployment.into(), &file, Default::default()).await.unwrap();
+        std::fs::write(&path, "new").unwrap();
+        // With a whole second as its time, only the origin shows the write.
+        std::fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+    let path = store.mount_path(&"shop".into(), &file);
+    (world, file, path)
+}
+
+#[tokio::test]
+async fn a_file_with_an_unreadable_origin_is_kept_and_hides_no_other() {
+    let damages: [fn(&Path); 2] = [make_unreadable, |origin| std::fs::write(origin, "").unwrap()];
+    for damage in damages {
+        let (world, _, path) = with_written_files().await;
+        let store = world.store("a");
+        let origin = crate::writes::origin_path(&path);
+        damage(&origin);
+        let outcome = store.remove_unused_mounts().await;
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "new");
+        assert!(outcome.unwrap_err().to_string().contains(origin.to_str().unwrap()));
+        assert_eq!(store.state().written_files().count(), 1);
+
+        crate::mounts::wipe(&store.data_dir, &store.run_dir).unwrap();
+        assert_eq!(entries(&store.data_dir.join("changed-files")).unwrap().len(), 2);
+    }
+}
+
+#[tokio::test]
+async fn a_file_with_an_unreadable_origin_is_not_reported_as_removed() {
+    let (world, file, path) = with_written_files().await;
+    let store = world.store("a");
+    store.report_writes().await.unwrap();
+    make_unreadable(&crate::writes::origin_path(&path));
+    for deployment in ["shop", "shop-two"] {
+        let name = file.copy_name(&deployment.into()).unwrap();
+        world.apply(Command::RemoveVolume { name, node: None }).unwrap();
+    }
+    store.unpack(&"shop".into(), &file, Default::default()).await.unwrap_err();
+    let state = store.state();
+    let left = Vec::from_iter(state.volumes.values().map(|copy| copy.deployment.as_str()));
+    assert_eq!(left, ["shop"]);
 }

@@ -2,6 +2,7 @@
 //!
 //! Each writable file has an [`Origin`] beside it. A file is written once its content differs from
 //! the upload; a `touch` is no write. A file that the daemon may not read is judged by its time.
+//! A file whose origin cannot be read is kept as if it were written.
 
 use crate::archive;
 use crate::calls::ReportWrites;
@@ -64,13 +65,14 @@ impl Store {
     }
 
     /// Reports this node's newly written files, and removes those that the user has given up.
+    /// An unreadable origin is an error, which is returned after the other files are reported.
     pub async fn report_writes(&self) -> Result<()> {
         let state = self.state();
         let Some(node) = self.cluster.me() else { return Ok(()) };
         if state.feature_level() < level::WRITTEN_FILES || state.keyring().is_none() {
             return Ok(());
         }
-        let volumes = {
+        let Survey { reports, failure } = {
             let _alone = self.unpacking.lock().await;
             let state = self.state();
             let node = node.clone();
@@ -78,11 +80,11 @@ impl Store {
             self.add_origins(&state, &node).await?;
             blocking(move || Ok(survey(&state, &node, &data_dir)?)).await?
         };
-        if volumes.is_empty() {
-            return Ok(());
+        if !reports.is_empty() {
+            let report = Command::Report { node, instances: Vec::new(), volumes: reports };
+            self.cluster.propose(report).await.map_err(Error::Cluster)?;
         }
-        let report = Command::Report { node, instances: Vec::new(), volumes };
-        self.cluster.propose(report).await.map_err(Error::Cluster)
+        failure.map_or(Ok(()), |error| Err(Error::Io(error)))
     }
 
     /// Runs for the life of the daemon.
@@ -114,7 +116,7 @@ impl Store {
         {
             for file in writable(service) {
                 let path = self.mount_path(&spec.name, file);
-                if path.is_file() && !origin_path(&path).try_exists()? {
+                if path.is_file() && lacks_origin(&path) {
                     self.fetch(&file.content).await?;
                     let deployment = spec.name.clone();
                     let file = file.clone();
@@ -135,8 +137,15 @@ fn writable(service: &ServiceSpec) -> impl Iterator<Item = &FileMount> {
         .filter(|file| !file.read_only && file.source.project_path().is_some())
 }
 
+/// The result of checking all unpacked files.
+struct Survey {
+    reports: Vec<VolumeReport>,
+    /// The error of an origin that cannot be read.
+    failure: Option<io::Error>,
+}
+
 /// Returns the reports that bring the state up to date, after setting aside the files to remove.
-fn survey(state: &State, node: &NodeId, data_dir: &Path) -> io::Result<Vec<VolumeReport>> {
+fn survey(state: &State, node: &NodeId, data_dir: &Path) -> io::Result<Survey> {
     let report = |name: &str, deployment: &DeploymentName, key: &str, present| VolumeReport {
         name: name.to_owned(),
         deployment: deployment.clone(),
@@ -150,8 +159,19 @@ fn survey(state: &State, node: &NodeId, data_dir: &Path) -> io::Result<Vec<Volum
             && state.users_of_file(copy).all(|instance| instance.status.container_id.is_none())
     };
     let mut reports = Vec::new();
+    let mut failure = None;
+    let mut removed = Vec::from_iter(state.removals_on(node).filter(|copy| is_due(copy)));
     for path in entries(&data_dir.join("mounts"))? {
-        let Some(origin) = read_origin(&path) else { continue };
+        let origin = match read_origin(&path) {
+            Ok(Some(origin)) => origin,
+            Ok(None) => continue,
+            Err(error) => {
+                // This file stays, and may be any of those that its deployment has given up.
+                removed.retain(|copy| !mounts::belongs_to(&path, &copy.deployment));
+                failure = Some(error);
+                continue;
+            }
+        };
         match state.volumes.get(&(origin.name.clone(), node.clone())) {
             None if is_written(&path)? => {
                 reports.push(report(&origin.name, &origin.deployment, &origin.path, true));
@@ -161,9 +181,9 @@ fn survey(state: &State, node: &NodeId, data_dir: &Path) -> io::Result<Vec<Volum
             None | Some(_) => {}
         }
     }
-    let removed = state.removals_on(node).filter(|copy| is_due(copy));
-    reports.extend(removed.map(|copy| report(&copy.name, &copy.deployment, &copy.key, false)));
-    Ok(reports)
+    reports
+        .extend(removed.iter().map(|copy| report(&copy.name, &copy.deployment, &copy.key, false)));
+    Ok(Survey { reports, failure })
 }
 
 /// Records the origin of an unpacked file that containers can write to.
@@ -174,7 +194,7 @@ pub(crate) fn add_origin(
     path: &Path,
 ) -> Result<()> {
     let found = path.symlink_metadata()?;
-    if file.read_only || !found.is_file() || origin_path(path).is_file() {
+    if file.read_only || !found.is_file() || !lacks_origin(path) {
         return Ok(());
     }
     let Some(name) = file.copy_name(deployment) else { return Ok(()) };
@@ -188,11 +208,14 @@ pub(crate) fn add_origin(
     Ok(write_origin(path, &origin)?)
 }
 
-/// Returns true if a container has changed the content of an unpacked file.
+/// Returns true if a container has changed the content of an unpacked file, or may have.
 pub(crate) fn is_written(path: &Path) -> io::Result<bool> {
     let found = path.symlink_metadata()?;
-    let Some(mut origin) = read_origin(path) else {
-        return Ok(found.is_file() && has_later_time(&found));
+    let mut origin = match read_origin(path) {
+        Ok(Some(origin)) => origin,
+        Ok(None) => return Ok(found.is_file() && has_later_time(&found)),
+        // `survey` reports the error.
+        Err(_) => return Ok(true),
     };
     if origin.unchanged_at == Some(version(&found)) {
         return Ok(false);
@@ -211,6 +234,11 @@ pub(crate) fn origin_path(path: &Path) -> PathBuf {
     path.with_added_extension(ORIGIN)
 }
 
+/// Returns true only if the origin of an unpacked file is not found.
+pub(crate) fn lacks_origin(path: &Path) -> bool {
+    matches!(origin_path(path).try_exists(), Ok(false))
+}
+
 /// Unpacking leaves a whole second as the time; a write does not.
 fn has_later_time(found: &Metadata) -> bool {
     found.mtime_nsec() != 0
@@ -221,8 +249,15 @@ fn version(found: &Metadata) -> [i64; 3] {
     [found.mtime(), found.mtime_nsec(), found.len().cast_signed()]
 }
 
-fn read_origin(path: &Path) -> Option<Origin> {
-    serde_json::from_slice(&fs::read(origin_path(path)).ok()?).ok()
+fn read_origin(path: &Path) -> io::Result<Option<Origin>> {
+    let path = origin_path(path);
+    let decode =
+        |bytes: Vec<u8>| serde_json::from_slice::<Origin>(&bytes).map_err(io::Error::other);
+    match fs::read(&path).and_then(decode) {
+        Ok(origin) => Ok(Some(origin)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(io::Error::other(format!("cannot read {}: {error}", path.display()))),
+    }
 }
 
 fn write_origin(path: &Path, origin: &Origin) -> io::Result<()> {

@@ -94,6 +94,9 @@ pub struct LogReport {
     pub has_leader: bool,
     /// The content that it holds completely.
     pub content: BTreeSet<ContentId>,
+    /// The content that it may hold, but cannot read.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unreadable_content: BTreeSet<ContentId>,
 }
 
 /// The request of a joining node. It is sent only after the server has been verified.

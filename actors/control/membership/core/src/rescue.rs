@@ -69,7 +69,16 @@ impl Survey<'_> {
             .max_by_key(|survivor| position(survivor))
             .unwrap_or(&self.own.log);
         let is_lost = |id: &ContentId| !reports().any(|report| report.content.contains(id));
-        let mut lost_content = content_names(self.state, is_lost);
+        let may_be_held =
+            |id: &ContentId| reports().any(|report| report.unreadable_content.contains(id));
+        let mut lost_content = content_names(self.state, |id| is_lost(id) && !may_be_held(id));
+        for report in reports() {
+            let is_unreadable =
+                |id: &ContentId| is_lost(id) && report.unreadable_content.contains(id);
+            for name in content_names(self.state, is_unreadable) {
+                lost_content.insert(format!("{name} ({} cannot read its copy)", report.log.host));
+            }
+        }
         let mut apply_again = BTreeSet::from_iter(content_users(self.state, is_lost));
         for (deployment, pin) in self.stranded_images() {
             lost_content.insert(format!("image {}", pin.reference));

@@ -4,8 +4,11 @@ use crate::view;
 use jaco_membership_core::lineage::{continuation, is_superseded};
 use jaco_membership_core::messages::{LineageReport, LogReport, Standing};
 use jaco_membership_core::rescue::{Contact, Survey};
-use jaco_model::ErrorCode;
-use jaco_model::entity::{Lineage, LogOutline, Recovery, RecoveryKind, Tombstone};
+use jaco_model::entity::{
+    Lineage, LogOutline, Object, ObjectKey, Recovery, RecoveryKind, Tombstone,
+};
+use jaco_model::spec::ObjectKind;
+use jaco_model::{ContentId, ErrorCode, WallMs};
 use jaco_state::State;
 use jaco_views::{RecoverRequest, SurvivorView};
 use proptest::prelude::*;
@@ -113,4 +116,35 @@ fn a_leader_behind_a_closed_peer_port_forbids_a_rescue() {
     let others = [("b".into(), contact)].into();
     let survey = Survey { state: &state, own, uncommitted: Vec::new(), others };
     assert_eq!(survey.view().unwrap_err().code, ErrorCode::Conflict);
+}
+
+#[test]
+fn content_that_a_survivor_cannot_read_is_not_listed_like_lost_content() {
+    let mut state = view(9, &["a1", "b2"], true, None).state;
+    for name in ["held", "lost", "unreadable"] {
+        let object = secret(name);
+        Arc::make_mut(&mut state).objects.insert(object.key.clone(), Arc::new(object));
+    }
+    let own = LogReport { content: [ContentId::new("held")].into(), ..LogReport::default() };
+    let other = LogReport {
+        log: SurvivorView { host: "b".into(), ..SurvivorView::default() },
+        unreadable_content: ["held", "unreadable"].map(ContentId::new).into(),
+        ..LogReport::default()
+    };
+    let others = [("b".into(), Contact::Survivor(other))].into();
+    let survey = Survey { state: &state, own, uncommitted: Vec::new(), others };
+    let wanted = ["secret lost", "secret unreadable (b cannot read its copy)"];
+    assert_eq!(survey.view().unwrap().lost_content, wanted);
+}
+
+fn secret(name: &str) -> Object {
+    Object {
+        key: ObjectKey { kind: ObjectKind::Secret, name: name.to_owned(), deployment: None },
+        version: 1,
+        content: ContentId::new(name),
+        labels: [].into(),
+        created_at: WallMs(0),
+        updated_at: WallMs(0),
+        earlier: Default::default(),
+    }
 }
