@@ -190,6 +190,17 @@ impl Client {
         E::Reply::decode(&response.body).map_err(undecodable)
     }
 
+    /// Like [`Client::call`], but does not repeat a request that is refused because of a deletion.
+    pub(crate) fn call_reporting_deletion<E: Endpoint<Reply: Whole>>(
+        &self,
+        call: E,
+    ) -> Result<Reply<E>, Failure> {
+        let mut encoded = Call::new(call.encode(), false)?;
+        encoded.reports_deletion = true;
+        let response = self.block_on(self.send(&encoded, RETRIES))?;
+        E::Reply::decode(&response.body).map_err(undecodable)
+    }
+
     /// Like [`Client::call`], but without retries, for callers that poll.
     pub fn call_once<E: Endpoint<Reply: Whole>>(&self, call: E) -> Result<Reply<E>, Failure> {
         E::Reply::decode(&self.fetch(call.encode(), 0)?).map_err(undecodable)
@@ -300,7 +311,8 @@ impl Client {
             let mut may_be_committed = false;
             loop {
                 let outcome = self.session.send(call, self.limit).await;
-                let code = outcome.as_ref().err().and_then(Failure::fault).map(|fault| fault.code);
+                let fault = outcome.as_ref().err().and_then(Failure::fault);
+                let code = fault.map(|fault| fault.code);
                 // An unreachable daemon is reported immediately: its address may be mistyped. The
                 // daemon has already retried a backup target, and a git server may lock a repeated login.
                 let is_final = |code: ErrorCode| {
@@ -308,11 +320,11 @@ impl Client {
                         || matches!(code, Unreachable | ImagePullFailed | RepositoryUnavailable)
                         || matches!(code, TargetUnavailable | TargetMissing | NoSpace)
                         || (call.is_prompt && matches!(code, NodeLost | Unschedulable))
+                        || (call.reports_deletion && fault.is_some_and(Fault::is_during_deletion))
                 };
                 if retry == retries || code.is_none_or(is_final) {
                     return if may_be_committed { outcome.map_err(in_doubt) } else { outcome };
                 }
-                let fault = outcome.as_ref().err().and_then(Failure::fault);
                 may_be_committed |=
                     !call.is_read() && fault.is_some_and(Fault::has_unknown_outcome);
                 retry += 1;

@@ -25,12 +25,14 @@ pub(super) struct Call {
     is_stream: bool,
     /// A node that is down or does not fit is reported at once, instead of being waited for.
     pub(super) is_prompt: bool,
+    /// A deletion that is in the way is reported at once, because the caller waits for it.
+    pub(super) reports_deletion: bool,
 }
 
 impl Call {
     pub(super) fn new(request: Request, is_stream: bool) -> Result<Call, Failure> {
         let key = Entropy.id().map_err(|error| Failure::internal(error.to_string()))?;
-        Ok(Call { request, key, is_stream, is_prompt: false })
+        Ok(Call { request, key, is_stream, is_prompt: false, reports_deletion: false })
     }
 
     pub(super) fn is_read(&self) -> bool {

@@ -8,6 +8,8 @@ use jaco_model::{ErrorCode, Fault, Millis};
 
 /// The pauses grow, because each attempt may ask the registries.
 const PACE: Pace = Pace::doubling_ms(250, 4_000);
+/// The time for which the client retries other conflicts, whatever the timeout is.
+const WAIT_MIN: Millis = Millis::secs(10);
 
 /// Returns true for an apply that is refused only until a deletion has finished.
 pub(super) fn meets_deletion(failure: &Failure) -> bool {
@@ -23,6 +25,7 @@ pub(super) struct Deletion {
 
 impl Deletion {
     pub(super) fn new(limit: Millis) -> Deletion {
+        let limit = if limit.0 == 0 { limit } else { Millis(limit.0.max(WAIT_MIN.0)) };
         Deletion { waiter: Waiter::new(PACE, limit), last_printed: String::new() }
     }
 

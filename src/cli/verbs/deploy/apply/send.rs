@@ -28,7 +28,7 @@ pub fn send(
 ) -> Result<(AppliedView, String), Failure> {
     let mut deletion: Option<Deletion> = None;
     let applied = loop {
-        let answer = client.call(Apply { body: request.clone() });
+        let answer = client.call_reporting_deletion(Apply { body: request.clone() });
         match answer.map_err(|failure| place_in_files(checked, failure)) {
             Ok(applied) => break applied,
             Err(failure) if meets_deletion(&failure) => {
