@@ -19,7 +19,7 @@ mod host;
 mod session;
 mod system;
 pub(crate) mod upgrade;
-mod verify;
+pub(crate) mod verify;
 
 pub use host::HostReport;
 

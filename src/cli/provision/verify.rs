@@ -10,7 +10,7 @@ use jaco_endpoints::CheckPorts;
 use jaco_endpoints::view::{
     ClusterView, MeshPath, NodeCondition, NodeState, NodeView, PortCheckView,
 };
-use jaco_model::ErrorCode;
+use jaco_model::{ErrorCode, Millis};
 
 const PACE: Pace = Pace::every_ms(500);
 
@@ -20,19 +20,50 @@ const QUIET_MS: u64 = 10_000;
 /// Peers exchange probes several times in this many seconds.
 const CONTACT_MAX_SECONDS: u64 = 5;
 
+/// The steps of a [`Host`] that the checks use.
+pub(crate) trait CheckedHost {
+    fn name(&self) -> &str;
+    fn timeout(&self) -> Millis;
+    fn say(&self, text: &str);
+    fn cluster(&self, report: &HostReport) -> Result<ClusterView, Failure>;
+    fn report(&self, peers: &[String]) -> Result<HostReport, Failure>;
+}
+
+impl CheckedHost for Host<'_> {
+    fn name(&self) -> &str {
+        &self.destination().host
+    }
+
+    fn timeout(&self) -> Millis {
+        self.timeout
+    }
+
+    fn say(&self, text: &str) {
+        Host::say(self, text);
+    }
+
+    fn cluster(&self, report: &HostReport) -> Result<ClusterView, Failure> {
+        Host::cluster(self, report)
+    }
+
+    fn report(&self, peers: &[String]) -> Result<HostReport, Failure> {
+        Host::report(self, peers)
+    }
+}
+
 /// Repeats the checks until they pass or time out, and leaves the last results in `checks`.
 ///
 /// A member that `client` reaches connects to the node. The node connects to `ports`, and to the
 /// peer ports of all members.
-pub(super) fn until_passed(
-    host: &Host<'_>,
+pub(crate) fn until_passed(
+    host: &impl CheckedHost,
     report: &HostReport,
     client: Option<&Client>,
     ports: &[String],
     checks: &mut Vec<Check>,
 ) -> Outcome {
     host.say("checking the node and its connections");
-    let mut waiter = Waiter::new(PACE, host.timeout);
+    let mut waiter = Waiter::new(PACE, host.timeout());
     let mut announced = String::new();
     loop {
         *checks = match run(host, report, client, ports) {
@@ -50,7 +81,7 @@ pub(super) fn until_passed(
             host.say(
                 "the host is a member; correct the errors below, then run the same command again",
             );
-            let name = &host.destination().host;
+            let name = host.name();
             return Err(Failure::manifest(
                 failed.iter().map(|check| host::fault(name, check)).collect(),
             ));
@@ -68,13 +99,13 @@ pub(super) fn until_passed(
 
 /// Runs the checks once, except those that would only repeat a failure.
 fn run(
-    host: &Host<'_>,
+    host: &impl CheckedHost,
     report: &HostReport,
     client: Option<&Client>,
     ports: &[String],
 ) -> Result<Vec<Check>, Failure> {
     let node = &report.node;
-    let inbound = client.map(|client| inbound(client, report)).unwrap_or_default();
+    let inbound = client.map(|client| inbound(client, report)).transpose()?.unwrap_or_default();
     // A node has no view of the cluster until the leader has connected to it.
     let cluster = if inbound.iter().any(Check::has_failed) {
         None
@@ -114,14 +145,15 @@ pub(super) fn peer_addresses(cluster: &ClusterView, node: &str) -> Vec<String> {
 }
 
 /// Lets a member connect to the node's TCP ports.
-fn inbound(client: &Client, report: &HostReport) -> Vec<Check> {
+fn inbound(client: &Client, report: &HostReport) -> Result<Vec<Check>, Failure> {
     let results = match client.call(CheckPorts { name: report.node.clone() }) {
         Ok(results) => results,
+        Err(failure) if has_lost_access(&failure) => return Err(failure),
         // The member is older than this call, or fails in a way that the other checks show.
         Err(failure) => {
             let reason = failure.fault().map(|fault| fault.message.as_str()).unwrap_or_default();
             let hint = "run this command again through a member of this version";
-            return vec![Check::warn("inbound", format!("not checked: {reason}"), hint)];
+            return Ok(vec![Check::warn("inbound", format!("not checked: {reason}"), hint)]);
         }
     };
     let hint = format!(
@@ -134,7 +166,13 @@ fn inbound(client: &Client, report: &HostReport) -> Vec<Check> {
             Check::fail("inbound", format!("{from} cannot connect to {address}: {error}"), &hint)
         }
     };
-    results.iter().map(check).collect()
+    Ok(results.iter().map(check).collect())
+}
+
+/// Returns true if the member is away, or has ceased to accept the caller.
+fn has_lost_access(failure: &Failure) -> bool {
+    let codes = [ErrorCode::Unreachable, ErrorCode::TokenRevoked, ErrorCode::TokenExpired];
+    codes.into_iter().any(|code| failure.is(code))
 }
 
 /// Checks the node's contact with each peer, and the probes that both send through the mesh.

@@ -9,8 +9,8 @@ mod follow;
 #[cfg(test)]
 mod interface;
 pub(crate) mod jobs;
-mod observe;
-mod traffic;
+pub(crate) mod observe;
+pub(crate) mod traffic;
 mod version;
 
 pub(crate) use access::token::advice_on_tokens;

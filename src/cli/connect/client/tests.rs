@@ -64,7 +64,13 @@ fn play(listener: &UnixListener, script: &[Step], report: impl Fn(String)) {
 pub(crate) fn receive(stream: &mut BufReader<UnixStream>) -> Option<Vec<String>> {
     let lines = stream.by_ref().lines().map_while(Result::ok);
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-    let length = header(&head, "Content-Length: ")?.parse().unwrap();
+    let length = if header(&head, "Transfer-Encoding: ").is_some() {
+        // The body of a session is its first chunk.
+        let size = stream.by_ref().lines().next()?.ok()?;
+        usize::from_str_radix(&size, 16).unwrap() + "\r\n".len()
+    } else {
+        header(&head, "Content-Length: ")?.parse().unwrap()
+    };
     stream.read_exact(&mut vec![0; length]).unwrap();
     Some(head)
 }

@@ -231,7 +231,7 @@ async fn attached(
     let outcome = match end {
         Ok(End::Exited(code)) => {
             if i64::from(code) == Exit::KILLED
-                && let Ok(Some(cause)) = timeout(RESULT_WAIT, cause_of_kill(client, id)).await
+                && let Ok(Ok(Some(cause))) = timeout(RESULT_WAIT, cause_of_kill(client, id)).await
             {
                 notice(globals, &format!("{id}: {}", one_line(&cause)));
             }
@@ -248,15 +248,18 @@ async fn attached(
 }
 
 /// Waits for the node's report on a run that SIGKILL has ended, and returns its words for that exit.
-async fn cause_of_kill(client: &Client, id: &str) -> Option<String> {
+pub(crate) async fn cause_of_kill(client: &Client, id: &str) -> Result<Option<String>, Failure> {
     let mut waiter = Waiter::without_deadline(Pace::every_ms(100));
     loop {
-        let run = client.request(GetRun { id: id.to_owned() }).await.ok()?;
-        match run.code.as_deref() {
-            Some(code) if code == ErrorCode::ContainerExited.as_str() => return run.message,
-            None if !run.ended => waiter.pause().await,
-            Some(_) | None => return None,
+        let outcome = client.request(GetRun { id: id.to_owned() }).await;
+        if let Some(run) = waiter.answer(outcome)? {
+            match run.code.as_deref() {
+                Some(code) if code == ErrorCode::ContainerExited.as_str() => return Ok(run.message),
+                None if !run.ended => {}
+                Some(_) | None => return Ok(None),
+            }
         }
+        waiter.pause().await;
     }
 }
 

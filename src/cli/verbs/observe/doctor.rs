@@ -151,7 +151,7 @@ const FIRST_REPORT_MAX: Millis = Millis::secs(12);
 const PACE: Pace = Pace::every_ms(250);
 
 /// Fetches the cluster once every new node has reported its engine, or has had the time to.
-fn settled_cluster(client: &Client) -> Result<ClusterView, Failure> {
+pub(crate) fn settled_cluster(client: &Client) -> Result<ClusterView, Failure> {
     let look = || -> Result<Option<ClusterView>, Failure> {
         let view = client.call(GetCluster {})?;
         Ok((!view.nodes.iter().any(is_unreported)).then_some(view))

@@ -40,18 +40,23 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Stats) -> Outcome {
         view.errors.iter().for_each(|fault| eprint_line(&format!("Error: {fault}")));
         return if view.errors.is_empty() { Ok(()) } else { Err(Failure::Silent(1)) };
     }
+    watch(globals, client, &query)
+}
+
+/// Redraws the figures until Ctrl-C.
+pub(crate) fn watch(globals: &Globals, client: &Client, query: &StatsQuery) -> Outcome {
     let render = |view: &StatsView| {
         // The warnings come first, because a small screen hides the last lines.
         let warnings = view.errors.iter().map(|fault| format!("warning: {}\n", fault.message));
         warnings.chain([table(&view.replicas, globals.width())]).collect()
     };
     screen::watch(client, render, async |show| {
-        show(measure(client, &query).await?);
+        show(measure(client, query).await?);
         let mut waiter = Waiter::without_deadline(PACE);
         let mut was_lost = false;
         loop {
             waiter.pause().await;
-            let reading = waiter.answer(measure(client, &query).await)?;
+            let reading = waiter.answer(measure(client, query).await)?;
             let is_lost = reading.is_none();
             match reading {
                 Some(view) => show(view),

@@ -9,7 +9,7 @@ use crate::connect::client::{Client, Duplex};
 use crate::connect::ssh::printable;
 use crate::connect::stdio::QUEUED;
 use crate::output::show_item;
-use crate::wait::{Pace, Waiter};
+use crate::wait::{Pace, Waiter, passing};
 use crate::{Failure, Globals, Outcome, eprint_line, notice, project};
 use argh::{ArgsInfo, FromArgs};
 use futures_util::StreamExt;
@@ -97,7 +97,7 @@ async fn forward(
 }
 
 /// Waits for the next instance.
-async fn reopen<'a>(
+pub(crate) async fn reopen<'a>(
     globals: &Globals,
     client: &'a Client,
     query: &SessionQuery,
@@ -132,8 +132,8 @@ fn passing_cause(failure: &Failure) -> Option<String> {
     let fault = failure.fault()?;
     // An unknown name has one as a detail; a replica that does not run has none.
     let is_absent = fault.code == ErrorCode::NotFound && fault.name().is_none();
-    let passes =
-        fault.code.is_retryable() || matches!(fault.code, ErrorCode::Canceled | ErrorCode::Stopped);
+    let passes = passing(failure).is_some()
+        || matches!(fault.code, ErrorCode::Canceled | ErrorCode::Stopped);
     (is_absent || passes).then(|| printable(&fault.message))
 }
 
@@ -186,5 +186,18 @@ async fn serve(
     tokio::select! {
         ended = session.run(frames, receive) => ended.map(drop),
         () = accept => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::Fault;
+
+    #[test]
+    fn a_response_that_cannot_be_decoded_is_final() {
+        let fault = Fault::new(ErrorCode::Internal, "failed");
+        assert!(passing_cause(&fault.clone().into()).is_some());
+        assert_eq!(passing_cause(&fault.with_undecodable_response().into()), None);
     }
 }

@@ -14,8 +14,8 @@ const LOST_REQUESTS: u32 = 4;
 const REVOKED: &str = r#"{"error":{"code":"token_revoked","message":"revoked"}}"#;
 const UNEXPECTED: &str = r#"{"error":{"code":"unsupported","message":"the row lacks an answer"}}"#;
 
-/// The body for one request to a route.
-pub(super) type Answer = (Route, String);
+/// The status and body for one request to a route.
+pub(super) type Answer = (Route, (u16, String));
 
 /// A listening server.
 pub(super) struct Daemon {
@@ -76,7 +76,7 @@ impl Script {
     /// Returns `None` to close the connection.
     fn response(&mut self, request: &str) -> Option<(u16, String)> {
         if let Some(index) = self.answers.iter().position(|(route, _)| is_for(route, request)) {
-            return Some((200, self.answers.remove(index).1));
+            return Some(self.answers.remove(index).1);
         }
         if !is_for(&self.awaited, request) {
             return Some((501, UNEXPECTED.to_owned()));
