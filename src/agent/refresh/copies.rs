@@ -46,6 +46,10 @@ impl Copies {
         Ok(Copies { directories, work, id_shifts, last_parent: None, last_file: None })
     }
 
+    pub(super) fn set_id_shifts(&mut self, id_shifts: IdShifts) {
+        self.id_shifts = id_shifts;
+    }
+
     /// Returns the directory that has the entry. For a root it is the root itself.
     fn parent(&mut self, path: &EntryPath) -> io::Result<Arc<File>> {
         let parent = path.parent().unwrap_or_else(|| path.clone());

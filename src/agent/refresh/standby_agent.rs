@@ -12,7 +12,7 @@ use crate::daemon::Daemon;
 use jaco_kit::Stopwatch;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_refresh::{History, Inheritance, Ledger, StandbySide, Step};
-use jaco_wire::agent::{MaintainTask, Request, StandbyCopies, StandbyNews, StandbyState};
+use jaco_wire::agent::{IdShifts, MaintainTask, Request, StandbyCopies, StandbyNews, StandbyState};
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -118,7 +118,13 @@ fn open_and_lay(standby: &StandbyCopies) -> Result<StandbyState, Fault> {
     let mut copies = Copies::open(&standby.places, standby.id_shifts, work)?;
     let ledger = Ledger::settle(&mut copies, inheritance(standby)?)?;
     let log = KeptLog::open(&standby.work)?;
-    log.lay(&ledger, &mut copies)
+    let state = log.lay(&ledger, &mut copies)?;
+    let is_whole = matches!(state, StandbyState::Whole { .. } | StandbyState::Diverged { .. });
+    if standby.wants_new_timeline && is_whole {
+        copies.set_id_shifts(IdShifts::default());
+        jaco_wal::request_new_timeline(&mut copies)?;
+    }
+    Ok(state)
 }
 
 fn inheritance(standby: &StandbyCopies) -> Result<Option<Inheritance>, Fault> {

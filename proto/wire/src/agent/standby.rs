@@ -37,6 +37,10 @@ pub struct StandbyCopies {
     pub id_shifts: IdShifts,
     /// It is set if the copies were the source of a move, and counts only while `work` has no time.
     pub former: Option<FormerPrimary>,
+    /// True if they are settled to replace a lost source, so that a PostgreSQL that archives must
+    /// leave its timeline.
+    #[serde(default)]
+    pub wants_new_timeline: bool,
 }
 
 /// Copies that a move has left behind, and that are whole without a refresh.

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, list, now, only, with_cluster};
 use serde_json::{Value, json};
 
-use crate::manual::Passage;
 use crate::postgres::base_backup_recipe;
 use crate::server::Server;
 use crate::shop::{Shop, add_target, wait_for};
@@ -57,7 +56,6 @@ fn a_promoted_postgresql_has_its_rows_and_goes_on_archiving() -> Result<()> {
 
         promote(c, &mut behind, "1")?;
         load_archive(c, &behind)?;
-        move_later_files_away(c, &behind)?;
         goes_on_archiving(c, &behind).context("a standby that was behind the archive")?;
 
         promote(c, &mut tarred, "1")
@@ -146,27 +144,14 @@ fn load_archive(c: &mut Cluster, shop: &Shop) -> Result<()> {
     shop.run(c, &format!("jaco exec shop/db sh -c '{script}' <archive.tar")).map(drop)
 }
 
-/// Follows the manual's advice for files that were archived after the log was last copied.
-fn move_later_files_away(c: &Cluster, shop: &Shop) -> Result<()> {
-    let column = Passage::on_standbys("PostgreSQL")?.span("last_")?;
-    let query = format!("SELECT {column} FROM pg_stat_archiver");
-    end_segment(c, shop)?;
-    wait_for("a failure of the archiver", || Ok(!shop.ask(c, &query)?.is_empty()))?;
-    let failed = shop.ask(c, &query)?;
-    for name in archived(c, shop)?.lines() {
-        if name >= failed.as_str() {
-            shop.exec(c, &["mv", &format!("/archive/{name}"), "/tmp"])?;
-        }
-    }
-    Ok(())
-}
-
 fn goes_on_archiving(c: &Cluster, shop: &Shop) -> Result<()> {
     // A checkpoint hands each old segment without a mark to the archiver, which goes in order.
     shop.ask(c, "CHECKPOINT")?;
     archive_orders(c, shop, [4, 5])?;
     let names = archived(c, shop)?;
-    let numbers = names.lines().map(|name| u128::from_str_radix(name, 16));
+    ensure!(names.contains("00000002.history"), "the archive has no new timeline:\n{names}");
+    let segments = names.lines().filter(|name| name.starts_with("000000020"));
+    let numbers = segments.map(|name| u128::from_str_radix(name, 16));
     let numbers = numbers.collect::<Result<Vec<_>, _>>()?;
     let has_gap = numbers.windows(2).any(|pair| pair[0] + 1 != pair[1]);
     ensure!(!has_gap, "the archive has a gap:\n{names}");

@@ -13,8 +13,8 @@ use jaco_model::Fault;
 use jaco_refresh::{Change, Destination, EntryPath, Kind, Metadata};
 use std::collections::BTreeSet;
 
-const MARKS: &str = "archive_status";
-const SEGMENT_NAME_BYTES: usize = 24;
+pub(crate) const MARKS: &str = "archive_status";
+pub(crate) const SEGMENT_NAME_BYTES: usize = 24;
 
 /// Returns the address before which the server has archived or removed all segments. A failed
 /// reading returns `None`, which marks nothing and lets the log go on.
@@ -70,11 +70,15 @@ pub(crate) fn mark(
 
 /// Archivers keep the name of a segment, and may append a checksum or an extension.
 fn is_archived_segment(geometry: Geometry, path: &EntryPath) -> bool {
+    let start = path.name().and_then(|name| name.get(..SEGMENT_NAME_BYTES));
+    !is_of_server(path) && start.is_some_and(|start| address_of(geometry, start).is_some())
+}
+
+/// Returns true in the directories where the server itself names files after segments.
+pub(crate) fn is_of_server(path: &EntryPath) -> bool {
     let parent = path.parent();
     let directory = parent.as_ref().and_then(EntryPath::name);
-    let is_of_server = matches!(directory, Some(b"pg_wal" | b"archive_status" | b"summaries"));
-    let start = path.name().and_then(|name| name.get(..SEGMENT_NAME_BYTES));
-    !is_of_server && start.is_some_and(|start| address_of(geometry, start).is_some())
+    matches!(directory, Some(b"pg_wal" | b"archive_status" | b"summaries"))
 }
 
 /// Returns the first address of a segment of the present timeline.

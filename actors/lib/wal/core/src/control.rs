@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 /// The values of `PG_CONTROL_VERSION` in PostgreSQL 13 to 18.
-const VERSIONS: RangeInclusive<u32> = 1300..=1800;
+pub(crate) const VERSIONS: RangeInclusive<u32> = 1300..=1800;
 
 const SEGMENT_LABEL: &str = "Bytes per WAL segment";
 

@@ -88,7 +88,7 @@ fn running_server(listing: &[Listed]) -> Result<(EntryPath, &Listed), Obstacle> 
     running.ok_or(obstacle)
 }
 
-fn data_directory_of(control: &EntryPath) -> Option<EntryPath> {
+pub(crate) fn data_directory_of(control: &EntryPath) -> Option<EntryPath> {
     if control.name()? != b"pg_control" {
         return None;
     }

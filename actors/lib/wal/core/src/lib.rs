@@ -18,14 +18,18 @@ mod layout;
 pub mod memory;
 mod message;
 mod obstacle;
+mod recovery;
 mod sender;
+mod settings;
 mod store;
 mod tail;
 #[cfg(test)]
 mod tests;
+mod timeline;
 
 pub use files::{Pieces, Source};
 pub use layout::{Layout, Mount};
 pub use obstacle::Obstacle;
 pub use sender::{ROUND_INTERVAL, Round, Sender};
 pub use store::Store;
+pub use timeline::request_new_timeline;

@@ -5,6 +5,7 @@ mod golden;
 mod interleavings;
 mod layouts;
 mod refusals;
+mod timelines;
 
 use crate::memory::{MemoryPieces, Server, recover};
 use crate::{Sender, Source, Store};

@@ -114,11 +114,15 @@ impl<'a> Copies<'a> {
 
     /// Applies or drops the journal, and returns the state of the copies.
     pub(super) async fn settle(&self) -> Result<StandbyState, Fault> {
+        self.settle_with(false).await
+    }
+
+    async fn settle_with(&self, wants_new_timeline: bool) -> Result<StandbyState, Fault> {
         copies::check_refreshable(self.volumes, &self.engine, &self.copies).await?;
         let work = self.work(None).await?;
         let mut mounts = Mounts::default();
         let former = self.former(&mut mounts).await?;
-        work.settle(self.volumes, self.state, mounts, former).await
+        work.settle(self.volumes, self.state, mounts, former, wants_new_timeline).await
     }
 
     /// Returns the work of the standby, once it is written down. Without `from`, the source's shift
@@ -173,7 +177,9 @@ pub(crate) async fn settle_for_promotion(
 ) -> Result<(WallMs, Option<WallMs>), Fault> {
     let standby = state.standbys.get(&operation.group);
     let id = standby.and_then(|standby| standby.whole()).ok_or_else(no_standby)?.id;
-    let (as_of, log_time) = match Copies::of_standby(volumes, state, id).await?.settle().await? {
+    let copies = Copies::of_standby(volumes, state, id).await?;
+    let wants_new_timeline = !hides_settings(state, operation);
+    let (as_of, log_time) = match copies.settle_with(wants_new_timeline).await? {
         StandbyState::Whole { time, log_time, .. }
         | StandbyState::Diverged { time, log_time, .. } => (time, log_time),
         StandbyState::Filling => return Err(no_standby()),
@@ -189,6 +195,19 @@ pub(crate) async fn settle_for_promotion(
         freshness.check_age_at_loss(max_age.std(), now())?;
     }
     Ok((as_of, reported_log_time(&volumes.state(), log_time)))
+}
+
+/// Returns true if PostgreSQL would not read the `postgresql.auto.conf` of the copies. It would then
+/// refuse to start with the signal for a new timeline.
+fn hides_settings(state: &State, operation: &DataOperation) -> bool {
+    let Some(group) = state.group(&operation.group) else { return false };
+    let Some(revision) = state.current(&group.key.deployment) else { return false };
+    let mut services = group.services.iter().filter_map(|name| revision.spec.services.get(name));
+    services.any(|service| {
+        let mounts = service.container.mounts.iter().map(|mount| &mount.target);
+        let files = service.container.files.iter().map(|file| &file.target);
+        mounts.chain(files).any(|target| target.ends_with("/postgresql.auto.conf"))
+    })
 }
 
 /// Returns `None` while the cluster would reject a report with that time.

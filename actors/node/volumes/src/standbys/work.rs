@@ -66,7 +66,13 @@ impl StandbyWork {
             places.push(ReceivedPlace { part: copy.part.clone(), directory });
         }
         let work = self.mount_files(engine, state, mounts).await?;
-        Ok(StandbyCopies { places, work, id_shifts: self.id_shifts, former: None })
+        Ok(StandbyCopies {
+            places,
+            work,
+            id_shifts: self.id_shifts,
+            former: None,
+            wants_new_timeline: false,
+        })
     }
 
     async fn mount_files(
@@ -84,9 +90,14 @@ impl StandbyWork {
         state: &State,
         mut mounts: Mounts,
         former: Option<FormerPrimary>,
+        wants_new_timeline: bool,
     ) -> Result<StandbyState, Fault> {
         let engine = volumes.engine().await?;
-        let copies = StandbyCopies { former, ..self.mount(&engine, state, &mut mounts).await? };
+        let copies = StandbyCopies {
+            former,
+            wants_new_timeline,
+            ..self.mount(&engine, state, &mut mounts).await?
+        };
         let agent = Agent::start(volumes, mounts, Task::Settle(copies)).await?;
         agent.weight().raise().await;
         match agent.run(None, &()).await? {
@@ -128,7 +139,8 @@ impl StandbyWork {
         let engine = volumes.engine().await?;
         let is_maintained = volumes.own_copies.has(&self.first_name()).await?;
         if self.is_kept(volumes, &engine).await? {
-            let found = self.settle(volumes, &volumes.state(), Mounts::default(), None).await?;
+            let found =
+                self.settle(volumes, &volumes.state(), Mounts::default(), None, false).await?;
             // The copies that a move has left are whole without any work files.
             if is_maintained && let StandbyState::Damaged(reason) = found {
                 return Ok(Some(reason));

@@ -45,6 +45,7 @@ impl Nodes {
             work: self.path("new/work"),
             id_shifts: self.id_shifts,
             former: None,
+            wants_new_timeline: false,
         }
     }
 
