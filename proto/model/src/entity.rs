@@ -29,6 +29,7 @@ mod rekey;
 mod resource;
 mod revision;
 mod rollout;
+mod route_ports;
 mod run;
 mod secret_setting;
 mod standby;
@@ -88,6 +89,7 @@ pub use revision::{
     ScaleOverride, Volume,
 };
 pub use rollout::{Rollout, RolloutState};
+pub use route_ports::RoutePorts;
 pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};
 pub use secret_setting::{SecretKey, SecretSetting, SettingText};
 pub use standby::{Standby, StandbyPhase, StandbyPlace};

@@ -4,11 +4,14 @@ use crate::engine::Engine;
 use crate::error::fault;
 use jaco_runtime_core::{Connections, EngineFault};
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+
+/// The address of Docker's resolver, which listens in the namespace of each container.
+const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 /// `TCP_LISTEN`, and `TCP_ESTABLISHED` and `TCP_SYN_RECV`, of linux/net/tcp_states.h.
 const LISTEN: &[&str] = &["0A"];
@@ -36,6 +39,14 @@ impl Engine {
     /// The TCP ports that a container listens on, without those on loopback.
     pub(crate) async fn open_ports(&self, container: &str) -> Result<BTreeSet<u16>, EngineFault> {
         Ok(listening(&self.network_tables(container, &["tcp", "tcp6"]).await?))
+    }
+
+    /// The addresses on which the programs of a container listen for TCP.
+    pub(crate) async fn listeners(
+        &self,
+        container: &str,
+    ) -> Result<BTreeSet<SocketAddr>, EngineFault> {
+        Ok(listeners(&self.network_tables(container, &["tcp", "tcp6"]).await?))
     }
 
     /// Connects from the host to a TCP port of a container.
@@ -158,6 +169,25 @@ fn listening(table: &str) -> BTreeSet<u16> {
         .collect()
 }
 
+fn listeners(table: &str) -> BTreeSet<SocketAddr> {
+    sockets(table, LISTEN)
+        .filter_map(|(local, port, _)| Some(SocketAddr::new(any_address(local)?, port)))
+        .filter(|listener| listener.ip() != RESOLVER)
+        .collect()
+}
+
+/// Parses an address of either family. One of IPv6 is printed like four of IPv4.
+fn any_address(text: &str) -> Option<IpAddr> {
+    if let Some(address) = address(text) {
+        return Some(address.into());
+    }
+    let mut octets = [0_u8; 16];
+    for (index, word) in octets.chunks_mut(4).enumerate() {
+        word.copy_from_slice(&address(text.get(index * 8..(index + 1) * 8)?)?.octets());
+    }
+    Some(octets.into())
+}
+
 /// Parses an IPv4 address that the kernel printed as a hex number in native byte order.
 fn address(text: &str) -> Option<Ipv4Addr> {
     let word = MAPPED.iter().find_map(|mapped| text.strip_prefix(mapped)).unwrap_or(text);
@@ -205,6 +235,16 @@ mod tests {
         assert_eq!(open(TABLE, &BTreeSet::from([8080, 8081]), |peer| both.contains(&peer)), 3);
         assert_eq!(open(TABLE, &ports, |_| false), 0);
         assert_eq!(open("nonsense\n\n: : 01", &ports, |peer| gateway.contains(&peer)), 0);
+    }
+
+    #[test]
+    #[cfg(target_endian = "little")]
+    fn listeners_of_both_families_are_named_without_the_engines_resolver() {
+        let local = "0: 0B00007F:9C41 0:0 0A\n1: 0100007F:0050 0:0 0A\n\
+                     2: 00000000000000000000000001000000:0050 0:0 0A\n";
+        let found = listeners(&[TABLE, TABLE6, local].concat());
+        let found = Vec::from_iter(found.iter().map(SocketAddr::to_string));
+        assert_eq!(found, ["0.0.0.0:8080", "127.0.0.1:80", "[::]:8080", "[::1]:80"]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::image::{ImageSources, ImageUser, PullTable, WantedImage};
 use crate::lease_watchdog::Watchdog;
 use crate::logs::{LogQuery, LogStream};
 use crate::meters::{self, Request};
+use crate::port_trial::try_ports;
 use crate::private_output;
 use crate::probe::probe;
 use crate::process::Process;
@@ -344,6 +345,11 @@ impl Inner {
             Effect::ListPorts { op, container } => {
                 let request = async { self.engine("list ports")?.open_ports(&container).await };
                 Input::PortsListed { op, result: contain("list ports", request).await }
+            }
+            Effect::TryPorts { op, container, address, ports } => {
+                let listeners = async { self.engine("list ports")?.listeners(&container).await };
+                let trial = task::attempt(try_ports(&address, &ports, listeners)).await;
+                Input::PortsTried { op, trial: trial.unwrap_or_default() }
             }
             Effect::RemoveNetwork { op, name } => {
                 let removed = async { self.engine("remove network")?.remove_network(&name).await };

@@ -40,6 +40,7 @@ mod meters;
 mod mount_points;
 mod networks_volumes;
 mod open_input;
+mod port_trial;
 mod private_output;
 mod probe;
 pub mod process;

@@ -1,6 +1,6 @@
 //! The reports of a node about its instances and volumes.
 
-use crate::entity::InstanceState;
+use crate::entity::{InstanceState, RoutePorts};
 use crate::lease::LeaseClaim;
 use crate::{DeploymentName, Fault, InstanceId, WallMs};
 use serde::{Deserialize, Serialize};
@@ -45,6 +45,9 @@ pub struct InstanceReport {
     /// As in [`crate::entity::InstanceStatus::memory_killed_at`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_killed_at: Option<WallMs>,
+    /// As in [`crate::entity::InstanceStatus::route_ports`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route_ports: Option<Box<RoutePorts>>,
 }
 
 /// A volume that was created or removed on the reporting node.

@@ -1,5 +1,6 @@
 //! Replicas (stable slots) and instances (one container generation in a slot).
 
+use super::RoutePorts;
 use crate::lease::DataLease;
 use crate::spec::{DeploymentSpec, ServiceSpec};
 use crate::{
@@ -199,6 +200,9 @@ pub struct InstanceStatus {
     /// may have survived it. `None` below feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_killed_at: Option<WallMs>,
+    /// `None` without a route, before the checks of the process pass, and below feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route_ports: Option<Box<RoutePorts>>,
 }
 
 impl InstanceStatus {
@@ -262,6 +266,7 @@ impl InstanceStatus {
             data_lease: None,
             listening: Vec::new(),
             memory_killed_at: None,
+            route_ports: None,
         }
     }
 }

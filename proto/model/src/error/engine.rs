@@ -13,6 +13,8 @@ texts! {
     /// The output of a check, hook or dump. That of a backup may contain a secret, so it is never
     /// in the message, which logs, events and alerts repeat.
     "output": with_output, output;
+    /// The ports of routes on which a container accepts no connections.
+    "route_ports": with_route_ports, route_ports;
 }
 
 marks! {

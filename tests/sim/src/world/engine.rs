@@ -14,8 +14,8 @@ use crate::{backups, faults, moves, schedules, standbys};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{
-    Connections, Effect, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Input, Processes,
-    PullFault, PullReason,
+    Connections, Effect, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Input, PortTrial,
+    Processes, PullFault, PullReason,
 };
 use jaco_wiring::Delivery;
 use std::collections::BTreeMap;
@@ -36,6 +36,11 @@ impl World {
             // Simulated containers have no commands.
             Effect::EndCommands { op, .. } => {
                 return self.tell_runtime(incarnation.host, 0, finished(op, Ok(())));
+            }
+            // Each simulated service with a route listens on its port.
+            Effect::TryPorts { op, ports, .. } => {
+                let trial = PortTrial { accepted: ports, listeners: None };
+                return self.tell_runtime(incarnation.host, 0, Input::PortsTried { op, trial });
             }
             Effect::Observe { .. } => backups::remind_of_holds(self, incarnation.host),
             _ => {}

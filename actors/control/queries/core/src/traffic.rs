@@ -12,5 +12,6 @@ pub(crate) mod preference;
 pub(crate) mod reachability;
 pub(crate) mod route;
 pub(crate) mod route_changes;
+pub(crate) mod route_ports;
 pub(crate) mod slot_address;
 pub(crate) mod ticket_secret;

@@ -19,7 +19,7 @@ use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::{Clock, doubled};
 use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
-use jaco_reports::{Goal, unawaited_notices};
+use jaco_reports::{Goal, awaits_route_rollout, route_port_warnings, unawaited_notices};
 use jaco_state::State;
 use jaco_why::{PortCheck, PortReport};
 use std::sync::Arc;
@@ -144,7 +144,9 @@ impl Watcher {
                     return Check::End(self.failed(state, error, deployment, services));
                 }
                 let ports = self.settled_ports(state).await;
-                if !ports.is_releasing {
+                let is_unjudged =
+                    self.query.goal == WaitFor::Active && awaits_route_rollout(state, &self.name);
+                if !ports.is_releasing && !is_unjudged {
                     return Check::End(self.reached(state, deployment, services, &ports));
                 }
             } else if let Some(error) = self.goal().failure(state) {
@@ -301,14 +303,15 @@ impl Watcher {
         jaco_reports::rollback_warnings(state, &self.name, &|other| self.api.states.shows(other))
     }
 
-    /// Returns what a reached goal does not show: jobs that a rollback has not undone, and services
-    /// that may still fail.
+    /// Returns what a reached goal does not show: jobs that a rollback has not undone, services
+    /// that may still fail, and closed ports of routes.
     fn warnings(&self, state: &State) -> Vec<Warning> {
         if !matches!(self.query.goal, WaitFor::Active | WaitFor::Running | WaitFor::Healthy) {
             return Vec::new();
         }
         let mut warnings = self.rollback_warnings(state);
         warnings.extend(unawaited_notices(state, &self.name));
+        warnings.extend(route_port_warnings(state, &self.name));
         let service = self.service.as_ref().map(ServiceName::as_str);
         warnings.retain(|warning| service.is_none() || warning.service() == service);
         warnings

@@ -8,6 +8,11 @@ const MAKE_ROOM: &str = "lower reservations, change the constraint, or add a nod
 
 /// Returns the suggested fix for an error, as far as its details narrow it down.
 pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
+    if fault.route_ports().is_some()
+        && let Some(remedy) = fault.detail("hint")
+    {
+        return remedy.to_owned();
+    }
     let has_defect = Defect::ALL.iter().any(|defect| fault.has_rejection(defect.as_str()));
     let is_excluded = fault.has_rejection("constraint") || fault.has_rejection("not_in_hosts");
     match fault.code {

@@ -40,6 +40,7 @@ mod path;
 mod replica;
 mod rollout;
 mod route;
+mod route_port;
 mod standby;
 mod surroundings;
 

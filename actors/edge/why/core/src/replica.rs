@@ -13,7 +13,7 @@ use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
 use crate::fixes::{fix_for, fix_of};
 use crate::path::engine_link;
 use crate::subject::Slot;
-use crate::{backup, data_move, job, standby, surroundings};
+use crate::{backup, data_move, job, route_port, standby, surroundings};
 use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::prose::list;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
@@ -298,7 +298,10 @@ fn stages(
     verdict: &Verdict,
     pull: Option<&str>,
 ) {
-    let current = current_stage(cx, instance, verdict, pull);
+    let current = match route_port::closed_link(cx, instance, verdict) {
+        Some(link) => Some((Stage::Health, link)),
+        None => current_stage(cx, instance, verdict, pull),
+    };
     for stage in
         Stage::ALL.into_iter().filter(|stage| current.as_ref().is_none_or(|(at, _)| stage < at))
     {
@@ -387,7 +390,7 @@ fn passed(cx: Context<'_>, stage: Stage, instance: &Instance) -> Option<(Option<
         }
         Stage::Health => {
             let is_ready = status.state.is_ready();
-            is_ready.then(|| (status.last_health_at, "ready, accepts connections".to_owned()))
+            is_ready.then(|| (status.last_health_at, "ready".to_owned()))
         }
     }
 }

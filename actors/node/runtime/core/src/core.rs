@@ -151,6 +151,9 @@ impl RuntimeCore {
             Input::PortsListed { op, result } => {
                 self.complete(now, op, |task, cx| task.ports_listed(op, result, cx));
             }
+            Input::PortsTried { op, trial } => {
+                self.complete(now, op, |task, _| task.ports_tried(op, trial, now));
+            }
             Input::Counted { op, result } => {
                 self.complete(now, op, |task, cx| task.counted(op, result, cx));
             }

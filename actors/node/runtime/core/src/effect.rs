@@ -172,6 +172,14 @@ pub enum Effect {
         op: OpId,
         container: String,
     },
+    /// Connect to TCP ports of a container, as the proxy does, and close the connections.
+    TryPorts {
+        /// Answered by `PortsTried`.
+        op: OpId,
+        container: String,
+        address: String,
+        ports: BTreeSet<u16>,
+    },
     /// Remove a network that nothing uses.
     RemoveNetwork {
         /// Answered by `Finished`.
@@ -214,6 +222,7 @@ impl Effect {
             | Effect::Probe { op, .. }
             | Effect::CountConnections { op, .. }
             | Effect::ListPorts { op, .. }
+            | Effect::TryPorts { op, .. }
             | Effect::RemoveNetwork { op, .. }
             | Effect::RemoveVolume { op, .. } => Some(*op),
         }

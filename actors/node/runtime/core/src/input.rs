@@ -124,6 +124,11 @@ pub enum Input {
         /// The open ports.
         result: Result<BTreeSet<u16>, EngineFault>,
     },
+    /// Outcome of [`crate::Effect::TryPorts`].
+    PortsTried {
+        op: OpId,
+        trial: PortTrial,
+    },
     /// Outcome of [`crate::Effect::Probe`].
     Probed {
         op: OpId,
@@ -166,10 +171,19 @@ impl Queued for Input {
             | Input::Executed { .. }
             | Input::Counted { .. }
             | Input::PortsListed { .. }
+            | Input::PortsTried { .. }
             | Input::Probed { .. }
             | Input::Finished { .. } => Policy::Keep,
         }
     }
+}
+
+/// The result of connecting to ports of a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PortTrial {
+    pub accepted: BTreeSet<u16>,
+    /// The addresses on which it listens. `None` if all ports accepted, or if they are unreadable.
+    pub listeners: Option<BTreeSet<SocketAddr>>,
 }
 
 /// The near future of the daemon, on which the leases of data groups depend.

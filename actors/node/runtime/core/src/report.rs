@@ -310,6 +310,7 @@ fn report(task: &Task, local: Status, at: WallMs) -> InstanceReport {
         data_lease: local.data_lease,
         listening: local.listening,
         memory_killed_at: local.memory_killed_at,
+        route_ports: local.route_ports,
         has_anonymous_volumes: task.container().has_anonymous_volumes(),
     }
 }

@@ -173,6 +173,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::Probed { op, .. }
         | Input::Counted { op, .. }
         | Input::PortsListed { op, .. }
+        | Input::PortsTried { op, .. }
         | Input::ProcessesFound { op, .. }
         | Input::Proposed { op, .. }
         | Input::LeaseRenewed { op, .. }

@@ -7,6 +7,7 @@ pub(crate) mod removal;
 pub(crate) mod rollout;
 pub(crate) mod rollout_health;
 pub(crate) mod rollout_monitor;
+pub(crate) mod rollout_routes;
 pub(crate) mod rollout_steps;
 pub(crate) mod scale;
 pub(crate) mod siblings;

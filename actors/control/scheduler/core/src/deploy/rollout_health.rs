@@ -18,6 +18,7 @@ use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
 use jaco_model::error::PullReason;
 use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_queries::listens_elsewhere;
 use jaco_state::State;
 use std::time::Duration;
 
@@ -178,7 +179,17 @@ pub(crate) fn was_ready_for(status: &InstanceStatus, monitor: Millis) -> bool {
 /// Returns true if an instance with data is running, has not crashed and is not ready yet. It may
 /// be migrating its data to a format that the old version cannot read.
 pub(crate) fn may_be_migrating(spec: &ServiceSpec, instance: &Instance) -> bool {
-    spec.writes_data() && has_started(&instance.status) && instance.status.restarts == 0
+    let status = &instance.status;
+    spec.writes_data()
+        && has_started(status)
+        && status.restarts == 0
+        && !has_failed_only_routes(status)
+}
+
+/// Returns true if the program is past its start and its limit, but out of the proxy's reach.
+fn has_failed_only_routes(status: &InstanceStatus) -> bool {
+    status.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::StartTimeout)
+        && status.route_ports.as_deref().is_some_and(listens_elsewhere)
 }
 
 fn has_started(status: &InstanceStatus) -> bool {

@@ -8,6 +8,7 @@ use crate::deploy::rollout::policy;
 use crate::deploy::rollout_health::{
     Limits, ReplicaHealth, evaluate, evaluate_job, exits, other_services_starting,
 };
+use crate::deploy::rollout_routes;
 use crate::pass::revisit::Revisit;
 use crate::pass::service::Service;
 use crate::pass::slot_view::SlotView;
@@ -57,6 +58,7 @@ pub(crate) fn evaluate_slots(
             revisit.at(until);
         }
     }
+    rollout_routes::evaluate_slots(state, service, rollout);
 }
 
 /// Returns true if the rollout must evaluate the instance: the rollout created it, it was never

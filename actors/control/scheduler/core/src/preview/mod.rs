@@ -65,6 +65,7 @@ pub fn preview_commands(
     }
     // No simulated node performs a restore, so the plan shows what follows it.
     dry_run.state.data_operations.clear();
+    nodes::open_route_ports(&mut dry_run.state, name);
     let promotions = promotions::find(&dry_run.state, name, without_nodes);
     for group in promotions.iter().filter_map(Promotion::automatic_group) {
         dry_run.begin_promotion(group)?;

@@ -2,11 +2,13 @@
 
 use jaco_model::DeploymentName;
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
-use jaco_model::entity::{Desired, Instance, InstanceState};
+use jaco_model::entity::{Desired, Instance, InstanceState, RoutePorts};
 use jaco_model::lease::DataLease;
 use jaco_model::spec::RestartCondition;
+use jaco_queries::judged_ports;
 use jaco_state::State;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Returns a report of each node that is up, and has an instance of the deployment to change.
 pub(crate) fn reports(state: &State, name: &DeploymentName) -> Vec<Command> {
@@ -25,6 +27,18 @@ pub(crate) fn reports(state: &State, name: &DeploymentName) -> Vec<Command> {
         commands.push(Command::Report { node, instances, volumes });
     }
     commands
+}
+
+/// Lets the existing instances accept connections on the ports of the current routes.
+pub(crate) fn open_route_ports(state: &mut State, name: &DeploymentName) {
+    let Some(current) = state.current(name).cloned() else { return };
+    let instances = state.instances.values().filter(|instance| instance.deployment == *name);
+    for mut instance in Vec::from_iter(instances.cloned()) {
+        let open = judged_ports(&current.spec, &instance.service);
+        let found = RoutePorts { open, ..RoutePorts::default() };
+        Arc::make_mut(&mut instance).status.route_ports = Some(Box::new(found));
+        state.instances.insert(instance.id.clone(), instance);
+    }
 }
 
 fn next_state(state: &State, instance: &Instance) -> InstanceState {
@@ -80,5 +94,6 @@ fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
         listening: Vec::new(),
         has_anonymous_volumes: false,
         memory_killed_at: None,
+        route_ports: None,
     }
 }

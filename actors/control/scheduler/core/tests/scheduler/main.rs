@@ -8,6 +8,7 @@ mod golden;
 mod large_deployments;
 mod manifests;
 mod properties;
+mod route_ports;
 mod schedules;
 mod standbys;
 mod world;

@@ -35,7 +35,9 @@ fn with_cause(fault: Fault, cause: &Fault) -> Fault {
     let fault =
         fault.with("code", cause.code).with("reason", &cause.message).with_replica_of(cause);
     match cause.detail("hint") {
-        Some(remedy) if is_for_memory(&cause.details) => fault.with("hint", remedy),
+        Some(remedy) if is_for_memory(&cause.details) || cause.route_ports().is_some() => {
+            fault.with("hint", remedy)
+        }
         _ => fault,
     }
 }

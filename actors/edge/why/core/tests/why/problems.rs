@@ -5,7 +5,7 @@ use crate::world::World;
 use jaco_fixtures::{self as fixtures, START};
 use jaco_model::command::{Command, InstanceReport, Rollback};
 use jaco_model::entity::{
-    BackupSchedule, Drain, Instance, InstanceState, RevisionRecord, RevisionStatus,
+    BackupSchedule, Drain, Instance, InstanceState, RevisionRecord, RevisionStatus, RoutePorts,
 };
 use jaco_model::exit::{Exit, MemoryKill, MemoryLimit};
 use jaco_model::spec::{SecretText, TlsMode};
@@ -55,6 +55,7 @@ impl World {
             ["exit", replica, "memory"] => self.exit(replica, MEMORY_KILL),
             ["exit", replica, code] => self.exit(replica, Exit::with_code(code.parse().unwrap())),
             ["child", replica, "killed"] => self.kill_child(replica),
+            ["loopback", replica] => self.listen_on_loopback(replica),
             ["drain", node] => self.change(node, |node| node.drain = Some(Drain::Move)),
             ["delete", name] => {
                 self.send(Command::Delete { deployment: name.into(), volumes: false })
@@ -124,6 +125,18 @@ impl World {
             Instance::clone(self.state.instances_of(&replica.into()).next().unwrap());
         self.ingress.now = self.state.cluster_time();
         instance.status.memory_killed_at = Some(self.ingress.now);
+        self.state.instances.insert(instance.id.clone(), Arc::new(instance));
+    }
+
+    fn listen_on_loopback(&mut self, replica: &str) {
+        self.change_revision("shop", |record| {
+            Arc::make_mut(&mut record.spec).routes = fixtures::routes_to_ports("web", &[80]);
+        });
+        let mut instance =
+            Instance::clone(self.state.instances_of(&replica.into()).next().unwrap());
+        let listeners = Some(vec!["127.0.0.1:80".parse().unwrap()]);
+        let found = RoutePorts { closed: [80].into(), listeners, ..RoutePorts::default() };
+        instance.status.route_ports = Some(Box::new(found));
         self.state.instances.insert(instance.id.clone(), Arc::new(instance));
     }
 

@@ -139,21 +139,7 @@ impl Assignment {
 
     /// The ports to which the proxy sends requests, as a route's target or for its `forward_auth`.
     pub(crate) fn routed_ports(&self) -> BTreeSet<u16> {
-        let mut ports = BTreeSet::new();
-        for route in &self.record.spec.routes {
-            if let Some(target) = &route.target
-                && target.service == self.service.name
-            {
-                ports.insert(target.port);
-            }
-            if let Some(auth) = &route.options.forward_auth
-                && auth.deployment.is_none()
-                && auth.service == self.service.name
-            {
-                ports.insert(auth.port);
-            }
-        }
-        ports
+        jaco_queries::routed_ports(self.spec(), &self.service.name)
     }
 
     /// The TCP ports that the service or a route names.

@@ -9,7 +9,8 @@ use super::phase::{AfterStop, Phase, Provisioning, Running, Startup};
 use crate::context::Context;
 use crate::engine_outage::Search;
 use crate::{
-    Connections, ContainerFacts, EngineEvent, EngineFault, ExecOutcome, PullFault, Writer,
+    Connections, ContainerFacts, EngineEvent, EngineFault, ExecOutcome, PortTrial, PullFault,
+    Writer,
 };
 use jaco_kit_core::{Now, OpId};
 use jaco_model::exit::Exit;
@@ -132,6 +133,10 @@ impl Task {
         cx: &Context<'_>,
     ) {
         self.health.ports_listed(op, result.ok(), &self.assignment, cx);
+    }
+
+    pub(crate) fn ports_tried(&mut self, op: OpId, trial: PortTrial, now: Now) {
+        self.health.ports_tried(op, trial, &self.assignment, now.mono);
     }
 
     pub(crate) fn counted(

@@ -203,6 +203,7 @@ impl Task {
             data_lease: self.lease.claim(),
             listening: self.health.listening().to_vec(),
             memory_killed_at: self.container.memory_kills().reported_at(),
+            route_ports: self.health.route_ports().cloned().map(Box::new),
         }
     }
 

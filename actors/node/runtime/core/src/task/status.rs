@@ -1,6 +1,6 @@
 //! [`Status`]: the facts about an instance that its node keeps current in the replicated state.
 
-use jaco_model::entity::{Instance, InstanceState};
+use jaco_model::entity::{Instance, InstanceState, RoutePorts};
 use jaco_model::lease::{DataLease, LeaseClaim};
 use jaco_model::{Fault, WallMs};
 use std::collections::BTreeMap;
@@ -19,6 +19,7 @@ pub(crate) struct Status {
     pub(crate) data_lease: Option<LeaseClaim>,
     pub(crate) listening: Vec<u16>,
     pub(crate) memory_killed_at: Option<WallMs>,
+    pub(crate) route_ports: Option<Box<RoutePorts>>,
 }
 
 impl Status {
@@ -37,6 +38,7 @@ impl Status {
             data_lease: status.data_lease.map(DataLease::claim),
             listening: status.listening.clone(),
             memory_killed_at: status.memory_killed_at,
+            route_ports: status.route_ports.clone(),
         }
     }
 }

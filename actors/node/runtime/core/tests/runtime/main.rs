@@ -8,6 +8,7 @@ mod fixture;
 mod golden;
 mod random;
 mod retired_services;
+mod route_ports;
 mod script;
 mod standbys;
 mod trace;

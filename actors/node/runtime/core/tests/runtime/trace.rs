@@ -11,6 +11,7 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
         Effect::RenewLease { .. }
         | Effect::EndCommands { .. }
         | Effect::ListPorts { .. }
+        | Effect::TryPorts { .. }
         | Effect::FindProcesses { .. } => {
             return Vec::new();
         }

@@ -48,6 +48,8 @@ pub(crate) struct World {
     pub(crate) probes_pass: bool,
     /// The ports that containers listen on; `None` while they cannot be read.
     pub(crate) open_ports: Option<BTreeSet<u16>>,
+    /// The addresses on which each container listens. Only `0.0.0.0` accepts connections.
+    pub(crate) listeners: BTreeSet<std::net::SocketAddr>,
     pub(crate) lines: Vec<String>,
     pub(crate) proposals: u32,
     /// The watchdog's list, which outlasts the core.
@@ -97,6 +99,7 @@ impl World {
             pull_reason: PullReason::Network,
             probes_pass: true,
             open_ports: None,
+            listeners: BTreeSet::new(),
             lines: Vec::new(),
             proposals: 0,
             kill_list: BTreeMap::new(),

@@ -76,6 +76,9 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     if tx.state.feature_level() >= level::MEMORY_KILLS {
         instance.status.memory_killed_at = report.memory_killed_at;
     }
+    if tx.state.feature_level() >= level::ROUTE_PORTS {
+        instance.status.route_ports.clone_from(&report.route_ports);
+    }
     if tx.state.may_change_data_leases(node) {
         let stored = instance.status.data_lease;
         instance.status.data_lease = DataLease::after_report(stored, report.data_lease, tx.index);
@@ -109,6 +112,7 @@ fn next_status(
         data_lease: old.data_lease,
         listening: report.listening.clone(),
         memory_killed_at: old.memory_killed_at,
+        route_ports: None,
     };
     if old.state != report.state {
         status.record_transition(Transition {

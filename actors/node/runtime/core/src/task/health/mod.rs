@@ -4,21 +4,24 @@ mod checks;
 mod failing_check;
 mod port_readiness;
 mod probe;
+mod route_gate;
+mod route_watch;
 
 pub(super) use checks::HealthStatus;
 pub(super) use probe::Pace;
 
 use super::{Assignment, TrackedContainer};
 use crate::context::Context;
-use crate::{ContainerFacts, Health};
+use crate::{ContainerFacts, Health, PortTrial};
 use checks::Checks;
 use failing_check::Inspections;
 use jaco_kit_core::{Mono, Now, OpId};
-use jaco_model::entity::InstanceStatus;
+use jaco_model::entity::{InstanceStatus, RoutePorts};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{WallMs, level};
+use jaco_model::{Fault, WallMs, level};
 use port_readiness::PortWatch;
 use probe::Target;
+use route_watch::RouteWatch;
 use std::collections::BTreeSet;
 
 /// Maximum number of reported ports. The first few of a large range are enough.
@@ -29,6 +32,7 @@ const REPORTED_PORTS_MAX: usize = 16;
 pub(super) struct HealthMonitor {
     checks: Checks,
     ports: PortWatch,
+    routes: RouteWatch,
     inspections: Inspections,
     /// The open ports that are reported. They outlast the process.
     listening: Vec<u16>,
@@ -39,6 +43,7 @@ impl HealthMonitor {
     pub(super) fn new(reported: &InstanceStatus) -> HealthMonitor {
         HealthMonitor {
             listening: reported.listening.clone(),
+            routes: RouteWatch::start(Mono::default(), reported.route_ports.as_deref().cloned()),
             last_passed_at: reported.last_health_at,
             ..HealthMonitor::default()
         }
@@ -49,10 +54,12 @@ impl HealthMonitor {
     pub(super) fn restart(&mut self, service: &ServiceSpec, now: Mono, was_healthy: Option<bool>) {
         self.checks = Checks::start(service, now, was_healthy);
         self.ports = PortWatch::start(now);
+        let found = if was_healthy.is_some() { self.routes.found().cloned() } else { None };
+        self.routes = RouteWatch::start(now, found);
         self.inspections = Inspections::default();
     }
 
-    /// Starts the probes and the poll of the ports that are due.
+    /// Starts the probes and the polls of the ports that are due.
     pub(super) fn run_checks(
         &mut self,
         pace: Pace,
@@ -66,6 +73,12 @@ impl HealthMonitor {
         self.checks.run_probes(cx.now.mono, pace, target, cx.ops);
         if self.checks.needs_ports() {
             self.ports.poll(cx.now.mono, target, cx.ops);
+        }
+        if matches!(pace, Pace::Steady)
+            || self.routes.has_begun()
+            || self.has_started(assignment, cx)
+        {
+            self.routes.poll(assignment, target, cx);
         }
     }
 
@@ -138,6 +151,16 @@ impl HealthMonitor {
         }
     }
 
+    pub(super) fn ports_tried(
+        &mut self,
+        op: OpId,
+        trial: PortTrial,
+        assignment: &Assignment,
+        now: Mono,
+    ) {
+        self.routes.tried(op, trial, &self.checks, assignment, now);
+    }
+
     /// Handles the engine's event about its healthcheck.
     pub(super) fn docker_reported(&mut self, health: Health, now: Now) {
         self.checks.docker_reported(health);
@@ -152,6 +175,22 @@ impl HealthMonitor {
 
     /// Returns true if a process that is starting may take traffic.
     pub(super) fn is_ready(&self, assignment: &Assignment, cx: &Context<'_>) -> bool {
+        self.has_started(assignment, cx)
+            && !self.awaits_trial()
+            && self.route_fault(assignment, cx).is_none()
+    }
+
+    /// Returns true while the port of a route is tried for the first time.
+    pub(super) fn awaits_trial(&self) -> bool {
+        self.routes.is_undecided()
+    }
+
+    /// Returns the fault of a process that is kept from traffic by the ports of its routes.
+    pub(super) fn route_fault(&self, assignment: &Assignment, cx: &Context<'_>) -> Option<Fault> {
+        route_gate::refusal(assignment, self.routes.found()?, cx.state)
+    }
+
+    fn has_started(&self, assignment: &Assignment, cx: &Context<'_>) -> bool {
         match self.checks.verdict() {
             HealthStatus::Healthy => true,
             HealthStatus::Unchecked => self.ports.seems_ready(assignment, cx),
@@ -164,7 +203,10 @@ impl HealthMonitor {
         let poll = if self.checks.needs_ports() { self.ports.deadline() } else { None };
         let is_healthy = self.checks.verdict() == HealthStatus::Healthy;
         let inspection = if is_healthy { None } else { self.inspections.deadline() };
-        [self.checks.deadline(), poll, inspection].into_iter().flatten().min()
+        [self.checks.deadline(), poll, inspection, self.routes.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     pub(super) fn checks(&self) -> &Checks {
@@ -177,6 +219,10 @@ impl HealthMonitor {
 
     pub(super) fn listening(&self) -> &[u16] {
         &self.listening
+    }
+
+    pub(super) fn route_ports(&self) -> Option<&RoutePorts> {
+        self.routes.found()
     }
 
     pub(super) fn last_passed_at(&self) -> Option<WallMs> {

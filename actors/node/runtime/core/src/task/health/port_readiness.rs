@@ -7,7 +7,8 @@
 //!
 //! While the serving replicas have a port open that this one lacks, the wait is three quarters of
 //! the start limit: they can take the traffic meanwhile. It never fails for that, because a standby
-//! opens its port only when the active replica is gone.
+//! opens its port only when the active replica is gone. The ports of routes have a stricter
+//! rule, in `route_gate.rs`.
 
 use super::probe::Target;
 use crate::context::Context;
@@ -16,6 +17,7 @@ use crate::task::Assignment;
 use crate::{Effect, Settings};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::spec::NetworkMode;
+use jaco_queries::has_sidecar;
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -107,7 +109,9 @@ impl PortWatch {
         let counts = |port: &u16| declared.is_empty() || declared.contains(port);
         let is_behind = ports_of_siblings(assignment, cx.state).difference(open).any(counts);
         // A sidecar opens its ports only after this container is ready.
-        !is_behind || age >= limit * 3 / 4 || has_sidecar(assignment)
+        !is_behind
+            || age >= limit * 3 / 4
+            || has_sidecar(assignment.spec(), &assignment.service().name)
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
@@ -131,11 +135,6 @@ fn poll_interval(age: Duration, settings: &Settings) -> Duration {
         }
     }
     interval
-}
-
-fn has_sidecar(assignment: &Assignment) -> bool {
-    let as_sidecar = NetworkMode::Service(assignment.service().name.clone());
-    assignment.spec().services.values().any(|other| other.container.network_mode == as_sidecar)
 }
 
 /// The ports that all serving replicas have open.

@@ -10,6 +10,7 @@ use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::ErrorCode;
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
+use jaco_queries::listens_elsewhere;
 
 const LEFT_RUNNING: &str =
     "it is left running, because it may be migrating or recovering its data; see `jaco logs`";
@@ -98,15 +99,22 @@ impl Running {
     ) -> Option<Phase> {
         let Running::Verifying { since, is_overdue } = self else { return None };
         let limit = health.checks().start_limit(assignment.service());
-        if *is_overdue || cx.now.mono < since.plus(limit.std()) {
+        if *is_overdue || health.awaits_trial() || cx.now.mono < since.plus(limit.std()) {
             return None;
         }
-        let fault = health.checks().start_timeout(limit);
+        let fault = match health.route_fault(assignment, cx) {
+            Some(fault) => fault.with("limit", limit),
+            None => health.checks().start_timeout(limit),
+        };
         if !assignment.service().writes_data() {
             return Some(attempts.fail(fault, assignment, cx));
         }
         *is_overdue = true;
-        attempts.set_fault(fault.with("hint", LEFT_RUNNING));
+        if health.route_ports().is_some_and(listens_elsewhere) {
+            attempts.set_fault(fault);
+        } else {
+            attempts.set_fault(fault.with("hint", left_running(assignment, cx)));
+        }
         None
     }
 
@@ -151,6 +159,7 @@ impl Running {
         let limit = match self {
             Running::Ready { .. } if assignment.is_job() => return None,
             Running::Ready { .. } | Running::Verifying { is_overdue: true, .. } => None,
+            Running::Verifying { .. } if health.awaits_trial() => None,
             Running::Verifying { since, is_overdue: false } => {
                 Some(since.plus(health.checks().start_limit(service).std()))
             }
@@ -160,6 +169,13 @@ impl Running {
         };
         limit.into_iter().chain(health.deadline()).min()
     }
+}
+
+fn left_running(assignment: &Assignment, cx: &Context<'_>) -> String {
+    if assignment.routed_ports().is_empty() || assignment.has_serving_sibling(cx.state) {
+        return LEFT_RUNNING.to_owned();
+    }
+    format!("its visitors get 503 until it is ready or replaced; {LEFT_RUNNING}")
 }
 
 /// Sets the fault only once: the output may change with every check, and each change is reported.

@@ -6,8 +6,9 @@ use jaco_kit_core::OpId;
 use jaco_model::command::Command;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime_core::{
-    Connections, Effect, EngineFault, ExecOutcome, Input, Processes, PullFault,
+    Connections, Effect, EngineFault, ExecOutcome, Input, PortTrial, Processes, PullFault,
 };
+use std::net::SocketAddr;
 
 impl World {
     pub(super) fn execute(&mut self, effect: Effect, alive: bool) -> Option<Input> {
@@ -35,6 +36,13 @@ impl World {
             Effect::Probe { op, .. } => {
                 let result = if self.probes_pass { Ok(()) } else { Err("refused".to_owned()) };
                 Some(Input::Probed { op, result })
+            }
+            Effect::TryPorts { op, mut ports, .. } => {
+                ports.retain(|port| {
+                    self.listeners.contains(&SocketAddr::from(([0, 0, 0, 0], *port)))
+                });
+                let trial = PortTrial { accepted: ports, listeners: Some(self.listeners.clone()) };
+                Some(Input::PortsTried { op, trial })
             }
             _ if !self.engine_up => None,
             Effect::Observe { op } => {

@@ -1,0 +1,121 @@
+//! Rollouts whose instances accept no connections on the port of a route.
+
+use crate::world::{World, shop, specs};
+use jaco_fixtures as fixtures;
+use jaco_model::command::{Command, InstanceReport};
+use jaco_model::entity::{Desired, InstanceState, RolloutState, RoutePorts};
+use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_reports::awaits_route_rollout;
+use std::time::Duration;
+
+/// Returns true if a wait had to last until the first pass because of the routes.
+fn apply(world: &mut World, service: &str, ports: &[u16]) -> bool {
+    let mut spec = specs::deployment("shop");
+    specs::add(&mut spec, service);
+    spec.routes = fixtures::routes_to_ports("web", ports);
+    world.advance(Duration::from_secs(1));
+    world.apply(spec).unwrap();
+    let is_awaited = awaits_route_rollout(&world.state, &shop());
+    world.pass();
+    assert!(!awaits_route_rollout(&world.state, &shop()));
+    is_awaited
+}
+
+fn found(open: &[u16], closed: &[u16], listener: &str) -> RoutePorts {
+    RoutePorts {
+        open: open.iter().copied().collect(),
+        closed: closed.iter().copied().collect(),
+        listeners: Some(vec![listener.parse().unwrap()]),
+        is_overdue: true,
+        passes_checks: false,
+    }
+}
+
+/// Reports for the newest instance, which is ready unless it has a fault.
+fn report(world: &mut World, found: RoutePorts, fault: Option<Fault>) {
+    let instance = world
+        .state
+        .instances
+        .values()
+        .max_by_key(|instance| instance.id.generation)
+        .unwrap()
+        .clone();
+    let state = if fault.is_some() { InstanceState::Starting } else { InstanceState::Running };
+    let now = WallMs(world.clock().wall.0);
+    let report = InstanceReport {
+        fault,
+        container_id: Some(instance.id.to_string()),
+        started_at: Some(now),
+        route_ports: Some(Box::new(found)),
+        ..fixtures::instance_report(instance.id.clone(), state, now)
+    };
+    let node = instance.node.clone();
+    world.send(Command::Report { node, instances: vec![report], volumes: Vec::new() }).unwrap();
+    world.pass();
+}
+
+fn rollout(world: &World) -> RolloutState {
+    world.state.rollouts[&(shop(), "web".into())].state
+}
+
+#[test]
+fn a_first_deployment_fails_until_one_of_its_ports_opens() {
+    let mut world = World::new(1);
+    apply(&mut world, "web", &[80, 9]);
+    let closed = found(&[], &[80, 9], "127.0.0.1:80");
+    report(&mut world, RoutePorts { is_overdue: false, ..closed.clone() }, None);
+    world.converge();
+    assert_eq!(rollout(&world), RolloutState::InProgress);
+    report(&mut world, closed, None);
+    assert_eq!(rollout(&world), RolloutState::Paused);
+    let reason = world.state.rollouts.values().find_map(|rollout| rollout.reason.clone()).unwrap();
+    assert!(reason.message.ends_with("listens on 127.0.0.1:80"), "{reason}");
+    report(&mut world, found(&[80], &[9], "0.0.0.0:80"), None);
+    world.converge();
+    assert_eq!(rollout(&world), RolloutState::Completed);
+}
+
+#[test]
+fn a_change_of_routes_fails_only_if_visitors_were_served() {
+    for (ports, result, end) in [
+        (vec![81], found(&[80], &[81], "0.0.0.0:80"), RolloutState::Aborted),
+        (vec![81], found(&[80, 81], &[], "0.0.0.0:80"), RolloutState::Completed),
+        (vec![80, 81], found(&[80], &[81], "0.0.0.0:80"), RolloutState::Completed),
+    ] {
+        let mut world = World::new(1);
+        apply(&mut world, "web", &[80]);
+        report(&mut world, found(&[80], &[], "0.0.0.0:80"), None);
+        world.converge();
+        assert!(apply(&mut world, "web", &ports));
+        assert_eq!(rollout(&world), RolloutState::InProgress);
+        report(&mut world, result, None);
+        assert_eq!(rollout(&world), end, "{ports:?}");
+    }
+}
+
+#[test]
+fn an_update_with_data_is_rolled_back_only_if_its_start_is_over() {
+    for (listener, passes_checks, end) in [
+        ("127.0.0.1:80", false, RolloutState::Aborted),
+        ("0.0.0.0:3000", true, RolloutState::Aborted),
+        ("127.0.0.1:5432", false, RolloutState::Paused),
+    ] {
+        let mut world = World::new(1);
+        apply(&mut world, "web volume=data", &[80]);
+        world.converge();
+        apply(&mut world, "web volume=data image=2", &[80]);
+        for _ in 0..2 {
+            let old = world.state.instances.values().next().unwrap().clone();
+            let new = world.state.instances.values().next_back().unwrap().id.clone();
+            if old.desired == Desired::Stop {
+                world.report(&old.id, InstanceState::Stopped, None, 0);
+            } else {
+                world.report(&new, InstanceState::Pending, None, 0);
+            }
+            world.pass();
+        }
+        let result = RoutePorts { passes_checks, ..found(&[], &[80], listener) };
+        report(&mut world, result, Some(Fault::new(ErrorCode::StartTimeout, "not ready")));
+        assert_eq!(rollout(&world), end, "{listener}");
+    }
+}
