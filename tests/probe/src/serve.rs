@@ -39,7 +39,11 @@ pub(crate) struct Shared {
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     signals::handle(settings.on_signal).map_err(|error| format!("signals: {error}"))?;
     let counters = Arc::new(Counters::default());
-    let http = on_any(settings.http_port, TcpListener::bind)?;
+    let http = match settings.http_address.as_deref() {
+        Some(address) => TcpListener::bind((address, settings.http_port))
+            .map_err(|error| format!("{address}: {error}"))?,
+        None => on_any(settings.http_port, TcpListener::bind)?,
+    };
     let http_port = http.local_addr().map_err(|error| error.to_string())?.port();
     let tcp_port = start_tcp(settings, &counters)?;
     let udp_port = start_udp(settings, &counters)?;

@@ -16,6 +16,7 @@ pub(crate) enum OnSignal {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(crate) http_port: u16,
+    pub(crate) http_address: Option<String>,
     pub(crate) tcp_port: Option<u16>,
     pub(crate) udp_port: Option<u16>,
     pub(crate) ready_after: Duration,
@@ -38,6 +39,7 @@ impl Settings {
         };
         Ok(Self {
             http_port: port("PROBE_HTTP_PORT")?.unwrap_or(8080),
+            http_address: lookup("PROBE_HTTP_ADDRESS"),
             tcp_port: port("PROBE_TCP_PORT")?,
             udp_port: port("PROBE_UDP_PORT")?,
             ready_after: Duration::from_millis(number("PROBE_READY_AFTER_MS")?.unwrap_or(0)),
