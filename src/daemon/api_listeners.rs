@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
-const BACKLOG: i32 = 1_024;
-
 /// Removes repeated addresses, and those that a wildcard address covers, which could not be bound.
 pub(crate) fn distinct(addresses: &BTreeSet<SocketAddr>) -> Vec<SocketAddr> {
     let covers = |wide: &SocketAddr, at: &SocketAddr| {
@@ -23,11 +21,7 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }
-    socket.set_reuse_address(true)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
+    jaco_peers::transport::listen_with(socket, address)
 }
 
 #[cfg(test)]

@@ -235,7 +235,11 @@ fn start_metrics_server(
     if !keys.enabled || keys.listen.is_empty() {
         return Ok(None);
     }
-    let server = jaco_api::serve_metrics(cluster, TcpListener::bind(&keys.listen)?)?;
+    let listener = match keys.listen.parse() {
+        Ok(address) => jaco_peers::transport::listen(address)?,
+        Err(_) => TcpListener::bind(&keys.listen)?,
+    };
+    let server = jaco_api::serve_metrics(cluster, listener)?;
     let handle = api_socket::spawn_server("metrics-server", server);
     tracing::info!(address = keys.listen, "metrics are served");
     Ok(Some(handle))

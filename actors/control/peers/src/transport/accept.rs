@@ -17,7 +17,7 @@ use crate::transport::counters::count;
 use crate::transport::dial::Connection;
 use crate::transport::frames::ConnectionError;
 use crate::transport::limiter::{Limiter, Permit};
-use crate::transport::shared::Shared;
+use crate::transport::shared::{Shared, lock};
 use crate::transport::socket::{LimitedSocket, USER_TIMEOUT, set_options};
 use crate::transport::{hello, raft_receive, rpc_server, snapshot_receive, stream_server};
 
@@ -64,6 +64,7 @@ async fn handle_connection(
     address: SocketAddr,
     permit: Permit<IpAddr>,
 ) {
+    let local = socket.local_addr().ok();
     let connection = match authenticate(&shared, &acceptor, socket).await {
         Ok(connection) => connection,
         Err(reason) => {
@@ -77,6 +78,7 @@ async fn handle_connection(
         count(&shared.counters.refused_handshakes);
         return;
     };
+    lock(&shared.reached).extend(local);
     let id = connection.id.clone();
     let ended = tokio::select! {
         ended = negotiate_and_serve(&shared, connection, raft_id, permit) => ended,

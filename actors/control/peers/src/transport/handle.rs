@@ -1,7 +1,7 @@
 //! [`Peers`], the public handle of the transport.
 
 use jaco_kit::{Branch, task};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use jaco_model::NodeId;
 use jaco_raft_core::encode_message;
 use jaco_raft_core::eraftpb::{Message, MessageType};
-use jaco_wire::peer::Method;
+use jaco_wire::peer::{Method, Purpose};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
@@ -19,9 +19,10 @@ use crate::tls::{Identity, RosterEntry, peer_server_config};
 use crate::transport::call_error::{CallError, CallResult, PAYLOAD_MAX};
 use crate::transport::config::{Config, Handler};
 use crate::transport::counters::{Counters, count};
+use crate::transport::peer::Peer;
 use crate::transport::shared::{Shared, lock};
 use crate::transport::stream::ByteStream;
-use crate::transport::{accept, rpc_client, snapshot_send, stream_client};
+use crate::transport::{accept, dial, rpc_client, snapshot_send, socket, stream_client};
 
 /// Carries encoded calls and streams to peers. The results may be polled on any runtime.
 pub trait Transport: Send + Sync + 'static {
@@ -64,8 +65,7 @@ impl Peers {
         handler: Arc<dyn Handler>,
     ) -> Result<Peers, Error> {
         let listen = config.listen;
-        let opened = TcpListener::bind(listen)
-            .and_then(|listener| listener.set_nonblocking(true).map(|()| listener));
+        let opened = socket::listen(listen);
         let listener = opened.map_err(|source| Error::Listen { address: listen, source })?;
         let new_runtime =
             || runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Thread);
@@ -96,6 +96,36 @@ impl Peers {
     /// Returns the bound address of the peer port.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Accepts peers at a further address, until the result is dropped.
+    pub fn listen_also(&self, address: SocketAddr) -> Result<task::AbortOnDrop, Error> {
+        let _inside = self.shared.runtime.enter();
+        let opened = socket::listen(address).and_then(tokio::net::TcpListener::from_std);
+        let listener = opened.map_err(|source| Error::Listen { address, source })?;
+        let server = peer_server_config(&self.shared.identity, &self.shared.roster)?;
+        lock(&self.shared.reached).remove(&address);
+        let accept = accept::run(self.shared.clone(), listener, server);
+        let running = self.shared.runtime.spawn(task::isolated("further-listener", accept));
+        Ok(task::AbortOnDrop::of(&running))
+    }
+
+    /// Returns true if a member has connected to the listener at `address`.
+    pub fn was_reached_at(&self, address: SocketAddr) -> bool {
+        lock(&self.shared.reached).contains(&address)
+    }
+
+    /// Returns the `host:port` at which this node dials a peer.
+    pub fn address_of(&self, node: &NodeId) -> Option<String> {
+        Some(self.shared.peer(node)?.address.clone())
+    }
+
+    /// Returns true if a new connection to `address` leads to the member `node`.
+    pub async fn reaches(&self, node: &NodeId, address: &str) -> bool {
+        let Some(listed) = self.shared.roster.members().get(node).cloned() else { return false };
+        let entry = RosterEntry { address: address.to_owned(), ..listed };
+        let (peer, _requests) = Peer::new(&entry, &self.shared.config.limits);
+        dial::dial(&self.shared, &peer, Purpose::Calls).await.is_ok()
     }
 
     /// Replaces the roster. Closes connections to removed members and reconnects to changed

@@ -35,4 +35,5 @@ pub use call_error::{CallError, CallResult};
 pub use config::{Config, Handler, Limits};
 pub use counters::Counters;
 pub use handle::{Peers, Transport};
+pub use socket::{listen, listen_with};
 pub use stream::ByteStream;

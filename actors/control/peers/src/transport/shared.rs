@@ -1,6 +1,7 @@
 //! State shared by all connections of the transport.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub(super) struct Shared {
     pub(super) stream_runtime: Handle,
     /// All members except this node.
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
+    /// The local addresses at which a member has connected.
+    pub(super) reached: Mutex<BTreeSet<SocketAddr>>,
     /// Notified on every roster change.
     changes: watch::Sender<()>,
     /// Incoming connections.
@@ -72,6 +75,7 @@ impl Shared {
             runtime,
             stream_runtime,
             peers: Mutex::default(),
+            reached: Mutex::default(),
             changes: watch::Sender::new(()),
             incoming: Limiter::new(usize::MAX),
             streams: Limiter::new(usize::MAX),

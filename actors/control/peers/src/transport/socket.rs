@@ -1,11 +1,13 @@
 //! TCP socket options, and a read limit for unauthenticated connections.
 
 use std::io;
+use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use rustix::net::sockopt;
+use socket2::{Domain, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -22,6 +24,27 @@ const STREAM_UNSENT_BYTES: u32 = 128 << 10;
 /// Keepalive probes start after this idle time and repeat every second.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_PROBES: u32 = 3;
+
+const BACKLOG: i32 = 1_024;
+
+/// Opens a non-blocking listener, also on an address that the host lacks. It accepts connections
+/// whenever the host has that address.
+pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    listen_with(Socket::new(Domain::for_address(address), Type::STREAM, None)?, address)
+}
+
+/// Like [`listen`], for a socket that has further options.
+pub fn listen_with(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
+    match address {
+        SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
+        SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
+    }
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
 
 /// Sets `TCP_NODELAY`, keepalive and `TCP_USER_TIMEOUT`.
 pub(super) fn set_options(socket: &TcpStream, unacknowledged: Duration) -> io::Result<()> {

@@ -270,3 +270,21 @@ async fn a_full_queue_drops_the_newest_and_says_so() {
     let reported = nodes[0].handler.unreachable.lock().unwrap().get(&2).copied();
     assert!(reported.is_some_and(|times| times <= 2), "{reported:?}: once in 100 ms");
 }
+
+#[tokio::test]
+async fn the_port_opens_on_an_address_that_the_host_lacks() {
+    let missing = ([192, 0, 2, 1], 7001).into();
+    let node = Node::start_with(1, Ca::new().issue(1), |config| config.listen = missing);
+    assert_eq!(node.peers.local_addr(), missing);
+}
+
+#[tokio::test]
+async fn a_further_address_leads_only_to_its_own_member() {
+    let (_ca, nodes) = cluster(3);
+    let further = ([127, 0, 0, 2], nodes[1].peers.local_addr().port()).into();
+    let _listener = nodes[1].peers.listen_also(further).unwrap();
+    assert!(!nodes[0].peers.reaches(&node_id(3), &further.to_string()).await);
+    assert!(!nodes[1].peers.was_reached_at(further));
+    assert!(nodes[0].peers.reaches(&node_id(2), &further.to_string()).await);
+    assert!(nodes[1].peers.was_reached_at(further));
+}
