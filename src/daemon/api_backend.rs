@@ -321,7 +321,8 @@ impl Backend for DaemonBackend {
         let ages = nodes.into_iter().filter_map(last_contact).collect();
         let HealthStatus { defects: own_defects, stall, .. } =
             self.channels.health.borrow().clone();
-        PeerReachability { suspects, ages, paths, own_defects, stall }
+        let missing_address = *self.channels.missing_address.borrow();
+        PeerReachability { suspects, ages, paths, own_defects, stall, missing_address }
             .with_silent_leader(&self.channels.membership.borrow())
     }
 

@@ -42,6 +42,7 @@ pub(crate) fn table(
         jaco_membership::renew(hub, from, call.into()).await
     });
     table.on_hub(jaco_membership::list_members);
+    table.on_hub(jaco_membership::connect_back);
     table.on_hub(async |hub, _, DescribeLog {}| hub.describe_log().await);
 
     let mut handlers = table.handlers;

@@ -294,6 +294,7 @@ impl Daemon {
                 _ = checks.tick() => {
                     self.on_settings_change();
                     self.reconcile_dashboard();
+                    self.check_addresses();
                     if self.was_restored() {
                         tracing::info!("a backup was restored; exiting to start from it");
                         return End::Exit(EXIT_RESTART);
@@ -345,7 +346,17 @@ impl Daemon {
         }
     }
 
-    /// Returns the host's new address if it has lost the one that the member listens on.
+    /// Passes the host's addresses to the member, and publishes the one that it lacks.
+    fn check_addresses(&self) {
+        let missing = self.member().and_then(|member| member.hub.driver().check_addresses());
+        match (self.channels.missing_address.send_replace(missing), missing) {
+            (None, Some(address)) => tracing::warn!(%address, "this node's address is missing"),
+            (Some(address), None) => tracing::info!(%address, "this node's address has returned"),
+            _ => {}
+        }
+    }
+
+    /// Returns the address to which the configuration leads, if the member lacks a usable one.
     fn has_moved(&self, moved: &mut AddressWatcher) -> Option<String> {
         let options = &self.options;
         if !options.opens_ports || !options.signals {

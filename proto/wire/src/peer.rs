@@ -160,6 +160,8 @@ numbers! {
         FindStranger = 38,
         /// Read the leader's last polls of the followed branches.
         FollowPolls = 43,
+        /// Have the peer connect to the caller at another address.
+        ConnectBack = 48,
     }
 }
 

@@ -21,6 +21,7 @@ use jaco_views::TagChecks;
 use jaco_volumes::Volumes;
 use jaco_wiring::HealthStatus;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -57,6 +58,8 @@ pub(crate) struct StatusChannels {
     pub(crate) usage: SharedUsage,
     /// The peer transport, once it has started.
     pub(crate) peers: watch::Sender<Option<Peers>>,
+    /// The listen address of this node, while its host lacks it.
+    pub(crate) missing_address: watch::Sender<Option<IpAddr>>,
     /// The alert channels of the last configuration that was loaded.
     pub(crate) notify: watch::Sender<Channels>,
     /// The values of the cluster's secret settings.
@@ -107,6 +110,7 @@ impl Default for StatusChannels {
             tag_checks: watch::Sender::default(),
             usage: SharedUsage::default(),
             peers: watch::Sender::new(None),
+            missing_address: watch::Sender::new(None),
             notify: watch::Sender::default(),
             secret_settings: watch::Sender::default(),
             sessions: Sessions::default(),

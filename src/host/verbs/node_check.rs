@@ -76,7 +76,9 @@ fn network(client: &Client, config: &Config, peers: &[String], report: &HostRepo
     let mut checks = reached(peers, &results);
     // A join prefers the address that routes to the cluster, and a member keeps it.
     let source = if is_member { None } else { results.into_iter().flatten().next() };
-    let preferred = source.or_else(|| NodeDir::of(&config.data_dir).preferred_address());
+    let node_dir = NodeDir::of(&config.data_dir);
+    let kept = node_dir.kept_address().map(|kept| kept.ip);
+    let preferred = source.or(kept).or_else(|| node_dir.preferred_address());
     let Config { listen_addr, cluster_addr, advertise_addr, .. } = config;
     let own = host_addresses();
     match resolve_addresses(listen_addr, cluster_addr, advertise_addr, preferred) {

@@ -98,14 +98,11 @@ fn new_address(c: &Cluster, node: usize) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(c.node(node).host().address()) + 100)
 }
 
-/// Changes a host's address and waits for its daemon to exit with the restart code.
-fn move_host(c: &mut Cluster, node: usize, from: Ipv4Addr, to: Ipv4Addr) -> Result<()> {
+fn move_host(c: &Cluster, node: usize, from: Ipv4Addr, to: Ipv4Addr) -> Result<()> {
     for (verb, address) in [("del", from), ("add", to)] {
         let args = ["address", verb, &format!("{address}/24"), "dev", "eth0"];
         Run::of(c.node(node).host().command("ip").args(args))?.exits(0)?;
     }
-    let code = until("the end of the daemon", TIMEOUT, || c.node_mut(node).daemon().exit_code())?;
-    ensure!(code == 75, "it ended with {code}");
     Ok(())
 }
 
@@ -123,7 +120,13 @@ fn all_hosts_get_other_addresses(c: &mut Cluster) -> Result<()> {
     for node in ALL {
         let mut mount = c.node(node).host().command("mount");
         Run::of(mount.arg("--bind").arg(&hosts).arg("/etc/hosts"))?.exits(0)?;
-        c.node_mut(node).daemon().start_again()?;
+    }
+    for node in ALL {
+        let address = format!("{}:7001", new_address(c, node));
+        c.supervise("the new address to be known", |c| {
+            let view = c.node(node).view().unwrap_or_default();
+            Ok((row_of(&view, c.node(node).name())["address"] == address).then_some(()))
+        })?;
     }
     c.healthy(&ALL)?;
     ensure!(running(c, "db")? == before, "the database was touched");
@@ -137,6 +140,9 @@ fn a_host_gets_another_address(c: &mut Cluster, node: usize) -> Result<()> {
     let new = new_address(c, node);
     for (from, to) in [(old, new), (new, old)] {
         move_host(c, node, from, to)?;
+        let code =
+            until("the end of the daemon", TIMEOUT, || c.node_mut(node).daemon().exit_code())?;
+        ensure!(code == 75, "it ended with {code}");
         c.node_mut(node).daemon().start_again()?;
         until("the new address to be known", TIMEOUT, || {
             let row = row_of(&c.node((node + 1) % 3).view()?, &name).clone();

@@ -44,8 +44,18 @@ impl Addresses {
 
     /// Returns true if both listen addresses are still assigned to this host.
     pub(crate) fn are_assigned(&self) -> bool {
+        self.missing().is_none()
+    }
+
+    /// Returns a listen address that this host lacks.
+    pub(crate) fn missing(&self) -> Option<IpAddr> {
         let here: Vec<IpAddr> = interfaces().into_iter().map(|(_, ip)| ip).collect();
-        [self.api, self.peer].iter().all(|at| here.contains(&at.ip()))
+        // Every host has loopback, so an empty list is a failed reading.
+        if here.is_empty() {
+            return None;
+        }
+        let own = [self.peer.ip(), self.api.ip()];
+        own.into_iter().find(|ip| !ip.is_loopback() && !here.contains(ip))
     }
 
     /// Returns the WireGuard endpoints and host addresses that `public_peer` does not state
@@ -150,6 +160,19 @@ pub async fn connect(address: &str) -> Result<IpAddr, String> {
 /// Returns the addresses of this host that other hosts might reach.
 pub fn host_addresses() -> Vec<IpAddr> {
     external(&lasting_interfaces()).map(|(_, ip)| ip).collect()
+}
+
+/// Returns the addresses that a node may select after their interfaces, the best first.
+pub(crate) fn private_addresses() -> Vec<(String, IpAddr)> {
+    let all = lasting_interfaces();
+    let ranked = external(&all).filter_map(|(name, ip)| Some((rank(ip)?, name.clone(), ip)));
+    BTreeSet::from_iter(ranked).into_iter().map(|(_, name, ip)| (name, ip)).collect()
+}
+
+/// Returns the port of a configured address that leaves the choice of its host to the daemon.
+pub(crate) fn automatic_port(configured: &str) -> Option<u16> {
+    let at: SocketAddr = configured.parse().ok()?;
+    at.ip().is_unspecified().then_some(at.port())
 }
 
 fn host_ipv4_addresses() -> impl Iterator<Item = Ipv4Addr> {

@@ -1,8 +1,8 @@
-//! Detects that the host has lost the address that the daemon listens on and has a new one.
+//! Detects that the configuration leads to other addresses than at the start: the host has got its
+//! first private address, or a configured name has a new one in place of one that is gone.
 //!
-//! The daemon then exits and its service manager restarts it, which selects the addresses again and
-//! does not interrupt containers or requests. An additional interface, such as a VPN, does not
-//! trigger a restart while the current address exists.
+//! The daemon then exits and its service manager restarts it, which does not interrupt containers
+//! or requests. The core decides about the change of an automatic address.
 
 use crate::{Addresses, Host};
 

@@ -3,7 +3,9 @@
 //! The state machine decides membership. These handlers do the non-deterministic work, such as
 //! generating ids, and propose ordinary commands.
 
-use crate::calls::{Admit, AdmitReply, ListMembers, Rejoin, RejoinReply, StandingRequest};
+use crate::calls::{
+    Admit, AdmitReply, ConnectBack, ListMembers, Rejoin, RejoinReply, StandingRequest,
+};
 use crate::cluster::{Cluster, no_leader, propose_as_leader};
 use crate::error::{internal, random_error};
 use crate::init::{new_node_id, new_raft_id};
@@ -103,6 +105,7 @@ pub async fn list_members(
     ListMembers { address, api_address }: ListMembers,
 ) -> Result<MemberList, Fault> {
     let list = member_list(&cluster, &node);
+    task::spawn_local(task::operation(cluster.driver().follow(node.clone(), address.clone())));
     if cluster.view().is_move(&node, &address, &api_address)
         && let Some(listed) = list.record_of(&node).cloned()
     {
@@ -129,6 +132,16 @@ async fn record_move(
     if let Err(fault) = propose_as_leader(&cluster, command).await {
         tracing::warn!(%fault, "the new address of a member was not written");
     }
+}
+
+/// Returns true if `node` answers at the address that it has asked for.
+pub async fn connect_back(
+    cluster: impl Cluster,
+    node: NodeId,
+    ConnectBack { address }: ConnectBack,
+) -> Result<bool, Fault> {
+    let Some(peers) = cluster.driver().peers() else { return Ok(false) };
+    Ok(peers.reaches(&node, &address).await)
 }
 
 fn member_list(cluster: &impl Cluster, asking: &NodeId) -> MemberList {

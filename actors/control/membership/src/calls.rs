@@ -130,6 +130,19 @@ impl Call for ListMembers {
     type Reply = MemberList;
 }
 
+/// Asks a peer to connect to the caller. The reply is true if the caller has answered there.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ConnectBack {
+    /// `host:port` of the peer transport.
+    pub(crate) address: String,
+}
+
+impl Call for ConnectBack {
+    const METHOD: Method = Method::ConnectBack;
+    const TIMEOUT: Duration = Duration::from_secs(5);
+    type Reply = bool;
+}
+
 /// Requests the description of a member's log, for a rescue.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct DescribeLog {}

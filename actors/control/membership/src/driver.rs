@@ -1,18 +1,24 @@
 //! [`Driver`]: performs the effects of the membership core.
 
+use crate::address::private_addresses;
 use crate::calls::{ListMembers, Renew, RenewWithNames, StandingRequest};
+use crate::candidates::{Listeners, request_connections};
 use crate::error::{internal, random_error};
 use crate::peer_port::{describe, roster_entry};
 use crate::{Addresses, Host, PeerPort};
 use jaco_endpoints::STANDING_PATH;
 use jaco_kit::{Entropy, Mailbox, task};
 use jaco_membership_core::messages::{PeerRecord, Standing};
-use jaco_membership_core::{Certificate, Effect, Fence, Input, Lookup, Notice};
+use jaco_membership_core::{
+    AddressCheck, Certificate, Effect, Fence, Input, KeptAddress, Lookup, Notice,
+};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::pki::{NodeKey, is_issued_by, spki_digest};
 use jaco_peers::rpc::{Raw, Rpc};
+use jaco_peers::transport::Peers;
 use jaco_peers::{NodeFiles, Pins, join_call};
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
+use std::net::IpAddr;
 use std::rc::Rc;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
@@ -24,7 +30,7 @@ pub enum Exit {
     Removed,
     /// A rescued cluster has removed the node. Its containers go, and its log stays.
     LeftBehind,
-    /// The next start finds a fence or a prepared transition.
+    /// The next start finds a fence, another address or a prepared transition.
     Restart,
 }
 
@@ -38,6 +44,7 @@ pub struct Driver {
     mailbox: Mailbox<Input>,
     exit: watch::Sender<Option<Exit>>,
     port: Rc<OnceCell<PeerPort>>,
+    listeners: Rc<RefCell<Listeners>>,
     join_token_key: Rc<OnceCell<Zeroizing<[u8; 32]>>>,
 }
 
@@ -63,6 +70,7 @@ impl Driver {
             mailbox,
             exit,
             port: Rc::default(),
+            listeners: Rc::default(),
             join_token_key: Rc::default(),
         }
     }
@@ -73,7 +81,35 @@ impl Driver {
         self.mailbox.send(Input::CertificateChanged(port.certificate.clone()));
         self.mailbox.send(Input::AddressSet(port.addresses.public_peer.clone()));
         self.mailbox.send(Input::LineageSet(port.lineage));
+        self.host.keep(&port.addresses);
         self.port.get_or_init(|| port);
+    }
+
+    /// Reports the host's addresses to the core. Returns a listen address that the host lacks.
+    pub fn check_addresses(&self) -> Option<IpAddr> {
+        let used = self.addresses()?;
+        if let Some(kept) = self.host.node_dir().kept_address() {
+            let check = AddressCheck { kept, present: private_addresses() };
+            // The check is repeated, so dropping on a full mailbox is safe.
+            self.mailbox.try_send(Input::AddressesChecked(check));
+        }
+        used.missing()
+    }
+
+    pub(crate) fn peers(&self) -> Option<Peers> {
+        self.port.get().map(|port| port.peers.clone())
+    }
+
+    /// Tells the core if a peer answers at the address that it has stated, and not at the dialled one.
+    pub(crate) async fn follow(self, node: NodeId, stated: String) {
+        let Some(peers) = self.peers() else { return };
+        let Some(dialled) = peers.address_of(&node) else { return };
+        if dialled != stated
+            && peers.reaches(&node, &stated).await
+            && !peers.reaches(&node, &dialled).await
+        {
+            self.mailbox.send(Input::PeerMoved(node, stated));
+        }
     }
 
     /// Returns the addresses in use, or `None` while the ports are closed.
@@ -110,12 +146,14 @@ impl Driver {
             (Effect::SetRoster(roster), Some(port)) => {
                 port.peers.set_roster(roster.into_iter().map(roster_entry).collect());
             }
-            (Effect::QueryMembers(node), Some(port)) => {
-                let Addresses { public_peer, public_api, .. } = port.addresses.clone();
-                let request = ListMembers { address: public_peer, api_address: public_api };
-                let list = self.rpc.call(&node, request);
-                self.start_operation(async move { Input::MembersReported(node, list.await.ok()) });
+            (Effect::QueryMembers(node), Some(port)) => self.query_members(node, port),
+            (Effect::ListenAlso(candidates), Some(port)) => {
+                self.listeners.borrow_mut().set(&self.host, &port.peers, &candidates);
             }
+            (Effect::RequestConnections { candidates, peers }, _) => {
+                self.start_operation(request_connections(self.clone(), candidates, peers));
+            }
+            (Effect::Adopt(kept), _) => self.adopt(&kept),
             (Effect::LookUp(lookups), _) => self.start_operation(look_up(lookups)),
             (Effect::QueryStanding { node, address, key }, Some(port)) => {
                 let standing = query_standing(port.me.clone(), address, port.identity.roots(), key);
@@ -162,6 +200,23 @@ impl Driver {
                 });
             }
             (Effect::Log(notice), _) => log(notice),
+        }
+    }
+
+    fn query_members(&self, node: NodeId, port: &PeerPort) {
+        let Addresses { public_peer, public_api, .. } = port.addresses.clone();
+        let request = ListMembers { address: public_peer, api_address: public_api };
+        let list = self.rpc.call(&node, request);
+        self.start_operation(async move { Input::MembersReported(node, list.await.ok()) });
+    }
+
+    fn adopt(&self, kept: &KeptAddress) {
+        let node_dir = self.host.node_dir();
+        node_dir.keep_address(Some(kept));
+        // After a failed write, a restart would change nothing.
+        if node_dir.kept_address().as_ref() == Some(kept) {
+            tracing::warn!(address = %kept.ip, "the host's address changed; exiting to restart");
+            self.exit.send_replace(Some(Exit::Restart));
         }
     }
 

@@ -34,7 +34,7 @@ async fn query(record: &PeerRecord, roots: &str) -> Option<LineageReport> {
 }
 
 /// Returns this node's stored record and the cluster CA's certificate, if the node has peers and
-/// its address has changed.
+/// its address has changed or is missing.
 fn previous_record(host: &Host) -> Option<(PeerRecord, String)> {
     let node_dir = host.node_dir();
     if !host.opens_ports || !node_dir.has_peers() || node_dir.fenced().is_some() {
@@ -44,8 +44,9 @@ fn previous_record(host: &Host) -> Option<(PeerRecord, String)> {
     let me = files.identity().ok()?.id().node_id;
     let listed = node_dir.peers().into_iter().find(|record| record.node == me)?;
     let own = host.resolve().ok()?;
-    // A copied `advertise_addr` hides the change from the record.
-    let listens_elsewhere = node_dir.preferred_address().is_some_and(|ip| ip != own.peer.ip());
+    // A kept address and a copied `advertise_addr` hide the change from the record.
+    let listens_elsewhere =
+        !own.are_assigned() || node_dir.preferred_address().is_some_and(|ip| ip != own.peer.ip());
     if listed.address == own.public_peer && !listens_elsewhere {
         return None;
     }

@@ -5,11 +5,12 @@ use crate::address::{self, Addresses};
 use jaco_config::Config;
 use jaco_endpoints::view::JoinView;
 use jaco_kit::Clock;
+use jaco_membership_core::KeptAddress;
 use jaco_membership_core::names::host_of;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeName, WallMs};
 use jaco_raft::Marker;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The machine and the daemon, whether or not they are a member.
 #[derive(Clone, Debug)]
@@ -38,10 +39,48 @@ impl Host {
         found.ok().or(serves_only_api.then_some(Addresses::UNADVERTISED))
     }
 
+    /// Returns the addresses that this node keeps, or else selects them.
     pub(crate) fn resolve(&self) -> Result<Addresses, address::Error> {
+        match self.node_dir().kept_address() {
+            Some(kept) => self.resolve_at(kept.ip),
+            None => self.select(),
+        }
+    }
+
+    /// Returns the addresses with `ip` as the automatic one, whether or not the host has it.
+    pub(crate) fn resolve_at(&self, ip: IpAddr) -> Result<Addresses, address::Error> {
+        let fill = |configured: &str| match address::automatic_port(configured) {
+            Some(port) => SocketAddr::new(ip, port).to_string(),
+            None => configured.to_owned(),
+        };
+        let Config { listen_addr, cluster_addr, advertise_addr, .. } = &self.config;
+        address::resolve(&fill(listen_addr), &fill(cluster_addr), advertise_addr, None)
+    }
+
+    /// Selects among the addresses that the host has.
+    pub(crate) fn select(&self) -> Result<Addresses, address::Error> {
         let preferred = self.node_dir().preferred_address();
         let Config { listen_addr, cluster_addr, advertise_addr, .. } = &self.config;
         address::resolve(listen_addr, cluster_addr, advertise_addr, preferred)
+    }
+
+    /// Stores the automatic one among the addresses in use, for the next start.
+    pub(crate) fn keep(&self, used: &Addresses) {
+        let node_dir = self.node_dir();
+        let ip = if address::automatic_port(&self.config.cluster_addr).is_some() {
+            used.peer.ip()
+        } else if address::automatic_port(&self.config.listen_addr).is_some() {
+            used.api.ip()
+        } else {
+            return node_dir.keep_address(None);
+        };
+        let found = address::private_addresses().into_iter().find(|(_, present)| *present == ip);
+        let Some((interface, _)) = found else { return };
+        let former = match node_dir.kept_address() {
+            Some(kept) => kept.former,
+            None => node_dir.preferred_address().filter(|first| *first != ip),
+        };
+        node_dir.keep_address(Some(&KeptAddress { ip, interface, former }));
     }
 
     /// Returns the hostname and the addresses of the API, for this node's certificate.
@@ -59,13 +98,9 @@ impl Host {
         self.config.api.listen.iter().flat_map(|at| address::expand_wildcard(*at)).collect()
     }
 
-    /// Returns the addresses for a join or rejoin.
+    /// Returns the addresses for a rejoin or a rescue.
     pub(crate) fn require_addresses(&self) -> Result<Addresses, Fault> {
-        self.addresses().filter(Addresses::are_advertised).ok_or_else(|| {
-            Fault::new(ErrorCode::Unsupported, "this host has no private address to listen on")
-                .with("feature", "join")
-                .with("hint", "set listen_addr and cluster_addr in jacod.yaml")
-        })
+        self.addresses().filter(Addresses::are_advertised).ok_or_else(no_address)
     }
 
     /// Reads this host's wall clock, which may differ from cluster time.
@@ -79,6 +114,12 @@ impl Host {
         let cluster_id = ClusterId::from_bytes(marker.cluster_id).to_string();
         JoinView { hostname: host.clone(), host, cluster_id, restarts_in: None, discarded: vec![] }
     }
+}
+
+pub(crate) fn no_address() -> Fault {
+    Fault::new(ErrorCode::Unsupported, "this host has no private address to listen on")
+        .with("feature", "join")
+        .with("hint", "set listen_addr and cluster_addr in jacod.yaml")
 }
 
 /// Returns the configured name, or the lower-case hostname up to the first dot.

@@ -2,6 +2,7 @@
 
 use crate::calls::AdmitReply;
 use crate::error::{internal, storage_failed};
+use crate::host::no_address;
 use crate::transition::{Kind, Transition};
 use crate::{Host, Storage, address, join_key, lineage, node_name};
 use jaco_endpoints::ADMIT_PATH;
@@ -31,6 +32,7 @@ pub async fn join(host: &Host, request: JoinRequest) -> Result<(Storage, JoinVie
     // The marker is written last. Until then, a crash allows the join to be repeated.
     files.write(&host.config.data_dir).map_err(internal)?;
     host.node_dir().store_peers(&peers);
+    host.node_dir().keep_address(None);
     let storage = Store::bootstrap_empty(Arc::new(HostDisk), &host.config.data_dir, &marker)
         .map_err(storage_failed)?;
     join_key::remove(&host.node_dir());
@@ -112,7 +114,7 @@ async fn obtain_identity(
     if let Ok(Some(ip)) = tokio::task::spawn_blocking(move || address::source_ip_for(&peer)).await {
         node_dir.prefer_address(ip);
     }
-    let addresses = host.require_addresses()?;
+    let addresses = host.select().map_err(|error| no_address().with("cause", error))?;
     let admission = AdmitRequest {
         secret: token.secret_text(),
         csr: hex::encode(&key.csr_der),

@@ -6,6 +6,7 @@
 //! duplicate                      another host with a copy of this node's files
 //! admit, signing                 the requests of other nodes, and join tokens
 //! peer_port, driver              the transport, and the effects of the core
+//! candidates, address_change     other addresses, while this node lacks its own
 //! node_dir, join_key, address    this node's files and addresses
 //! ```
 //!
@@ -17,6 +18,7 @@ mod address;
 mod address_change;
 mod admit;
 pub mod calls;
+mod candidates;
 mod cluster;
 mod driver;
 mod duplicate;
@@ -38,7 +40,7 @@ pub use address::{
     Addresses, Error as AddressError, connect, host_addresses, resolve as resolve_addresses,
 };
 pub use address_change::AddressWatcher;
-pub use admit::{admit, list_members, readmit, report_lineage, standing};
+pub use admit::{admit, connect_back, list_members, readmit, report_lineage, standing};
 pub use cluster::{Cluster, system_envelope};
 pub use driver::{Driver, Exit};
 pub use duplicate::fence_if_duplicate;

@@ -3,8 +3,8 @@
 use crate::transition::FILE as NEXT;
 use jaco_config::Settings;
 use jaco_kit::write_atomic;
-use jaco_membership_core::Fence;
 use jaco_membership_core::messages::PeerRecord;
+use jaco_membership_core::{Fence, KeptAddress};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::net::IpAddr;
@@ -16,6 +16,9 @@ const PEERS: &str = "peers.json";
 
 /// Holds the host address with which this node became a member.
 const ADDRESS: &str = "address";
+
+/// Holds the automatic address that this node listens on, whether or not the host has it.
+const KEPT: &str = "listen.json";
 
 /// Caches the cluster's settings, which the node needs before it has replayed its log.
 const SETTINGS: &str = "settings.json";
@@ -98,6 +101,17 @@ impl NodeDir {
         self.write(ADDRESS, ip.to_string().as_bytes());
     }
 
+    pub fn kept_address(&self) -> Option<KeptAddress> {
+        self.read_json(KEPT)
+    }
+
+    /// Stores the address if it has changed. After `None`, the node selects its address anew.
+    pub(crate) fn keep_address(&self, kept: Option<&KeptAddress>) {
+        if kept != self.kept_address().as_ref() {
+            self.write_json(KEPT, &kept);
+        }
+    }
+
     pub(crate) fn fence(&self, why: &Fence) {
         let text = match why {
             Fence::Diverged(index) => index.clone(),
@@ -135,7 +149,8 @@ impl NodeDir {
         // The marker goes first, so that the node is not a member even after a crash here. It is
         // renamed because `uninstall --purge` needs the cluster id to find leftover volumes.
         allow_missing(fs::rename(node.join("id"), node.join(LEFT)))?;
-        for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED, ADDRESS, SETTINGS, NEXT] {
+        for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED, ADDRESS, KEPT, SETTINGS, NEXT]
+        {
             allow_missing(fs::remove_file(node.join(name)))?;
         }
         for entry in fs::read_dir(data_dir)?.flatten() {

@@ -178,6 +178,24 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_start_uses_the_kept_address_that_the_host_lacks_unless_another_is_pinned() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut host = standalone_host(dir.path()).unwrap();
+        std::fs::create_dir(dir.path().join("node")).unwrap();
+        let kept = r#"{"ip":"192.0.2.1","interface":"eth0","former":null}"#;
+        std::fs::write(dir.path().join("node/listen.json"), kept).unwrap();
+        host.keep(&host.addresses().unwrap());
+        assert_eq!(host.addresses().unwrap().public_peer, "192.0.2.1:7001");
+
+        host.config.listen_addr = "127.0.0.1:7000".to_owned();
+        host.config.cluster_addr = "127.0.0.1:7001".to_owned();
+        let pinned = host.addresses().unwrap();
+        assert_eq!(pinned.public_peer, "127.0.0.1:7001");
+        host.keep(&pinned);
+        assert_eq!(host.node_dir().kept_address(), None);
+    }
+
     #[tokio::test]
     async fn a_single_node_recovers_from_its_snapshot() {
         let dir = tempfile::tempdir().unwrap();

@@ -42,6 +42,10 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
         .map_err(internal)?
         .ok_or_else(|| failed("this node's certificate is missing"))?;
     let node_dir = host.node_dir();
+    if matches!(node_dir.fenced(), Some(Fence::Duplicate(_))) {
+        // The kept address may be that of the other host.
+        node_dir.keep_address(None);
+    }
     let reader = host.clone();
     let log = tokio::task::spawn_blocking(move || rescue::replay_stored(&reader).ok());
     let log = log.await.map_err(internal)?.map(|(_, log)| log);

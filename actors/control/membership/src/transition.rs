@@ -87,6 +87,8 @@ pub(crate) fn complete(host: &Host) -> Result<(), Error> {
         };
         Store::replace(Arc::new(HostDisk), data_dir, &marker, file)?;
     }
+    // The peers that could confirm another address may be gone.
+    node_dir.keep_address(None);
     node_dir.lift_fence()?;
     allow_missing(fs::remove_file(path))?;
     // A transition that came back after a power loss would replace a later log.

@@ -109,6 +109,9 @@ pub struct ClusterView {
     /// The reason why this node cannot open the content store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_error: Option<jaco_model::Fault>,
+    /// `node_unreachable`, while this node's host lacks the address that the node listens on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address_error: Option<jaco_model::Fault>,
     /// `rekey_unfinished`, while a key from before a rekey is in use or valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rekey_warning: Option<Warning>,

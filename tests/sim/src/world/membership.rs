@@ -42,6 +42,11 @@ pub(crate) fn membership_effect(world: &mut World, incarnation: Incarnation, eff
         }
         // Simulated hosts keep their addresses.
         Effect::LookUp(_) => (world.delay(), Input::LookedUp(Vec::new())),
+        Effect::ListenAlso(_) => return,
+        Effect::RequestConnections { .. } => (QUERY_TIMEOUT, Input::ReachedAt(Vec::new())),
+        Effect::Adopt(kept) => {
+            return world.violate(format!("{host} adopts {}, which no peer has reached", kept.ip));
+        }
         Effect::QueryStanding { node, address, .. } => {
             query_standing(world, incarnation, &node, &address);
             (QUERY_TIMEOUT, Input::StandingReported(node, None))

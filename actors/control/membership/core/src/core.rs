@@ -1,11 +1,13 @@
 //! [`MembershipCore`]: dispatches inputs to the roster, discovery, renewal and the lineage watch.
 
+use crate::announcement::Announcement;
 use crate::discovery::Discovery;
 use crate::duplicate::DuplicateCheck;
 use crate::lineage::Watch;
+use crate::own_address::OwnAddress;
 use crate::renewal::Renewal;
 use crate::roster::Roster;
-use crate::{Effect, Input, View};
+use crate::{AddressCheck, Effect, Input, View};
 use jaco_kit_core::{Core, Mono, Now, Restart};
 
 /// Keeps this node in contact with its cluster. It starts with the first [`Input::Observed`].
@@ -18,6 +20,8 @@ pub struct MembershipCore {
     renewal: Renewal,
     lineage: Watch,
     duplicate: DuplicateCheck,
+    address: OwnAddress,
+    announcement: Announcement,
 }
 
 impl MembershipCore {
@@ -30,6 +34,8 @@ impl MembershipCore {
             renewal: Renewal::new(raft_id),
             lineage: Watch::default(),
             duplicate: DuplicateCheck::new(raft_id),
+            address: OwnAddress::default(),
+            announcement: Announcement::default(),
         }
     }
 
@@ -46,10 +52,24 @@ impl MembershipCore {
             Input::LineageSet(own) => self.lineage.start(own),
             Input::LineageReported(node, report) => self.lineage.reported(now.mono, node, report),
             Input::EpochSeen(epoch) => self.lineage.epoch_seen(epoch),
-            Input::AddressSet(address) => self.duplicate.set_address(address),
+            Input::AddressSet(address) => {
+                self.announcement.set_address(address.clone());
+                self.duplicate.set_address(address);
+            }
+            Input::AddressesChecked(check) => self.check_address(now.mono, &check, effects),
+            Input::ReachedAt(reached) => self.address.reached_at(&reached),
+            Input::PeerMoved(node, address) => {
+                let Some(view) = &self.view else { return false };
+                self.roster.redirect(node, address, &view.state);
+                return true;
+            }
             Input::DuplicateReported(running) => effects.extend(self.duplicate.reported(running)),
             Input::MembersReported(node, list) => {
-                if let (Some(list), Some(view)) = (&list, &self.view) {
+                // A copy on another host keeps the listed address at first, but is not there.
+                if let (Some(list), Some(view)) = (&list, &self.view)
+                    && !self.address.is_missing()
+                {
+                    self.announcement.review(&node, list, &view.me);
                     effects.extend(self.duplicate.review(list, view));
                 }
                 self.discovery.members_reported(node, list);
@@ -73,6 +93,18 @@ impl MembershipCore {
             Input::RenewalFailed => self.renewal.failed(now),
         }
         false
+    }
+
+    fn check_address(&mut self, now: Mono, check: &AddressCheck, effects: &mut Vec<Effect>) {
+        let Some(view) = &self.view else { return };
+        let members = self.roster.peers(&view.state).into_iter().map(|peer| peer.record.node);
+        let peers = Vec::from_iter(members.filter(|node| *node != view.me));
+        self.address.checked(now, check, &peers, effects);
+        if self.address.is_missing() {
+            self.announcement.start_over();
+        } else if view.is_current() {
+            self.announcement.send(peers, effects);
+        }
     }
 
     fn observe(&mut self, view: View, effects: &mut Vec<Effect>) -> bool {

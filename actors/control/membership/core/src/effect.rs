@@ -1,8 +1,9 @@
 //! Effects of the membership core.
 
 use crate::messages::PeerRecord;
-use crate::{Fence, Peer};
+use crate::{Fence, KeptAddress, Peer};
 use jaco_model::{NodeId, NodeName};
+use std::net::IpAddr;
 
 /// An action for the driver. The driver gives each query, lookup and renewal one result.
 #[derive(Debug)]
@@ -13,6 +14,15 @@ pub enum Effect {
     StorePeers(Vec<PeerRecord>),
     /// Request a peer's member list on its peer port.
     QueryMembers(NodeId),
+    /// Open the peer port on exactly these further addresses.
+    ListenAlso(Vec<IpAddr>),
+    /// Ask the peers to connect to this node at each candidate.
+    RequestConnections {
+        candidates: Vec<IpAddr>,
+        peers: Vec<NodeId>,
+    },
+    /// Store this address, and exit to start on it.
+    Adopt(KeptAddress),
     /// Resolve hostnames with the system resolver.
     LookUp(Vec<Lookup>),
     /// Request this node's standing on a peer's join API, which has this `host:port`.

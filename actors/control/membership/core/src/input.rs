@@ -1,10 +1,11 @@
 //! Inputs of the membership core.
 
 use crate::messages::{LineageReport, MemberList, PeerRecord, Standing};
-use crate::{Certificate, Lookup, View};
+use crate::{AddressCheck, Certificate, Lookup, View};
 use jaco_kit_core::{Policy, Queued};
 use jaco_model::NodeId;
 use jaco_model::entity::Lineage;
+use std::net::IpAddr;
 
 /// An event, or the result of an effect. A missing result is a failure or a timeout.
 #[derive(Clone, Debug, strum::AsRefStr)]
@@ -18,6 +19,12 @@ pub enum Input {
     CertificateChanged(Certificate),
     /// The transport advertises this `host:port`.
     AddressSet(String),
+    /// The host's addresses were read. A node with an automatic address does so every few seconds.
+    AddressesChecked(AddressCheck),
+    /// The result of [`crate::Effect::RequestConnections`]: the candidates that a peer has reached.
+    ReachedAt(Vec<IpAddr>),
+    /// A peer answers at the `host:port` that it has stated, and not at the one in the roster.
+    PeerMoved(NodeId, String),
     /// The result of [`crate::Effect::QueryDuplicate`]: its record, if another daemon has answered.
     DuplicateReported(Option<PeerRecord>),
     /// The transport belongs to this lineage. Peers are asked for theirs from now on.
@@ -46,7 +53,10 @@ impl Queued for Input {
             Input::AddressSet(_) => Policy::Newest("address"),
             // The peer dials again.
             Input::EpochSeen(_) => Policy::Drop,
+            Input::AddressesChecked(_) => Policy::Drop,
             Input::MembersReported(..)
+            | Input::ReachedAt(_)
+            | Input::PeerMoved(..)
             | Input::LineageReported(..)
             | Input::DuplicateReported(_)
             | Input::LookedUp(_)

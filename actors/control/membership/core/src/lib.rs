@@ -2,7 +2,7 @@
 //!
 //! [`MembershipCore`] chooses the peers that the transport accepts, searches for the members while
 //! there is no leader, finds out that this node was removed or duplicated or its cluster was
-//! rescued, and times the renewal of its certificate. The requests of other nodes need no memory: [`View`], [`admission`] and [`names`] decide them.
+//! rescued, keeps or changes its address, and times the renewal of its certificate. The requests of other nodes need no memory: [`View`], [`admission`] and [`names`] decide them.
 //! [`rescue`] decides whether a survivor may become the only voter.
 //! [`Life`] is the daemon's state between start and exit.
 //!
@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admission;
+mod announcement;
 mod ca_change;
 mod core;
 mod discovery;
@@ -21,6 +22,7 @@ mod life;
 pub mod lineage;
 pub mod messages;
 pub mod names;
+mod own_address;
 mod renewal;
 pub mod rescue;
 mod roster;
@@ -30,6 +32,7 @@ pub use crate::core::MembershipCore;
 pub use effect::{Effect, Lookup, Notice};
 pub use input::Input;
 pub use life::{Fence, Life};
+pub use own_address::{AddressCheck, KeptAddress};
 pub use renewal::Certificate;
 pub use roster::Peer;
 pub use view::View;

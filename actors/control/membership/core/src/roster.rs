@@ -49,6 +49,10 @@ impl Roster {
         let logged: Vec<Peer> = peers.collect();
         let has_changed = logged != self.logged;
         self.logged = logged;
+        // A replacement that the log has recorded must not apply again if the member moves back.
+        self.lookups.retain(|node, (_, new)| {
+            view.state.nodes.get(node).is_none_or(|member| member.facts.address != *new)
+        });
         // During log replay the file may be newer than the log.
         if has_changed && view.has_caught_up {
             effects.push(Effect::StorePeers(records));
@@ -84,6 +88,17 @@ impl Roster {
     pub(crate) fn set_lookups(&mut self, found: Vec<(Lookup, String)>) {
         self.lookups =
             found.into_iter().map(|(lookup, new)| (lookup.node, (lookup.known, new))).collect();
+    }
+
+    /// Uses an address at which a member has answered, like the result of a lookup.
+    pub(crate) fn redirect(&mut self, node: NodeId, address: String, state: &State) {
+        self.lookups.remove(&node);
+        let listed = self.peers(state).into_iter().find(|peer| peer.record.node == node);
+        if let Some(listed) = listed
+            && listed.record.address != address
+        {
+            self.lookups.insert(node, (listed.record.address, address));
+        }
     }
 
     pub(crate) fn retain_lookups(&mut self, has_replied: impl Fn(&NodeId) -> bool) -> bool {

@@ -3,7 +3,6 @@
 use crate::access::caller::Caller;
 use crate::cluster::nodes;
 use crate::server::backend::Membership;
-use crate::server::cluster_handle::catching_up;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, rfc3339};
@@ -24,7 +23,7 @@ impl Handle for GetCluster {
         }
         let leader = match membership {
             Membership::Uninitialized => return Ok(ClusterView::default()),
-            Membership::CatchingUp => return Err(catching_up()),
+            Membership::CatchingUp => return Err(api.catching_up()),
             Membership::Failed(fault) => return Err(fault.into()),
             Membership::Member { leader, .. } => leader,
         };
@@ -78,6 +77,7 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         leader: leader.map(|node| jaco_state::host_of(&state, node)),
         raft_index: state.applied_index,
         key_error,
+        address_error: api.address_error(),
         rekey_warning: jaco_api_core::rekey::unfinished(&state),
         nodes: nodes::rows(&state, contacts),
         cluster_id: state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string()),

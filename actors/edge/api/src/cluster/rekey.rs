@@ -2,7 +2,6 @@
 
 use crate::access::tokens::Root;
 use crate::server::backend::Membership;
-use crate::server::cluster_handle::catching_up;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
@@ -49,7 +48,7 @@ async fn decide<T>(
     let state = api.state()?;
     Root::of(&state)?;
     let Membership::Member { node, .. } = api.membership.borrow().clone() else {
-        return Err(catching_up());
+        return Err(api.catching_up());
     };
     let suspects = api.backend.peer_reachability().suspects;
     let now = api.backend.cluster_time();

@@ -1,7 +1,6 @@
 //! `POST /v1/notify/test`: tries the alert channels of this node, and compares those of the others.
 
 use crate::server::backend::{ChannelDigests, Membership};
-use crate::server::cluster_handle::catching_up;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, not_found};
@@ -24,7 +23,7 @@ impl Handle for TestChannels {
         let hint = if has_secret_settings { CLUSTER_HINT } else { FILE_HINT };
         let only = self.body.channel.as_deref();
         let Membership::Member { node: me, .. } = api.membership.borrow().clone() else {
-            return Err(catching_up());
+            return Err(api.catching_up());
         };
         let node = jaco_state::host_of(&state, &me);
         let mut own = api.backend.channel_digests(&me).await?;

@@ -14,13 +14,16 @@ use std::sync::Arc;
 pub(crate) fn list(api: &Api, state: Arc<State>, stale: Option<&Fault>) -> Vec<Problem> {
     let state = api.with_own_defects(state);
     let mut problems = jaco_why::problems(&state, api.backend.cluster_time());
-    if stale.is_some_and(|fault| fault.code == ErrorCode::QuorumLost) {
+    if let Some(fault) = stale
+        && fault.code == ErrorCode::QuorumLost
+    {
         let host = match &*api.membership.borrow() {
             Membership::Member { node, .. } => jaco_state::host_of(&state, node),
             _ => String::new(),
         };
         let suspects = api.backend.peer_reachability().suspects;
-        problems.insert(0, jaco_why::no_leader(&state, &host, &suspects));
+        let hint = fault.detail("hint").map(str::to_owned);
+        problems.insert(0, Problem { hint, ..jaco_why::no_leader(&state, &host, &suspects) });
     }
     problems
 }

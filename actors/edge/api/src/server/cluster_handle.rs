@@ -94,10 +94,38 @@ impl Cluster {
             return None;
         }
         let state = self.states.unfiltered();
-        if reaches_majority(&state, &suspects) {
-            return Some(Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader"));
-        }
-        Some(quorum_lost(&state, &suspects))
+        let fault = if reaches_majority(&state, &suspects) {
+            Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader")
+        } else {
+            quorum_lost(&state, &suspects)
+        };
+        Some(self.with_address_hint(fault))
+    }
+
+    /// Returns the error of a node whose host lacks its address.
+    pub(crate) fn address_error(&self) -> Option<Fault> {
+        let address = self.backend.peer_reachability().missing_address?;
+        let message = format!("this node's address {address} is missing on its host");
+        let hint = format!(
+            "bring back the link or VPN that has {address}, and the node returns by itself; if \
+             all hosts have new addresses, enter these under their hostnames in DNS or \
+             /etc/hosts; to choose another address, set listen_addr and cluster_addr in jacod.yaml"
+        );
+        Some(Fault::new(ErrorCode::NodeUnreachable, message).with("hint", hint))
+    }
+
+    /// Replaces the advice for the lack of a leader if a missing address explains it.
+    fn with_address_hint(&self, fault: Fault) -> Fault {
+        let Some(cause) = self.address_error() else { return fault };
+        fault.with("hint", cause.detail("hint").unwrap_or_default())
+    }
+
+    /// Returns the error while the log is replayed. Reads would otherwise miss writes that were
+    /// acknowledged before the restart.
+    pub(crate) fn catching_up(&self) -> ApiError {
+        let message = "the daemon has just started and is replaying its log";
+        let fault = Fault::new(ErrorCode::NoLeader, message).with_retry_after_seconds(1);
+        self.with_address_hint(fault).into()
     }
 
     /// Returns `state` as it may be shown to users, and the reason if it may be out of date.
@@ -135,7 +163,7 @@ impl Cluster {
             Membership::Member { .. } => Ok(()),
             Membership::Failed(fault) => Err(fault.clone().into()),
             Membership::Uninitialized => Err(uninitialized()),
-            Membership::CatchingUp => Err(catching_up()),
+            Membership::CatchingUp => Err(self.catching_up()),
         }
     }
 
@@ -168,14 +196,6 @@ impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cluster").field("config", &self.config).finish_non_exhaustive()
     }
-}
-
-/// The error while the log is replayed. Reads would otherwise miss writes that were acknowledged
-/// before the restart.
-pub(crate) fn catching_up() -> ApiError {
-    Fault::new(ErrorCode::NoLeader, "the daemon has just started and is replaying its log")
-        .with_retry_after_seconds(1)
-        .into()
 }
 
 fn uninitialized() -> ApiError {

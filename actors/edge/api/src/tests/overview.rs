@@ -8,7 +8,8 @@ use jaco_endpoints::view::{
     OverviewView, ProblemKind,
 };
 use jaco_endpoints::{
-    Apply, BackUpVolumes, ChangesQuery, GetChanges, GetOverview, GetStatus, OverviewQuery,
+    Apply, BackUpVolumes, ChangesQuery, GetChanges, GetCluster, GetOverview, GetStatus,
+    OverviewQuery,
 };
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
@@ -103,6 +104,26 @@ async fn a_lost_majority_is_the_only_problem_and_names_the_missing_nodes() {
     let status = server.call(GetStatus { query: Default::default() }).await.unwrap();
     assert_eq!(status.problems, Some(vec![(&view.problems[0]).into()]));
     assert_eq!(view.nodes[1].conditions, [NodeCondition::Suspect, NodeCondition::Cordoned]);
+}
+
+#[actix_web::test]
+async fn a_missing_address_is_named_in_place_of_a_rescue() {
+    let server = Server::with_shop().await;
+    server.daemon.change(|state| {
+        for id in Vec::from_iter(state.nodes.keys().cloned()) {
+            Arc::make_mut(&mut state.nodes[&id]).voter = true;
+        }
+    });
+    server.daemon.set_membership(Membership::Member { node: "a".into(), leader: None });
+    server.daemon.suspects.lock().unwrap().insert("b".into());
+    *server.daemon.missing_address.lock().unwrap() = Some([10, 0, 0, 7].into());
+    let cluster = server.call(GetCluster {}).await.unwrap();
+    let overview = server.call(ONCE).await.unwrap();
+    for hint in [cluster.warnings[0].detail("hint"), overview.problems[0].hint.as_deref()] {
+        let hint = hint.unwrap();
+        assert!(hint.contains("10.0.0.7") && !hint.contains("recover"), "{hint}");
+    }
+    assert!(cluster.address_error.unwrap().message.contains("10.0.0.7"));
 }
 
 #[actix_web::test]

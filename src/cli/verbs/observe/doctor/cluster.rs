@@ -11,6 +11,7 @@ use jaco_endpoints::view::{
 pub(super) fn checks(view: &ClusterView, answers: &Answers) -> Vec<Check> {
     let mut problems = Problems(answers.known_problems());
     let mut checks = vec![problems.show_in(leader(view), &ProblemCode::NoLeader, None)];
+    checks.extend(own_address(view));
     checks.extend(view.key_error.iter().map(|fault| {
         Check::fail("keys", &fault.message, fault.detail("hint").unwrap_or_default())
     }));
@@ -47,6 +48,17 @@ fn leader(view: &ClusterView) -> Check {
         (None, Some(leader)) => Check::ok("leader", leader.clone()),
         (None, None) => Check::fail("leader", "there is no leader", retry),
     }
+}
+
+/// Names a missing address. A node without peers works without it.
+fn own_address(view: &ClusterView) -> Option<Check> {
+    let fault = view.address_error.as_ref()?;
+    let hint = fault.detail("hint").unwrap_or_default();
+    Some(if view.nodes.len() > 1 {
+        Check::fail("address", &fault.message, hint)
+    } else {
+        Check::warn("address", &fault.message, hint)
+    })
 }
 
 /// Pool usage, in percent, at which the check warns.

@@ -132,7 +132,7 @@ fn inputs(words: &[&str]) -> Vec<Input> {
     }]
 }
 
-fn describe(effect: &Effect) -> String {
+pub(crate) fn describe(effect: &Effect) -> String {
     let key =
         |listed: &Option<String>| listed.as_ref().map(|key| format!("={key}")).unwrap_or_default();
     let record = |record: &PeerRecord| {
@@ -158,6 +158,9 @@ fn describe(effect: &Effect) -> String {
         }
         Effect::QueryLineage(peer) => format!("query the lineage at {}", peer.api_address),
         Effect::QueryDuplicate(listed) => format!("look for a duplicate at {}", listed.address),
+        Effect::ListenAlso(candidates) => format!("listen on {candidates:?}"),
+        Effect::RequestConnections { candidates, .. } => format!("ask for {candidates:?}"),
+        Effect::Adopt(kept) => format!("adopt {}", kept.ip),
         Effect::Fence(fence) => format!("fence {fence:?}"),
         Effect::AllowCampaign => "allow a campaign".to_owned(),
         Effect::Yield { epoch, .. } => format!("yield to epoch {epoch}"),

@@ -1,5 +1,6 @@
 //! Tests of the membership core and of the decisions beside it.
 
+mod addresses;
 mod ca_change;
 mod golden;
 mod properties;

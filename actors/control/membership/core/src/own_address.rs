@@ -1,0 +1,131 @@
+//! Decides when a node gives up its address for another one of its host (ADR 0088).
+//!
+//! A missing address usually returns, so the node keeps it. Meanwhile it also listens on the
+//! host's other addresses, the candidates, and asks its peers to connect to them.
+//!
+//! | trial | event | next |
+//! |---|---|---|
+//! | any | a check finds other candidates | `Idle` |
+//! | `Idle` | a check finds candidates | `Asking`; without peers, `Reached` |
+//! | `Asking` | the result arrives | `Reached` if it has a candidate, else `Idle` |
+//! | `Reached` | a check finds the same candidates | `Idle`, and the node adopts the address |
+
+use crate::Effect;
+use jaco_kit_core::Mono;
+use jaco_model::NodeId;
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// Time without the address after which those of other interfaces or families are candidates too.
+const OTHER_INTERFACE_AFTER: Duration = Duration::from_secs(30);
+
+/// That time for a node without peers, which loses nothing by waiting.
+const OTHER_INTERFACE_ALONE_AFTER: Duration = Duration::from_secs(300);
+
+/// The automatically selected address of a member, which it stores for its next start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptAddress {
+    pub ip: IpAddr,
+    pub interface: String,
+    /// The address whose loss has led to this one. The node returns to it.
+    pub former: Option<IpAddr>,
+}
+
+/// One reading of the host's addresses.
+#[derive(Clone, Debug)]
+pub struct AddressCheck {
+    pub kept: KeptAddress,
+    /// The private addresses after the names of their interfaces, the best first.
+    pub present: Vec<(String, IpAddr)>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct OwnAddress {
+    missing_since: Option<Mono>,
+    candidates: Vec<IpAddr>,
+    trial: Trial,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Trial {
+    #[default]
+    Idle,
+    Asking,
+    Reached(IpAddr),
+}
+
+impl OwnAddress {
+    pub(crate) fn is_missing(&self) -> bool {
+        self.missing_since.is_some()
+    }
+
+    pub(crate) fn checked(
+        &mut self,
+        now: Mono,
+        check: &AddressCheck,
+        peers: &[NodeId],
+        effects: &mut Vec<Effect>,
+    ) {
+        let is_present = check.present.iter().any(|(_, ip)| *ip == check.kept.ip);
+        self.missing_since = if is_present { None } else { self.missing_since.or(Some(now)) };
+        let candidates = self.candidates_in(now, check, peers);
+        if candidates != self.candidates {
+            effects.push(Effect::ListenAlso(candidates.clone()));
+            self.candidates.clone_from(&candidates);
+            self.trial = Trial::Idle;
+        }
+        let Some(best) = candidates.first().copied() else { return };
+        self.trial = match self.trial {
+            Trial::Idle if peers.is_empty() => Trial::Reached(best),
+            Trial::Idle => {
+                effects.push(Effect::RequestConnections { candidates, peers: peers.to_vec() });
+                Trial::Asking
+            }
+            Trial::Asking => Trial::Asking,
+            Trial::Reached(ip) => {
+                effects.extend(successor(check, ip).map(Effect::Adopt));
+                Trial::Idle
+            }
+        };
+    }
+
+    /// Only the next check acts on the result, because the request may have succeeded through the
+    /// return of the kept address.
+    pub(crate) fn reached_at(&mut self, reached: &[IpAddr]) {
+        if matches!(self.trial, Trial::Asking) {
+            let best = self.candidates.iter().find(|candidate| reached.contains(candidate));
+            self.trial = best.copied().map_or(Trial::Idle, Trial::Reached);
+        }
+    }
+
+    fn candidates_in(&self, now: Mono, check: &AddressCheck, peers: &[NodeId]) -> Vec<IpAddr> {
+        let AddressCheck { kept, present } = check;
+        let delay =
+            if peers.is_empty() { OTHER_INTERFACE_ALONE_AFTER } else { OTHER_INTERFACE_AFTER };
+        let has_waited = self.missing_since.is_some_and(|since| now.since(since) >= delay);
+        let mut found = present.clone();
+        found.retain(|(interface, ip)| {
+            // Hosts give themselves a link-local address while their DHCP server is away.
+            let is_fallback = is_link_local(*ip) && !is_link_local(kept.ip);
+            let is_replacement = *interface == kept.interface && ip.is_ipv4() == kept.ip.is_ipv4();
+            let is_due = has_waited || (self.is_missing() && is_replacement);
+            kept.former == Some(*ip) || (is_due && !is_fallback)
+        });
+        found.sort_by_key(|(interface, ip)| {
+            (kept.former != Some(*ip), *interface != kept.interface)
+        });
+        found.into_iter().map(|(_, ip)| ip).collect()
+    }
+}
+
+fn is_link_local(ip: IpAddr) -> bool {
+    matches!(ip, IpAddr::V4(ip) if ip.is_link_local())
+}
+
+fn successor(check: &AddressCheck, ip: IpAddr) -> Option<KeptAddress> {
+    let (interface, _) = check.present.iter().find(|(_, present)| *present == ip)?;
+    let is_return = check.kept.former == Some(ip);
+    let former = if is_return { None } else { Some(check.kept.ip) };
+    Some(KeptAddress { ip, interface: interface.clone(), former })
+}
