@@ -91,7 +91,8 @@ fn closed_ports_are_named_and_the_next_run_completes(site: &Site<'_>) -> Result<
     let line = format!("node add ssh://node-3 --address {}", host.address());
     firewall(host, "input", "tcp dport 7001 reject with tcp reset; udp dport 51820 drop;")?;
     let run = site.jaco(&format!("{line} --timeout 1ms"))?.exits(1)?;
-    let (failed, error) = (checks(&run.json()?, "fail")?, run.error()?);
+    let error = run.error()?;
+    let failed = error["message"].to_string();
     let closed = format!("node-1 cannot connect to {}:7001", host.address());
     ensure!(failed.contains(&closed) && !failed.contains(":7000"), "{failed}");
     ensure!(error["details"]["hint"].to_string().contains("firewall"), "{error:#}");

@@ -43,6 +43,7 @@ pub async fn admit(cluster: impl Cluster, call: Admit) -> Result<Raw, Fault> {
     let id = new_node_id().map_err(random_error)?;
     let raft_id = new_raft_id().map_err(random_error)?;
     let node = admission::new_node(&request, &state, id, raft_id)?;
+    reach_joiner(&cluster, &request, &secret_hash).await?;
     let command = Command::JoinNode(Box::new(JoinNode { secret_hash, key_digest, node }));
     let reply = propose_as_leader(&cluster, command).await;
     let reply = reply.map_err(|fault| admission::explain_refusal(&request, &state, fault))?;
@@ -77,6 +78,22 @@ async fn check_token(cluster: &impl Cluster, secret: &str) -> Result<String, Fau
         return Err(invalid("this join token is not known; issue a new one", "unknown"));
     }
     Ok(hash)
+}
+
+/// Fails if this node cannot reach the joiner at the address that it advertises.
+async fn reach_joiner(
+    cluster: &impl Cluster,
+    request: &AdmitRequest,
+    secret_hash: &str,
+) -> Result<(), Fault> {
+    let view = cluster.view();
+    let now = view.state.cluster_time();
+    let token = view.state.join_tokens.get(secret_hash);
+    let expected = token.and_then(|token| admission::expected_greeting(request, token, now));
+    let Some(greeting) = expected else { return Ok(()) };
+    let leader = jaco_state::host_of(&view.state, &view.me);
+    let outcome = crate::greeting::verify(&request.address, greeting).await;
+    outcome.map_err(|cause| admission::unreachable_joiner(&leader, &request.address, &cause))
 }
 
 /// Assigns a new raft id to `node`, which has lost its log.

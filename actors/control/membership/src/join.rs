@@ -1,13 +1,13 @@
 //! The node's side of `node join`. The cluster's side is in `admit`.
 
 use crate::calls::AdmitReply;
-use crate::error::{internal, storage_failed};
+use crate::error::{internal, random_error, storage_failed};
 use crate::host::no_address;
 use crate::transition::{Kind, Transition};
-use crate::{Host, Storage, address, join_key, lineage, node_name};
+use crate::{Host, Storage, address, greeting, join_key, lineage, node_name};
 use jaco_endpoints::ADMIT_PATH;
 use jaco_endpoints::view::{ErrorBody, JoinRequest, JoinView};
-use jaco_kit::error_chain;
+use jaco_kit::{Entropy, error_chain};
 use jaco_membership_core::messages::{
     AdmitRequest, LEVEL_OFFSET, LineageReport, PeerRecord, Standing,
 };
@@ -115,6 +115,8 @@ async fn obtain_identity(
         node_dir.prefer_address(ip);
     }
     let addresses = host.select().map_err(|error| no_address().with("cause", error))?;
+    let listener = greeting::listen(addresses.peer).map_err(internal)?;
+    let text = Entropy.seed().map_err(random_error)?.to_string();
     let admission = AdmitRequest {
         secret: token.secret_text(),
         csr: hex::encode(&key.csr_der),
@@ -125,8 +127,12 @@ async fn obtain_identity(
         now_ms: host.now().0,
         level: level::NEWEST + LEVEL_OFFSET,
         names: host.names(),
+        greeting: listener.is_some().then(|| text.clone()),
     };
-    let reply = request_admission(&request.peer, &token, &admission).await?;
+    let reply = tokio::select! {
+        reply = request_admission(&request.peer, &token, &admission) => reply?,
+        never = greeting::serve(listener, &text) => match never {},
+    };
     let files = NodeFiles { roots: reply.ca, certificate: reply.certificate, key: key.key_pem };
     let digest = pki::spki_digest(&files.roots).map_err(internal)?;
     if digest != token.digest {

@@ -4,7 +4,7 @@
 //! open, init, join, rejoin       the ways to obtain the storage of a member
 //! rescue, lineage, transition    a lost majority, and the return to a recovered cluster
 //! duplicate                      another host with a copy of this node's files
-//! admit, signing                 the requests of other nodes, and join tokens
+//! admit, greeting, signing       the requests of other nodes, and join tokens
 //! peer_port, driver              the transport, and the effects of the core
 //! candidates, address_change     other addresses, while this node lacks its own
 //! node_dir, join_key, address    this node's files and addresses
@@ -23,6 +23,7 @@ mod cluster;
 mod driver;
 mod duplicate;
 mod error;
+mod greeting;
 mod host;
 mod init;
 mod join;

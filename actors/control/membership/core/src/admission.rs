@@ -1,7 +1,7 @@
 //! The leader's checks of a joining node. The state machine then decides about its token and name.
 
 use crate::messages::{AdmitRequest, LEVEL_OFFSET};
-use jaco_model::entity::{Node, NodeFacts, NodeStatus};
+use jaco_model::entity::{JoinToken, Node, NodeFacts, NodeStatus};
 use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs, level};
 use jaco_state::State;
 
@@ -72,6 +72,34 @@ pub fn new_node(
         ..NodeFacts::default()
     };
     Ok(Node { facts, ..Node::new(id, NodeName::new(name.clone()), raft_id) })
+}
+
+/// Returns the greeting that the leader must read at the joiner's address. A token that admits no
+/// new node causes no connection, and gets its reply from the state machine.
+pub fn expected_greeting<'r>(
+    request: &'r AdmitRequest,
+    token: &JoinToken,
+    cluster_time: WallMs,
+) -> Option<&'r str> {
+    if token.used.is_some() || token.expires_at < cluster_time {
+        return None;
+    }
+    request.greeting.as_deref()
+}
+
+/// Returns the refusal of a joiner that `leader` has not reached at `address`.
+pub fn unreachable_joiner(leader: &str, address: &str, cause: &str) -> Fault {
+    let port = address.rsplit(':').next().unwrap_or_default();
+    let message = format!("{leader} cannot connect to {address}, the new node's address: {cause}");
+    let hint = format!(
+        "open {port}/tcp in the firewall of the new host. If it is behind NAT, connect all hosts \
+         by a VPN such as Tailscale or WireGuard, and use their addresses in it. Then join \
+         again: the token is not used up"
+    );
+    Fault::new(ErrorCode::Unreachable, message)
+        .with("address", address)
+        .with_port(port)
+        .with("hint", hint)
 }
 
 /// Adds a hint to a refusal if a live member at another address has the joiner's name, as with

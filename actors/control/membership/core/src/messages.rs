@@ -122,6 +122,10 @@ pub struct AdmitRequest {
     /// The names that the node requests for its certificate.
     #[serde(default)]
     pub names: BTreeSet<String>,
+    /// The text that the node sends to each caller at `address` during this request. Older
+    /// releases and running members send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub greeting: Option<String>,
 }
 
 /// Offset added to the feature level in join requests, because the first release numbered levels

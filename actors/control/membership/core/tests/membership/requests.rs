@@ -5,7 +5,7 @@ use jaco_membership_core::messages::{AdmitRequest, LEVEL_OFFSET, Standing};
 use jaco_membership_core::names::certificate_names;
 use jaco_membership_core::{Life, View, admission};
 use jaco_model::command::Command;
-use jaco_model::entity::{Leaving, Node, NodeStatus};
+use jaco_model::entity::{JoinToken, JoinTokenUse, Leaving, Node, NodeStatus};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
 use std::sync::Arc;
@@ -96,6 +96,7 @@ fn joiner(name: &str, address: &str) -> AdmitRequest {
         secret: String::new(),
         csr: String::new(),
         names: [].into(),
+        greeting: None,
         name: name.to_owned(),
         address: address.to_owned(),
         api_address: String::new(),
@@ -103,6 +104,25 @@ fn joiner(name: &str, address: &str) -> AdmitRequest {
         now_ms: 1_000_000,
         level: State::default().feature_level() + LEVEL_OFFSET,
     }
+}
+
+#[test]
+fn the_leader_connects_to_a_joiner_that_listens_and_has_a_usable_token() {
+    let mut token = JoinToken {
+        secret_hash: String::new(),
+        issued_at: WallMs(1),
+        expires_at: WallMs(5),
+        issuer: "system".into(),
+        parent: None,
+        used: None,
+    };
+    let older = joiner("x", "x:1");
+    let newer = AdmitRequest { greeting: Some("hello".to_owned()), ..joiner("x", "x:1") };
+    assert_eq!(admission::expected_greeting(&newer, &token, WallMs(5)), Some("hello"));
+    assert_eq!(admission::expected_greeting(&older, &token, WallMs(5)), None);
+    assert_eq!(admission::expected_greeting(&newer, &token, WallMs(6)), None);
+    token.used = Some(JoinTokenUse { at: WallMs(2), key_digest: String::new(), node: "x".into() });
+    assert_eq!(admission::expected_greeting(&newer, &token, WallMs(5)), None);
 }
 
 #[test]
