@@ -77,6 +77,21 @@ pub(crate) async fn unassign(netlink: &Handle, binding: Binding) -> Result<(), E
     }
 }
 
+/// Renews the addresses of the entry that this host has, in place of a driver.
+///
+/// # Errors
+/// Fails if a netlink request fails.
+pub async fn renew_addresses() -> Result<(), Error> {
+    let netlink = connect()?;
+    for interface in read_host().await?.interfaces {
+        for address in interface.assigned {
+            let binding = Binding { address, interface: interface.index };
+            assign(&netlink, binding, &interface.name).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Removes all addresses of the entry from this host. No driver may be running.
 ///
 /// # Errors

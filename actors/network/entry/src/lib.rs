@@ -14,7 +14,7 @@ mod host;
 mod link_socket;
 mod stranger;
 
-pub use addresses::remove_addresses;
+pub use addresses::{remove_addresses, renew_addresses};
 pub use dns::DnsProviders;
 pub use driver::EntryDriver;
 pub use error::Error;

@@ -17,6 +17,7 @@ use std::net::{IpAddr, Ipv4Addr};
 #[derive(Debug)]
 pub(crate) struct Address {
     is_routed: bool,
+    is_alone: bool,
     seed: u64,
     claims: BTreeMap<Binding, Claim>,
     /// The addresses of the last [`Effect::Listen`]; `None` if an earlier core has sent that.
@@ -31,6 +32,7 @@ impl Address {
     pub(crate) fn new(is_routed: bool, seed: u64) -> Address {
         Address {
             is_routed,
+            is_alone: false,
             seed,
             claims: BTreeMap::new(),
             listened: Some(Vec::new()),
@@ -57,7 +59,8 @@ impl Address {
         }
     }
 
-    pub(crate) fn state_changed(&mut self) {
+    pub(crate) fn state_changed(&mut self, is_alone: bool) {
+        self.is_alone = is_alone;
         self.is_cut_off = false;
     }
 
@@ -127,7 +130,14 @@ impl Address {
         for (binding, claim) in &mut self.claims {
             let sender = if may_probe { None } else { own_address_beside(host, *binding) };
             let owner = host.owner_of(binding.address).map(|owner| owner.mac.unwrap_or_default());
-            claim.advance(turn, Terms { is_routed: self.is_routed, sender, may_add, owner });
+            let terms = Terms {
+                is_routed: self.is_routed,
+                is_alone: self.is_alone,
+                sender,
+                may_add,
+                owner,
+            };
+            claim.advance(turn, terms);
             // The IPv6 address comes second, and follows the IPv4 address.
             may_add &= claim.is_holding();
         }

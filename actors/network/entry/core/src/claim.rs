@@ -43,6 +43,8 @@ enum Phase {
 pub(crate) struct Terms {
     /// A provider routes the address, so the link is neither asked nor told.
     pub(crate) is_routed: bool,
+    /// The cluster has no other node, so the proxy renews the address for a frozen daemon.
+    pub(crate) is_alone: bool,
     /// See [`Effect::Ask`].
     pub(crate) sender: Option<Ipv4Addr>,
     /// False keeps an address that is free from being added.
@@ -86,7 +88,9 @@ impl Claim {
         }
         match self.phase {
             // The daemon was frozen, and a renewal could add what another node has by now.
-            Phase::Holding { renewed_at, .. } if now.since(renewed_at) > LIFETIME - RENEW_EVERY => {
+            Phase::Holding { renewed_at, .. }
+                if !terms.is_alone && now.since(renewed_at) > LIFETIME - RENEW_EVERY =>
+            {
                 self.ask_anew(now, &mut turn.effects);
                 self.advance(turn, terms);
             }

@@ -83,8 +83,8 @@ impl Parts {
         let now = turn.now.mono;
         match input {
             Input::StateChanged(state) => {
+                self.address.state_changed(state.nodes.keys().eq([turn.me]));
                 self.state = Some(state);
-                self.address.state_changed();
             }
             Input::Configured(applied) => self.names.configured(now, applied),
             // The turn has their outcome.
