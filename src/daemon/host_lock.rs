@@ -8,7 +8,7 @@ use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 
-const NAME: &[u8] = b"jaco member";
+const NAME: &[u8] = jaco_proxy::HOST_LOCK.as_bytes();
 
 /// Another member runs on this host.
 #[derive(Debug, thiserror::Error)]

@@ -143,11 +143,7 @@ impl Inner {
                     driver.run(effect);
                 }
             }
-            Io::Dns(effect) => {
-                if let Some(driver) = &self.drivers.dns {
-                    driver.run(effect);
-                }
-            }
+            Io::Dns(effect) => self.dns(effect),
             Io::Ingress(effect) => self.ingress(effect),
             Io::Entry(effect) => self.entry(effect),
             Io::Follow(effect) => self.channels.follows.run(effect, &self.shells.follow),
@@ -207,6 +203,7 @@ impl Inner {
         publish(&self.channels, state, events, &traced.unwrap_or_default(), is_leader);
         self.is_published = true;
         self.publish_membership();
+        self.tell_proxy_if_alone();
     }
 
     fn set_kill_list(&self, list: BTreeMap<String, Mono>) {

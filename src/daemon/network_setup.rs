@@ -12,7 +12,7 @@ use jaco_model::entity::MeshKind;
 use jaco_model::name::MESH_INTERFACE;
 use jaco_model::spec::EntrySettings;
 use jaco_model::{ClusterId, NodeId};
-use jaco_proxy::{Launch, Proxies, ProxyHandle};
+use jaco_proxy::{DnsSetup, Launch, Proxies, ProxyHandle};
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
@@ -97,7 +97,7 @@ impl NetworkSetup<'_> {
     fn dns(&self) {
         let mut config = jaco_dns::Config::new(self.clock);
         config.forwarders = forwarders(&self.config.dns.forwarders);
-        config.store = self.sockets.for_drivers().map(|store| store as _);
+        config.store = Some(self.sockets.clone());
         let driver = jaco_dns::DriverHandle::spawn(config, self.hub.mailboxes().dns.sender());
         self.hub.update_drivers(|drivers| drivers.dns = started("DNS responder", driver));
     }
@@ -119,7 +119,11 @@ impl NetworkSetup<'_> {
         let hub = self.hub.clone();
         let deliver = move |event| hub.handle_proxy_event(event);
         let store = self.sockets.clone();
-        self.hub.set_proxy(ProxyHandle::start(launch, log_levels, store, inherited, deliver));
+        let dns = DnsSetup {
+            forwarders: forwarders(&self.config.dns.forwarders),
+            sockets: store.watch_gateways(),
+        };
+        self.hub.set_proxy(ProxyHandle::start(launch, log_levels, store, inherited, dns, deliver));
         for_core
     }
 

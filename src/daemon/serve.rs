@@ -177,6 +177,7 @@ async fn serve(
         sockets: Arc::new(SocketStore::new(http, systemd, network)),
     };
     jaco_membership::fence_if_duplicate(&daemon.host).await;
+    daemon.inherit_dns_sockets().await;
     daemon.boot()?;
     let listener = api_socket::listen(&daemon.host.config, api)?;
     daemon.release_unused_ports().await;

@@ -1,6 +1,6 @@
 //! Keeps the listening sockets of the ingress and of DNS in systemd's file descriptor store, and
 //! hands the inherited ones to their drivers (ADR 0050). While nothing reads a socket, its
-//! connections and datagrams queue in the kernel.
+//! connections and datagrams queue in the kernel. It also shares those of DNS with the proxy.
 
 #[cfg(test)]
 mod tests;
@@ -8,13 +8,13 @@ mod tests;
 use crate::sd_notify::StoreRequest;
 use jaco_dns::Transport;
 use jaco_model::spec::Protocol;
-use jaco_proxy::{SocketKey as Key, socket_key};
+use jaco_proxy::{SocketKey as Key, SocketMap, socket_key};
 use socket2::Socket;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// The unit's `FileDescriptorStoreMax=`.
 const STORED_MAX: usize = 1_024;
@@ -30,6 +30,8 @@ pub(crate) struct SocketStore {
     /// `None` without systemd.
     systemd: Option<mpsc::Sender<StoreRequest>>,
     sockets: Mutex<Sockets>,
+    /// Copies of the sockets of DNS, for the proxy.
+    gateways: watch::Sender<SocketMap>,
     full_warning: Once,
 }
 
@@ -47,8 +49,13 @@ impl SocketStore {
         systemd: Option<mpsc::Sender<StoreRequest>>,
         inherited: Vec<(String, Socket)>,
     ) -> SocketStore {
-        let store =
-            SocketStore { http, systemd, sockets: Mutex::default(), full_warning: Once::new() };
+        let store = SocketStore {
+            http,
+            systemd,
+            sockets: Mutex::default(),
+            gateways: watch::Sender::new(SocketMap::new()),
+            full_warning: Once::new(),
+        };
         inherited.into_iter().for_each(|(name, socket)| store.inherit(name, socket));
         store
     }
@@ -74,9 +81,24 @@ impl SocketStore {
         }
     }
 
-    /// Returns `None` without systemd, where a port closes with its driver's socket.
-    pub(crate) fn for_drivers(self: &Arc<Self>) -> Option<Arc<SocketStore>> {
-        self.systemd.is_some().then(|| self.clone())
+    /// Adds the sockets of DNS that a proxy has kept. The proxy keeps them until they are released.
+    pub(crate) fn inherit_gateways(&self, sockets: Vec<Socket>) {
+        for socket in sockets {
+            let Some(key) = socket_key(&socket) else { continue };
+            self.share_gateway(key, &socket);
+            self.lock().unused.entry(key).or_insert(socket);
+        }
+    }
+
+    pub(crate) fn watch_gateways(&self) -> watch::Receiver<SocketMap> {
+        self.gateways.subscribe()
+    }
+
+    fn share_gateway(&self, key: Key, socket: &Socket) {
+        match socket.try_clone().map(Arc::new) {
+            Ok(copy) => self.gateways.send_modify(|gateways| drop(gateways.insert(key, copy))),
+            Err(error) => tracing::warn!(%error, "cannot copy a socket for the proxy"),
+        }
     }
 
     /// Returns the inherited sockets of routes and published ports. Those of DNS are bound to a
@@ -130,6 +152,7 @@ impl SocketStore {
     }
 
     fn remove(&self, key: Key) {
+        self.gateways.send_if_modified(|gateways| gateways.remove(&key).is_some());
         let stored = &mut self.lock().stored;
         if let Some(name) = stored.remove(&key) {
             self.request(StoreRequest::Remove(name));
@@ -185,6 +208,7 @@ impl jaco_dns::GatewayStore for SocketStore {
         let key = (protocol, address);
         let socket = self.take(key, bridge).map_or_else(bind, Ok)?;
         self.add(key, &socket, STORED_MAX);
+        self.share_gateway(key, &socket);
         Ok(socket)
     }
 

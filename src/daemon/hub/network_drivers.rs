@@ -1,4 +1,4 @@
-//! Holds the drivers of the cluster network, and passes effects to those of the mesh and the ingress.
+//! Holds the drivers of the cluster network, and passes effects to the mesh, DNS and the ingress.
 
 use super::{Hub, Inner};
 use jaco_netmesh_core::MeshView;
@@ -97,6 +97,25 @@ impl Inner {
             tracing::warn!(why, "the mesh is not in its desired state");
         }
         self.channels.mesh.send_replace(view.clone());
+    }
+
+    pub(super) fn dns(&self, effect: jaco_dns_core::Effect) {
+        if let jaco_dns_core::Effect::Serve(zones) = &effect {
+            // The proxy gets both in one message, so the first zones must not come earlier.
+            self.tell_proxy_if_alone();
+            if let Some(proxy) = &*self.channels.proxy.borrow() {
+                proxy.set_zones(zones.clone());
+            }
+        }
+        if let Some(driver) = &self.drivers.dns {
+            driver.run(effect);
+        }
+    }
+
+    pub(super) fn tell_proxy_if_alone(&self) {
+        if let Some(proxy) = &*self.channels.proxy.borrow() {
+            proxy.set_alone(self.member.state().nodes.keys().eq([&self.me]));
+        }
     }
 
     pub(super) fn ingress(&self, effect: jaco_ingress_core::Effect) {

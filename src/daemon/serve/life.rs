@@ -36,6 +36,12 @@ const SOCKETS_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) type JoinReply = oneshot::Sender<Result<JoinView, Fault>>;
 
 impl Daemon {
+    /// Copies the sockets on which a proxy answers DNS for an earlier daemon.
+    pub(super) async fn inherit_dns_sockets(&self) {
+        let proxies = Proxies::below(self.host.config.run_dir());
+        self.sockets.inherit_gateways(task::blocking(move || proxies.dns_sockets()).await);
+    }
+
     /// Starts the member in the data directory, or initialises a cluster if the options request it.
     /// With recoverable data the API still starts, so that the user sees the advice and can rejoin.
     pub(super) fn boot(&mut self) -> Result<(), Box<dyn Error>> {
@@ -67,12 +73,13 @@ impl Daemon {
     pub(super) async fn release_unused_ports(&self) {
         if self.member().is_none() {
             self.sockets.release_unused();
+            let proxies = Proxies::below(self.host.config.run_dir());
+            jaco_proxy::stop_proxies(proxies, Stop::default()).await;
             // Without the lock, the address is that of another daemon's member.
             if matches!(self.life, Life::Failed(_)) && HostLock::acquire().is_ok() {
                 remove_entry_address().await;
             }
-            let proxies = Proxies::below(self.host.config.run_dir());
-            return jaco_proxy::stop_proxies(proxies, Stop::default()).await;
+            return;
         }
         let sockets = self.sockets.clone();
         let mut membership = self.channels.membership.subscribe();

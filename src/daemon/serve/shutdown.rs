@@ -32,7 +32,7 @@ pub(super) enum End {
 }
 
 impl End {
-    /// In doubt it is a restart, because a proxy that is left behind retires by itself.
+    /// In doubt it is a restart, because a proxy that is left behind ends with the unit.
     pub(super) fn after_sigterm(cause: StopCause) -> End {
         match cause {
             StopCause::Shutdown | StopCause::Stop => End::Stop,

@@ -127,3 +127,19 @@ fn while_systemd_is_behind_no_socket_is_added_and_no_removal_is_lost() {
     let are_additions = requests.map(|request| matches!(request, StoreRequest::Add(..)));
     assert_eq!(are_additions.collect::<Vec<_>>(), [true, true, false, false]);
 }
+
+#[test]
+fn without_systemd_dns_takes_the_sockets_of_the_proxy_and_shares_those_in_use() {
+    let sockets = [udp(), udp()].map(Socket::from);
+    sockets.iter().for_each(|socket| socket.bind_device(Some(b"lo")).unwrap());
+    let key = socket_key(&sockets[0]).unwrap();
+    let store = SocketStore::new(Vec::new(), None, Vec::new());
+    let shared = store.watch_gateways();
+    store.inherit_gateways(sockets.into());
+    assert_eq!(shared.borrow().len(), 2);
+    store.open("lo", Transport::Udp, key.1, &|| Err(io::ErrorKind::AddrInUse.into())).unwrap();
+    store.release_unused();
+    assert!(shared.borrow().keys().eq([&key]));
+    store.close(key.1);
+    assert!(shared.borrow().is_empty());
+}

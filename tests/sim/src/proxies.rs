@@ -5,7 +5,7 @@
 use crate::random::Random;
 use jaco_ingress_core::{Table, TableOrigin};
 use jaco_kit_core::Mono;
-use jaco_proxy_core::{Hello, LAST_REQUESTS, Life, Pid, RetiredProxy, Status, surplus};
+use jaco_proxy_core::{DaemonId, Hello, LAST_REQUESTS, Life, Pid, RetiredProxy, Status, surplus};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ pub(crate) struct Proxy {
     /// The last message of a daemon, and of one with a table. The checks do not rely on `life`.
     contact: Mono,
     table_contact: Mono,
+    /// True if that daemon had no other node.
+    is_alone: bool,
 }
 
 impl Proxies {
@@ -43,6 +45,7 @@ impl Proxies {
             connections: Vec::new(),
             contact: now,
             table_contact: now,
+            is_alone: false,
         };
         self.running.insert(Pid(self.last_pid), proxy);
         Pid(self.last_pid)
@@ -50,7 +53,11 @@ impl Proxies {
 
     pub(crate) fn survey(&self, now: Mono) -> Vec<(Pid, Hello, Status)> {
         let answer = |(pid, proxy): (&Pid, &Proxy)| {
-            let hello = Hello { version: String::new(), identity: proxy.identity.to_string() };
+            let hello = Hello {
+                version: String::new(),
+                identity: proxy.identity.to_string(),
+                answers_dns: true,
+            };
             let status = Status {
                 table: proxy.origin(),
                 retired_for_ms: proxy.life.retired_for(now).map(|time| Mono(0).plus(time).0),
@@ -62,8 +69,9 @@ impl Proxies {
     }
 
     /// Retires the proxies whose deadline has passed, as of that deadline.
-    pub(crate) fn retire_unattended(&mut self, now: Mono) {
+    pub(crate) fn retire_unattended(&mut self, now: Mono, daemon: Option<DaemonId>) {
         for proxy in self.running.values_mut() {
+            proxy.life.record_running(now, daemon);
             if let Some(deadline) = proxy.life.deadline().filter(|deadline| *deadline <= now) {
                 proxy.life.retire(deadline);
             }
@@ -108,9 +116,10 @@ impl Proxies {
             return Err("invariant 126: two proxies accept".to_owned());
         }
         for (pid, proxy) in self.running.iter().filter(|(_, proxy)| proxy.takes_requests(now)) {
+            let age = |since| if proxy.is_alone { Duration::ZERO } else { now.since(since) };
             for (time, max_secs, what) in [
-                (now.since(proxy.contact), 32, "the last message"),
-                (now.since(proxy.table_contact), 60, "the last daemon with a table"),
+                (age(proxy.contact), 32, "the last message"),
+                (age(proxy.table_contact), 60, "the last daemon with a table"),
                 (proxy.life.retired_for(now).unwrap_or_default(), 2, "its retirement"),
             ] {
                 if time > Duration::from_secs(max_secs) {
@@ -148,6 +157,11 @@ impl Proxy {
         if has_table {
             self.table_contact = now;
         }
+    }
+
+    pub(crate) fn set_alone_with(&mut self, daemon: Option<DaemonId>) {
+        self.life.set_alone_with(daemon);
+        self.is_alone = daemon.is_some();
     }
 
     pub(crate) fn origin(&self) -> Option<TableOrigin> {

@@ -19,6 +19,9 @@ use std::time::Duration;
 /// A proxy that does not answer for this long is killed.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
+/// The longest delay of a daemon's start by one call.
+const START_DELAY_MAX: Duration = Duration::from_secs(2);
+
 /// The time that a stop may take beyond its own limits.
 const STOP_MARGIN: Duration = Duration::from_secs(3);
 
@@ -30,6 +33,21 @@ impl Proxies {
     /// Returns the proxies of the daemon whose API socket is in `run_dir`.
     pub fn below(run_dir: &Path) -> Proxies {
         Proxies(run_dir.join("proxy"))
+    }
+
+    /// Returns copies of the sockets of DNS from the proxies that answer soon. Another proxy closes
+    /// its own when it is adopted or retired, and they are then bound anew.
+    pub fn dns_sockets(&self) -> Vec<Socket> {
+        let pids = self.list().unwrap_or_default();
+        pids.into_iter().filter_map(|pid| self.dns_sockets_of(pid)).flatten().collect()
+    }
+
+    fn dns_sockets_of(&self, pid: Pid) -> Option<Vec<Socket>> {
+        if !self.ask::<Hello>(pid, &Request::Hello, START_DELAY_MAX)?.answers_dns {
+            return None;
+        }
+        let connection = self.connect(pid, START_DELAY_MAX).ok()?;
+        Some(connection.send_and_receive::<()>(&Request::DnsSockets, Vec::new()).ok()?.1)
     }
 
     /// Retires every proxy. Their UDP flows end.

@@ -16,14 +16,17 @@ mod sockets;
 
 pub use client::Proxies;
 pub use control::{
-    Event, Launch, ListenerStore, Overview, ProxyHandle, ServingProxy, stop_proxies,
+    DnsSetup, Event, Launch, ListenerStore, Overview, ProxyHandle, ServingProxy, stop_proxies,
 };
 pub use error::Error;
 pub use jaco_proxy_core::{Pid, RetiredProxy, SocketKey, Stop};
 pub use own_messages::{LogLevels, Stats};
 pub use process::serve;
 pub use settings::{Settings, Startup};
-pub use sockets::socket_key;
+pub use sockets::{SocketMap, socket_key};
 
 /// The argument of `jacod` that starts a proxy. The directory of the control sockets follows it.
 pub const VERB: &str = "proxy";
+
+/// The name of the abstract unix socket that a daemon holds while it runs a member.
+pub const HOST_LOCK: &str = "jaco member";

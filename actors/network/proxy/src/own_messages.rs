@@ -1,10 +1,13 @@
 //! The requests that pass only between a daemon and a proxy of the same build. They may change.
 
+use jaco_dns_core::ZoneInput;
 use jaco_ingress::{PortCounts, StatsSnapshot};
 use jaco_ingress_core::{ListenKey, TableDelta};
 use jaco_proxy_core::FlowRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 pub(crate) type Request = jaco_proxy_core::Request<OwnRequest>;
 
@@ -22,10 +25,22 @@ pub(crate) enum OwnRequest {
     InheritFlows(Vec<FlowRecord>),
     /// Also closes the ports that the table lacks. The reply is that of `Ping`.
     Serve(Box<TableDelta>),
+    /// Carries the sockets of DNS, and last a stream on which the daemon sends its heartbeats.
+    PrepareCover(CoverPlan),
     /// The reply has a result for each key.
     Listen(Vec<ListenKey>),
     /// The reply is a [`Stats`].
     Stats,
+}
+
+/// The facts with which a proxy covers for a daemon that is dead or frozen.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CoverPlan {
+    pub(crate) zones: Arc<ZoneInput>,
+    pub(crate) serial: u32,
+    pub(crate) forwarders: Vec<SocketAddr>,
+    /// True if the cluster has no other node.
+    pub(crate) is_alone: bool,
 }
 
 /// The counters of a proxy since its start.

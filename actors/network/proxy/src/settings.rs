@@ -109,6 +109,10 @@ impl Startup {
     }
 
     pub(crate) fn hello(&self) -> Hello {
-        Hello { version: self.settings.version.clone(), identity: self.identity.clone() }
+        Hello {
+            version: self.settings.version.clone(),
+            identity: self.identity.clone(),
+            answers_dns: true,
+        }
     }
 }

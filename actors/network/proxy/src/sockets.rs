@@ -3,7 +3,11 @@
 use jaco_model::spec::Protocol;
 use jaco_proxy_core::SocketKey;
 use socket2::{Socket, Type};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Listening sockets by their protocol and address.
+pub type SocketMap = BTreeMap<SocketKey, Arc<Socket>>;
 
 /// Returns `None` for a socket that is neither TCP nor UDP.
 pub fn socket_key(socket: &Socket) -> Option<SocketKey> {

@@ -13,7 +13,7 @@ use crate::queue::{MILLI, Micros, SECOND};
 use jaco_acme_core::Call;
 use jaco_ingress_core::{Effect, ListenKey, Table, TableDelta, TableOrigin};
 use jaco_kit_core::Mono;
-use jaco_proxy_core::{Controller, Pid, Step};
+use jaco_proxy_core::{Controller, DaemonId, Pid, Step};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -75,7 +75,9 @@ pub(super) fn pass_to_proxy(world: &mut World, host: HostId, effect: &Effect) {
 pub(super) fn step_proxy_driver(world: &mut World, host: HostId) {
     let (at, now, bug) = (world.now, world.clock(host).mono, world.plan.bug);
     retire_unattended(world, host);
+    let daemon = running_daemon(world.host(host));
     let Host { process: Some(process), proxies, .. } = &mut world.hosts[host.0] else { return };
+    let alone_with = if process.member.state().nodes.len() == 1 { daemon } else { None };
     let driver = &mut process.proxy;
     if at < driver.due {
         return;
@@ -90,6 +92,11 @@ pub(super) fn step_proxy_driver(world: &mut World, host: HostId) {
         world.trace.note(at, &[40, host.number()], || format!("{host}   {}", describe(&step)));
     }
     let order = driver.check_order(&step, proxies, at);
+    if let Step::Serve { pid, .. } | Step::Ping { pid, has_table: true } = &step
+        && let Some(proxy) = active(proxies, *pid)
+    {
+        proxy.set_alone_with(alone_with);
+    }
     let is_done = driver.perform(step, proxies, now, bug).is_some();
     let check = order.and_then(|()| proxies.check(now));
     world.require(check.map_err(|what| format!("{host}: {what}")));
@@ -146,8 +153,13 @@ pub(crate) fn advance_proxies(world: &mut World) {
 fn retire_unattended(world: &mut World, host: HostId) {
     if world.plan.bug != Some(Bug::EndlessProxy) {
         let now = world.clock(host).mono;
-        world.host_mut(host).proxies.retire_unattended(now);
+        let daemon = running_daemon(world.host(host));
+        world.host_mut(host).proxies.retire_unattended(now, daemon);
     }
+}
+
+fn running_daemon(host: &Host) -> Option<DaemonId> {
+    host.process.is_some().then(|| DaemonId(host.current_incarnation().number))
 }
 
 fn has_proxy_fault(world: &mut World, per_mille: u64) -> bool {

@@ -24,7 +24,7 @@ pub struct DnsCore {
     state: Option<Arc<State>>,
     facts: LocalFacts,
     /// The input from which the current zones were built.
-    served: Option<ZoneInput>,
+    served: Option<Arc<ZoneInput>>,
     /// The SOA serial; increases with each change.
     serial: u32,
     listeners: Listeners,
@@ -89,12 +89,12 @@ impl DnsCore {
     fn refresh(&mut self) -> Vec<Effect> {
         let Some(state) = &self.state else { return Vec::new() };
         let input = zone_input(state, &self.me, &self.facts, self.settings.ttl);
-        if self.served.as_ref() == Some(&input) {
+        if self.served.as_deref() == Some(&input) {
             return Vec::new();
         }
         self.serial = self.serial.wrapping_add(1).max(state.applied_index as u32);
         let zones = Zones::build(&input, self.serial);
-        self.served = Some(input);
+        self.served = Some(zones.input().clone());
         vec![Effect::Serve(Arc::new(zones))]
     }
 }

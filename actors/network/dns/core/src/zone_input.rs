@@ -1,18 +1,19 @@
 //! The input from which zones are built: services, containers and their networks.
 //!
 //! A [`ZoneInput`] is a plain value. Equal inputs produce equal zones, so the core compares inputs
-//! to skip a rebuild.
+//! to skip a rebuild. Its serialized form passes only between equal builds, and may change.
 
 use crate::settings::TTL_MAX;
 use ipnet::Ipv4Net;
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
 use jaco_model::spec::Protocol;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
 /// All data needed to build the zones of one node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ZoneInput {
     /// The pool of container addresses. Reverse lookups within it are never forwarded.
     pub pool: Option<Ipv4Net>,
@@ -39,17 +40,18 @@ impl Default for ZoneInput {
 }
 
 /// A service, with or without replicas.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceEntry {
     pub deployment: DeploymentName,
     pub name: String,
     /// The networks of the service, with its aliases in each.
+    #[serde(with = "pairs")]
     pub networks: BTreeMap<Scope, Vec<String>>,
     pub ports: Vec<NamedPort>,
 }
 
 /// A named port, which gets an SRV record.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NamedPort {
     pub name: String,
     pub protocol: Protocol,
@@ -58,11 +60,12 @@ pub struct NamedPort {
 }
 
 /// A container on any node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerEntry {
     pub replica: String,
     pub deployment: DeploymentName,
     pub service: String,
+    #[serde(with = "pairs")]
     pub networks: BTreeMap<Scope, Attachment>,
     pub ports: Vec<NamedPort>,
     /// The process is running and its node is neither down nor avoided as suspect.
@@ -80,11 +83,31 @@ pub struct ContainerEntry {
 }
 
 /// A container's attachment to one network.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
     /// `None` until the address is known.
     pub address: Option<Ipv4Addr>,
     /// The address of the slot, to which the service's names resolve.
     pub slot_address: Option<Ipv4Addr>,
     pub aliases: Vec<String>,
+}
+
+/// Serializes a map as a list, because the keys of JSON are strings.
+mod pairs {
+    use jaco_model::entity::Scope;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use std::collections::BTreeMap;
+
+    pub(super) fn serialize<V: Serialize, S: Serializer>(
+        map: &BTreeMap<Scope, V>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(map)
+    }
+
+    pub(super) fn deserialize<'de, V: Deserialize<'de>, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<BTreeMap<Scope, V>, D::Error> {
+        Vec::<(Scope, V)>::deserialize(deserializer).map(BTreeMap::from_iter)
+    }
 }

@@ -27,6 +27,7 @@ pub struct Zones {
     pub(crate) ttl: u32,
     /// The SOA serial.
     pub(crate) serial: u32,
+    input: Arc<ZoneInput>,
 }
 
 /// A local container that may send queries.
@@ -92,7 +93,23 @@ impl Zones {
         let names = input.deployments.iter();
         let internal_suffixes = names.filter(|name| !is_top_level(name.as_str()));
         let internal_suffixes = internal_suffixes.filter_map(|name| key(name.as_str())).collect();
-        Zones { sources, internal_suffixes, pool: input.pool, ttl: input.ttl.min(TTL_MAX), serial }
+        Zones {
+            sources,
+            internal_suffixes,
+            pool: input.pool,
+            ttl: input.ttl.min(TTL_MAX),
+            serial,
+            input: Arc::new(input.clone()),
+        }
+    }
+
+    /// Returns the input, from which another process builds the same zones.
+    pub fn input(&self) -> &Arc<ZoneInput> {
+        &self.input
+    }
+
+    pub fn serial(&self) -> u32 {
+        self.serial
     }
 
     /// Returns the local container that has `address`.

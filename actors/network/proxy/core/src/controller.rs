@@ -229,7 +229,8 @@ mod tests {
     }
 
     fn proxy(pid: u32, identity: &str, index: Option<u64>) -> (Pid, Hello, Status) {
-        let hello = Hello { version: String::new(), identity: identity.to_owned() };
+        let hello =
+            Hello { version: String::new(), identity: identity.to_owned(), answers_dns: true };
         let table = index.map(|index| TableOrigin { epoch: 0, index });
         (Pid(pid), hello, Status { table, ..Status::default() })
     }

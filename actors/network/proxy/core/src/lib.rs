@@ -14,7 +14,7 @@ mod retired;
 mod sockets;
 
 pub use controller::{Controller, Step};
-pub use life::{LAST_REQUESTS, Life, SILENCE_MAX};
+pub use life::{DaemonId, LAST_REQUESTS, Life, SILENCE_MAX};
 pub use messages::{FlowRecord, Hello, Pid, Request, Status, Stop};
 pub use remaining::Remaining;
 pub use retired::{RETIRED_MAX, RetiredProxy, surplus};

@@ -1,4 +1,4 @@
-//! The six messages between a daemon and a proxy of any version, with their replies.
+//! The messages between a daemon and a proxy of any version, with their replies.
 //!
 //! A retired proxy may outlive many upgrades, so their form never changes. A field may be added if
 //! it has a default.
@@ -27,6 +27,8 @@ pub enum Request<O> {
     Status,
     /// After the reply, the connection stays open until the proxy exits.
     Stop(Stop),
+    /// The reply carries the sockets of DNS. Only for a proxy with [`Hello::answers_dns`].
+    DnsSockets,
     Own(O),
 }
 
@@ -36,6 +38,9 @@ pub struct Hello {
     pub version: String,
     /// A digest of the build and the settings. A daemon adopts only a proxy with its own.
     pub identity: String,
+    /// False up to version 0.7.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub answers_dns: bool,
 }
 
 /// The present state of a proxy.
@@ -86,6 +91,7 @@ mod tests {
         for request in [
             r#""hello""#,
             r#""sockets""#,
+            r#""dns_sockets""#,
             r#""retire""#,
             r#"{"remaining":{"replicas":["a-b-0.g1"],"given_up":[],"ports":["tcp 0.0.0.0:1 a/b"]}}"#,
             r#""status""#,
@@ -94,6 +100,7 @@ mod tests {
             keeps_its_form::<Request<()>>(request);
         }
         keeps_its_form::<Hello>(r#"{"version":"v0.7.0","identity":"00ff"}"#);
+        keeps_its_form::<Hello>(r#"{"version":"v0.8.0","identity":"00ff","answers_dns":true}"#);
         keeps_its_form::<Status>(
             r#"{"table":{"epoch":1,"index":7},"retired_for_ms":null,"connections":14}"#,
         );

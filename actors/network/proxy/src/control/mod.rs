@@ -1,16 +1,19 @@
 //! The daemon's handle to its proxy. It passes on the effects of the ingress core, and never waits.
 
+mod cover;
 mod held_sockets;
 mod launch;
 mod retired;
 mod steps;
 
+pub use cover::DnsSetup;
 pub use held_sockets::ListenerStore;
 pub use launch::Launch;
 
 use crate::client::Proxies;
 use crate::own_messages::{LogLevels, OwnRequest, Request, Stats};
 use held_sockets::HeldSockets;
+use jaco_dns_core::Zones;
 use jaco_ingress_core::{Effect, Input, ListenKey, Table};
 use jaco_kit::{Branch, error_chain, task};
 use jaco_kit_core::OpId;
@@ -60,6 +63,8 @@ struct Shared {
     held: Mutex<HeldSockets>,
     /// Notified when the ingress core has asked for something.
     changed: Notify,
+    /// Notified when the zones, `is_alone` or the serving proxy have changed.
+    cover_changed: Notify,
 }
 
 /// The values that the daemon and the child `proxy` leave for each other.
@@ -68,6 +73,8 @@ struct Exchange {
     /// The newest table of the ingress core.
     table: Option<Arc<Table>>,
     unopened: BTreeMap<ListenKey, OpId>,
+    zones: Option<Arc<Zones>>,
+    is_alone: bool,
     log_levels: LogLevels,
     serving: Option<Pid>,
     served_table: Option<Arc<Table>>,
@@ -88,13 +95,14 @@ impl Shared {
 }
 
 impl ProxyHandle {
-    /// Starts the children `proxy` and `retired-proxies` on this thread. `inherited` are the sockets
-    /// that `store` has kept. `deliver` must not block.
+    /// Starts the children `proxy`, `proxy-cover` and `retired-proxies` on this thread. `inherited`
+    /// are the sockets that `store` has kept. `deliver` must not block.
     pub fn start(
         launch: Launch,
         log_levels: LogLevels,
         store: Arc<dyn ListenerStore>,
         inherited: Vec<Socket>,
+        dns: DnsSetup,
         deliver: impl Fn(Event) + 'static,
     ) -> ProxyHandle {
         let held = HeldSockets::new(store, launch.settings.clone(), inherited);
@@ -103,14 +111,18 @@ impl ProxyHandle {
             exchange: Mutex::new(Exchange { log_levels, ..Exchange::default() }),
             held: Mutex::new(held),
             changed: Notify::new(),
+            cover_changed: Notify::new(),
         });
         let deliver: Rc<dyn Fn(Event)> = Rc::new(deliver);
         let for_steps = shared.clone();
         let control = move || steps::run(for_steps.clone(), deliver.clone());
         let for_retired = shared.clone();
         let supervise = move || retired::supervise(for_retired.clone());
+        let for_cover = shared.clone();
+        let prepare = move || cover::keep_prepared(for_cover.clone(), dns.clone());
         let tasks = [
             task::spawn_local(task::fallible(Branch::Network, "proxy", control)),
+            task::spawn_local(task::restarting(Branch::Network, "proxy-cover", prepare)),
             task::spawn_local(task::restarting(Branch::Network, "retired-proxies", supervise)),
         ];
         shared.exchange().tasks = tasks.iter().map(task::AbortOnDrop::of).collect();
@@ -131,6 +143,20 @@ impl ProxyHandle {
             Effect::ReportListenErrors(_) => return,
         }
         self.0.changed.notify_one();
+    }
+
+    /// Sets the zones from which the proxy answers while the daemon is dead or frozen.
+    pub fn set_zones(&self, zones: Arc<Zones>) {
+        self.0.exchange().zones = Some(zones);
+        self.0.cover_changed.notify_one();
+    }
+
+    /// Tells the proxy whether this node is the only one of its cluster.
+    pub fn set_alone(&self, is_alone: bool) {
+        let was_alone = std::mem::replace(&mut self.0.exchange().is_alone, is_alone);
+        if was_alone != is_alone {
+            self.0.cover_changed.notify_one();
+        }
     }
 
     /// Changes the proxy's log levels within a second.

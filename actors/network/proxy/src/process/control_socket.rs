@@ -45,6 +45,11 @@ impl ControlSocket {
         Ok(ControlSocket { listener, path })
     }
 
+    /// Returns true if the file is gone, so that neither a daemon nor a stop finds this proxy.
+    pub(super) fn is_removed(&self) -> bool {
+        matches!(self.path.try_exists(), Ok(false))
+    }
+
     pub(super) async fn accept(&self) -> io::Result<tokio::net::UnixStream> {
         let accepted = self.listener.accept().await;
         if accepted.is_err() {

@@ -47,6 +47,10 @@ impl Ingress {
         self.table.as_ref().map(|table| table.origin)
     }
 
+    pub(super) fn has_entry(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| table.entry.is_some())
+    }
+
     /// Returns when the table is in use, and the ports that it lacks are closed.
     pub(super) async fn serve(&mut self, delta: TableDelta) {
         let table = Arc::new(delta.apply(&self.table.take().unwrap_or_default()));

@@ -1,30 +1,37 @@
 //! The main loop of `jacod proxy`: requests one at a time, the silence of the daemon, and signals.
 
 mod control_socket;
+mod cover;
+mod host;
 mod ingress;
 mod socket_pool;
 
 use crate::client::Proxies;
 use crate::error::Error;
 use crate::frame::Frame;
-use crate::own_messages::{LogLevels, OwnRequest, Request};
+use crate::own_messages::{CoverPlan, LogLevels, OwnRequest, Request};
 use crate::settings::Startup;
 use control_socket::{Call, ControlSocket};
+use cover::Cover;
 use ingress::Ingress;
-use jaco_kit::{Clock, Supervisor};
+use jaco_kit::{Clock, Supervisor, error_chain};
 use jaco_kit_core::Mono;
-use jaco_proxy_core::{FlowRecord, Life, Status, Stop};
+use jaco_proxy_core::{DaemonId, FlowRecord, Life, Status, Stop};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use serde::Serialize;
 use socket2::Socket;
 use std::io;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The interval at which a retired proxy counts its connections.
 const FINISH_POLL: Duration = Duration::from_millis(500);
+
+/// The interval at which a proxy that is left alone looks for another daemon.
+const DAEMON_POLL: Duration = Duration::from_secs(2);
 
 /// The time from the first listener until the inherited sockets and flows that none has taken are
 /// closed. Their clients would wait forever.
@@ -62,16 +69,26 @@ pub async fn serve(
     let control = control.map_err(Error::io("open the proxy's control socket"))?;
     let stop_on_signal = Stop { lame_duck_ms: 0, timeout_ms: startup.settings.stop_timeout_ms };
     let life = Life::new(clock.mono());
-    let mut proxy = Proxy { clock, startup, set_log_levels, life, ingress, inheritance_end: None };
+    let cover = Rc::new(Cover::default());
+    let mut proxy = Proxy {
+        clock,
+        startup,
+        set_log_levels,
+        life,
+        ingress,
+        cover: cover.clone(),
+        inheritance_end: None,
+    };
     let stop = tokio::select! {
         stop = proxy.answer_calls(&control) => stop,
         _ = terminate.recv() => Some(stop_on_signal),
+        () = host::until_unit_stops(&cover) => Some(stop_on_signal),
         code = supervisor.ended() => return Ok(code),
         () = until_hung(&supervisor) => return Ok(EXIT_HUNG),
     };
     drop(control);
     if let Some(stop) = stop {
-        proxy.ingress.stop(stop).await;
+        proxy.stop(stop).await;
     }
     tracing::info!("proxy has ended");
     Ok(0)
@@ -95,6 +112,7 @@ struct Proxy {
     set_log_levels: fn(&LogLevels),
     life: Life,
     ingress: Ingress,
+    cover: Rc<Cover>,
     inheritance_end: Option<Mono>,
 }
 
@@ -102,6 +120,9 @@ impl Proxy {
     /// Returns the stop that a caller has asked for, or `None` after the last connection.
     async fn answer_calls(&mut self, control: &ControlSocket) -> Option<Stop> {
         loop {
+            if self.life.is_left_alone(self.clock.mono()) {
+                self.look_for_daemon(control).await;
+            }
             let silence_left = self.life.deadline().map(|at| at.since(self.clock.mono()));
             if silence_left.is_some_and(|left| left.is_zero()) {
                 tracing::warn!("no daemon keeps the proxy's table current");
@@ -109,17 +130,26 @@ impl Proxy {
                 continue;
             }
             // Counting takes a call to each worker, and only a retired proxy needs it.
-            let is_retired = silence_left.is_none();
+            let is_retired = self.life.retired_for(self.clock.mono()).is_some();
             if is_retired && self.life.is_finished(self.ingress.connections().await) {
                 return None;
             }
-            let pause = silence_left.unwrap_or(FINISH_POLL);
+            let poll = if is_retired { FINISH_POLL } else { DAEMON_POLL };
+            let pause = silence_left.map_or(poll, |left| left.min(poll));
             let Ok(stream) = tokio::time::timeout(pause, control.accept()).await else { continue };
             match self.answer(stream).await {
                 Ok(Some(stop)) => return Some(stop),
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, "a call to the proxy has failed"),
             }
+        }
+    }
+
+    async fn look_for_daemon(&mut self, control: &ControlSocket) {
+        if control.is_removed() {
+            self.life.set_alone_with(None);
+        } else if let Ok(running) = host::daemon_of_any_version().await {
+            self.life.record_running(self.clock.mono(), running);
         }
     }
 
@@ -131,6 +161,7 @@ impl Proxy {
         let frame = match request {
             Request::Hello => reply(self.startup.hello()),
             Request::Sockets => reply_with((), self.ingress.sockets.all()),
+            Request::DnsSockets => reply_with((), self.cover.dns_sockets()),
             Request::Retire => {
                 let (records, sockets): (Vec<_>, _) = self.retire().await.into_iter().unzip();
                 reply_with(records, sockets)
@@ -181,6 +212,10 @@ impl Proxy {
                 self.ingress.serve(*delta).await;
                 reply(self.ingress.sockets.changes())
             }
+            OwnRequest::PrepareCover(plan) => {
+                self.prepare_cover(plan, sockets).await?;
+                reply(())
+            }
             OwnRequest::Listen(keys) => {
                 let results = self.ingress.listen(keys).await;
                 self.inheritance_end.get_or_insert(self.clock.mono().plus(INHERITANCE_MAX));
@@ -190,11 +225,35 @@ impl Proxy {
         }
     }
 
+    async fn prepare_cover(&mut self, plan: CoverPlan, sockets: Vec<Socket>) -> io::Result<()> {
+        if plan.is_alone {
+            // The sender may have died since, and then any daemon is another.
+            let running = host::running_daemon().await.ok().flatten();
+            self.life.set_alone_with(Some(running.unwrap_or(DaemonId(0))));
+        } else {
+            self.life.set_alone_with(None);
+        }
+        self.cover.prepare(plan, sockets, self.clock)
+    }
+
+    /// The last requests need the names and the entry's address. A daemon removes that itself.
+    async fn stop(&self, stop: Stop) {
+        self.ingress.stop(stop).await;
+        self.cover.end();
+        if self.ingress.has_entry()
+            && host::is_without_daemon().await
+            && let Err(error) = jaco_entry::remove_addresses().await
+        {
+            tracing::warn!(error = error_chain(&error), "cannot remove the entry's address");
+        }
+    }
+
     /// Returns the UDP flows, the first time.
     async fn retire(&mut self) -> Vec<(FlowRecord, Arc<Socket>)> {
         if !self.life.retire(self.clock.mono()) {
             return Vec::new();
         }
+        self.cover.end();
         let flows = self.ingress.retire().await;
         let connections = self.ingress.connections().await;
         tracing::info!(version = self.startup.settings.version, connections, "proxy is retired");
