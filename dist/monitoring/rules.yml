@@ -38,6 +38,13 @@ groups:
         annotations:
           summary: The node {{ $labels.subject }} responds, but cannot do its work.
           command: jaco why node {{ $labels.subject }}
+      - alert: JacoPathBroken
+        expr: cluster:jaco_alarm:max{code="path_broken"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Traffic does not pass between {{ $labels.subject }} and another node.
+          command: jaco why node {{ $labels.subject }}
       - alert: JacoClockSkew
         expr: cluster:jaco_alarm:max{code="clock_skew"}
         for: 1m
@@ -149,7 +156,7 @@ groups:
       - alert: JacoNodeCondition
         expr: |
           max without (instance) (
-            jaco_node_condition{condition!~"disk_pressure|engine_unavailable|witness_missing|disk_failing|log_stalled|starts_failing|packets_dropped|clock_skew"}
+            jaco_node_condition{condition!~"disk_pressure|engine_unavailable|witness_missing|disk_failing|log_stalled|starts_failing|packets_dropped|clock_skew|path_broken"}
               and on (cluster, instance) max_over_time(jaco_raft_has_leader[1m]) == 1
           ) unless ignoring (condition) cluster:jaco_node_up:min == 0
         for: 2m

@@ -41,7 +41,7 @@ const WORDS: &[(&str, &str)] = &[
         "engine_unavailable runtime_failing open_files_exhausted \
         isolation_unavailable firewall_missing iptables_failed pool_conflict \
         port_in_use dns_port_in_use disk_pressure witness_missing disk_failing \
-        log_stalled starts_failing packets_dropped clock_skew flapping \
+        log_stalled starts_failing packets_dropped clock_skew path_broken avoided flapping \
         draining drained not_followed leaving suspect cordoned",
     ),
     ("NodeState", "joining ready down"),
@@ -56,7 +56,8 @@ const WORDS: &[(&str, &str)] = &[
     ("PlacementPolicy", "spread pack hosts global"),
     (
         "ProblemCode",
-        "no_leader entry_down node_lost node_unfit engine_down service_down restore_failed \
+        "no_leader entry_down node_lost node_unfit path_broken \
+         engine_down service_down restore_failed \
          rollout_failed disk_full clock_skew certificate_expiring job_failed job_overdue \
          follow_stuck standby_stale data_diverged backup_failed backup_overdue backup_shrank \
          backup_maintenance_failed image_outdated service_degraded",

@@ -40,9 +40,9 @@ pub use standby::{FoundCopy, StandbyReport, StandbyStep};
 
 use crate::access::Rights;
 use crate::entity::{
-    AuditType, BackupSchedule, ClusterCaPem, Defects, Documents, Drain, EntryReport, ImagePin,
-    Ipam, Leaving, Node, NodeFacts, NodeStatus, Object, ObjectUser, Origin, RevisionStatus,
-    Rollout, Scope, SecretSetting, Slot,
+    AuditType, BackupSchedule, BrokenPath, ClusterCaPem, Defects, Documents, Drain, EntryReport,
+    ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Object, ObjectUser, Origin,
+    RevisionStatus, Rollout, Scope, SecretSetting, Slot,
 };
 use crate::level::{self, Feature};
 use crate::spec::{DeploymentSpec, EntrySettings};
@@ -233,6 +233,8 @@ pub enum Command {
     },
     /// Replaces the defects of a node. A node that has stopped applying the log is marked as down.
     SetDefects { node: NodeId, defects: Defects },
+    /// Replaces the broken paths of all nodes, and the ends that are avoided.
+    SetPaths { broken: BTreeSet<BrokenPath>, avoided: BTreeSet<NodeId> },
     /// Decisions of one scheduler pass, applied together.
     Schedule {
         /// Log index of the state that the pass used.
@@ -424,6 +426,9 @@ impl Command {
             Command::EstablishAddresses(_) => leader("establish_addresses"),
             Command::ForgetNode { .. } => leader("forget_node"),
             Command::SetLiveness { .. } => leader("set_liveness"),
+            Command::SetPaths { .. } => {
+                leader("set_paths").since(level::BROKEN_PATHS, "a broken path")
+            }
             Command::SetDefects { .. } => {
                 leader("set_defects").since(level::DEFECTS, "a defect of a node")
             }

@@ -7,6 +7,7 @@ mod acme;
 mod address;
 mod approval;
 mod audit;
+mod broken_path;
 mod certificate;
 mod cluster_backup;
 mod data;
@@ -45,6 +46,7 @@ pub use address::{
 };
 pub use approval::{Approval, Consent};
 pub use audit::{AuditEvent, AuditType};
+pub use broken_path::{BrokenPath, NodePaths, PathTraffic};
 pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };

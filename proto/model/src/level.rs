@@ -276,6 +276,9 @@ pub const LOG_TIMES: u32 = 8;
 /// Enables [`crate::entity::InstanceStatus::route_ports`].
 pub const ROUTE_PORTS: u32 = 8;
 
+/// Enables [`crate::entity::Node::paths`].
+pub const BROKEN_PATHS: u32 = 8;
+
 /// Enables [`crate::entity::Incident::causes`].
 pub const INCIDENT_CAUSES: u32 = 8;
 

@@ -114,6 +114,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::EntryDown => "Entry down",
         ProblemKind::NodeLost => "Node lost",
         ProblemKind::NodeUnfit => "Node unfit",
+        ProblemKind::PathBroken => "Path broken",
         ProblemKind::EngineDown => "Docker down",
         ProblemKind::ServiceDown => "Service down",
         ProblemKind::RestoreFailed => "Restore failed",

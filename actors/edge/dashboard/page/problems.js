@@ -18,6 +18,7 @@ const OUTAGES = [
   "entry_down",
   "node_lost",
   "node_unfit",
+  "path_broken",
   "engine_down",
   "service_down",
   "restore_failed",

@@ -1,6 +1,7 @@
 //! Connects the judgement of hosts: this node's checks, the heartbeats that carry their findings, and
 //! the leader's `SetDefects`.
 
+use crate::broken_paths::PathState;
 use crate::propose::Origin;
 use crate::reads::CatchUp;
 use crate::router::{EffectRouter, deliver};
@@ -46,6 +47,7 @@ pub(crate) struct HealthState {
     next_transfer: Mono,
     /// The nodes with a `SetDefects` in flight.
     pub(crate) proposed: BTreeSet<NodeId>,
+    pub(crate) paths: PathState,
 }
 
 impl EffectRouter {
@@ -112,6 +114,7 @@ impl EffectRouter {
         let checks = self.health.own.advance(now.mono, applied, self.index_to_reach());
         let mut steps = self.publish_health();
         steps.extend(self.judge_nodes(now));
+        steps.extend(self.judge_paths(now));
         steps.extend(self.give_way(now));
         steps.extend(checks.into_iter().map(|check| Step::Io(Io::Check(check))));
         steps

@@ -23,6 +23,7 @@ impl EffectRouter {
             load: self.fresh_load(now),
             key: self.unlisted_key(),
             defects: self.own_defects(),
+            mesh_failures: self.mesh_failures(),
             ..heartbeat
         }
     }
@@ -36,6 +37,7 @@ impl EffectRouter {
     ) -> Vec<Step> {
         self.observe_peer_clock(now, from, heartbeat.clock);
         self.observe_key(from, heartbeat.key.as_deref());
+        self.observe_paths(now, from, heartbeat);
         let mut steps = self.correct_clock(now);
         steps.extend(self.record_peer_progress(from, heartbeat));
         steps.extend(self.compare_checkpoint(from, heartbeat));

@@ -16,6 +16,7 @@ mod acme;
 mod applied_entry;
 mod authorize;
 mod borrowed_state;
+mod broken_paths;
 mod cluster_time;
 mod divergence;
 mod entry_core;

@@ -27,7 +27,7 @@ pub(crate) struct NetworkState {
     /// True if this node runs a mesh, even without peers.
     expects_mesh: bool,
     /// Mesh status; `None` until the first report.
-    mesh: Option<Arc<MeshView>>,
+    pub(crate) mesh: Option<Arc<MeshView>>,
     /// The isolation status last sent to the runtime.
     sent_isolation: Option<Result<(), Fault>>,
 }

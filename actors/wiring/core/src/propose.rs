@@ -21,6 +21,8 @@ pub(crate) enum Origin {
     Clock,
     /// A `SetDefects` command; after a failure the next judgement repeats it.
     Defects(NodeId),
+    /// A `SetPaths` command, which is repeated likewise.
+    Paths,
     /// An audit log entry. The result is ignored, because the event is also in the daemon's log.
     Audit,
     /// A command that its core repeats until the state shows it.
@@ -223,6 +225,10 @@ impl EffectRouter {
             }
             Origin::Clock => {
                 self.is_setting_back = false;
+                return Vec::new();
+            }
+            Origin::Paths => {
+                self.health.paths.is_proposing = false;
                 return Vec::new();
             }
             Origin::Defects(node) => {

@@ -237,11 +237,10 @@ impl EffectRouter {
     pub fn from_liveness(&mut self, now: Now, effect: jaco_liveness_core::Effect) -> Vec<Step> {
         match effect {
             jaco_liveness_core::Effect::Probe { op, peer, heartbeat } => {
-                vec![Step::Io(Io::Probe {
-                    op,
-                    to: peer,
-                    heartbeat: self.complete_heartbeat(now, heartbeat),
-                })]
+                let heartbeat = self.complete_heartbeat(now, heartbeat);
+                let me = self.me.node.clone();
+                self.observe_paths(now, &me, &heartbeat);
+                vec![Step::Io(Io::Probe { op, to: peer, heartbeat })]
             }
             jaco_liveness_core::Effect::Suspects(suspects) => {
                 self.suspects.clone_from(&suspects);

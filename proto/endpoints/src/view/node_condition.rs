@@ -26,6 +26,10 @@ open_enum! {
         PacketsDropped = "packets_dropped",
         ClockSkew = "clock_skew",
 
+        // Broken paths.
+        PathBroken = "path_broken",
+        Avoided = "avoided",
+
         // Derived by the responding node.
         Flapping = "flapping",
         Draining = "draining",

@@ -1,6 +1,6 @@
 //! Cluster metadata, nodes and join tokens.
 
-use super::{BackupSchedule, Defect, Defects, FlapDamping, Ipam, MeshFacts, Slot};
+use super::{BackupSchedule, Defect, Defects, FlapDamping, Ipam, MeshFacts, NodePaths, Slot};
 use crate::spec::{Constraint, ConstraintKey};
 use crate::{ClusterId, DeploymentName, Fault, Identity, NodeId, NodeName, TokenId, WallMs};
 use schemars::JsonSchema;
@@ -187,6 +187,9 @@ pub struct Node {
     /// level 7.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub defects: Defects,
+    /// Written by the leader. Unset below feature level 8.
+    #[serde(default, skip_serializing_if = "NodePaths::is_unset")]
+    pub paths: NodePaths,
 }
 
 /// A host directory that a replica has written to.
@@ -250,6 +253,9 @@ impl Node {
     /// The condition of a node whose disk is nearly full.
     pub const DISK_PRESSURE: &str = "disk_pressure";
 
+    /// The condition of both ends of a broken path.
+    pub const PATH_BROKEN: &str = "path_broken";
+
     /// The conditions of its network under which a node gets no new replica.
     pub const NETWORK_CONDITIONS: [&str; 2] = ["isolation_unavailable", "pool_conflict"];
 
@@ -281,6 +287,7 @@ impl Node {
             mesh_address: None,
             backups: None,
             defects: Defects::new(),
+            paths: NodePaths::default(),
         }
     }
 
@@ -301,10 +308,11 @@ impl Node {
         self.facts.conditions.iter().any(|reported| reported == condition)
     }
 
-    /// Returns the conditions that the node reports, and its defects.
+    /// Returns the conditions that the node reports, and those that the leader has found.
     pub fn conditions(&self) -> impl Iterator<Item = &str> {
         let defects = self.defects.keys().map(|defect| defect.as_str());
-        self.facts.conditions.iter().map(String::as_str).chain(defects)
+        let path = if self.paths.broken.is_empty() { None } else { Some(Node::PATH_BROKEN) };
+        self.facts.conditions.iter().map(String::as_str).chain(defects).chain(path)
     }
 
     pub fn has_defect(&self, defect: Defect) -> bool {

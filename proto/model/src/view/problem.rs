@@ -35,6 +35,8 @@ pub enum ProblemKind {
     /// A node responds, but cannot write its disk, apply the log, start containers or pass their
     /// packets.
     NodeUnfit,
+    /// Traffic does not pass between two nodes that are both up.
+    PathBroken,
     /// The Docker Engine of a node that is up does not respond.
     EngineDown,
     /// No replica of a service serves.
@@ -74,6 +76,7 @@ impl ProblemKind {
             ProblemKind::EntryDown => "entry_down",
             ProblemKind::NodeLost => "node_lost",
             ProblemKind::NodeUnfit => "node_unfit",
+            ProblemKind::PathBroken => "path_broken",
             ProblemKind::EngineDown => "engine_down",
             ProblemKind::ServiceDown => "service_down",
             ProblemKind::RestoreFailed => "restore_failed",

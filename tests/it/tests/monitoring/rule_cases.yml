@@ -44,6 +44,17 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoNodeUnfit",alertstate="firing",severity="critical",code="node_unfit",subject="a"}', value: 1}
+  - name: JacoPathBroken
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="path_broken",subject="a",instance="a"}', values: '1x30'}
+      - {series: 'jaco_node_condition{node="a",condition="path_broken",instance="a"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoPathBroken",alertstate="firing",severity="critical",code="path_broken",subject="a"}', value: 1}
   - name: JacoClockSkew
     interval: 1m
     input_series:

@@ -60,6 +60,9 @@ pub(crate) fn settled(world: &World) -> Result<(), String> {
     if let Some(node) = state.nodes.values().find(|node| !node.defects.is_empty()) {
         return Err(format!("invariant 283: {} still has {:?}", node.name, node.defects));
     }
+    if let Some(node) = state.nodes.values().find(|node| !node.paths.broken.is_empty()) {
+        return Err(format!("{} still has the broken paths {:?}", node.name, node.paths.broken));
+    }
     if !world.ledger.is_time_right && state.feature_level() >= 2 {
         return Err(format!("cluster time is {}", state.cluster_time()));
     }

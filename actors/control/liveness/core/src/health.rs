@@ -2,7 +2,7 @@
 //!
 //! Each node runs [`Check`]s on itself and sends the findings of its [`OwnHealth`] in heartbeats,
 //! which need no disk. The leader's [`Judge`] adds what it sees from outside, and decides which
-//! defects the state lists.
+//! defects the state lists. Its [`PathJudge`] does the same for the paths between nodes.
 //!
 //! No rule measures speed. A host has a defect if an attempt fails, or if it makes no progress at
 //! all for a long time. Tested in `tests/liveness/health.rs`.
@@ -10,9 +10,11 @@
 mod judge;
 mod lag;
 mod own;
+mod path_judge;
 
 pub use judge::{Cluster, Judge};
 pub use own::{Check, Outcome, OwnHealth};
+pub use path_judge::PathJudge;
 
 use jaco_kit_core::Mono;
 use std::time::Duration;

@@ -16,8 +16,8 @@ pub(crate) const SUSPECTS_MAX: usize = 64;
 
 /// The sender's own status and the peers that it cannot reach.
 ///
-/// `checkpoint`, `clock`, `load`, `key` and `defects` are piggybacked for other components; failure
-/// detection ignores them.
+/// `checkpoint`, `clock`, `load`, `key`, `defects` and `mesh_failures` are piggybacked for other
+/// components; failure detection ignores them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Heartbeat {
@@ -55,6 +55,9 @@ pub struct Heartbeat {
     /// A later version may send names that this one does not know.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub defects: BTreeMap<String, String>,
+    /// The peers with which the sender's probes through the mesh fail.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub mesh_failures: BTreeSet<NodeId>,
 }
 
 /// A node's wall clock at the time of sending a heartbeat.

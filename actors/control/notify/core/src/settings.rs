@@ -53,6 +53,7 @@ impl Delays {
             | ProblemKind::EngineDown
             | ProblemKind::RestoreFailed
             | ProblemKind::JobFailed
+            | ProblemKind::PathBroken
             | ProblemKind::StandbyStale
             | ProblemKind::DataDiverged
             | ProblemKind::BackupFailed

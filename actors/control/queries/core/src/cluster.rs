@@ -1,5 +1,6 @@
 //! The queries about nodes, settings, keys and recovery.
 
+pub(crate) mod broken_paths;
 pub(crate) mod drain;
 pub(crate) mod fitness;
 pub(crate) mod quorum;

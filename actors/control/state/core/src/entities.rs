@@ -375,6 +375,7 @@ impl Entity for Node {
         visit(&mut self.joined_at);
         self.liveness_since.iter_mut().for_each(&mut *visit);
         self.engine_since.iter_mut().for_each(&mut *visit);
+        self.paths.changed_at.iter_mut().for_each(&mut *visit);
         self.steadiness.times_mut().for_each(visit);
     }
 }

@@ -336,6 +336,9 @@ pub(crate) fn conditions(
     contacts: &PeerReachability,
 ) -> Vec<NodeCondition> {
     let mut conditions = Vec::from_iter(node.conditions().map(NodeCondition::from));
+    if node.paths.is_avoided {
+        conditions.push(NodeCondition::Avoided);
+    }
     if node.steadiness.damped_until(state.cluster_time()).is_some() {
         conditions.push(NodeCondition::Flapping);
     }

@@ -25,6 +25,7 @@ mod fixes;
 
 mod address;
 mod backup;
+mod broken_path;
 mod cert;
 mod data_move;
 mod deployment;
@@ -143,6 +144,7 @@ impl Diagnosis {
             view = chain.end("");
         }
         view = self.with_port_links(view, &observed.listeners);
+        view = broken_path::with_links(cx, &self.subject, view);
         view = data_move::with_links(cx, &self.subject, view);
         view = standby::with_links(cx, &self.subject, view);
         if let Subject::Deployment(name) = &self.subject {

@@ -1,6 +1,7 @@
 //! `jaco why node`: checks a node's reachability, defects, disk, memory, engine, ingress, firewall,
 //! mesh, DNS responder, part in the entry and backups.
 
+use crate::broken_path;
 use crate::chain::{Chain, Link, broken};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::is_down;
@@ -38,6 +39,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     }
     for &defect in node.defects.keys() {
         chain.add(step_of(defect), "state", defect_link(node, defect));
+    }
+    if let Some(link) = broken_path::node_link(cx, node) {
+        chain.add(broken_path::STEP, "state", link);
     }
     chain.add("work", "state", schedulable_link(node));
     if let Some(link) = disk_link(node) {
@@ -108,6 +112,9 @@ fn schedulable_link(node: &Node) -> Link {
         return Ok(
             "not cordoned, but it gets no new replicas while another node has no defect".to_owned()
         );
+    }
+    if node.paths.is_avoided {
+        return Ok("not cordoned, but it is the last choice for new replicas".to_owned());
     }
     if node.lacks_engine() {
         return Ok("not cordoned, but it gets no new replicas while its Docker is down".to_owned());

@@ -16,7 +16,7 @@ pub use workload::{Cause, cause_of};
 use crate::chain::{Chain, Link};
 use crate::checks::Context;
 use crate::facts::Observations;
-use crate::{cert, diverged, entry, follow, node};
+use crate::{broken_path, cert, diverged, entry, follow, node};
 use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::prose::list;
@@ -41,6 +41,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     for node in state.nodes.values().filter(|node| node.leaving != Some(Leaving::Force)) {
         search.node(node);
     }
+    search.broken_paths();
     search.entry();
     // A paused cluster starts and renews nothing, on purpose.
     if !state.is_paused() {
@@ -165,6 +166,16 @@ impl Search<'_> {
             let kind =
                 if has_failed { ProblemKind::BackupFailed } else { ProblemKind::BackupOverdue };
             add(kind, conclude("", link));
+        }
+    }
+
+    fn broken_paths(&mut self) {
+        let cx = self.cx;
+        for node in broken_path::subjects(cx.state) {
+            let Some(link) = broken_path::node_link(cx, node) else { continue };
+            let host = node.name.as_str();
+            let question = format!("node {host}");
+            self.add(ProblemKind::PathBroken, (host, None), &question, conclude("", link));
         }
     }
 

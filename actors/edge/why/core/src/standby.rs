@@ -129,6 +129,9 @@ fn remedy(group: &DataGroup, standby: &Standby, hindrance: &StandbyHindrance) ->
         StandbyHindrance::NodeDown(host)
         | StandbyHindrance::PrimaryDown(host)
         | StandbyHindrance::PrimaryLost(host) => format!("bring {host} back"),
+        StandbyHindrance::PathBroken { host, .. } => {
+            format!("`jaco why node {host}` names the ports to open")
+        }
         StandbyHindrance::Paused => "run `jaco cluster resume`".to_owned(),
         StandbyHindrance::NotStarted | StandbyHindrance::AwaitsReady => {
             format!("`jaco ps {}` shows the replicas", group.key.deployment)

@@ -70,10 +70,15 @@ fn defects(node: &NodeView) -> impl Iterator<Item = Check> {
     node.defects.iter().map(move |defect| check(defect).on_host(&node.hostname))
 }
 
-/// Returns true for a condition that [`ports`] or [`defects`] reports.
+/// Returns true for a condition that [`ports`], [`defects`] or the list of problems reports.
 fn has_own_check(node: &NodeView, condition: &NodeCondition) -> bool {
-    matches!(condition, NodeCondition::PortInUse | NodeCondition::WitnessMissing)
-        || node.defects.iter().any(|defect| defect.condition == *condition)
+    matches!(
+        condition,
+        NodeCondition::PortInUse
+            | NodeCondition::WitnessMissing
+            | NodeCondition::PathBroken
+            | NodeCondition::Avoided
+    ) || node.defects.iter().any(|defect| defect.condition == *condition)
 }
 
 /// Checks the engine and the conditions of one node.

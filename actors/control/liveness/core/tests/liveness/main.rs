@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod arbitrary_inputs;
+mod broken_paths;
 mod detection_times;
 mod golden;
 mod health;

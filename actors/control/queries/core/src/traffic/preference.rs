@@ -2,7 +2,7 @@
 //! ready replicas of the best rank that a service has.
 
 use jaco_model::NodeId;
-use jaco_model::entity::{Defect, Node};
+use jaco_model::entity::{Defect, Node, PathTraffic};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -12,6 +12,8 @@ pub enum Preference {
     /// The node does not reply to probes, cannot report on its containers, or seems to drop their
     /// packets. They still serve if only the daemon has failed.
     Suspect,
+    /// The node is the avoided end of a broken path, so its replicas may not reach their data.
+    Avoided,
     /// The node has no firewall. The same fault may have hit every node.
     Exposed,
     Normal,
@@ -30,14 +32,18 @@ pub fn preference_of(
     let record = state.nodes.get(node);
     let is_remote = node != from;
     let has = |defect| record.is_some_and(|record| record.has_defect(defect));
+    let is_cut_off = record.is_some_and(|record| record.paths.is_broken(from, PathTraffic::Mesh));
     if has(Defect::LogStalled) {
         Some(Preference::Suspect)
     } else if is_remote && !state.is_alive(node) {
         None
     } else if (is_remote && (suspects.contains(node) || has(Defect::PacketsDropped)))
+        || is_cut_off
         || record.is_some_and(|record| record.has_condition(Node::RUNTIME_FAILING))
     {
         Some(Preference::Suspect)
+    } else if record.is_some_and(|record| record.paths.is_avoided) {
+        Some(Preference::Avoided)
     } else if record.is_some_and(|record| record.lacks_firewall()) {
         Some(Preference::Exposed)
     } else {

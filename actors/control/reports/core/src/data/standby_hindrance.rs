@@ -2,7 +2,7 @@
 //!
 //! Tested by `standbys.txt` of `jaco-why`.
 
-use jaco_model::entity::{NodeStatus, Standby};
+use jaco_model::entity::{NodeStatus, PathTraffic, Standby};
 use jaco_model::{Fault, NodeId};
 use jaco_state::{DataGroup, State, host_of};
 use std::fmt;
@@ -17,6 +17,11 @@ pub enum StandbyHindrance {
     PrimaryDown(String),
     /// The primary's node was removed, or lacks its engine or the data.
     PrimaryLost(String),
+    /// The daemons of the primary and the standby do not reach each other.
+    PathBroken {
+        source: String,
+        host: String,
+    },
     Paused,
     /// The standby is the way back from a move.
     AwaitsReady,
@@ -34,6 +39,9 @@ impl fmt::Display for StandbyHindrance {
             }
             StandbyHindrance::PrimaryLost(host) => {
                 write!(f, "{host} can no longer run the service")
+            }
+            StandbyHindrance::PathBroken { source, host } => {
+                write!(f, "the path between {source} and {host} is broken")
             }
             StandbyHindrance::Paused => f.write_str("the cluster is paused"),
             StandbyHindrance::AwaitsReady => {
@@ -65,6 +73,13 @@ pub fn standby_hindrance(
     }
     if state.is_paused() {
         return Some(StandbyHindrance::Paused);
+    }
+    if let Some(place) = place
+        && let Some(node) = state.nodes.get(&place.node)
+        && node.paths.is_broken(&place.source, PathTraffic::Control)
+    {
+        let source = host_of(state, &place.source);
+        return Some(StandbyHindrance::PathBroken { source, host: node.name.to_string() });
     }
     match place {
         None if group.node.is_none() => Some(StandbyHindrance::NotStarted),

@@ -161,6 +161,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
             membership::set_liveness(tx, node, *up, *epoch, evidence)
         }
         Command::SetDefects { node, defects } => node::set_defects(tx, node, defects),
+        Command::SetPaths { broken, avoided } => Ok(node::set_paths(tx, broken, avoided)),
         Command::Schedule { based_on: _, steps } => Ok(schedule::schedule(tx, steps)),
         Command::Acme(step) => acme::step(tx, step),
         Command::ChangeIncidents { changes } => Ok(incidents::change(tx, changes)),

@@ -76,6 +76,8 @@ fn of_node(state: &State, problem: &Problem) -> Option<&'static str> {
         (ProblemKind::NodeUnfit, _) if !node.is_healthy() => node.drain.map(|_| "was drained"),
         (ProblemKind::NodeUnfit, _) if node.lacks_engine() => node.drain.map(|_| "was drained"),
         (ProblemKind::NodeUnfit, _) => Some("can run replicas again"),
+        (ProblemKind::PathBroken, _) if !node.paths.broken.is_empty() => None,
+        (ProblemKind::PathBroken, _) => Some("has no broken path any more"),
         (ProblemKind::ClockSkew, _) => Some("has the right time again"),
         (ProblemKind::EngineDown, _) if node.lacks_engine() => node.drain.map(|_| "was drained"),
         (ProblemKind::EngineDown, _) => Some("has a working Docker Engine again"),

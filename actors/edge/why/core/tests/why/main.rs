@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod backups;
+mod broken_paths;
 mod entry;
 mod fake_facts;
 mod follows;

@@ -88,6 +88,7 @@ pub(in crate::apply) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Faul
         | Command::ForgetNode { .. }
         | Command::SetLiveness { .. }
         | Command::SetDefects { .. }
+        | Command::SetPaths { .. }
         | Command::Schedule { .. }
         | Command::Acme(_)
         | Command::ChangeIncidents { .. }

@@ -1,14 +1,14 @@
-//! Reports about a node: its own status, facts and audit events, and the defects that the leader
-//! has found.
+//! Reports about a node: its own status, facts and audit events, and the defects and broken paths
+//! that the leader has found.
 
 use super::membership;
 use crate::apply::Tx;
 use crate::apply::traffic::address;
 use jaco_model::command::{NodeEvent, Reply};
-use jaco_model::entity::{Defect, Defects, NodeFacts, NodeStatus};
+use jaco_model::entity::{BrokenPath, Defect, Defects, NodeFacts, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(in crate::apply) fn report_node(
     tx: &mut Tx<'_>,
@@ -59,6 +59,30 @@ pub(in crate::apply) fn set_defects(
         return membership::set_liveness(tx, id, false, next_epoch, &[]);
     }
     Ok(Reply::Done)
+}
+
+/// Replaces the broken paths of all nodes. A path to a node that has been removed is left out.
+pub(in crate::apply) fn set_paths(
+    tx: &mut Tx<'_>,
+    broken: &BTreeSet<BrokenPath>,
+    avoided: &BTreeSet<NodeId>,
+) -> Reply {
+    let nodes = tx.state.nodes.clone();
+    for old in nodes.values() {
+        let mut node = old.as_ref().clone();
+        let own =
+            broken.iter().filter_map(|path| Some((path.peer_of(&old.id)?.clone(), path.traffic)));
+        node.paths.broken = own.filter(|(peer, _)| nodes.contains_key(peer)).collect();
+        node.paths.is_avoided = avoided.contains(&old.id) && !node.paths.broken.is_empty();
+        if node.paths.broken != old.paths.broken {
+            node.paths.changed_at = Some(tx.now);
+        }
+        crate::apply::events::node(tx, &node);
+        if tx.state.put(node) {
+            tx.events.push(Event::NodeChanged(old.id.clone()));
+        }
+    }
+    Reply::Done
 }
 
 /// Writes an audit entry for an event on a node. The facts are not verified.
