@@ -60,7 +60,8 @@ fn move_away<'a>(
     let untried: Vec<_> =
         cluster.emptiest_first().filter(|node| !tried.contains(&Some(*node))).collect();
     for node in untried {
-        if placer.fits_start_first(service, index, node) {
+        let is_avoided = placer.cluster().nodes()[node].node.paths.is_avoided;
+        if !is_avoided && placer.fits_start_first(service, index, node) {
             return placer.place(service, index, node, decisions);
         }
     }

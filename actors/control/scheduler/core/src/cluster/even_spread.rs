@@ -81,6 +81,7 @@ fn best_move<'a>(snapshot: Snapshot<'a>, service: &Service<'a>) -> Option<Move<'
     let fits = |node: &&Node| {
         filter::check_node(node, service.spec).is_none()
             && node.steadiness.damped_until(snapshot.timestamp()).is_none()
+            && !node.paths.is_avoided
             && load(node) + 2 <= most
     };
     let rank = |node: &&'a Node| {
@@ -91,5 +92,5 @@ fn best_move<'a>(snapshot: Snapshot<'a>, service: &Service<'a>) -> Option<Move<'
 }
 
 fn up_since(node: &Node) -> WallMs {
-    node.joined_at.max(node.liveness_since.unwrap_or_default())
+    node.joined_at.max(node.liveness_since.max(node.paths.changed_at).unwrap_or_default())
 }

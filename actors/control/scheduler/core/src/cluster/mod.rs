@@ -1,5 +1,6 @@
 //! Rules for the replicas of nodes that are lost, drained or loaded unevenly.
 
+pub(crate) mod broken_paths;
 pub(crate) mod crash_loop;
 pub(crate) mod displaced;
 pub(crate) mod even_spread;

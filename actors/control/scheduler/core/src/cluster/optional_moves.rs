@@ -1,6 +1,6 @@
 //! The conditions for moves that no drain or failure requires.
 //!
-//! `crash_loop.rs`, `even_spread.rs` and `rebalance.rs` make such moves.
+//! `broken_paths.rs`, `crash_loop.rs`, `even_spread.rs` and `rebalance.rs` make such moves.
 
 use crate::cluster::node_load::{DESTINATION_CAP, Usage};
 use crate::data::data_ties::written_file_of;
@@ -32,12 +32,19 @@ pub(crate) fn may_move(
 /// Returns true if the slot's only instance is ready and no move has failed recently.
 fn is_stable(slot: &SlotView<'_>, at: WallMs) -> bool {
     let Some(current) = slot.current else { return false };
+    current.status.state.is_ready()
+        && !slot.has_old_instances()
+        && !slot.placed
+        && !has_failed_move(slot, current, at)
+}
+
+/// Returns true if a move of the slot's `current` instance has failed recently.
+pub(crate) fn has_failed_move(slot: &SlotView<'_>, current: &Instance, at: WallMs) -> bool {
     // A terminated instance that is newer than the current one is a failed move.
-    let failed_lately = slot.replica.and_then(|replica| replica.past.last()).is_some_and(|last| {
+    slot.replica.and_then(|replica| replica.past.last()).is_some_and(|last| {
         last.id.generation > current.id.generation
             && last.status.since.0.saturating_add(FAILED_MOVE_COOLDOWN.0) > at.0
-    });
-    current.status.state.is_ready() && !slot.has_old_instances() && !slot.placed && !failed_lately
+    })
 }
 
 /// Returns true if the replicas can move to another node without affecting clients or data.

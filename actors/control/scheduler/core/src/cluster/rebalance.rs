@@ -246,6 +246,7 @@ impl Rebalancer {
         let capacity = &placer.cluster().nodes()[node_index];
         let node = capacity.node;
         if capacity.is_flapping
+            || node.paths.is_avoided
             || node.id == instance.node
             || !placer.fits_start_first(service, *index, node_index)
         {

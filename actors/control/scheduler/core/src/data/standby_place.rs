@@ -11,7 +11,7 @@ use crate::data::move_room;
 use crate::placement::allocations::Allocations;
 use crate::placement::capacity::{ClusterCapacity, NodeCapacity};
 use crate::placement::filter::{self, Reason};
-use jaco_model::entity::Node;
+use jaco_model::entity::{Node, PathTraffic};
 use jaco_model::{ErrorCode, Fault, NodeId, NodeName};
 use jaco_state::{DataGroup, State};
 use std::cmp::Reverse;
@@ -62,6 +62,7 @@ pub(crate) fn choose(
     for node in candidates {
         let rejection = filter::check_available(state, node)
             .or_else(|| check_architecture(source, node))
+            .or_else(|| check_path(source, node))
             .or_else(|| move_room::rejection_of_group(state, &mut cluster, group, node));
         match rejection {
             Some(reason) => reasons.push(format!("{}: {}", node.name, reason.code)),
@@ -82,6 +83,14 @@ pub(crate) fn check_architecture(source: &Node, node: &Node) -> Option<Reason> {
         return None;
     }
     Some(Reason::new("other_architecture"))
+}
+
+/// Rejects a node that the source cannot send the data to.
+pub(crate) fn check_path(source: &Node, node: &Node) -> Option<Reason> {
+    if node.paths.is_broken(&source.id, PathTraffic::Control) {
+        return Some(Reason::new(Node::PATH_BROKEN));
+    }
+    None
 }
 
 fn free_memory(entry: &NodeCapacity<'_>) -> u64 {

@@ -3,7 +3,8 @@
 //! A standby is replaced only if another node fits, and if
 //!
 //! - its node has been down or without its engine for [`REPLACE_AFTER`], or is being removed,
-//! - its node has been unable to fill it for as long, or
+//! - its node has been unable to fill it for as long,
+//! - the path from its primary has been broken for [`CUT_OFF_MAX`], or
 //! - the manifest wants it elsewhere.
 //!
 //! A cordon or a drain leaves it where it is.
@@ -22,6 +23,9 @@ use jaco_state::{DataGroup, State};
 
 /// Lets a standby outlast a reboot or a repair of its node, which would else cost a full copy.
 const REPLACE_AFTER: Millis = Millis::secs(15 * 60);
+
+/// Lets a standby outlast the reboot of a switch.
+const CUT_OFF_MAX: Millis = Millis::secs(5 * 60);
 
 /// Takes the next step for each standby of a deployment.
 pub(crate) fn reconcile(
@@ -97,6 +101,12 @@ fn must_leave(
         && (standby_place::check_architecture(source, node).is_some()
             || move_room::rejection_by_spec(state, group, node).is_some());
     if is_misplaced {
+        return true;
+    }
+    if standby_place::check_path(source, node).is_some()
+        && let Some(since) = node.paths.changed_at
+        && !revisit.wait_until_cluster_time(since.after(CUT_OFF_MAX))
+    {
         return true;
     }
     let is_stuck = standby.fault.is_some() && !place.phase.is_whole();

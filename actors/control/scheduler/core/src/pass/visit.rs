@@ -2,7 +2,7 @@
 //!
 //! This file decides nothing itself. It hands each rule the parts of the pass that the rule needs.
 
-use crate::cluster::{crash_loop, even_spread, evictions, node_loss};
+use crate::cluster::{broken_paths, crash_loop, even_spread, evictions, node_loss};
 use crate::data::{data_handover, lost_data, moves, restores, standbys};
 use crate::deploy::rollout::{self, RolloutDraft};
 use crate::deploy::{
@@ -109,6 +109,7 @@ impl<'p, 'a> Visit<'p, 'a> {
         fill_slots::fill(state, service, placer, decisions, revisit);
         // Optional moves come last, so that required placements get the capacity first.
         crash_loop::move_replicas(snapshot, service, placer, decisions);
+        broken_paths::leave_avoided_nodes(snapshot, service, placer, decisions, revisit);
         even_spread::even_out(snapshot, service, placer, decisions, revisit);
         revision_jobs::explain_running(service);
         awaited::explain(service);

@@ -272,6 +272,7 @@ impl<'a> NodeSelector<'a> {
         Score {
             is_avoided: candidate.is_silent
                 || candidate.is_flapping
+                || candidate.node.paths.is_avoided
                 || self.failed_here(cluster, request, node),
             n_in_zones: zone.map(Option::unwrap_or_default).collect(),
             mode: self.mode_score(cluster, request, node),
@@ -350,7 +351,8 @@ impl<'a> NodeSelector<'a> {
 /// The rank of a node. The fields are compared in order, and lower is better.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score<'a> {
-    /// The node is silent or flaps, or the slot has recently failed there.
+    /// The node is silent, flaps or is the avoided end of a path, or the slot has recently failed
+    /// there.
     is_avoided: bool,
     /// For each spread preference, the service's replicas in the node's zone.
     n_in_zones: Vec<u32>,

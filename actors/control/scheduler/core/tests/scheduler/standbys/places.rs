@@ -1,9 +1,12 @@
 //! Tests of `standby.node`, and of the standbys that cannot be filled.
 
 use super::{Cluster, MANUAL};
+use crate::broken_paths::cut;
 use crate::world::{fault, shop};
 use jaco_fixtures::data as fixtures;
 use jaco_model::command::{Command, DataReport, Rollback, StandbyReport};
+use jaco_model::entity::PathTraffic;
+use jaco_reports::standby_hindrance;
 use std::time::Duration;
 
 #[test]
@@ -35,6 +38,31 @@ fn a_named_node_that_does_not_exist_costs_no_standby() {
     cluster.apply("db volume=data standby=manual@z");
     cluster.wait(3_600);
     assert_eq!(cluster.copies(), ["b.1 standby"]);
+}
+
+#[test]
+fn a_standby_that_is_cut_off_from_its_primary_says_so() {
+    let mut cluster = Cluster::protected(MANUAL);
+    cut(&mut cluster.world, PathTraffic::Control, "a-b");
+    let state = &cluster.world.state;
+    let (standby, _) = state.placed_standbys().next().unwrap();
+    let hindrance = standby_hindrance(state, &state.group(&standby.group).unwrap(), standby);
+    assert_eq!(hindrance.unwrap().to_string(), "the path between a and b is broken");
+}
+
+#[test]
+fn a_standby_that_is_cut_off_goes_to_a_node_that_its_primary_reaches() {
+    let mut cluster = Cluster::protected(MANUAL);
+    for (traffic, paths, seconds, copy) in [
+        (PathTraffic::Control, "a-b a-c", 600, "b.1 standby"),
+        (PathTraffic::Mesh, "a-b", 600, "b.1 standby"),
+        (PathTraffic::Control, "a-b", 200, "b.1 standby"),
+        (PathTraffic::Control, "a-b", 101, "c.2 standby"),
+    ] {
+        cut(&mut cluster.world, traffic, paths);
+        cluster.wait(seconds);
+        assert_eq!(cluster.copies(), [copy]);
+    }
 }
 
 #[test]

@@ -1,0 +1,68 @@
+//! A broken path between two live nodes is seen from every node, and is worked around.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use jaco_it::{Cluster, Stack, probe, with_cluster};
+use jaco_lab::until;
+use serde_json::json;
+
+const ALL: [usize; 3] = [0, 1, 2];
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[test]
+fn replicas_and_the_lead_leave_a_broken_path() -> Result<()> {
+    with_cluster("paths", 3, 3, |c| {
+        let services = json!({
+            "web": probe(json!({ "deploy": { "replicas": 3 } })),
+            "db": probe(json!({ "volumes": ["data:/data"] })),
+        });
+        let stack = Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
+        c.node(0).ok(&["apply", &stack.path()])?;
+        replicas_leave_the_end_without_data(c)?;
+        a_leader_that_misses_a_node_gives_way(c)
+    })
+}
+
+fn replicas_leave_the_end_without_data(c: &Cluster) -> Result<()> {
+    let db = c.nodes_running("shop", "db")?[0];
+    let far = (db + 1) % 3;
+    c.lab().traffic(&[51820]).cut_one_way(c.node(far).name(), c.node(db).name())?;
+    await_problem(c, [db, far])?;
+    until("the replicas to leave", TIMEOUT, || {
+        let nodes = c.nodes_running("shop", "web")?;
+        Ok((nodes.len() == 3 && !nodes.contains(&far)).then_some(()))
+    })?;
+    let list = c.node((db + 2) % 3).jaco(&["node", "ls"])?.exits(0)?.stdout;
+    ensure!(list.matches("PATH_BROKEN").count() == 2 && list.contains("AVOIDED"), "{list}");
+    c.lab().heal()?;
+    for node in ALL {
+        until("the problem to end", TIMEOUT, || Ok(problem(c, node)?.is_none().then_some(())))?;
+    }
+    Ok(())
+}
+
+fn a_leader_that_misses_a_node_gives_way(c: &Cluster) -> Result<()> {
+    let leader = c.caught_up(&ALL)?;
+    let far = (leader + 1) % 3;
+    c.lab().cut(c.node(leader).name(), c.node(far).name())?;
+    await_problem(c, [leader, far])?;
+    ensure!(c.leader(&ALL)? == (leader + 2) % 3, "an end of the path leads");
+    c.lab().heal()
+}
+
+/// Waits until every node has a problem that names both ends.
+fn await_problem(c: &Cluster, ends: [usize; 2]) -> Result<()> {
+    for node in ALL {
+        let summary = until("a broken path", TIMEOUT, || problem(c, node))?;
+        ensure!(ends.iter().all(|&end| summary.contains(c.node(end).name())), "{summary}");
+    }
+    Ok(())
+}
+
+fn problem(c: &Cluster, node: usize) -> Result<Option<String>> {
+    let status = c.node(node).api().get("/v1/status")?;
+    let mut problems = status["problems"].as_array().into_iter().flatten();
+    let found = problems.find(|problem| problem["kind"] == "path_broken");
+    Ok(found.map(|problem| problem["summary"].to_string()))
+}
