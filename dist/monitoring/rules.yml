@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: Visitors may not reach the cluster at {{ $labels.subject }}.
           command: jaco cluster status
+      - alert: JacoEntryDegraded
+        expr: cluster:jaco_alarm:max{code="entry_degraded"}
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Visitors may not reach the node {{ $labels.subject }}.
+          command: jaco why node {{ $labels.subject }}
       - alert: JacoNodeLost
         expr: cluster:jaco_alarm:max{code="node_lost"}
         for: 1m

@@ -21,6 +21,7 @@ mod notify;
 mod packet_check;
 mod peer_calls;
 mod publish;
+mod reach;
 mod recovery;
 mod runtime_watch;
 mod settings;

@@ -185,11 +185,17 @@ impl NetworkSetup<'_> {
 pub(crate) fn entry_settings(config: &Config) -> jaco_entry_core::Settings {
     let ingress = &config.ingress;
     let is_open = |addresses: &[SocketAddr]| addresses.iter().any(|at| at.ip().is_unspecified());
+    let only_family = if ingress.enabled {
+        jaco_entry_core::Family::only_one_of(&ingress.http_addr, &ingress.https_addr)
+    } else {
+        None
+    };
     jaco_entry_core::Settings {
         command: config.entry.command.clone(),
         public: config.entry.public.clone(),
         dns_providers: EntrySettings::dns_choices(&config.acme_dns),
         offers_http: ingress.enabled && is_open(&ingress.http_addr) && is_open(&ingress.https_addr),
+        only_family,
     }
 }
 

@@ -62,8 +62,8 @@ pub use data_operation::{
 };
 pub use defect::{Defect, Defects};
 pub use entry::{
-    AddressReport, AddressStatus, Entry, EntryHost, EntryNode, EntryRecords, EntryReport,
-    LinkAddress,
+    AddressReport, AddressStatus, Entry, EntryHost, EntryNode, EntryReach, EntryRecords,
+    EntryReport, LinkAddress, Uplink, UplinkState,
 };
 pub use event::{ClusterEvent, EventId, EventType};
 pub use flap_damping::FlapDamping;

@@ -279,6 +279,9 @@ pub const ROUTE_PORTS: u32 = 8;
 /// Enables [`crate::entity::Node::paths`].
 pub const BROKEN_PATHS: u32 = 8;
 
+/// Enables [`crate::entity::EntryReach`], and the events for the moves of the entry.
+pub const ENTRY_REACH: u32 = 8;
+
 /// Enables [`crate::entity::Incident::causes`].
 pub const INCIDENT_CAUSES: u32 = 8;
 

@@ -16,6 +16,9 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
 
 impl Inner {
     pub(super) fn entry(&self, effect: Effect) {
+        if let Effect::Ping { op, targets } = effect {
+            return self.ping_uplink(op, targets);
+        }
         if let Some(driver) = &self.drivers.entry {
             driver.run(effect);
         }

@@ -119,6 +119,9 @@ impl Inner {
     }
 
     pub(super) fn ingress(&self, effect: jaco_ingress_core::Effect) {
+        if let jaco_ingress_core::Effect::DialPeers { op, peers } = effect {
+            return self.dial_peers(op, peers);
+        }
         if let jaco_ingress_core::Effect::ReportListenErrors(closed) = &effect {
             // The map includes earlier failures, so log only the changes.
             let before = self.channels.closed.borrow().clone();

@@ -121,6 +121,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::RolloutFailed => "Rollout failed",
         ProblemKind::DiskFull => "Disk nearly full",
         ProblemKind::ClockSkew => "Clock skew",
+        ProblemKind::EntryDegraded => "Entry degraded",
         ProblemKind::CertificateExpiring => "Certificate expiring",
         ProblemKind::JobFailed => "Job failed",
         ProblemKind::JobOverdue => "Job overdue",

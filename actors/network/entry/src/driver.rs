@@ -127,8 +127,8 @@ impl Worker {
 
     async fn perform(&mut self, effect: Effect) {
         match effect {
-            // The wiring routes these.
-            Effect::Propose { .. } | Effect::ConfirmState { .. } => {}
+            // The wiring routes the first two, and the daemon sends pings.
+            Effect::Propose { .. } | Effect::ConfirmState { .. } | Effect::Ping { .. } => {}
             Effect::Listen(bindings) => {
                 self.sockets.retain(|binding, _| bindings.contains(binding));
                 for binding in bindings {

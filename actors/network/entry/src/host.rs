@@ -47,6 +47,9 @@ pub async fn read_host() -> Result<HostNetwork, Error> {
     for interface in &mut interfaces {
         let index = interface.index;
         interface.has_default_route = ipv4.contains(&RouteAttribute::Oif(index));
+        if interface.has_default_route {
+            interface.gateway = ipv4.iter().find_map(gateway_of);
+        }
         for message in addresses.iter().filter(|message| message.header.index == index) {
             add_address(interface, message);
         }
@@ -59,6 +62,13 @@ pub async fn read_host() -> Result<HostNetwork, Error> {
 async fn look_up(netlink: &Handle, destination: RouteMessage) -> Vec<RouteAttribute> {
     let mut routes = Box::pin(netlink.route().get(destination).execute());
     routes.next().await.and_then(Result::ok).map(|route| route.attributes).unwrap_or_default()
+}
+
+fn gateway_of(attribute: &RouteAttribute) -> Option<Ipv4Addr> {
+    match attribute {
+        RouteAttribute::Gateway(RouteAddress::Inet(gateway)) => Some(*gateway),
+        _ => None,
+    }
 }
 
 fn source_of(attribute: &RouteAttribute) -> Option<IpAddr> {

@@ -19,6 +19,7 @@ pub(crate) struct EntryState {
     state: Option<Arc<State>>,
     has_proxy: bool,
     is_http_closed: bool,
+    is_ipv6_closed: bool,
 }
 
 impl EffectRouter {
@@ -56,16 +57,24 @@ impl EffectRouter {
         has_changed.then(|| send(Input::ProxyChanged(has_proxy)))
     }
 
-    /// Tells the core whether the HTTP or HTTPS port for IPv4 is among the closed listeners.
+    /// Tells the core whether the HTTP or HTTPS port of each family is among the closed listeners.
     pub(crate) fn send_entry_ports<'a>(
         &mut self,
-        mut closed: impl Iterator<Item = &'a ListenKey>,
-    ) -> Option<Step> {
-        let is_closed = closed.any(|key| {
-            matches!(key.kind, ListenKind::Http | ListenKind::Https) && key.address.is_ipv4()
-        });
-        let has_changed = std::mem::replace(&mut self.entry.is_http_closed, is_closed) != is_closed;
-        has_changed.then(|| send(Input::HttpClosed(is_closed)))
+        closed: impl Iterator<Item = &'a ListenKey>,
+    ) -> Vec<Step> {
+        let closed = Vec::from_iter(
+            closed.filter(|key| matches!(key.kind, ListenKind::Http | ListenKind::Https)),
+        );
+        let mut steps = Vec::new();
+        let lacks_ipv4 = closed.iter().any(|key| key.address.is_ipv4());
+        if std::mem::replace(&mut self.entry.is_http_closed, lacks_ipv4) != lacks_ipv4 {
+            steps.push(send(Input::HttpClosed(lacks_ipv4)));
+        }
+        let lacks_ipv6 = closed.iter().any(|key| key.address.is_ipv6());
+        if std::mem::replace(&mut self.entry.is_ipv6_closed, lacks_ipv6) != lacks_ipv6 {
+            steps.push(send(Input::Ipv6Closed(lacks_ipv6)));
+        }
+        steps
     }
 }
 

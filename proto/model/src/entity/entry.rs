@@ -76,6 +76,8 @@ pub struct EntryReport {
     /// `None` on a node that is not the holder, and until the holder has a result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<AddressReport>,
+    #[serde(default, skip_serializing_if = "EntryReach::is_empty")]
+    pub reach: EntryReach,
 }
 
 impl EntryReport {
@@ -84,11 +86,59 @@ impl EntryReport {
         self.has_proxy && !self.is_stopping
     }
 
+    /// Returns the public addresses that the names may have.
+    pub fn usable_addresses(&self) -> impl Iterator<Item = &IpAddr> {
+        self.host.public.iter().filter(|address| {
+            !self.reach.unserved.contains(*address) && !self.reach.unplugged.contains(*address)
+        })
+    }
+
     /// Returns the result for `address`. A result for an earlier setting does not count.
     pub fn status_of(&self, address: EntryAddress) -> Option<&AddressStatus> {
         let report = self.address.as_ref()?;
         (report.address == address).then_some(&report.status)
     }
+}
+
+/// A node's findings about the way from visitors to its proxy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EntryReach {
+    pub uplink: Option<Uplink>,
+    /// The addresses for visitors in a family in which the proxy does not listen.
+    pub unserved: BTreeSet<IpAddr>,
+    /// The addresses for visitors on other interfaces than the uplink, if those have no carrier.
+    pub unplugged: BTreeSet<IpAddr>,
+}
+
+impl EntryReach {
+    pub fn is_empty(&self) -> bool {
+        *self == EntryReach::default()
+    }
+
+    pub fn uplink_state(&self) -> Option<UplinkState> {
+        self.uplink.as_ref().map(|uplink| uplink.state)
+    }
+}
+
+/// The interface at which visitors arrive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Uplink {
+    pub interface: String,
+    pub state: UplinkState,
+}
+
+/// The state of an uplink, by its carrier and by pings through it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UplinkState {
+    /// No ping has been answered yet, so silence proves nothing.
+    Unverified,
+    Working,
+    /// It is between `Working` and `Silent`, in either direction.
+    Doubtful,
+    Silent,
+    NoCarrier,
 }
 
 /// The network and the configuration of a host, as far as the entry needs them.

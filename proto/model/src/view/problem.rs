@@ -47,6 +47,8 @@ pub enum ProblemKind {
     DiskFull,
     /// The clock of a node is far from cluster time.
     ClockSkew,
+    /// Visitors cannot reach a node of the entry, or one of its addresses.
+    EntryDegraded,
     CertificateExpiring,
     JobFailed,
     JobOverdue,
@@ -83,6 +85,7 @@ impl ProblemKind {
             ProblemKind::RolloutFailed => "rollout_failed",
             ProblemKind::DiskFull => "disk_full",
             ProblemKind::ClockSkew => "clock_skew",
+            ProblemKind::EntryDegraded => "entry_degraded",
             ProblemKind::CertificateExpiring => "certificate_expiring",
             ProblemKind::JobFailed => "job_failed",
             ProblemKind::JobOverdue => "job_overdue",

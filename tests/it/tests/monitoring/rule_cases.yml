@@ -13,6 +13,16 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoEntryDown",alertstate="firing",severity="critical",code="entry_down",subject="192.0.2.50"}', value: 1}
+  - name: JacoEntryDegraded
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="entry_degraded",subject="a",instance="a"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoEntryDegraded",alertstate="firing",severity="warning",code="entry_degraded",subject="a"}', value: 1}
   - name: JacoNodeLost
     interval: 1m
     input_series:

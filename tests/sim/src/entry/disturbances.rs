@@ -298,7 +298,7 @@ fn split_link(world: &mut World, host: HostId) {
     }
 }
 
-/// Nobody notices the broken uplink of a node that is up and has a command.
+/// Spares a node that has a command and would stay up.
 fn unplug(world: &mut World, host: HostId) {
     if world.entry.as_ref().is_some_and(|scenario| scenario.shares_link || !scenario.is_routed) {
         link::set_unplugged(world, host, true);

@@ -10,7 +10,7 @@ use crate::queue::{MILLI, Micros};
 use crate::world::World;
 use ipnet::IpNet;
 use jaco_entry_core::{Binding, HostNetwork, Input, Interface, LIFETIME, Mac, Packet, PacketKind};
-use jaco_kit_core::Mono;
+use jaco_kit_core::{Mono, OpId};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -26,6 +26,8 @@ pub(crate) struct Link {
     pub(super) stranger: Option<(IpAddr, Micros)>,
     /// The hosts to which the visitor's packets go: its neighbour cache, or the provider's routes.
     pub(super) next_hops: BTreeMap<IpAddr, HostId>,
+    /// The gateway of the hosts, which is beside the visitor.
+    pub(crate) gateway: Option<Ipv4Addr>,
     silent_since: Option<Micros>,
 }
 
@@ -94,6 +96,7 @@ pub(super) fn report_host(world: &mut World, host: HostId) {
         mac: Some(mac_of(host)),
         has_carrier: !port.is_unplugged,
         has_default_route: true,
+        gateway: world.link.gateway,
         addresses: vec![
             IpNet::new_assert(host.address().into(), 24),
             IpNet::new_assert(ipv6.into(), 64),
@@ -102,6 +105,11 @@ pub(super) fn report_host(world: &mut World, host: HostId) {
     };
     let network = HostNetwork { interfaces: vec![interface], sources: Vec::new() };
     tell_entry(world, host, Input::HostChanged(network));
+}
+
+pub(super) fn ping_uplink(world: &mut World, host: HostId, op: OpId) {
+    let result = if is_beside_visitor(world, host) { Ok(()) } else { Err("no answer".to_owned()) };
+    tell_entry(world, host, Input::Finished { op, result });
 }
 
 /// Sends a request. Kernels answer it, with or without a daemon.

@@ -148,6 +148,7 @@ pub(crate) fn entry_setup(world: &World, host: Option<HostId>) -> EntrySetup {
         public: vec![public_address(host)],
         dns_providers: [(zone::PROVIDER.to_owned(), true)].into(),
         offers_http: true,
+        only_family: None,
     };
     if world.plan.bug == Some(Bug::LeaderlessCommand) {
         return EntrySetup { settings, admit: feign_leader };
@@ -186,6 +187,7 @@ pub(crate) fn entry_effect(world: &mut World, incarnation: Incarnation, effect: 
         Effect::Unassign(binding) => {
             link::remove_addresses(world, host, |address| address == binding.address);
         }
+        Effect::Ping { op, .. } => link::ping_uplink(world, host, op),
         Effect::RunCommand { op, command } => {
             command::run_entry_command(world, incarnation, op, &command)
         }

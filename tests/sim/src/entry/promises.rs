@@ -147,14 +147,17 @@ fn majority(world: &World) -> Option<Majority> {
     world.host_ids().into_iter().filter_map(led_by).max_by_key(|majority| majority.term)
 }
 
-/// The voter of two nodes gives the entry back, and a node that has flapped or failed keeps it
-/// only while the others have too.
+/// The voter of two nodes gives the entry back, and a node that has flapped, failed or a broken
+/// path keeps it only while the others have too.
 fn is_holder_provisional(world: &World) -> bool {
     let state = &world.ledger.newest;
     state.entry_holder().is_some_and(|holder| {
         let obstacle = entry_obstacle(state, holder, WallMs(world.true_time()));
         state.nodes.len() == 2 && holder.voter
-            || matches!(obstacle, Some(EntryObstacle::Flapping | EntryObstacle::Failed))
+            || matches!(
+                obstacle,
+                Some(EntryObstacle::Flapping | EntryObstacle::Failed | EntryObstacle::BrokenPath)
+            )
     })
 }
 

@@ -34,6 +34,21 @@ impl World {
         }
     }
 
+    /// Dials the hosts of other nodes. A kernel answers with or without a daemon.
+    pub(crate) fn dial_peers(&mut self, from: Incarnation, op: OpId, peers: Vec<(NodeId, String)>) {
+        use jaco_ingress_core::{Dialed, Input};
+        let dial = |node: &NodeId| match self.host_of(node) {
+            Some(to) if self.reaches(from.host, to) && self.reaches(to, from.host) => {
+                Dialed::Answers
+            }
+            Some(_) => Dialed::Silent,
+            None => Dialed::Absent,
+        };
+        let peers = peers.iter().map(|(node, _)| (node.clone(), dial(node))).collect();
+        let delivery = Delivery::Ingress(Input::PeersDialed { op, peers });
+        self.after(MILLI, Event::Deliver(from, Box::new(delivery)));
+    }
+
     /// Handles an incoming call. Calls from non-members are rejected.
     pub(crate) fn call_arrives(&mut self, from: Incarnation, to: HostId, op: OpId, call: Call) {
         let sender = self.host(from.host).node.clone();

@@ -82,6 +82,9 @@ pub(crate) fn ingress_effect(
     incarnation: Incarnation,
     effect: jaco_ingress_core::Effect,
 ) {
+    if let jaco_ingress_core::Effect::DialPeers { op, peers } = effect {
+        return world.dial_peers(incarnation, op, peers);
+    }
     proxy_driver::pass_to_proxy(world, incarnation.host, &effect);
     let jaco_ingress_core::Effect::Listen { op, .. } = effect else { return };
     let is_open = !world.random.chance(world.plan.engine_faults);

@@ -64,7 +64,7 @@ pub(super) fn pass_to_proxy(world: &mut World, host: HostId, effect: &Effect) {
             driver.listeners.remove(key);
             driver.unopened.remove(key);
         }
-        Effect::ReportListenErrors(_) => return,
+        Effect::ReportListenErrors(_) | Effect::DialPeers { .. } => return,
     }
     if driver.is_waiting {
         schedule_proxy_step(world, host, 0);

@@ -51,6 +51,7 @@ impl Delays {
             ProblemKind::ServiceDown | ProblemKind::ServiceDegraded => (20, 30),
             ProblemKind::EntryDown
             | ProblemKind::EngineDown
+            | ProblemKind::EntryDegraded
             | ProblemKind::RestoreFailed
             | ProblemKind::JobFailed
             | ProblemKind::PathBroken

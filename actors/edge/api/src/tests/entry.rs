@@ -48,7 +48,7 @@ fn report(server: &Server, node: &str, status: Option<AddressStatus>) {
     let address = server.daemon.state().entry_settings().unwrap().address.unwrap();
     let address = status.map(|status| AddressReport { address, status });
     let report =
-        EntryReport { host, is_stopping: false, has_proxy: true, serves_http: true, address };
+        EntryReport { host, has_proxy: true, serves_http: true, address, ..EntryReport::default() };
     let command = Command::ReportEntry { node: node.into(), report: Box::new(report) };
     server.daemon.commit(command).unwrap();
 }

@@ -2,7 +2,7 @@
 
 use crate::chain::{BrokenLink, Link, broken};
 use crate::checks::Context;
-use jaco_model::entity::Node;
+use jaco_model::entity::{Node, Uplink, UplinkState};
 use jaco_model::prose::list;
 use jaco_model::view::ProblemKind;
 use jaco_model::{ErrorCode, Fault};
@@ -46,6 +46,9 @@ pub(crate) fn node_link(cx: Context<'_>, node: &Node) -> Option<Link> {
     let now = cx.observed.now;
     let settings = state.entry_settings()?;
     let host = &node.name;
+    if let Some(link) = reach_link(state, node) {
+        return Some(link);
+    }
     let is_holder = state.entry_holder().is_some_and(|holder| holder.id == node.id);
     if is_holder && let Some(address) = settings.address {
         if let Some(fault) = entry_problem(state, now)
@@ -69,6 +72,36 @@ pub(crate) fn node_link(cx: Context<'_>, node: &Node) -> Option<Link> {
     let public = &state.entry_report(&node.id)?.host.public;
     let verb = if public.is_disjoint(listed) { "could have" } else { "have" };
     Some(Ok(format!("the entry's names {verb} its address {}", list(public))))
+}
+
+/// Returns the broken link of a node that is meant for visitors, if they may not reach it.
+pub(crate) fn reach_link(state: &State, node: &Node) -> Option<Link> {
+    if !state.entry_settings()?.lists(&node.name) || node.drain.is_some() {
+        return None;
+    }
+    let reach = &state.entry_report(&node.id)?.reach;
+    let host = &node.name;
+    let (detail, fix) = match &reach.uplink {
+        Some(Uplink { interface, state: UplinkState::NoCarrier }) => (
+            format!("visitors cannot reach {host}: {interface} has no carrier"),
+            "check the cable and the switch",
+        ),
+        Some(Uplink { interface, state: UplinkState::Silent }) => (
+            format!("visitors may not reach {host}: its pings through {interface} get no answer"),
+            "check the switch and the gateway, and that no firewall drops pings",
+        ),
+        _ if !reach.unplugged.is_empty() => (
+            format!("{host} has no carrier for {}", list(&reach.unplugged)),
+            "check the cable and the switch",
+        ),
+        _ if !reach.unserved.is_empty() => (
+            format!("{host} does not listen for visitors at {}", list(&reach.unserved)),
+            "list both 0.0.0.0 and [::] in ingress.http_addr and ingress.https_addr and free these \
+             ports, or set entry.public or entry.address without that address",
+        ),
+        _ => return None,
+    };
+    Some(broken(ProblemKind::EntryDegraded.as_str(), detail, fix))
 }
 
 /// Returns the subject of `entry_down`: the IPv4 address, or else the first name.

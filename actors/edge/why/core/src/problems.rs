@@ -158,6 +158,9 @@ impl Search<'_> {
             let kind = if lacks_files { ProblemKind::NodeUnfit } else { ProblemKind::EngineDown };
             add(kind, conclude("", node::engine_down_link(node)));
         }
+        if let Some(link) = entry::reach_link(cx.state, node) {
+            add(ProblemKind::EntryDegraded, conclude("", link));
+        }
         if let Some(link) = node::disk_link(node) {
             add(ProblemKind::DiskFull, conclude("", link));
         }

@@ -91,6 +91,7 @@ impl Parts {
             Input::LeaderChanged(_) | Input::Stalled(_) => {}
             Input::ProxyChanged(is_serving) => self.report.proxy_changed(now, is_serving),
             Input::HttpClosed(is_closed) => self.report.is_http_closed = is_closed,
+            Input::Ipv6Closed(is_closed) => self.report.is_ipv6_closed = is_closed,
             Input::Stopping => self.report.is_stopping = true,
             Input::HostChanged(host) => {
                 if self.host.is_none() {
@@ -119,6 +120,7 @@ impl Parts {
             Input::ProviderAnswered { op, result } => self.names.answered(op, result),
             Input::Finished { op, result } => {
                 self.address.finished(now, op, &result);
+                self.report.uplink.finished(op, result.is_ok());
                 if let Some(assignment) = &mut self.assignment {
                     assignment.finished(now, op, &result);
                 }

@@ -36,6 +36,8 @@ pub enum Effect {
     },
     /// Remove the address. After a failure, its lifetime ends it.
     Unassign(Binding),
+    /// Ping these addresses. Fails unless one of them answers within a second.
+    Ping { op: OpId, targets: Vec<Ipv4Addr> },
     /// Run this program with its arguments, for up to [`crate::COMMAND_TIMEOUT`].
     RunCommand { op: OpId, command: Vec<String> },
     /// Call the DNS provider, then reply with [`crate::Input::ProviderAnswered`].

@@ -24,6 +24,8 @@ pub struct Interface {
     pub has_carrier: bool,
     /// True for the interface of the IPv4 default route.
     pub has_default_route: bool,
+    /// The next hop of that route, if it has one.
+    pub gateway: Option<Ipv4Addr>,
     /// The host's own addresses, each with the prefix length of its subnet. Link-local and temporary
     /// IPv6 addresses are left out.
     pub addresses: Vec<IpNet>,

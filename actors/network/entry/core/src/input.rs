@@ -22,6 +22,8 @@ pub enum Input {
     ProxyChanged(bool),
     /// The ingress has failed to open its HTTP or HTTPS port, or has them again.
     HttpClosed(bool),
+    /// The same for the ports for IPv6.
+    Ipv6Closed(bool),
     /// The daemon stops, and no other follows.
     Stopping,
     /// The driver sends this at its start, and after each change, its own changes included. The
@@ -87,6 +89,7 @@ impl Queued for Input {
             Input::Stalled(_) => Policy::Change("stall"),
             Input::ProxyChanged(_) => Policy::Change("proxy"),
             Input::HttpClosed(_) => Policy::Newest("http"),
+            Input::Ipv6Closed(_) => Policy::Newest("ipv6"),
             Input::Stopping => Policy::Change("stop"),
             // Its order among the results tells whether an address was removed or not added yet.
             Input::HostChanged(_) => Policy::Change("host"),

@@ -20,8 +20,10 @@ mod command;
 mod core;
 mod holder;
 mod names;
+mod reach;
 mod report;
 mod turn;
+mod uplink;
 
 pub mod arp;
 pub mod ndp;
@@ -31,4 +33,4 @@ pub use effect::{Effect, ProviderCall, RecordAction};
 pub use holder::has_handed_over;
 pub use host::{Binding, HostNetwork, Interface, Mac};
 pub use input::{Input, Leader, Packet, PacketKind};
-pub use settings::{COMMAND_TIMEOUT, LIFETIME, PROBE_WAIT, PROBES, Settings};
+pub use settings::{COMMAND_TIMEOUT, Family, LIFETIME, PROBE_WAIT, PROBES, Settings};

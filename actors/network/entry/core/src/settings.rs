@@ -3,7 +3,7 @@
 use crate::HostNetwork;
 use jaco_model::entity::{EntryHost, LinkAddress};
 use jaco_model::spec::DnsChoices;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// The kernel removes an address that is not renewed for this long.
@@ -52,6 +52,15 @@ pub(crate) const PROXY_GRACE: Duration = Duration::from_secs(15);
 /// A proxy is reported as running after this long, in which it opens its ports.
 pub(crate) const PROXY_SETTLE: Duration = Duration::from_secs(1);
 
+/// The interval between pings through the uplink.
+pub(crate) const PING_EVERY: Duration = Duration::from_secs(2);
+/// The number of equal results in a row that put the state of an uplink in doubt.
+pub(crate) const PINGS_TO_DOUBT: u32 = 3;
+/// The number that decides it. Until then, the nodes that share the cause have reported their doubt.
+pub(crate) const PINGS_TO_DECIDE: u32 = 7;
+/// The largest number of nodes that are pinged on a link without a gateway.
+pub(crate) const PINGED_NODES_MAX: usize = 3;
+
 /// The pause after a proposal or a confirmation has failed.
 pub(crate) const PROPOSAL_RETRY: Duration = Duration::from_millis(250);
 
@@ -65,6 +74,38 @@ pub struct Settings {
     pub dns_providers: DnsChoices,
     /// True if the ingress is to listen for HTTP and HTTPS from other hosts.
     pub offers_http: bool,
+    /// Set if the ingress is to listen in only one family.
+    pub only_family: Option<Family>,
+}
+
+/// A version of IP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Family {
+    Ipv4,
+    Ipv6,
+}
+
+impl Family {
+    /// Returns the family in which other hosts reach both protocols, if there is exactly one. A
+    /// protocol that they reach in neither does not count.
+    pub fn only_one_of(http: &[SocketAddr], https: &[SocketAddr]) -> Option<Family> {
+        let is_offered = |family: Family| {
+            [http, https].into_iter().all(|listeners| {
+                let outer = listeners.iter().map(SocketAddr::ip).filter(|ip| !ip.is_loopback());
+                let families = Vec::from_iter(outer.map(Family::of));
+                families.is_empty() || families.contains(&family)
+            })
+        };
+        match (is_offered(Family::Ipv4), is_offered(Family::Ipv6)) {
+            (true, false) => Some(Family::Ipv4),
+            (false, true) => Some(Family::Ipv6),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn of(address: IpAddr) -> Family {
+        if address.is_ipv4() { Family::Ipv4 } else { Family::Ipv6 }
+    }
 }
 
 impl Settings {

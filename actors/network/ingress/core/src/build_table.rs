@@ -32,6 +32,7 @@ impl Table {
             fallbacks.map(|vhost| reuse(before.virtual_hosts.get(&vhost.domain), vhost));
         let mut table = Table {
             origin: before.origin,
+            readiness: before.readiness,
             virtual_hosts: fallbacks
                 .chain(build_virtual_hosts(state, local, before, &mut certificates))
                 .collect(),
@@ -95,6 +96,7 @@ impl Table {
             && sites.all(|(one, other)| Arc::ptr_eq(one, other))
             && maps_ptr_eq(&self.services, &other.services)
             && maps_ptr_eq(&self.ports, &other.ports)
+            && self.readiness == other.readiness
             && self.given_up == other.given_up
             && self.entry == other.entry
             && self.tokens == other.tokens

@@ -6,12 +6,13 @@ use crate::effect::Effect;
 use crate::endpoints::LocalView;
 use crate::input::Input;
 use crate::listeners::{Listeners, Settings};
+use crate::readiness::PeerWatch;
 use crate::table::{Table, TableOrigin};
 use imbl::ordmap::DiffItem;
 use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::entity::ClusterCaPem;
 use jaco_model::{DeploymentName, InstanceId};
-use jaco_queries::entry_address;
+use jaco_queries::{avoided_nodes, entry_address};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub struct IngressCore {
     /// The table last sent to the driver.
     table: Arc<Table>,
     listeners: Listeners,
+    peers: PeerWatch,
     has_state: bool,
     /// The proxy may still have the table of an earlier daemon or core.
     is_driver_stale: bool,
@@ -42,6 +44,7 @@ impl IngressCore {
             local: LocalView::new(me),
             table: Arc::new(Table::default()),
             listeners: Listeners::default(),
+            peers: PeerWatch::default(),
             has_state: false,
             is_driver_stale: true,
             ops: OpIds::default(),
@@ -80,6 +83,10 @@ impl IngressCore {
             Input::Suspects(suspects) => {
                 self.local.suspects = suspects;
                 self.rebuild()
+            }
+            Input::PeersDialed { op, peers } => {
+                self.peers.dialed(self.now, op, peers);
+                self.publish(Table::clone(&self.table))
             }
             Input::LocalAddresses(local_addresses) => {
                 let touched = self.deployments_with_new_addresses(&local_addresses);
@@ -127,6 +134,7 @@ impl IngressCore {
 
     /// Publishes `table` unless it equals the current table.
     fn publish(&mut self, table: Table) -> Vec<Effect> {
+        let table = Table { readiness: self.peers.readiness(&self.state, &self.local), ..table };
         let must_replace = self.has_state && std::mem::take(&mut self.is_driver_stale);
         if table.is_same(&self.table) && !must_replace {
             return Vec::new();
@@ -152,6 +160,7 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && before.certificates.ptr_eq(&now.certificates)
         && before.challenge_tokens.ptr_eq(&now.challenge_tokens)
         && have_same_node_status(before, now)
+        && avoided_nodes(before) == avoided_nodes(now)
         && before.feature_level() == now.feature_level()
         && before.dashboard_domain() == now.dashboard_domain()
         && entry_address(before) == entry_address(now)
@@ -196,6 +205,7 @@ impl Core for IngressCore {
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         self.now = now.mono;
         let mut effects = self.handle_input(input);
+        effects.extend(self.peers.advance(self.now, &self.state, &self.local, &mut self.ops));
         effects.extend(self.listeners.open_due(self.now, &mut self.ops));
         effects.extend(self.listeners.report_changes());
         effects
@@ -203,11 +213,13 @@ impl Core for IngressCore {
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
         self.now = now.mono;
-        self.listeners.open_due(self.now, &mut self.ops)
+        let mut effects = self.listeners.open_due(self.now, &mut self.ops);
+        effects.extend(self.peers.advance(self.now, &self.state, &self.local, &mut self.ops));
+        effects
     }
 
     fn deadline(&self) -> Option<Mono> {
-        self.listeners.deadline()
+        self.listeners.deadline().into_iter().chain(self.peers.deadline()).min()
     }
 
     fn check_invariants(&self) {

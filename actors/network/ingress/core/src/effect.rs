@@ -3,6 +3,7 @@
 use crate::listeners::{ListenError, ListenKey};
 use crate::table::Table;
 use jaco_kit_core::OpId;
+use jaco_model::NodeId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,6 +18,9 @@ pub enum Effect {
         op: OpId,
         key: ListenKey,
     },
+    /// Open a TCP connection to the `host:port` of each node, then reply with
+    /// [`crate::Input::PeersDialed`].
+    DialPeers { op: OpId, peers: Vec<(NodeId, String)> },
     /// Close a listening socket. Accepted connections may finish.
     Unlisten { key: ListenKey },
     /// Report all sockets whose last bind failed. Emitted once at startup and on every change. The

@@ -1,6 +1,7 @@
 //! Inputs of the ingress core.
 
 use crate::listeners::ListenError;
+use crate::readiness::Dialed;
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
@@ -14,6 +15,11 @@ pub enum Input {
     /// The nodes that liveness suspects to be down. Other replicas are preferred immediately, even
     /// if there is no leader.
     Suspects(BTreeSet<NodeId>),
+    /// Outcome of [`crate::Effect::DialPeers`].
+    PeersDialed {
+        op: OpId,
+        peers: BTreeMap<NodeId, Dialed>,
+    },
     /// Addresses of the local containers by network key, available before they are replicated.
     /// Replaces the previous value.
     LocalAddresses(BTreeMap<InstanceId, BTreeMap<String, String>>),
@@ -33,6 +39,7 @@ impl Queued for Input {
         match self {
             Input::StateChanged(_) => Policy::State,
             Input::Suspects(_) => Policy::Newest("suspects"),
+            Input::PeersDialed { .. } => Policy::Keep,
             Input::LocalAddresses(_) => Policy::Newest("addresses"),
             Input::DashboardPort(_) => Policy::Newest("dashboard"),
             Input::ProxyLost | Input::Listening { .. } => Policy::Keep,

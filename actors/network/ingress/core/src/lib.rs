@@ -21,6 +21,7 @@ mod listeners;
 mod name_index;
 mod port_balancer;
 mod proxy_protocol;
+mod readiness;
 mod routes;
 mod table;
 mod table_delta;
@@ -38,6 +39,7 @@ pub use listeners::{ListenError, ListenKey, ListenKind, Settings};
 pub use name_index::{NameIndex, Named};
 pub use port_balancer::{choose as choose_for_port, idle_timeout};
 pub use proxy_protocol::{ConnectionAddrs, InvalidProxyHeader, ProxyHeader, read_proxy_header};
+pub use readiness::{Dialed, Readiness};
 pub use routes::HostRoutes;
 pub use table::{
     Endpoint, PortTarget, Route, RouteConfig, ServedCertificate, Service, Table, TableOrigin,

@@ -3,6 +3,7 @@
 use crate::custom_certificates::CustomCertificates;
 use crate::listeners::ListenKey;
 use crate::name_index::{NameIndex, Named};
+use crate::readiness::Readiness;
 use crate::request::canonical_route_path;
 use crate::routes::HostRoutes;
 use jaco_model::client_address::ClientOption;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct Table {
     pub origin: TableOrigin,
+    pub readiness: Readiness,
     /// Virtual hosts by domain. Wildcards start with `*.`; `*` is the catch-all.
     pub virtual_hosts: NameIndex<Arc<VirtualHost>>,
     /// Endpoints of the services that a route or a port targets.

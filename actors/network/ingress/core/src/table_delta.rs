@@ -5,6 +5,7 @@
 use crate::build_table::OptionsInterner;
 use crate::listeners::ListenKey;
 use crate::name_index::NameIndex;
+use crate::readiness::Readiness;
 use crate::table::{PortTarget, Route, Service, Table, TableOrigin, VirtualHost};
 use jaco_model::spec::EntryAddress;
 use jaco_model::{DeploymentName, InstanceId, ServiceName};
@@ -23,6 +24,7 @@ pub struct TableDelta {
     /// True if the changes apply to an empty table.
     is_whole: bool,
     origin: TableOrigin,
+    readiness: Readiness,
     virtual_hosts: Changes<String, VirtualHost>,
     services: Changes<(DeploymentName, ServiceName), Service>,
     ports: Changes<ListenKey, PortTarget>,
@@ -41,6 +43,7 @@ impl TableDelta {
         TableDelta {
             is_whole,
             origin: now.origin,
+            readiness: now.readiness,
             virtual_hosts: host_changes(&before.virtual_hosts, &now.virtual_hosts),
             services: changes(&before.services, &now.services),
             ports: changes(&before.ports, &now.ports),
@@ -55,6 +58,7 @@ impl TableDelta {
     pub fn apply(self, before: &Table) -> Table {
         let mut table = if self.is_whole { Table::default() } else { before.clone() };
         table.origin = self.origin;
+        table.readiness = self.readiness;
         if !self.virtual_hosts.is_empty() {
             table.virtual_hosts = with_host_changes(table.virtual_hosts, self.virtual_hosts);
         }

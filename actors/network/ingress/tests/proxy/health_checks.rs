@@ -2,7 +2,7 @@
 
 use crate::support::{Proxy, certify, echo, table};
 use crate::tls::handshake_for;
-use jaco_ingress_core::Table;
+use jaco_ingress_core::{Readiness, Table, TableDelta};
 use jaco_model::name::ANY_HOST;
 use jaco_model::spec::TlsMode;
 use std::net::Ipv4Addr;
@@ -40,6 +40,22 @@ async fn health_is_served_without_a_host_and_by_address() {
     let other = format!("GET {HEALTH} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n");
     let response = proxy.raw(&other).await;
     assert!(response.contains("GET /.well-known/jaco/health"), "a service has its own: {response}");
+}
+
+#[tokio::test]
+async fn health_follows_the_readiness_of_the_table() {
+    let proxy = proxy().await;
+    for (readiness, status, text) in [
+        (Readiness::CutOff, " 503 ", "cut off"),
+        (Readiness::Avoided, " 503 ", "avoided"),
+        (Readiness::Alone, " 200 ", "alone"),
+        (Readiness::Ready, " 200 ", "ready"),
+    ] {
+        let delta = TableDelta::between(None, &Table { readiness, ..Table::default() });
+        proxy.serve(delta.apply(&Table::default()));
+        let response = proxy.raw(&format!("GET {HEALTH} HTTP/1.0\r\n\r\n")).await;
+        assert!(response.contains(status) && response.ends_with(text), "{response}");
+    }
 }
 
 #[tokio::test]

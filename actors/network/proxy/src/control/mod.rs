@@ -140,7 +140,7 @@ impl ProxyHandle {
                 exchange.unopened.remove(&key);
                 exchange.open.remove(&key);
             }
-            Effect::ReportListenErrors(_) => return,
+            Effect::ReportListenErrors(_) | Effect::DialPeers { .. } => return,
         }
         self.0.changed.notify_one();
     }

@@ -46,7 +46,7 @@ pub fn entry_address_status<'a>(state: &'a State, node: &NodeId) -> Option<&'a A
 pub fn wanted_entry_records(state: &State, now: WallMs) -> Option<EntryRecords> {
     let settings = state.entry_settings()?;
     let addresses = match settings.address {
-        Some(address) if can_publish(state, address) => address.all().collect(),
+        Some(address) if can_publish(state, address) => served_addresses(state, address),
         Some(_) => return None,
         None => public_entry_addresses(state, now),
     };
@@ -64,6 +64,13 @@ fn can_publish(state: &State, address: EntryAddress) -> bool {
         || address.all().all(|one| entry.listed.contains(&one))
 }
 
+/// Returns those of the entry's addresses at which the holder listens.
+fn served_addresses(state: &State, address: EntryAddress) -> BTreeSet<IpAddr> {
+    let report = state.entry_holder().and_then(|holder| state.entry_report(&holder.id));
+    let is_served = |one: &IpAddr| report.is_none_or(|report| !report.reach.unserved.contains(one));
+    address.all().filter(is_served).collect()
+}
+
 fn public_entry_addresses(state: &State, now: WallMs) -> BTreeSet<IpAddr> {
     let Some(entry) = state.entry() else { return BTreeSet::new() };
     // The first holder is named once the nodes have reported, and records wait for that too.
@@ -77,7 +84,8 @@ fn public_entry_addresses(state: &State, now: WallMs) -> BTreeSet<IpAddr> {
     let is_listed = |address: &IpAddr| entry.listed.contains(address);
     nodes.sort_by_key(|node| !public_addresses(state, &node.id).any(is_listed));
     nodes.truncate(Entry::PUBLISHED_NODES_MAX);
-    nodes.iter().flat_map(|node| public_addresses(state, &node.id)).copied().collect()
+    let reports = nodes.iter().filter_map(|node| state.entry_report(&node.id));
+    reports.flat_map(|report| report.usable_addresses()).copied().collect()
 }
 
 fn public_addresses<'a>(

@@ -1,6 +1,7 @@
 //! The nodes that can hold the entry, and the reason why each of the others cannot.
 
-use jaco_model::entity::{AddressStatus, Defect, EntryNode, Node, NodeStatus};
+use crate::avoided_nodes;
+use jaco_model::entity::{AddressStatus, Defect, EntryNode, Node, NodeStatus, UplinkState};
 use jaco_model::spec::EntrySettings;
 use jaco_model::{Millis, WallMs};
 use jaco_state::{State, disruption_of};
@@ -24,6 +25,9 @@ pub enum EntryObstacle {
     NoPublicAddress,
 
     // A node with one of the following is a candidate if there is no better one.
+    NoCarrier,
+    /// Its uplink passes no pings, while that of another node does.
+    SilentUplink,
     /// It has failed to take the address within the last ten minutes.
     Failed,
     NoHttp,
@@ -31,6 +35,10 @@ pub enum EntryObstacle {
     NoMesh,
     /// It has no interface in the subnet of the IPv6 address.
     NoIpv6Link,
+    /// Its proxy does not listen in the family of one of the entry's addresses.
+    NoListener,
+    /// It is the end of a broken path that traffic leaves.
+    BrokenPath,
     Flapping,
     /// It has just joined or returned, so its report may be outdated.
     NotReady,
@@ -42,6 +50,7 @@ enum Rank {
     Sound,
     Impaired,
     Failed,
+    Unreachable,
     Excluded,
 }
 
@@ -62,7 +71,7 @@ impl EntryObstacle {
     }
 
     const fn row(self) -> (Rank, &'static str, &'static str) {
-        use Rank::{Excluded, Impaired};
+        use Rank::{Excluded, Impaired, Unreachable};
         match self {
             EntryObstacle::Unlisted => (Excluded, "unlisted", "is not in entry.nodes"),
             EntryObstacle::Down => (Excluded, "down", "is down"),
@@ -76,6 +85,10 @@ impl EntryObstacle {
             EntryObstacle::NoPublicAddress => {
                 (Excluded, "no_public_address", "has no public address and no entry.public")
             }
+            EntryObstacle::NoCarrier => (Unreachable, "no_carrier", "has no carrier on its uplink"),
+            EntryObstacle::SilentUplink => {
+                (Unreachable, "silent_uplink", "gets no answer through its uplink")
+            }
             EntryObstacle::Failed => (Rank::Failed, "failed", "has failed to take the address"),
             EntryObstacle::NoHttp => (Impaired, "no_http", "does not serve ports 80 and 443"),
             EntryObstacle::NoFirewall => (Impaired, "no_firewall", "lacks its firewall"),
@@ -84,6 +97,12 @@ impl EntryObstacle {
             }
             EntryObstacle::NoIpv6Link => {
                 (Impaired, "no_ipv6_link", "has no link in the subnet of the IPv6 address")
+            }
+            EntryObstacle::NoListener => {
+                (Impaired, "no_listener", "does not listen at each address of the entry")
+            }
+            EntryObstacle::BrokenPath => {
+                (Impaired, "broken_path", "has a broken path to another node")
             }
             EntryObstacle::Flapping => (Impaired, "flapping", "has gone down repeatedly"),
             EntryObstacle::NotReady => (Impaired, "not_ready", "is not ready yet"),
@@ -122,14 +141,16 @@ pub fn entry_obstacle(state: &State, node: &Node, now: WallMs) -> Option<EntryOb
     let Some(record) = state.entry_nodes.get(&node.id) else {
         return Some(EntryObstacle::Unreported);
     };
-    exclusion(settings, record).or_else(|| impairment(settings, node, record, now))
+    exclusion(settings, record)
+        .or_else(|| uplink_obstacle(state, settings, record))
+        .or_else(|| impairment(state, settings, node, record, now))
 }
 
 /// Returns the reason why visitors cannot be served at a node that is up.
 pub fn exclusion(settings: &EntrySettings, record: &EntryNode) -> Option<EntryObstacle> {
     let report = &record.report;
     let lacks_link = settings.address.is_some_and(|set| !report.host.can_hold(set.ipv4.into()));
-    let lacks_public = settings.address.is_none() && report.host.public.is_empty();
+    let lacks_public = settings.address.is_none() && report.usable_addresses().next().is_none();
     first([
         (report.is_stopping, EntryObstacle::Stopping),
         (!report.has_proxy, EntryObstacle::NoProxy),
@@ -138,7 +159,31 @@ pub fn exclusion(settings: &EntrySettings, record: &EntryNode) -> Option<EntryOb
     ])
 }
 
+/// Silence counts only if a node that could take the visitors gets answers. Otherwise the gateway
+/// itself may have ceased to answer.
+fn uplink_obstacle(
+    state: &State,
+    settings: &EntrySettings,
+    record: &EntryNode,
+) -> Option<EntryObstacle> {
+    let gets_answers = |node: &Node| {
+        let Some(other) = state.entry_nodes.get(&node.id) else { return false };
+        other.report.reach.uplink_state() == Some(UplinkState::Working)
+            && state.is_alive(&node.id)
+            && settings.lists(&node.name)
+            && exclusion(settings, other).is_none()
+    };
+    match record.report.reach.uplink_state()? {
+        UplinkState::NoCarrier => Some(EntryObstacle::NoCarrier),
+        UplinkState::Silent if state.nodes.values().any(|node| gets_answers(node)) => {
+            Some(EntryObstacle::SilentUplink)
+        }
+        _ => None,
+    }
+}
+
 fn impairment(
+    state: &State,
     settings: &EntrySettings,
     node: &Node,
     record: &EntryNode,
@@ -151,12 +196,15 @@ fn impairment(
     let lacks_mesh = node.facts.mesh.is_none() || node.has_defect(Defect::PacketsDropped);
     let ipv6 = settings.address.and_then(|address| address.ipv6);
     let lacks_ipv6 = ipv6.is_some_and(|ipv6| !report.host.can_hold(IpAddr::V6(ipv6)));
+    let lacks_listener = settings.address.is_some() && !report.reach.unserved.is_empty();
     first([
         (has_failed, EntryObstacle::Failed),
         (!report.serves_http, EntryObstacle::NoHttp),
         (node.lacks_firewall(), EntryObstacle::NoFirewall),
         (lacks_mesh, EntryObstacle::NoMesh),
         (lacks_ipv6, EntryObstacle::NoIpv6Link),
+        (lacks_listener, EntryObstacle::NoListener),
+        (avoided_nodes(state).contains(&node.id), EntryObstacle::BrokenPath),
         (node.steadiness.damped_until(now).is_some(), EntryObstacle::Flapping),
         (node.status == NodeStatus::Joining, EntryObstacle::NotReady),
     ])

@@ -17,7 +17,7 @@ pub(super) use replica::{instance, instance_ended, unclean_stop, waiting};
 use super::Tx;
 use crate::State;
 use jaco_model::entity::{ClusterEvent, EventId, EventType, Node, Rollout, RolloutState, Run};
-use jaco_model::{DeploymentName, Fault, level};
+use jaco_model::{DeploymentName, Fault, NodeId, level};
 
 /// Maximum size of a message, in bytes.
 const MESSAGE_MAX: usize = 300;
@@ -67,6 +67,27 @@ pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
         let from = from.map(str::to_owned);
         record(tx, ClusterEvent { host, from, ..event(tx, EventType::Node, to, message) });
     }
+}
+
+/// Records a move of the entry, as an event of the new holder, or else of the old one.
+pub(super) fn entry_moved(
+    tx: &mut Tx<'_>,
+    from: Option<&NodeId>,
+    to: Option<&NodeId>,
+    reason: &str,
+) {
+    if tx.state.feature_level() < level::ENTRY_REACH {
+        return;
+    }
+    let name = |id: &NodeId| tx.state.nodes.get(id).map(|node| node.name.clone());
+    let (host, message) = match (from.and_then(name), to.and_then(name)) {
+        (Some(old), Some(new)) => (new, format!("takes the entry from {old} ({reason})")),
+        (None, Some(new)) => (new, "takes the entry".to_owned()),
+        (Some(old), None) => (old, format!("gives the entry up ({reason})")),
+        (None, None) => return,
+    };
+    let event = event(tx, EventType::Node, "entry_moved", message);
+    record(tx, ClusterEvent { host: Some(host), ..event });
 }
 
 /// Records a new run, or a new state of one.

@@ -146,6 +146,7 @@ fn report(state: &State, node: &NodeId, line: &Line<'_>) -> EntryReport {
         has_proxy: !line.has("no-proxy"),
         serves_http: !line.has("no-http"),
         address: address_report(state, line),
+        ..EntryReport::default()
     }
 }
 

@@ -81,6 +81,7 @@ fn of_node(state: &State, problem: &Problem) -> Option<&'static str> {
         (ProblemKind::ClockSkew, _) => Some("has the right time again"),
         (ProblemKind::EngineDown, _) if node.lacks_engine() => node.drain.map(|_| "was drained"),
         (ProblemKind::EngineDown, _) => Some("has a working Docker Engine again"),
+        (ProblemKind::EntryDegraded, _) => Some("no longer impairs the entry"),
         (ProblemKind::DiskFull, _) => Some("has enough disk space again"),
         (_, None) => Some("no longer has a backup schedule"),
         (_, Some(backups)) => backups.failure.is_none().then_some("takes its backups again"),

@@ -2,7 +2,9 @@
 
 use crate::world::World;
 use jaco_model::command::{Command, EntryChange};
-use jaco_model::entity::{AddressReport, AddressStatus, EntryHost, EntryReport, LinkAddress};
+use jaco_model::entity::{
+    AddressReport, AddressStatus, EntryHost, EntryReport, LinkAddress, Uplink, UplinkState,
+};
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 use jaco_queries::{plan_entry, wanted_entry_records};
 use std::sync::Arc;
@@ -16,6 +18,17 @@ impl World {
             }),
             ["unplugged", node] => self.report_entry(node, |report| report.host.links.clear()),
             ["no_http", node] => self.report_entry(node, |report| report.serves_http = false),
+            ["uplink", node, word] => self.report_entry(node, |report| {
+                let state = match word {
+                    "silent" => UplinkState::Silent,
+                    "no_carrier" => UplinkState::NoCarrier,
+                    _ => UplinkState::Working,
+                };
+                report.reach.uplink = Some(Uplink { interface: "eth0".to_owned(), state });
+            }),
+            ["unserved", node, address] => self.report_entry(node, |report| {
+                report.reach.unserved = [address.parse().unwrap()].into();
+            }),
             ["plan"] => {
                 let plan = plan_entry(&self.state, self.state.cluster_time());
                 self.change_entry(plan.change.unwrap());

@@ -35,6 +35,7 @@ pub(crate) struct Host {
     /// It has carrier, but no other host gets its packets.
     pub(crate) is_split: bool,
     pub(crate) can_ask: bool,
+    pub(crate) loses_pings: bool,
     pub(crate) command_result: Option<Result<(), String>>,
 }
 
@@ -55,6 +56,7 @@ impl Host {
             has_default_route: true,
             is_split: false,
             can_ask: true,
+            loses_pings: false,
             command_result: Some(Ok(())),
         }
     }
@@ -76,6 +78,7 @@ impl Host {
             mac: Some(self.mac),
             has_carrier: self.has_carrier,
             has_default_route: self.has_default_route,
+            gateway: self.has_default_route.then_some([192, 168, 1, 1].into()),
             addresses: self.own_addresses.iter().map(|own| own.parse().unwrap()).collect(),
             assigned: self.assigned.keys().copied().collect(),
         };

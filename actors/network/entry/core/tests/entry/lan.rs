@@ -191,7 +191,13 @@ impl Lan {
                 self.note(at, &format!("runs {}", command.join(" ")));
                 self.hosts[at].command_result.clone().map(|result| Input::Finished { op, result })
             }
-            Effect::CallProvider { .. } => panic!("no name is set"),
+            Effect::Ping { op, .. } => {
+                let is_answered = self.hosts[at].is_on_link() && !self.hosts[at].loses_pings;
+                let result = if is_answered { Ok(()) } else { Err("no answer".to_owned()) };
+                Some(Input::Finished { op, result })
+            }
+            // The tests in `names` have a provider.
+            Effect::CallProvider { .. } => None,
         };
         if let Some(reply) = reply {
             self.hosts[at].tell(reply);

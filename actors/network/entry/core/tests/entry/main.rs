@@ -7,6 +7,7 @@
 mod host;
 mod lan;
 mod properties;
+mod reach;
 mod script;
 
 use jaco_fixtures::golden;

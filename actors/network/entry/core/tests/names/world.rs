@@ -107,8 +107,13 @@ impl World {
     fn report(&mut self, node: &str, public: &[&str], address: Option<AddressReport>) {
         let public = public.iter().map(|address| address.parse().unwrap()).collect();
         let host = EntryHost { public, has_command: true, ..EntryHost::default() };
-        let report =
-            EntryReport { host, is_stopping: false, has_proxy: true, serves_http: true, address };
+        let report = EntryReport {
+            host,
+            has_proxy: true,
+            serves_http: true,
+            address,
+            ..EntryReport::default()
+        };
         self.apply(Command::ReportEntry { node: node.into(), report: Box::new(report) }).unwrap();
     }
 

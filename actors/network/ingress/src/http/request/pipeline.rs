@@ -17,10 +17,10 @@ use hyper::body::{Body as _, Incoming};
 use hyper::ext::Protocol;
 use hyper::header::{self, ALLOW, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
-use jaco_ingress_core::Route;
 use jaco_ingress_core::request::framing::FramingError;
 use jaco_ingress_core::request::header_values;
 use jaco_ingress_core::request::{MatchError, RouteMatch};
+use jaco_ingress_core::{Readiness, Route};
 use jaco_model::spec::TlsMode;
 use jaco_queries::reach_proof;
 use std::mem;
@@ -174,7 +174,12 @@ impl RequestContext {
             && (names.contains(&self.host) || header_values::is_address(&self.host))
         {
             let (status, text) = match self.shared().health() {
-                Health::Ready => (StatusCode::OK, "ready"),
+                Health::Ready => match self.table.readiness {
+                    Readiness::Ready => (StatusCode::OK, "ready"),
+                    Readiness::Alone => (StatusCode::OK, "alone"),
+                    Readiness::CutOff => (StatusCode::SERVICE_UNAVAILABLE, "cut off"),
+                    Readiness::Avoided => (StatusCode::SERVICE_UNAVAILABLE, "avoided"),
+                },
                 Health::Starting => (StatusCode::SERVICE_UNAVAILABLE, "starting"),
                 Health::Draining => (StatusCode::SERVICE_UNAVAILABLE, "draining"),
             };

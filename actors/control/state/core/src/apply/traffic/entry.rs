@@ -1,7 +1,7 @@
 //! The entry: its settings, the reports of the nodes, and the leader's changes to its record.
 
-use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
+use crate::apply::{Tx, events};
 use crate::host_of;
 use jaco_model::command::{EntryChange, Reply};
 use jaco_model::entity::{AddressStatus, AuditType, Entry, EntryNode, EntryRecords, EntryReport};
@@ -153,6 +153,7 @@ fn name_holder(tx: &mut Tx<'_>, holder: Option<NodeId>, reason: &str) {
         |id: &Option<NodeId>| id.as_ref().map(|id| host_of(tx.state, id)).unwrap_or_default();
     let facts =
         [("from", host(&entry.holder)), ("to", host(&holder)), ("reason", reason.to_owned())];
+    events::entry_moved(tx, entry.holder.as_ref(), holder.as_ref(), reason);
     tx.state.put(Entry { holder, previous: entry.holder.clone(), since: tx.now, ..entry });
     tx.events.push(Event::ClusterChanged);
     tx.audit(AuditType::EntryMoved, &facts);
