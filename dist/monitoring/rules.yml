@@ -73,6 +73,13 @@ groups:
         annotations:
           summary: No replica of {{ $labels.subject }} serves.
           command: jaco why {{ $labels.subject }}
+      - alert: JacoRouteFailing
+        expr: cluster:jaco_alarm:max{code="route_failing"}
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: Visitors of {{ $labels.subject }} get 502, 503 or 504 from the proxy.
+          command: jaco why {{ $labels.deployment }}
       - alert: JacoServiceDegraded
         expr: cluster:jaco_alarm:max{code="service_degraded"}
         for: 15m

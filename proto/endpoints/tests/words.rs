@@ -56,12 +56,11 @@ const WORDS: &[(&str, &str)] = &[
     ("PlacementPolicy", "spread pack hosts global"),
     (
         "ProblemCode",
-        "no_leader entry_down node_lost node_unfit path_broken \
-         engine_down service_down restore_failed \
-         rollout_failed disk_full clock_skew entry_degraded \
-         certificate_expiring job_failed job_overdue \
-         follow_stuck standby_stale data_diverged backup_failed backup_overdue backup_shrank \
-         backup_maintenance_failed image_outdated service_degraded",
+        "no_leader entry_down node_lost node_unfit path_broken engine_down service_down \
+         route_failing restore_failed rollout_failed disk_full clock_skew entry_degraded \
+         certificate_expiring job_failed job_overdue follow_stuck standby_stale data_diverged \
+         backup_failed backup_overdue backup_shrank backup_maintenance_failed image_outdated \
+         service_degraded",
     ),
     ("ReplacementOrder", "start-first stop-first"),
     ("ReplicaAction", "create recreate move keep remove"),

@@ -40,7 +40,7 @@ pub use standby::{FoundCopy, StandbyReport, StandbyStep};
 
 use crate::access::Rights;
 use crate::entity::{
-    AuditType, BackupSchedule, BrokenPath, ClusterCaPem, Defects, Documents, Drain, EntryReport,
+    AuditType, BackupSchedule, BrokenPath, ClusterCaPem, Defects, Documents, Drain, EntryReport, FailingRoutes,
     ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Object, ObjectUser, Origin,
     RevisionStatus, Rollout, Scope, SecretSetting, Slot,
 };
@@ -309,6 +309,8 @@ pub enum Command {
         /// Payload of the audit event.
         facts: BTreeMap<String, String>,
     },
+    /// Replaces the routes that fail in a node's proxy.
+    ReportRoutes { node: NodeId, failing: FailingRoutes },
     /// Reports the progress of a run in a replica.
     ReportExec { node: NodeId, run: RunId, report: ExecReport },
     /// Reports a node's own status and facts.
@@ -454,6 +456,9 @@ impl Command {
             Command::Report { node: id, .. } => node("report", id),
             Command::ConfirmRekey { node: id, .. } => {
                 node("confirm_rekey", id).since(level::REKEY, "a rekey")
+            }
+            Command::ReportRoutes { node: id, .. } => {
+                node("report_routes", id).since(level::FAILING_ROUTES, "recording a failing route")
             }
             Command::ReportExec { node: id, .. } => {
                 node("report_exec", id).since(level::JOBS, "a run")

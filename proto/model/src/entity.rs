@@ -16,6 +16,7 @@ mod data_operation;
 mod defect;
 mod entry;
 mod event;
+mod failing_route;
 mod flap_damping;
 mod follow;
 mod image;
@@ -66,6 +67,7 @@ pub use entry::{
     EntryReport, LinkAddress, Uplink, UplinkState,
 };
 pub use event::{ClusterEvent, EventId, EventType};
+pub use failing_route::{FailingRoute, FailingRoutes, RouteCause};
 pub use flap_damping::FlapDamping;
 pub use follow::{
     Follow, FollowDuty, FollowHold, FollowOutage, FollowProject, FollowSettings, FollowSource,

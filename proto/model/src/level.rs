@@ -285,6 +285,9 @@ pub const ENTRY_REACH: u32 = 8;
 /// Enables [`crate::entity::Incident::causes`].
 pub const INCIDENT_CAUSES: u32 = 8;
 
+/// Enables [`crate::entity::FailingRoute`], and the incidents that follow from it.
+pub const FAILING_ROUTES: u32 = 8;
+
 /// Errors about paths and rights have words that fit a follow.
 pub const FOLLOW_WORDS: u32 = 8;
 

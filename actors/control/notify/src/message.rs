@@ -117,6 +117,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::PathBroken => "Path broken",
         ProblemKind::EngineDown => "Docker down",
         ProblemKind::ServiceDown => "Service down",
+        ProblemKind::RouteFailing => "Route failing",
         ProblemKind::RestoreFailed => "Restore failed",
         ProblemKind::RolloutFailed => "Rollout failed",
         ProblemKind::DiskFull => "Disk nearly full",

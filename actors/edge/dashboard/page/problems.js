@@ -21,6 +21,7 @@ const OUTAGES = [
   "path_broken",
   "engine_down",
   "service_down",
+  "route_failing",
   "restore_failed",
   "rollout_failed",
 ];

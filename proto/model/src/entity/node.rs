@@ -1,6 +1,6 @@
 //! Cluster metadata, nodes and join tokens.
 
-use super::{BackupSchedule, Defect, Defects, FlapDamping, Ipam, MeshFacts, NodePaths, Slot};
+use super::{BackupSchedule, Defect, Defects, FailingRoutes, FlapDamping, Ipam, MeshFacts, NodePaths, Slot};
 use crate::spec::{Constraint, ConstraintKey};
 use crate::{ClusterId, DeploymentName, Fault, Identity, NodeId, NodeName, TokenId, WallMs};
 use schemars::JsonSchema;
@@ -180,6 +180,9 @@ pub struct Node {
     /// Allocated by the state machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh_address: Option<Ipv4Addr>,
+    /// The findings of the node's proxy. Empty below feature level 8.
+    #[serde(default, skip_serializing_if = "FailingRoutes::is_empty")]
+    pub failing_routes: FailingRoutes,
     /// `None` on a node without `backup.schedule`, and below feature level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<BackupSchedule>,
@@ -285,6 +288,7 @@ impl Node {
             drain: None,
             leaving: None,
             mesh_address: None,
+            failing_routes: FailingRoutes::new(),
             backups: None,
             defects: Defects::new(),
             paths: NodePaths::default(),

@@ -41,6 +41,8 @@ pub enum ProblemKind {
     EngineDown,
     /// No replica of a service serves.
     ServiceDown,
+    /// A proxy mostly answers the routes of a service itself, with 502, 503 or 504.
+    RouteFailing,
     /// The first restore or an overwrite of a data group has failed, so its services do not start.
     RestoreFailed,
     RolloutFailed,
@@ -81,6 +83,7 @@ impl ProblemKind {
             ProblemKind::PathBroken => "path_broken",
             ProblemKind::EngineDown => "engine_down",
             ProblemKind::ServiceDown => "service_down",
+            ProblemKind::RouteFailing => "route_failing",
             ProblemKind::RestoreFailed => "restore_failed",
             ProblemKind::RolloutFailed => "rollout_failed",
             ProblemKind::DiskFull => "disk_full",

@@ -100,6 +100,16 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoServiceDown",alertstate="firing",severity="critical",code="service_down",subject="shop/web"}', value: 1}
+  - name: JacoRouteFailing
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="route_failing",subject="shop/web",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoRouteFailing",alertstate="firing",severity="critical",code="route_failing",subject="shop/web",deployment="shop"}', value: 1}
   # The wait goes on when the node that first served the series is lost.
   - name: JacoServiceDegraded
     interval: 1m

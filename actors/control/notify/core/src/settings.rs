@@ -48,7 +48,9 @@ impl Delays {
             }
             // The defect itself has lasted before the state lists it.
             ProblemKind::NodeUnfit | ProblemKind::ClockSkew => (10, 10),
-            ProblemKind::ServiceDown | ProblemKind::ServiceDegraded => (20, 30),
+            ProblemKind::ServiceDown | ProblemKind::RouteFailing | ProblemKind::ServiceDegraded => {
+                (20, 30)
+            }
             ProblemKind::EntryDown
             | ProblemKind::EngineDown
             | ProblemKind::EntryDegraded

@@ -4,7 +4,7 @@
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::replica::{broken_by, in_progress, is_failing, stopped};
-use crate::{backup, follow, job, route, surroundings};
+use crate::{backup, failing_route, follow, job, route, surroundings};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
@@ -51,6 +51,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     if let Some(node) = node {
         surroundings::add(cx, &mut chain, node);
     }
+    failing_route::links(cx.state, &mut chain, name, |_| true);
     for service in record.spec.services.values() {
         job::schedule_links(cx, &mut chain, name, service);
     }

@@ -31,6 +31,7 @@ mod data_move;
 mod deployment;
 mod diverged;
 mod entry;
+mod failing_route;
 mod follow;
 mod ingress;
 mod job;

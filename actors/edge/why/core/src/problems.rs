@@ -6,6 +6,7 @@ mod causes;
 mod cluster_backup;
 mod ending;
 mod images;
+mod routes;
 mod volumes;
 mod workload;
 
@@ -54,6 +55,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
             search.data_groups(deployment);
         }
         search.drop_consequences();
+        search.failing_routes();
         search.cluster_backup();
         search.automatic_certificates();
         search.custom_certificates();

@@ -5,6 +5,7 @@
 use crate::cert;
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
+use crate::failing_route;
 use crate::fixes::fix_for;
 use crate::ingress::{dns_link, listener_links};
 use crate::replica::stopped;
@@ -45,6 +46,11 @@ pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
             let service = (&spec.name, &target.service);
             let ready = replicas(cx, &mut chain, "replicas", service);
             upstream_links(cx, &mut chain, service, ready);
+            failing_route::links(cx.state, &mut chain, &spec.name, |failing| {
+                failing.service == target.service
+                    && failing.port == target.port
+                    && (failing.auth.is_none() || route.options.forward_auth.is_some())
+            });
         }
         None => {
             chain.add("answer", "state", Ok("the ingress responds directly".to_owned()));

@@ -40,7 +40,7 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, TokenId
 use jobs::runs;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use traffic::{acme, address, entry};
+use traffic::{acme, address, entry, failing_routes};
 
 /// The result of a command and the events that it caused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,6 +117,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::ChangeFollow { deployment, change } => follow::change(tx, deployment, change),
         Command::ReportFollow { report } => follow::report(tx, report),
         Command::ChangeFollowedTag { change } => Ok(image_follow::change(tx, change)),
+        Command::ReportRoutes { node, failing } => failing_routes::report(tx, node, failing),
         Command::ReportExec { node, run, report } => runs::report_exec(tx, node, run, report),
         Command::RecordSession { kind, deployment, instance } => {
             Ok(session::record(tx, *kind, deployment, instance))

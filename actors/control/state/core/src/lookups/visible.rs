@@ -69,6 +69,7 @@ impl State {
         for (id, node) in &whole.nodes {
             let mut node = Node::clone(node);
             node.directories.retain(|directory| is_own(&directory.deployment));
+            node.failing_routes.retain(|route| is_own(&route.deployment));
             // The error of a backup may name any deployment.
             node.backups = None;
             self.nodes.insert(id.clone(), Arc::new(node));

@@ -1,6 +1,6 @@
 //! Decides whether a problem that is no longer listed is over, and words its end.
 
-use super::{cluster_backup, images, volumes};
+use super::{cluster_backup, images, routes, volumes};
 use crate::endpoint::is_down;
 use crate::follow;
 use crate::rollout::failed_revision;
@@ -31,6 +31,11 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
             images::outcome(state, &deployment.name, subject)
         }
         (ProblemKind::RolloutFailed, Some(deployment)) => of_rollout(state, deployment)?,
+        (ProblemKind::RouteFailing, Some(deployment))
+            if routes::is_reported(state, &deployment.name, problem) =>
+        {
+            return None;
+        }
         (kind, Some(deployment)) if volumes::KINDS.contains(&kind) => {
             volumes::outcome(state, deployment, problem)?
         }
@@ -46,7 +51,9 @@ pub fn ended_at(state: &State, problem: &Problem) -> Option<WallMs> {
         let node = state.nodes.values().find(|node| node.name.as_str() == problem.subject)?;
         return node.liveness_since;
     }
-    if volumes::KINDS.contains(&problem.kind) || problem.kind == ProblemKind::ImageOutdated {
+    if volumes::KINDS.contains(&problem.kind)
+        || matches!(problem.kind, ProblemKind::ImageOutdated | ProblemKind::RouteFailing)
+    {
         return None;
     }
     let mut parts = problem.subject.splitn(3, '/');

@@ -8,6 +8,7 @@
 mod backups;
 mod broken_paths;
 mod entry;
+mod failing_routes;
 mod fake_facts;
 mod follows;
 mod ingress;

@@ -78,6 +78,7 @@ pub(in crate::apply) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Faul
         | Command::Rescue(_)
         | Command::Restore(_)
         | Command::ReportBackups { .. }
+        | Command::ReportRoutes { .. }
         | Command::ReportClusterBackup { .. }
         | Command::JoinNode(_)
         | Command::RejoinNode { .. }
