@@ -39,6 +39,11 @@ impl Hub {
     pub(crate) fn handle_proxy_event(&self, event: Event) {
         match event {
             Event::Ingress(input) => self.inner.borrow().shells.ingress.send(input),
+            Event::FailingRoutes(failing) => {
+                let now = self.now();
+                let steps = self.inner.borrow_mut().member.routes_judged(now, failing);
+                self.run(steps);
+            }
             Event::Confirmed(index) => {
                 let steps = self.inner.borrow_mut().member.proxy_confirmed(index);
                 self.run(steps);

@@ -3,6 +3,7 @@
 //! The daemon's side is in `world/proxy_driver.rs`.
 
 use crate::random::Random;
+use jaco_ingress_core::route_watch::RouteWatch;
 use jaco_ingress_core::{Table, TableOrigin};
 use jaco_kit_core::Mono;
 use jaco_proxy_core::{DaemonId, Hello, LAST_REQUESTS, Life, Pid, RetiredProxy, Status, surplus};
@@ -25,6 +26,9 @@ pub(crate) struct Proxy {
     pub(crate) life: Life,
     pub(crate) table: Option<Table>,
     pub(crate) has_listeners: bool,
+    pub(crate) routes: RouteWatch,
+    /// The time of the last round of `routes`.
+    pub(crate) watched_at: Mono,
     /// The times at which the clients close their connections.
     connections: Vec<Mono>,
     /// The last message of a daemon, and of one with a table. The checks do not rely on `life`.
@@ -42,6 +46,8 @@ impl Proxies {
             life: Life::new(now),
             table: None,
             has_listeners: false,
+            routes: RouteWatch::default(),
+            watched_at: now,
             connections: Vec::new(),
             contact: now,
             table_contact: now,

@@ -11,7 +11,7 @@ mod listen_addresses;
 mod tcp_socket;
 
 pub use bind_error::{listen_error, try_bind};
-pub use http::{Config, Counts, DriverHandle, Error, Health, Limits};
+pub use http::{Config, Counts, DriverHandle, Error, Health, Limits, RouteWatcher};
 pub use http::{Durations, RequestCounts, RouteStats, StatsReader, StatsSnapshot};
 pub use l4::{Flow, L4, L4Error, PortCounts, PortStore};
 pub use listen_addresses::ListenHost;

@@ -31,6 +31,8 @@ pub(crate) enum OwnRequest {
     Listen(Vec<ListenKey>),
     /// The reply is a [`Stats`].
     Stats,
+    /// The reply has the failing routes, or `None` while the proxy has not judged them.
+    FailingRoutes,
 }
 
 /// The facts with which a proxy covers for a daemon that is dead or frozen.

@@ -20,6 +20,7 @@ mod broken_paths;
 mod cluster_time;
 mod divergence;
 mod entry_core;
+mod failing_routes;
 mod follow;
 mod health;
 mod heartbeat;

@@ -19,6 +19,7 @@ pub(crate) mod mesh;
 pub(crate) mod network_drivers;
 pub(crate) mod proxy_driver;
 mod raft_transport;
+mod route_watch;
 
 pub(crate) use alerts::{Alerts, CHANNELS};
 pub(crate) use certificates::{AcmeRequest, check_certificates};
@@ -244,7 +245,8 @@ impl World {
                 certificates::acme_request_arrives(self, incarnation, *request)
             }
             Event::ProxyStep(incarnation) => {
-                proxy_driver::step_proxy_driver(self, incarnation.host)
+                proxy_driver::step_proxy_driver(self, incarnation.host);
+                route_watch::watch_routes(self, incarnation.host);
             }
             Event::EntryCommand(run) => entry_command_ends(self, &run),
             Event::ProviderCall(from, op, call) => {

@@ -177,6 +177,10 @@ pub(super) fn check_token_confirmed(world: &mut World, host: HostId, call: &Call
 }
 
 impl ProxyDriver {
+    pub(super) fn serving(&self) -> Option<Pid> {
+        self.controller.as_ref()?.serving()
+    }
+
     /// Invariant 128: a table is older than a proxy's only after the wait to catch up.
     fn check_order(&self, step: &Step, proxies: &Proxies, at: Micros) -> Result<(), String> {
         let Step::Serve { table, before, .. } = step else { return Ok(()) };

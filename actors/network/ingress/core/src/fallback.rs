@@ -40,6 +40,11 @@ impl ListenKey {
 }
 
 impl VirtualHost {
+    /// Returns true for the virtual host of a published port 80.
+    pub(crate) fn is_fallback(&self) -> bool {
+        self.domain.starts_with("*@")
+    }
+
     /// Builds the virtual host of a published port 80. Returns `None` for other ports.
     pub fn of_fallback(key: ListenKey, port: &PortTarget) -> Option<VirtualHost> {
         if (key.kind, key.address.port()) != (TCP, PortSpec::HTTP) {

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod request;
+pub mod route_watch;
 
 mod build_table;
 mod core;

@@ -4,6 +4,7 @@ use super::config::Config;
 use super::downstream::connection_limits::ConnectionLimiter;
 use super::lifecycle::{Error, Health, Phase};
 use super::request::basic_auth::Authenticator;
+use super::route_watch::RouteWatcher;
 use super::shared::Shared;
 use super::telemetry::access_log::AccessLogger;
 use super::telemetry::counters::{Counters, Counts, Rejections, increment};
@@ -144,6 +145,11 @@ impl DriverHandle {
     /// Returns a reader of all statistics.
     pub fn stats_reader(&self) -> StatsReader {
         StatsReader(self.shared.clone())
+    }
+
+    /// Creates the watcher of this proxy's routes. A second one would take requests from its counts.
+    pub fn route_watcher(&self) -> RouteWatcher {
+        RouteWatcher::new(self.shared.clone())
     }
 
     /// Returns the proxy-wide counters.

@@ -25,6 +25,7 @@ mod rejections;
 mod retirement;
 mod retry;
 mod route_options;
+mod route_watch;
 mod shutdown;
 mod slow_uploads;
 mod smuggling;

@@ -17,6 +17,7 @@ use jaco_dns_core::Zones;
 use jaco_ingress_core::{Effect, Input, ListenKey, Table};
 use jaco_kit::{Branch, error_chain, task};
 use jaco_kit_core::OpId;
+use jaco_model::entity::FailingRoutes;
 use jaco_proxy_core::{Pid, RetiredProxy, Stop};
 use socket2::Socket;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,8 @@ pub enum Event {
     Ingress(Input),
     /// New clients are served under the table of this log index. 0 means that none is known.
     Confirmed(u64),
+    /// The present findings of the serving proxy. They come every few seconds.
+    FailingRoutes(FailingRoutes),
 }
 
 /// A node's proxies, for its users.

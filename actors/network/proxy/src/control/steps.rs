@@ -5,8 +5,10 @@ use crate::client::unless_ended;
 use crate::error::Error;
 use crate::own_messages::{OwnRequest, Request};
 use crate::settings::Startup;
+use jaco_ingress_core::route_watch::ROUND;
 use jaco_ingress_core::{Input, ListenError, ListenKey, TableDelta};
 use jaco_kit::{Clock, error_chain, task};
+use jaco_model::entity::FailingRoutes;
 use jaco_proxy_core::{Controller, FlowRecord, Pid, Step};
 use serde::de::DeserializeOwned;
 use socket2::Socket;
@@ -37,6 +39,7 @@ impl Driver {
         let proxies = launch.proxies.clone();
         let found = task::blocking(move || proxies.survey(None)).await?;
         let mut controller = Controller::new(&identity, &found);
+        let mut routes_due = self.clock.mono().plus(ROUND);
         loop {
             let step = {
                 let exchange = self.shared.exchange();
@@ -45,6 +48,12 @@ impl Driver {
             };
             self.perform(step, &identity, &mut controller).await?;
             self.publish(&controller);
+            if let Some(pid) = controller.serving()
+                && routes_due <= self.clock.mono()
+            {
+                self.fetch_failing_routes(pid).await?;
+                routes_due = self.clock.mono().plus(ROUND);
+            }
         }
     }
 
@@ -134,6 +143,14 @@ impl Driver {
         {
             (self.deliver)(Event::Confirmed(table.origin.index));
         }
+    }
+
+    async fn fetch_failing_routes(&self, pid: Pid) -> Result<(), Error> {
+        let failing: Option<FailingRoutes> = self.call_own(pid, OwnRequest::FailingRoutes).await?;
+        if let Some(failing) = failing {
+            (self.deliver)(Event::FailingRoutes(failing));
+        }
+        Ok(())
     }
 
     async fn fetch_sockets(&self, pid: Pid) -> Result<Vec<Socket>, Error> {

@@ -4,11 +4,11 @@ use super::socket_pool::SocketPool;
 use crate::error::Error;
 use crate::own_messages::Stats;
 use crate::settings::Settings;
-use jaco_ingress::{DriverHandle, Flow, L4, listen_error};
+use jaco_ingress::{DriverHandle, Flow, L4, RouteWatcher, listen_error};
 use jaco_ingress_core::{
     ListenError, ListenKey, ListenKind, SessionKey, Table, TableDelta, TableOrigin,
 };
-use jaco_kit::Clock;
+use jaco_kit::{Branch, Clock, task};
 use jaco_model::spec::Protocol;
 use jaco_proxy_core::{FlowRecord, LAST_REQUESTS, Remaining, Stop};
 use socket2::Socket;
@@ -28,6 +28,7 @@ const PORTS_MIN: Duration = Duration::from_secs(1);
 pub(super) struct Ingress {
     http: DriverHandle,
     ports: L4,
+    pub(super) routes: RouteWatcher,
     pub(super) sockets: Arc<SocketPool>,
     /// The last table from a daemon.
     table: Option<Arc<Table>>,
@@ -40,7 +41,9 @@ impl Ingress {
         let mut config = settings.http_config(clock);
         config.passthrough = Some(ports.clone());
         config.store = Some(sockets.clone());
-        Ok(Ingress { http: DriverHandle::spawn(config)?, ports, sockets, table: None })
+        let http = DriverHandle::spawn(config)?;
+        let routes = watch_routes(http.clone());
+        Ok(Ingress { http, ports, routes, sockets, table: None })
     }
 
     pub(super) fn table_origin(&self) -> Option<TableOrigin> {
@@ -148,4 +151,16 @@ impl Ingress {
         self.http.stop(end - Instant::now()).await;
         self.ports.stop((end - Instant::now()).max(timeout.min(PORTS_MIN))).await;
     }
+}
+
+/// Starts the child `route-watch` on this thread, which serves no client.
+fn watch_routes(http: DriverHandle) -> RouteWatcher {
+    let watcher = http.route_watcher();
+    let for_child = watcher.clone();
+    let run = move || {
+        let http = http.clone();
+        for_child.clone().run(move || http.serves())
+    };
+    task::spawn_local(task::restarting(Branch::Network, "route-watch", run));
+    watcher
 }

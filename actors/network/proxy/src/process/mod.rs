@@ -222,6 +222,7 @@ impl Proxy {
                 reply(results)
             }
             OwnRequest::Stats => reply(self.ingress.stats()),
+            OwnRequest::FailingRoutes => reply(self.ingress.routes.failing()),
         }
     }
 

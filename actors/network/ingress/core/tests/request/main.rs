@@ -7,4 +7,5 @@ mod load_balancer;
 mod matching;
 mod name_index;
 mod reserves;
+mod route_watch;
 mod support;

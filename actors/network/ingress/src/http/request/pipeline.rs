@@ -49,6 +49,10 @@ pub(crate) async fn respond(
             if reply.status.as_u16() >= 400 {
                 increment(&ctx.worker.shared.counters.refused);
                 ctx.worker.shared.rejections.count(reply.reason);
+                if let Some(route_state) = &ctx.route_state {
+                    let visits = &route_state.counters.visits;
+                    visits.record_local_reply(reply.reason, ctx.client, ctx.uri.path());
+                }
             }
             let pages = ctx.route().map(|route| &route.spec.options.error_pages);
             let error_page = pages.and_then(|pages| pages.get(&reply.status.as_u16()));

@@ -5,3 +5,4 @@ pub(super) mod counters;
 pub(super) mod request_metrics;
 pub(super) mod spans;
 pub(super) mod stats;
+pub(super) mod visits;

@@ -62,6 +62,11 @@ impl RequestMetrics {
         }
     }
 
+    /// Returns the number of finished requests that an upstream has answered.
+    pub(crate) fn answered(&self) -> u64 {
+        self.upstream.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).sum()
+    }
+
     pub(crate) fn read(&self) -> RequestCounts {
         let mut counts = RequestCounts {
             responses: Vec::new(),

@@ -4,6 +4,7 @@ pub(super) mod connect;
 mod error;
 pub(super) mod http1;
 pub(super) mod pool;
+pub(super) mod probe;
 pub(super) mod registry;
 pub(super) mod retry;
 mod wait_queue;

@@ -7,7 +7,9 @@
 use super::wait_queue::WaitQueue;
 use crate::http::config::Config;
 use crate::http::telemetry::request_metrics::RequestMetrics;
+use crate::http::telemetry::visits::VisitCounter;
 use jaco_ingress_core::request::{EndpointState, RateLimiter, RetryBudget, sticky};
+use jaco_ingress_core::route_watch::Visits;
 use jaco_ingress_core::{Endpoint, Route, Service, Table};
 use jaco_kit_core::Mono;
 use jaco_kit_core::hash::{fnv, mix};
@@ -25,6 +27,7 @@ pub(crate) struct RouteCounters {
     pub(crate) budget: RetryBudget,
     pub(crate) rate_limiter: Mutex<RateLimiter>,
     pub(crate) requests: RequestMetrics,
+    pub(crate) visits: VisitCounter,
 }
 
 /// The shared state of all routes and replicas.
@@ -57,6 +60,16 @@ impl UpstreamRegistry {
     /// Returns the state of every route that has received a request.
     pub(crate) fn routes(&self) -> BTreeMap<(String, String), Arc<RouteCounters>> {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns the requests of a route since the last call.
+    pub(crate) fn take_visits(&self, route: &Route) -> Visits {
+        let key = (route.spec.domain.clone(), route.spec.path.clone());
+        let routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
+        routes
+            .get(&key)
+            .map(|counters| counters.visits.take(&counters.requests))
+            .unwrap_or_default()
     }
 
     fn counters(&self, route: &Route) -> Arc<RouteCounters> {

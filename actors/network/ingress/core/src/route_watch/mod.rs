@@ -1,0 +1,90 @@
+//! Decides which routes a proxy mostly answers itself, from its counters and probes (ADR 0087).
+//!
+//! The driver calls [`RouteWatch::round`] once in each [`ROUND`], sends the probes that it returns,
+//! and passes their results to [`RouteWatch::probed`]. The findings never change the routing.
+
+mod check;
+mod group;
+mod visits;
+
+pub use check::{PROBE_PATH, Probe};
+pub use visits::{Failure, Visits};
+
+use crate::table::{Route, Table};
+use group::{Group, GroupKey};
+use jaco_kit_core::Mono;
+use jaco_model::entity::{FailingRoutes, RouteCause};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time between two rounds.
+pub const ROUND: Duration = Duration::from_secs(5);
+
+/// A longer time between two rounds means that the proxy itself did not run.
+const ROUND_GAP_MAX: Duration = Duration::from_secs(15);
+
+/// The longest time for which a new proxy leaves the findings of its predecessor in place.
+const STARTUP_MAX: Duration = Duration::from_secs(90);
+
+/// The state of all routes of one proxy.
+#[derive(Debug, Default)]
+pub struct RouteWatch {
+    groups: BTreeMap<GroupKey, Group>,
+    first_round: Option<Mono>,
+    last_round: Mono,
+}
+
+impl RouteWatch {
+    /// Returns the probes to send. `take_visits` returns a route's requests since the last round.
+    pub fn round(
+        &mut self,
+        now: Mono,
+        table: &Table,
+        mut take_visits: impl FnMut(&Route) -> Visits,
+    ) -> Vec<Probe> {
+        if self.was_stalled(now) {
+            self.groups.values_mut().for_each(|group| group.discard_evidence(now));
+        }
+        self.first_round.get_or_insert(now);
+        self.last_round = now;
+        let mut watched: BTreeMap<GroupKey, (&Arc<Route>, Visits)> = BTreeMap::new();
+        let hosts = table.virtual_hosts.iter().filter(|host| !host.is_fallback());
+        for route in hosts.flat_map(|host| host.routes.iter()) {
+            let visits = take_visits(route);
+            if let Some(key) = GroupKey::of(table, route) {
+                let (_, sum) = watched.entry(key).or_insert_with(|| (route, Visits::default()));
+                sum.merge(&visits);
+            }
+        }
+        self.groups.retain(|key, _| watched.contains_key(key));
+        let mut probes = Vec::new();
+        for (key, (route, visits)) in watched {
+            let group = self.groups.entry(key.clone()).or_insert_with(|| Group::new(now, key));
+            probes.extend(group.round(now, table, route, visits));
+        }
+        probes
+    }
+
+    /// Takes the result of a probe. A response with any status is a success.
+    pub fn probed(&mut self, now: Mono, probe: &Probe, result: Result<(), RouteCause>) {
+        if !self.was_stalled(now)
+            && let Some(group) = self.groups.get_mut(&probe.group)
+        {
+            group.probed(now, probe, result);
+        }
+    }
+
+    /// Returns the failing routes, or `None` while a new proxy has not judged all routes.
+    pub fn failing(&self) -> Option<FailingRoutes> {
+        let is_new = self.last_round.since(self.first_round?) < STARTUP_MAX;
+        if is_new && !self.groups.values().all(Group::is_judged) {
+            return None;
+        }
+        Some(self.groups.values().filter_map(Group::finding).collect())
+    }
+
+    fn was_stalled(&self, now: Mono) -> bool {
+        now.since(self.last_round) > ROUND_GAP_MAX
+    }
+}

@@ -1,0 +1,229 @@
+//! The judgement of routes, in virtual time.
+
+use crate::support::{address, endpoints, later, route};
+use jaco_ingress_core::route_watch::{Failure, PROBE_PATH, Probe, ROUND, RouteWatch, Visits};
+use jaco_ingress_core::{Service, Table, VirtualHost};
+use jaco_model::Millis;
+use jaco_model::entity::FailingRoute;
+use jaco_model::entity::RouteCause::{
+    self, Closed, NoReplica, Protocol, Refused, Timeout, Unreachable,
+};
+use jaco_model::spec::{ForwardAuth, RouteTarget, TlsMode, UpstreamProtocol};
+use std::sync::Arc;
+
+/// Two domains for three replicas of `web`, behind the auth service `login`.
+#[derive(Default)]
+struct Site {
+    watch: RouteWatch,
+    table: Table,
+    second: u64,
+    /// The requests of each route in each round.
+    visits: Visits,
+    /// Each with the second of its result.
+    probes: Vec<(u64, Probe, Result<(), RouteCause>)>,
+    sent: usize,
+    has_alarmed: bool,
+}
+
+impl Site {
+    fn new() -> Site {
+        let mut site = Site::default();
+        site.table.virtual_hosts.extend(["a.test", "b.test"].map(virtual_host));
+        site.scale("web", 3, 3);
+        site.scale("login", 1, 1);
+        site
+    }
+
+    fn serving() -> Site {
+        let mut site = Site::new();
+        site.run(101, |_| Ok(()));
+        site
+    }
+
+    fn scale(&mut self, name: &str, ready: usize, wanted: u32) {
+        let service = Service {
+            deployment: "shop".into(),
+            name: name.into(),
+            endpoints: endpoints(&[true, false, false][..ready]),
+            awaits_successor: false,
+            wanted,
+            drain_timeout: Millis(0),
+        };
+        self.table.services.insert(("shop".into(), name.into()), Arc::new(service));
+    }
+
+    fn fail_visitors(&mut self, reason: &str, clients: usize, paths: usize) {
+        let failure = Failure::of_reason(reason).expect("the proxy has this reason");
+        for number in 0..10 {
+            let path = format!("/{}", number % paths);
+            self.visits.record_failure(failure, address(number % clients).into(), &path);
+        }
+    }
+
+    /// Lets time pass, in which `web` answers its probes in this way. Returns the cause at the end.
+    fn run(
+        &mut self,
+        seconds: u64,
+        web: impl Fn(&Probe) -> Result<(), RouteCause>,
+    ) -> Option<RouteCause> {
+        self.run_all(seconds, |probe| if probe.target.port == 80 { web(probe) } else { Ok(()) });
+        self.finding().map(|route| route.cause)
+    }
+
+    fn run_all(&mut self, seconds: u64, answer: impl Fn(&Probe) -> Result<(), RouteCause>) {
+        for second in self.second..self.second + seconds {
+            if second.is_multiple_of(ROUND.as_secs()) {
+                for probe in self.watch.round(later(second), &self.table, |_| self.visits.clone()) {
+                    let result = answer(&probe);
+                    let wait =
+                        if result == Err(Timeout) { probe.response_timeout.as_secs() } else { 0 };
+                    self.probes.push((second + wait, probe, result));
+                    self.sent += 1;
+                }
+            }
+            for (_, probe, result) in self.probes.iter().filter(|(due, ..)| *due <= second) {
+                self.watch.probed(later(second), probe, *result);
+            }
+            self.probes.retain(|(due, ..)| *due > second);
+            self.has_alarmed |= self.finding().is_some();
+        }
+        self.second += seconds;
+    }
+
+    fn finding(&self) -> Option<FailingRoute> {
+        self.watch.failing()?.pop_first()
+    }
+}
+
+fn virtual_host(domain: &str) -> Arc<VirtualHost> {
+    let mut route = route(domain, "");
+    let protocol = UpstreamProtocol::Http;
+    route.spec.target =
+        Some(RouteTarget { service: "web".into(), port: 80, protocol, verify: false });
+    Arc::make_mut(&mut route.spec.options).forward_auth = Some(Box::new(ForwardAuth {
+        deployment: None,
+        service: "login".into(),
+        port: 9000,
+        path: "/verify".to_owned(),
+        copy_headers: Vec::new(),
+        send_headers: Vec::new(),
+        timeout: Millis::secs(5),
+    }));
+    Arc::new(VirtualHost {
+        domain: domain.to_owned(),
+        owner: "shop".into(),
+        tls: TlsMode::Off,
+        certificate: None,
+        routes: [Arc::new(route.with_auth_route())].into_iter().collect(),
+    })
+}
+
+#[test]
+fn each_cause_is_found_and_ends_without_a_visitor() {
+    for cause in [Refused, Closed, Protocol, Timeout, Unreachable] {
+        let mut site = Site::serving();
+        assert_eq!(site.run(75, |_| Err(cause)), Some(cause));
+        assert_eq!(site.run(55, |_| Ok(())), None, "{cause:?}");
+    }
+}
+
+#[test]
+fn a_dead_auth_service_is_named() {
+    let mut site = Site::serving();
+    site.run_all(75, |probe| if probe.target.port == 9000 { Err(Refused) } else { Ok(()) });
+    let auth = site.finding().and_then(|route| route.auth);
+    assert_eq!(auth, Some(("shop".into(), "login".into())));
+}
+
+#[test]
+fn one_good_replica_makes_up_for_unreachable_ones_but_not_for_hanging_ones() {
+    for (cause, found) in [(Unreachable, None), (Timeout, Some(Timeout))] {
+        let answer = |probe: &Probe| if probe.endpoint.is_local { Ok(()) } else { Err(cause) };
+        assert_eq!(Site::serving().run(100, answer), found);
+    }
+}
+
+#[test]
+fn many_failing_visitors_count_although_probes_succeed_until_they_leave() {
+    let mut site = Site::serving();
+    site.fail_visitors("upstream_timeout", 3, 3);
+    assert_eq!(site.run(50, |_| Ok(())), Some(Timeout));
+    site.visits = Visits::default();
+    assert_eq!(site.run(35, |_| Ok(())), None);
+}
+
+#[test]
+fn one_slow_url_one_odd_client_or_a_burst_is_no_alarm() {
+    for (clients, paths, seconds) in [(5, 1, 300), (1, 5, 300), (5, 5, 30)] {
+        let mut site = Site::serving();
+        site.fail_visitors("upstream_timeout", clients, paths);
+        site.run(seconds, |_| Ok(()));
+        site.visits = Visits::default();
+        site.run(100, |_| Ok(()));
+        assert!(!site.has_alarmed, "{clients} clients, {paths} paths");
+    }
+}
+
+#[test]
+fn a_program_that_drops_requests_for_unknown_paths_is_no_alarm() {
+    let mut site = Site::serving();
+    site.run(300, |probe| if probe.path == PROBE_PATH { Err(Closed) } else { Ok(()) });
+    assert!(!site.has_alarmed);
+}
+
+#[test]
+fn domains_share_their_probes_and_a_busy_site_gets_none() {
+    let mut site = Site::serving();
+    assert_eq!(site.sent, 10, "five for each service");
+    site.visits.record_answers(1);
+    site.run(300, |_| Ok(()));
+    assert_eq!(site.sent, 10);
+}
+
+#[test]
+fn only_a_long_and_unwanted_lack_of_replicas_is_an_alarm() {
+    for (wanted, seconds, alarms) in [(1, 35, false), (1, 50, true), (0, 300, false)] {
+        let mut site = Site::serving();
+        site.fail_visitors("no_upstream", 3, 3);
+        site.scale("web", 0, wanted);
+        site.run(seconds, |_| Ok(()));
+        assert_eq!(site.has_alarmed, alarms, "{wanted} wanted for {seconds} s");
+    }
+}
+
+#[test]
+fn a_slow_first_start_is_an_alarm_only_with_visitors() {
+    let mut site = Site::new();
+    site.scale("web", 0, 1);
+    assert_eq!(site.run(300, |_| Ok(())), None);
+    site.fail_visitors("no_upstream", 1, 1);
+    assert_eq!(site.run(50, |_| Ok(())), Some(NoReplica));
+}
+
+#[test]
+fn timeouts_during_a_stall_of_the_proxy_do_not_count() {
+    let mut site = Site::serving();
+    site.run(30, |_| Err(Timeout));
+    site.second += 60;
+    site.run(60, |_| Ok(()));
+    assert!(!site.has_alarmed);
+}
+
+#[test]
+fn alternating_causes_do_not_change_the_report() {
+    let mut site = Site::serving();
+    site.run(75, |_| Err(Refused));
+    for cause in [Closed, Refused].repeat(10) {
+        assert_eq!(site.run(10, |_| Err(cause)), Some(Refused));
+    }
+    assert_eq!(site.run(45, |_| Err(Closed)), Some(Closed));
+}
+
+#[test]
+fn a_new_proxy_withdraws_no_report_before_it_has_judged() {
+    let mut site = Site::new();
+    site.run(50, |_| Err(Refused));
+    assert_eq!(site.watch.failing(), None);
+    site.run(5, |_| Ok(()));
+    assert_eq!(site.watch.failing(), Some([].into()));
+}
