@@ -40,9 +40,9 @@ pub use standby::{FoundCopy, StandbyReport, StandbyStep};
 
 use crate::access::Rights;
 use crate::entity::{
-    AuditType, BackupSchedule, BrokenPath, ClusterCaPem, Defects, Documents, Drain, EntryReport, FailingRoutes,
-    ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Object, ObjectUser, Origin,
-    RevisionStatus, Rollout, Scope, SecretSetting, Slot,
+    AuditType, BackupSchedule, BrokenPath, ClusterCaPem, Defects, Documents, Drain, EntryReport,
+    FailingRoutes, ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Object, ObjectUser,
+    Origin, RevisionStatus, Rollout, Scope, SecretSetting, Slot,
 };
 use crate::level::{self, Feature};
 use crate::spec::{DeploymentSpec, EntrySettings};

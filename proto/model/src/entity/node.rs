@@ -1,6 +1,8 @@
 //! Cluster metadata, nodes and join tokens.
 
-use super::{BackupSchedule, Defect, Defects, FailingRoutes, FlapDamping, Ipam, MeshFacts, NodePaths, Slot};
+use super::{
+    BackupSchedule, Defect, Defects, FailingRoutes, FlapDamping, Ipam, MeshFacts, NodePaths, Slot,
+};
 use crate::spec::{Constraint, ConstraintKey};
 use crate::{ClusterId, DeploymentName, Fault, Identity, NodeId, NodeName, TokenId, WallMs};
 use schemars::JsonSchema;
