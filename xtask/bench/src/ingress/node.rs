@@ -39,8 +39,16 @@ pub(super) fn on_node(
 fn compose(directory: &Path) -> Value {
     let ports = [(Proxy::Jaco.source(), SOURCE), (Proxy::Jaco.echo(), ECHO)];
     let ports = ports.map(|(published, target)| format!("{published}:{target}"));
+    // The route's port opens only after the apply, which a server on another port would fail.
+    let web = json!({
+        "image": PROBE_IMAGE,
+        "pull_policy": "never",
+        "ports": ports,
+        "environment": { "PROBE_HTTP_ADDRESS": "127.0.0.1" },
+        "x-jaco": { "start_limit": "10s" },
+    });
     json!({
-        "services": { "web": { "image": PROBE_IMAGE, "pull_policy": "never", "ports": ports } },
+        "services": { "web": web },
         "secrets": { "certificate": { "file": directory.join("both.pem") } },
         "x-jaco": { "routes": [{
             "domain": NAME,
