@@ -10,7 +10,8 @@ use std::time::Duration;
 fn a_rollout_is_judged_by_the_port_of_its_route() -> Result<()> {
     with_node("route-ports", |node| {
         let stack = Stack::new("site", site("127.0.0.1", 8080))?;
-        apply_fails(node, &stack, 1, "127.0.0.1:8080")?;
+        let progress = apply_fails(node, &stack, 1, "127.0.0.1:8080")?;
+        ensure!(progress.contains("waiting: the proxy cannot connect"), "{progress}");
         let why = node.jaco(&["why", "site"])?.stdout;
         ensure!(why.contains("127.0.0.1:8080"), "{why}");
 
@@ -49,10 +50,10 @@ fn with_volume(mut compose: Value) -> Value {
     compose
 }
 
-fn apply_fails(node: &Node, stack: &Stack, code: i32, listener: &str) -> Result<()> {
+fn apply_fails(node: &Node, stack: &Stack, code: i32, listener: &str) -> Result<String> {
     let text = node.jaco(&["apply", &stack.path()])?.exits(code)?.stderr;
     ensure!(text.contains(&format!("listens on {listener}")), "{text}");
-    Ok(())
+    Ok(text)
 }
 
 fn is_served(node: &Node) -> Result<()> {

@@ -35,7 +35,7 @@ pub use traffic::certificate_status::{
 pub use traffic::certificates::{
     CertificateRow, certificate, certificates, serving_or_pending_wildcard,
 };
-pub use traffic::closed_ports::{awaits_route_rollout, route_port_warnings};
+pub use traffic::closed_ports::{awaited_route_port, awaits_route_rollout, route_port_warnings};
 pub use traffic::entry_problem::{
     entry_interface, entry_obstacles, entry_problem, entry_warning, is_entry_settled,
 };

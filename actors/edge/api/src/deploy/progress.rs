@@ -6,7 +6,7 @@ use jaco_endpoints::view::{Exemption, ServiceProgress, WaitFor};
 use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{Fault, Millis};
-use jaco_reports::{Goal, waiver_of};
+use jaco_reports::{Goal, awaited_route_port, waiver_of};
 use jaco_state::{Assessment, State, Verdict, host_of, wanted_count};
 use std::collections::BTreeMap;
 
@@ -58,6 +58,10 @@ pub(crate) fn service_progress(
         for (what, n) in doing {
             with_message.extend(what.has_message.then_some(view.doing.len()));
             view.doing.push(format!("{n} {}", what.text));
+        }
+        if let Some(fault) = awaited_route_port(state, goal.deployment, &service.name) {
+            with_message.push(view.doing.len());
+            view.doing.push(format!("waiting: {}", fault.message));
         }
         view.doing.extend(stale.map(|cause| format!("as last known ({})", cause.code)));
         view.with_message = (!view.doing.is_empty()).then_some(with_message);

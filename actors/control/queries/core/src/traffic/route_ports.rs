@@ -59,6 +59,15 @@ pub fn listens_elsewhere(found: &RoutePorts) -> bool {
     listeners.any(|listener| found.passes_checks || found.closed.contains(&listener.port()))
 }
 
+/// Returns true if the program may still be installing or migrating: a port is closed, and no
+/// socket looks like its server in the wrong place.
+pub fn may_listen_later(found: &RoutePorts) -> bool {
+    let mut listeners = found.listeners.iter().flatten();
+    let has_other_server = listeners
+        .any(|listener| !listener.ip().is_loopback() && !found.open.contains(&listener.port()));
+    !found.closed.is_empty() && !has_other_server && !listens_elsewhere(found)
+}
+
 /// Returns the fault of an instance that accepts no connections on a port of the current routes.
 pub fn unreachable_by_routes(state: &State, instance: &Instance) -> Option<Fault> {
     let found = instance.status.route_ports.as_deref()?;

@@ -1,8 +1,8 @@
-//! The ports of routes at the end of a wait: those that are not judged yet, and the closed ones that
-//! have not failed the rollout.
+//! The ports of routes in a wait: those that are not judged yet, and the closed ones that have not
+//! failed the rollout.
 
-use jaco_model::entity::{Desired, Instance};
-use jaco_model::{DeploymentName, Fault, level};
+use jaco_model::entity::{Desired, Instance, RolloutState};
+use jaco_model::{DeploymentName, Fault, ServiceName, level};
 use jaco_queries::{judged_ports, unreachable_by_routes};
 use jaco_state::State;
 
@@ -21,6 +21,29 @@ pub fn awaits_route_rollout(state: &State, name: &DeploymentName) -> bool {
         is_serving
             && !judged_ports(&current.spec, service).is_subset(&judged_ports(&judged.spec, service))
     })
+}
+
+/// Returns the fault of a closed port that holds up the service's rollout.
+pub fn awaited_route_port(
+    state: &State,
+    name: &DeploymentName,
+    service: &ServiceName,
+) -> Option<Fault> {
+    let key = (name.clone(), service.clone());
+    if state.rollouts.get(&key)?.state != RolloutState::InProgress {
+        return None;
+    }
+    let hash = state.current(name)?.hashes.get(service)?;
+    let is_awaited = |instance: &Instance| {
+        let status = &instance.status;
+        let has_open_port = status.route_ports.as_ref().is_some_and(|found| !found.open.is_empty());
+        let has_visitors = status.state.is_ready() && has_open_port;
+        instance.spec_hash == *hash && status.fault.is_none() && !has_visitors
+    };
+    state
+        .instances_of_service(&key)
+        .filter(|instance| is_awaited(instance))
+        .find_map(|instance| unreachable_by_routes(state, instance))
 }
 
 /// Returns a warning for each service with a ready replica that the proxy cannot connect to.

@@ -6,7 +6,9 @@ use crate::deploy::rollout_monitor::is_monitored;
 use crate::pass::service::Service;
 use jaco_model::entity::{Rollout, RoutePorts};
 use jaco_model::level;
-use jaco_queries::{closed_route_fault, has_sidecar, judged_ports, lost_route_ports};
+use jaco_queries::{
+    closed_route_fault, has_sidecar, judged_ports, lost_route_ports, may_listen_later,
+};
 use jaco_state::{State, shown_state};
 use std::collections::BTreeSet;
 
@@ -31,6 +33,8 @@ pub(crate) fn evaluate_slots(state: &State, service: &mut Service<'_>, rollout: 
         Some(earlier) => {
             lost_route_ports(&earlier.spec, &record.spec, &spec.name, &found.open, &found.closed)
         }
+        // A first start may install or migrate for any length of time, and only gets a warning.
+        None if found.is_overdue && may_listen_later(found) => BTreeSet::new(),
         None if has_never_served => ports.clone(),
         None => BTreeSet::new(),
     };

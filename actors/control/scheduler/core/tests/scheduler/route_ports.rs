@@ -1,24 +1,33 @@
 //! Rollouts whose instances accept no connections on the port of a route.
 
-use crate::world::{World, shop, specs};
+use crate::world::{World, apply_request, shop, specs};
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, InstanceReport};
 use jaco_model::entity::{Desired, InstanceState, RolloutState, RoutePorts};
+use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_reports::awaits_route_rollout;
+use jaco_reports::{awaited_route_port, awaits_route_rollout, route_port_warnings};
+use jaco_scheduler::{Preview, preview};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Returns true if a wait had to last until the first pass because of the routes.
-fn apply(world: &mut World, service: &str, ports: &[u16]) -> bool {
-    let mut spec = specs::deployment("shop");
-    specs::add(&mut spec, service);
-    spec.routes = fixtures::routes_to_ports("web", ports);
+fn apply(world: &mut World, services: &str, ports: &[u16]) -> bool {
     world.advance(Duration::from_secs(1));
-    world.apply(spec).unwrap();
+    world.apply(spec(services, ports)).unwrap();
     let is_awaited = awaits_route_rollout(&world.state, &shop());
     world.pass();
     assert!(!awaits_route_rollout(&world.state, &shop()));
     is_awaited
+}
+
+fn spec(services: &str, ports: &[u16]) -> DeploymentSpec {
+    let mut spec = specs::deployment("shop");
+    for service in services.split("; ") {
+        specs::add(&mut spec, service);
+    }
+    spec.routes = fixtures::routes_to_ports("web", ports);
+    spec
 }
 
 fn found(open: &[u16], closed: &[u16], listener: &str) -> RoutePorts {
@@ -31,12 +40,13 @@ fn found(open: &[u16], closed: &[u16], listener: &str) -> RoutePorts {
     }
 }
 
-/// Reports for the newest instance, which is ready unless it has a fault.
+/// Reports for the newest instance of `web`, which is ready unless it has a fault.
 fn report(world: &mut World, found: RoutePorts, fault: Option<Fault>) {
     let instance = world
         .state
         .instances
         .values()
+        .filter(|instance| instance.service.as_str() == "web")
         .max_by_key(|instance| instance.id.generation)
         .unwrap()
         .clone();
@@ -66,6 +76,8 @@ fn a_first_deployment_fails_until_one_of_its_ports_opens() {
     report(&mut world, RoutePorts { is_overdue: false, ..closed.clone() }, None);
     world.converge();
     assert_eq!(rollout(&world), RolloutState::InProgress);
+    let awaited = awaited_route_port(&world.state, &shop(), &"web".into()).unwrap();
+    assert!(awaited.message.ends_with("listens on 127.0.0.1:80"), "{awaited}");
     report(&mut world, closed, None);
     assert_eq!(rollout(&world), RolloutState::Paused);
     let reason = world.state.rollouts.values().find_map(|rollout| rollout.reason.clone()).unwrap();
@@ -118,4 +130,44 @@ fn an_update_with_data_is_rolled_back_only_if_its_start_is_over() {
         report(&mut world, result, Some(Fault::new(ErrorCode::StartTimeout, "not ready")));
         assert_eq!(rollout(&world), end, "{listener}");
     }
+}
+
+#[test]
+fn a_slow_first_start_and_the_host_of_a_sidecar_only_get_a_warning() {
+    for (services, listener, end) in [
+        ("web", "127.0.0.1:5432", RolloutState::Completed),
+        ("web", "0.0.0.0:3000", RolloutState::Paused),
+        ("web; app joins=web", "0.0.0.0:3000", RolloutState::Completed),
+    ] {
+        let mut world = World::new(1);
+        apply(&mut world, services, &[80]);
+        report(&mut world, found(&[], &[80], listener), None);
+        world.converge();
+        assert_eq!(rollout(&world), end, "{services} on {listener}");
+        let warnings = route_port_warnings(&world.state, &shop());
+        assert!(warnings[0].message.ends_with(listener), "{warnings:?}");
+    }
+}
+
+/// The program may listen only once the dependent service has started.
+#[test]
+fn a_first_start_meets_service_healthy_while_its_port_is_closed() {
+    let mut world = World::new(1);
+    apply(&mut world, "web; worker after=web:healthy", &[80]);
+    assert_eq!(world.placed().len(), 1);
+    report(&mut world, RoutePorts { closed: [80].into(), ..RoutePorts::default() }, None);
+    world.converge();
+    assert_eq!((rollout(&world), world.placed().len()), (RolloutState::InProgress, 2));
+}
+
+#[test]
+fn a_dry_run_goes_on_past_a_changed_port() {
+    let mut world = World::new(1);
+    apply(&mut world, "web; worker after=web", &[80]);
+    world.converge();
+    report(&mut world, found(&[80], &[], "0.0.0.0:80"), None);
+    let request = apply_request(spec("web; worker after=web image=2", &[81]));
+    let plan = preview(&world.state, &Preview { request, without_nodes: BTreeSet::new() }).unwrap();
+    let worker = plan.changes.iter().find(|change| change.service == "worker").unwrap();
+    assert!(worker.order.is_some(), "{plan:?}");
 }

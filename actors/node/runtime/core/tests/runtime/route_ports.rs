@@ -25,8 +25,9 @@ impl Site {
     }
 
     fn apply(&mut self, options: &str, ports: &[u16]) {
-        let service = fixture::service(&format!("web limit=20 restart=no {options}"));
-        let Command::Apply(mut request) = fixture::apply(&[service]) else { panic!("no apply") };
+        let services = format!("web limit=20 restart=no {options}");
+        let services = Vec::from_iter(services.split("; ").map(fixture::service));
+        let Command::Apply(mut request) = fixture::apply(&services) else { panic!("no apply") };
         request.spec.routes = jaco_fixtures::routes_to_ports("web", ports);
         self.0.world.write(Command::Apply(request));
     }
@@ -37,7 +38,7 @@ impl Site {
     }
 
     fn update(&mut self, options: &str, ports: &[u16], listeners: &str) {
-        self.apply(&format!("{options} env=2"), ports);
+        self.apply(&format!("env=2 {options}"), ports);
         self.listen(listeners);
         self.run("place shop-web-0.g2; run 15");
     }
@@ -102,9 +103,9 @@ fn a_stopped_predecessor_counts_and_a_replica_with_data_is_left_running() {
 
 #[test]
 fn a_changed_route_is_tried_on_the_running_instance_and_outlasts_the_daemon() {
-    let mut site = Site::serving("probe", &[80], "0.0.0.0:80");
-    site.apply("probe", &[81]);
-    site.run("run 9");
+    let mut site = Site::serving("probe", &[80, 9], "0.0.0.0:80");
+    site.apply("probe", &[81, 9]);
+    site.run("run 2");
     let found = site.status(1).route_ports.clone().unwrap();
     assert!(
         found.is_overdue && found.open.contains(&80) && found.closed.contains(&81),
@@ -113,4 +114,61 @@ fn a_changed_route_is_tried_on_the_running_instance_and_outlasts_the_daemon() {
     site.run("daemon restart; run 9");
     assert_eq!(site.status(1).route_ports, Some(found));
     assert_eq!(site.status(1).state, InstanceState::Running);
+}
+
+#[test]
+fn the_default_limit_is_longer_while_the_program_listens_nowhere() {
+    for (listener, seconds, state) in [
+        ("0.0.0.0:80", 9, InstanceState::Running),
+        ("127.0.0.1:80", 40, InstanceState::Failed),
+        ("", 150, InstanceState::Failed),
+    ] {
+        let mut site = Site::serving("limit=60", &[80], "0.0.0.0:80");
+        site.update("limit=60", &[80], "");
+        site.run("run 180");
+        assert_eq!((site.status(2).state, &site.status(2).fault), (InstanceState::Starting, &None));
+        site.listen(listener);
+        site.run(&format!("run {seconds}"));
+        assert_eq!(site.status(2).state, state, "{listener}");
+    }
+}
+
+#[test]
+fn the_listeners_are_reported_during_the_wait_for_the_ports_of_siblings() {
+    let mut site = Site::serving("limit=60", &[80], "0.0.0.0:80");
+    site.run("listen 80; run 9; listen");
+    assert_eq!(site.status(1).listening, [80]);
+    site.update("limit=60", &[80], "127.0.0.1:80");
+    let found = site.status(2).route_ports.as_ref().unwrap();
+    assert_eq!(found.listeners, Some(vec!["127.0.0.1:80".parse().unwrap()]));
+}
+
+#[test]
+fn a_port_that_a_sidecar_may_open_is_not_required() {
+    let services = "probe; app shares=web";
+    let mut site = Site::serving(services, &[80], "0.0.0.0:80");
+    site.update(services, &[80], "");
+    assert_eq!(site.status(2).state, InstanceState::Running);
+}
+
+#[test]
+fn a_port_that_only_the_active_replica_opens_is_not_required() {
+    let mut site = Site::serving("probe", &[80], "0.0.0.0:80");
+    site.listen("");
+    site.run("place shop-web-1.g1; run 30");
+    site.update("probe", &[80], "");
+    assert_eq!(site.status(2).state, InstanceState::Running);
+}
+
+#[test]
+fn a_replica_with_a_closed_port_stays_ready_through_an_upgrade_and_a_restart() {
+    let mut site = Site(Script::new());
+    site.apply("probe", &[80]);
+    site.run("engine up; place shop-web-0.g1; run 9");
+    let before = site.status(1).clone();
+    assert_eq!((before.state, &before.route_ports), (InstanceState::Running, &None));
+    // `node up` raises the feature level.
+    site.run("node up; run 30; daemon restart; run 30");
+    assert!(site.status(1).route_ports.as_ref().unwrap().is_overdue);
+    assert_eq!(site.status(1).history, before.history);
 }

@@ -304,13 +304,8 @@ impl Checks {
 
     /// The service's start limit. Unless the user chose it, an image's slower HEALTHCHECK extends
     /// it.
-    pub(in crate::task) fn start_limit(&self, service: &ServiceSpec) -> Millis {
-        let default =
-            default_start_limit(service.container.healthcheck.as_ref(), service.probe.as_ref());
-        if service.start_limit != default {
-            return service.start_limit;
-        }
-        default.max(self.healthcheck_limit)
+    pub(super) fn start_limit(&self, service: &ServiceSpec) -> Millis {
+        extended_start_limit(service, self.healthcheck_limit)
     }
 
     /// Returns when to restart a replica that became unhealthy at `since`: after `unhealthy_grace`,
@@ -409,6 +404,16 @@ impl Checks {
             None
         }
     }
+}
+
+/// Returns the service's start limit, raised to `least` unless the user chose it.
+pub(super) fn extended_start_limit(service: &ServiceSpec, least: Millis) -> Millis {
+    let default =
+        default_start_limit(service.container.healthcheck.as_ref(), service.probe.as_ref());
+    if service.start_limit != default {
+        return service.start_limit;
+    }
+    default.max(least)
 }
 
 /// Time that Docker's healthcheck takes to fail `retries` times.

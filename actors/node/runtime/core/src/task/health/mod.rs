@@ -13,12 +13,13 @@ pub(super) use probe::Pace;
 use super::{Assignment, TrackedContainer};
 use crate::context::Context;
 use crate::{ContainerFacts, Health, PortTrial};
-use checks::Checks;
+use checks::{Checks, extended_start_limit};
 use failing_check::Inspections;
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{InstanceStatus, RoutePorts};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{Fault, WallMs, level};
+use jaco_model::{Fault, Millis, WallMs, level};
+use jaco_queries::may_listen_later;
 use port_readiness::PortWatch;
 use probe::Target;
 use route_watch::RouteWatch;
@@ -26,6 +27,9 @@ use std::collections::BTreeSet;
 
 /// Maximum number of reported ports. The first few of a large range are enough.
 const REPORTED_PORTS_MAX: usize = 16;
+
+/// The default start limit of a program that has yet to listen. It is half of `apply`'s timeout.
+const LATE_PORT_LIMIT: Millis = Millis::secs(300);
 
 /// Finds out whether the process of an instance serves.
 #[derive(Debug, Default)]
@@ -74,7 +78,11 @@ impl HealthMonitor {
         if self.checks.needs_ports() {
             self.ports.poll(cx.now.mono, target, cx.ops);
         }
+        // The wait for the ports of siblings is long, and the user learns its reason from a trial.
+        let is_late = self.checks.verdict() == HealthStatus::Unchecked
+            && self.ports.age(cx.now.mono) >= cx.settings.port_wait;
         if matches!(pace, Pace::Steady)
+            || is_late
             || self.routes.has_begun()
             || self.has_started(assignment, cx)
         {
@@ -188,6 +196,15 @@ impl HealthMonitor {
     /// Returns the fault of a process that is kept from traffic by the ports of its routes.
     pub(super) fn route_fault(&self, assignment: &Assignment, cx: &Context<'_>) -> Option<Fault> {
         route_gate::refusal(assignment, self.routes.found()?, cx.state)
+    }
+
+    /// Returns the time that the process may take to become ready.
+    pub(super) fn start_limit(&self, service: &ServiceSpec) -> Millis {
+        let limit = self.checks.start_limit(service);
+        if self.routes.found().is_some_and(may_listen_later) {
+            return limit.max(extended_start_limit(service, LATE_PORT_LIMIT));
+        }
+        limit
     }
 
     fn has_started(&self, assignment: &Assignment, cx: &Context<'_>) -> bool {

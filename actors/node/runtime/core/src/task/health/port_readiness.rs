@@ -114,6 +114,10 @@ impl PortWatch {
             || has_sidecar(assignment.spec(), &assignment.service().name)
     }
 
+    pub(super) fn age(&self, now: Mono) -> Duration {
+        now.since(self.started)
+    }
+
     pub(super) fn deadline(&self) -> Option<Mono> {
         match self.poll {
             Poll::Due(at) => Some(at),

@@ -10,7 +10,7 @@ use crate::{Effect, PortTrial};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::entity::RoutePorts;
 use jaco_model::{Revision, level};
-use jaco_queries::judged_ports;
+use jaco_queries::{judged_ports, may_listen_later};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -29,8 +29,10 @@ pub(super) struct RouteWatch {
     /// The revision from which `ports` are. `None` until the trials begin.
     revision: Option<Revision>,
     ports: BTreeSet<u16>,
-    /// Takes the place of the start limit if the routes change after all ports were open.
+    /// Takes the place of the start limit if a process that serves gets a route to another port.
     overdue_at: Option<Mono>,
+    /// The listeners of the last trial, which may not be reported yet.
+    last_listeners: Option<Vec<SocketAddr>>,
     next_at: Option<Mono>,
     op: Option<OpId>,
     found: Option<RoutePorts>,
@@ -75,7 +77,8 @@ impl RouteWatch {
         self.ports = ports;
         self.op = None;
         let was_all_open = self.found.as_ref().is_some_and(|found| found.closed.is_empty());
-        if was_all_open {
+        let has_served = self.found.as_ref().is_some_and(|found| !found.open.is_empty());
+        if has_served && self.has_untried_port() {
             self.overdue_at = Some(cx.now.mono.plus(cx.settings.port_wait));
         }
         let is_unchanged = was_all_open && self.unopened().is_empty();
@@ -102,15 +105,22 @@ impl RouteWatch {
             *found = RoutePorts { open, ..RoutePorts::default() };
             return;
         }
-        // Each change is a log entry, so the listeners of an overdue process are not followed.
-        if !found.is_overdue || found.closed != closed {
-            *found = RoutePorts {
-                listeners: trial.listeners.map(|listeners| reported(listeners, &closed)),
-                open,
-                closed,
-                is_overdue: now >= self.overdue_at.unwrap_or(self.started.plus(limit)),
-                passes_checks: checks.verdict() == HealthStatus::Healthy,
-            };
+        let listeners = trial.listeners.map(|listeners| reported(listeners, &closed));
+        let is_overdue = match self.overdue_at {
+            // Visitors get 502 meanwhile, so only a failure that load may explain is tried again.
+            Some(at) => now >= at || lacks_sockets(listeners.as_deref(), &closed),
+            None => now >= self.started.plus(limit),
+        };
+        let is_steady = listeners == self.last_listeners;
+        self.last_listeners.clone_from(&listeners);
+        let passes_checks = checks.verdict() == HealthStatus::Healthy;
+        let latest = RoutePorts { open, closed, listeners, is_overdue, passes_checks };
+        if !found.is_overdue || found.closed != latest.closed {
+            *found = latest;
+        } else if is_steady && may_listen_later(found) && !may_listen_later(&latest) {
+            // Each change is a log entry, so an overdue process reports only the end of its start.
+            // That takes two trials, since a program opens its ports one after the other.
+            *found = RoutePorts { is_overdue: true, ..latest };
         }
         let interval = if found.is_overdue {
             INTERVAL_OVERDUE
@@ -126,8 +136,7 @@ impl RouteWatch {
 
     /// Returns true while a port is tried for the first time.
     pub(super) fn is_undecided(&self) -> bool {
-        let is_known = |found: &RoutePorts| self.unopened().is_subset(&found.closed);
-        self.op.is_some() && !self.found.as_ref().is_some_and(is_known)
+        self.op.is_some() && self.has_untried_port()
     }
 
     pub(super) fn found(&self) -> Option<&RoutePorts> {
@@ -138,12 +147,24 @@ impl RouteWatch {
         self.next_at
     }
 
+    fn has_untried_port(&self) -> bool {
+        self.found.as_ref().is_none_or(|found| !self.unopened().is_subset(&found.closed))
+    }
+
     fn unopened(&self) -> BTreeSet<u16> {
         match &self.found {
             Some(found) => &self.ports - &found.open,
             None => self.ports.clone(),
         }
     }
+}
+
+/// Returns true if the listeners are known, and none could accept the proxy on a closed port.
+fn lacks_sockets(listeners: Option<&[SocketAddr]>, closed: &BTreeSet<u16>) -> bool {
+    let Some(listeners) = listeners else { return false };
+    listeners
+        .iter()
+        .all(|listener| listener.ip().is_loopback() || !closed.contains(&listener.port()))
 }
 
 /// Returns the first listeners, beginning with those on a closed port.

@@ -98,7 +98,7 @@ impl Running {
         cx: &Context<'_>,
     ) -> Option<Phase> {
         let Running::Verifying { since, is_overdue } = self else { return None };
-        let limit = health.checks().start_limit(assignment.service());
+        let limit = health.start_limit(assignment.service());
         if *is_overdue || health.awaits_trial() || cx.now.mono < since.plus(limit.std()) {
             return None;
         }
@@ -161,7 +161,7 @@ impl Running {
             Running::Ready { .. } | Running::Verifying { is_overdue: true, .. } => None,
             Running::Verifying { .. } if health.awaits_trial() => None,
             Running::Verifying { since, is_overdue: false } => {
-                Some(since.plus(health.checks().start_limit(service).std()))
+                Some(since.plus(health.start_limit(service).std()))
             }
             Running::Degraded { since, .. } => {
                 health.checks().restart_at(service, since, settings.unhealthy_grace)
