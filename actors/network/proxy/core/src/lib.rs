@@ -12,6 +12,7 @@ mod messages;
 mod remaining;
 mod retired;
 mod sockets;
+mod unit;
 
 pub use controller::{Controller, Step};
 pub use life::{DaemonId, LAST_REQUESTS, Life, SILENCE_MAX};
@@ -19,3 +20,4 @@ pub use messages::{FlowRecord, Hello, Pid, Request, Status, Stop};
 pub use remaining::Remaining;
 pub use retired::{RETIRED_MAX, RetiredProxy, surplus};
 pub use sockets::{SocketKey, is_published};
+pub use unit::{StopDetector, UnitState};

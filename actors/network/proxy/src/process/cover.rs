@@ -102,12 +102,12 @@ impl Duties {
                 // This repeats what has failed, and leaves an open listener as it is.
                 self.gateways.listeners().for_each(|listen| responder.0.run(listen));
             }
-            sleep(RENEW_EVERY).await;
             if self.plan.is_alone
                 && let Err(error) = jaco_entry::renew_addresses().await
             {
                 tracing::warn!(error = error_chain(&error), "cannot renew the entry's address");
             }
+            sleep(RENEW_EVERY).await;
         }
     }
 

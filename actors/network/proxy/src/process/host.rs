@@ -2,7 +2,7 @@
 
 use super::cover::Cover;
 use crate::HOST_LOCK;
-use jaco_proxy_core::DaemonId;
+use jaco_proxy_core::{DaemonId, StopDetector, UnitState};
 use std::io;
 use std::time::Duration;
 use tokio::process::Command;
@@ -13,13 +13,13 @@ const LISTENING: &str = "00010000";
 
 const UNIT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A restart also passes through `inactive`, so only this many answers in a row mean a stop.
-const INACTIVE_ANSWERS: u32 = 3;
+/// The interval while the unit has failed or is unknown, which can last for good.
+const IDLE_UNIT_INTERVAL: Duration = Duration::from_secs(10);
 
 const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Calls wait meanwhile, and a daemon kills a proxy that does not answer for 10 s.
-const MAIN_PID_TIMEOUT: Duration = Duration::from_secs(3);
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Like [`running_daemon`], but under systemd also finds version 0.1.0, which takes no lock.
 pub(super) async fn daemon_of_any_version() -> io::Result<Option<DaemonId>> {
@@ -27,8 +27,12 @@ pub(super) async fn daemon_of_any_version() -> io::Result<Option<DaemonId>> {
     if running.is_some() || !is_under_systemd() {
         return Ok(running);
     }
+    // A daemon that hangs at its start, before it has the lock, changes no container.
+    if unit_state("jaco.service", SERVICE_TIMEOUT).await != UnitState::Active {
+        return Ok(None);
+    }
     let arguments = ["show", "--property", "MainPID", "--value", "jaco.service"];
-    let answer = systemctl(&arguments, MAIN_PID_TIMEOUT).await.unwrap_or_default();
+    let answer = systemctl(&arguments, SERVICE_TIMEOUT).await?;
     Ok(answer.parse::<u64>().ok().filter(|pid| *pid != 0).map(DaemonId))
 }
 
@@ -56,24 +60,33 @@ pub(super) async fn is_without_daemon() -> bool {
 
 /// Completes after a `systemctl stop` that has found no daemon to pass it on.
 pub(super) async fn until_unit_stops(cover: &Cover) {
-    // systemd also calls a unit inactive that does not exist.
-    if !is_under_systemd() || !unit_is("active").await {
+    if !is_under_systemd() {
         return std::future::pending().await;
     }
-    let mut answers = 0;
-    while answers < INACTIVE_ANSWERS {
-        sleep(UNIT_INTERVAL).await;
-        let is_stopped =
-            !cover.has_daemon() && is_without_daemon().await && unit_is("inactive").await;
-        answers = if is_stopped { answers + 1 } else { 0 };
+    let mut detector = StopDetector::default();
+    loop {
+        let has_daemon = cover.has_daemon() || !is_without_daemon().await;
+        // Each question starts a process, so none is asked in normal operation.
+        let state = if has_daemon && detector.was_active() {
+            UnitState::Unknown
+        } else {
+            unit_state("jaco.socket", SYSTEMD_TIMEOUT).await
+        };
+        detector.record(state, has_daemon);
+        if detector.is_stopped() {
+            return tracing::info!("the unit was stopped while no daemon ran");
+        }
+        sleep(if detector.was_active() { UNIT_INTERVAL } else { IDLE_UNIT_INTERVAL }).await;
     }
-    tracing::info!("the unit was stopped while no daemon ran");
 }
 
-/// Asks for the socket's unit, which stops with the service but outlasts an exit of the daemon.
-async fn unit_is(state: &str) -> bool {
-    let answer = systemctl(&["is-active", "jaco.socket"], SYSTEMD_TIMEOUT).await;
-    answer.is_ok_and(|answer| answer == state)
+async fn unit_state(unit: &str, within: Duration) -> UnitState {
+    match systemctl(&["is-active", unit], within).await.as_deref() {
+        Ok("active") => UnitState::Active,
+        Ok("inactive") => UnitState::Inactive,
+        Ok("failed") => UnitState::Failed,
+        _ => UnitState::Unknown,
+    }
 }
 
 fn is_under_systemd() -> bool {

@@ -119,9 +119,12 @@ struct Proxy {
 impl Proxy {
     /// Returns the stop that a caller has asked for, or `None` after the last connection.
     async fn answer_calls(&mut self, control: &ControlSocket) -> Option<Stop> {
+        let mut next_look = self.clock.mono();
         loop {
-            if self.life.is_left_alone(self.clock.mono()) {
+            let now = self.clock.mono();
+            if now >= next_look && self.life.is_left_alone(now) {
                 self.look_for_daemon(control).await;
+                next_look = self.clock.mono().plus(DAEMON_POLL);
             }
             let silence_left = self.life.deadline().map(|at| at.since(self.clock.mono()));
             if silence_left.is_some_and(|left| left.is_zero()) {
