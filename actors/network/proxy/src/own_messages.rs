@@ -26,7 +26,7 @@ pub(crate) enum OwnRequest {
     /// Also closes the ports that the table lacks. The reply is that of `Ping`.
     Serve(Box<TableDelta>),
     /// Carries the sockets of DNS, and last a stream on which the daemon sends its heartbeats.
-    PrepareCover(CoverPlan),
+    SetUnattendedPlan(UnattendedPlan),
     /// The reply has a result for each key.
     Listen(Vec<ListenKey>),
     /// The reply is a [`Stats`].
@@ -35,9 +35,9 @@ pub(crate) enum OwnRequest {
     FailingRoutes,
 }
 
-/// The facts with which a proxy covers for a daemon that is dead or frozen.
+/// The facts that a proxy needs while its daemon is dead or frozen.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct CoverPlan {
+pub(crate) struct UnattendedPlan {
     pub(crate) zones: Arc<ZoneInput>,
     pub(crate) serial: u32,
     pub(crate) forwarders: Vec<SocketAddr>,

@@ -1,14 +1,14 @@
 //! The daemon's handle to its proxy. It passes on the effects of the ingress core, and never waits.
 
-mod cover;
 mod held_sockets;
 mod launch;
 mod retired;
 mod steps;
+mod unattended;
 
-pub use cover::DnsSetup;
 pub use held_sockets::ListenerStore;
 pub use launch::Launch;
+pub use unattended::DnsSetup;
 
 use crate::client::Proxies;
 use crate::own_messages::{LogLevels, OwnRequest, Request, Stats};
@@ -67,7 +67,7 @@ struct Shared {
     /// Notified when the ingress core has asked for something.
     changed: Notify,
     /// Notified when the zones, `is_alone` or the serving proxy have changed.
-    cover_changed: Notify,
+    plan_changed: Notify,
 }
 
 /// The values that the daemon and the child `proxy` leave for each other.
@@ -98,7 +98,7 @@ impl Shared {
 }
 
 impl ProxyHandle {
-    /// Starts the children `proxy`, `proxy-cover` and `retired-proxies` on this thread. `inherited`
+    /// Starts the children `proxy`, `proxy-heartbeat` and `retired-proxies` on this thread. `inherited`
     /// are the sockets that `store` has kept. `deliver` must not block.
     pub fn start(
         launch: Launch,
@@ -114,18 +114,18 @@ impl ProxyHandle {
             exchange: Mutex::new(Exchange { log_levels, ..Exchange::default() }),
             held: Mutex::new(held),
             changed: Notify::new(),
-            cover_changed: Notify::new(),
+            plan_changed: Notify::new(),
         });
         let deliver: Rc<dyn Fn(Event)> = Rc::new(deliver);
         let for_steps = shared.clone();
         let control = move || steps::run(for_steps.clone(), deliver.clone());
         let for_retired = shared.clone();
         let supervise = move || retired::supervise(for_retired.clone());
-        let for_cover = shared.clone();
-        let prepare = move || cover::keep_prepared(for_cover.clone(), dns.clone());
+        let for_plan = shared.clone();
+        let prepare = move || unattended::keep_prepared(for_plan.clone(), dns.clone());
         let tasks = [
             task::spawn_local(task::fallible(Branch::Network, "proxy", control)),
-            task::spawn_local(task::restarting(Branch::Network, "proxy-cover", prepare)),
+            task::spawn_local(task::restarting(Branch::Network, "proxy-heartbeat", prepare)),
             task::spawn_local(task::restarting(Branch::Network, "retired-proxies", supervise)),
         ];
         shared.exchange().tasks = tasks.iter().map(task::AbortOnDrop::of).collect();
@@ -151,14 +151,14 @@ impl ProxyHandle {
     /// Sets the zones from which the proxy answers while the daemon is dead or frozen.
     pub fn set_zones(&self, zones: Arc<Zones>) {
         self.0.exchange().zones = Some(zones);
-        self.0.cover_changed.notify_one();
+        self.0.plan_changed.notify_one();
     }
 
     /// Tells the proxy whether this node is the only one of its cluster.
     pub fn set_alone(&self, is_alone: bool) {
         let was_alone = std::mem::replace(&mut self.0.exchange().is_alone, is_alone);
         if was_alone != is_alone {
-            self.0.cover_changed.notify_one();
+            self.0.plan_changed.notify_one();
         }
     }
 

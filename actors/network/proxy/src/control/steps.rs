@@ -133,7 +133,7 @@ impl Driver {
         let table = controller.served_table();
         let mut exchange = self.shared.exchange();
         if exchange.serving != controller.serving() {
-            self.shared.cover_changed.notify_one();
+            self.shared.plan_changed.notify_one();
         }
         exchange.serving = controller.serving();
         let before = std::mem::replace(&mut exchange.served_table, table.cloned());

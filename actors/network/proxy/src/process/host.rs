@@ -1,6 +1,6 @@
 //! Finds out without a daemon whether one runs on this host, and whether its unit was stopped.
 
-use super::cover::Cover;
+use super::unattended::UnattendedMode;
 use crate::HOST_LOCK;
 use jaco_proxy_core::{DaemonId, StopDetector, UnitState};
 use std::io;
@@ -59,13 +59,13 @@ pub(super) async fn is_without_daemon() -> bool {
 }
 
 /// Completes after a `systemctl stop` that has found no daemon to pass it on.
-pub(super) async fn until_unit_stops(cover: &Cover) {
+pub(super) async fn until_unit_stops(unattended: &UnattendedMode) {
     if !is_under_systemd() {
         return std::future::pending().await;
     }
     let mut detector = StopDetector::default();
     loop {
-        let has_daemon = cover.has_daemon() || !is_without_daemon().await;
+        let has_daemon = unattended.has_daemon() || !is_without_daemon().await;
         // Each question starts a process, so none is asked in normal operation.
         let state = if has_daemon && detector.was_active() {
             UnitState::Unknown

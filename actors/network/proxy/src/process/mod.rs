@@ -1,18 +1,17 @@
 //! The main loop of `jacod proxy`: requests one at a time, the silence of the daemon, and signals.
 
 mod control_socket;
-mod cover;
 mod host;
 mod ingress;
 mod socket_pool;
+mod unattended;
 
 use crate::client::Proxies;
 use crate::error::Error;
 use crate::frame::Frame;
-use crate::own_messages::{CoverPlan, LogLevels, OwnRequest, Request};
+use crate::own_messages::{LogLevels, OwnRequest, Request, UnattendedPlan};
 use crate::settings::Startup;
 use control_socket::{Call, ControlSocket};
-use cover::Cover;
 use ingress::Ingress;
 use jaco_kit::{Clock, Supervisor, error_chain};
 use jaco_kit_core::Mono;
@@ -26,6 +25,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
+use unattended::UnattendedMode;
 
 /// The interval at which a retired proxy counts its connections.
 const FINISH_POLL: Duration = Duration::from_millis(500);
@@ -69,20 +69,20 @@ pub async fn serve(
     let control = control.map_err(Error::io("open the proxy's control socket"))?;
     let stop_on_signal = Stop { lame_duck_ms: 0, timeout_ms: startup.settings.stop_timeout_ms };
     let life = Life::new(clock.mono());
-    let cover = Rc::new(Cover::default());
+    let unattended = Rc::new(UnattendedMode::default());
     let mut proxy = Proxy {
         clock,
         startup,
         set_log_levels,
         life,
         ingress,
-        cover: cover.clone(),
+        unattended: unattended.clone(),
         inheritance_end: None,
     };
     let stop = tokio::select! {
         stop = proxy.answer_calls(&control) => stop,
         _ = terminate.recv() => Some(stop_on_signal),
-        () = host::until_unit_stops(&cover) => Some(stop_on_signal),
+        () = host::until_unit_stops(&unattended) => Some(stop_on_signal),
         code = supervisor.ended() => return Ok(code),
         () = until_hung(&supervisor) => return Ok(EXIT_HUNG),
     };
@@ -112,7 +112,7 @@ struct Proxy {
     set_log_levels: fn(&LogLevels),
     life: Life,
     ingress: Ingress,
-    cover: Rc<Cover>,
+    unattended: Rc<UnattendedMode>,
     inheritance_end: Option<Mono>,
 }
 
@@ -164,7 +164,7 @@ impl Proxy {
         let frame = match request {
             Request::Hello => reply(self.startup.hello()),
             Request::Sockets => reply_with((), self.ingress.sockets.all()),
-            Request::DnsSockets => reply_with((), self.cover.dns_sockets()),
+            Request::DnsSockets => reply_with((), self.unattended.dns_sockets()),
             Request::Retire => {
                 let (records, sockets): (Vec<_>, _) = self.retire().await.into_iter().unzip();
                 reply_with(records, sockets)
@@ -215,8 +215,8 @@ impl Proxy {
                 self.ingress.serve(*delta).await;
                 reply(self.ingress.sockets.changes())
             }
-            OwnRequest::PrepareCover(plan) => {
-                self.prepare_cover(plan, sockets).await?;
+            OwnRequest::SetUnattendedPlan(plan) => {
+                self.set_unattended_plan(plan, sockets).await?;
                 reply(())
             }
             OwnRequest::Listen(keys) => {
@@ -229,7 +229,11 @@ impl Proxy {
         }
     }
 
-    async fn prepare_cover(&mut self, plan: CoverPlan, sockets: Vec<Socket>) -> io::Result<()> {
+    async fn set_unattended_plan(
+        &mut self,
+        plan: UnattendedPlan,
+        sockets: Vec<Socket>,
+    ) -> io::Result<()> {
         if plan.is_alone {
             // The sender may have died since, and then any daemon is another.
             let running = host::running_daemon().await.ok().flatten();
@@ -237,13 +241,13 @@ impl Proxy {
         } else {
             self.life.set_alone_with(None);
         }
-        self.cover.prepare(plan, sockets, self.clock)
+        self.unattended.prepare(plan, sockets, self.clock)
     }
 
     /// The last requests need the names and the entry's address. A daemon removes that itself.
     async fn stop(&self, stop: Stop) {
         self.ingress.stop(stop).await;
-        self.cover.end();
+        self.unattended.end();
         if self.ingress.has_entry()
             && host::is_without_daemon().await
             && let Err(error) = jaco_entry::remove_addresses().await
@@ -257,7 +261,7 @@ impl Proxy {
         if !self.life.retire(self.clock.mono()) {
             return Vec::new();
         }
-        self.cover.end();
+        self.unattended.end();
         let flows = self.ingress.retire().await;
         let connections = self.ingress.connections().await;
         tracing::info!(version = self.startup.settings.version, connections, "proxy is retired");

@@ -1,7 +1,7 @@
-//! Covers for a daemon that is dead or frozen: answers DNS on its sockets, and on the only node of a
-//! cluster renews the entry's address (ADR 0090).
+//! The mode of a proxy whose daemon is dead or frozen: it answers DNS on the daemon's sockets, and on
+//! the only node of a cluster renews the entry's address (ADR 0090).
 
-use crate::own_messages::CoverPlan;
+use crate::own_messages::UnattendedPlan;
 use crate::sockets::{SocketMap, with_keys};
 use jaco_dns::{Config, DriverHandle, GatewayStore, Transport};
 use jaco_dns_core::{Effect, Input, Zones};
@@ -28,16 +28,16 @@ const RENEW_EVERY: Duration = Duration::from_secs(3);
 
 /// The sockets of the last plan, and the task that waits to act on it.
 #[derive(Default)]
-pub(super) struct Cover {
+pub(super) struct UnattendedMode {
     prepared: RefCell<Option<(Arc<Gateways>, task::AbortOnDrop)>>,
     has_daemon: Rc<Cell<bool>>,
 }
 
-impl Cover {
+impl UnattendedMode {
     /// Replaces the plan. The last of `sockets` carries the daemon's heartbeats.
     pub(super) fn prepare(
         &self,
-        plan: CoverPlan,
+        plan: UnattendedPlan,
         mut sockets: Vec<Socket>,
         clock: Clock,
     ) -> io::Result<()> {
@@ -48,7 +48,7 @@ impl Cover {
         let has_daemon = self.has_daemon.clone();
         let duties = Duties { plan, gateways: gateways.clone(), clock, has_daemon };
         let watch = duties.watch_daemon(heartbeats);
-        let watch = task::spawn_local(task::essential(Branch::Network, "cover", watch));
+        let watch = task::spawn_local(task::essential(Branch::Network, "unattended", watch));
         *self.prepared.borrow_mut() = Some((gateways, task::AbortOnDrop::of(&watch)));
         Ok(())
     }
@@ -71,7 +71,7 @@ impl Cover {
 }
 
 struct Duties {
-    plan: CoverPlan,
+    plan: UnattendedPlan,
     gateways: Arc<Gateways>,
     clock: Clock,
     has_daemon: Rc<Cell<bool>>,
@@ -83,7 +83,7 @@ impl Duties {
             self.has_daemon.set(true);
             while timeout(FROZEN_AFTER, receive_heartbeat(&mut heartbeats)).await == Ok(true) {}
             self.has_daemon.set(false);
-            tracing::info!("the proxy covers for the daemon");
+            tracing::info!("the proxy serves without its daemon");
             tokio::select! {
                 true = receive_heartbeat(&mut heartbeats) => {}
                 () = self.perform() => {}
@@ -195,7 +195,7 @@ mod tests {
     const QUERY: &[u8] = b"id\x01\0\0\x01\0\0\0\0\0\0\x0ashop-web-0\0\0\x01\0\x01";
 
     /// Returns a plan with one container at 127.0.0.1, as a proxy receives it.
-    fn plan() -> CoverPlan {
+    fn plan() -> UnattendedPlan {
         let attachment = Attachment { address: Some(Ipv4Addr::LOCALHOST), ..Attachment::default() };
         let container = ContainerEntry {
             replica: "shop-web-0".to_owned(),
@@ -211,7 +211,7 @@ mod tests {
             forwarders: Vec::new(),
         };
         let zones = Arc::new(ZoneInput { containers: vec![container], ..ZoneInput::default() });
-        let plan = CoverPlan { zones, serial: 1, forwarders: Vec::new(), is_alone: false };
+        let plan = UnattendedPlan { zones, serial: 1, forwarders: Vec::new(), is_alone: false };
         serde_json::from_slice(&serde_json::to_vec(&plan).unwrap()).unwrap()
     }
 
@@ -230,7 +230,7 @@ mod tests {
     #[tokio::test]
     async fn a_query_that_a_dead_daemon_has_left_is_answered() {
         let upstream = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let plan = CoverPlan { forwarders: vec![upstream.local_addr().unwrap()], ..plan() };
+        let plan = UnattendedPlan { forwarders: vec![upstream.local_addr().unwrap()], ..plan() };
         let (address, mut sockets) = gateway();
         let (daemon, heartbeats) = net::UnixStream::pair().unwrap();
         sockets.push(OwnedFd::from(heartbeats).into());
@@ -238,9 +238,9 @@ mod tests {
         client.send_to(QUERY, address).await.unwrap();
         let mut answer = [0; 512];
         let receive = async {
-            let cover = Cover::default();
-            cover.prepare(plan, sockets, Clock::new()).unwrap();
-            assert_eq!(cover.dns_sockets().len(), 2);
+            let unattended = UnattendedMode::default();
+            unattended.prepare(plan, sockets, Clock::new()).unwrap();
+            assert_eq!(unattended.dns_sockets().len(), 2);
             drop(daemon);
             timeout(Duration::from_secs(20), client.recv(&mut answer)).await.unwrap().unwrap()
         };

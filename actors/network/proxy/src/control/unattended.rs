@@ -1,9 +1,9 @@
-//! The child `proxy-cover`: keeps the proxy ready to cover for this daemon, and sends the heartbeats
-//! that keep it from doing so (ADR 0090).
+//! The child `proxy-heartbeat`: sends the proxy the plan for its unattended mode, and the
+//! heartbeats whose absence starts that mode (ADR 0090).
 
 use super::Shared;
 use crate::error::Error;
-use crate::own_messages::{CoverPlan, OwnRequest, Request};
+use crate::own_messages::{OwnRequest, Request, UnattendedPlan};
 use crate::sockets::SocketMap;
 use jaco_kit::{error_chain, task};
 use jaco_proxy_core::Pid;
@@ -52,7 +52,7 @@ pub(super) async fn keep_prepared(shared: Arc<Shared>, mut dns: DnsSetup) {
         }
         send_heartbeat(heartbeats.as_ref());
         tokio::select! {
-            () = shared.cover_changed.notified() => is_outdated = true,
+            () = shared.plan_changed.notified() => is_outdated = true,
             Ok(()) = dns.sockets.changed() => is_outdated = true,
             () = sleep(HEARTBEAT_INTERVAL) => {}
         }
@@ -60,10 +60,10 @@ pub(super) async fn keep_prepared(shared: Arc<Shared>, mut dns: DnsSetup) {
 }
 
 /// Returns `None` until this daemon has zones, so that the proxy goes on answering from older ones.
-fn current_plan(shared: &Shared, dns: &DnsSetup) -> Option<(Pid, CoverPlan)> {
+fn current_plan(shared: &Shared, dns: &DnsSetup) -> Option<(Pid, UnattendedPlan)> {
     let exchange = shared.exchange();
     let zones = exchange.zones.as_ref()?;
-    let plan = CoverPlan {
+    let plan = UnattendedPlan {
         zones: zones.input().clone(),
         serial: zones.serial(),
         forwarders: dns.forwarders.clone(),
@@ -76,14 +76,14 @@ fn current_plan(shared: &Shared, dns: &DnsSetup) -> Option<(Pid, CoverPlan)> {
 async fn send_plan(
     shared: &Shared,
     pid: Pid,
-    plan: CoverPlan,
+    plan: UnattendedPlan,
     mut sockets: Vec<Arc<Socket>>,
 ) -> Result<UnixStream, Error> {
     let (own, other) = UnixStream::pair().map_err(Error::io("open a stream to the proxy"))?;
     own.set_nonblocking(true).map_err(Error::io("open a stream to the proxy"))?;
     sockets.push(Arc::new(Socket::from(OwnedFd::from(other))));
     let proxies = shared.launch.proxies.clone();
-    let request = Request::Own(OwnRequest::PrepareCover(plan));
+    let request = Request::Own(OwnRequest::SetUnattendedPlan(plan));
     task::blocking(move || proxies.call::<()>(pid, &request, sockets)).await?;
     Ok(own)
 }
