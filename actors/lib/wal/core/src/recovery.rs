@@ -8,8 +8,11 @@ use crate::settings::Settings;
 /// The first line of the settings, which tells them from a signal of the user.
 pub(crate) const MARKER: &str = "# jaco:new-timeline\n";
 
-/// Without `hot_standby`, no client gets a read-only session. The rest undoes an earlier restore.
+/// Without `hot_standby`, no client gets a read-only session. The server requires a
+/// `restore_command`, and that of the user could keep it from starting. The rest undoes an earlier
+/// restore.
 const OVERRIDES: &str = "hot_standby = off
+restore_command = 'exit 1'
 recovery_target = ''
 recovery_target_lsn = ''
 recovery_target_name = ''
@@ -46,8 +49,7 @@ pub(crate) fn plan(control: &[u8], settings: &Settings, has_marks: bool) -> Opti
     if may_lack_shell(settings) {
         return None;
     }
-    let command = restore_command(settings);
-    let mut lines = vec![format!("{MARKER}{OVERRIDES}restore_command = '{command}'\n")];
+    let mut lines = vec![format!("{MARKER}{OVERRIDES}")];
     if settings.options.contains_key("hot_standby") {
         for (name, offset) in LIMITS {
             lines.push(format!("{name} = {}\n", field(control, offset)?));
@@ -87,18 +89,6 @@ fn steers_recovery(name: &str) -> bool {
 /// Each `restore_command` needs a shell, as an `archive_command` does.
 fn may_lack_shell(settings: &Settings) -> bool {
     settings.get("archive_library").is_some_and(|library| !library.is_empty())
-}
-
-/// The user's command only finds the timelines that are taken. A segment that the lost host has
-/// archived in part would end the server, and so would an exit code above 125.
-fn restore_command(settings: &Settings) -> String {
-    let command = settings.get("restore_command").unwrap_or_default();
-    let unescaped = command.replace("%%", "");
-    let is_valid = unescaped.split('%').skip(1).all(|rest| rest.starts_with(['f', 'p', 'r']));
-    if command.is_empty() || !is_valid {
-        return "exit 1".to_owned();
-    }
-    format!("case %f in *.history) ( {command}\\n) && exit 0;; esac; exit 1")
 }
 
 fn field(control: &[u8], offset: usize) -> Option<u32> {

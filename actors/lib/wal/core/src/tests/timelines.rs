@@ -73,10 +73,10 @@ fn any_other_server_stays_as_it_is() {
 }
 
 #[test]
-fn the_command_of_the_user_fetches_only_histories() {
+fn the_command_of_the_user_is_not_run() {
     let disk = promoted(&[ARCHIVES, ("postgresql.auto.conf", "restore_command = 'get ''%f''' #'")]);
     let signal = text(&disk, "recovery.signal").unwrap();
-    assert!(signal.contains("= 'case %f in *.history) ( get ''%f''\\n) &&"), "{signal}");
+    assert!(signal.contains("\nrestore_command = 'exit 1'\n"), "{signal}");
 }
 
 #[test]
