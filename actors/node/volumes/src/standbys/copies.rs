@@ -9,12 +9,13 @@ use crate::volumes::{Volumes, id_shift};
 use jaco_model::entity::{
     DataOperation, Part, PromotionCause, Role, Standby, StandbyPlace, VolumeCopy,
 };
-use jaco_model::spec::{IdShift, StandbySpec};
+use jaco_model::spec::{ContainerSpec, IdShift, StandbySpec};
 use jaco_model::{ErrorCode, Fault, WallMs, level};
 use jaco_runtime::Engine;
 use jaco_state::State;
 use jaco_volumes_core::standby_at;
 use jaco_wire::agent::{FormerPrimary, IdShifts, MaintainTask, StandbyCopies, StandbyState};
+use std::path::Path;
 
 /// The copies of one standby, as one state has them.
 pub(super) struct Copies<'a> {
@@ -178,7 +179,7 @@ pub(crate) async fn settle_for_promotion(
     let standby = state.standbys.get(&operation.group);
     let id = standby.and_then(|standby| standby.whole()).ok_or_else(no_standby)?.id;
     let copies = Copies::of_standby(volumes, state, id).await?;
-    let wants_new_timeline = !hides_settings(state, operation);
+    let wants_new_timeline = reads_own_settings(state, operation);
     let (as_of, log_time) = match copies.settle_with(wants_new_timeline).await? {
         StandbyState::Whole { time, log_time, .. }
         | StandbyState::Diverged { time, log_time, .. } => (time, log_time),
@@ -197,17 +198,19 @@ pub(crate) async fn settle_for_promotion(
     Ok((as_of, reported_log_time(&volumes.state(), log_time)))
 }
 
-/// Returns true if PostgreSQL would not read the `postgresql.auto.conf` of the copies. It would then
+/// Returns true if PostgreSQL would read the `postgresql.auto.conf` of the copies. Otherwise it would
 /// refuse to start with the signal for a new timeline.
-fn hides_settings(state: &State, operation: &DataOperation) -> bool {
+fn reads_own_settings(state: &State, operation: &DataOperation) -> bool {
     let Some(group) = state.group(&operation.group) else { return false };
     let Some(revision) = state.current(&group.key.deployment) else { return false };
     let mut services = group.services.iter().filter_map(|name| revision.spec.services.get(name));
-    services.any(|service| {
-        let mounts = service.container.mounts.iter().map(|mount| &mount.target);
-        let files = service.container.files.iter().map(|file| &file.target);
-        mounts.chain(files).any(|target| target.ends_with("/postgresql.auto.conf"))
-    })
+    !services.any(|service| hides_settings(&service.container))
+}
+
+fn hides_settings(container: &ContainerSpec) -> bool {
+    let mounts = container.mounts.iter().map(|mount| &mount.target);
+    let files = container.files.iter().map(|file| &file.target);
+    mounts.chain(files).any(|target| Path::new(target).ends_with("postgresql.auto.conf"))
 }
 
 /// Returns `None` while the cluster would reject a report with that time.
@@ -217,4 +220,28 @@ pub(super) fn reported_log_time(state: &State, log_time: Option<WallMs>) -> Opti
 
 fn no_standby() -> Fault {
     Fault::new(ErrorCode::NotFound, "the service has no complete standby any more")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_fixtures::{bind, project_file, service};
+    use jaco_model::spec::Mount;
+
+    #[test]
+    fn only_a_mount_over_the_file_of_alter_system_hides_the_settings() {
+        for (path, is_hidden) in [
+            ("data/postgresql.auto.conf", true),
+            ("data/postgresql.conf", false),
+            ("data/old-postgresql.auto.conf", false),
+            ("data", false),
+        ] {
+            let mut with_bind = service("db", &[]).container;
+            with_bind.mounts.push(Mount { target: format!("/{path}"), ..bind("/srv/db") });
+            assert_eq!(hides_settings(&with_bind), is_hidden, "{path}");
+            let mut with_file = service("db", &[]).container;
+            with_file.files.push(project_file(path, "v1"));
+            assert_eq!(hides_settings(&with_file), is_hidden, "{path}");
+        }
+    }
 }

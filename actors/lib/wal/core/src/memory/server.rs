@@ -31,6 +31,7 @@ pub struct Server {
     /// The values that `pg_controldata` prints.
     pub state: &'static str,
     pub level: &'static str,
+    pub timeline: u32,
     /// The number of the container's start.
     pub starts: u64,
     runs: u64,
@@ -49,6 +50,7 @@ impl Server {
             writes: Vec::new(),
             state: "in production",
             level: "replica",
+            timeline: GEOMETRY.timeline,
             starts: 0,
             runs: 0,
             insert: GEOMETRY.segment_bytes,
@@ -180,8 +182,8 @@ impl Source for Server {
     }
 
     fn control_data(&self, _: &ControlQuery) -> Result<String, Fault> {
-        let Geometry { system, timeline, page_bytes, segment_bytes } = GEOMETRY;
-        let Server { state, level, .. } = self;
+        let Geometry { system, page_bytes, segment_bytes, .. } = GEOMETRY;
+        let Server { state, level, timeline, .. } = self;
         Ok(format!(
             "pg_control version number: 1300\nDatabase system identifier: {system}\n\
              Database cluster state: {state}\nLatest checkpoint's TimeLineID: {timeline}\n\

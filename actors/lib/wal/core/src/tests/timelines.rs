@@ -1,10 +1,13 @@
 //! The request for a new timeline in a promoted copy.
 
-use super::server;
+use super::{Pair, server, write};
+use crate::geometry::Geometry;
 use crate::memory::server::{GEOMETRY, path};
+use crate::memory::{Server, recover};
 use crate::request_new_timeline;
-use jaco_refresh::memory::Disk;
-use jaco_refresh::{Change, Kind};
+use jaco_model::WallMs;
+use jaco_refresh::memory::{Disk, Standby};
+use jaco_refresh::{Change, EntryPath, Kind};
 
 const ARCHIVES: (&str, &str) = ("postgresql.conf", "archive_mode = on # a comment\n");
 const READY: &str = "pg_wal/archive_status/000000010000000000000001.ready";
@@ -100,5 +103,62 @@ fn no_crash_leaves_a_signal_without_its_settings() {
         disk.steps_left = None;
         request_new_timeline(&mut disk).unwrap();
         assert_eq!(files(&disk), whole, "{seed}");
+    }
+}
+
+#[test]
+fn the_next_point_undoes_a_promotion_that_has_failed() {
+    let mut source = copy_with(&[ARCHIVES, (READY, "")]);
+    source.tick();
+    let mut copy = Disk::new(2, &["data"]);
+    for attempt in 1..=3 {
+        let mut standby = Standby::connect(&mut source, &mut copy, attempt).unwrap();
+        standby.look(&mut source, &mut copy, WallMs(attempt)).unwrap();
+        copy.tick();
+        standby.hold(&mut source, &mut copy, WallMs(attempt)).unwrap();
+        assert_eq!(copy.contents(), source.contents(), "{attempt}");
+        copy.tick();
+        request_new_timeline(&mut copy).unwrap();
+        assert!(text(&copy, "recovery.signal").is_some(), "{attempt}");
+    }
+}
+
+#[test]
+fn the_next_standby_follows_the_new_timeline() {
+    let mut server = server();
+    write(&mut server, 3).unwrap();
+    let last_segment = server.disk.read(&segment(1, 2)).unwrap().to_vec();
+    // The model writes only timeline 1. The last segment of the old timeline stays beside the new.
+    let on_new_timeline = |server: &Server| {
+        let mut promoted = server.clone();
+        promoted.timeline = 2;
+        rename_segments(&mut promoted.disk, 1, 2);
+        promoted.disk.write(&segment(1, 2), 0, &last_segment).unwrap();
+        promoted.disk.write(&path("pg_wal/00000002.history"), 0, b"1").unwrap();
+        promoted
+    };
+    let mut pair = Pair::new();
+    pair.make_point(&on_new_timeline(&server)).unwrap();
+    write(&mut server, 20).unwrap();
+    pair.catch_up(&on_new_timeline(&server)).unwrap();
+
+    let mut copy = pair.copy.unwrap();
+    pair.store.lay(&pair.name, &pair.pieces, &mut copy).unwrap();
+    assert_eq!(copy.read(&segment(1, 2)), Some(&last_segment[..]));
+    rename_segments(&mut copy, 2, 1);
+    assert_eq!(recover(&copy), Some(server.writes));
+}
+
+fn segment(timeline: u32, number: u64) -> EntryPath {
+    let name = Geometry { timeline, ..GEOMETRY }.name(number * GEOMETRY.segment_bytes);
+    path(&format!("pg_wal/{name}"))
+}
+
+/// Moves the segments with the writes of the test to another timeline.
+fn rename_segments(disk: &mut Disk, from: u32, to: u32) {
+    for number in 2..=3 {
+        if disk.read(&segment(from, number)).is_some() {
+            disk.change(&segment(to, number), &Change::RenameFrom(segment(from, number))).unwrap();
+        }
     }
 }
