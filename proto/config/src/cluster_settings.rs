@@ -15,7 +15,7 @@ pub type Settings = BTreeMap<String, String>;
 
 /// The plain keys that override those of a node. The flag is true if a change takes effect without
 /// a restart.
-const CLUSTER_KEYS: [(&str, bool); 21] = [
+const CLUSTER_KEYS: [(&str, bool); 22] = [
     ("acme_ca", true),
     ("acme_email", true),
     ("acme_enabled", true),
@@ -32,6 +32,7 @@ const CLUSTER_KEYS: [(&str, bool); 21] = [
     ("history_limit", true),
     ("ingress.access_log", false),
     ("ingress.header_timeout", false),
+    ("ingress.probes", true),
     ("ingress.proxy_protocol", false),
     ("ingress.trusted_proxies", false),
     ("raft_tick", false),

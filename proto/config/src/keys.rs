@@ -69,11 +69,6 @@ impl Kind {
             Listeners | Cidrs | Addresses | Ports | BindPaths | HostAddresses | Command | List
         )
     }
-
-    /// Returns true if all nodes must agree on the value, so that only `cluster set` may set it.
-    pub(crate) const fn is_cluster_only(self) -> bool {
-        matches!(self, Kind::Domain | Kind::Entry)
-    }
 }
 
 /// The definition of one configuration key.
@@ -87,6 +82,11 @@ pub(crate) struct Key {
 }
 
 impl Key {
+    /// Returns true if all nodes must agree on the value, so that only `cluster set` may set it.
+    pub(crate) fn is_cluster_only(&self) -> bool {
+        matches!(self.kind, Kind::Domain | Kind::Entry) || self.path == "ingress.probes"
+    }
+
     pub(crate) fn is_reserved(&self) -> bool {
         RESERVED.iter().any(|key| key.path == self.path)
     }
@@ -145,6 +145,7 @@ const USED: &[Key] = &[
     key("ingress.https_addr", Kind::Listeners, "0.0.0.0:443,[::]:443"),
     key("ingress.idle_timeout", Kind::Duration(1_000, 2 * HOUR), "75s"),
     key("ingress.max_connections", Kind::Int(0, u32::MAX as u64), "0"),
+    key("ingress.probes", Kind::Enum(&["requests", "connections"]), "requests"),
     key("ingress.proxy_protocol", Kind::Cidrs, ""),
     key("ingress.stop_timeout", Kind::Duration(0, 20_000), "5s"),
     key("ingress.trusted_proxies", Kind::Cidrs, ""),

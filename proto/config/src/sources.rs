@@ -216,7 +216,7 @@ impl Overrides {
             return;
         }
         let read = match (&node.value, key.kind) {
-            (_, kind) if kind.is_cluster_only() => Err(cluster_only(key)),
+            _ if key.is_cluster_only() => Err(cluster_only(key)),
             (node::Value::Map(entries), Kind::Channels) => Ok(self.read_channels(entries)),
             _ => value(key.kind, node),
         };
@@ -284,7 +284,7 @@ impl Overrides {
                 continue;
             };
             let text = match (key.kind, text.as_str()) {
-                (kind, _) if kind.is_cluster_only() => {
+                _ if key.is_cluster_only() => {
                     faults.push(format!("{name}: {}: {}", key.path, cluster_only(key)));
                     continue;
                 }

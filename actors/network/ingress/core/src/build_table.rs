@@ -8,6 +8,7 @@ use crate::dashboard;
 use crate::endpoints::{LocalView, service_of};
 use crate::listeners::{ListenKey, ListenKind};
 use crate::request::{canonical_route_path, sticky};
+use crate::route_watch::ProbeMode;
 use crate::table::{PortTarget, Route, ServedCertificate, Service, Table, VirtualHost};
 use jaco_model::spec::{DeploymentSpec, PortMode, RouteOptions, TlsMode};
 use jaco_model::{DeploymentName, InstanceId, ServiceName};
@@ -46,6 +47,7 @@ impl Table {
                 .collect(),
             services: BTreeMap::new(),
             given_up: BTreeSet::new(),
+            probe_mode: ProbeMode::of(state),
             entry: entry_address(state),
             ticket_secret: ticket_secret(state),
             custom_certificates: certificates.own,
@@ -98,6 +100,7 @@ impl Table {
             && maps_ptr_eq(&self.ports, &other.ports)
             && self.readiness == other.readiness
             && self.given_up == other.given_up
+            && self.probe_mode == other.probe_mode
             && self.entry == other.entry
             && self.tokens == other.tokens
             && self.ticket_secret == other.ticket_secret

@@ -7,6 +7,7 @@ use crate::endpoints::LocalView;
 use crate::input::Input;
 use crate::listeners::{Listeners, Settings};
 use crate::readiness::PeerWatch;
+use crate::route_watch::ProbeMode;
 use crate::table::{Table, TableOrigin};
 use imbl::ordmap::DiffItem;
 use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
@@ -164,6 +165,7 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && before.feature_level() == now.feature_level()
         && before.dashboard_domain() == now.dashboard_domain()
         && entry_address(before) == entry_address(now)
+        && ProbeMode::of(before) == ProbeMode::of(now)
         && cluster_ca(before) == cluster_ca(now);
     if !is_same {
         return None;
@@ -285,6 +287,22 @@ mod tests {
         let other = secrets(vec![state(1, Some("k")), state(2, Some("other"))]);
         assert!(other.len() == 2 && other[0] == one[0] && other[1] != one[0], "{other:?}");
         assert_eq!(format!("{:?}", one[0]), "Some((ticket secret))");
+    }
+
+    #[test]
+    fn the_setting_for_probes_reaches_the_proxy() {
+        let me = NodeId::new("n1");
+        let retry = std::time::Duration::from_secs(5);
+        let mut core = IngressCore::new(Settings { me, http: vec![], https: vec![], retry });
+        core.step(Now::default(), state(1, None));
+        let before = core.table().clone();
+        let mut changed = core.state().clone();
+        let cluster = Arc::make_mut(changed.cluster.as_mut().unwrap());
+        cluster.settings.insert("ingress.probes".to_owned(), "connections".to_owned());
+        core.step(Now::default(), Input::StateChanged(Arc::new(changed)));
+        let received = crate::TableDelta::between(Some(&before), core.table()).apply(&before);
+        assert_eq!(before.probe_mode, ProbeMode::Requests);
+        assert_eq!(received.probe_mode, ProbeMode::Connections);
     }
 
     #[test]

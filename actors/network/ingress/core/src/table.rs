@@ -5,6 +5,7 @@ use crate::listeners::ListenKey;
 use crate::name_index::{NameIndex, Named};
 use crate::readiness::Readiness;
 use crate::request::canonical_route_path;
+use crate::route_watch::ProbeMode;
 use crate::routes::HostRoutes;
 use jaco_model::client_address::ClientOption;
 use jaco_model::spec::{
@@ -22,6 +23,7 @@ use std::sync::Arc;
 pub struct Table {
     pub origin: TableOrigin,
     pub readiness: Readiness,
+    pub probe_mode: ProbeMode,
     /// Virtual hosts by domain. Wildcards start with `*.`; `*` is the catch-all.
     pub virtual_hosts: NameIndex<Arc<VirtualHost>>,
     /// Endpoints of the services that a route or a port targets.
@@ -188,7 +190,7 @@ pub struct Service {
     /// True if there is no endpoint but a replacement is starting. Clients are held until it is
     /// ready.
     pub awaits_successor: bool,
-    /// Desired replica count, for display only.
+    /// Desired replica count. It does not affect the routing.
     pub wanted: u32,
     /// Time for open connections to finish after their replica is removed.
     pub drain_timeout: Millis,

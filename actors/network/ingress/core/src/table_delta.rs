@@ -6,6 +6,7 @@ use crate::build_table::OptionsInterner;
 use crate::listeners::ListenKey;
 use crate::name_index::NameIndex;
 use crate::readiness::Readiness;
+use crate::route_watch::ProbeMode;
 use crate::table::{PortTarget, Route, Service, Table, TableOrigin, VirtualHost};
 use jaco_model::spec::EntryAddress;
 use jaco_model::{DeploymentName, InstanceId, ServiceName};
@@ -29,6 +30,7 @@ pub struct TableDelta {
     services: Changes<(DeploymentName, ServiceName), Service>,
     ports: Changes<ListenKey, PortTarget>,
     given_up: BTreeSet<InstanceId>,
+    probe_mode: ProbeMode,
     entry: Option<EntryAddress>,
     tokens: Vec<((String, String), String)>,
     ticket_secret: Option<[u8; 32]>,
@@ -48,6 +50,7 @@ impl TableDelta {
             services: changes(&before.services, &now.services),
             ports: changes(&before.ports, &now.ports),
             given_up: now.given_up.clone(),
+            probe_mode: now.probe_mode,
             entry: now.entry,
             tokens: now.tokens.clone().into_iter().collect(),
             ticket_secret: now.ticket_secret.as_ref().map(|secret| secret.0),
@@ -65,6 +68,7 @@ impl TableDelta {
         apply_changes(&mut table.services, self.services);
         apply_changes(&mut table.ports, self.ports);
         table.given_up = self.given_up;
+        table.probe_mode = self.probe_mode;
         table.entry = self.entry;
         table.tokens = self.tokens.into_iter().collect();
         table.ticket_secret = self.ticket_secret.map(TicketSecret);

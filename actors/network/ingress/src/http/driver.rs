@@ -149,7 +149,7 @@ impl DriverHandle {
 
     /// Creates the watcher of this proxy's routes. A second one would take requests from its counts.
     pub fn route_watcher(&self) -> RouteWatcher {
-        RouteWatcher::new(self.shared.clone())
+        RouteWatcher::new(self.shared.clone(), self.phase.clone())
     }
 
     /// Returns the proxy-wide counters.

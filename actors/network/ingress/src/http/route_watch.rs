@@ -1,6 +1,6 @@
 //! Drives a [`RouteWatch`] with the proxy's table and counters, and sends its probes.
 
-use super::lifecycle::Health;
+use super::lifecycle::{Health, Phase};
 use super::shared::Shared;
 use super::upstream::probe;
 use jaco_ingress_core::Route;
@@ -11,28 +11,31 @@ use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
+use tokio::sync::watch::Sender;
 
 /// Finds the routes that fail in one proxy. Clones share their findings.
 #[derive(Clone)]
 pub struct RouteWatcher {
     shared: Arc<Shared>,
+    /// A receiver would hold up the stop of the proxy, which waits for all of them.
+    phase: Arc<Sender<Phase>>,
     watch: Rc<RefCell<RouteWatch>>,
 }
 
 impl RouteWatcher {
-    pub(super) fn new(shared: Arc<Shared>) -> RouteWatcher {
-        RouteWatcher { shared, watch: Rc::default() }
+    pub(super) fn new(shared: Arc<Shared>, phase: Arc<Sender<Phase>>) -> RouteWatcher {
+        RouteWatcher { shared, phase, watch: Rc::default() }
     }
 
-    /// Runs until it is dropped. No route fails while `takes_visitors` returns false.
-    pub async fn run(self, takes_visitors: impl Fn() -> bool) {
+    /// Runs until it is dropped. A proxy that is retired or stops sends no probes.
+    pub async fn run(self, is_listening: impl Fn() -> bool) {
         loop {
             tokio::time::sleep(ROUND).await;
-            if self.shared.health() == Health::Starting {
+            if self.shared.health() == Health::Starting || !self.phase.borrow().is_serving() {
                 continue;
             }
-            let table =
-                if takes_visitors() { self.shared.table.load_full() } else { Arc::default() };
+            self.watch.borrow_mut().set_listening(is_listening());
+            let table = self.shared.table.load_full();
             let now = self.shared.config.clock.mono();
             let probes =
                 self.watch.borrow_mut().round(now, &table, |route| self.take_visits(route));
@@ -56,7 +59,7 @@ impl RouteWatcher {
     /// Sends one probe.
     ///
     /// # Errors
-    /// Fails if the replica sends no response.
+    /// Fails if the replica accepts no connection, or does not respond to the request.
     pub async fn send(&self, probe: &Probe) -> Result<(), RouteCause> {
         probe::send(&self.shared.upstream_tls, probe).await
     }

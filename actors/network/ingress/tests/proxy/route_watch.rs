@@ -2,13 +2,13 @@
 
 use crate::support::{Proxy, read_all, read_head, scripted, table};
 use jaco_ingress_core::Table;
-use jaco_ingress_core::route_watch::{Probe, RouteWatch, Visits};
+use jaco_ingress_core::route_watch::{Probe, ProbeMode, RouteWatch, Visits, WHOLE_SERVER};
 use jaco_kit_core::Mono;
 use jaco_model::Millis;
 use jaco_model::entity::RouteCause;
 use std::net::Ipv4Addr;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpSocket;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpSocket};
 
 fn first_probe(table: &Table) -> Probe {
     let mut watch = RouteWatch::default();
@@ -73,5 +73,32 @@ async fn a_grpc_server_behind_a_plain_route_passes_its_probe() {
     });
     let table = table(&[Ipv4Addr::LOCALHOST], service.await.port(), |_| {});
     let proxy = Proxy::start(|_| {});
+    let mut probe = first_probe(&table);
+    for path in [probe.path, Some(WHOLE_SERVER)] {
+        probe.path = path;
+        assert_eq!(proxy.handle.route_watcher().send(&probe).await, Ok(()), "{path:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_drops_unknown_paths_passes_its_probe() {
+    let service = scripted("127.0.0.1:0", |mut stream| async move {
+        if read_head(&mut stream).await.starts_with("OPTIONS * HTTP/1.1\r\n") {
+            stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
+        }
+    });
+    let table = table(&[Ipv4Addr::LOCALHOST], service.await.port(), |_| {});
+    let proxy = Proxy::start(|_| {});
     assert_eq!(proxy.handle.route_watcher().send(&first_probe(&table)).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_probe_without_a_request_sends_no_byte() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut table = table(&[Ipv4Addr::LOCALHOST], listener.local_addr().unwrap().port(), |_| {});
+    table.probe_mode = ProbeMode::Connections;
+    let proxy = Proxy::start(|_| {});
+    assert_eq!(proxy.handle.route_watcher().send(&first_probe(&table)).await, Ok(()));
+    let (mut stream, _) = listener.accept().await.unwrap();
+    assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
 }

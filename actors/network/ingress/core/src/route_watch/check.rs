@@ -1,6 +1,7 @@
 //! One check of a route: the probes that it sends, and what their results mean for visitors.
 
 use super::group::GroupKey;
+use super::pacing::{Pacer, ProbeMode};
 use super::visits::Failure;
 use crate::table::{Endpoint, Route, Service, Table};
 use jaco_kit_core::Mono;
@@ -9,13 +10,16 @@ use jaco_model::entity::RouteCause;
 use jaco_model::spec::{HostHeader, RouteTarget};
 use std::time::Duration;
 
-/// The path of a routine check. Applications answer it cheaply, usually with 404.
-pub const PROBE_PATH: &str = "/.well-known/jaco/probe";
+/// A path that is no page of any application.
+const PROBE_PATH: &str = "/.well-known/jaco/probe";
+
+/// The request target for the server itself, and none of its resources (RFC 9110, 9.3.7).
+pub const WHOLE_SERVER: &str = "*";
 
 const ROUTINE_TIMEOUT: Duration = Duration::from_secs(4);
 const FULL_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// A `GET` request to one replica, on a new connection.
+/// A new connection to one replica, with or without an `OPTIONS` request.
 #[derive(Clone, Debug)]
 pub struct Probe {
     pub endpoint: Endpoint,
@@ -24,7 +28,8 @@ pub struct Probe {
     pub host: String,
     /// The requested domain or the route's literal host, for TLS.
     pub server_name: String,
-    pub path: String,
+    /// The target of the request. Without one, the probe only connects.
+    pub path: Option<&'static str>,
     pub connect_timeout: Duration,
     pub response_timeout: Duration,
     pub(super) group: GroupKey,
@@ -36,9 +41,9 @@ pub struct Probe {
 /// The extent of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
-    /// Asks the replica whose turn it is for [`PROBE_PATH`].
+    /// Probes the replica whose turn it is.
     Routine { turn: usize },
-    /// Asks all replicas for the route's own path.
+    /// Probes all replicas, with longer timeouts.
     Full,
 }
 
@@ -58,12 +63,19 @@ impl Check {
     }
 
     /// Returns the probes for the route's service and for its auth service.
-    pub(super) fn start(&mut self, group: &GroupKey, table: &Table, route: &Route) -> Vec<Probe> {
+    pub(super) fn start(
+        &mut self,
+        group: &GroupKey,
+        table: &Table,
+        route: &Route,
+        pacer: &mut Pacer,
+    ) -> Vec<Probe> {
         let mut probes = Vec::new();
         for (upstream, is_auth) in upstreams(route) {
             let Some(target) = &upstream.spec.target else { continue };
             let Some(service) = service_of(table, upstream) else { continue };
-            let (path, response_timeout) = self.request(route, is_auth);
+            let has_request = table.probe_mode == ProbeMode::Requests
+                && (self.extent == Extent::Full || pacer.admit(self.began, service, target));
             let options = &upstream.spec.options;
             let server_name = match &options.host_header {
                 HostHeader::Literal(host) => host.clone(),
@@ -84,9 +96,9 @@ impl Check {
                     target: RouteTarget { verify, ..target.clone() },
                     host,
                     server_name: server_name.clone(),
-                    path: path.to_owned(),
+                    path: has_request.then(|| request_target(route)),
                     connect_timeout: self.limit(options.timeouts.connect),
-                    response_timeout,
+                    response_timeout: self.response_timeout(route, is_auth),
                     group: group.clone(),
                     began: self.began,
                     is_auth,
@@ -97,17 +109,12 @@ impl Check {
         probes
     }
 
-    /// Returns the path to ask for, and the time for the response.
-    fn request<'a>(&self, route: &'a Route, is_auth: bool) -> (&'a str, Duration) {
+    fn response_timeout(&self, route: &Route, is_auth: bool) -> Duration {
         let options = &route.spec.options;
-        let timeout =
-            self.limit(options.timeouts.response).min(self.limit(options.timeouts.request));
-        let (path, timeout) = match &options.forward_auth {
-            Some(auth) if is_auth => (auth.path.as_str(), self.limit(auth.timeout)),
-            _ if options.strip_path || route.spec.path.is_empty() => ("/", timeout),
-            _ => (route.spec.path.as_str(), timeout),
-        };
-        if self.extent == Extent::Full { (path, timeout) } else { (PROBE_PATH, timeout) }
+        match &options.forward_auth {
+            Some(auth) if is_auth => self.limit(auth.timeout),
+            _ => self.limit(options.timeouts.response).min(self.limit(options.timeouts.request)),
+        }
     }
 
     /// Bounds a timeout of the route, where zero means none.
@@ -145,6 +152,12 @@ impl Check {
         }
         prevailing_cause(&self.own_results).map(|cause| Failure { cause, is_auth: false })
     }
+}
+
+/// A probe passes no guard, so it names a path only if any visitor could request that path.
+fn request_target(route: &Route) -> &'static str {
+    let has_all_paths = route.spec.path.is_empty() && !route.spec.options.matches_exactly;
+    if has_all_paths && !route.has_guards() { PROBE_PATH } else { WHOLE_SERVER }
 }
 
 /// The proxy tries another replica after each failure but a timeout. So a request ends at a replica

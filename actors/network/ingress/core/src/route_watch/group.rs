@@ -7,6 +7,7 @@
 //! | `Failing` | `Failing`; its cause changes after [`HOLD`] without the former one | `Serving` |
 
 use super::check::{Check, Extent, Probe, service_of, upstreams};
+use super::pacing::{Pacer, QUIET};
 use super::visits::{Failure, Visits};
 use crate::table::{Route, Table};
 use jaco_kit_core::Mono;
@@ -15,9 +16,6 @@ use jaco_model::spec::{DeploymentSpec, UpstreamProtocol};
 use jaco_model::{DeploymentName, ServiceName};
 use std::collections::VecDeque;
 use std::time::Duration;
-
-/// The time without a served request after which a route gets a routine check.
-const QUIET: Duration = Duration::from_secs(20);
 
 /// The time for which a route must fail without a break. Restarts and most updates are shorter.
 const HOLD: Duration = Duration::from_secs(40);
@@ -106,6 +104,7 @@ impl Group {
         table: &Table,
         route: &Route,
         visits: Visits,
+        pacer: &mut Pacer,
     ) -> Vec<Probe> {
         self.name = format!("{}{}", route.spec.domain, route.spec.path);
         let is_served = visits.are_served();
@@ -136,10 +135,16 @@ impl Group {
             self.health = Health::Suspect { since: now };
             self.check = None;
         }
-        self.start_due_check(now, table, route)
+        self.start_due_check(now, table, route, pacer)
     }
 
-    fn start_due_check(&mut self, now: Mono, table: &Table, route: &Route) -> Vec<Probe> {
+    fn start_due_check(
+        &mut self,
+        now: Mono,
+        table: &Table,
+        route: &Route,
+        pacer: &mut Pacer,
+    ) -> Vec<Probe> {
         if self.check.is_some() {
             return Vec::new();
         }
@@ -151,7 +156,7 @@ impl Group {
             }
             Health::Suspect { .. } | Health::Failing { .. } => Extent::Full,
         };
-        self.check.insert(Check::new(now, extent)).start(&self.key, table, route)
+        self.check.insert(Check::new(now, extent)).start(&self.key, table, route, pacer)
     }
 
     pub(super) fn probed(&mut self, now: Mono, probe: &Probe, result: Result<(), RouteCause>) {
@@ -161,7 +166,7 @@ impl Group {
         let Some(check) = self.check.take_if(|check| check.is_complete()) else { return };
         if let Some(failure) = check.failure() {
             self.fail(now, failure);
-        } else if !self.recent_visits().fail_widely() {
+        } else if !self.recent_visits().keep_failing() {
             self.succeed(now);
         } else if let Some(failure) = self.rounds.back().and_then(Visits::prevailing_failure) {
             self.fail(now, failure);

@@ -5,15 +5,19 @@
 
 mod check;
 mod group;
+mod pacing;
 mod visits;
 
-pub use check::{PROBE_PATH, Probe};
+pub use check::{Probe, WHOLE_SERVER};
+pub use pacing::ProbeMode;
 pub use visits::{Failure, Visits};
 
 use crate::table::{Route, Table};
+use check::{service_of, upstreams};
 use group::{Group, GroupKey};
 use jaco_kit_core::Mono;
 use jaco_model::entity::{FailingRoutes, RouteCause};
+use pacing::{Pacer, is_asked_from_here};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,17 +29,24 @@ pub const ROUND: Duration = Duration::from_secs(5);
 const ROUND_GAP_MAX: Duration = Duration::from_secs(15);
 
 /// The longest time for which a new proxy leaves the findings of its predecessor in place.
-const STARTUP_MAX: Duration = Duration::from_secs(90);
+const STARTUP_MAX: Duration = Duration::from_secs(100);
 
 /// The state of all routes of one proxy.
 #[derive(Debug, Default)]
 pub struct RouteWatch {
     groups: BTreeMap<GroupKey, Group>,
+    pacer: Pacer,
+    lacks_listeners: bool,
     first_round: Option<Mono>,
     last_round: Mono,
 }
 
 impl RouteWatch {
+    /// A proxy without listeners watches only the services that get their routine requests from it.
+    pub fn set_listening(&mut self, is_listening: bool) {
+        self.lacks_listeners = !is_listening;
+    }
+
     /// Returns the probes to send. `take_visits` returns a route's requests since the last round.
     pub fn round(
         &mut self,
@@ -48,11 +59,14 @@ impl RouteWatch {
         }
         self.first_round.get_or_insert(now);
         self.last_round = now;
+        self.pacer.expire(now);
         let mut watched: BTreeMap<GroupKey, (&Arc<Route>, Visits)> = BTreeMap::new();
         let hosts = table.virtual_hosts.iter().filter(|host| !host.is_fallback());
         for route in hosts.flat_map(|host| host.routes.iter()) {
             let visits = take_visits(route);
-            if let Some(key) = GroupKey::of(table, route) {
+            if self.watches(table, route)
+                && let Some(key) = GroupKey::of(table, route)
+            {
                 let (_, sum) = watched.entry(key).or_insert_with(|| (route, Visits::default()));
                 sum.merge(&visits);
             }
@@ -61,7 +75,7 @@ impl RouteWatch {
         let mut probes = Vec::new();
         for (key, (route, visits)) in watched {
             let group = self.groups.entry(key.clone()).or_insert_with(|| Group::new(now, key));
-            probes.extend(group.round(now, table, route, visits));
+            probes.extend(group.round(now, table, route, visits, &mut self.pacer));
         }
         probes
     }
@@ -82,6 +96,11 @@ impl RouteWatch {
             return None;
         }
         Some(self.groups.values().filter_map(Group::finding).collect())
+    }
+
+    fn watches(&self, table: &Table, route: &Route) -> bool {
+        let mut services = upstreams(route).filter_map(|(upstream, _)| service_of(table, upstream));
+        !self.lacks_listeners || services.any(is_asked_from_here)
     }
 
     fn was_stalled(&self, now: Mono) -> bool {

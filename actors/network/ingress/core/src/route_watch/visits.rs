@@ -1,14 +1,9 @@
 //! The outcomes of a route's requests in some period.
 
-use jaco_kit_core::hash::fnv;
 use jaco_model::entity::RouteCause;
-use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 /// The failures that make a route fail although its probes succeed.
-const FAILURES_MIN: u64 = 5;
-/// The number of clients, and of paths, that those failures must have.
-const VARIETY_MIN: usize = 2;
+const FAILURES_MIN: u64 = 3;
 
 /// The reason that the proxy answers a request itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,10 +38,6 @@ pub struct Visits {
     answered: u64,
     failed: u64,
     last_failure: Option<Failure>,
-    /// The first few clients with a failure.
-    clients: BTreeSet<IpAddr>,
-    /// Hashes of the first few paths with a failure.
-    paths: BTreeSet<u64>,
 }
 
 impl Visits {
@@ -54,23 +45,15 @@ impl Visits {
         self.answered += count;
     }
 
-    pub fn record_failure(&mut self, failure: Failure, client: IpAddr, path: &str) {
+    pub fn record_failure(&mut self, failure: Failure) {
         self.failed += 1;
         self.last_failure = Some(failure);
-        if self.clients.len() < VARIETY_MIN {
-            self.clients.insert(client);
-        }
-        if self.paths.len() < VARIETY_MIN {
-            self.paths.insert(fnv(path.bytes(), 0));
-        }
     }
 
     pub(super) fn merge(&mut self, later: &Visits) {
         self.answered += later.answered;
         self.failed += later.failed;
         self.last_failure = later.last_failure.or(self.last_failure);
-        self.clients.extend(&later.clients);
-        self.paths.extend(&later.paths);
     }
 
     /// Returns the last failure if most requests have failed.
@@ -83,11 +66,8 @@ impl Visits {
         self.answered > 0 && self.answered >= self.failed
     }
 
-    /// Returns true if most requests have failed, and neither one client nor one path explains it.
-    pub(super) fn fail_widely(&self) -> bool {
-        self.failed > self.answered
-            && self.failed >= FAILURES_MIN
-            && self.clients.len() >= VARIETY_MIN
-            && self.paths.len() >= VARIETY_MIN
+    /// Returns true if most requests have failed, and enough of them to overrule the probes.
+    pub(super) fn keep_failing(&self) -> bool {
+        self.failed > self.answered && self.failed >= FAILURES_MIN
     }
 }

@@ -1,8 +1,8 @@
 //! The judgement of routes, in virtual time.
 
-use crate::support::{address, endpoints, later, route};
-use jaco_ingress_core::route_watch::{Failure, PROBE_PATH, Probe, ROUND, RouteWatch, Visits};
-use jaco_ingress_core::{Service, Table, VirtualHost};
+use crate::support::{endpoints, guarded, later, route};
+use jaco_ingress_core::route_watch::{Failure, Probe, ProbeMode, ROUND, RouteWatch, Visits};
+use jaco_ingress_core::{Route, Service, Table, VirtualHost};
 use jaco_model::Millis;
 use jaco_model::entity::FailingRoute;
 use jaco_model::entity::RouteCause::{
@@ -21,14 +21,15 @@ struct Site {
     visits: Visits,
     /// Each with the second of its result.
     probes: Vec<(u64, Probe, Result<(), RouteCause>)>,
-    sent: usize,
+    /// The targets of all requests that the probes have carried.
+    requests: Vec<&'static str>,
     has_alarmed: bool,
 }
 
 impl Site {
     fn new() -> Site {
         let mut site = Site::default();
-        site.table.virtual_hosts.extend(["a.test", "b.test"].map(virtual_host));
+        site.table.virtual_hosts.extend(["a.test", "b.test"].map(behind_login).map(virtual_host));
         site.scale("web", 3, 3);
         site.scale("login", 1, 1);
         site
@@ -36,7 +37,7 @@ impl Site {
 
     fn serving() -> Site {
         let mut site = Site::new();
-        site.run(101, |_| Ok(()));
+        site.run(121, |_| Ok(()));
         site
     }
 
@@ -52,12 +53,17 @@ impl Site {
         self.table.services.insert(("shop".into(), name.into()), Arc::new(service));
     }
 
-    fn fail_visitors(&mut self, reason: &str, clients: usize, paths: usize) {
-        let failure = Failure::of_reason(reason).expect("the proxy has this reason");
-        for number in 0..10 {
-            let path = format!("/{}", number % paths);
-            self.visits.record_failure(failure, address(number % clients).into(), &path);
+    /// Returns the site on a node that has the first replica of no service.
+    fn on_other_node() -> Site {
+        let mut site = Site::new();
+        for service in site.table.services.values_mut() {
+            Arc::make_mut(service).endpoints = endpoints(&[false, true]);
         }
+        site
+    }
+
+    fn fail_visitors(&mut self, reason: &str) {
+        self.visits.record_failure(Failure::of_reason(reason).expect("the proxy has this reason"));
     }
 
     /// Lets time pass, in which `web` answers its probes in this way. Returns the cause at the end.
@@ -77,8 +83,8 @@ impl Site {
                     let result = answer(&probe);
                     let wait =
                         if result == Err(Timeout) { probe.response_timeout.as_secs() } else { 0 };
+                    self.requests.extend(probe.path);
                     self.probes.push((second + wait, probe, result));
-                    self.sent += 1;
                 }
             }
             for (_, probe, result) in self.probes.iter().filter(|(due, ..)| *due <= second) {
@@ -95,11 +101,8 @@ impl Site {
     }
 }
 
-fn virtual_host(domain: &str) -> Arc<VirtualHost> {
+fn behind_login(domain: &str) -> Route {
     let mut route = route(domain, "");
-    let protocol = UpstreamProtocol::Http;
-    route.spec.target =
-        Some(RouteTarget { service: "web".into(), port: 80, protocol, verify: false });
     Arc::make_mut(&mut route.spec.options).forward_auth = Some(Box::new(ForwardAuth {
         deployment: None,
         service: "login".into(),
@@ -109,8 +112,15 @@ fn virtual_host(domain: &str) -> Arc<VirtualHost> {
         send_headers: Vec::new(),
         timeout: Millis::secs(5),
     }));
+    route
+}
+
+fn virtual_host(mut route: Route) -> Arc<VirtualHost> {
+    let protocol = UpstreamProtocol::Http;
+    route.spec.target =
+        Some(RouteTarget { service: "web".into(), port: 80, protocol, verify: false });
     Arc::new(VirtualHost {
-        domain: domain.to_owned(),
+        domain: route.spec.domain.clone(),
         owner: "shop".into(),
         tls: TlsMode::Off,
         certificate: None,
@@ -122,7 +132,7 @@ fn virtual_host(domain: &str) -> Arc<VirtualHost> {
 fn each_cause_is_found_and_ends_without_a_visitor() {
     for cause in [Refused, Closed, Protocol, Timeout, Unreachable] {
         let mut site = Site::serving();
-        assert_eq!(site.run(75, |_| Err(cause)), Some(cause));
+        assert_eq!(site.run(85, |_| Err(cause)), Some(cause));
         assert_eq!(site.run(55, |_| Ok(())), None, "{cause:?}");
     }
 }
@@ -130,7 +140,7 @@ fn each_cause_is_found_and_ends_without_a_visitor() {
 #[test]
 fn a_dead_auth_service_is_named() {
     let mut site = Site::serving();
-    site.run_all(75, |probe| if probe.target.port == 9000 { Err(Refused) } else { Ok(()) });
+    site.run_all(85, |probe| if probe.target.port == 9000 { Err(Refused) } else { Ok(()) });
     let auth = site.finding().and_then(|route| route.auth);
     assert_eq!(auth, Some(("shop".into(), "login".into())));
 }
@@ -139,52 +149,90 @@ fn a_dead_auth_service_is_named() {
 fn one_good_replica_makes_up_for_unreachable_ones_but_not_for_hanging_ones() {
     for (cause, found) in [(Unreachable, None), (Timeout, Some(Timeout))] {
         let answer = |probe: &Probe| if probe.endpoint.is_local { Ok(()) } else { Err(cause) };
-        assert_eq!(Site::serving().run(100, answer), found);
+        assert_eq!(Site::serving().run(120, answer), found);
     }
 }
 
 #[test]
 fn many_failing_visitors_count_although_probes_succeed_until_they_leave() {
     let mut site = Site::serving();
-    site.fail_visitors("upstream_timeout", 3, 3);
-    assert_eq!(site.run(50, |_| Ok(())), Some(Timeout));
+    site.fail_visitors("upstream_timeout");
+    assert_eq!(site.run(55, |_| Ok(())), Some(Timeout));
     site.visits = Visits::default();
     assert_eq!(site.run(35, |_| Ok(())), None);
 }
 
 #[test]
-fn one_slow_url_one_odd_client_or_a_burst_is_no_alarm() {
-    for (clients, paths, seconds) in [(5, 1, 300), (1, 5, 300), (5, 5, 30)] {
+fn a_burst_or_a_minority_of_failures_is_no_alarm() {
+    for (answers, seconds) in [(0, 30), (2, 300)] {
         let mut site = Site::serving();
-        site.fail_visitors("upstream_timeout", clients, paths);
+        site.fail_visitors("upstream_timeout");
+        site.visits.record_answers(answers);
         site.run(seconds, |_| Ok(()));
         site.visits = Visits::default();
         site.run(100, |_| Ok(()));
-        assert!(!site.has_alarmed, "{clients} clients, {paths} paths");
+        assert!(!site.has_alarmed, "{seconds} s");
     }
 }
 
 #[test]
-fn a_program_that_drops_requests_for_unknown_paths_is_no_alarm() {
-    let mut site = Site::serving();
-    site.run(300, |probe| if probe.path == PROBE_PATH { Err(Closed) } else { Ok(()) });
-    assert!(!site.has_alarmed);
+fn a_quiet_service_gets_two_requests_a_minute_and_a_busy_one_none() {
+    let mut site = Site::new();
+    let mut other_group = behind_login("c.test");
+    Arc::make_mut(&mut other_group.spec.options).timeouts.response = Millis::secs(300);
+    site.table.virtual_hosts.extend([virtual_host(other_group)]);
+    site.run(301, |_| Ok(()));
+    assert_eq!(site.requests.len(), 20, "ten for each service");
+    site.visits.record_answers(1);
+    site.run(300, |_| Ok(()));
+    assert_eq!(site.requests.len(), 20);
 }
 
 #[test]
-fn domains_share_their_probes_and_a_busy_site_gets_none() {
-    let mut site = Site::serving();
-    assert_eq!(site.sent, 10, "five for each service");
-    site.visits.record_answers(1);
-    site.run(300, |_| Ok(()));
-    assert_eq!(site.sent, 10);
+fn other_nodes_only_connect_until_that_fails() {
+    let mut site = Site::on_other_node();
+    site.run(301, |_| Ok(()));
+    assert_eq!(site.requests, [""; 0]);
+    assert_eq!(site.run(85, |_| Err(Unreachable)), Some(Unreachable));
+}
+
+#[test]
+fn a_node_without_listeners_judges_only_the_services_that_it_asks() {
+    for (mut site, found) in [(Site::new(), Some(Refused)), (Site::on_other_node(), None)] {
+        site.watch.set_listening(false);
+        assert_eq!(site.run(85, |_| Err(Refused)), found);
+    }
+}
+
+#[test]
+fn the_setting_leaves_only_connections_even_for_a_failing_route() {
+    let mut site = Site::new();
+    site.table.probe_mode = ProbeMode::Connections;
+    assert_eq!(site.run(85, |_| Err(Refused)), Some(Refused));
+    assert_eq!(site.requests, [""; 0]);
+}
+
+#[test]
+fn a_probe_names_no_path_that_is_closed_to_a_visitor() {
+    for (route, target) in [
+        (route("a.test", ""), "/.well-known/jaco/probe"),
+        (route("a.test", "/cron"), "*"),
+        (guarded("a.test", ""), "*"),
+        (behind_login("a.test"), "*"),
+    ] {
+        let mut site = Site::new();
+        site.table.virtual_hosts = [virtual_host(route)].into_iter().collect();
+        site.run(85, |_| Err(Closed));
+        site.requests.dedup();
+        assert_eq!(site.requests, [target]);
+    }
 }
 
 #[test]
 fn only_a_long_and_unwanted_lack_of_replicas_is_an_alarm() {
     for (wanted, seconds, alarms) in [(1, 35, false), (1, 50, true), (0, 300, false)] {
         let mut site = Site::serving();
-        site.fail_visitors("no_upstream", 3, 3);
+        site.fail_visitors("no_upstream");
         site.scale("web", 0, wanted);
         site.run(seconds, |_| Ok(()));
         assert_eq!(site.has_alarmed, alarms, "{wanted} wanted for {seconds} s");
@@ -196,14 +244,14 @@ fn a_slow_first_start_is_an_alarm_only_with_visitors() {
     let mut site = Site::new();
     site.scale("web", 0, 1);
     assert_eq!(site.run(300, |_| Ok(())), None);
-    site.fail_visitors("no_upstream", 1, 1);
+    site.fail_visitors("no_upstream");
     assert_eq!(site.run(50, |_| Ok(())), Some(NoReplica));
 }
 
 #[test]
 fn timeouts_during_a_stall_of_the_proxy_do_not_count() {
     let mut site = Site::serving();
-    site.run(30, |_| Err(Timeout));
+    site.run(40, |_| Err(Timeout));
     site.second += 60;
     site.run(60, |_| Ok(()));
     assert!(!site.has_alarmed);
@@ -212,7 +260,7 @@ fn timeouts_during_a_stall_of_the_proxy_do_not_count() {
 #[test]
 fn alternating_causes_do_not_change_the_report() {
     let mut site = Site::serving();
-    site.run(75, |_| Err(Refused));
+    site.run(85, |_| Err(Refused));
     for cause in [Closed, Refused].repeat(10) {
         assert_eq!(site.run(10, |_| Err(cause)), Some(Refused));
     }

@@ -50,8 +50,7 @@ pub(crate) async fn respond(
                 increment(&ctx.worker.shared.counters.refused);
                 ctx.worker.shared.rejections.count(reply.reason);
                 if let Some(route_state) = &ctx.route_state {
-                    let visits = &route_state.counters.visits;
-                    visits.record_local_reply(reply.reason, ctx.client, ctx.uri.path());
+                    route_state.counters.visits.record_local_reply(reply.reason);
                 }
             }
             let pages = ctx.route().map(|route| &route.spec.options.error_pages);

@@ -2,7 +2,6 @@
 
 use super::request_metrics::RequestMetrics;
 use jaco_ingress_core::route_watch::{Failure, Visits};
-use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -15,9 +14,9 @@ pub(crate) struct VisitCounter {
 
 impl VisitCounter {
     #[cold]
-    pub(crate) fn record_local_reply(&self, reason: &str, client: IpAddr, path: &str) {
+    pub(crate) fn record_local_reply(&self, reason: &str) {
         if let Some(failure) = Failure::of_reason(reason) {
-            self.failures().record_failure(failure, client, path);
+            self.failures().record_failure(failure);
         }
     }
 

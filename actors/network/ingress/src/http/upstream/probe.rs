@@ -1,10 +1,10 @@
 //! Sends a probe to a replica. It uses no pool, and leaves no trace in the metrics or the balancing.
 
 use super::connect::{Connector, MaybeTlsStream, TlsParams, UpstreamKey, UpstreamTls};
-use hyper::Request;
 use hyper::header::USER_AGENT;
+use hyper::{Request, Uri};
 use jaco_ingress_core::request::header_values::host_of;
-use jaco_ingress_core::route_watch::Probe;
+use jaco_ingress_core::route_watch::{Probe, WHOLE_SERVER};
 use jaco_model::entity::RouteCause;
 use jaco_model::spec::UpstreamProtocol;
 use std::borrow::Cow;
@@ -20,12 +20,16 @@ const AGENT: &str = "jaco-probe";
 const DRAINED_MAX: u64 = 1 << 20;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Succeeds if the replica responds, with any status.
+/// Succeeds if the replica accepts the connection, and responds to a request with any status.
 pub(crate) async fn send(tls: &UpstreamTls, probe: &Probe) -> Result<(), RouteCause> {
     if matches!(probe.target.protocol, UpstreamProtocol::H2c | UpstreamProtocol::Grpc) {
         return send_http2(tls, probe).await;
     }
-    let result = send_http1(tls, probe).await;
+    let mut result = send_http1(tls, probe).await;
+    // Some servers drop unknown paths or methods on purpose, as nginx does with `return 444`.
+    if result == Err(RouteCause::Closed) && probe.path.is_some_and(|path| path != WHOLE_SERVER) {
+        result = send_http1(tls, &Probe { path: Some(WHOLE_SERVER), ..probe.clone() }).await;
+    }
     // The proxy passes gRPC on in HTTP/2 on any route, so a replica may speak nothing else.
     if matches!(result, Err(RouteCause::Closed | RouteCause::Protocol)) {
         let brief = Probe { response_timeout: probe.connect_timeout, ..probe.clone() };
@@ -36,9 +40,10 @@ pub(crate) async fn send(tls: &UpstreamTls, probe: &Probe) -> Result<(), RouteCa
 
 async fn send_http1(tls: &UpstreamTls, probe: &Probe) -> Result<(), RouteCause> {
     let mut stream = connect(tls, probe, false).await?;
-    let Probe { path, host, .. } = probe;
+    let Probe { path: Some(path), host, .. } = probe else { return Ok(()) };
     let head = format!(
-        "GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: {AGENT}\r\nConnection: close\r\n\r\n"
+        "OPTIONS {path} HTTP/1.1\r\nHost: {host}\r\n\
+         User-Agent: {AGENT}\r\nConnection: close\r\n\r\n"
     );
     let mut start = [0_u8; "HTTP/1.1 200".len()];
     let exchange = async {
@@ -58,8 +63,10 @@ async fn send_http1(tls: &UpstreamTls, probe: &Probe) -> Result<(), RouteCause> 
 
 async fn send_http2(tls: &UpstreamTls, probe: &Probe) -> Result<(), RouteCause> {
     let stream = connect(tls, probe, true).await?;
+    let Some(path) = probe.path else { return Ok(()) };
     let scheme = if probe.target.protocol == UpstreamProtocol::Https { "https" } else { "http" };
-    let request = Request::get(format!("{scheme}://{}{}", probe.host, probe.path));
+    let uri = Uri::builder().scheme(scheme).authority(probe.host.as_str()).path_and_query(path);
+    let request = Request::options(uri.build().map_err(|_| RouteCause::Protocol)?);
     let request = request.header(USER_AGENT, AGENT).body(()).map_err(|_| RouteCause::Protocol)?;
     match timeout(probe.response_timeout, exchange_http2(stream, request)).await {
         Ok(Ok(())) => Ok(()),
