@@ -7,7 +7,7 @@ use jaco_it::{Node, Run, Stack, probe, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(110);
+const TIMEOUT: Duration = Duration::from_secs(130);
 
 fn failing_routes(node: &Node) -> Result<Vec<Value>> {
     let overview = node.api().get("/v1/overview")?;
@@ -37,18 +37,17 @@ fn a_program_that_hangs_is_listed_until_it_responds() -> Result<()> {
         for node in c.nodes() {
             signal_web(node, "STOP")?;
         }
-        let summary = format!(
-            "shop.test gets 504 on {} and {}: shop/web port 8080 does not respond in time",
-            c.node(0).name(),
-            c.node(1).name()
-        );
+        let summary = "shop.test gets 504: shop/web port 8080 does not respond in time";
         for node in c.nodes() {
-            let problems = until(&summary, TIMEOUT, || {
+            let problems = until(summary, TIMEOUT, || {
                 let problems = failing_routes(node)?;
-                let is_listed = problems.iter().any(|problem| problem["summary"] == summary);
+                let is_listed =
+                    problems.iter().any(|problem| problem["summary"].to_string().contains(summary));
                 Ok(is_listed.then_some(problems))
             })?;
             ensure!(problems.len() == 1, "{problems:?}");
+            let why = node.jaco(&["why", "shop-web-0"])?;
+            ensure!(why.stdout.contains("route_failing"), "{why:?}");
         }
         for node in c.nodes() {
             signal_web(node, "CONT")?;

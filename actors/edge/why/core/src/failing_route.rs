@@ -2,7 +2,7 @@
 
 use crate::chain::{BrokenLink, Chain};
 use crate::endpoint::is_down;
-use jaco_model::entity::{FailingRoute, Node, RouteCause};
+use jaco_model::entity::{FailingRoute, Instance, Node, RouteCause};
 use jaco_model::prose::list;
 use jaco_model::view::ProblemKind;
 use jaco_model::{DeploymentName, ServiceName};
@@ -62,6 +62,17 @@ pub(crate) fn links(
     }
 }
 
+/// Adds the routes that fail at a replica's service, which may be the auth service of any deployment.
+pub(crate) fn replica_links(state: &State, chain: &mut Chain, instance: &Instance) {
+    if !instance.status.state.is_ready() {
+        return;
+    }
+    let service = (instance.deployment.clone(), instance.service.clone());
+    for name in state.deployments.keys() {
+        links(state, chain, name, |route| culprit(route) == service);
+    }
+}
+
 pub(crate) fn link(route: &FailingRoute, nodes: &[&Node]) -> BrokenLink {
     let (deployment, service) = culprit(route);
     let upstream = if route.auth.is_some() {
@@ -74,11 +85,14 @@ pub(crate) fn link(route: &FailingRoute, nodes: &[&Node]) -> BrokenLink {
         RouteCause::Closed => (502, "closes connections without a response"),
         RouteCause::Protocol => (502, "speaks another protocol, or its TLS handshake fails"),
         RouteCause::Timeout => (504, "does not respond in time"),
-        RouteCause::Unreachable => (502, "cannot be reached from there"),
+        RouteCause::Unreachable => (502, "cannot be reached"),
         RouteCause::Overload => (503, "gets more requests at once than the proxy may pass on"),
         RouteCause::NoReplica => (503, "has no ready replica"),
     };
-    let detail = format!("{} gets {status} on {}: {upstream} {finding}", route.name, names(nodes));
+    // Without visitors, only one node notices a fault that all have.
+    let seen_from = names(nodes);
+    let detail =
+        format!("{} gets {status}: {upstream} {finding}, seen from {seen_from}", route.name);
     BrokenLink::new(ProblemKind::RouteFailing.as_str(), detail, fix(route, nodes))
 }
 

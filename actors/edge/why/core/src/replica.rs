@@ -1,9 +1,9 @@
 //! `jaco why <replica>`: explains the state of a replica, from its manifest to its DNS record.
 //!
 //! manifest → restore or move → scheduling → node → engine → dependencies → isolation → pull →
-//! start → health → earlier exits → addresses → firewall → bridge → DNS → troubles of the node →
-//! update → schedules. The replica's [`Verdict`] decides whether its current stage is in progress
-//! or broken.
+//! start → health → earlier exits → addresses → firewall → bridge → DNS → failing routes → troubles
+//! of the node → update → schedules. The replica's [`Verdict`] decides whether its current stage is
+//! in progress or broken.
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
@@ -13,7 +13,7 @@ use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
 use crate::fixes::{fix_for, fix_of};
 use crate::path::engine_link;
 use crate::subject::Slot;
-use crate::{backup, data_move, job, route_port, standby, surroundings};
+use crate::{backup, data_move, failing_route, job, route_port, standby, surroundings};
 use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::prose::list;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
@@ -102,6 +102,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
         engine_link(cx, &mut chain, "container", &endpoint);
         network(cx, &mut chain, &endpoint);
     }
+    failing_route::replica_links(cx.state, &mut chain, instance);
     if is_failing(&verdict) || is_crash_looping(instance, cx.observed.now) {
         surroundings::add(cx, &mut chain, &instance.node);
     }

@@ -3,9 +3,9 @@
 use super::Search;
 use crate::chain::BrokenLink;
 use crate::failing_route::{culprit, link, reports};
-use jaco_model::entity::{Defect, FailingRoute, Node, RouteCause};
+use jaco_model::DeploymentName;
+use jaco_model::entity::{Defect, FailingRoute, Node, PathTraffic, RouteCause};
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_model::{DeploymentName, NodeId};
 use jaco_state::State;
 use jaco_views::WhyView;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ impl Search<'_> {
         for (route, nodes) in reports(state, name) {
             let is_explained = self.has_service_down(route)
                 || waits_for_data(state, route)
-                || is_due_to_unfit_nodes(state, route, &nodes);
+                || nodes.iter().all(|node| is_cut_off(state, route, node));
             if !is_explained {
                 services.entry(subject(route)).or_default().push(link(route, &nodes));
             }
@@ -55,18 +55,19 @@ fn waits_for_data(state: &State, route: &FailingRoute) -> bool {
     locks.iter().any(|lock| lock.group.services.contains(&service))
 }
 
-/// Returns true if all reporting nodes drop packets, or those of all replicas do.
-fn is_due_to_unfit_nodes(state: &State, route: &FailingRoute, nodes: &[&Node]) -> bool {
+/// Returns true if problems of nodes and paths separate a proxy from all ready replicas.
+fn is_cut_off(state: &State, route: &FailingRoute, from: &Node) -> bool {
     if route.cause != RouteCause::Unreachable {
         return false;
     }
-    let drops_packets = |id: &NodeId| {
-        state.nodes.get(id).is_some_and(|node| node.has_defect(Defect::PacketsDropped))
-    };
-    let service = culprit(route);
-    let mut instances = state.instances_of_service(&service);
-    nodes.iter().all(|node| drops_packets(&node.id))
-        || instances.all(|instance| drops_packets(&instance.node))
+    let instances = state.instances_of_service(&culprit(route));
+    let ready = instances.filter(|instance| instance.status.state.is_ready());
+    ready.filter_map(|instance| state.nodes.get(&instance.node)).all(|to| {
+        !state.is_alive(&to.id)
+            || from.paths.is_broken(&to.id, PathTraffic::Mesh)
+            || from.has_defect(Defect::PacketsDropped)
+            || to.has_defect(Defect::PacketsDropped)
+    })
 }
 
 /// Returns true if a proxy still reports the problem, which another one may hide in the list.

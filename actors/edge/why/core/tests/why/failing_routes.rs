@@ -3,7 +3,7 @@
 use crate::why;
 use crate::world::World;
 use jaco_model::command::Command;
-use jaco_model::entity::{FailingRoute, FailingRoutes, RouteCause};
+use jaco_model::entity::{FailingRoute, FailingRoutes, PathTraffic, RouteCause};
 use jaco_model::level;
 use jaco_model::view::{Problem, ProblemKind};
 use std::sync::Arc;
@@ -36,13 +36,13 @@ fn listed(world: &World) -> Option<Problem> {
 fn a_failing_route_is_listed_with_its_cause_and_nodes_until_it_serves() {
     let mut world = failing(RouteCause::Refused, None);
     let problem = listed(&world).unwrap();
-    let summary = "shop.test gets 502 on n1 and n3: shop/web port 8080 refuses connections";
+    let summary = "shop.test gets 502: shop/web port 8080 refuses connections, seen from n1 and n3";
     assert_eq!(problem.summary, summary);
     for question in ["shop", "route shop.test"] {
         assert!(why(&world, question).contains(summary), "{question}");
     }
     world.run("down n3");
-    assert!(listed(&world).unwrap().summary.contains("on n1:"));
+    assert!(listed(&world).unwrap().summary.ends_with("seen from n1"));
     assert_eq!(jaco_why::ending(&world.state, &problem), None);
     world.send(Command::ReportRoutes { node: "n1".into(), failing: FailingRoutes::new() });
     assert_eq!(listed(&world), None);
@@ -67,4 +67,34 @@ fn a_route_that_is_unwanted_or_explained_otherwise_is_not_listed() {
 #[test]
 fn a_lack_of_replicas_ends_with_the_first_that_serves() {
     assert_eq!(listed(&failing(RouteCause::NoReplica, None)), None);
+}
+
+#[test]
+fn only_the_replicas_of_the_service_that_fails_are_broken() {
+    for (auth, culprit) in [(None, "shop-web-0"), (Some(("beta", "db")), "beta-db-0")] {
+        let world = failing(RouteCause::Timeout, auth);
+        for replica in ["shop-web-0", "shop-db-0", "beta-db-0"] {
+            let answer = why(&world, replica);
+            assert_eq!(answer.contains("route_failing"), replica == culprit, "{answer}");
+        }
+    }
+}
+
+#[test]
+fn broken_paths_to_all_replicas_explain_only_that_they_are_unreachable() {
+    for (cause, traffic, is_explained) in [
+        (RouteCause::Unreachable, PathTraffic::Mesh, true),
+        (RouteCause::Unreachable, PathTraffic::Control, false),
+        (RouteCause::Refused, PathTraffic::Mesh, false),
+    ] {
+        let mut world = failing(cause, None);
+        world.send(Command::ReportRoutes { node: "n1".into(), failing: FailingRoutes::new() });
+        for peer in ["n1", "n2"] {
+            assert!(listed(&world).is_some(), "the path to {peer} is intact");
+            world.change("n3", |node| {
+                node.paths.broken.insert((peer.into(), traffic));
+            });
+        }
+        assert_eq!(listed(&world).is_none(), is_explained, "{cause:?}, {traffic:?}");
+    }
 }
