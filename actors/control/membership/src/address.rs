@@ -169,6 +169,12 @@ pub(crate) fn private_addresses() -> Vec<(String, IpAddr)> {
     BTreeSet::from_iter(ranked).into_iter().map(|(_, name, ip)| (name, ip)).collect()
 }
 
+/// Returns true if the kernel refuses to bind `at` because the host lacks that address.
+pub(crate) fn is_foreign(mut at: SocketAddr) -> bool {
+    at.set_port(0);
+    UdpSocket::bind(at).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
+}
+
 /// Returns the port of a configured address that leaves the choice of its host to the daemon.
 pub(crate) fn automatic_port(configured: &str) -> Option<u16> {
     let at: SocketAddr = configured.parse().ok()?;

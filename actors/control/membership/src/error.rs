@@ -4,6 +4,7 @@ use ipnet::Ipv4Net;
 use jaco_kit::error_chain;
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
+use std::net::IpAddr;
 
 /// An error opening or creating the storage of a member.
 #[derive(Debug, thiserror::Error)]
@@ -19,6 +20,8 @@ pub enum Error {
     Damaged { finding: String, remedy: String },
     #[error("the address pool {pool} overlaps {other}")]
     Pool { pool: Ipv4Net, other: InUse },
+    #[error("{key}: {ip} is not an address of this host")]
+    ForeignAddress { key: &'static str, ip: IpAddr },
     #[error("cannot rescue the cluster: {0}")]
     Rescue(Fault),
     #[error("a system call failed")]
@@ -27,11 +30,20 @@ pub enum Error {
 
 impl From<Error> for Fault {
     fn from(error: Error) -> Fault {
-        let Error::Pool { pool, other } = &error else { return storage_failed(error) };
-        Fault::new(ErrorCode::PoolConflict, error.to_string())
-            .with("pool", pool)
-            .with("interface", &other.interface)
-            .with("hint", "set ipam_pool in jacod.yaml to a prefix that no host uses")
+        match &error {
+            Error::Pool { pool, other } => Fault::new(ErrorCode::PoolConflict, error.to_string())
+                .with("pool", pool)
+                .with("interface", &other.interface)
+                .with("hint", "set ipam_pool in jacod.yaml to a prefix that no host uses"),
+            Error::ForeignAddress { key, ip } => {
+                let hint = format!(
+                    "correct {key} in jacod.yaml and restart the daemon, or bring up the link or \
+                     VPN that has {ip}"
+                );
+                Fault::new(ErrorCode::ValidationFailed, error.to_string()).with("hint", hint)
+            }
+            _ => storage_failed(error),
+        }
     }
 }
 

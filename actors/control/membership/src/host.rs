@@ -1,7 +1,7 @@
 //! [`Host`]: this node's configuration, name, addresses and clock.
 
-use crate::NodeDir;
 use crate::address::{self, Addresses};
+use crate::{Error, NodeDir};
 use jaco_config::Config;
 use jaco_endpoints::view::JoinView;
 use jaco_kit::Clock;
@@ -62,6 +62,20 @@ impl Host {
         let preferred = self.node_dir().preferred_address();
         let Config { listen_addr, cluster_addr, advertise_addr, .. } = &self.config;
         address::resolve(listen_addr, cluster_addr, advertise_addr, preferred)
+    }
+
+    /// Fails if the host lacks a configured address. A member waits for its address to return, but
+    /// that of a new node is more likely mistyped.
+    pub(crate) fn check_configured_addresses(&self) -> Result<(), Error> {
+        let mut wanted =
+            Vec::from_iter(self.config.api.listen.iter().map(|at| ("api.listen", *at)));
+        if let Ok(Addresses { api, peer, .. }) = self.select() {
+            wanted.extend([("listen_addr", api), ("cluster_addr", peer)]);
+        }
+        match wanted.into_iter().find(|(_, at)| address::is_foreign(*at)) {
+            Some((key, at)) => Err(Error::ForeignAddress { key, ip: at.ip() }),
+            None => Ok(()),
+        }
     }
 
     /// Stores the automatic one among the addresses in use, for the next start.

@@ -32,6 +32,9 @@ pub fn create_cluster(
     name: Option<String>,
     in_use: &BTreeSet<InUse>,
 ) -> Result<(Storage, InitView), Error> {
+    if host.opens_ports {
+        host.check_configured_addresses()?;
+    }
     let config = &host.config;
     let hostname = node_name(&host.config);
     let cluster_id = ClusterId::from_bytes(ClusterId::generate(Entropy.bytes()?));

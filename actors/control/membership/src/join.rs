@@ -106,6 +106,7 @@ async fn obtain_identity(
     host: &Host,
     request: &JoinRequest,
 ) -> Result<(Marker, NodeFiles, Vec<PeerRecord>), Fault> {
+    host.check_configured_addresses()?;
     let token = parse_token(request)?;
     let node_dir = host.node_dir();
     let key = join_key::load_or_create(&node_dir, &token)?;

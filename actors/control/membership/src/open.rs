@@ -142,7 +142,8 @@ fn newest_snapshot(host: &Host) -> Option<WallMs> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{create_cluster, rejoin};
+    use crate::{create_cluster, join, rejoin};
+    use jaco_endpoints::view::JoinRequest;
 
     const PEERS: &str =
         r#"[{"node":"a","raft_id":1,"address":""},{"node":"b","raft_id":2,"address":""}]"#;
@@ -194,6 +195,20 @@ mod tests {
         assert_eq!(pinned.public_peer, "127.0.0.1:7001");
         host.keep(&pinned);
         assert_eq!(host.node_dir().kept_address(), None);
+    }
+
+    #[tokio::test]
+    async fn a_mistyped_address_makes_no_member() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut host = Host { opens_ports: true, ..standalone_host(dir.path()).unwrap() };
+        host.config.listen_addr = "127.0.0.1:7000".to_owned();
+        host.config.cluster_addr = "192.0.2.1:7001".to_owned();
+        let request = JoinRequest { peer: String::new(), token: String::new(), force: false };
+        let of_init = Fault::from(create_cluster(&host, None, &[].into()).unwrap_err());
+        for refusal in [of_init, join(&host, request).await.unwrap_err()] {
+            assert_eq!(refusal.message, "cluster_addr: 192.0.2.1 is not an address of this host");
+        }
+        assert!(!host.node_dir().has_marker());
     }
 
     #[tokio::test]
