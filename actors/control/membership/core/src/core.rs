@@ -4,6 +4,7 @@ use crate::announcement::Announcement;
 use crate::discovery::Discovery;
 use crate::duplicate::DuplicateCheck;
 use crate::lineage::Watch;
+use crate::names::host_of;
 use crate::own_address::OwnAddress;
 use crate::renewal::Renewal;
 use crate::roster::Roster;
@@ -97,9 +98,12 @@ impl MembershipCore {
 
     fn check_address(&mut self, now: Mono, check: &AddressCheck, effects: &mut Vec<Effect>) {
         let Some(view) = &self.view else { return };
-        let members = self.roster.peers(&view.state).into_iter().map(|peer| peer.record.node);
+        let roster = self.roster.peers(&view.state);
+        let own = roster.iter().find(|peer| peer.record.node == view.me);
+        let listed = own.and_then(|own| host_of(&own.record.address).parse().ok());
+        let members = roster.into_iter().map(|peer| peer.record.node);
         let peers = Vec::from_iter(members.filter(|node| *node != view.me));
-        self.address.checked(now, check, &peers, effects);
+        self.address.checked(now, check, listed, &peers, effects);
         if self.address.is_missing() {
             self.announcement.start_over();
         } else if view.is_current() {

@@ -40,10 +40,18 @@ pub struct AddressCheck {
     pub present: Vec<(String, IpAddr)>,
 }
 
+impl AddressCheck {
+    fn has(&self, ip: IpAddr) -> bool {
+        self.present.iter().any(|(_, present)| *present == ip)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct OwnAddress {
     missing_since: Option<Mono>,
     candidates: Vec<IpAddr>,
+    /// The further addresses on which the peer port is open.
+    listening: Vec<IpAddr>,
     trial: Trial,
 }
 
@@ -60,21 +68,23 @@ impl OwnAddress {
         self.missing_since.is_some()
     }
 
+    /// `listed` is this node's address in the roster.
     pub(crate) fn checked(
         &mut self,
         now: Mono,
         check: &AddressCheck,
+        listed: Option<IpAddr>,
         peers: &[NodeId],
         effects: &mut Vec<Effect>,
     ) {
-        let is_present = check.present.iter().any(|(_, ip)| *ip == check.kept.ip);
+        let is_present = check.has(check.kept.ip);
         self.missing_since = if is_present { None } else { self.missing_since.or(Some(now)) };
         let candidates = self.candidates_in(now, check, peers);
         if candidates != self.candidates {
-            effects.push(Effect::ListenAlso(candidates.clone()));
             self.candidates.clone_from(&candidates);
             self.trial = Trial::Idle;
         }
+        self.listen(check, listed, effects);
         let Some(best) = candidates.first().copied() else { return };
         self.trial = match self.trial {
             Trial::Idle if peers.is_empty() => Trial::Reached(best),
@@ -88,6 +98,23 @@ impl OwnAddress {
                 Trial::Idle
             }
         };
+    }
+
+    /// Peers dial the listed address until a leader has recorded another. If a majority left theirs
+    /// at the same time and closed them, there would be no such leader.
+    fn listen(&mut self, check: &AddressCheck, listed: Option<IpAddr>, effects: &mut Vec<Effect>) {
+        let mut wanted = self.candidates.clone();
+        if let Some(listed) = listed
+            && listed != check.kept.ip
+            && check.has(listed)
+            && !wanted.contains(&listed)
+        {
+            wanted.push(listed);
+        }
+        if wanted != self.listening {
+            effects.push(Effect::ListenAlso(wanted.clone()));
+            self.listening = wanted;
+        }
     }
 
     /// Only the next check acts on the result, because the request may have succeeded through the

@@ -6,6 +6,7 @@ use jaco_kit_core::Core;
 use jaco_membership_core::messages::MemberList;
 use jaco_membership_core::{AddressCheck, Effect, Input, KeptAddress, MembershipCore};
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 type Address = (&'static str, IpAddr);
 
@@ -125,5 +126,17 @@ fn a_peer_is_dialled_where_it_has_last_answered() {
     for address in ["b:4", "b:5", "b:1"] {
         let roster = node.step(Input::PeerMoved("b".into(), address.to_owned()));
         assert_eq!(roster, format!("roster a1 at a:1 [aa], b2 at {address} [bb]"));
+    }
+}
+
+#[test]
+fn a_node_that_has_gone_back_answers_at_its_listed_address_until_the_log_has_the_move() {
+    let mut node = Node::among(&TWO);
+    for (listed, effects) in [(VPN, "listen on [100.64.0.1]"), (LAN, "listen on []")] {
+        let mut leaderless = view(9, &TWO, true, None);
+        let own = &mut Arc::make_mut(&mut leaderless.state).nodes[&leaderless.me];
+        Arc::make_mut(own).facts.address = format!("{}:7001", listed.1);
+        node.step(Input::Observed(leaderless));
+        assert_eq!(node.step(node.reading(&[LAN, VPN])), effects);
     }
 }
