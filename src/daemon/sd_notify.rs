@@ -166,7 +166,7 @@ fn send(message: &str, socket: Option<BorrowedFd<'_>>) {
 }
 
 /// Returns the address in `NOTIFY_SOCKET`.
-fn service_manager() -> Option<SocketAddrUnix> {
+pub(crate) fn service_manager() -> Option<SocketAddrUnix> {
     let path = std::env::var("NOTIFY_SOCKET").ok()?;
     let address = match path.strip_prefix('@') {
         Some(name) => SocketAddrUnix::new_abstract_name(name.as_bytes()),

@@ -96,7 +96,12 @@ pub fn run(config: Config, options: Options) -> u8 {
     });
     crate::traces::flush();
     match outcome {
-        Ok(code) => code,
+        Ok(End::Relaunch) if sd_notify::service_manager().is_none() => {
+            let error = shutdown::relaunch();
+            tracing::error!(%error, "cannot start the daemon again");
+            EXIT_RESTART
+        }
+        Ok(end) => end.exit_code(),
         Err(error) => {
             logging::report(&*error);
             EXIT_START
@@ -130,7 +135,7 @@ async fn serve(
     config: Config,
     mut options: Options,
     supervisor: Supervisor,
-) -> Result<u8, Box<dyn Error>> {
+) -> Result<End, Box<dyn Error>> {
     let InheritedSockets { api, network } =
         if options.signals { InheritedSockets::take() } else { InheritedSockets::default() };
     let http = config.ingress.http_addr.clone();
@@ -198,7 +203,7 @@ async fn serve(
         peer_server.stop().await;
     }
     tracing::info!("daemon has stopped");
-    Ok(end.exit_code())
+    Ok(end)
 }
 
 fn announce_ready(daemon: &mut Daemon) {
@@ -289,6 +294,7 @@ impl Daemon {
                         Exit::Removed => self.leave().await,
                         Exit::LeftBehind => drop(self.remove_containers().await),
                         Exit::Restart => return End::Exit(EXIT_RESTART),
+                        Exit::AddressFound => return End::Relaunch,
                     }
                     return End::Removal;
                 }

@@ -7,6 +7,9 @@ use crate::sd_notify::{self, StopCause};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
 use jaco_proxy::Stop;
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::time::Duration;
 
 /// Time for draining before the listeners close: two typical load balancer health checks.
@@ -29,6 +32,8 @@ pub(super) enum End {
     Removal,
     /// The daemon exits by itself, for its service manager to start it again.
     Exit(u8),
+    /// The same, but without a service manager the daemon replaces its own process.
+    Relaunch,
 }
 
 impl End {
@@ -43,10 +48,23 @@ impl End {
     pub(super) fn exit_code(self) -> u8 {
         match self {
             End::Stop | End::Restart => 0,
-            End::Removal => EXIT_RESTART,
+            End::Removal | End::Relaunch => EXIT_RESTART,
             End::Exit(code) => code,
         }
     }
+}
+
+/// Replaces this process by a new daemon with the same arguments. Returns only if that fails.
+pub(super) fn relaunch() -> io::Error {
+    // With `/proc/self/exe`, the name of the process would be `exe`.
+    let mut command = match std::env::current_exe() {
+        Ok(program) => Command::new(program),
+        Err(error) => return error,
+    };
+    let mut arguments = std::env::args_os();
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+    // The process keeps its id, but not the sockets that it has inherited.
+    command.env_remove("LISTEN_PID").exec()
 }
 
 /// Returns the outcome of `stopped`, for a stop only after the entry's hand-over. It runs beside the
@@ -132,7 +150,7 @@ impl Daemon {
         match end {
             End::Stop => proxy.stop(Stop { lame_duck_ms, timeout_ms }).await,
             End::Removal => proxy.stop(Stop::default()).await,
-            End::Restart | End::Exit(_) => {}
+            End::Restart | End::Exit(_) | End::Relaunch => {}
         }
     }
 }

@@ -162,7 +162,7 @@ pub fn host_addresses() -> Vec<IpAddr> {
     external(&lasting_interfaces()).map(|(_, ip)| ip).collect()
 }
 
-/// Returns the addresses that a node may select after their interfaces, the best first.
+/// Returns the addresses that a node may select, with their interfaces, the best first.
 pub(crate) fn private_addresses() -> Vec<(String, IpAddr)> {
     let all = lasting_interfaces();
     let ranked = external(&all).filter_map(|(name, ip)| Some((rank(ip)?, name.clone(), ip)));
@@ -273,6 +273,10 @@ fn external(interfaces: &[(String, IpAddr)]) -> impl Iterator<Item = (&String, I
         IpAddr::V6(ip) if ip.is_unicast_link_local() => None,
         _ => Some((name, *ip)),
     })
+}
+
+pub(crate) fn is_private(ip: IpAddr) -> bool {
+    rank(ip).is_some()
 }
 
 /// Ranks an address, lowest first, or returns `None` if it is public. 100.64.0.0/10 is the shared

@@ -32,6 +32,9 @@ pub enum Exit {
     LeftBehind,
     /// The next start finds a fence, another address or a prepared transition.
     Restart,
+    /// The node has found an address after a start without one, or goes back to its former one. The
+    /// daemon must start again even without a service manager.
+    AddressFound,
 }
 
 /// The membership I/O of a running member. Clones share it, on one thread.
@@ -153,7 +156,7 @@ impl Driver {
             (Effect::RequestConnections { candidates, peers }, _) => {
                 self.start_operation(request_connections(self.clone(), candidates, peers));
             }
-            (Effect::Adopt(kept), _) => self.adopt(&kept),
+            (Effect::Adopt(kept), Some(port)) => self.adopt(&kept, port),
             (Effect::LookUp(lookups), _) => self.start_operation(look_up(lookups)),
             (Effect::QueryStanding { node, address, key }, Some(port)) => {
                 let standing = query_standing(port.me.clone(), address, port.identity.roots(), key);
@@ -210,13 +213,14 @@ impl Driver {
         self.start_operation(async move { Input::MembersReported(node, list.await.ok()) });
     }
 
-    fn adopt(&self, kept: &KeptAddress) {
+    fn adopt(&self, kept: &KeptAddress, port: &PeerPort) {
         let node_dir = self.host.node_dir();
         node_dir.keep_address(Some(kept));
         // After a failed write, a restart would change nothing.
         if node_dir.kept_address().as_ref() == Some(kept) {
             tracing::warn!(address = %kept.ip, "the host's address changed; exiting to restart");
-            self.exit.send_replace(Some(Exit::Restart));
+            let is_loss = port.had_addresses && !port.addresses.are_assigned();
+            self.exit.send_replace(Some(if is_loss { Exit::Restart } else { Exit::AddressFound }));
         }
     }
 

@@ -6,6 +6,7 @@
 //! duplicate                      another host with a copy of this node's files
 //! admit, greeting, signing       the requests of other nodes, and join tokens
 //! peer_port, driver              the transport, and the effects of the core
+//! start_address                  the address with which a member starts
 //! candidates, address_change     other addresses, while this node lacks its own
 //! node_dir, join_key, address    this node's files and addresses
 //! ```
@@ -35,6 +36,7 @@ mod peer_port;
 mod rejoin;
 mod rescue;
 mod signing;
+mod start_address;
 mod transition;
 
 pub use address::{

@@ -105,9 +105,14 @@ impl NodeDir {
         self.read_json(KEPT)
     }
 
+    /// Returns false until a release that keeps addresses has run here.
+    pub(crate) fn has_kept_address_file(&self) -> bool {
+        self.0.join(KEPT).is_file()
+    }
+
     /// Stores the address if it has changed. After `None`, the node selects its address anew.
     pub(crate) fn keep_address(&self, kept: Option<&KeptAddress>) {
-        if kept != self.kept_address().as_ref() {
+        if kept != self.kept_address().as_ref() || !self.has_kept_address_file() {
             self.write_json(KEPT, &kept);
         }
     }

@@ -3,7 +3,7 @@
 //! A single node recovers from its newest snapshot. Changes after the snapshot are lost, and
 //! containers created since are removed, so the user is warned and must run `node rejoin`.
 
-use crate::{Error, Host, node_name};
+use crate::{Error, Host, node_name, start_address};
 use jaco_kit::error_chain;
 use jaco_membership_core::Fence;
 use jaco_model::{ErrorCode, Fault, WallMs};
@@ -38,6 +38,9 @@ pub fn open(host: &Host) -> Result<Found, Error> {
         Ok(None) => return Ok(Found::Nothing),
         Ok(Some(storage)) => {
             check_identity(host)?;
+            if host.opens_ports {
+                start_address::update(host, &storage.1.marker.node_id);
+            }
             return Ok(Found::Member(Box::new(storage)));
         }
         Err(error) => error,
@@ -209,6 +212,23 @@ mod tests {
             assert_eq!(refusal.message, "cluster_addr: 192.0.2.1 is not an address of this host");
         }
         assert!(!host.node_dir().has_marker());
+    }
+
+    #[test]
+    fn the_first_start_after_an_upgrade_keeps_the_listed_address() {
+        let dir = tempfile::tempdir().unwrap();
+        let host = standalone_host(dir.path()).unwrap();
+        std::fs::create_dir(dir.path().join("node")).unwrap();
+        let peers = PEERS.replacen(r#""""#, r#""10.254.253.252:7001""#, 1);
+        std::fs::write(dir.path().join("node/peers.json"), peers).unwrap();
+        start_address::update(&host, "a");
+        assert_eq!(host.addresses().unwrap().public_peer, "10.254.253.252:7001");
+
+        // A rescue has the node select its address anew.
+        std::fs::remove_file(dir.path().join("node/listen.json")).unwrap();
+        host.node_dir().keep_address(None);
+        start_address::update(&host, "a");
+        assert_eq!(host.node_dir().kept_address(), None);
     }
 
     #[tokio::test]

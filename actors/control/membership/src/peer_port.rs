@@ -21,6 +21,8 @@ pub struct PeerPort {
     pub(crate) me: NodeId,
     pub(crate) lineage: Lineage,
     pub(crate) addresses: Addresses,
+    /// True if the host had these addresses at the time of opening.
+    pub(crate) had_addresses: bool,
     /// The certificate at the time of opening, with the names that the node needs.
     pub(crate) certificate: Certificate,
 }
@@ -51,7 +53,8 @@ impl PeerPort {
         };
         let peers =
             Peers::start(config, identity.clone(), stale_roster(host.node_dir().peers()), handler)?;
-        Ok(PeerPort { peers, identity, me, lineage, addresses, certificate })
+        let had_addresses = addresses.are_assigned();
+        Ok(PeerPort { peers, identity, me, lineage, addresses, had_addresses, certificate })
     }
 }
 

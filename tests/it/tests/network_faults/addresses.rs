@@ -80,7 +80,23 @@ fn clusters_of_one_and_two_follow_new_leases() -> Result<()> {
         c.join(1, 0)?;
         change_address(c, 0, (first, leased(first)), 1)?;
         change_address(c, 1, (second, leased(second)), 0)?;
+        a_host_boots_with_another_address(c, leased(second))?;
         c.healthy(&[0, 1]).map(drop)
+    })
+}
+
+/// Nothing here starts a daemon that has exited.
+fn a_host_boots_with_another_address(c: &mut Cluster, old: Ipv4Addr) -> Result<()> {
+    let new = Ipv4Addr::from(u32::from(old) + 10);
+    c.node_mut(1).daemon().kill()?;
+    c.node(1).host().ip(&format!("address delete {old}/24 dev eth0"))?;
+    c.node(1).host().ip(&format!("address add {new}/24 dev eth0"))?;
+    c.node_mut(1).daemon().start_again()?;
+    until("the mesh at the new address", TIMEOUT, || {
+        let view = c.node(0).view()?;
+        let row = row_of(&view, c.node(1).name());
+        let has_moved = row["address"] == format!("{new}:7001");
+        Ok((has_moved && row["wireguard"]["path"] == "ok").then_some(()))
     })
 }
 

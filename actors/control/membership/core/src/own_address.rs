@@ -36,11 +36,44 @@ pub struct KeptAddress {
 #[derive(Clone, Debug)]
 pub struct AddressCheck {
     pub kept: KeptAddress,
-    /// The private addresses after the names of their interfaces, the best first.
+    /// The private addresses with the names of their interfaces, the best first.
     pub present: Vec<(String, IpAddr)>,
 }
 
 impl AddressCheck {
+    /// Returns the address with which a node without peers starts in place of the kept one. A host
+    /// that lacks even the kept interface is probably another one, with a copy of the disk.
+    pub fn successor_at_start(&self, has_interface: bool) -> Option<KeptAddress> {
+        let tries_all = !has_interface && !self.has(self.kept.ip);
+        self.successor(*self.candidates(tries_all).first()?)
+    }
+
+    /// Returns the addresses to try, the best first. `tries_all` adds those of other interfaces and
+    /// families.
+    fn candidates(&self, tries_all: bool) -> Vec<IpAddr> {
+        let AddressCheck { kept, present } = self;
+        let is_missing = !self.has(kept.ip);
+        let mut found = present.clone();
+        found.retain(|(interface, ip)| {
+            // Hosts give themselves a link-local address while their DHCP server is away.
+            let is_fallback = is_link_local(*ip) && !is_link_local(kept.ip);
+            let is_replacement = *interface == kept.interface && ip.is_ipv4() == kept.ip.is_ipv4();
+            let is_due = tries_all || (is_missing && is_replacement);
+            kept.former == Some(*ip) || (is_due && !is_fallback)
+        });
+        found.sort_by_key(|(interface, ip)| {
+            (kept.former != Some(*ip), *interface != kept.interface)
+        });
+        found.into_iter().map(|(_, ip)| ip).collect()
+    }
+
+    fn successor(&self, ip: IpAddr) -> Option<KeptAddress> {
+        let (interface, _) = self.present.iter().find(|(_, present)| *present == ip)?;
+        let is_return = self.kept.former == Some(ip);
+        let former = if is_return { None } else { Some(self.kept.ip) };
+        Some(KeptAddress { ip, interface: interface.clone(), former })
+    }
+
     fn has(&self, ip: IpAddr) -> bool {
         self.present.iter().any(|(_, present)| *present == ip)
     }
@@ -79,7 +112,10 @@ impl OwnAddress {
     ) {
         let is_present = check.has(check.kept.ip);
         self.missing_since = if is_present { None } else { self.missing_since.or(Some(now)) };
-        let candidates = self.candidates_in(now, check, peers);
+        let delay =
+            if peers.is_empty() { OTHER_INTERFACE_ALONE_AFTER } else { OTHER_INTERFACE_AFTER };
+        let has_waited = self.missing_since.is_some_and(|since| now.since(since) >= delay);
+        let candidates = check.candidates(has_waited);
         if candidates != self.candidates {
             self.candidates.clone_from(&candidates);
             self.trial = Trial::Idle;
@@ -94,7 +130,7 @@ impl OwnAddress {
             }
             Trial::Asking => Trial::Asking,
             Trial::Reached(ip) => {
-                effects.extend(successor(check, ip).map(Effect::Adopt));
+                effects.extend(check.successor(ip).map(Effect::Adopt));
                 Trial::Idle
             }
         };
@@ -125,34 +161,8 @@ impl OwnAddress {
             self.trial = best.copied().map_or(Trial::Idle, Trial::Reached);
         }
     }
-
-    fn candidates_in(&self, now: Mono, check: &AddressCheck, peers: &[NodeId]) -> Vec<IpAddr> {
-        let AddressCheck { kept, present } = check;
-        let delay =
-            if peers.is_empty() { OTHER_INTERFACE_ALONE_AFTER } else { OTHER_INTERFACE_AFTER };
-        let has_waited = self.missing_since.is_some_and(|since| now.since(since) >= delay);
-        let mut found = present.clone();
-        found.retain(|(interface, ip)| {
-            // Hosts give themselves a link-local address while their DHCP server is away.
-            let is_fallback = is_link_local(*ip) && !is_link_local(kept.ip);
-            let is_replacement = *interface == kept.interface && ip.is_ipv4() == kept.ip.is_ipv4();
-            let is_due = has_waited || (self.is_missing() && is_replacement);
-            kept.former == Some(*ip) || (is_due && !is_fallback)
-        });
-        found.sort_by_key(|(interface, ip)| {
-            (kept.former != Some(*ip), *interface != kept.interface)
-        });
-        found.into_iter().map(|(_, ip)| ip).collect()
-    }
 }
 
 fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V4(ip) if ip.is_link_local())
-}
-
-fn successor(check: &AddressCheck, ip: IpAddr) -> Option<KeptAddress> {
-    let (interface, _) = check.present.iter().find(|(_, present)| *present == ip)?;
-    let is_return = check.kept.former == Some(ip);
-    let former = if is_return { None } else { Some(check.kept.ip) };
-    Some(KeptAddress { ip, interface: interface.clone(), former })
 }

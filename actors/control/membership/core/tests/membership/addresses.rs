@@ -140,3 +140,16 @@ fn a_node_that_has_gone_back_answers_at_its_listed_address_until_the_log_has_the
         assert_eq!(node.step(node.reading(&[LAN, VPN])), effects);
     }
 }
+
+#[test]
+fn a_single_node_starts_with_a_new_lease_or_on_another_host_but_waits_for_its_carrier() {
+    let at_start = |present: &[Address], has_interface| {
+        let present = present.iter().map(|(name, ip)| ((*name).to_owned(), *ip)).collect();
+        let check = AddressCheck { kept: Node::among(&TWO[..1]).kept, present };
+        check.successor_at_start(has_interface).map(|next| next.ip)
+    };
+    assert_eq!(at_start(&[VPN, LEASED], true), Some(LEASED.1));
+    assert_eq!(at_start(&[VPN], false), Some(VPN.1));
+    assert_eq!(at_start(&[VPN], true), None);
+    assert_eq!(at_start(&[VPN, ("renamed0", LAN.1)], false), None);
+}
