@@ -214,6 +214,9 @@ pub struct MeshNodeView {
     pub kind: MeshKind,
     /// MTU of the tunnel, in bytes.
     pub mtu: u16,
+    /// UDP port of the tunnel.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
     /// The path to and from the responding node. Omitted for that node itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<MeshPath>,

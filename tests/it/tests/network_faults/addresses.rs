@@ -52,8 +52,13 @@ fn a_host_that_accepts_no_connection_is_refused(c: &Cluster) -> Result<()> {
     ensure!(error["details"]["address"] == format!("{}:7001", host.address()), "{error:#}");
     ensure!(error["details"]["hint"].to_string().contains("VPN"), "{error:#}");
     ensure!(list(&c.node(0).view()?["nodes"])?.len() == 2, "a refused join made a member");
+
+    nft("flush chain inet own input; add rule inet own input udp dport 51820 drop")?;
+    let peer = c.join_address(1);
+    let join = ["node", "join", "--peer", &peer, "--token", &token, "--no-systemd-enable"];
+    let joined = Run::of(&mut c.node(2).command(&join))?.exits(0)?;
+    ensure!(joined.stderr.contains("51820/udp"), "{joined:?}");
     nft("delete table inet own")?;
-    c.join_with(2, 1, &token)?.exits(0)?;
     c.healthy(&ALL).map(drop)
 }
 

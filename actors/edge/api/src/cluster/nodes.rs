@@ -324,6 +324,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
             address: mesh_ip,
             kind: mesh.kind.into(),
             mtu: mesh.mtu,
+            port: Some(mesh.port),
             path: contacts.paths.get(&node.id).cloned(),
         }),
     }

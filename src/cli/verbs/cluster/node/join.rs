@@ -5,19 +5,21 @@ use crate::connect::client::{Client, is_out_of_cluster};
 use crate::connect::contexts::io_fault;
 use crate::host;
 use crate::output::{eprint_line, notice, show};
+use crate::provision::OPEN_PORTS;
 use crate::user_file::{self, find_token};
 use crate::wait::progress::parse_timeout;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    ClusterView, JoinRequest, JoinTokenRequest, JoinView, NodeState, NodeView, Suffrage,
+    ClusterView, JoinRequest, JoinTokenRequest, JoinView, MeshPath, NodeState, NodeView, Suffrage,
 };
 use jaco_endpoints::{GetCluster, JoinCluster, RejoinCluster};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_pki::JoinToken;
 use jaco_text::Form;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::io::{BufRead, IsTerminal};
 use std::path::Path;
 use std::time::Duration;
@@ -132,14 +134,58 @@ pub(crate) fn finish(globals: &Globals, view: JoinView, limit: Millis) -> Result
         };
         let cluster = cluster_once_served(&client)?.filter(is_current);
         let me = cluster.as_ref().and_then(|cluster| joined_node(cluster, &view.hostname));
-        Ok(me.filter(|me| me.status == NodeState::Ready).cloned())
+        let me = me.filter(|me| me.status == NodeState::Ready).cloned();
+        Ok(me.zip(cluster))
     })?;
-    if let Some(me) = ready {
+    if let Some((me, cluster)) = ready {
+        if globals.output == Format::Table
+            && let Some(warning) = await_mesh(&client, &cluster)
+        {
+            notice(globals, &warning);
+        }
         show_joined(globals, view.cluster_id, &me);
         return Ok(());
     }
     let message = "this node joined, but is not ready yet; see `jaco cluster status`";
     Err(Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", "ready").into())
+}
+
+/// Allows for two repetitions of a WireGuard handshake, which are 5 s apart.
+const MESH_TIMEOUT: Millis = Millis(12_000);
+
+/// A peer that is silent for longer may be off, which says nothing about the mesh.
+const CONTACT_MAX_SECONDS: u64 = 5;
+
+/// Waits until packets pass through the mesh, and returns a warning if they do not. An error ends
+/// only this wait, because the node has joined.
+fn await_mesh(client: &Client, cluster: &ClusterView) -> Option<String> {
+    let mut warning = mesh_warning(cluster)?;
+    let passed = Waiter::new(PACE, MESH_TIMEOUT).until(client, || {
+        let cluster = client.call_once(GetCluster {})?;
+        let Some(latest) = mesh_warning(&cluster) else { return Ok(Some(())) };
+        warning = latest;
+        Ok(None)
+    });
+    matches!(passed, Ok(None)).then_some(warning)
+}
+
+/// Names the peers that answer this node, but not through the mesh.
+fn mesh_warning(cluster: &ClusterView) -> Option<String> {
+    let cut_off = cluster.nodes.iter().filter(|peer| {
+        let answers = peer.last_contact_seconds.is_some_and(|age| age <= CONTACT_MAX_SECONDS);
+        answers && peer.wireguard.as_ref().is_some_and(|mesh| mesh.path != Some(MeshPath::Ok))
+    });
+    let names = Vec::from_iter(cut_off.map(|peer| peer.hostname.as_str())).join(", ");
+    let ports: BTreeSet<u16> =
+        cluster.nodes.iter().filter_map(|node| node.wireguard.as_ref()?.port).collect();
+    if names.is_empty() || ports.is_empty() {
+        return None;
+    }
+    let ports = Vec::from_iter(ports.iter().map(|port| format!("{port}/udp"))).join(", ");
+    Some(format!(
+        "warning: packets do not pass to and from {names} on {ports}, so containers here cannot \
+         reach those there ({OPEN_PORTS})"
+    ))
 }
 
 /// Returns `None` while the daemon still reports the condition that a join or a rescue ends.
@@ -224,6 +270,26 @@ fn from_file(path: &str) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_endpoints::view::MeshNodeView;
+
+    #[test]
+    fn a_peer_that_answers_only_outside_the_mesh_is_named_with_the_port() {
+        let node = |name: &str, last_contact_seconds, path| NodeView {
+            hostname: name.to_owned(),
+            last_contact_seconds,
+            wireguard: Some(MeshNodeView { port: Some(9), path, ..MeshNodeView::default() }),
+            ..NodeView::default()
+        };
+        let nodes = vec![
+            node("own", None, None),
+            node("fine", Some(0), Some(MeshPath::Ok)),
+            node("off", Some(60), Some(MeshPath::Dead)),
+        ];
+        let mut cluster = ClusterView { nodes, ..ClusterView::default() };
+        assert_eq!(mesh_warning(&cluster), None);
+        cluster.nodes.push(node("cut", Some(0), Some(MeshPath::OneWay)));
+        assert!(mesh_warning(&cluster).unwrap().contains("from cut on 9/udp"));
+    }
 
     #[test]
     fn a_wrapped_token_is_read_whole() {
