@@ -98,10 +98,12 @@ impl PathJudge {
             if history.is_failing {
                 history.failed_for = BROKEN_AFTER.min(history.failed_for + elapsed);
                 history.worked_for = Duration::ZERO;
-            } else if !failing.contains(path)
-                && path.ends.iter().all(|end| self.reports.contains_key(end))
+                continue;
+            }
+            // A node stalls or dies before it can report that. Those moments must not add up.
+            history.failed_for = history.failed_for.saturating_sub(elapsed / 2);
+            if !failing.contains(path) && path.ends.iter().all(|end| self.reports.contains_key(end))
             {
-                history.failed_for = history.failed_for.saturating_sub(elapsed / 2);
                 history.worked_for += elapsed;
             }
         }
@@ -121,16 +123,20 @@ impl PathJudge {
         if let Some(report) = self.reports.get(&node.id) {
             return report.is_steady;
         }
-        // Each voter probes all nodes. If the voters disagree about a node, then one of them reaches
-        // it. None suspects a node that has announced a restart.
-        let mut verdicts = BTreeSet::new();
+        // Each voter probes all nodes. No voter suspects a node that has announced a restart to it,
+        // so only the probes through the mesh prove that the daemon runs.
+        let mut is_suspected = false;
+        let mut is_reached = false;
         for voter in nodes.iter().filter(|voter| voter.voter && voter.status == NodeStatus::Ready) {
             if let Some(report) = self.reports.get(&voter.id).filter(|report| report.is_steady) {
-                let path = BrokenPath::new(&voter.id, &node.id, PathTraffic::Control);
-                verdicts.insert(report.failures.contains(&path));
+                let fails = |traffic| {
+                    report.failures.contains(&BrokenPath::new(&voter.id, &node.id, traffic))
+                };
+                is_suspected |= fails(PathTraffic::Control);
+                is_reached |= !fails(PathTraffic::Control) && !fails(PathTraffic::Mesh);
             }
         }
-        verdicts.len() > 1
+        is_suspected && is_reached
     }
 
     fn conclude(&self) -> BTreeSet<BrokenPath> {

@@ -89,6 +89,8 @@ fn a_dead_restarting_or_starved_node_breaks_no_path() {
     for heartbeats in [
         vec![missing(Control, "c"), missing(Control, "c")],
         vec![missing(Mesh, "c"), missing(Mesh, "c")],
+        // Only `b` has got the announcement of the restart.
+        vec![missing(Control, "c"), missing(Mesh, "c")],
         vec![missing(Control, "c"), starved.clone()],
         vec![well(), missing(Control, "c"), starved],
     ] {
@@ -96,6 +98,16 @@ fn a_dead_restarting_or_starved_node_breaks_no_path() {
         leader.run(120, &heartbeats);
         assert_eq!(leader.n_entries, 0, "{heartbeats:?}");
     }
+}
+
+#[test]
+fn a_node_that_stalls_again_and_again_breaks_no_path() {
+    let mut leader = Leader::new();
+    for _ in 0..50 {
+        leader.run(1, &[well(), well(), well()]);
+        leader.run(6, &[missing(Control, "c"), missing(Control, "c")]);
+    }
+    assert_eq!(leader.n_entries, 0);
 }
 
 #[test]
