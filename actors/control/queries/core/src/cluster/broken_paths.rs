@@ -36,8 +36,8 @@ pub fn avoided_nodes(state: &State) -> BTreeSet<NodeId> {
     avoided.map(|node| node.id.clone()).collect()
 }
 
-/// Chooses the nodes to avoid, so that no path between the others is broken. They are fewer than half
-/// of the live nodes, or else none.
+/// Chooses the nodes to avoid, so that no path between the others is broken. Returns none if no
+/// minority of the live nodes has an end of each path.
 pub fn ends_to_avoid(state: &State, broken: &BTreeSet<BrokenPath>) -> BTreeSet<NodeId> {
     if broken.is_empty() {
         return BTreeSet::new();
@@ -64,7 +64,19 @@ pub fn ends_to_avoid(state: &State, broken: &BTreeSet<BrokenPath>) -> BTreeSet<N
         cover(&peers, |id, n_paths| (strongest(id) == Some(Tie::Data), Reverse(n_paths), cost(id)));
     let smallest = cover(&peers, |id, n_paths| (Reverse(n_paths), cost(id)));
     let n_live = state.nodes.keys().filter(|id| state.is_alive(id)).count();
-    [sparing_data, smallest].into_iter().find(|ends| ends.len() * 2 < n_live).unwrap_or_default()
+    if sparing_data.len() * 2 < n_live {
+        return sparing_data;
+    }
+    if smallest.len() * 2 >= n_live {
+        return BTreeSet::new();
+    }
+    // The few nodes at fault have data. They serve alone if all replicas can come to them.
+    let takes_replicas =
+        |id: &NodeId| state.nodes.get(id).is_some_and(|node| node.schedulable && node.is_healthy());
+    let can_gather = sparing_data.len() * 3 <= n_live * 2
+        && sparing_data.iter().all(|id| strongest(id).is_none())
+        && smallest.iter().all(takes_replicas);
+    if can_gather { sparing_data } else { smallest }
 }
 
 /// Greedy vertex cover: takes the node of the lowest rank, given its number of uncovered paths, until

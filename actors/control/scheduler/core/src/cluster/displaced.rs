@@ -56,7 +56,11 @@ pub(crate) fn is_moving(
 }
 
 /// Returns true if a dependency is not rolled out or its condition is unmet.
-fn awaits_dependencies(state: &State, rollouts: &Rollouts<'_>, service: &Service<'_>) -> bool {
+pub(crate) fn awaits_dependencies(
+    state: &State,
+    rollouts: &Rollouts<'_>,
+    service: &Service<'_>,
+) -> bool {
     !dependencies::are_rolled_out(rollouts, service.deployment, service.record, service.spec)
         || has_unmet_dependency(state, service)
 }

@@ -3,6 +3,7 @@
 //! Replicas of `spread` services move start-first, one at a time across the cluster. Without this,
 //! a node that was down once would stay empty.
 
+use crate::cluster::broken_paths::is_avoided_by;
 use crate::cluster::optional_moves::{has_data, is_busy, may_move, would_overload};
 use crate::deploy::scale::loads;
 use crate::pass::awaited;
@@ -81,7 +82,7 @@ fn best_move<'a>(snapshot: Snapshot<'a>, service: &Service<'a>) -> Option<Move<'
     let fits = |node: &&Node| {
         filter::check_node(node, service.spec).is_none()
             && node.steadiness.damped_until(snapshot.timestamp()).is_none()
-            && !node.paths.is_avoided
+            && !is_avoided_by(snapshot.state, &service.deployment.name, node)
             && load(node) + 2 <= most
     };
     let rank = |node: &&'a Node| {

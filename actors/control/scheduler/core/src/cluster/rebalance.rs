@@ -5,6 +5,7 @@
 //!
 //! Tested by `tests/testdata/23_pressure.txt`.
 
+use crate::cluster::broken_paths::is_avoided_by;
 use crate::cluster::node_load::{PERCENT, Pressure, Usage};
 use crate::cluster::optional_moves::{has_data, is_busy, may_move, usage_on, would_overload};
 use crate::pass::awaited;
@@ -246,7 +247,7 @@ impl Rebalancer {
         let capacity = &placer.cluster().nodes()[node_index];
         let node = capacity.node;
         if capacity.is_flapping
-            || node.paths.is_avoided
+            || is_avoided_by(snapshot.state, &instance.deployment, node)
             || node.id == instance.node
             || !placer.fits_start_first(service, *index, node_index)
         {

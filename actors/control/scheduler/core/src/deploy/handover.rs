@@ -5,7 +5,7 @@
 //! - Stop-first: when the successor is staged, which means that its container has been created but
 //!   not started.
 
-use crate::cluster::displaced;
+use crate::cluster::{broken_paths, displaced};
 use crate::data::written_files;
 use crate::deploy::rollout_health::{ReplicaHealth, may_be_migrating};
 use crate::deploy::rollout_steps::max_unavailable;
@@ -41,6 +41,7 @@ pub(crate) fn hand_over(
         let slot = &service.slots[index];
         if slot.outdated.is_empty()
             || displaced::is_moving(state, decisions.rollouts(), service, slot)
+            || broken_paths::is_moving(state, decisions.rollouts(), service, slot)
         {
             continue;
         }
@@ -111,7 +112,8 @@ fn withdraw<'a>(slot: &mut SlotView<'a>, new: &'a Instance, decisions: &mut Deci
 fn keep_best_outdated(state: &State, slot: &mut SlotView<'_>, decisions: &mut Decisions<'_>) {
     let rank = |old: &&Instance| {
         let generation = old.id.generation;
-        let must_leave = state.is_being_drained(&old.node);
+        let must_leave =
+            state.is_being_drained(&old.node) || broken_paths::is_on_avoided_node(state, old);
         // If all have to leave, retiring the newest would look like a failed replacement.
         let newest_first = if must_leave { Some(generation) } else { None };
         (old.status.state.is_ready(), !must_leave, newest_first, Reverse(generation))

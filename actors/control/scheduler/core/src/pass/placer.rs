@@ -1,6 +1,6 @@
 //! Finds nodes for slots and places their instances, counting each against the free capacity.
 
-use crate::cluster::displaced;
+use crate::cluster::{broken_paths, displaced};
 use crate::deploy::dependencies;
 use crate::pass::decisions::{Decisions, Rollouts};
 use crate::pass::revisit::Revisit;
@@ -81,11 +81,24 @@ impl<'a> Placer<'a> {
         decisions: &mut Decisions<'_>,
     ) {
         let slot = &service.slots[index];
+        let revision = next_revision(self.snapshot.state, decisions.rollouts(), service, slot);
+        self.place_revision(service, index, node, revision, decisions);
+    }
+
+    pub(crate) fn place_revision(
+        &mut self,
+        service: &mut Service<'a>,
+        index: usize,
+        node: NodeIndex,
+        revision: Revision,
+        decisions: &mut Decisions<'_>,
+    ) {
+        let slot = &service.slots[index];
         let step = Step::Place {
             replica: slot.id.clone(),
             generation: Generation(slot.generation.0.saturating_add(1)),
             node: self.cluster().nodes()[node].node.id.clone(),
-            revision: next_revision(self.snapshot.state, decisions.rollouts(), service, slot),
+            revision,
         };
         decisions.push(step);
         service.slots[index].placed = true;
@@ -166,6 +179,9 @@ impl<'a> Placer<'a> {
         let kept_on = home.filter(|home| state.is_kept_on(&slot.id, home));
         let last = slot.outdated.last().copied().or(slot.last_ended());
         let prefer = last.and_then(|instance| cluster.index_of(&instance.node));
+        let is_leaving =
+            last.is_some_and(|last| broken_paths::should_leave(snapshot, service, last));
+        let stay_on = if is_leaving { None } else { prefer };
         let request = PlacementRequest {
             slot: &slot.slot,
             own: slot.active().filter_map(|instance| cluster.index_of(&instance.node)).collect(),
@@ -173,7 +189,7 @@ impl<'a> Placer<'a> {
                 OldInstance::Running => Freed::default(),
                 OldInstance::Gone => freed_by(state, slot, prefer),
             },
-            prefer: former_home(cluster, service, slot, prefer).or(prefer),
+            prefer: former_home(cluster, service, slot, prefer).or(stay_on),
             footprint,
             only: only.or(required.and_then(|node| cluster.index_of(node))),
             kept_on: kept_on.and_then(|node| cluster.index_of(node)),

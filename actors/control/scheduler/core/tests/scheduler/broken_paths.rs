@@ -1,9 +1,9 @@
 //! Tests of the end of a broken path that is avoided, and of the replicas and traffic that leave it.
 
-use crate::world::{World, specs};
+use crate::world::{World, fault, shop, specs};
 use jaco_model::command::Command;
-use jaco_model::entity::BrokenPath;
 use jaco_model::entity::PathTraffic::{self, Control, Mesh};
+use jaco_model::entity::{BrokenPath, InstanceState, RolloutState};
 use jaco_queries::{Preference, avoided_nodes, ends_to_avoid, has_better_leader, preference_of};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,10 +21,14 @@ pub(crate) fn cut(world: &mut World, traffic: PathTraffic, paths: &str) -> Strin
 }
 
 fn deploy(world: &mut World, name: &str, services: &str) {
+    apply(world, name, services);
+    world.converge();
+}
+
+fn apply(world: &mut World, name: &str, services: &str) {
     let mut spec = specs::deployment(name);
     services.split("; ").for_each(|service| specs::add(&mut spec, service));
     world.apply(spec).unwrap();
-    world.converge();
 }
 
 fn count_on(world: &World, prefix: &str, host: &str) -> usize {
@@ -39,7 +43,10 @@ fn few_ends_are_avoided_and_none_for_a_shared_fault() {
         (3, "pinned hosts=c", "b-c", "b"),
         (5, "web", "a-b a-c a-d", "a"),
         (5, "db volume=data hosts=a", "a-b a-c", "bc"),
-        (3, "db volume=data hosts=a", "a-b a-c", "a"),
+        (3, "db volume=data hosts=a", "a-b a-c", "bc"),
+        (3, "db volume=data hosts=a; pinned hosts=b", "a-b a-c", "a"),
+        (5, "db volume=data hosts=a", "a-b a-c a-d a-e", "a"),
+        (3, "db volume=data hosts=a", "a-b a-c b-c", ""),
         (3, "web", "a-b a-c b-c", ""),
         (4, "web", "a-c a-d b-c b-d", ""),
         (2, "web", "a-b", ""),
@@ -81,6 +88,57 @@ fn replicas_without_data_leave_the_avoided_end_and_return() {
     world.advance(Duration::from_secs(300));
     world.converge();
     assert_eq!(count_on(&world, "shop-web", "@c"), 1);
+}
+
+#[test]
+fn replicas_stay_within_reach_of_their_data_on_the_avoided_end() {
+    let mut world = World::new(3);
+    deploy(&mut world, "bank", "db volume=data hosts=b");
+    deploy(&mut world, "shop", "db volume=data hosts=c; web replicas=3");
+    assert_eq!(cut(&mut world, Mesh, "b-c"), "c");
+    world.converge();
+    world.advance(Duration::from_secs(600));
+    world.converge();
+    assert_eq!(count_on(&world, "shop-web", "@a"), 3, "{:?}", world.placed());
+}
+
+#[test]
+fn an_update_starts_nothing_on_the_avoided_end() {
+    let mut world = World::new(3);
+    deploy(&mut world, "shop", "web replicas=3");
+    cut(&mut world, Mesh, "b-c");
+    deploy(&mut world, "shop", "web replicas=3 image=2");
+    let placed = world.placed();
+    assert!(placed.iter().all(|line| line.contains(".g2@") && !line.ends_with("@c")), "{placed:?}");
+}
+
+#[test]
+fn a_replica_leaves_with_its_image_after_a_failed_update() {
+    for (action, rollout) in
+        [("pause", RolloutState::Paused), ("rollback", RolloutState::Completed)]
+    {
+        let mut world = World::new(3);
+        deploy(&mut world, "shop", "web");
+        world.advance(Duration::from_secs(1));
+        apply(&mut world, "shop", &format!("web image=2 on_failure={action}"));
+        world.pass();
+        let crash = Some(fault("container_exited", None));
+        world.report(&"shop-web-0.g2".parse().unwrap(), InstanceState::Failed, crash, 0);
+        world.converge();
+
+        let home = world.node_name(&world.state.instances.values().next().unwrap().node);
+        let paths =
+            Vec::from_iter(["a-b", "a-c", "b-c"].into_iter().filter(|path| path.contains(&home)));
+        assert_eq!(cut(&mut world, Mesh, &paths.join(" ")), home);
+        world.pass();
+        world.pass();
+        assert_eq!(world.placed().len(), 2, "{action}: the successor starts first");
+        world.converge();
+        assert_eq!(count_on(&world, "", &home), 0, "{action}");
+        let moved = world.state.instances.values().next().unwrap();
+        assert_eq!(world.state.spec_of(moved).unwrap().container.image, "1");
+        assert_eq!(world.state.rollouts[&(shop(), "web".into())].state, rollout);
+    }
 }
 
 #[test]
