@@ -17,6 +17,7 @@ mod installation;
 mod logging;
 mod metrics;
 mod network_setup;
+mod peer_dial;
 mod peer_server;
 mod ping;
 mod proxy_process;

@@ -1,23 +1,17 @@
 //! Pings through the uplink for the entry, and dials the other nodes for the ingress.
 
 use super::Inner;
+use crate::peer_dial::dial;
 use crate::ping::Pinger;
 use futures_util::future::join_all;
-use jaco_entry_core::HostNetwork;
-use jaco_ingress_core::Dialed;
 use jaco_kit::task;
 use jaco_kit_core::OpId;
 use jaco_model::NodeId;
-use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Longer than the 3 s after which the kernel gives up on a neighbour.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Inner {
     pub(super) fn ping_uplink(&self, op: OpId, targets: Vec<Ipv4Addr>) {
@@ -47,29 +41,5 @@ impl Inner {
 
 async fn answers_ping(target: Ipv4Addr) -> bool {
     let Ok(pinger) = Pinger::open() else { return false };
-    matches!(timeout(PING_TIMEOUT, pinger.ping(target)).await, Ok(Ok(())))
-}
-
-async fn dial(host: &HostNetwork, address: &str) -> Dialed {
-    let error = match timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await {
-        Ok(Ok(_)) => return Dialed::Answers,
-        Ok(Err(error)) => error.kind(),
-        Err(_) => return Dialed::Silent,
-    };
-    if error == ErrorKind::ConnectionRefused {
-        Dialed::Answers
-    } else if error == ErrorKind::HostUnreachable && is_on_connected_link(host, address) {
-        Dialed::Absent
-    } else {
-        Dialed::Silent
-    }
-}
-
-fn is_on_connected_link(host: &HostNetwork, address: &str) -> bool {
-    let Ok(address) = address.parse::<SocketAddr>() else { return false };
-    host.interfaces.iter().any(|interface| {
-        interface.has_carrier
-            && interface.mac.is_some()
-            && interface.addresses.iter().any(|own| own.contains(&address.ip()))
-    })
+    matches!(timeout(PING_TIMEOUT, pinger.await_echo(target)).await, Ok(Ok(())))
 }

@@ -13,7 +13,7 @@ use imbl::ordmap::DiffItem;
 use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::entity::ClusterCaPem;
 use jaco_model::{DeploymentName, InstanceId};
-use jaco_queries::{avoided_nodes, entry_address};
+use jaco_queries::entry_address;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -161,7 +161,6 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && before.certificates.ptr_eq(&now.certificates)
         && before.challenge_tokens.ptr_eq(&now.challenge_tokens)
         && have_same_node_status(before, now)
-        && avoided_nodes(before) == avoided_nodes(now)
         && before.feature_level() == now.feature_level()
         && before.dashboard_domain() == now.dashboard_domain()
         && entry_address(before) == entry_address(now)
@@ -185,8 +184,8 @@ fn cluster_ca(state: &State) -> Option<&ClusterCaPem> {
     state.cluster.as_ref()?.trust.as_ref()
 }
 
-/// Returns true if both states have the same nodes with the same status, defects, tunnel and firewall.
-/// Other node fields change often and do not affect routing.
+/// Returns true if both states have the same nodes with the same status, defects, paths, tunnel and
+/// firewall. Other node fields change often and do not affect routing.
 fn have_same_node_status(before: &State, now: &State) -> bool {
     let mut pairs = before.nodes.iter().zip(now.nodes.iter());
     before.nodes.ptr_eq(&now.nodes)
@@ -195,6 +194,7 @@ fn have_same_node_status(before: &State, now: &State) -> bool {
                 a.0 == b.0
                     && a.1.status == b.1.status
                     && a.1.defects == b.1.defects
+                    && a.1.paths == b.1.paths
                     && a.1.facts.mesh == b.1.facts.mesh
                     && a.1.lacks_firewall() == b.1.lacks_firewall()
             }))

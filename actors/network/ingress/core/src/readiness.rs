@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The wait before the first dial. By then a leader would have declared the suspects down, and the
-/// kernel has mostly forgotten the link address of a host that is off.
-const DIAL_AFTER: Duration = Duration::from_secs(40);
+/// kernel gives up on a neighbour that is off before the dial ends, which takes it up to 56 s.
+const DIAL_AFTER: Duration = Duration::from_secs(50);
 const DIAL_PAUSE: Duration = Duration::from_secs(2);
 
 /// A node's fitness for visitors, by its connections to the other nodes.
@@ -36,10 +36,11 @@ pub enum Readiness {
 /// The result of an attempt to connect to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialed {
-    /// Its host accepts or refuses the connection.
+    /// Its host accepts or resets the connection.
     Answers,
     /// This node's link to its subnet has carrier, and no host there has its address.
     Absent,
+    /// The packets are lost, or a filter rejects them.
     Silent,
 }
 
