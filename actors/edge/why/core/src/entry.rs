@@ -69,8 +69,9 @@ pub(crate) fn node_link(cx: Context<'_>, node: &Node) -> Option<Link> {
         return Some(Ok(format!("{host} could take over the entry")));
     }
     let listed = &state.entry()?.listed;
-    let public = &state.entry_report(&node.id)?.host.public;
-    let verb = if public.is_disjoint(listed) { "could have" } else { "have" };
+    let public = Vec::from_iter(state.entry_report(&node.id)?.usable_addresses());
+    let verb =
+        if public.iter().any(|address| listed.contains(*address)) { "have" } else { "could have" };
     Some(Ok(format!("the entry's names {verb} its address {}", list(public))))
 }
 
@@ -81,6 +82,9 @@ pub(crate) fn reach_link(state: &State, node: &Node) -> Option<Link> {
     }
     let reach = &state.entry_report(&node.id)?.reach;
     let host = &node.name;
+    // The names leave out an address without a listener, so no visitor is sent there.
+    let holds_address = state.entry_settings()?.address.is_some()
+        && state.entry_holder().is_some_and(|holder| holder.id == node.id);
     let (detail, fix) = match &reach.uplink {
         Some(Uplink { interface, state: UplinkState::NoCarrier }) => (
             format!("visitors cannot reach {host}: {interface} has no carrier"),
@@ -94,10 +98,10 @@ pub(crate) fn reach_link(state: &State, node: &Node) -> Option<Link> {
             format!("{host} has no carrier for {}", list(&reach.unplugged)),
             "check the cable and the switch",
         ),
-        _ if !reach.unserved.is_empty() => (
+        _ if holds_address && !reach.unserved.is_empty() => (
             format!("{host} does not listen for visitors at {}", list(&reach.unserved)),
             "list both 0.0.0.0 and [::] in ingress.http_addr and ingress.https_addr and free these \
-             ports, or set entry.public or entry.address without that address",
+             ports, or set entry.address without that address",
         ),
         _ => return None,
     };
