@@ -27,12 +27,15 @@ fn replicas_and_the_lead_leave_a_broken_path() -> Result<()> {
 fn replicas_leave_the_end_without_data(c: &Cluster) -> Result<()> {
     let db = c.nodes_running("shop", "db")?[0];
     let far = (db + 1) % 3;
+    await_database(c)?;
     c.lab().traffic(&[51820]).cut_one_way(c.node(far).name(), c.node(db).name())?;
+    ensure!(nodes_that_miss_the_database(c)? == [far], "the cut has no effect");
     await_problem(c, [db, far])?;
     until("the replicas to leave", TIMEOUT, || {
         let nodes = c.nodes_running("shop", "web")?;
         Ok((nodes.len() == 3 && !nodes.contains(&far)).then_some(()))
     })?;
+    await_database(c)?;
     let list = c.node((db + 2) % 3).jaco(&["node", "ls"])?.exits(0)?.stdout;
     ensure!(list.matches("PATH_BROKEN").count() == 2 && list.contains("AVOIDED"), "{list}");
     c.lab().heal()?;
@@ -46,9 +49,32 @@ fn a_leader_that_misses_a_node_gives_way(c: &Cluster) -> Result<()> {
     let leader = c.caught_up(&ALL)?;
     let far = (leader + 1) % 3;
     c.lab().cut(c.node(leader).name(), c.node(far).name())?;
+    until("the third node to lead", TIMEOUT, || {
+        Ok((c.agreed_leader(&ALL) == Some((leader + 2) % 3)).then_some(()))
+    })?;
     await_problem(c, [leader, far])?;
-    ensure!(c.leader(&ALL)? == (leader + 2) % 3, "an end of the path leads");
     c.lab().heal()
+}
+
+fn await_database(c: &Cluster) -> Result<()> {
+    until("each replica to reach the database", TIMEOUT, || {
+        Ok(nodes_that_miss_the_database(c)?.is_empty().then_some(()))
+    })
+}
+
+/// Sends a request from each replica of `web` to `db`.
+fn nodes_that_miss_the_database(c: &Cluster) -> Result<Vec<usize>> {
+    let mut nodes = Vec::new();
+    for (node, container) in c.containers("shop")? {
+        if container.service == "web" && container.state == "running" {
+            let request =
+                c.node(node).exec(&container.id, &["client", "get", "http://db:8080/"])?;
+            if request.code != Some(0) {
+                nodes.push(node);
+            }
+        }
+    }
+    Ok(nodes)
 }
 
 /// Waits until every node has a problem that names both ends.
@@ -61,8 +87,8 @@ fn await_problem(c: &Cluster, ends: [usize; 2]) -> Result<()> {
 }
 
 fn problem(c: &Cluster, node: usize) -> Result<Option<String>> {
-    let status = c.node(node).api().get("/v1/status")?;
-    let mut problems = status["problems"].as_array().into_iter().flatten();
+    let overview = c.node(node).api().get("/v1/overview")?;
+    let mut problems = overview["problems"].as_array().into_iter().flatten();
     let found = problems.find(|problem| problem["kind"] == "path_broken");
     Ok(found.map(|problem| problem["summary"].to_string()))
 }

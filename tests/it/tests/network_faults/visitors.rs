@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Run, Stack, entry, list, probe, with_cluster};
 use jaco_lab::until;
 use serde_json::json;
@@ -45,14 +45,42 @@ fn a_node_that_is_cut_off_fails_the_check_until_it_is_back() -> Result<()> {
         c.node(0).ok(&["apply", &stack.path()])?;
         c.caught_up(&[0, 1, 2])?;
         let home = c.nodes_running("shop", "web")?[0];
-        let other = c.node((home + 1) % 3);
+        let third = (home + 2) % 3;
+        let cut = (home + 1) % 3;
 
-        c.lab().isolate(other.host().name())?;
-        await_health(other, "cut off 503")?;
+        c.lab().isolate(c.node(cut).name())?;
+        await_health(c.node(cut), "cut off 503")?;
         await_health(c.node(home), "ready 200")?;
+
+        // The node misses its peers throughout, so each change shows with its next dial.
+        for node in [home, third] {
+            c.node_mut(node).daemon().kill()?;
+        }
         c.lab().heal()?;
-        await_health(other, "ready 200")
+        await_health(c.node(cut), "ready 200").context("a lost majority")?;
+        let peers = [home, third].map(|node| c.node(node).host().address().to_string()).join(", ");
+        for verdict in ["reject", "reject with icmpx admin-prohibited"] {
+            let rule =
+                format!("type filter hook output priority 0; ip daddr {{ {peers} }} {verdict};");
+            nft(c.node(cut), &format!("table inet cut {{ chain own {{ {rule} }}; }}"))?;
+            await_health(c.node(cut), "cut off 503").context(verdict)?;
+            nft(c.node(cut), "delete table inet cut")?;
+            await_health(c.node(cut), "ready 200")?;
+        }
+        c.node(cut).host().link_down()?;
+        await_health(c.node(cut), "cut off 503").context("a link without carrier")?;
+
+        c.lab().heal()?;
+        for node in [home, third] {
+            c.node_mut(node).daemon().start_again()?;
+        }
+        c.healthy(&[0, 1, 2])?;
+        await_health(c.node(cut), "ready 200")
     })
+}
+
+fn nft(node: &Node, command: &str) -> Result<()> {
+    Run::of(node.host().command("nft").arg(command))?.exits(0).map(drop)
 }
 
 fn await_degraded(node: &Node, count: usize) -> Result<()> {

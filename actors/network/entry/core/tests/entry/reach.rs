@@ -85,6 +85,23 @@ fn a_holder_whose_uplink_drops_all_packets_gives_the_address_up() {
 }
 
 #[test]
+fn without_a_gateway_the_nodes_ping_each_other_unless_the_daemons_use_that_link() {
+    for (subnet, remaining) in [("10.0.0", WITHOUT_N0), ("192.168.1", ALL)] {
+        let mut lan = lan_with(NAMES, |lan| {
+            for (at, node) in lan.state.nodes.clone().values().enumerate() {
+                let mut node = Node::clone(node);
+                node.facts.address = format!("{subnet}.1{at}:7001");
+                lan.state.nodes.insert(node.id.clone(), Arc::new(node));
+                run(lan, &format!("n{at} unrouted"));
+            }
+        });
+        run(&mut lan, "n0 split");
+        lan.wait(20_000);
+        assert_eq!(records(&lan), remaining, "members in {subnet}");
+    }
+}
+
+#[test]
 fn a_silent_node_stays_out_of_the_names_through_a_restart_until_it_gets_answers() {
     let mut lan = lan_with(NAMES, |_| {});
     for line in ["n0 split", "wait 20", "n0 started", "wait 3"] {
