@@ -58,6 +58,9 @@ pub(crate) struct Sim {
     /// run the scenario of rekeys, which follow the removal of hosts
     #[argh(switch)]
     rekey: bool,
+    /// run the scenario of a site whose hosts lose addresses, and whose paths break
+    #[argh(switch)]
+    networks: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -95,6 +98,7 @@ impl Sim {
             ("--standby", self.standby),
             ("--entry", self.entry),
             ("--rekey", self.rekey),
+            ("--networks", self.networks),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -124,6 +128,7 @@ mod tests {
             standby: false,
             entry: false,
             rekey: false,
+            networks: false,
             trace: true,
             twice: false,
             keep_going: false,

@@ -16,7 +16,7 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 10] = [
+const SCENARIOS: [&[&str]; 11] = [
     &[],
     &["--rescue"],
     &["--schedules"],
@@ -27,6 +27,7 @@ const SCENARIOS: [&[&str]; 10] = [
     &["--standby"],
     &["--entry"],
     &["--rekey"],
+    &["--networks"],
 ];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.

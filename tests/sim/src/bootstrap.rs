@@ -60,12 +60,19 @@ pub(crate) fn hosts(plan: &Plan, random: &mut Random) -> Vec<Host> {
 /// Creates the initial members. Fails only if the state machine rejects a bootstrap command.
 pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
     let founders = world.plan.founders;
-    let nodes: Vec<Node> = (0..founders)
+    let mut nodes: Vec<Node> = (0..founders)
         .map(|at| {
             let name = world.hosts[at].name.clone();
             requests::new_node(world, name)
         })
         .collect();
+    if let Some(scenario) = &world.networks {
+        scenario.connect_vpn(&mut world.hosts);
+        for (node, host) in nodes.iter_mut().zip(&world.hosts) {
+            node.facts.address = host.addresses.peer();
+            node.facts.api_address = host.addresses.api();
+        }
+    }
     let mut state = State::default();
     for command in bootstrap_commands(world, &nodes) {
         apply_directly(world, &mut state, command)?;
@@ -81,6 +88,9 @@ pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
     let setting = entry.or(world.backups.as_ref().map(Backups::cluster_schedule));
     let pair = jobs.or(backups).or(moves).or(standbys);
     for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(setting) {
+        apply_directly(world, &mut state, command)?;
+    }
+    if let Some(command) = world.networks.as_ref().map(|scenario| scenario.site.first_command()) {
         apply_directly(world, &mut state, command)?;
     }
     let trust = world.rekeys.as_mut().map(|scenario| scenario.first_commands(&nodes));
@@ -146,9 +156,10 @@ fn bootstrap_commands(world: &mut World, nodes: &[Node]) -> Vec<Command> {
         commands.push(Command::JoinNode(Box::new(join)));
     }
     // The checks of these deployments do not hold with two lineages, when all clocks jump, or when
-    // restores move data. The entry needs none.
+    // restores move data. The entry and the networks need none.
     let moves_data = backups::switches_copies(world) || world.work.is_some();
-    if world.rescue.is_some() || world.schedules.is_some() || moves_data || world.entry.is_some() {
+    let needs_none = world.entry.is_some() || world.networks.is_some();
+    if world.rescue.is_some() || world.schedules.is_some() || moves_data || needs_none {
         return commands;
     }
     // The oldest format has no routes.

@@ -79,9 +79,15 @@ pub enum Bug {
     LeaderlessCommand,
     /// The client of the DNS provider overlooks foreign records.
     BlindRecords,
+    /// The failing routes that a proxy finds do not reach its daemon.
+    UnreportedRoutes,
+    /// A node adopts an address at which no peer has reached it, and forgets its former one.
+    UnprovenAddress,
+    /// Each port of a route counts as open.
+    UntriedPorts,
 }
 
-const ALL: [(Bug, &str); 35] = [
+const ALL: [(Bug, &str); 38] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -117,6 +123,9 @@ const ALL: [(Bug, &str); 35] = [
     (Bug::EndlessAddress, "endless-address"),
     (Bug::LeaderlessCommand, "leaderless-command"),
     (Bug::BlindRecords, "blind-records"),
+    (Bug::UnreportedRoutes, "unreported-routes"),
+    (Bug::UnprovenAddress, "unproven-address"),
+    (Bug::UntriedPorts, "untried-ports"),
 ];
 
 impl Bug {
@@ -137,6 +146,10 @@ impl Bug {
                 | Bug::LeaderlessCommand
                 | Bug::BlindRecords
         )
+    }
+
+    pub(crate) fn is_of_networks(self) -> bool {
+        matches!(self, Bug::UnreportedRoutes | Bug::UnprovenAddress | Bug::UntriedPorts)
     }
 
     /// Narrows a plan to the faults and the cluster that expose the bug, so that a few seeds find it.
@@ -202,6 +215,9 @@ impl Bug {
             | Bug::EndlessAddress
             | Bug::LeaderlessCommand
             | Bug::BlindRecords
+            | Bug::UnreportedRoutes
+            | Bug::UnprovenAddress
+            | Bug::UntriedPorts
             | Bug::LostInstancesKept => {}
         }
         plan
@@ -233,12 +249,15 @@ impl Bug {
             | Bug::EarlyHandover
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
             Bug::NoWatchdog | Bug::LostInstancesKept | Bug::EndlessProxy => &[Fault::DaemonOutage],
-            // Their scenario has its own faults.
+            // Their scenarios have their own faults.
             Bug::UnaskedAddress
             | Bug::DeafHolder
             | Bug::EndlessAddress
             | Bug::LeaderlessCommand
-            | Bug::BlindRecords => &[],
+            | Bug::BlindRecords
+            | Bug::UnreportedRoutes
+            | Bug::UnprovenAddress
+            | Bug::UntriedPorts => &[],
         }
     }
 

@@ -17,7 +17,7 @@ use jaco_wiring::{Delivery, ProposalResult};
 pub(crate) struct HostId(pub(crate) usize);
 
 impl HostId {
-    /// Returns the host's address in TEST-NET-1 (RFC 5737 §3).
+    /// Returns the host's first address, in TEST-NET-1 (RFC 5737 §3).
     pub(crate) fn address(self) -> std::net::Ipv4Addr {
         std::net::Ipv4Addr::new(192, 0, 2, u8::try_from(self.0 + 1).unwrap_or(u8::MAX))
     }

@@ -8,6 +8,8 @@ use crate::engine::Engine;
 use crate::entry::{Port, Standing, Stopping};
 use crate::event::{Attempt, EngineOp, Event, HostId, Incarnation, OpenCall};
 use crate::kernel::Kernel;
+use crate::networks::own_address::PeerPort;
+use crate::networks::underlay::Addresses;
 use crate::proxies::Proxies;
 use crate::queue::{Key, Micros};
 use crate::world::{ProxyDriver, Rejoining};
@@ -39,6 +41,7 @@ pub(crate) struct Host {
     pub(crate) id: HostId,
     pub(crate) name: NodeName,
     pub(crate) clock: Clock,
+    pub(crate) addresses: Addresses,
     pub(crate) membership: Membership,
     /// The node ID in the host's certificate.
     pub(crate) node: Option<NodeId>,
@@ -88,6 +91,7 @@ impl Host {
             id,
             name: NodeName::new(format!("host-{}", id.0)),
             clock,
+            addresses: Addresses::new(id.address()),
             membership: Membership::Spare,
             node: None,
             disk: None,
@@ -157,6 +161,7 @@ pub(crate) struct Process {
     pub(crate) leader: Option<NodeId>,
     /// The peers that the transport accepts, with their raft IDs.
     pub(crate) peers: BTreeMap<NodeId, u64>,
+    pub(crate) peer_port: PeerPort,
     pub(crate) callers: BTreeMap<CallId, Caller>,
     pub(crate) last_ticket: u64,
     pub(crate) calls: BTreeMap<OpId, OpenCall>,

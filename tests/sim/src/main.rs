@@ -9,9 +9,9 @@
 
 use argh::FromArgs;
 use jaco_sim::{
-    BACKUP_SEEDS, Bug, Detail, ENTRY_SEEDS, MOVE_SEEDS, Milestone, Outcome, REKEY_SEEDS,
-    RESCUE_SEEDS, SCHEDULE_SEEDS, STANDBY_SEEDS, Sweep, UNFIT_SEEDS, WORK_SEEDS, replay, run,
-    sweep,
+    BACKUP_SEEDS, Bug, Detail, ENTRY_SEEDS, MOVE_SEEDS, Milestone, NETWORK_SEEDS, Outcome,
+    REKEY_SEEDS, RESCUE_SEEDS, SCHEDULE_SEEDS, STANDBY_SEEDS, Sweep, UNFIT_SEEDS, WORK_SEEDS,
+    replay, run, sweep,
 };
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -60,6 +60,9 @@ struct Args {
     /// run the scenario of rekeys, which has the seeds from 11000000000 on
     #[argh(switch)]
     rekey: bool,
+    /// run the scenario of lost addresses and broken paths, from seed 12000000000 on
+    #[argh(switch)]
+    networks: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -164,6 +167,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         Args { standby: true, .. } => STANDBY_SEEDS.start,
         Args { entry: true, .. } => ENTRY_SEEDS.start,
         Args { rekey: true, .. } => REKEY_SEEDS.start,
+        Args { networks: true, .. } => NETWORK_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

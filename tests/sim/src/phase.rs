@@ -10,6 +10,7 @@ use crate::follows::advance_follows;
 use crate::hopeless::end_hopeless_processes;
 use crate::host::{Host, Membership, Process};
 use crate::moves::{self, advance_moves};
+use crate::networks::advance_networks;
 use crate::plan::NetworkConditions;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::rekeys::advance_rekeys;
@@ -43,6 +44,8 @@ const NEXT_TIME_MAX: Micros = 70 * SECOND;
 const NAMES_RETRY_MAX: Micros = 300 * SECOND;
 /// Further time for an order of a certificate that has failed.
 const ORDER_RETRY_MAX: Micros = 1_000 * SECOND;
+/// Further time for which a path stays listed that has broken again and again.
+const FLAPPING_PATH_MAX: Micros = 480 * SECOND;
 
 /// The current phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,9 +118,13 @@ pub(crate) fn tick(world: &mut World) {
     advance_rekeys(world);
     advance_standbys(world);
     advance_entry(world);
+    advance_networks(world);
     check_words(world);
     let has_writers = world.moves.is_some() || world.standbys.is_some();
-    let has_own_work = world.schedules.is_some() || world.work.is_some() || world.entry.is_some();
+    let has_own_work = world.schedules.is_some()
+        || world.work.is_some()
+        || world.entry.is_some()
+        || world.networks.is_some();
     if !has_own_work && !has_writers {
         data_moves::move_data(world);
         end_hopeless_processes(world);
@@ -212,12 +219,15 @@ fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
 }
 
 fn heal_max(world: &World) -> Micros {
-    match (&world.schedules, &world.entry) {
+    let usual = match (&world.schedules, &world.entry) {
         (Some(_), _) => HEAL_MAX + NEXT_TIME_MAX,
         (_, Some(_)) => HEAL_MAX + NAMES_RETRY_MAX,
         (None, None) if world.rekeys.is_some() => HEAL_MAX + ORDER_RETRY_MAX,
         (None, None) => HEAL_MAX,
-    }
+    };
+    // The further time also holds once the path is mended, because replicas may then move back.
+    let mut nodes = world.ledger.newest.nodes.values();
+    if nodes.all(|node| node.paths.is_unset()) { usual } else { usual + FLAPPING_PATH_MAX }
 }
 
 /// Starts a dead engine once its replicas have left. The time for healing begins then.

@@ -3,7 +3,7 @@
 //! The daemon's side is in `world/proxy_driver.rs`.
 
 use crate::random::Random;
-use jaco_ingress_core::route_watch::RouteWatch;
+use jaco_ingress_core::route_watch::{RouteWatch, Visits};
 use jaco_ingress_core::{Table, TableOrigin};
 use jaco_kit_core::Mono;
 use jaco_proxy_core::{DaemonId, Hello, LAST_REQUESTS, Life, Pid, RetiredProxy, Status, surplus};
@@ -29,6 +29,8 @@ pub(crate) struct Proxy {
     pub(crate) routes: RouteWatch,
     /// The time of the last round of `routes`.
     pub(crate) watched_at: Mono,
+    /// The requests since then. Only the scenario of networks has any, for its one route.
+    pub(crate) visits: Visits,
     /// The times at which the clients close their connections.
     connections: Vec<Mono>,
     /// The last message of a daemon, and of one with a table. The checks do not rely on `life`.
@@ -48,6 +50,7 @@ impl Proxies {
             has_listeners: false,
             routes: RouteWatch::default(),
             watched_at: now,
+            visits: Visits::default(),
             connections: Vec::new(),
             contact: now,
             table_contact: now,
@@ -178,7 +181,7 @@ impl Proxy {
         matches!(self.life, Life::Active { .. })
     }
 
-    fn accepts(&self) -> bool {
+    pub(crate) fn accepts(&self) -> bool {
         self.has_listeners && self.is_active()
     }
 

@@ -137,6 +137,19 @@ pub(crate) fn start_request(
     send_attempt(world, Attempt { request: id, number: 1 });
 }
 
+/// Proposes a daemon's own command. Its request is never open, so the response is ignored.
+pub(crate) fn propose_once(world: &mut World, host: HostId, command: Command) {
+    world.requests.last += 1;
+    let attempt = Attempt { request: RequestKey(world.requests.last), number: 1 };
+    let now = world.clock(host);
+    let envelope = envelope(RequestId(world.random.id()), WallMs(now.wall.0), command);
+    let Some(process) = world.process_mut(host) else { return };
+    let call_id = process.call_id(Caller::Client(attempt));
+    let steps = process.member.submit(now, call_id, &envelope);
+    world.run_steps(host, now, steps);
+    world.run_daemon(host);
+}
+
 pub(crate) fn send_attempt(world: &mut World, attempt: Attempt) {
     let Some(request) = world.requests.current(attempt) else { return };
     let (owner, pin, kind) = (request.owner, request.pin, request.kind.clone());
@@ -359,6 +372,7 @@ fn envelope(request_id: RequestId, at: WallMs, command: Command) -> Envelope {
         command,
         Command::JoinNode(_)
             | Command::RejoinNode { .. }
+            | Command::ReportNode { .. }
             | Command::ReportData { .. }
             | Command::ReportClusterBackup { .. }
             | Command::ReportExec { .. }

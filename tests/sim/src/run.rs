@@ -4,6 +4,7 @@ use crate::backups::{BACKUP_SEEDS, Backups};
 use crate::bug::Bug;
 use crate::entry::{ENTRY_SEEDS, EntryScenario, EntryTally};
 use crate::moves::{MOVE_SEEDS, MoveTally, Moves};
+use crate::networks::{NETWORK_SEEDS, NetworkTally, Networks};
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::rekeys::{REKEY_SEEDS, RekeyTally, Rekeys};
@@ -50,6 +51,7 @@ pub struct Outcome {
     pub rekeys: RekeyTally,
     pub moves: MoveTally,
     pub entry: EntryTally,
+    pub networks: NetworkTally,
     /// The events of the scenario of standbys, each with its number.
     pub milestones: BTreeMap<Milestone, u64>,
     /// The drains, stops and deletions that were asked for while work of a kind went on.
@@ -114,6 +116,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         moves,
         rekeys: world.rekeys.map(|scenario| scenario.finish(&ledger.newest)).unwrap_or_default(),
         entry: world.entry.map(|scenario| scenario.tally).unwrap_or_default(),
+        networks: world.networks.map(|scenario| scenario.tally).unwrap_or_default(),
         milestones: world.standbys.map(|scenario| scenario.milestones).unwrap_or_default(),
         met: world.work.map(|workload| workload.met).unwrap_or_default(),
         failure: violation.map(|what| Failure { what, lines }),
@@ -148,6 +151,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         rekeys: RekeyTally::default(),
         moves: MoveTally::default(),
         entry: EntryTally::default(),
+        networks: NetworkTally::default(),
         milestones: BTreeMap::new(),
         met: BTreeSet::new(),
         failure,
@@ -190,9 +194,12 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let has_rekeys = REKEY_SEEDS.contains(&seed) || bug == Some(Bug::EarlyRekey);
     let rekeys = has_rekeys.then(|| Rekeys::new(&mut random));
     let plan = if has_rekeys { plan.with_rekeys(&mut random) } else { plan };
+    let has_networks = NETWORK_SEEDS.contains(&seed) || bug.is_some_and(Bug::is_of_networks);
+    let networks = has_networks.then(|| Networks::draw(seed, bug, &mut random));
+    let plan = plan.with_networks(networks.as_ref());
     // These scenarios use commands of the newest level.
     let has_data = has_backups || has_work || has_moves || has_standbys;
-    let is_newest = has_data || has_entry || has_rekeys || unfit.is_some();
+    let is_newest = has_data || has_entry || has_rekeys || has_networks || unfit.is_some();
     let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
@@ -209,8 +216,16 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         standbys,
         entry,
         rekeys,
+        networks,
         ..World::new(plan, random, detail)
     };
+    trace_scenario(&mut world, seed);
+    bootstrap::bootstrap(&mut world)?;
+    phase::begin(&mut world);
+    Ok(world)
+}
+
+fn trace_scenario(world: &mut World, seed: u64) {
     world.trace.note(0, &[seed], || format!("{:?}", world.plan));
     if let Some(scenario) = &world.standbys {
         world.trace.note(0, &[], || scenario.describe());
@@ -218,9 +233,9 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     if let Some(scenario) = &world.entry {
         world.trace.note(0, &[], || format!("{scenario:?}"));
     }
-    bootstrap::bootstrap(&mut world)?;
-    phase::begin(&mut world);
-    Ok(world)
+    if let Some(scenario) = &world.networks {
+        world.trace.note(0, &[], || format!("{scenario:?}"));
+    }
 }
 
 fn inject_state_bug(bug: Option<Bug>) {

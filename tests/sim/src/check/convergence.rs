@@ -10,6 +10,7 @@ use crate::follows::check_follows_settled;
 use crate::hopeless::HOPELESS;
 use crate::host::{Host, Membership, Process};
 use crate::moves::check_moves_ended;
+use crate::networks::check_networks_settled;
 use crate::rekeys::check_rekeys_finished;
 use crate::schedules::{RELEASE, check_schedules_recovered};
 use crate::standbys::check_standbys_current;
@@ -71,6 +72,7 @@ pub(crate) fn settled(world: &World) -> Result<(), String> {
     check_moves_ended(world).map_err(|what| format!("invariant 258: {what}"))?;
     check_standbys_current(world).map_err(|what| format!("invariant 258: {what}"))?;
     check_entry_settled(world)?;
+    check_networks_settled(world).map_err(|what| format!("invariant 321: {what}"))?;
     check_deployments(state)?;
     check_data_moved(world)?;
     check_follows_settled(world)?;

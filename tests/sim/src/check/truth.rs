@@ -7,6 +7,7 @@
 use crate::engine::Mode;
 use crate::hopeless::{CAUSES, HOPELESS, is_of};
 use crate::host::{Host, Membership};
+use crate::networks::underlay;
 use crate::queue::{Micros, SECOND};
 use crate::unfit;
 use crate::world::World;
@@ -90,7 +91,10 @@ pub(super) fn can_report(world: &World) -> bool {
             && host.disk.as_ref().is_some_and(|disk| !disk.is_full)
     };
     let mut members = world.hosts.iter().filter(|host| host.membership != Membership::Spare);
-    world.cuts.is_empty() && world.outage.is_none() && members.all(works)
+    world.cuts.is_empty()
+        && world.outage.is_none()
+        && members.all(works)
+        && !underlay::is_any_parted(world)
 }
 
 fn doubtful_statements(world: &World) -> Vec<String> {

@@ -50,7 +50,7 @@ pub(crate) fn apply(
 }
 
 /// Adds a route to `web`, so that the ingress has the service's endpoints in its table.
-pub(super) fn with_route(mut request: ApplyDeployment) -> Command {
+pub(crate) fn with_route(mut request: ApplyDeployment) -> Command {
     let service = ServiceName::from("web");
     let protocol = UpstreamProtocol::Http;
     request.spec.routes.push(RouteSpec {

@@ -30,6 +30,12 @@ struct Received {
 }
 
 impl Alerts {
+    /// Returns true if the first channel has an alert about a missing leader without its end.
+    pub(crate) fn has_open_no_leader(&self) -> bool {
+        let mut received = self.0.iter().filter(|((channel, _), _)| channel == CHANNELS[0]);
+        received.any(|(_, received)| !received.is_replicated && received.ends.is_empty())
+    }
+
     /// Returns the number of replicated incidents whose end the first channel has.
     pub(crate) fn n_ended(&self) -> usize {
         let received = self.0.iter().filter(|((channel, _), _)| channel == CHANNELS[0]);

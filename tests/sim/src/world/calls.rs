@@ -4,6 +4,7 @@ use super::World;
 use super::lineages::shares_lineage;
 use crate::event::{Call, Event, HostId, Incarnation, OpenCall, Return};
 use crate::host::Caller;
+use crate::networks::own_address;
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::{Core, OpId};
 use jaco_liveness_core::Heartbeat;
@@ -38,7 +39,7 @@ impl World {
     pub(crate) fn dial_peers(&mut self, from: Incarnation, op: OpId, peers: Vec<(NodeId, String)>) {
         use jaco_ingress_core::{Dialed, Input};
         let dial = |node: &NodeId| match self.host_of(node) {
-            Some(to) if self.reaches(from.host, to) && self.reaches(to, from.host) => {
+            Some(to) if self.reaches(from.host, to) && self.reaches_back(to, from.host) => {
                 Dialed::Answers
             }
             Some(_) => Dialed::Silent,
@@ -77,8 +78,11 @@ impl World {
                 self.run_daemon(to);
             }
             Call::Members => {
-                let members = process.member.view().member_list_for(&sender, "");
+                let view = process.member.view();
+                let own = self.networks.is_some().then(|| self.host(to).addresses.peer());
+                let members = view.member_list_for(&sender, &own.unwrap_or_default());
                 self.reply(to, from, op, Return::Members(members));
+                own_address::follow_caller(self, to, from.host, &sender);
             }
             Call::Probe(word) => {
                 let mut steps = process.member.heartbeat_received(now, &sender, &word);
@@ -95,7 +99,7 @@ impl World {
     }
 
     pub(crate) fn reply(&mut self, from: HostId, to: Incarnation, op: OpId, answer: Return) {
-        if self.passes(from, to.host) {
+        if self.passes_back(from, to.host) {
             let delay = self.delay();
             let answer = Box::new(answer);
             self.after(delay, Event::Return { from, incarnation: to, op, answer });

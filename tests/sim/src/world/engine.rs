@@ -8,14 +8,15 @@ use crate::data_moves::SLOW_STOP;
 use crate::engine::{Engine, Mode, transient_error};
 use crate::event::{EngineOp, Event, HostId, Incarnation};
 use crate::hopeless::hopeless_reply;
+use crate::networks::site;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::unfit::{self, Ailment};
 use crate::{backups, faults, moves, schedules, standbys};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{
-    Connections, Effect, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Input, PortTrial,
-    Processes, PullFault, PullReason,
+    Connections, Effect, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Input, Processes,
+    PullFault, PullReason,
 };
 use jaco_wiring::Delivery;
 use std::collections::BTreeMap;
@@ -37,9 +38,8 @@ impl World {
             Effect::EndCommands { op, .. } => {
                 return self.tell_runtime(incarnation.host, 0, finished(op, Ok(())));
             }
-            // Each simulated service with a route listens on its port.
-            Effect::TryPorts { op, ports, .. } => {
-                let trial = PortTrial { accepted: ports, listeners: None };
+            Effect::TryPorts { op, container, ports, .. } => {
+                let trial = site::try_ports(self, incarnation.host, &container, ports);
                 return self.tell_runtime(incarnation.host, 0, Input::PortsTried { op, trial });
             }
             Effect::Observe { .. } => backups::remind_of_holds(self, incarnation.host),

@@ -10,6 +10,7 @@ use crate::entry::{entry_setup, start_entry_driver};
 use crate::event::{Event, HostId, Incarnation};
 use crate::host::{Host, Membership, Process};
 use crate::kernel::Kernel;
+use crate::networks::own_address::PeerPort;
 use crate::queue::{Micros, SECOND};
 use crate::standbys;
 use jaco_kit_core::Now;
@@ -201,6 +202,7 @@ fn process(world: &mut World, now: Now, disk: &Disk, node: NodeId) -> Result<Pro
         published: None,
         leader: None,
         peers: BTreeMap::new(),
+        peer_port: PeerPort::default(),
         callers: BTreeMap::new(),
         last_ticket: 0,
         calls: BTreeMap::new(),
@@ -260,6 +262,9 @@ fn inject_bug(world: &World, config: &mut Config) {
             | Bug::EndlessAddress
             | Bug::LeaderlessCommand
             | Bug::BlindRecords
+            | Bug::UnreportedRoutes
+            | Bug::UnprovenAddress
+            | Bug::UntriedPorts
             | Bug::NoWatchdog,
         )
         | None => None,
@@ -282,12 +287,12 @@ fn starts_unfiltered(world: &World) -> bool {
 }
 
 fn runtime_host(world: &World, node: &NodeId) -> RuntimeHost {
-    let name = world.host_of(node).map(|id| id.address().to_string()).unwrap_or_default();
+    let host = world.host_of(node).map(|id| world.host(id));
     RuntimeHost {
         node: node.clone(),
         cluster: world.cluster.clone(),
-        address: format!("{name}:7001"),
-        api_address: format!("{name}:7000"),
+        address: host.map(|host| host.addresses.peer()).unwrap_or_default(),
+        api_address: host.map(|host| host.addresses.api()).unwrap_or_default(),
         version: "v0.1.0".to_owned(),
         reserved: Capacity::default(),
         labels: BTreeMap::new(),

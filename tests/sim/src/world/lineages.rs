@@ -85,7 +85,7 @@ pub(crate) fn query_lineage(
     let process = server.running()?;
     let (server, report) =
         (server.id, process.member.view().lineage_report(world.host(caller).node.as_ref()?));
-    (world.passes(caller, server) && world.passes(server, caller)).then_some(report)
+    (world.passes(caller, server) && world.passes_back(server, caller)).then_some(report)
 }
 
 /// Ends a daemon that has heard of a rescue. It stays fenced until it has rejoined.

@@ -3,6 +3,7 @@
 use super::World;
 use super::lineages::{self, query_lineage};
 use crate::event::{Call, Event, HostId, Incarnation};
+use crate::networks::own_address;
 use crate::queue::{Micros, SECOND};
 use crate::rekeys;
 use jaco_kit_core::OpId;
@@ -17,11 +18,12 @@ const QUERY_TIMEOUT: Micros = 2 * SECOND;
 pub(crate) fn open_ports(world: &mut World, host: HostId) {
     let (stored, lineage) = (world.host(host).known_peers.clone(), world.host(host).lineage);
     let certificate = Input::CertificateChanged(rekeys::certificate_of(world, host));
+    let address = Input::AddressSet(world.host(host).addresses.peer());
     let Some(process) = world.process_mut(host) else { return };
+    process.peer_port.set_roster(stored.iter());
     process.peers = stored.iter().map(|peer| (peer.node.clone(), peer.raft_id)).collect();
     process.cores.push(Delivery::Membership(Input::PortsOpened(stored)));
     process.cores.push(Delivery::Membership(certificate));
-    let address = Input::AddressSet(format!("{}:7001", host.address()));
     process.cores.push(Delivery::Membership(address));
     process.cores.push(Delivery::Membership(Input::LineageSet(lineage)));
 }
@@ -32,6 +34,7 @@ pub(crate) fn membership_effect(world: &mut World, incarnation: Incarnation, eff
         Effect::SetRoster(roster) => {
             rekeys::note_roster(world, host, &roster);
             let Some(process) = world.process_mut(host) else { return };
+            process.peer_port.set_roster(roster.iter().map(|peer| &peer.record));
             let records = roster.into_iter().map(|peer| peer.record);
             return process.peers = records.map(|record| (record.node, record.raft_id)).collect();
         }
@@ -40,13 +43,14 @@ pub(crate) fn membership_effect(world: &mut World, incarnation: Incarnation, eff
             world.call(incarnation, OpId(0), &node, Call::Members);
             (QUERY_TIMEOUT, Input::MembersReported(node, None))
         }
-        // Simulated hosts keep their addresses.
-        Effect::LookUp(_) => (world.delay(), Input::LookedUp(Vec::new())),
-        Effect::ListenAlso(_) => return,
-        Effect::RequestConnections { .. } => (QUERY_TIMEOUT, Input::ReachedAt(Vec::new())),
-        Effect::Adopt(kept) => {
-            return world.violate(format!("{host} adopts {}, which no peer has reached", kept.ip));
+        Effect::LookUp(lookups) => {
+            (world.delay(), Input::LookedUp(own_address::look_up(world, lookups)))
         }
+        Effect::ListenAlso(candidates) => return own_address::listen_also(world, host, candidates),
+        Effect::RequestConnections { candidates, peers } => {
+            return own_address::request_connections(world, host, &candidates, &peers);
+        }
+        Effect::Adopt(kept) => return own_address::adopt(world, host, kept),
         Effect::QueryStanding { node, address, .. } => {
             query_standing(world, incarnation, &node, &address);
             (QUERY_TIMEOUT, Input::StandingReported(node, None))
@@ -85,13 +89,13 @@ fn deliver_to_membership(world: &mut World, incarnation: Incarnation, delay: Mic
 
 /// Queries the join API at an address, which accepts any caller.
 fn query_standing(world: &mut World, caller: Incarnation, node: &NodeId, address: &str) {
-    let server = world.hosts.iter().find(|host| format!("{}:7000", host.id.address()) == address);
+    let server = world.hosts.iter().find(|host| host.addresses.api() == address);
     let Some(server) = server.filter(|server| server.paused_until.is_none()) else { return };
     let (Some(process), Some(me)) = (server.running(), &world.host(caller.host).node) else {
         return;
     };
     let (server, standing) = (server.id, process.member.view().standing_of(me));
-    if world.passes(caller.host, server) && world.passes(server, caller.host) {
+    if world.passes(caller.host, server) && world.passes_back(server, caller.host) {
         let delay = world.delay() + world.delay();
         let input = Input::StandingReported(node.clone(), Some(standing));
         deliver_to_membership(world, caller, delay, input);

@@ -1,13 +1,14 @@
-//! The simulated mesh driver. Probes are delivered only if both WireGuard configurations match.
+//! The simulated mesh driver. Packets are delivered only if both WireGuard configurations match.
 
 use super::World;
 use crate::event::{Event, HostId, Incarnation};
 use crate::kernel_model;
+use crate::networks::underlay;
 use crate::queue::MILLI;
-use jaco_model::entity::{MeshFacts, MeshKind};
+use jaco_model::entity::{MeshFacts, MeshKind, PathTraffic};
 use jaco_netmesh_core::{Effect, Input, MeshError, Probe, PublicKey};
 use jaco_wiring::Delivery;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// UDP port of every tunnel.
 pub(crate) const WIREGUARD_PORT: u16 = 51820;
@@ -86,33 +87,58 @@ pub(crate) fn execute_mesh_op(world: &mut World, incarnation: Incarnation, effec
     world.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Netmesh(input))));
 }
 
-/// Delivers a probe if the sender has a peer for the target, the network does not drop it, and
-/// the receiver's allowed IPs include the source.
 fn send_probe(world: &mut World, from: HostId, to: Ipv4Addr, probe: Probe) {
-    let Some(own) = mesh_key(world, from) else { return };
-    let tunnel = &world.host(from).kernel.tunnel;
-    let Some(source) = tunnel.addresses.iter().map(|net| net.addr()).next() else { return };
-    let peer = tunnel.peers.iter().find(|(_, peer)| peer.allowed.iter().any(|n| n.contains(&to)));
-    let Some((key, Some(endpoint))) = peer.map(|(key, peer)| (*key, peer.endpoint)) else {
+    let Some(source) = mesh_address(world, from) else { return };
+    let Some((there, outer_source)) = carry(world, from, source, to) else { return };
+    if world.random.chance(world.network.loss) {
         return;
-    };
-    let there = |host: &&crate::host::Host| IpAddr::V4(host.id.address()) == endpoint.ip();
-    let Some(there) = world.hosts.iter().find(there).map(|host| host.id) else { return };
-    let takes = |net: &ipnet::Ipv4Net| net.contains(&source);
-    let is_known = mesh_key(world, there) == Some(key)
-        && world
-            .host(there)
-            .kernel
-            .tunnel
-            .peers
-            .get(&own)
-            .is_some_and(|peer| peer.allowed.iter().any(takes));
-    if !is_known || !world.passes(from, there) {
-        return;
+    }
+    if world.networks.is_some() {
+        roam(world, from, there, outer_source);
     }
     let (delay, incarnation) = (world.delay(), world.host(there).current_incarnation());
     let input = Delivery::Netmesh(Input::Probed { from: source, probe });
     world.after(delay, Event::Deliver(incarnation, Box::new(input)));
+}
+
+pub(crate) fn mesh_address(world: &World, host: HostId) -> Option<Ipv4Addr> {
+    world.host(host).kernel.tunnel.addresses.iter().map(|net| net.addr()).next()
+}
+
+/// Returns the host to which the tunnels carry a packet, if they also carry its reply.
+pub(crate) fn round_trip(
+    world: &World,
+    from: HostId,
+    source: Ipv4Addr,
+    to: Ipv4Addr,
+) -> Option<HostId> {
+    let (there, _) = carry(world, from, source, to)?;
+    let (back, _) = carry(world, there, to, source)?;
+    (back == from).then_some(there)
+}
+
+/// Returns the receiver of a packet and its outer source address, if the sender has a peer for the
+/// target, the network has a path, and the receiver's allowed IPs include the source.
+fn carry(world: &World, from: HostId, source: Ipv4Addr, to: Ipv4Addr) -> Option<(HostId, IpAddr)> {
+    let mut peers = world.host(from).kernel.tunnel.peers.iter();
+    let (key, peer) = peers.find(|(_, peer)| peer.allowed.iter().any(|net| net.contains(&to)))?;
+    let ip = peer.endpoint?.ip();
+    let there = world.hosts.iter().find(|host| host.addresses.has(ip))?;
+    let sender = there.kernel.tunnel.peers.get(&mesh_key(world, from)?)?;
+    let is_allowed = sender.allowed.iter().any(|net| net.contains(&source));
+    if !is_allowed || mesh_key(world, there.id) != Some(*key) {
+        return None;
+    }
+    let outer_source = underlay::arrives_from(world, (from, there.id), ip, PathTraffic::Mesh)?;
+    Some((there.id, outer_source))
+}
+
+/// WireGuard sends to the address from which a peer's last packet has come.
+fn roam(world: &mut World, sender: HostId, receiver: HostId, ip: IpAddr) {
+    let Some(key) = mesh_key(world, sender) else { return };
+    if let Some(peer) = world.host_mut(receiver).kernel.tunnel.peers.get_mut(&key) {
+        peer.endpoint = Some(SocketAddr::new(ip, WIREGUARD_PORT));
+    }
 }
 
 /// Simulates another process deleting the WireGuard interface.

@@ -41,6 +41,7 @@ use crate::faults::{self, next_fault};
 use crate::follows::Git;
 use crate::host::{Host, Process};
 use crate::moves::Moves;
+use crate::networks::Networks;
 use crate::phase::{self, Phase};
 use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Key, Micros, Queue};
@@ -94,6 +95,8 @@ pub(crate) struct World {
     pub(crate) standbys: Option<Standbys>,
     /// Set in the scenario of the entry, and for its cells of the table of work.
     pub(crate) entry: Option<EntryScenario>,
+    /// Set in the scenario of networks.
+    pub(crate) networks: Option<Networks>,
     pub(crate) link: Link,
     pub(crate) commands: Commands,
     pub(crate) zone: Zone,
@@ -146,6 +149,7 @@ impl World {
             moves: None,
             standbys: None,
             entry: None,
+            networks: None,
             link: Link::default(),
             commands: Commands::default(),
             zone: Zone::default(),

@@ -163,7 +163,8 @@ fn running_daemon(host: &Host) -> Option<DaemonId> {
 }
 
 fn has_proxy_fault(world: &mut World, per_mille: u64) -> bool {
-    world.phase == Phase::Chaos && world.proxy_random.chance(per_mille)
+    // A proxy that dies every minute could not judge its routes within two.
+    world.phase == Phase::Chaos && world.networks.is_none() && world.proxy_random.chance(per_mille)
 }
 
 /// Invariant 124: a leader asks for no validation before its own proxy has had the token.

@@ -4,6 +4,7 @@ use super::World;
 use super::lineages::shares_lineage;
 use crate::check::check_outgoing;
 use crate::event::{Event, HostId, Incarnation};
+use crate::networks::underlay;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::{entry, rekeys};
 use jaco_raft_core::Input;
@@ -20,7 +21,24 @@ impl World {
         self.reaches(from, to) && !self.random.chance(loss)
     }
 
+    /// Like [`World::passes`], for a reply on the caller's connection.
+    pub(crate) fn passes_back(&mut self, server: HostId, caller: HostId) -> bool {
+        let loss = self.network.loss;
+        self.reaches_back(server, caller) && !self.random.chance(loss)
+    }
+
+    /// Only the scenario of networks blocks connections. The others drop single messages.
+    pub(crate) fn reaches_back(&self, server: HostId, caller: HostId) -> bool {
+        if self.networks.is_some() {
+            return self.reaches(caller, server);
+        }
+        self.reaches(server, caller)
+    }
+
     pub(crate) fn reaches(&self, from: HostId, to: HostId) -> bool {
+        if self.networks.is_some() {
+            return underlay::connects(self, from, to);
+        }
         !self.cuts.contains(&(from, to)) && !entry::is_parted_by_link(self, from, to)
     }
 
@@ -102,7 +120,7 @@ impl World {
     pub(crate) fn snapshot_installed(&mut self, host: HostId, index: u64) {
         let Some(process) = self.process_mut(host) else { return };
         let Some((incarnation, peer, of)) = process.snapshot_in.take() else { return };
-        if of != index || !self.passes(host, incarnation.host) {
+        if of != index || !self.passes_back(host, incarnation.host) {
             return;
         }
         let delay = self.delay();

@@ -1,10 +1,12 @@
 //! The simulated driver of a proxy's watch of routes. It draws nothing unless the findings change.
 
 use super::World;
+use crate::bug::Bug;
 use crate::event::HostId;
+use crate::networks::visitors;
 use crate::proxies::Proxy;
 use jaco_ingress_core::Endpoint;
-use jaco_ingress_core::route_watch::{ROUND, Visits};
+use jaco_ingress_core::route_watch::ROUND;
 use jaco_model::entity::RouteCause;
 
 /// Runs a round if one is due, and passes the findings to the daemon.
@@ -16,7 +18,7 @@ pub(super) fn watch_routes(world: &mut World, host: HostId) {
         return;
     }
     proxy.watched_at = now.mono;
-    let probes = proxy.routes.round(now.mono, table, |_| Visits::default());
+    let probes = proxy.routes.round(now.mono, table, |_| std::mem::take(&mut proxy.visits));
     let results =
         Vec::from_iter(probes.iter().map(|probe| ask_replica(world, host, &probe.endpoint)));
     let Some(proxy) = serving_proxy(world, host) else { return };
@@ -24,6 +26,9 @@ pub(super) fn watch_routes(world: &mut World, host: HostId) {
         proxy.routes.probed(now.mono, probe, result);
     }
     let Some(failing) = proxy.routes.failing() else { return };
+    if world.plan.bug == Some(Bug::UnreportedRoutes) {
+        return;
+    }
     let Some(process) = world.process_mut(host) else { return };
     let steps = process.member.routes_judged(now, failing);
     if !steps.is_empty() {
@@ -39,6 +44,9 @@ fn serving_proxy(world: &mut World, host: HostId) -> Option<&mut Proxy> {
 
 /// Returns the outcome of a request from a host's proxy to a replica.
 fn ask_replica(world: &World, from: HostId, endpoint: &Endpoint) -> Result<(), RouteCause> {
+    if world.networks.is_some() {
+        return visitors::connect_from_proxy(world, from, endpoint).map(drop);
+    }
     let to = world.host_of(&endpoint.node).ok_or(RouteCause::Unreachable)?;
     let has_path = from == to || (world.reaches(from, to) && world.reaches(to, from));
     if !has_path {

@@ -24,7 +24,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 21] = [
+const INVARIANTS: [(Bug, &str); 24] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -46,6 +46,9 @@ const INVARIANTS: [(Bug, &str); 21] = [
     (Bug::EndlessAddress, "invariant 297"),
     (Bug::LeaderlessCommand, "invariant 298"),
     (Bug::BlindRecords, "invariant 298"),
+    (Bug::UnreportedRoutes, "invariant 320"),
+    (Bug::UnprovenAddress, "invariant 321"),
+    (Bug::UntriedPorts, "invariant 321"),
 ];
 
 #[test]

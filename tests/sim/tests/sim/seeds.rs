@@ -3,9 +3,9 @@
 use jaco_model::entity::DataPhase;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_sim::{
-    BACKUP_SEEDS, Detail, FollowStory, MOVE_SEEDS, Milestone, Outcome, REKEY_SEEDS, RESCUE_SEEDS,
-    RekeyTally, SCHEDULE_SEEDS, STANDBY_SEEDS, WORK_SEEDS, play_follow_story, replay, run,
-    run_twice,
+    BACKUP_SEEDS, Detail, FollowStory, MOVE_SEEDS, Milestone, NETWORK_SEEDS, NetworkTally, Outcome,
+    REKEY_SEEDS, RESCUE_SEEDS, RekeyTally, SCHEDULE_SEEDS, STANDBY_SEEDS, WORK_SEEDS,
+    play_follow_story, replay, run, run_twice,
 };
 use std::fs;
 use std::path::Path;
@@ -66,6 +66,17 @@ fn rekey_seeds_pass_and_meet_what_their_invariants_are_about() {
     ];
     let seeds = Vec::from_iter(REKEY_SEEDS.skip(1).take(24));
     let missed = missed_events(seeds.chunks(4), &events, |outcome, is_met| is_met(&outcome.rekeys));
+    assert!(missed.is_empty(), "no seed has met {} of the events", missed.len());
+}
+
+/// The first three have a new address, a broken path and lost addresses.
+#[test]
+fn network_seeds_pass_with_a_long_outage_and_an_adopted_address() {
+    let events: [fn(&NetworkTally) -> bool; 2] =
+        [|tally| tally.n_due > 0, |tally| tally.n_adoptions > 0];
+    let seeds = Vec::from_iter(NETWORK_SEEDS.skip(2).take(24));
+    let missed =
+        missed_events(seeds.chunks(3), &events, |outcome, is_met| is_met(&outcome.networks));
     assert!(missed.is_empty(), "no seed has met {} of the events", missed.len());
 }
 
