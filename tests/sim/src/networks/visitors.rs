@@ -5,14 +5,13 @@
 
 use super::site::{DATABASE, DOMAIN, listen_address};
 use crate::event::HostId;
-use crate::queue::SECOND;
 use crate::world::{World, mesh};
 use jaco_dns_core::{Answer, QueryName, Question, answer, kind};
 use jaco_ingress_core::Endpoint;
 use jaco_ingress_core::route_watch::Failure;
 use jaco_model::entity::RouteCause;
 use jaco_runtime_core::ContainerFacts;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 /// The reason why a visitor is not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,15 +102,12 @@ fn container_at(world: &World, host: HostId, address: Ipv4Addr) -> Option<&Conta
 }
 
 fn count_visit(world: &mut World, host: HostId, result: Result<(), VisitError>) {
-    let (client, path) =
-        if (world.now / SECOND).is_multiple_of(2) { (1, "/") } else { (2, "/cart") };
-    let client = IpAddr::V4(Ipv4Addr::new(203, 0, 113, client));
     let mut proxies = world.host_mut(host).proxies.running.values_mut();
     let Some(proxy) = proxies.find(|proxy| proxy.accepts()) else { return };
     match result {
         Ok(()) | Err(VisitError::NoDatabase(_)) => proxy.visits.record_answers(1),
         Err(VisitError::Gateway(cause)) => {
-            proxy.visits.record_failure(Failure { cause, is_auth: false }, client, path);
+            proxy.visits.record_failure(Failure { cause, is_auth: false });
         }
         Err(VisitError::NoRoute) => {}
     }
