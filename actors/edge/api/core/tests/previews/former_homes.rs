@@ -2,7 +2,8 @@
 
 use crate::world::{World, shop};
 use jaco_api_core::{
-    Facts, Need, Options, Pull, Requester, Undecided, restart_warnings, rollback, scale_warnings,
+    Facts, Need, Options, Pull, Requester, Scenario, Undecided, plan, restart_warnings, rollback,
+    scale_warnings,
 };
 use jaco_endpoints::view::{RollbackRequest, Warning};
 use jaco_model::command::{Command, NodeAction, RestartTarget};
@@ -280,4 +281,12 @@ fn a_restart_lists_the_data_that_it_leaves() {
     };
     assert_eq!(listed(false), [LEAVES_A]);
     assert_eq!(listed(true), [""; 0]);
+}
+
+#[test]
+fn a_plan_counts_the_volume_of_an_image_as_data_without_a_backup() {
+    let world = crowded("");
+    let decision = world.decide(&world.compile(&services("")), Options::default());
+    let preview = plan(&world.state, &decision, &Scenario::default()).unwrap();
+    assert_eq!(preview.plan.without_backup, [["cache"]]);
 }
