@@ -414,7 +414,7 @@ impl Hub {
         match io {
             Io::Forward { op, to, data } => self.forward(op, to, data),
             Io::RequestReadIndex { op, to } => self.request_read_index(op, to),
-            Io::Probe { op, to, heartbeat } => self.probe(op, to, heartbeat),
+            Io::Probe { op, to, heartbeat } => self.probe(op, to, *heartbeat),
             Io::ProbeWitness => self.probe_witness(),
             Io::Check(check) => self.run_check(check),
             Io::BorrowState(peer) => self.borrow_state(&peer),

@@ -240,7 +240,7 @@ impl EffectRouter {
                 let heartbeat = self.complete_heartbeat(now, heartbeat);
                 let me = self.me.node.clone();
                 self.observe_paths(now, &me, &heartbeat);
-                vec![Step::Io(Io::Probe { op, to: peer, heartbeat })]
+                vec![Step::Io(Io::Probe { op, to: peer, heartbeat: Box::new(heartbeat) })]
             }
             jaco_liveness_core::Effect::Suspects(suspects) => {
                 self.suspects.clone_from(&suspects);

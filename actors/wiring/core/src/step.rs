@@ -107,7 +107,7 @@ pub enum Io {
     Probe {
         op: OpId,
         to: NodeId,
-        heartbeat: jaco_liveness_core::Heartbeat,
+        heartbeat: Box<jaco_liveness_core::Heartbeat>,
     },
     /// Probe the witness of a two-node cluster, then reply to the liveness core.
     ProbeWitness,

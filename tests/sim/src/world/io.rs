@@ -55,7 +55,7 @@ impl World {
             Io::Probe { op, to, heartbeat: word } => {
                 let word = self
                     .process_mut(host)
-                    .map_or_else(Heartbeat::default, |p| p.outgoing_heartbeat(now, word));
+                    .map_or_else(Heartbeat::default, |p| p.outgoing_heartbeat(now, *word));
                 self.call(incarnation, op, &to, Call::Probe(word));
             }
             Io::NotifyRemoved(node) => send_removal_notice(self, host, node),

@@ -28,11 +28,14 @@ pub(crate) async fn send(tls: &UpstreamTls, probe: &Probe) -> Result<(), RouteCa
     let mut result = send_http1(tls, probe).await;
     // Some servers drop unknown paths or methods on purpose, as nginx does with `return 444`.
     if result == Err(RouteCause::Closed) && probe.path.is_some_and(|path| path != WHOLE_SERVER) {
-        result = send_http1(tls, &Probe { path: Some(WHOLE_SERVER), ..probe.clone() }).await;
+        let mut general = probe.clone();
+        general.path = Some(WHOLE_SERVER);
+        result = send_http1(tls, &general).await;
     }
     // The proxy passes gRPC on in HTTP/2 on any route, so a replica may speak nothing else.
     if matches!(result, Err(RouteCause::Closed | RouteCause::Protocol)) {
-        let brief = Probe { response_timeout: probe.connect_timeout, ..probe.clone() };
+        let mut brief = probe.clone();
+        brief.response_timeout = probe.connect_timeout;
         return send_http2(tls, &brief).await.or(result);
     }
     result
