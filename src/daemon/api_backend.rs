@@ -486,6 +486,7 @@ fn mesh_path(condition: PathCondition) -> MeshPath {
         PathCondition::Ok => MeshPath::Ok,
         PathCondition::OneWay => MeshPath::OneWay,
         PathCondition::Dead => MeshPath::Dead,
+        PathCondition::SmallOnly => MeshPath::SmallOnly,
     }
 }
 

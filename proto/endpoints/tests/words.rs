@@ -35,7 +35,7 @@ const WORDS: &[(&str, &str)] = &[
     ("FailoverMode", "manual auto"),
     ("FollowState", "current applying retrying failed blocked held paused"),
     ("MeshKind", "kernel userspace"),
-    ("MeshPath", "ok one_way dead"),
+    ("MeshPath", "ok one_way dead small_only"),
     (
         "NodeCondition",
         "engine_unavailable runtime_failing open_files_exhausted \

@@ -98,8 +98,10 @@ impl Hub {
             if !is_ready || inner.channels.suspects.borrow().contains(&path.node) {
                 continue;
             }
-            let list =
-                if path.condition == PathCondition::Ok { &mut connected } else { &mut cut_off };
+            let list = match path.condition {
+                PathCondition::Ok | PathCondition::SmallOnly => &mut connected,
+                PathCondition::OneWay | PathCondition::Dead => &mut cut_off,
+            };
             list.push(path.node.clone());
         }
         // Each node begins with its successor, which spreads the work.

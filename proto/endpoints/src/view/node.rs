@@ -247,6 +247,8 @@ open_enum! {
         OneWay = "one_way",
         /// The peer's probes do not arrive.
         Dead = "dead",
+        /// Small packets pass, but large ones are lost even at the minimum MTU.
+        SmallOnly = "small_only",
     }
 }
 

@@ -230,9 +230,21 @@ impl<'a> Context<'a> {
                 let detail = format!("{tunnel}: probes pass from {there} to {host}, but not back");
                 broken("mesh_one_way", detail, fix)
             }
+            Some("small_only") => self.small_only(node, other),
             Some(_) => Ok(format!("{tunnel}; probes pass both ways")),
             None => Ok(format!("{tunnel}; not probed yet")),
         }
+    }
+
+    /// Returns the broken link for a path that loses packets of the minimum MTU.
+    pub(crate) fn small_only(&self, node: &NodeId, other: &NodeId) -> Link {
+        let host = self.host(node);
+        let there = self.host(other);
+        let detail = format!("small packets pass from {host} to {there}, but large ones are lost");
+        let fix = format!(
+            "raise the MTU of the network or VPN between {host} and {there} to at least 1100"
+        );
+        broken("mesh_small_only", detail, fix)
     }
 
     /// Checks that a node's tunnel is up and that the pool is routed into it.

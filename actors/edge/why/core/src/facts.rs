@@ -114,7 +114,7 @@ pub struct MeshStatus {
     pub mtu: u32,
     /// True if the pool is routed into the tunnel.
     pub has_route: bool,
-    /// Probe result for each peer: `ok`, `one_way` or `dead`.
+    /// Probe result for each peer: `ok`, `one_way`, `dead` or `small_only`.
     pub paths: BTreeMap<NodeId, String>,
     /// The requested peer; `None` if the tunnel does not have it.
     pub peer: Option<PeerFacts>,

@@ -208,6 +208,9 @@ fn mesh(cx: Context<'_>, id: &NodeId, facts: &Facts) -> Link {
     let mesh = &facts.mesh;
     let host = cx.host(id);
     let paths = || mesh.paths.iter().filter(|(_, condition)| *condition != "ok");
+    if let Some((other, _)) = paths().find(|(_, condition)| *condition == "small_only") {
+        return cx.small_only(id, other);
+    }
     let failing: Vec<String> =
         paths().map(|(node, condition)| format!("{} ({condition})", cx.host(node))).collect();
     if !failing.is_empty() {

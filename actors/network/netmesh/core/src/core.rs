@@ -14,14 +14,14 @@
 //! Covered by `tests/netmesh/paths.rs`, `random.rs` and `golden.rs`.
 
 use crate::desired::desired;
-use crate::mtu::PathMtu;
+use crate::mtu::allowed_by;
 use crate::path_monitor::PathMonitor;
 use crate::plan::{Change, plan};
 use crate::pool_conflict::{self, InUse};
 use crate::repair::repairs;
 use crate::settings::{
-    MAX_ROUNDS, OBSERVE_INTERVAL, OBSERVE_INTERVAL_DEGRADED, PROBE_INTERVAL, RETRY, ROUND_WINDOW,
-    Settings,
+    MAX_ROUNDS, MTU_TRIAL_INTERVAL, OBSERVE_INTERVAL, OBSERVE_INTERVAL_DEGRADED, PROBE_INTERVAL,
+    RETRY, ROUND_WINDOW, Settings,
 };
 use crate::{
     Effect, Input, Installed, Mesh, MeshError, MeshView, Notice, PathCondition, PathView, Probe,
@@ -42,7 +42,10 @@ pub struct NetmeshCore {
     state: Arc<State>,
     ops: OpIds,
     desired: Option<Mesh>,
-    path_mtu: PathMtu,
+    /// Smallest MTU of the routes to the peers, when there last was a route.
+    underlay_mtu: Option<u32>,
+    /// The first observation from this time on tries to raise an MTU that probes have lowered.
+    trial_at: Mono,
     stage: Stage,
     /// The desired or the installed mesh may have changed since the last observation.
     is_due: bool,
@@ -85,7 +88,8 @@ impl NetmeshCore {
             state: Arc::default(),
             ops: OpIds::default(),
             desired: None,
-            path_mtu: PathMtu::default(),
+            underlay_mtu: None,
+            trial_at: Mono::default(),
             stage: Stage::Idle,
             is_due: false,
             queued_repairs: Vec::new(),
@@ -138,7 +142,7 @@ impl NetmeshCore {
 
     fn on_observed(&mut self, now: Mono, installed: &Installed) -> Vec<Effect> {
         self.stage = Stage::Idle;
-        self.path_mtu.set_underlay(installed.underlay_mtu);
+        self.underlay_mtu = installed.underlay_mtu.or(self.underlay_mtu);
         self.has_device = installed.device.is_some();
         for (key, monitor) in &mut self.monitors {
             let peer = installed.peers.get(key);
@@ -152,7 +156,8 @@ impl NetmeshCore {
         let Some(mut desired) = self.desired.clone() else { return Vec::new() };
         let mut effects: Vec<Effect> =
             self.detect_conflict(desired.pool, installed).into_iter().collect();
-        desired.mtu = self.path_mtu.mtu(desired.mtu, self.settings.mtu.is_some());
+        effects.extend(self.try_larger_mtu(now, installed));
+        desired.mtu = if self.is_trial_due(now) { self.mtu_ceiling() } else { self.mtu() };
         let mut changes = plan(&desired, installed);
         if self.may_be_stale && self.has_device {
             changes.retain(is_safe_with_stale_state);
@@ -178,6 +183,38 @@ impl NetmeshCore {
         }
         effects.push(self.start_apply(changes));
         effects
+    }
+
+    /// Returns the configured MTU, or else the one that the routes of all nodes allow.
+    fn mtu_ceiling(&self) -> u16 {
+        let desired = self.desired.as_ref().map_or(0, |desired| desired.mtu);
+        if self.settings.mtu.is_some() {
+            return desired;
+        }
+        desired.min(allowed_by(self.underlay_mtu))
+    }
+
+    /// Returns the MTU that passes on all paths.
+    fn mtu(&self) -> u16 {
+        self.monitors.values().map(PathMonitor::mtu_limit).fold(self.mtu_ceiling(), u16::min)
+    }
+
+    fn is_trial_due(&self, now: Mono) -> bool {
+        now >= self.trial_at && self.mtu() < self.mtu_ceiling()
+    }
+
+    /// Sends the probes of a trial, and ends it. The kernel sends nothing above the interface's MTU,
+    /// so that is at the ceiling for one round of changes.
+    fn try_larger_mtu(&mut self, now: Mono, installed: &Installed) -> Vec<Effect> {
+        let ceiling = self.mtu_ceiling();
+        let is_raised = installed.device.is_some_and(|device| device.mtu == u32::from(ceiling));
+        if !is_raised || !self.is_trial_due(now) {
+            return Vec::new();
+        }
+        self.trial_at = now.plus(MTU_TRIAL_INTERVAL);
+        let sequence = self.sequence;
+        let monitors = self.monitors.values_mut();
+        monitors.flat_map(|monitor| monitor.trial_probes(now, sequence, ceiling)).collect()
     }
 
     /// Checks if the host uses the pool for something else. Each new conflict is reported once.
@@ -230,38 +267,20 @@ impl NetmeshCore {
         }
     }
 
-    /// Sends the due probes on all paths, lowers the MTU if needed, and plans repairs.
+    /// Sends the due probes on all paths, and plans repairs.
     fn probe(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
         // Starting from the wall clock keeps sequence numbers increasing across daemon restarts.
         self.sequence = (self.sequence + 1).max(if self.sequence == 0 { now.wall.0 } else { 0 });
-        let is_fixed = self.settings.mtu.is_some();
-        let wanted_mtu = self.desired.as_ref().map_or(0, |desired| desired.mtu);
-        let mut too_large = None;
+        let mtu = self.mtu();
         for monitor in self.monitors.values_mut() {
             let to = monitor.peer.address;
             let probe = monitor.probe(self.sequence);
             effects.push(Effect::SendProbe { to, probe, size: None });
-            if monitor.mtu_probes_failed(now.mono) {
-                too_large.get_or_insert_with(|| monitor.peer.node.clone());
-            }
-            if let Some(probe) = monitor.next_mtu_probe(now.mono, self.sequence) {
-                let size = Some(self.path_mtu.mtu(wanted_mtu, is_fixed));
-                effects.push(Effect::SendProbe { to, probe, size });
-            }
-        }
-        if let Some(node) = too_large {
-            effects.extend(self.lower_mtu(now.mono, node, wanted_mtu));
+            effects.extend(monitor.next_mtu_probe(now.mono, self.sequence, mtu));
         }
         effects.extend(self.repair(now.mono));
         effects
-    }
-
-    fn lower_mtu(&mut self, now: Mono, node: NodeId, desired: u16) -> Option<Effect> {
-        self.monitors.values_mut().for_each(|monitor| monitor.restart_mtu_probe(now));
-        let mtu = self.path_mtu.lower(desired, self.settings.mtu.is_some())?;
-        self.is_due = true;
-        Some(Effect::Notify(Notice::MtuLowered { node, mtu }))
     }
 
     fn repair(&mut self, now: Mono) -> Vec<Effect> {
@@ -327,20 +346,15 @@ impl NetmeshCore {
     }
 
     fn publish_status(&mut self, now: Mono) -> Option<Effect> {
-        let desired = self.desired.as_ref()?;
-        let mtu = self.path_mtu.mtu(desired.mtu, self.settings.mtu.is_some());
-        let path = |monitor: &PathMonitor| PathView {
-            node: monitor.peer.node.clone(),
-            address: monitor.peer.address,
-            condition: monitor.condition(now),
-            endpoint: monitor.endpoint,
-            handshake_age: monitor.handshake_age,
-        };
-        let mut paths: Vec<PathView> = self.monitors.values().map(path).collect();
+        self.desired.as_ref()?;
+        let mtu = self.mtu();
+        let path_mtu = self.settings.mtu.unwrap_or(allowed_by(self.underlay_mtu));
+        let mut paths: Vec<PathView> =
+            self.monitors.values().map(|monitor| monitor.view(now)).collect();
         paths.sort_by(|a, b| a.node.cmp(&b.node));
         let view = MeshView {
             mtu: self.has_device.then_some(mtu),
-            path_mtu: self.has_device.then_some(self.settings.mtu.unwrap_or(self.path_mtu.path())),
+            path_mtu: self.has_device.then_some(path_mtu),
             paths,
             conflict: self.conflict.clone(),
             is_impaired: self.is_impaired,
@@ -353,13 +367,20 @@ impl NetmeshCore {
         Some(Effect::PublishStatus(self.published.clone()))
     }
 
-    fn on_probe(&mut self, now: Mono, from: Ipv4Addr, probe: &Probe) {
-        let sent = self.sequence;
-        if let Some(monitor) =
-            self.monitors.values_mut().find(|monitor| monitor.peer.address == from)
-        {
-            monitor.on_probe(now, probe, sent);
+    fn on_probe(&mut self, now: Mono, from: Ipv4Addr, probe: &Probe) -> Option<Effect> {
+        let before = self.mtu();
+        let monitor = self.monitors.values_mut().find(|monitor| monitor.peer.address == from)?;
+        let old_limit = monitor.mtu_limit();
+        monitor.on_probe(now, probe, self.sequence);
+        let mtu = monitor.mtu_limit();
+        if mtu == old_limit {
+            return None;
         }
+        self.is_due = true;
+        // A burst of loss looks like a limit, so the first trial follows soon.
+        self.trial_at = now.plus(OBSERVE_INTERVAL);
+        let node = monitor.peer.node.clone();
+        (mtu < before).then_some(Effect::Notify(Notice::MtuLowered { node, mtu }))
     }
 }
 
@@ -403,7 +424,7 @@ impl Core for NetmeshCore {
             // The result of an operation that is no longer awaited.
             Input::Observed { .. } | Input::Applied { .. } => {}
             Input::Listening { op, result } => self.on_listening(now.mono, op, result),
-            Input::Probed { from, probe } => self.on_probe(now.mono, from, &probe),
+            Input::Probed { from, probe } => effects.extend(self.on_probe(now.mono, from, &probe)),
         }
         effects.extend(self.run_due_work(now));
         effects

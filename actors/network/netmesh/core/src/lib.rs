@@ -20,6 +20,7 @@ mod prefixes;
 mod probe;
 mod repair;
 mod settings;
+mod size_probe;
 mod status;
 mod types;
 

@@ -1,11 +1,9 @@
 //! Tracks the health of the path to one peer from the probes sent and received.
 
-use crate::settings::{
-    MAX_ACK_LAG, MTU_PROBE_ATTEMPTS, MTU_PROBE_INTERVAL, MTU_PROBE_TIMEOUT, PATH_TIMEOUT,
-    PROBE_INTERVAL,
-};
+use crate::settings::{MAX_ACK_LAG, PATH_TIMEOUT, PROBE_INTERVAL};
+use crate::size_probe::SizeProbe;
 use crate::types::Peer;
-use crate::{PathCondition, Probe};
+use crate::{Effect, PathCondition, PathView, Probe};
 use jaco_kit_core::Mono;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -34,16 +32,7 @@ pub(crate) struct PathMonitor {
     acked_at: Option<Mono>,
     ack: u64,
     mtu_ack: u64,
-    mtu_probe: MtuProbe,
-}
-
-/// State of the full-size probes of a path.
-#[derive(Debug)]
-struct MtuProbe {
-    next_at: Mono,
-    /// Sequence number and send time of the unacknowledged probe.
-    out: Option<(u64, Mono)>,
-    lost: u8,
+    sizes: SizeProbe,
 }
 
 impl PathMonitor {
@@ -61,7 +50,7 @@ impl PathMonitor {
             acked_at: None,
             ack: 0,
             mtu_ack: 0,
-            mtu_probe: MtuProbe { next_at: now, out: None, lost: 0 },
+            sizes: SizeProbe::new(now),
         }
     }
 
@@ -79,11 +68,27 @@ impl PathMonitor {
             let at = earlier(now, PROBE_INTERVAL.saturating_mul(age));
             self.acked_at = self.acked_at.max(Some(at));
         }
-        if self.mtu_probe.out.is_some_and(|(number, _)| number == probe.mtu_ack) {
-            self.mtu_probe = MtuProbe { next_at: now.plus(MTU_PROBE_INTERVAL), out: None, lost: 0 };
+        let (sequence, size) = probe.acknowledged_size();
+        if sequence <= sent {
+            self.sizes.on_ack(now, sequence, size);
         }
     }
 
+    pub(crate) fn view(&self, now: Mono) -> PathView {
+        let condition = match self.condition(now) {
+            PathCondition::Ok if self.sizes.has_failed => PathCondition::SmallOnly,
+            condition => condition,
+        };
+        PathView {
+            node: self.peer.node.clone(),
+            address: self.peer.address,
+            condition,
+            endpoint: self.endpoint,
+            handshake_age: self.handshake_age,
+        }
+    }
+
+    /// Returns the condition for small packets, which decides on repairs.
     pub(crate) fn condition(&self, now: Mono) -> PathCondition {
         let fresh = |at: Option<Mono>| at.is_some_and(|at| now.since(at) <= PATH_TIMEOUT);
         match (fresh(self.received_at), fresh(self.acked_at)) {
@@ -111,37 +116,31 @@ impl PathMonitor {
         Probe { sequence, ack: self.ack, mtu_sequence: 0, mtu_ack: self.mtu_ack }
     }
 
-    /// Returns a full-size probe if one is due and small probes pass.
-    pub(crate) fn next_mtu_probe(&mut self, now: Mono, sequence: u64) -> Option<Probe> {
-        let is_due = self.mtu_probe.out.is_none() && now >= self.mtu_probe.next_at;
-        if !is_due || self.condition(now) != PathCondition::Ok {
+    /// Returns the largest MTU that the probes allow.
+    pub(crate) fn mtu_limit(&self) -> u16 {
+        self.sizes.limit
+    }
+
+    /// Returns a probe of at most `mtu` bytes if one is due.
+    pub(crate) fn next_mtu_probe(&mut self, now: Mono, sequence: u64, mtu: u16) -> Option<Effect> {
+        // Small probes are lost too, so a loss says nothing about the MTU.
+        if self.condition(now) != PathCondition::Ok {
+            self.sizes.interrupt(now);
             return None;
         }
-        self.mtu_probe.out = Some((sequence, now));
-        Some(Probe { mtu_sequence: sequence, ..self.probe(sequence) })
+        let size = self.sizes.next_size(now, sequence, mtu)?;
+        Some(self.mtu_probe(sequence, size))
     }
 
-    /// Expires the MTU probe in flight. Returns true if MTU probes are repeatedly lost while small
-    /// probes pass.
-    pub(crate) fn mtu_probes_failed(&mut self, now: Mono) -> bool {
-        let Some((_, at)) = self.mtu_probe.out else { return false };
-        // Small probes are lost too, so the loss says nothing about the MTU.
-        if self.condition(now) != PathCondition::Ok {
-            self.mtu_probe = MtuProbe { next_at: now, out: None, lost: 0 };
-            return false;
-        }
-        if now.since(at) < MTU_PROBE_TIMEOUT {
-            return false;
-        }
-        self.mtu_probe.out = None;
-        self.mtu_probe.lost += 1;
-        self.mtu_probe.next_at = now;
-        self.mtu_probe.lost >= MTU_PROBE_ATTEMPTS
+    /// Returns probes above the path's limit, of at most `ceiling` bytes.
+    pub(crate) fn trial_probes(&mut self, now: Mono, sequence: u64, ceiling: u16) -> Vec<Effect> {
+        let sizes = self.sizes.trial_sizes(now, ceiling);
+        sizes.into_iter().map(|size| self.mtu_probe(sequence, size)).collect()
     }
 
-    /// Restarts MTU probing after the MTU was lowered.
-    pub(crate) fn restart_mtu_probe(&mut self, now: Mono) {
-        self.mtu_probe = MtuProbe { next_at: now.plus(PROBE_INTERVAL), out: None, lost: 0 };
+    fn mtu_probe(&self, sequence: u64, size: u16) -> Effect {
+        let probe = self.probe(sequence).of_size(size);
+        Effect::SendProbe { to: self.peer.address, probe, size: Some(size) }
     }
 }
 

@@ -77,7 +77,8 @@ pub fn plan(desired: &Mesh, installed: &Installed) -> Vec<Change> {
     }
     for sysctl in Sysctl::ALL {
         let current = installed.sysctls.get(&sysctl);
-        // If the interface exists and the sysctl does not, this kernel lacks the sysctl.
+        // If the interface exists and the sysctl does not, this kernel lacks the sysctl. Those of
+        // IPv6 are also missing while the MTU is below 1280.
         if current.map_or(device.is_none(), |value| *value != sysctl.desired()) {
             changes.push(Change::SetSysctl(sysctl));
         }

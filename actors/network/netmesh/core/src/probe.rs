@@ -18,13 +18,23 @@ pub struct Probe {
     pub sequence: u64,
     /// Latest `sequence` received from the peer.
     pub ack: u64,
-    /// Equal to `sequence` in a full-size MTU probe, otherwise 0.
+    /// Identifies an MTU probe, and is otherwise 0. Only the sender interprets it.
     pub mtu_sequence: u64,
     /// Latest non-zero `mtu_sequence` received from the peer.
     pub mtu_ack: u64,
 }
 
 impl Probe {
+    /// Makes this an MTU probe, whose acknowledgement gives its sequence number and its size.
+    pub(crate) fn of_size(self, size: u16) -> Probe {
+        Probe { mtu_sequence: (self.sequence << u16::BITS) | u64::from(size), ..self }
+    }
+
+    /// Returns the sequence number and the size of the MTU probe that this one acknowledges.
+    pub(crate) fn acknowledged_size(&self) -> (u64, u16) {
+        (self.mtu_ack >> u16::BITS, self.mtu_ack as u16)
+    }
+
     /// Encodes the probe in 36 bytes. With `size`, pads it to an IP packet of that many bytes.
     pub fn to_bytes(&self, size: Option<u16>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(LENGTH);

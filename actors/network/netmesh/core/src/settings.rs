@@ -16,15 +16,17 @@ pub struct Settings {
     pub seed: u64,
 }
 
-/// Minimum tunnel MTU.
-pub(crate) const MTU_FLOOR: u16 = 1280;
+/// Minimum tunnel MTU. Linux removes IPv6 from a link below 1280, but the mesh carries only IPv4.
+pub(crate) const MTU_FLOOR: u16 = 1000;
 /// Maximum tunnel MTU, unless the operator configures another.
 pub(crate) const MTU_CAP: u16 = 1420;
 /// Bytes that the tunnel adds to a packet over IPv6.
 pub(crate) const OVERHEAD: u32 = 80;
-/// Bytes by which the MTU is lowered when MTU probes are lost.
-pub(crate) const MTU_STEP: u16 = 20;
-/// Number of consecutive lost MTU probes after which the MTU is lowered.
+/// Bytes between the sizes that a search tries. WireGuard pads packets to a multiple of 16.
+pub(crate) const MTU_STEP: u16 = 16;
+/// Time from a trial of a larger MTU that has failed to the next.
+pub(crate) const MTU_TRIAL_INTERVAL: Duration = Duration::from_secs(300);
+/// Number of consecutive lost MTU probes after which smaller sizes are tried.
 pub(crate) const MTU_PROBE_ATTEMPTS: u8 = 3;
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time from a successful MTU probe to the next.

@@ -45,6 +45,8 @@ pub enum PathCondition {
     OneWay,
     /// The peer's probes do not arrive. The state of the other direction is unknown.
     Dead,
+    /// Small probes pass both ways, but ours are lost even at the minimum MTU.
+    SmallOnly,
 }
 
 impl PathCondition {
@@ -54,6 +56,7 @@ impl PathCondition {
             PathCondition::Ok => "ok",
             PathCondition::OneWay => "one_way",
             PathCondition::Dead => "dead",
+            PathCondition::SmallOnly => "small_only",
         }
     }
 }

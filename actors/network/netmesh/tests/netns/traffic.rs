@@ -78,12 +78,13 @@ fn peers_come_and_go_while_packets_flow() {
 fn full_size_packets_pass_at_the_path_mtu() {
     let world = World::new();
     for host in [0, 1] {
-        world.set_wire_mtu(host, 1400);
+        // As over Tailscale. The tunnel is then too small for IPv6, and loses those sysctls.
+        world.set_wire_mtu(host, 1280);
     }
     let nodes = world.connected();
-    nodes[0].wait("the MTU follows the underlay", |view| view.mtu == Some(1320));
+    nodes[0].wait("the MTU follows the underlay", |view| view.mtu == Some(1200));
     world.echo(1, 9000);
     // The largest payload: the tunnel MTU minus 28 bytes of IP and UDP headers.
-    let text: &'static str = Box::leak("x".repeat(1320 - 28).into_boxed_str());
+    let text: &'static str = Box::leak("x".repeat(1200 - 28).into_boxed_str());
     assert!(world.ping(0, 9000, text, 20) >= 18);
 }

@@ -5,6 +5,17 @@ use crate::world::World;
 use jaco_model::entity::{NodePaths, PathTraffic};
 
 #[test]
+fn a_path_that_loses_large_packets_is_explained_by_its_mtu() {
+    let mut world = World::new();
+    world.run("sees n1 mesh n2 small_only");
+    for question in ["node n1", "path shop-web-0 shop-db-0:5432"] {
+        let answer = why(&world, question);
+        assert!(answer.contains("mesh_small_only: small packets pass from n1 to n2"), "{answer}");
+        assert!(answer.contains("fix: raise the MTU"), "{answer}");
+    }
+}
+
+#[test]
 fn a_broken_path_is_one_problem_and_both_ends_name_it() {
     let mut world = World::new();
     for (host, peer) in [("n1", "n2"), ("n2", "n1")] {

@@ -6,6 +6,7 @@ mod blocks;
 mod fixture;
 mod golden;
 mod kernel_model;
+mod mtu;
 mod paths;
 mod random;
 mod state;

@@ -5,8 +5,8 @@ use crate::kernel_model;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::NodeId;
 use jaco_netmesh_core::{
-    Change, Effect, Input, MeshError, MeshView, NetmeshCore, Notice, PathCondition, PeerChange,
-    Probe, Settings,
+    Change, Effect, Input, Mesh, MeshError, MeshView, NetmeshCore, Notice, PathCondition,
+    PeerChange, Probe, Settings,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
@@ -27,8 +27,8 @@ pub(crate) struct Net {
     now: u64,
     /// Blocked directions as (from, to).
     cut: BTreeSet<(u8, u8)>,
-    /// Larger packets are lost.
-    largest: u16,
+    /// Larger packets to and from each node are lost.
+    largest: BTreeMap<u8, u16>,
     handshakes: bool,
 }
 
@@ -48,18 +48,23 @@ impl Net {
             (number, Node { core, kernel, view, log: Vec::new(), rejects: false })
         };
         let nodes = (1..=count).map(node).collect();
-        let mut net = Net { nodes, now: 0, cut: BTreeSet::new(), largest: 1500, handshakes: true };
+        let mut net =
+            Net { nodes, now: 0, cut: BTreeSet::new(), largest: BTreeMap::new(), handshakes: true };
         for number in 1..=count {
             let mut desired = mesh((1..=count).filter(|at| *at != number).map(|at| peer(at, &[])));
             desired.address = address(number);
             for peer in desired.peers.values_mut() {
                 peer.endpoints.push(endpoint(200));
             }
-            let now = net.clock();
-            let effects = net.nodes.get_mut(&number).unwrap().core.set_desired(now, Some(desired));
-            net.perform(number, effects);
+            net.set_desired(number, desired);
         }
         net
+    }
+
+    pub(crate) fn set_desired(&mut self, number: u8, desired: Mesh) {
+        let now = self.clock();
+        let effects = self.nodes.get_mut(&number).unwrap().core.set_desired(now, Some(desired));
+        self.perform(number, effects);
     }
 
     fn clock(&self) -> Now {
@@ -88,7 +93,10 @@ impl Net {
 
     fn outcome(&mut self, number: u8, effect: Effect) -> Option<(u8, Input)> {
         let at = self.now / 100;
-        let passes = |to: u8, size: u16| !self.cut.contains(&(number, to)) && size <= self.largest;
+        let largest = |end: u8| self.largest.get(&end).copied().unwrap_or(1500);
+        let passes = |to: u8, size: u16| {
+            !self.cut.contains(&(number, to)) && size <= largest(number).min(largest(to))
+        };
         let node = self.nodes.get_mut(&number)?;
         let refused = || MeshError { op: "test", reason: "refused".to_owned() };
         match effect {
@@ -120,6 +128,10 @@ impl Net {
             Effect::Listen { op, .. } => Some((number, Input::Listening { op, result: Ok(()) })),
             Effect::SendProbe { to, probe, size } => {
                 let to = to.octets()[3];
+                let device = node.kernel.installed.device;
+                if size.zip(device).is_some_and(|(size, device)| u32::from(size) > device.mtu) {
+                    return None;
+                }
                 // Encode and decode the probe, so that the wire format is tested too.
                 let probe = Probe::from_bytes(&probe.to_bytes(size))?;
                 let input = Input::Probed { from: address(number), probe };
@@ -172,7 +184,11 @@ impl Net {
     }
 
     pub(crate) fn set_largest(&mut self, bytes: u16) {
-        self.largest = bytes;
+        self.largest = self.nodes.keys().map(|number| (*number, bytes)).collect();
+    }
+
+    pub(crate) fn set_largest_of(&mut self, number: u8, bytes: u16) {
+        self.largest.insert(number, bytes);
     }
 
     pub(crate) fn kernel(&mut self, number: u8) -> &mut Kernel {
@@ -316,9 +332,7 @@ fn a_stale_state_removes_nothing_from_an_existing_tunnel() {
     net.deliver(1, Input::StateMayBeStale(true));
     let mut old = mesh([peer(2, &["10.81.0.0/26"])]);
     old.pool = "10.80.0.0/13".parse().unwrap();
-    let now = net.clock();
-    let effects = net.nodes.get_mut(&1).unwrap().core.set_desired(now, Some(old));
-    net.perform(1, effects);
+    net.set_desired(1, old);
     net.run(2_000);
     assert_eq!(net.kernel(1).installed.peers.len(), 2);
     assert_eq!(net.kernel(1).installed.routes.len(), 4);

@@ -43,7 +43,7 @@ fn each_other_node_with_a_key_is_a_peer() {
     let mut no_address = node(5, "192.168.1.5:7001");
     no_address.mesh_address = None;
     let mut small = node(3, "[fd00::3]:7001");
-    small.facts.mesh.as_mut().unwrap().mtu = 1380;
+    small.facts.mesh.as_mut().unwrap().mtu = 1200;
     small.facts.api_address = "203.0.113.3:7000".to_owned();
     let state = state([
         node(1, "192.168.1.1:7001"),
@@ -55,7 +55,7 @@ fn each_other_node_with_a_key_is_a_peer() {
     let mesh = desired(&state, &settings(None)).unwrap();
     assert_eq!(mesh.address, Ipv4Addr::new(10, 80, 0, 1));
     assert_eq!(mesh.pool, net("10.80.0.0/12"));
-    assert_eq!(mesh.mtu, 1380);
+    assert_eq!(mesh.mtu, 1200);
     assert_eq!(mesh.peers.keys().copied().collect::<Vec<_>>(), [key(2), key(3)]);
     let second = &mesh.peers[&key(2)];
     assert_eq!(second.endpoints, ["192.168.1.2:51802".parse().unwrap()]);
