@@ -13,9 +13,6 @@ use jaco_raft_core::{MemberStatus, Roster, RosterMember};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Label of a node's zone; voters are spread over zones.
-const ZONE: &str = "jaco.io/zone";
-
 /// A voter that is down for this long is replaced.
 const VOTER_REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
 
@@ -78,7 +75,7 @@ impl EffectRouter {
             }
         };
         let name = node.name.to_string();
-        let zone = node.label(ZONE).to_owned();
+        let zone = node.zone().to_owned();
         RosterMember { raft_id: node.raft_id, name, zone, status }
     }
 
@@ -161,5 +158,19 @@ impl EffectRouter {
         }
         let command = Command::ForgetNode { node: node.clone() };
         self.propose_own(now, Origin::Forget(node), command)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::network::tests::router;
+
+    #[test]
+    fn voters_have_the_zone_of_either_label() {
+        let mut node = jaco_fixtures::node("n1", "a", 1);
+        for (label, zone) in [("zone", "east"), ("jaco.io/zone", "west")] {
+            node.labels.insert(label.into(), zone.into());
+            assert_eq!(router().roster_member(&node).zone, zone);
+        }
     }
 }

@@ -227,7 +227,7 @@ fn unavailable(reason: &str, why: String) -> Fault {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::router::{LocalMember, RouterInit};
     use jaco_model::entity::{Node, NodeStatus};
@@ -237,7 +237,7 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::time::Duration;
 
-    fn router() -> EffectRouter {
+    pub(crate) fn router() -> EffectRouter {
         let start = RouterInit {
             term: 1,
             state: State::default(),

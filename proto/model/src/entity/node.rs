@@ -356,6 +356,14 @@ impl Node {
         self.labels.get(key).or_else(|| self.facts.labels.get(key)).map_or("", String::as_str)
     }
 
+    /// Returns the name of the group of nodes that fail together, or the empty string.
+    pub fn zone(&self) -> &str {
+        match self.label("jaco.io/zone") {
+            "" => self.label("zone"),
+            zone => zone,
+        }
+    }
+
     /// Returns true if the node satisfies a placement constraint.
     pub fn satisfies(&self, constraint: &Constraint) -> bool {
         let fact = match &constraint.key {

@@ -16,9 +16,6 @@ use jaco_model::{ErrorCode, Fault, NodeId, NodeName};
 use jaco_state::{DataGroup, State};
 use std::cmp::Reverse;
 
-/// The label whose values name the groups of nodes that fail together.
-const ZONE: &str = "zone";
-
 /// The number of nodes whose reasons an error lists.
 const REASONS_MAX: usize = 10;
 
@@ -53,7 +50,7 @@ pub(crate) fn choose(
     ranked.sort_by_cached_key(|entry| {
         let node = entry.node;
         let n_standbys = state.placed_standbys().filter(|(_, place)| place.node == node.id).count();
-        let is_in_same_zone = node.label(ZONE) == source.label(ZONE);
+        let is_in_same_zone = node.zone() == source.zone();
         let is_unsteady = entry.is_flapping || entry.is_silent;
         (is_in_same_zone, is_unsteady, Reverse(free_memory(entry)), n_standbys, node.name.clone())
     });

@@ -118,10 +118,12 @@ impl Cluster {
 
 #[test]
 fn a_standby_prefers_another_zone_and_needs_the_same_architecture() {
-    let mut cluster = Cluster::started(MANUAL);
-    cluster.world.change_node("c", |node| _ = node.labels.insert("zone".into(), "west".into()));
-    cluster.wait(0);
-    assert_eq!(cluster.copies(), ["c.1 standby"]);
+    for label in ["zone", "jaco.io/zone"] {
+        let mut cluster = Cluster::started(MANUAL);
+        cluster.world.change_node("c", |node| _ = node.labels.insert(label.into(), "west".into()));
+        cluster.wait(0);
+        assert_eq!(cluster.copies(), ["c.1 standby"], "{label}");
+    }
 
     let mut cluster = Cluster::started(MANUAL);
     for host in ["b", "c"] {
