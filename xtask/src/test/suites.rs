@@ -53,7 +53,7 @@ pub(super) const RELEASES: Suite = Suite {
 };
 
 /// In the order in which `--all` runs them.
-pub(super) static SUITES: [Suite; 14] = [
+pub(super) static SUITES: [Suite; 15] = [
     DEFAULT,
     Suite {
         name: "slow",
@@ -70,6 +70,11 @@ pub(super) static SUITES: [Suite; 14] = [
         name: "entry",
         about: "the entry with two nodes, a command, names, an upgrade and a removal",
         parts: &[Part::Tests(Scope::Targets(&["hard_entry"]))],
+    },
+    Suite {
+        name: "networks",
+        about: "sites on broken networks, over a VPN and with a distant host",
+        parts: &[Part::Tests(Scope::Targets(&["network_faults"]))],
     },
     Suite {
         name: "engines",
