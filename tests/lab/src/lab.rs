@@ -122,7 +122,7 @@ impl Lab {
         engine::wait_until_ready(&host.layout)
     }
 
-    fn layout(&self) -> &LabLayout {
+    pub(crate) fn layout(&self) -> &LabLayout {
         &self.record.layout
     }
 

@@ -15,6 +15,7 @@ mod host;
 mod inventory;
 mod lab;
 mod layout;
+mod shapes;
 
 // Access over SSH.
 mod bare;

@@ -13,7 +13,7 @@ use crate::tools::ensure_programs;
 /// Debian's pip, which belongs to the Python that test images are made of.
 pub(crate) const PIP: &str = "/usr/bin/pip3";
 
-const PYTHON: &str = "/usr/bin/python3";
+pub(crate) const PYTHON: &str = "/usr/bin/python3";
 
 /// All packages of the example with migrations, including the indirect ones.
 const ALEMBIC: &str = include_str!("../../../docs/examples/notes/requirements.txt");

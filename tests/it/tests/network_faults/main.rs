@@ -5,4 +5,5 @@ mod broken_paths;
 mod dead_daemon;
 mod failing_routes;
 mod route_ports;
+mod shapes;
 mod visitors;
