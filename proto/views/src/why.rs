@@ -117,6 +117,9 @@ pub struct WhyStep {
     /// Name of the step, such as `scheduling` or `filter`.
     pub step: String,
     pub ok: bool,
+    /// True if the finding needs attention, but stops no service. `ok` may be true or false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub warning: bool,
     /// Time since which the result applies, RFC 3339, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ts: Option<String>,
@@ -129,4 +132,11 @@ pub struct WhyStep {
     /// Origin of the finding: `state`, `dns` (the responding node's resolver), or the hostname of a
     /// node that was queried.
     pub source: String,
+}
+
+impl WhyStep {
+    /// Returns true if the step has not passed, and is more than a warning.
+    pub fn is_broken(&self) -> bool {
+        !self.ok && !self.warning
+    }
 }

@@ -99,7 +99,7 @@ fn text(globals: &Globals, view: &WhyView) -> String {
     let mut is_first = true;
     for link in &view.chain {
         let mark = mark(globals, link, is_first, is_waiting);
-        is_first &= link.ok;
+        is_first &= !link.is_broken();
         let code = link.code.as_ref().map(|code| format!("{code}: ")).unwrap_or_default();
         let step = &link.step;
         let detail = &link.detail;
@@ -129,9 +129,10 @@ fn options(hint: &str) -> Vec<&str> {
     hint.split("; ").collect()
 }
 
-/// Returns the marker for a step. The first that has not passed is highlighted.
+/// Returns the marker for a step. The first broken one is highlighted.
 fn mark(globals: &Globals, link: &WhyStep, is_first: bool, is_waiting: bool) -> String {
     let (mark, colour) = match (link.ok, is_first) {
+        _ if link.warning => ("   warn", 33),
         (true, _) => ("   ok  ", 32),
         (false, true) if is_waiting => ("-> WAIT", 33),
         (false, false) if is_waiting => ("   wait", 33),
@@ -201,6 +202,7 @@ mod tests {
         let link = |step: &str, code: Option<&str>, source: &str| WhyStep {
             step: step.to_owned(),
             ok: code.is_none(),
+            warning: false,
             ts: None,
             code: code.map(str::to_owned),
             detail: "as found".to_owned(),
@@ -238,5 +240,13 @@ Fix: mend it
     fn a_hint_is_split_only_between_its_commands() {
         assert_eq!(options("wait; `a` restores; `b` ends"), ["wait", "`a` restores", "`b` ends"]);
         assert_eq!(options("wait; run `a; b`"), ["wait; run `a; b`"]);
+    }
+
+    #[test]
+    fn a_warning_is_neither_ok_nor_a_failure() {
+        for ok in [true, false] {
+            let step = WhyStep { ok, warning: true, ..WhyStep::default() };
+            assert_eq!(mark(&Globals::plain(), &step, true, false).trim(), "warn");
+        }
     }
 }

@@ -44,6 +44,7 @@ fn put_first(view: &mut WhyView, cause: &Fault) {
     let step = WhyStep {
         step: "leader".to_owned(),
         ok: false,
+        warning: false,
         ts: None,
         code: Some(cause.code.to_string()),
         detail,
@@ -62,6 +63,7 @@ mod tests {
         let intact = |step: &str| WhyStep {
             step: step.to_owned(),
             ok: true,
+            warning: false,
             ts: None,
             code: None,
             detail: "a has 192.0.2.50 on eth0".to_owned(),

@@ -24,9 +24,10 @@ pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
             None => format!("{key} has no backup in {target} from this cluster yet"),
         };
         chain.add("backups", "state", Ok(detail));
+        chain.warn_if(last.is_none());
     }
     for (_, link) in findings {
-        chain.add("backups", "state", Err(link));
+        chain.add("backups", "state", Err(link.into_warning()));
     }
 }
 

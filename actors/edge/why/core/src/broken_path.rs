@@ -2,7 +2,7 @@
 //!
 //! Tested by `tests/why/broken_paths.rs`.
 
-use crate::chain::{Chain, Link, broken};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::subject::Subject;
 use jaco_model::entity::{Defect, Node, PathTraffic};
@@ -82,17 +82,25 @@ pub(crate) fn with_links(cx: Context<'_>, subject: &Subject, view: WhyView) -> W
     let Some(link) = end.and_then(|node| node_link(cx, node)) else { return view };
     let summary = view.summary.clone();
     let mut chain = Chain::of(view);
-    chain.add(STEP, "state", link);
+    if cx.state.nodes.values().any(|node| separates_replicas(cx.state, node, name)) {
+        chain.add(STEP, "state", link);
+    } else {
+        chain.add(STEP, "state", link.map_err(BrokenLink::into_warning));
+    }
     chain.end(summary)
 }
 
-fn separates(state: &State, node: &Node, name: &DeploymentName) -> bool {
+fn separates_replicas(state: &State, node: &Node, name: &DeploymentName) -> bool {
     let runs_on = |id: &NodeId| {
         state
             .instances_on(id)
             .any(|instance| instance.deployment == *name && instance.status.state.has_process())
     };
-    if node.paths.peers(PathTraffic::Mesh).any(runs_on) && runs_on(&node.id) {
+    node.paths.peers(PathTraffic::Mesh).any(runs_on) && runs_on(&node.id)
+}
+
+fn separates(state: &State, node: &Node, name: &DeploymentName) -> bool {
+    if separates_replicas(state, node, name) {
         return true;
     }
     let mut places = state.standbys_of(name).filter_map(|standby| standby.place.as_ref());

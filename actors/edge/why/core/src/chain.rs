@@ -3,7 +3,8 @@
 use jaco_model::{Fault, WallMs};
 use jaco_views::{SubjectKind, WhyStep, WhyView};
 
-/// An explanation under construction. Its first broken link becomes the summary.
+/// An explanation under construction. Its first broken link becomes the summary, but a warning gives
+/// way to a later failure.
 #[derive(Debug)]
 pub(crate) struct Chain {
     view: WhyView,
@@ -18,6 +19,8 @@ pub(crate) struct BrokenLink {
     pub(crate) fix: String,
     /// True if nothing has failed, and the step needs only time.
     pub(crate) is_in_progress: bool,
+    /// True if the failure stops no service.
+    pub(crate) is_warning: bool,
 }
 
 impl BrokenLink {
@@ -29,7 +32,7 @@ impl BrokenLink {
         let code = code.to_string();
         let detail = detail.into();
         let fix = fix.into();
-        BrokenLink { code, detail, label: None, fix, is_in_progress: false }
+        BrokenLink { code, detail, label: None, fix, is_in_progress: false, is_warning: false }
     }
 
     /// Creates a broken link from an error. The error's own hint takes precedence over `fix`.
@@ -40,6 +43,11 @@ impl BrokenLink {
     ) -> BrokenLink {
         let fix = fault.detail("hint").map_or_else(|| fix.into(), str::to_owned);
         BrokenLink::new(fault.code, detail, fix)
+    }
+
+    /// Marks a failure that stops no service, such as that of a backup.
+    pub(crate) fn into_warning(self) -> BrokenLink {
+        BrokenLink { is_warning: true, ..self }
     }
 
     fn is_waiting(&self) -> bool {
@@ -92,12 +100,16 @@ impl Chain {
         link: Link,
     ) -> bool {
         let ok = link.is_ok();
+        let warning = link.as_ref().is_err_and(|broken| broken.is_warning);
         let (code, detail) = match link {
             Ok(detail) => (None, detail),
             Err(broken) => {
                 let label = broken.label.map(|label| format!("{label}: ")).unwrap_or_default();
                 let detail = label + &broken.detail;
-                if self.view.ok {
+                let is_first_failure = !warning
+                    && !broken.is_waiting()
+                    && !self.view.chain.iter().any(WhyStep::is_broken);
+                if self.view.ok || is_first_failure {
                     self.view.ok = false;
                     let verdict = verdict(&broken, source);
                     self.view.summary = format!("{verdict} {step}: {detail}");
@@ -113,8 +125,17 @@ impl Chain {
         let ts = since.filter(|at| at.0 > 0).map(|at| at.to_string());
         let step = step.to_owned();
         let source = source.to_owned();
-        self.view.chain.push(WhyStep { step, ok, ts, code, detail, source });
+        self.view.chain.push(WhyStep { step, ok, warning, ts, code, detail, source });
         ok
+    }
+
+    /// Makes the last link a warning if it is intact, but `has_gap`.
+    pub(crate) fn warn_if(&mut self, has_gap: bool) {
+        if let Some(last) = self.view.chain.last_mut()
+            && last.ok
+        {
+            last.warning = has_gap;
+        }
     }
 
     /// Adds a link that, if broken, replaces any earlier broken link as the summary.
@@ -156,11 +177,12 @@ impl Chain {
     }
 }
 
-/// Classifies a broken link as a policy denial, work in progress, unknown, or a failure. Only the
-/// state defines policy; a node that drops traffic which the state allows has failed.
+/// Classifies a broken link as a policy denial, work in progress, a warning, unknown, or a failure.
+/// Only the state defines policy; a node that drops traffic which the state allows has failed.
 fn verdict(broken: &BrokenLink, source: &str) -> &'static str {
     match broken.code.as_str() {
         _ if broken.is_waiting() => "waiting at",
+        _ if broken.is_warning => "needs attention at",
         "cross_scope" | "host" | "control" | "internal" if source == "state" => "denied at",
         "metadata" => "denied at",
         // The node's containers may still be running and reachable.
@@ -186,5 +208,13 @@ mod tests {
         assert_eq!(view.hint.as_deref(), Some("mend it"));
         let codes: Vec<_> = view.chain.iter().map(|step| step.code.as_deref()).collect();
         assert_eq!(codes, [None, Some("x"), Some("y")]);
+    }
+
+    #[test]
+    fn a_warning_hides_no_failure() {
+        let mut chain = Chain::new(SubjectKind::Deployment, "shop".to_owned());
+        chain.add("backups", "state", Err(BrokenLink::new("x", "late", "wait").into_warning()));
+        chain.add("port", "nodes", broken("y", "taken", "free it"));
+        assert_eq!(chain.end("").summary, "broken at port: taken");
     }
 }

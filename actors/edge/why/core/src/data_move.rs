@@ -1,7 +1,7 @@
 //! The links about moves of services with their data, and the choice of the moves that users see.
 //!
 //! A move breaks a link only while it keeps services stopped or lacks a node. One that has failed
-//! is a fact of the past, which breaks nothing.
+//! is a fact of the past, and only a warning.
 //!
 //! Tested by `tests/testdata/moves.txt`.
 
@@ -57,6 +57,7 @@ pub(crate) fn with_links(cx: Context<'_>, subject: &Subject, view: WhyView) -> W
                 None => link(cx, operation, work),
             };
             chain.add_since(STEP, "state", Some(operation.changed_at), link);
+            chain.warn_if(operation.fault.is_some());
         }
     }
     chain.end(summary)

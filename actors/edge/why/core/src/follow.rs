@@ -1,6 +1,6 @@
 //! The links of a deployment's follows, and the end of `follow_stuck`.
 
-use crate::chain::{Chain, Link, broken};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use jaco_model::DeploymentName;
 use jaco_model::entity::Follow;
@@ -9,7 +9,7 @@ use jaco_state::State;
 
 pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, name: &DeploymentName) {
     for follow in cx.state.follow_views(name, cx.observed.now) {
-        chain.add("follow", "state", link(&follow));
+        chain.add("follow", "state", link(&follow).map_err(BrokenLink::into_warning));
     }
 }
 

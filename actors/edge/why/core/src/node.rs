@@ -2,7 +2,7 @@
 //! mesh, DNS responder, part in the entry and backups.
 
 use crate::broken_path;
-use crate::chain::{Chain, Link, broken};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::is_down;
 use crate::facts::{Facts, FactsRequest};
@@ -44,6 +44,7 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
         chain.add(broken_path::STEP, "state", link);
     }
     chain.add("work", "state", schedulable_link(node));
+    chain.warn_if(node.unfitness().is_some() || node.paths.is_avoided || node.lacks_engine());
     if let Some(link) = disk_link(node) {
         chain.add("disk", "state", link);
     }
@@ -66,9 +67,11 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     }
     if let Some(link) = crate::entry::node_link(cx, node) {
         chain.add("entry", "state", link);
+        let obstacle = jaco_queries::entry_obstacle(cx.state, node, cx.observed.now);
+        chain.warn_if(obstacle.is_some_and(|obstacle| !obstacle.excludes()));
     }
     if let Some(link) = backup_link(cx, node) {
-        chain.add("backups", "state", link);
+        chain.add("backups", "state", link.map_err(BrokenLink::into_warning));
     }
     cx.children_links(&mut chain, |_| true);
     chain.end(format!("{host} is healthy"))

@@ -213,6 +213,7 @@ fn replicas(
         }
     };
     chain.add(name, "state", link);
+    chain.warn_if(ready < total);
     let instances = slots.iter().filter(serving).filter_map(|slot| assess(cx.state, slot).instance);
     forwarding_link(cx, chain, instances.map(|instance| &instance.node).collect());
     ready

@@ -35,7 +35,7 @@ pub(crate) fn with_links(cx: Context<'_>, subject: &Subject, view: WhyView) -> W
                 add_group(cx, &mut chain, &group);
             }
             for (_, link) in diverged::findings(cx, name) {
-                chain.add(diverged::STEP, "state", Err(link));
+                chain.add(diverged::STEP, "state", Err(link.into_warning()));
             }
         }
         Subject::Replica(slot) => {
@@ -67,7 +67,7 @@ pub(crate) fn can_take_over(state: &State, replica: &Replica) -> bool {
 fn add_group(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
     let Some(standby) = cx.state.standbys.get(&group.key) else { return };
     let link = match stale(cx, group, standby) {
-        Some(link) => Err(link),
+        Some(link) => Err(link.into_warning()),
         None => Ok(progress(cx, group, standby)),
     };
     let since = standby.place.as_ref().map(|place| place.changed_at).or(standby.absent_since);
@@ -75,6 +75,7 @@ fn add_group(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
     // The step of an open promotion says all about its standby.
     if promotion.is_none_or(|operation| operation.phase >= DataPhase::Switched) {
         chain.add_since(STEP, "state", since, link);
+        chain.warn_if(!is_dependable(cx.state, group, standby));
     }
     let Some(operation) = promotion else { return };
     match outcome_link(cx, operation) {
@@ -82,9 +83,21 @@ fn add_group(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
         Some(link @ Err(_)) => chain.add_overriding(PROMOTION_STEP, "state", link),
         Some(link) => {
             chain.add_since(PROMOTION_STEP, "state", Some(operation.changed_at), link);
+            chain.warn_if(operation.fault.is_some());
         }
         None => {}
     }
+}
+
+/// Returns true if a standby is complete, gets the changes, and would take over as its manifest says.
+fn is_dependable(state: &State, group: &DataGroup, standby: &Standby) -> bool {
+    let takes_over = matches!(
+        state.auto_obstacle(group),
+        None | Some(AutoObstacle::Unleased(NoLease::Manual) | AutoObstacle::Stopped)
+    );
+    takes_over
+        && standby.whole().is_some_and(|place| state.can_act(&place.node))
+        && standby_hindrance(state, group, standby).is_none()
 }
 
 /// Returns the finding of `standby_stale`.

@@ -83,7 +83,11 @@ fn why(world: &World, line: &str) -> String {
 fn render(view: &WhyView) -> String {
     let mut text = format!("{} {}: {}\n", view.kind, view.subject, view.summary);
     for step in &view.chain {
-        let mark = if step.ok { "+" } else { "-" };
+        let mark = match (step.ok, step.warning) {
+            (true, false) => "+",
+            (true, true) => "!",
+            (false, _) => "-",
+        };
         let code = step.code.as_ref().map(|code| format!("{code}: ")).unwrap_or_default();
         let (name, detail, source) = (&step.step, &step.detail, &step.source);
         writeln!(text, "{mark} {name} [{source}] {code}{detail}").unwrap();

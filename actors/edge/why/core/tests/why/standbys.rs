@@ -1,9 +1,10 @@
 //! Golden-file commands for the standby of the deployment `vault`, whose data is on `n2`.
 
 use crate::backups::{fault, group, vault};
+use crate::why;
 use crate::world::World;
 use jaco_model::command::{Command, DataChange, DataReport, DataStep, StandbyReport, StandbyStep};
-use jaco_model::entity::{NodeStatus, Role};
+use jaco_model::entity::{NodeStatus, PathTraffic, Role};
 use jaco_model::spec::{Failover, StandbySpec};
 use jaco_model::view::ProblemKind;
 use jaco_model::{WallMs, level};
@@ -204,4 +205,28 @@ fn a_diverged_copy_is_described_with_the_time_of_the_log() {
 fn below_the_level_of_log_times_the_time_is_a_bound() {
     let summary = diverged_summary(&after_promotion(level::STANDBYS, None));
     assert!(summary.contains(&format!("the data of {FILES_AS_OF} or later;")), "{summary}");
+}
+
+#[test]
+fn a_standby_behind_a_broken_path_is_a_warning() {
+    let mut world = with_standby(level::NEWEST);
+    assert!(why(&world, "vault").contains("+ standby"));
+    world.change("n3", |node| {
+        node.paths.broken.insert(("n2".into(), PathTraffic::Control));
+    });
+    let answer = why(&world, "vault");
+    assert!(answer.starts_with("deployment vault: needs attention at"), "{answer}");
+    assert!(answer.contains("! standby"), "{answer}");
+}
+
+#[test]
+fn a_failed_promotion_is_a_warning() {
+    let mut world = with_standby(level::NEWEST);
+    world.run("standby loses n2");
+    world.run("standby promote");
+    let operation = world.state.open_operation(&group()).unwrap().id;
+    let report = DataReport::Failed { operation, fault: fault("no_space") };
+    world.send(Command::ReportData { node: "n3".into(), report: Box::new(report) });
+    let answer = why(&world, "vault");
+    assert!(answer.contains("! promotion"), "{answer}");
 }
