@@ -65,10 +65,12 @@ impl Production {
             "This cluster is not ready for production yet. The steps above get it there."
         } else if !self.ready {
             "It is not known whether this is ready for production, because not all was checked."
-        } else if checks.iter().any(|check| check.result == Grade::NotChecked) {
-            "The voters, alerts and backups are ready for production, but not every check was made."
         } else if checks.iter().any(|check| check.result == Grade::Warn) {
-            "The voters, alerts and backups are ready for production, apart from the warnings above."
+            "The voters, alerts and backups are set up, but the warnings above need attention."
+        } else if checks.iter().any(|check| check.result == Grade::NotChecked) {
+            "The voters, alerts and backups are set up, but not every check was made."
+        } else if self.advice.iter().any(|finding| finding.result == AdviceResult::Notice) {
+            "The voters, alerts and backups are set up. Decide whether you accept the gaps in the notes."
         } else {
             "The voters, alerts and backups of this cluster are ready for production."
         }
@@ -143,10 +145,12 @@ This cluster is not ready for
             "The voters, alerts and backups of this cluster are ready for production.".to_owned(),
         );
         assert_eq!(last_line(vec![fine()], &[Check::ok("disk", "room")]), ready);
-        assert_eq!(last_line(vec![Advice::notice(AdviceTopic::Entry, "None.")], &[]), ready);
+
+        let (is_ready, line) = last_line(vec![Advice::notice(AdviceTopic::Entry, "None.")], &[]);
+        assert!(is_ready && line.ends_with("the gaps in the notes."), "{line}");
 
         let (is_ready, line) = last_line(vec![fine()], &[Check::warn("disk", "low", "free")]);
-        assert!(is_ready && line.ends_with("apart from the warnings above."), "{line}");
+        assert!(is_ready && line.ends_with("the warnings above need attention."), "{line}");
 
         let (is_ready, line) = last_line(vec![fine()], &[Check::fail("disk", "full", "free")]);
         assert!(!is_ready && line.contains("not ready"), "{line}");

@@ -1,6 +1,6 @@
 //! Judges whether the standbys that the manifests ask for could take over now.
 //!
-//! Data without a standby is named, but is no fault: many services may wait for their node.
+//! Data without a standby gets a note, but is no fault: many services may wait for their node.
 
 use crate::backups::is_scratch_space;
 use jaco_endpoints::view::Advice;
@@ -20,7 +20,7 @@ pub(super) fn advise(state: &State) -> Vec<Advice> {
         advice.push(Advice::not_checked(Standbys, message));
     }
     if advice.is_empty() {
-        advice.push(Advice::fine(Standbys, summary(state, &groups)));
+        advice.push(summary(state, &groups));
     }
     advice
 }
@@ -71,7 +71,7 @@ fn why_not_current(state: &State, group: &DataGroup, standby: &Standby) -> Optio
     }
 }
 
-fn summary(state: &State, groups: &[DataGroup]) -> String {
+fn summary(state: &State, groups: &[DataGroup]) -> Advice {
     let lead = if state.standbys.is_empty() {
         "No service asks for a standby."
     } else {
@@ -91,11 +91,12 @@ fn summary(state: &State, groups: &[DataGroup]) -> String {
         }
     }
     if waiting.is_empty() || state.nodes.len() < 2 || state.feature_level() < level::STANDBYS {
-        return lead.to_owned();
+        return Advice::fine(Standbys, lead);
     }
-    format!(
+    let message = format!(
         "{lead} If a node fails, {} would wait for it. `x-jaco: {{standby: auto}}` keeps a copy on \
          another node.",
         list(waiting)
-    )
+    );
+    Advice::notice(Standbys, message)
 }

@@ -9,7 +9,7 @@ use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::Command;
 use jaco_model::entity::{
     BackupTarget, ClusterMeta, EntryHost, EntryReport, Failures, GroupRecord, Node, NodeStatus,
-    Standby, StandbyPhase, StandbyPlace, Volume,
+    PathTraffic, Standby, StandbyPhase, StandbyPlace, Volume,
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
@@ -27,6 +27,14 @@ struct World {
 #[test]
 fn each_cluster_gets_its_advice() {
     golden::check_scripts("testdata/advice", |script| golden::play(script, play_block));
+}
+
+#[test]
+fn voters_that_do_not_reach_each_other_count_as_one() {
+    let of_three = play_block(&["voters b c", "cut b c", "advise voters"]);
+    assert!(of_three.starts_with("to_do"), "{of_three}");
+    let of_five = play_block(&["voters b c d e", "cut b c", "cut b d", "advise voters"]);
+    assert!(of_five.contains("if 1 of its 5 voters"), "{of_five}");
 }
 
 fn play_block(commands: &[&str]) -> String {
@@ -68,6 +76,12 @@ impl World {
             ["down", name] => {
                 let node = Node { status: NodeStatus::Down, ..fixtures::node(name, name, 2) };
                 self.state.nodes.insert(node.id.clone(), Arc::new(node));
+            }
+            ["cut", one, other] => {
+                for (end, peer) in [(one, other), (other, one)] {
+                    let node = Arc::make_mut(&mut self.state.nodes[&NodeId::new(*end)]);
+                    node.paths.broken.insert((NodeId::new(*peer), PathTraffic::Control));
+                }
             }
             ["suspect", name] => _ = self.observed.suspects.insert(NodeId::new(*name)),
             ["channels", host, names @ ..] => {

@@ -3,6 +3,7 @@
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Voters;
 use jaco_model::NodeId;
+use jaco_model::entity::{Node, PathTraffic};
 use jaco_model::prose::list;
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -19,9 +20,17 @@ pub(super) fn advise(state: &State, suspects: &BTreeSet<NodeId>) -> Advice {
         return too_few_voters(voters, state.nodes.len());
     }
     let mut failing = Vec::new();
-    for node in state.nodes.values().filter(|node| node.voter) {
-        if !node.is_healthy() || suspects.contains(&node.id) {
+    let mut counted: Vec<&Node> = Vec::new();
+    let mut candidates = Vec::from_iter(state.nodes.values().filter(|node| node.voter));
+    candidates.sort_by_key(|node| (node.paths.is_avoided, node.paths.broken.len()));
+    for node in candidates {
+        // Two voters that do not reach each other count as one.
+        let is_cut_off =
+            counted.iter().any(|other| node.paths.is_broken(&other.id, PathTraffic::Control));
+        if !node.is_healthy() || suspects.contains(&node.id) || is_cut_off {
             failing.push(node.name.to_string());
+        } else {
+            counted.push(node);
         }
     }
     failing.sort();
