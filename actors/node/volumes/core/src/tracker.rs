@@ -14,7 +14,7 @@ use crate::retries::is_outage;
 use jaco_kit_core::{Backoff, Mono};
 use jaco_model::command::StandbyReport;
 use jaco_model::entity::{Standby, StandbyPhase};
-use jaco_model::{Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{StandbyNews, StandbyState};
 use std::time::Duration;
 
@@ -47,6 +47,8 @@ struct Trouble {
     since: Mono,
     last_at: Mono,
     fault: Fault,
+    /// The error was a silent source, which has answered since.
+    is_outdated: bool,
 }
 
 impl Tracker {
@@ -98,6 +100,13 @@ impl Tracker {
         self.backoff.reset();
     }
 
+    /// Records an answer of the source. Its first data may come much later.
+    pub fn reached_source(&mut self) {
+        if let Some(trouble) = &mut self.trouble {
+            trouble.is_outdated = trouble.fault.code == ErrorCode::NodeUnreachable;
+        }
+    }
+
     /// Records that data has arrived.
     pub fn progressed(&mut self, now: Mono) {
         self.has_progressed = true;
@@ -111,7 +120,7 @@ impl Tracker {
     pub fn failed(&mut self, fault: Fault, now: Mono) -> Duration {
         let delay = if is_outage(fault.code) { OUTAGE_DELAY } else { self.backoff.next_delay() };
         let since = self.trouble.as_ref().map_or(now, |trouble| trouble.since);
-        self.trouble = Some(Trouble { since, last_at: now.plus(delay), fault });
+        self.trouble = Some(Trouble { since, last_at: now.plus(delay), fault, is_outdated: false });
         self.has_progressed = false;
         delay
     }
@@ -119,7 +128,7 @@ impl Tracker {
     /// Returns the error that keeps the standby from being refreshed at present.
     pub fn fault(&self) -> Option<&Fault> {
         match &self.trouble {
-            Some(trouble) if !self.has_progressed => Some(&trouble.fault),
+            Some(trouble) if !self.has_progressed && !trouble.is_outdated => Some(&trouble.fault),
             _ => self.source_fault.as_ref(),
         }
     }

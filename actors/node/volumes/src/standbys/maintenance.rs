@@ -108,6 +108,7 @@ impl Maintenance<'_> {
         let rpc = self.volumes.cluster.rpc();
         let SourceParts { parts, id_shift } =
             rpc.call(&place.source, ListStandbyParts { standby: self.id }).await?;
+        lock(&self.held).tracker.reached_source();
         let listed = BTreeSet::from_iter(parts.iter().map(|(name, _)| name));
         if listed != BTreeSet::from_iter(place.copies.iter().map(|key| &key.name)) {
             let parts = parts.into_iter().map(|(_, part)| part).collect();

@@ -195,6 +195,17 @@ fn the_wait_for_the_first_start_is_forgotten_once_the_parts_are_listed() {
 }
 
 #[test]
+fn a_source_that_has_answered_is_not_called_unreachable() {
+    let mut tracker = Tracker::new(ID, Mono(0));
+    for (code, remains) in [(ErrorCode::NodeUnreachable, false), (ErrorCode::NoSpace, true)] {
+        tracker.failed(Fault::new(code, "the attempt has failed"), Mono(0));
+        assert!(tracker.fault().is_some());
+        tracker.reached_source();
+        assert_eq!(tracker.fault().is_some(), remains, "{code}");
+    }
+}
+
+#[test]
 fn a_full_disk_is_reported_once_and_tried_ever_more_rarely() {
     let mut tracker = Tracker::new(ID, Mono(0));
     let mut record = standby(StandbyPhase::Current);
