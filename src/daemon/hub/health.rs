@@ -7,6 +7,7 @@ use jaco_liveness_core::health::{Check, Outcome};
 use jaco_model::entity::Defect;
 use jaco_raft::{Disk, HostDisk};
 use jaco_wiring::HealthStatus;
+use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
@@ -15,6 +16,9 @@ const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 /// A busy engine needs some seconds for a trial, and it takes two such waits to make a defect.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// The number of waiting threads for each processor at which a host is overloaded.
+const OVERLOAD: usize = 16;
 
 /// A file that never exists.
 const ABSENT_FILE: &str = "disk-check";
@@ -34,7 +38,10 @@ impl Hub {
         let hub = self.clone();
         task::spawn_local(task::operation(async move {
             let outcome = match check {
-                Check::Disk => hub.check_disk().await,
+                Check::Disk => tokio::select! {
+                    outcome = hub.check_disk() => outcome,
+                    never = hub.watch_load() => match never {},
+                },
                 Check::Start => hub.check_start().await,
                 Check::Packets => hub.check_packets().await,
             };
@@ -55,6 +62,19 @@ impl Hub {
             Err(error) => Outcome::Failed(format!("{}: {error}", data_dir.display())),
         })
         .await
+    }
+
+    /// Reads the load on this thread, because another one may not get its turn.
+    async fn watch_load(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(WATCH_EVERY).await;
+            if let Ok(processors) = std::thread::available_parallelism()
+                && let Ok(loadavg) = std::fs::read_to_string("/proc/loadavg")
+                && processor_load(&loadavg).is_some_and(|load| load >= OVERLOAD * processors.get())
+            {
+                self.inner.borrow_mut().member.note_overload();
+            }
+        }
     }
 
     async fn check_start(&self) -> Outcome {
@@ -113,4 +133,25 @@ fn test_disk(data_dir: &Path) -> io::Result<()> {
         return Err(io::Error::other(format!("{}: it has no free inode", Defect::DISK_FULL)));
     }
     Ok(())
+}
+
+/// Returns the lasting number of threads that want a processor. The average alone also counts those
+/// that wait for a hanging disk, and the current number alone may be a burst.
+fn processor_load(loadavg: &str) -> Option<usize> {
+    let mut fields = loadavg.split_whitespace();
+    let average: usize = fields.next()?.split_once('.')?.0.parse().ok()?;
+    let runnable: usize = fields.nth(2)?.split_once('/')?.0.parse().ok()?;
+    Some(average.min(runnable))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_burst_nor_a_hanging_disk_is_load() {
+        assert_eq!(processor_load("150.31 90.00 40.00 140/900 4711\n"), Some(140));
+        assert_eq!(processor_load("150.31 90.00 40.00 1/900 4711\n"), Some(1));
+        assert_eq!(processor_load("2.10 1.00 1.00 140/900 4711\n"), Some(2));
+    }
 }

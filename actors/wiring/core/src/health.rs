@@ -65,6 +65,11 @@ impl EffectRouter {
         self.advance_health(now)
     }
 
+    /// Records that the host is overloaded while the check of the disk runs.
+    pub fn note_overload(&mut self) {
+        self.health.own.note_overload();
+    }
+
     /// Requests a trial start.
     pub(crate) fn doubt_starts(&mut self, now: Now) -> Vec<Step> {
         self.health.own.doubt_starts();

@@ -36,6 +36,9 @@ impl Defect {
     // Nodes of every version report and store these causes, and each selects a remedy. They are
     // therefore fixed values, like error codes.
     pub const DISK_FULL: &str = "the disk is full";
+
+    /// The cause of a check of the disk that does not end while the host is short of processor time.
+    pub const OVERLOADED: &str = "its processors are overloaded";
     pub const NO_FORWARDING: &str = "net.ipv4.ip_forward is 0";
     pub const NO_MESH: &str = "the mesh carries no packets to any other node";
 
@@ -90,6 +93,10 @@ impl Defect {
             Defect::DiskFailing if is_full => {
                 format!("free space on the disk of `data_dir` on {host}; it then returns by itself")
             }
+            Defect::DiskFailing if cause == Defect::OVERLOADED => format!(
+                "find the load with `top` on {host}, and reduce it; suspect the disk only if this \
+                 lasts after that"
+            ),
             Defect::DiskFailing => format!(
                 "see `dmesg` on {host}, and thaw (`fsfreeze -u`), remount or replace the disk of \
                  `data_dir`; it then returns by itself"

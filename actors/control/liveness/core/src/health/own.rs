@@ -22,6 +22,9 @@ pub(super) const STALLED_AFTER: Duration = Duration::from_secs(20);
 /// A check of the disk that has taken this long explains a stalled log.
 const DISK_SUSPECT_AFTER: Duration = Duration::from_secs(5);
 
+/// The patience with a check of the disk on an overloaded host. It ends before [`RESTART_AFTER`].
+const OVERLOADED_HANGS_AFTER: Duration = Duration::from_secs(100);
+
 /// A standstill of this length on a working disk is taken for a hang of the daemon itself.
 const RESTART_AFTER: Duration = Duration::from_secs(120);
 
@@ -90,6 +93,8 @@ pub struct OwnHealth {
 struct CheckState {
     due: Option<Mono>,
     running_since: Option<Mono>,
+    /// The host was overloaded during the current run.
+    is_starved: bool,
     /// False until the check has passed or failed in this process.
     has_result: bool,
     failures: u32,
@@ -130,6 +135,7 @@ impl OwnHealth {
         for (check, state) in Check::ALL.into_iter().zip(&mut self.checks) {
             if state.running_since.is_none() && state.due.take_if(|at| *at <= self.now).is_some() {
                 state.running_since = Some(self.now);
+                state.is_starved = false;
                 begun.push(check);
             }
         }
@@ -183,6 +189,14 @@ impl OwnHealth {
         }
     }
 
+    /// Records that the host is overloaded, so that the check of the disk may be waiting for a
+    /// processor. A hang that was found before stays.
+    pub fn note_overload(&mut self) {
+        if self.blocked_disk().is_none() {
+            self.checks[Check::Disk as usize].is_starved = true;
+        }
+    }
+
     /// Records that raft has stopped for good, because it could not write.
     pub fn write_failed(&mut self, error: &str) {
         self.write_error = Some(one_line(error));
@@ -222,9 +236,13 @@ impl OwnHealth {
         if let Some(error) = &self.write_error {
             return Some(error);
         }
-        let began = self.checks[Check::Disk as usize].running_since?;
+        let check = &self.checks[Check::Disk as usize];
+        let began = check.running_since?;
         // A disk that still stores entries is only slow.
         let waited = self.now.since(began.max(self.progress_at));
+        if check.is_starved {
+            return (waited >= OVERLOADED_HANGS_AFTER).then_some(Defect::OVERLOADED);
+        }
         let is_stalled = self.lag.standstill() >= STALLED_AFTER;
         let limit = if is_stalled { DISK_SUSPECT_AFTER } else { OwnHealth::DISK_HANGS_AFTER };
         (waited >= limit).then_some("the disk of its data directory hangs or is frozen")

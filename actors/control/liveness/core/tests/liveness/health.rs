@@ -86,6 +86,24 @@ fn a_hanging_disk_is_found_in_an_idle_cluster_and_needs_no_restart() {
 }
 
 #[test]
+fn an_overloaded_host_gets_time_and_the_load_is_named() {
+    let mut host = Host { hanging: vec![Check::Disk], ..Host::default() };
+    host.wait(2);
+    host.health.note_overload();
+    assert_eq!(host.wait(90), []);
+    host.wait(10);
+    assert_eq!(host.health.defects()[&Defect::DiskFailing], Defect::OVERLOADED);
+}
+
+#[test]
+fn an_overload_does_not_excuse_an_earlier_hang() {
+    let mut host = Host { hanging: vec![Check::Disk], ..Host::default() };
+    host.wait(31);
+    host.health.note_overload();
+    assert_eq!(host.wait(1), [Defect::DiskFailing, Defect::LogStalled]);
+}
+
+#[test]
 fn a_slow_disk_that_stores_entries_is_no_defect() {
     let mut host = Host { hanging: vec![Check::Disk], newest: 1_000, ..Host::default() };
     for _ in 0..20 {
