@@ -66,7 +66,10 @@ pub fn confirm_loss_of_majority(globals: &Globals, node: &str) -> Outcome {
 pub fn way_back(view: &ClusterView) -> Option<String> {
     let features = view.features.as_ref().filter(|features| features.level < features.newest)?;
     Some(match (&features.rises_at, features.waits_for.as_slice()) {
-        (Some(at), _) => format!("members can go back to the older version until {at}"),
+        (Some(at), _) => format!(
+            "members can go back to the older version until {at}. New features wait until then, \
+             or for: jaco cluster feature raise"
+        ),
         (None, []) => "members can go back until jaco cluster feature raise".to_owned(),
         (None, old) => format!("older version on {}", old.join(", ")),
     })
@@ -75,7 +78,7 @@ pub fn way_back(view: &ClusterView) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_endpoints::view::{DefectView, QuorumView};
+    use jaco_endpoints::view::{DefectView, FeatureView, QuorumView};
 
     #[test]
     fn only_a_needed_voter_among_several_costs_the_majority() {
@@ -111,5 +114,13 @@ mod tests {
         };
         assert!(costs(1, &fit) && costs(1, &unfit));
         assert!(costs(2, &fit) && !costs(2, &unfit));
+    }
+
+    #[test]
+    fn the_way_back_names_the_command_that_ends_it() {
+        let rises_at = Some("2027-01-02T00:00:00Z".to_owned());
+        let features = Some(FeatureView { level: 7, newest: 8, waits_for: Vec::new(), rises_at });
+        let advice = way_back(&ClusterView { features, ..ClusterView::default() }).unwrap();
+        assert!(advice.ends_with("jaco cluster feature raise"), "{advice}");
     }
 }

@@ -273,6 +273,9 @@ pub const APPROVALS: u32 = 8;
 /// Enables [`crate::entity::Divergence`], and the time of the log in the reports of a standby.
 pub const LOG_TIMES: u32 = 8;
 
+/// A new version of a node and a new feature level are events.
+pub const UPGRADE_EVENTS: u32 = 8;
+
 /// Enables [`crate::entity::InstanceStatus::route_ports`].
 pub const ROUTE_PORTS: u32 = 8;
 

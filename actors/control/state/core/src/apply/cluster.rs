@@ -85,7 +85,9 @@ pub(super) fn raise_feature_level(
     if level > cluster.feature_level {
         tx.state.check_member_keys(level, keys)?;
         membership::list_keys(tx, keys);
+        let old_level = cluster.feature_level;
         set_level(tx, cluster, level);
+        super::events::level_raised(tx, old_level);
     }
     Ok(Reply::Done)
 }

@@ -46,10 +46,19 @@ pub(super) fn rollout(tx: &mut Tx<'_>, new: &Rollout) {
     record(tx, caused_by(event, new.reason.as_ref()));
 }
 
-/// Records the changes of a node's status and conditions.
+/// Records the changes of a node's version, status and conditions.
 pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
     let Some(old) = tx.state.nodes.get(&new.id).cloned() else { return };
     let mut changes = Vec::new();
+    if tx.state.feature_level() >= level::UPGRADE_EVENTS
+        && let Some(to) = version_change(&old.facts.version, &new.facts.version)
+    {
+        changes.push((
+            None,
+            to,
+            format!("{to} from {} to {}", old.facts.version, new.facts.version),
+        ));
+    }
     if old.status != new.status {
         let to = new.status.as_str();
         changes.push((Some(old.status.as_str()), to, to.to_owned()));
@@ -67,6 +76,28 @@ pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
         let from = from.map(str::to_owned);
         record(tx, ClusterEvent { host, from, ..event(tx, EventType::Node, to, message) });
     }
+}
+
+fn version_change(old: &str, new: &str) -> Option<&'static str> {
+    if old == new || old.is_empty() || new.is_empty() {
+        return None;
+    }
+    let numbers = |version: &str| {
+        let parts = version.trim_start_matches('v').split(['.', '-', '+']).take(3);
+        Vec::from_iter(parts.map(|part| part.parse::<u64>().ok()))
+    };
+    Some(if numbers(new) < numbers(old) { "downgraded" } else { "upgraded" })
+}
+
+/// Records the end of an upgrade, once the level is stored. A new cluster rises from level 1.
+pub(super) fn level_raised(tx: &mut Tx<'_>, from: u32) {
+    let to = tx.state.feature_level();
+    if from < level::EVENTS || to < level::UPGRADE_EVENTS {
+        return;
+    }
+    let message = format!("all nodes are upgraded: feature level raised from {from} to {to}");
+    let event = event(tx, EventType::Node, "level_raised", message);
+    record(tx, event);
 }
 
 /// Records a move of the entry, as an event of the new holder, or else of the old one.

@@ -85,3 +85,21 @@ fn route_options_that_an_older_node_would_ignore_need_level_6() {
         assert_eq!(jaco_fixtures::apply(spec).describe().needs.unwrap().level, 6);
     }
 }
+
+#[test]
+fn from_level_8_upgrades_are_events() {
+    let mut harness = Harness::initialised();
+    raise_level(&mut harness, 7);
+    let known = harness.state.events.len();
+    raise_level(&mut harness, 8);
+    for version in ["v0.8.10", "v0.8.10", "v0.8.9"] {
+        harness.run(report(version)).unwrap();
+    }
+    let messages = harness.state.events.values().skip(known).map(|event| event.message.as_str());
+    let expected = [
+        "all nodes are upgraded: feature level raised from 7 to 8",
+        "upgraded from v0.8.0 to v0.8.10",
+        "downgraded from v0.8.10 to v0.8.9",
+    ];
+    assert_eq!(Vec::from_iter(messages), expected);
+}
