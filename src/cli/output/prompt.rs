@@ -1,6 +1,6 @@
 //! Interactive prompts: confirmations and hidden input.
 
-use super::eprint_line;
+use super::{columns, eprint_line, wrap_lines};
 use crate::{Failure, Globals};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, IsTerminal};
@@ -27,12 +27,16 @@ pub fn has_terminal() -> bool {
 
 /// Asks a question on the terminal, and fails silently unless the answer is yes.
 pub(crate) fn require_yes(question: &str) -> Result<(), Failure> {
-    eprint_line(&format!("{question} [y/N]"));
+    eprint_line(&yes_or_no(question, columns(io::stderr())));
     let mut line = String::new();
     match io::stdin().read_line(&mut line) {
         Ok(_) if matches!(line.trim(), "y" | "Y" | "yes") => Ok(()),
         Ok(_) | Err(_) => Err(Failure::Silent(1)),
     }
+}
+
+fn yes_or_no(question: &str, width: Option<usize>) -> String {
+    wrap_lines(&format!("{question} [y/N]"), width)
 }
 
 /// Like `require_yes`, and says so if the user declines a removal.
@@ -46,9 +50,22 @@ pub(crate) fn read_hidden(question: &str) -> io::Result<String> {
     let mut no_echo = before.clone();
     no_echo.local_modes.remove(LocalModes::ECHO);
     tcsetattr(io::stdin(), OptionalActions::Flush, &no_echo)?;
-    eprint_line(question);
+    eprint_line(&wrap_lines(question, columns(io::stderr())));
     let line = io::stdin().lines().next().transpose();
     // Restore the echo before returning a read error.
     tcsetattr(io::stdin(), OptionalActions::Now, &before)?;
     Ok(line?.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_question_is_wrapped_between_words() {
+        assert_eq!(
+            yes_or_no("Remove the old volumes?", Some(18)),
+            "Remove the old\n    volumes? [y/N]"
+        );
+    }
 }
