@@ -1,5 +1,6 @@
 //! `contexts.yaml`: the user's named clusters, with their servers and credentials.
 
+pub(crate) mod last_server;
 mod removed_node;
 mod syntax;
 

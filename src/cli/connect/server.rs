@@ -33,6 +33,15 @@ impl Server {
         text.split(',').map(|server| server.trim().parse()).collect()
     }
 
+    /// Returns the name or IP address of a remote server.
+    pub(crate) fn host(&self) -> Option<&str> {
+        match self {
+            Server::Ssh(destination) => Some(&destination.host),
+            Server::Tls(address) => Some(&address.host),
+            Server::Socket(_) => None,
+        }
+    }
+
     pub(crate) fn is_tls(&self) -> bool {
         self.tls_address().is_some()
     }

@@ -219,7 +219,14 @@ fn contexts_choose_the_cluster(c: &Cluster, user: &User) -> Result<()> {
     let scaled = user.ok("scale shop/web=2")?.stderr;
     ensure!(scaled.starts_with("Context: prod\nwarning: cannot use ssh://node-2"), "{scaled}");
     ensure!(c.containers("shop")?.len() == 2);
+    let again = user.ok("ps")?.stderr;
+    ensure!(again.is_empty(), "the dead server is tried again: {again}");
     c.node(1).host().start_sshd()?;
+    fs::remove_file(user.0.host().path(CONTEXTS).with_file_name("prod.last-server"))?;
+
+    let added = user.ok("context add one --server ssh://node-1 -o json")?.json()?;
+    ensure!(added["servers"][1] == "ssh://node-2", "{added:#}");
+    user.ok("context rm one")?;
 
     let path = user.0.host().path(CONTEXTS);
     fs::set_permissions(&path, fs::Permissions::from_mode(0o644))?;

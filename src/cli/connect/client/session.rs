@@ -3,6 +3,7 @@
 use super::exchange::{Call, Error, Exchange, Response};
 use super::pool::Pool;
 use crate::connect::access::Target;
+use crate::connect::contexts::last_server;
 use crate::connect::server::Server;
 use crate::output::eprint_line;
 use crate::{Failure, Globals};
@@ -10,6 +11,7 @@ use jaco_endpoints::view::ClusterView;
 use jaco_endpoints::{AddContent, Endpoint};
 use jaco_model::{ErrorCode, Fault};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -32,6 +34,8 @@ pub(crate) struct Session {
     /// `None` before the first request. A command whose first request has found no remote server
     /// does not try again, because each attempt takes time and may ask for a password.
     first_contact: RefCell<Option<Result<(), Fault>>>,
+    /// The failures of servers that the user has been told of.
+    warned: RefCell<BTreeSet<String>>,
     is_quiet: bool,
     runtime: Option<Runtime>,
 }
@@ -40,14 +44,16 @@ impl Session {
     pub(super) fn new(globals: &Globals, target: Target) -> Result<Session, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let may_prompt = globals.access.command.may_prompt();
+        let first = last_server::recall(&target).unwrap_or(0);
         Ok(Session {
             pool: Pool::new(target, may_prompt),
             cluster: RefCell::default(),
             interrupts: RefCell::default(),
             terminations: RefCell::default(),
-            current: Cell::new(0),
+            current: Cell::new(first),
             uploaded_to: Cell::new(None),
             first_contact: RefCell::default(),
+            warned: RefCell::default(),
             is_quiet: globals.quiet || !may_prompt,
             runtime: Some(runtime.map_err(|error| Failure::internal(error.to_string()))?),
         })
@@ -108,14 +114,9 @@ impl Session {
             if is_upload && outcome.is_ok() {
                 self.uploaded_to.set(Some(server));
             }
-            if !self.is_quiet {
-                for (failed, fault) in &faults {
-                    eprint_line(&format!(
-                        "warning: {}; using {}",
-                        reason(failed, fault),
-                        self.server()
-                    ));
-                }
+            if !faults.is_empty() {
+                last_server::remember(&self.pool.target, self.server());
+                self.warn_of(&faults);
             }
             return outcome;
         }
@@ -128,6 +129,16 @@ impl Session {
             self.first_contact.borrow_mut().get_or_insert_with(|| Err(fault.clone()));
         }
         Err(fault.into())
+    }
+
+    /// Names each skipped server once.
+    fn warn_of(&self, faults: &[(&Server, Fault)]) {
+        for (failed, fault) in faults {
+            let reason = reason(failed, fault);
+            if !self.is_quiet && self.warned.borrow_mut().insert(reason.clone()) {
+                eprint_line(&format!("warning: {reason}; using {}", self.server()));
+            }
+        }
     }
 }
 

@@ -54,7 +54,12 @@ impl Tunnel {
         let (mut tunnel, mut stream) =
             Tunnel::spawn(command).map_err(|error| destination.not_started(&error))?;
         let has_user = may_prompt && std::fs::File::open("/dev/tty").is_ok();
-        let login = tunnel.log_in(&mut stream, has_user);
+        let show = |line: &str| {
+            if has_user {
+                eprint_line(&printable(line));
+            }
+        };
+        let login = tunnel.log_in(&mut stream, Instant::now() + SHOW_MESSAGES_AFTER, show);
         match if has_user { Ok(login.await) } else { timeout(login_limit, login).await } {
             Ok(true) => Ok((tunnel, stream)),
             Ok(false) => Err(tunnel.diagnose(destination).await),
@@ -82,8 +87,12 @@ impl Tunnel {
     }
 
     /// Waits for [`CONNECTED`]. Returns false if `ssh` ends first.
-    async fn log_in(&mut self, stream: &mut UnixStream, has_user: bool) -> bool {
-        let show_at = Instant::now() + SHOW_MESSAGES_AFTER;
+    async fn log_in(
+        &mut self,
+        stream: &mut UnixStream,
+        mut show_at: Instant,
+        show: impl Fn(&str),
+    ) -> bool {
         let mut shown = 0;
         // The remote shell's start-up files may print text, which precedes the daemon's.
         let mut discarded = [0; 4096];
@@ -95,13 +104,17 @@ impl Tunnel {
                 },
                 line = self.stderr.next_line() => match line {
                     Ok(Some(line)) if line.contains(CONNECTED) => break,
-                    Ok(Some(line)) => self.messages.push(line),
+                    Ok(Some(line)) => {
+                        // The last message of an `ssh` that ends is shown as part of the error.
+                        show_at = show_at.max(Instant::now() + EXIT_WITHIN);
+                        self.messages.push(line);
+                    }
                     // A banner need not be UTF-8.
                     Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
                     Ok(None) | Err(_) => return false,
                 },
-                () = sleep_until(show_at), if has_user && shown < self.messages.len() => {
-                    self.messages[shown..].iter().for_each(|line| eprint_line(&printable(line)));
+                () = sleep_until(show_at), if shown < self.messages.len() => {
+                    self.messages[shown..].iter().for_each(|line| show(line.as_str()));
                     shown = self.messages.len();
                 }
             }
@@ -130,5 +143,19 @@ impl Drop for Tunnel {
             // Without the wait, a container's init might keep the process as a zombie.
             let _ = waitpid(Some(pid), WaitOptions::UNTRACED);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_error_of_a_slow_login_is_not_also_shown_as_a_message() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo timed out >&2; exec sleep 0.05"]);
+        let (mut tunnel, mut stream) = Tunnel::spawn(command).unwrap();
+        let show = |line: &str| panic!("{line} is shown");
+        assert!(!tunnel.log_in(&mut stream, Instant::now(), show).await);
     }
 }

@@ -1,6 +1,7 @@
 //! `jaco context`: names for the clusters that a user works with.
 
 mod add;
+mod other_nodes;
 
 use crate::connect::access::Target;
 use crate::connect::contexts::{self, Context, Contexts};

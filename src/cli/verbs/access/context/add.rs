@@ -1,6 +1,6 @@
 //! `jaco context add`: tests servers and credentials, then saves them under a name.
 
-use super::ContextView;
+use super::{ContextView, other_nodes};
 use crate::connect::access::{Access, CaDigest, Target, parse_token};
 use crate::connect::client::{Client, tls};
 use crate::connect::contexts::{self, Context, Contexts};
@@ -9,6 +9,7 @@ use crate::output::prompt::{has_terminal, read_hidden};
 use crate::output::show;
 use crate::{Failure, Globals, Outcome, eprint_line, notice};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::ClusterView;
 use jaco_endpoints::{BearerToken, GetCa, GetCluster, Whoami};
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
@@ -50,15 +51,20 @@ pub(super) fn run(globals: &Globals, verb: Add) -> Outcome {
         servers: servers.iter().map(Server::to_string).collect(),
         ..Context::default()
     };
-    if servers.iter().any(Server::is_tls) {
-        test_tls(globals, &verb, &servers, &mut context)?;
+    let (target, cluster) = if servers.iter().any(Server::is_tls) {
+        test_tls(globals, &verb, &servers, &mut context)?
     } else if verb.token_stdin || verb.ca_digest.is_some() || globals.access.flags.has_credentials()
     {
         return Err(Failure::usage("a context of SSH servers has no token and no CA"));
     } else {
-        let client = Client::new(&globals.with_target(Target::of(servers)))?;
-        context.cluster_id = client.call(GetCluster {})?.cluster_id;
+        let target = Target::of(servers.clone());
+        let client = Client::new(&globals.with_target(target.clone()))?;
+        (target, client.call(GetCluster {})?)
+    };
+    if let [only] = servers.as_slice() {
+        context.servers.extend(other_nodes::find(globals, &target, only, &cluster));
     }
+    context.cluster_id = cluster.cluster_id;
     let view = Contexts::update(|all| {
         require_free(all, &verb.name)?;
         if verb.make_current {
@@ -85,7 +91,12 @@ fn require_free(all: &Contexts, name: &str) -> Result<(), Fault> {
 }
 
 /// Finds the token and the CA, tests them on the TLS servers, and adds them to `context`.
-fn test_tls(globals: &Globals, verb: &Add, servers: &[Server], context: &mut Context) -> Outcome {
+fn test_tls(
+    globals: &Globals,
+    verb: &Add,
+    servers: &[Server],
+    context: &mut Context,
+) -> Result<(Target, ClusterView), Failure> {
     let addresses: Vec<&Address> = servers.iter().filter_map(Server::tls_address).collect();
     let servers = addresses.iter().map(|address| Server::Tls((*address).clone())).collect();
     let given = match (&verb.ca_digest, &globals.access.flags.ca_cert) {
@@ -110,11 +121,10 @@ fn test_tls(globals: &Globals, verb: &Add, servers: &[Server], context: &mut Con
     context.token = target.token.as_ref().map(|token| SecretText::new(token.reveal()));
     context.ca_digest = Some(ca.to_string());
 
-    let client = Client::new(&globals.with_target(target))?;
+    let client = Client::new(&globals.with_target(target.clone()))?;
     context.identity = Some(client.call(Whoami {})?.identity);
-    context.cluster_id = client.call(GetCluster {})?.cluster_id;
     context.ca_pem = Some(client.call(GetCa {})?.ca_pem);
-    Ok(())
+    Ok((target, client.call(GetCluster {})?))
 }
 
 fn read_token(access: &Access, verb: &Add) -> Result<BearerToken, Failure> {
