@@ -73,7 +73,8 @@ pub use node::{
 pub use node_condition::NodeCondition;
 pub use operation::{OperationKind, OperationPhase, OperationView};
 pub use overview::{
-    OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService, OverviewView,
+    OverviewBackup, OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica,
+    OverviewService, OverviewView,
 };
 pub use problem_row::{ProblemCode, ProblemRow};
 pub use proxy::{ProxyView, RetiredProxyView, ServingProxyView};

@@ -1,8 +1,9 @@
-// The data groups of a deployment, each with its last backup.
+// The data groups of a deployment, each with its last backup, and the backup of the cluster.
 
-/** @import { OverviewGroup } from "jaco-api" */
+/** @import { OverviewGroup, OverviewView } from "jaco-api" */
+import { h } from "./dom.js";
 import { bytes } from "./format.js";
-import { ago, badge, note, prose, section } from "./parts.js";
+import { ago, badge, facts, note, prose, section } from "./parts.js";
 import { table } from "./table.js";
 
 /** @param {OverviewGroup[]} groups */
@@ -23,4 +24,23 @@ function lastBackup({ target, last_backup, last_size }) {
   const last = last_backup && [ago(last_backup), note(bytes(last_size ?? 0))];
   if (target) return last || "none yet";
   return [last, badge("not backed up", "warn"), note(prose("Add `x-jaco: {backup: {to: NAME}}`."))];
+}
+
+/** @param {OverviewView} overview */
+export function clusterBackup({ backup }) {
+  if (!backup) return null;
+  const schedules = backup.schedules.map(({ host, cluster_wide, schedule, error }) =>
+    h(
+      "p",
+      {},
+      h("code", {}, schedule),
+      !cluster_wide && note(` on ${host}`),
+      error && [" ", badge("failed")],
+    ),
+  );
+  const details = facts({
+    "Last backup": ago(backup.last_backup) ?? badge("not backed up", "warn"),
+    Schedule: schedules.length > 0 ? schedules : "none",
+  });
+  return section("Cluster backup", details);
 }

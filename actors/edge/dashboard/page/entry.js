@@ -11,9 +11,9 @@ export function entrySection({ entry }) {
   const { state, addresses, host, names, records, warning } = entry;
   const holder = addresses && host;
   const details = facts({
-    State: [badge(state), warning && note(warning)],
+    State: [badge(state), " ", warning && note(warning)],
     Address: codes(addresses),
-    Node: holder && [link(to.node(holder), holder), note(entry.interface)],
+    Node: holder && [link(to.node(holder), holder), " ", note(entry.interface)],
     Since: holder && ago(entry.since),
     Names: codes(names),
     Records: codes(records),

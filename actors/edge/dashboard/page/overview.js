@@ -3,6 +3,7 @@
 /** @import { OverviewDeployment, OverviewView, Problem } from "jaco-api" */
 /** @import { Tone } from "./parts.js" */
 import { filter, matches, to } from "./address.js";
+import { clusterBackup } from "./backups.js";
 import { legend, replicaTone, rollout, services } from "./blocks.js";
 import { followCluster } from "./cluster.js";
 import { h } from "./dom.js";
@@ -26,6 +27,9 @@ import { problems, worstTone } from "./problems.js";
 import { choice, search } from "./table.js";
 import { nodeGauges, readUsage } from "./usage.js";
 
+/** The conditions of a node that a user has asked for. */
+const INTENDED = ["cordoned", "draining", "drained", "leaving"];
+
 /** @param {OverviewView} overview */
 export function overviewView(overview) {
   const show = choice("show", "Deployments to show", [
@@ -45,6 +49,7 @@ export function overviewView(overview) {
         {},
         overview.nodes.length > 0 && nodes(overview),
         entrySection(overview),
+        clusterBackup(overview),
         latestEvents(),
       ),
     ),
@@ -83,14 +88,23 @@ function verdict(overview) {
  * @param {OverviewView} overview
  * @returns {[Tone, string]}
  */
-function judge({ problems, warnings, deployments, nodes }) {
+export function judge({ problems, warnings, deployments, nodes, entry }) {
   if (problems.length > 0) return [worstTone(problems), count(problems.length, "problem")];
   if (warnings.length > 0 || followCluster().fault) return ["warn", "The current state is unknown"];
   const tones = [...deployments.map((it) => it.status), ...nodes].map((it) => toneOf(it.status));
   if (tones.includes("warn") || tones.includes("bad")) return ["warn", "Not everything is ready"];
+  const conditions = nodes.flatMap((node) => node.conditions ?? []);
+  if (conditions.some((word) => !INTENDED.includes(word)))
+    return ["warn", "A node needs attention"];
+  if (entry?.error || entry?.warning) return ["warn", "The entry needs attention"];
   const isMoving = deployments.some(({ status }) => status.moves?.some((move) => !move.ended));
   if (isMoving || tones.includes("busy") || tones.includes("waiting")) {
     return ["busy", "Changes are under way"];
+  }
+  const inUse = deployments.filter(({ status }) => (status.state ?? status.status) !== "stopped");
+  const standbys = inUse.flatMap(({ status }) => status.standbys ?? []);
+  if (standbys.some(({ state, reason, auto_off }) => state !== "current" || reason || auto_off)) {
+    return ["warn", "A standby is not ready"];
   }
   return ["done", "All is well"];
 }

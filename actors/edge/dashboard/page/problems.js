@@ -1,6 +1,6 @@
 // The things that are wrong, and the chain of checks of `jaco why`.
 
-/** @import { OverviewView, Problem, WhyView } from "jaco-api" */
+/** @import { OverviewView, Problem, WhyStep, WhyView } from "jaco-api" */
 /** @import { Resource } from "./live.js" */
 import { to } from "./address.js";
 import { withQuery } from "./api.js";
@@ -12,6 +12,8 @@ import { ago, command, glyph, link, loaded, prose, section } from "./parts.js";
 
 /** More problems than this are folded, so that they leave room for the deployments. */
 const UNFOLDED = 4;
+
+const OUTCOMES = { done: ", passed", warn: ", warning", bad: ", failed" };
 
 const OUTAGES = [
   "no_leader",
@@ -94,22 +96,23 @@ export function diagnosis(question, overview) {
   const answer = /** @type {Resource<WhyView>} */ (
     read(withQuery("/v1/why", question), { version: overview, pauseMs: 3000 })
   );
-  const body = loaded(answer, ({ ok, summary, hint, chain }) => {
+  const body = loaded(answer, ({ summary, hint, chain }) => {
     const steps = chain.map((it) =>
       h(
         "li",
         { "data-ok": String(it.ok) },
-        glyph(it.ok ? "done" : "bad"),
-        h("strong", {}, words(it.step), h("span.unseen", {}, it.ok ? ", passed" : ", failed")),
+        glyph(toneOfStep(it)),
+        h("strong", {}, words(it.step), h("span.unseen", {}, OUTCOMES[toneOfStep(it)])),
         h("span", {}, prose(it.detail)),
         ago(it.ts),
       ),
     );
-    const passed = hint ? "warn" : "ok";
+    const tones = chain.map(toneOfStep);
+    const passed = hint || tones.includes("warn") ? "warn" : "ok";
     return [
       h(
         "div.conclusion",
-        { "data-tone": ok ? passed : "bad" },
+        { "data-tone": tones.includes("bad") ? "bad" : passed },
         h("p.summary", {}, prose(summary)),
         hint && !leadsToLastLines(hint) && h("p.note", {}, prose(hint)),
       ),
@@ -117,4 +120,10 @@ export function diagnosis(question, overview) {
     ];
   });
   return section("Diagnosis", body);
+}
+
+/** @param {WhyStep} step */
+function toneOfStep({ ok, warning }) {
+  if (warning) return "warn";
+  return ok ? "done" : "bad";
 }

@@ -16,11 +16,17 @@ export function standbys(all = []) {
   const list = table(all, (standby) => standby.group, {
     Data: ({ group, primary }) => [group, primary && note(`on ${primary}`)],
     Standby: ({ node }) => (node ? link(to.node(node), node) : "none"),
-    State: ({ state, reason }) => [badge(state, TONES[state]), reason && note(prose(reason))],
+    State: progress,
     Age: age,
     "Takes over": takeover,
   });
   return section("Standbys", list);
+}
+
+/** @param {StandbyView} standby */
+function progress({ state, reason }) {
+  if (!reason) return badge(state, TONES[state]);
+  return [badge(state === "current" ? "not updated" : state, "warn"), note(prose(reason))];
 }
 
 /** @param {StandbyView} standby */

@@ -1,8 +1,8 @@
 //! The cluster at a glance, as the dashboard shows it.
 
 use super::{
-    DeploymentRow, EntryView, NodeCondition, NodeState, OperationKind, OperationPhase, Problem,
-    ReplicaState, ServiceMode, Warning,
+    BackupRow, DeploymentRow, EntryView, NodeCondition, NodeState, OperationKind, OperationPhase,
+    Problem, ReplicaState, ServiceMode, Warning,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,18 @@ pub struct OverviewView {
     /// Omitted unless the entry has an address or a name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<EntryView>,
+    /// Omitted for a caller who may not read all deployments.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<OverviewBackup>,
+}
+
+/// The backups of the cluster's own state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverviewBackup {
+    /// The time of the last complete backup. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
+    pub schedules: Vec<BackupRow>,
 }
 
 /// A deployment with its services.

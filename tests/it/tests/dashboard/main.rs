@@ -23,6 +23,7 @@ fn the_page_shows_a_changing_cluster_to_its_user_alone() -> Result<()> {
         let browser = &mut Browser::start(c.node(LAPTOP).host(), "checks.js")?;
         let address = ui.address()?;
         browser.call("open", json!([address]))?;
+        browser.call("showsVerdicts", json!([]))?;
         browser.call("showsReplicas", json!(["shop", 5, "running"]))?;
         let ingresses = [0, 1].map(|node| c.node(node).host().address().to_string());
         browser.call("sendRequests", json!([ingresses]))?;

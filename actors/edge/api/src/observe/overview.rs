@@ -1,6 +1,8 @@
 //! `GET /v1/overview`: the first screen of the dashboard, once or on every change.
 
+use crate::access::caller::Caller;
 use crate::cluster::nodes;
+use crate::cluster::recovery::backup_rows;
 use crate::data::standbys;
 use crate::deploy::replicas;
 use crate::observe::status::{add_progress_of_moves, deployment_row};
@@ -17,8 +19,8 @@ use futures_util::{StreamExt, stream};
 use jaco_api_core::backups::is_scratch_space;
 use jaco_endpoints::GetOverview;
 use jaco_endpoints::view::{
-    NodeCondition, OperationKind, OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica,
-    OverviewService, OverviewView, ServiceMode,
+    NodeCondition, OperationKind, OverviewBackup, OverviewDeployment, OverviewGroup, OverviewNode,
+    OverviewReplica, OverviewService, OverviewView, ServiceMode,
 };
 use jaco_model::entity::{ClusterMeta, Deployment, PartKind};
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -44,14 +46,14 @@ impl Handle for GetOverview {
     async fn handle(
         self,
         api: Arc<Api>,
-        _: RequestContext,
+        RequestContext { caller, .. }: RequestContext,
     ) -> ApiResult<Watched<OverviewView, OverviewView>> {
         api.require_member()?;
         api.require_dashboard()?;
         if !self.query.watch {
-            return Ok(Watched::Once(overview(&api, api.states.current()).await));
+            return Ok(Watched::Once(overview(&api, &caller, api.states.current()).await));
         }
-        let watch = Watch::new(api);
+        let watch = Watch::new(api, caller);
         let lines = stream::unfold(watch, |mut watch| async { Some((watch.next().await?, watch)) });
         Ok(Watched::Encoded(lines.boxed_local()))
     }
@@ -77,6 +79,7 @@ pub(crate) fn dashboard_setting(state: &State) -> Option<bool> {
 /// The stream of one caller.
 struct Watch {
     api: Arc<Api>,
+    caller: Caller,
     states: States,
     /// The result of [`contact`] at the last look.
     contact: (Membership, BTreeSet<NodeId>),
@@ -86,10 +89,10 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(api: Arc<Api>) -> Watch {
+    fn new(api: Arc<Api>, caller: Caller) -> Watch {
         let states = api.states.clone();
         let contact = contact(&api);
-        Watch { api, states, contact, sent: Bytes::new(), sent_at: Instant::now() }
+        Watch { api, caller, states, contact, sent: Bytes::new(), sent_at: Instant::now() }
     }
 
     /// Returns the next overview or an empty line, or `None` once there is none to show.
@@ -104,7 +107,7 @@ impl Watch {
             self.api.require_member().ok()?;
             self.api.require_dashboard().ok()?;
             self.contact = contact(&self.api);
-            let view = line(&overview(&self.api, self.states.take_current()).await);
+            let view = line(&overview(&self.api, &self.caller, self.states.take_current()).await);
             let is_new = view != self.sent;
             if is_new || self.sent_at.elapsed() >= KEEP_ALIVE_EVERY {
                 (self.sent, self.sent_at) = (view.clone(), Instant::now());
@@ -136,7 +139,7 @@ fn contact(api: &Api) -> (Membership, BTreeSet<NodeId>) {
 }
 
 /// Builds the overview from the part of the state that the caller may read.
-async fn overview(api: &Api, stored: Arc<State>) -> OverviewView {
+async fn overview(api: &Api, caller: &Caller, stored: Arc<State>) -> OverviewView {
     let ports = api.known_port_problems(&stored, None).await;
     let (state, stale) = api.shown(stored.clone());
     let problems = crate::observe::problems::list(api, stored, stale.as_ref());
@@ -175,7 +178,16 @@ async fn overview(api: &Api, stored: Arc<State>) -> OverviewView {
         deployments,
         nodes,
         entry,
+        backup: cluster_backup(api, &state, caller),
     }
+}
+
+fn cluster_backup(api: &Api, state: &State, caller: &Caller) -> Option<OverviewBackup> {
+    if !caller.rights.reads_all() {
+        return None;
+    }
+    let last_backup = state.cluster.as_ref()?.backed_up_at.map(|time| time.to_string());
+    Some(OverviewBackup { last_backup, schedules: backup_rows(api, state, caller) })
 }
 
 fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> OverviewDeployment {

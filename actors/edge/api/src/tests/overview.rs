@@ -136,7 +136,9 @@ async fn backups_are_a_problem_only_for_those_who_read_everything() {
         node.backups = Some(BackupSchedule { cron, succeeded_at: None, failure });
     });
     for (scope, is_shown) in [("read", true), ("deploy:shop", false)] {
-        let problems = server.with_token(scope).call(ONCE).await.unwrap().problems;
+        let OverviewView { problems, backup, .. } =
+            server.with_token(scope).call(ONCE).await.unwrap();
+        assert_eq!(backup.is_some(), is_shown);
         assert_eq!(
             problems.iter().any(|problem| problem.kind == ProblemKind::BackupFailed),
             is_shown

@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 import * as charts from "./charts.js";
 import * as guards from "./guards.js";
 import { DESKTOP, eventually, PHONE, Tab } from "./tab.js";
+import { checkVerdicts } from "./verdicts.js";
 
 export { sendRequests } from "./traffic.js";
 
@@ -54,6 +55,10 @@ export async function open(address) {
   await tab.drawn("overview");
   await tab.page.locator("#connection[data-state=live]").waitFor();
   assert.equal(new URL(tab.page.url()).search, "", "the key stays in the address");
+}
+
+export function showsVerdicts() {
+  return checkVerdicts(tab.page);
 }
 
 export function afterEach() {
