@@ -21,20 +21,19 @@ pub(super) fn find(
     given: &Server,
     cluster: &ClusterView,
 ) -> Vec<String> {
-    let Some(own) = own_node(cluster) else { return Vec::new() };
-    let mut others =
-        Vec::from_iter(cluster.nodes.iter().filter(|node| node.hostname != own.hostname));
+    let first_label = given.host().and_then(|host| host.split('.').next()).unwrap_or_default();
+    let own_name =
+        own_node(cluster, first_label).map_or(first_label, |node| node.hostname.as_str());
+    let mut others = Vec::from_iter(cluster.nodes.iter().filter(|node| node.hostname != own_name));
     others.sort_by_key(|node| (node.status == NodeState::Down, node.suffrage != Suffrage::Voter));
     let mut found = Vec::new();
     for node in others.iter().take(NODES_MAX) {
-        let leads_to_node = |server: &Server| {
-            ask(globals, target, server).is_some_and(|view| {
-                view.cluster_id == cluster.cluster_id
-                    && own_node(&view).is_some_and(|reached| reached.hostname == node.hostname)
-            })
+        let is_member = |server: &Server| {
+            server != given
+                && ask(globals, target, server)
+                    .is_some_and(|view| view.cluster_id == cluster.cluster_id)
         };
-        if let Some(server) = candidates(given, &own.hostname, node).into_iter().find(leads_to_node)
-        {
+        if let Some(server) = candidates(given, own_name, node).into_iter().find(is_member) {
             notice(globals, &format!("Found another server: {server}"));
             found.push(server.to_string());
         }
