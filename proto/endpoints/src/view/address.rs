@@ -31,7 +31,7 @@ pub struct AddressRow {
 
 impl StatusView {
     /// Returns the routes and ports that have a ready replica. Ports get the entry's address, or
-    /// else those of `nodes`.
+    /// else a public one, or else those of `nodes`.
     pub fn addresses(&self, nodes: &[NodeView]) -> Vec<AddressRow> {
         // The proxy itself answers a route without a service.
         let routes =
@@ -101,7 +101,10 @@ fn of_port(
     };
     let address = match (outer.trim_start_matches("0.0.0.0:").parse::<u16>(), entry) {
         (Ok(port), Some(entry)) => format!("{}:{port}", entry.address),
-        (Ok(port), None) => on_node(host, port, nodes),
+        (Ok(port), None) => match status.public_addresses.get(host) {
+            Some(public) => format!("{public}:{port}"),
+            None => on_node(host, port, nodes),
+        },
         (Err(_), _) => outer.to_owned(),
     };
     let mut row = AddressRow { address, service: replica.service.clone(), ..AddressRow::default() };

@@ -48,6 +48,10 @@ pub struct StatusView {
     /// Omitted unless a node has the entry's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<EntryPortsView>,
+    /// The public IPv4 addresses of the nodes with published ports, by host. Only a consistent read
+    /// has them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub public_addresses: BTreeMap<String, String>,
     /// The follows of the deployments, without the times of their polls.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follows: Vec<FollowView>,

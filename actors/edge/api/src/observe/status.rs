@@ -13,6 +13,7 @@ use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use crate::server::stream::{POLL_EVERY, Watched};
 use crate::server::target::{Target, find_deployment};
+use crate::traffic::entry::add_public_addresses;
 use crate::traffic::{certificates, ingress_routes};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
@@ -41,6 +42,9 @@ impl Handle for GetStatus {
                 status_view(state.clone(), target.as_ref(), query.all, (&api, &caller), &ports);
             add_progress_of_moves(&api, &state, view.deployments.iter_mut()).await;
             standbys::complete_rows(&api, &state, view.deployments.iter_mut()).await;
+            if query.consistent {
+                add_public_addresses(&api, &state, &mut view).await;
+            }
             return Ok(Watched::Once(view));
         }
         let states = api.states.clone();
@@ -79,7 +83,9 @@ impl Handle for ListAddresses {
         let target = Target::Deployment(find_deployment(&state, &self.name)?);
         let nodes = nodes::rows(&state, &api.backend.peer_reachability());
         let ports = check_ports(&api, &state, Some(&target), false).await;
-        Ok(status_view(state, Some(&target), false, (&api, &caller), &ports).addresses(&nodes))
+        let mut view = status_view(state.clone(), Some(&target), false, (&api, &caller), &ports);
+        add_public_addresses(&api, &state, &mut view).await;
+        Ok(view.addresses(&nodes))
     }
 }
 
@@ -154,6 +160,7 @@ fn status_view(
         warnings: warnings.into_iter().chain(problems).chain(port_warnings).collect(),
         schedules,
         closed_ports: crate::traffic::ports::rows(ports),
+        public_addresses: [].into(),
         entry: crate::traffic::entry::ports(state, of.as_ref()),
         follows: deployments()
             .flat_map(|deployment| state.follow_views(&deployment.name, now))

@@ -4,7 +4,10 @@ use super::Server;
 use super::runs::shop;
 use jaco_endpoints::view::{DeploymentState, Progress, StatusView, WaitFor};
 use jaco_endpoints::{GetStatus, ListDeployments, StatusQuery, Wait, WaitQuery};
-use jaco_model::ErrorCode;
+use jaco_fixtures as fixtures;
+use jaco_model::command::Command;
+use jaco_model::entity::{EntryHost, InstanceState};
+use jaco_model::{ErrorCode, WallMs};
 use jaco_why::{BindFailure, ClosedSocket, ListenerStatus};
 
 /// Without replicas, the service has reached its goal at once.
@@ -60,4 +63,20 @@ async fn a_port_that_all_nodes_lack_fails_until_it_is_free() {
         matches!(wait(&server).await, Progress::Reached { warnings, .. } if warnings.is_empty())
     );
     assert_eq!(status(&server).await.deployments[0].state, DeploymentState::Active);
+}
+
+#[actix_web::test]
+async fn a_port_is_shown_at_the_public_address_of_its_node() {
+    let server = shop("services: {web: {image: web, ports: ['8080:80']}}").await;
+    let steps = [fixtures::add_replica("shop", "web", 0), fixtures::place("shop-web-0", 1, "a", 1)];
+    server.daemon.commit(fixtures::schedule(steps.into())).unwrap();
+    let id = "shop-web-0.g1".parse().unwrap();
+    let instances = vec![fixtures::instance_report(id, InstanceState::Running, WallMs(1))];
+    server.daemon.commit(Command::Report { node: "a".into(), instances, volumes: vec![] }).unwrap();
+    let mut host = EntryHost::default();
+    host.public.insert("203.0.113.7".parse().unwrap());
+    server.daemon.entry_hosts.lock().unwrap().insert("a".into(), host);
+    let query = StatusQuery { consistent: true, ..StatusQuery::default() };
+    let view = server.call(GetStatus { query }).await.unwrap();
+    assert_eq!(view.addresses(&[])[0].address, "203.0.113.7:8080");
 }

@@ -1,11 +1,11 @@
-//! Checks a change of the entry against the hosts, and lists the ports at its address.
+//! Checks a change of the entry against the hosts, and finds the addresses of published ports.
 
 use crate::deploy::replicas;
 use crate::server::context::Api;
 use crate::server::response::ApiResult;
 use futures_util::future::join_all;
 use jaco_api_core::entry::answers_at_entry;
-use jaco_endpoints::view::EntryPortsView;
+use jaco_endpoints::view::{EntryPortsView, StatusView};
 use jaco_model::command::Command;
 use jaco_model::entity::EntryHost;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, prose};
@@ -13,6 +13,11 @@ use jaco_queries::{check_entry_hosts, entry_address};
 use jaco_reports::entry_interface;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A node that takes longer is shown with the address that its peers use.
+const PUBLIC_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Rejects a change of settings after which the nodes could not provide the entry. A node that does
 /// not answer is left out, because its failure may be the reason for the change.
@@ -84,4 +89,26 @@ pub(crate) fn ports(state: &State, deployment: Option<&DeploymentName>) -> Optio
         host: state.entry_holder()?.name.to_string(),
         ports: ports.filter(|port| answers_at_entry(port)).filter_map(replicas::port).collect(),
     })
+}
+
+/// Asks the nodes with published ports for their public addresses. The state has those only while
+/// the cluster has an entry.
+pub(crate) async fn add_public_addresses(api: &Api, state: &State, view: &mut StatusView) {
+    let publishing =
+        view.replicas.iter().filter(|replica| replica.ready && !replica.ports.is_empty());
+    let mut hosts = BTreeSet::from_iter(publishing.map(|replica| replica.host.clone()));
+    hosts.extend(view.closed_ports.iter().filter_map(|row| row.open_on.first().cloned()));
+    let nodes =
+        Vec::from_iter(state.nodes.values().filter(|node| hosts.contains(node.name.as_str())));
+    let calls = Vec::from_iter(
+        nodes.iter().map(|node| timeout(PUBLIC_TIMEOUT, api.backend.entry_host(&node.id))),
+    );
+    let replies = join_all(calls).await;
+    for (node, reply) in nodes.iter().zip(replies) {
+        if let Ok(Ok(host)) = reply
+            && let Some(address) = host.public.iter().find(|address| address.is_ipv4())
+        {
+            view.public_addresses.insert(node.name.to_string(), address.to_string());
+        }
+    }
 }
