@@ -36,8 +36,6 @@ impl Defect {
     // Nodes of every version report and store these causes, and each selects a remedy. They are
     // therefore fixed values, like error codes.
     pub const DISK_FULL: &str = "the disk is full";
-
-    /// The cause of a check of the disk that does not end while the host is short of processor time.
     pub const OVERLOADED: &str = "its processors are overloaded";
     pub const NO_FORWARDING: &str = "net.ipv4.ip_forward is 0";
     pub const NO_MESH: &str = "the mesh carries no packets to any other node";
