@@ -114,10 +114,10 @@ impl Session {
             if is_upload && outcome.is_ok() {
                 self.uploaded_to.set(Some(server));
             }
-            if !faults.is_empty() {
+            if faults.iter().any(|(_, fault)| fault.code == ErrorCode::Unreachable) {
                 last_server::remember(&self.pool.target, self.server());
-                self.warn_of(&faults);
             }
+            self.warn_of(&faults);
             return outcome;
         }
         let mut fault = combine(faults);
