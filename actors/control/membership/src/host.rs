@@ -90,11 +90,11 @@ impl Host {
         };
         let found = address::private_addresses().into_iter().find(|(_, present)| *present == ip);
         let Some((interface, _)) = found else { return };
-        let former = match node_dir.kept_address() {
-            Some(kept) => kept.former,
-            None => node_dir.preferred_address().filter(|first| *first != ip),
+        let (former, left) = match node_dir.kept_address() {
+            Some(kept) => (kept.former, kept.left),
+            None => (node_dir.preferred_address().filter(|first| *first != ip), Vec::new()),
         };
-        node_dir.keep_address(Some(&KeptAddress { ip, interface, former }));
+        node_dir.keep_address(Some(&KeptAddress { ip, interface, former, left }));
     }
 
     /// Returns the hostname and the addresses of the API, for this node's certificate.

@@ -36,6 +36,6 @@ fn missing_listed_address(host: &Host, me: &str) -> Option<KeptAddress> {
     }
     let own = host.node_dir().peers().into_iter().find(|record| record.node.as_str() == me)?;
     let listed: SocketAddr = own.address.parse().ok()?;
-    let kept = KeptAddress { ip: listed.ip(), interface: String::new(), former: None };
+    let kept = KeptAddress::new(String::new(), listed.ip());
     (is_private(listed.ip()) && is_foreign(listed)).then_some(kept)
 }

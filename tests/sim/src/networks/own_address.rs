@@ -79,6 +79,7 @@ pub(crate) fn adopt(world: &mut World, host: HostId, mut kept: KeptAddress) {
     scenario.tally.n_adoptions += 1;
     if world.plan.bug == Some(Bug::UnprovenAddress) {
         kept.former = None;
+        kept.left.clear();
     }
     world.trace.note(world.now, &[62, host.number()], || format!("{host} adopts {kept:?}"));
     world.host_mut(host).addresses.kept = kept;

@@ -134,14 +134,14 @@ fn check_recovered(world: &World, scenario: &Networks) -> Result<(), String> {
     if site::is_rolled_out(world) { Ok(()) } else { Err("the site is not rolled out".to_owned()) }
 }
 
-/// Checks that a daemon has a leader, and is listed at an address that it has no reason to leave.
+/// Checks that a daemon has a leader, and is listed at its address on the LAN.
 fn check_member(world: &World, host: &Host) -> Result<(), String> {
     let Host { id, addresses, .. } = host;
     let Some(process) = host.running().filter(|process| process.leader.is_some()) else {
         return Err(format!("{id} has no leader"));
     };
     let kept = &addresses.kept;
-    if !addresses.has(kept.ip) || kept.former == Some(IpAddr::V4(addresses.lan)) {
+    if kept.ip != IpAddr::V4(addresses.lan) {
         return Err(format!("{id} stays at {}, although it has {}", kept.ip, addresses.lan));
     }
     let listed = world.ledger.newest.nodes.get(&process.me).map(|node| &node.facts.address);

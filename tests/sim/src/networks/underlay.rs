@@ -28,8 +28,7 @@ pub(crate) struct Addresses {
 
 impl Addresses {
     pub(crate) fn new(lan: Ipv4Addr) -> Addresses {
-        let kept =
-            KeptAddress { ip: lan.into(), interface: LAN_INTERFACE.to_owned(), former: None };
+        let kept = KeptAddress::new(LAN_INTERFACE.to_owned(), lan.into());
         Addresses { lan, has_lan: true, vpn: None, kept }
     }
 

@@ -30,6 +30,28 @@ pub struct KeptAddress {
     pub interface: String,
     /// The address whose loss has led to this one. The node returns to it.
     pub former: Option<IpAddr>,
+    /// The interfaces that the node has had to leave, the earliest first, each with its last address
+    /// there. The node returns to any address of the same family on them.
+    #[serde(default)]
+    pub left: Vec<(String, IpAddr)>,
+}
+
+impl KeptAddress {
+    pub fn new(interface: String, ip: IpAddr) -> KeptAddress {
+        KeptAddress { ip, interface, former: None, left: Vec::new() }
+    }
+
+    fn is_replaced_by(&self, interface: &str, ip: IpAddr) -> bool {
+        interface == self.interface && ip.is_ipv4() == self.ip.is_ipv4()
+    }
+
+    /// Returns the position in `left` to which this address leads back.
+    fn way_back(&self, interface: &str, ip: IpAddr) -> Option<usize> {
+        self.left.iter().position(|(name, last)| {
+            let is_alike = ip.is_ipv4() == last.is_ipv4() && !is_fallback(ip, *last);
+            ip == *last || (name == interface && is_alike)
+        })
+    }
 }
 
 /// One reading of the host's addresses.
@@ -55,23 +77,31 @@ impl AddressCheck {
         let is_missing = !self.has(kept.ip);
         let mut found = present.clone();
         found.retain(|(interface, ip)| {
-            // Hosts give themselves a link-local address while their DHCP server is away.
-            let is_fallback = is_link_local(*ip) && !is_link_local(kept.ip);
-            let is_replacement = *interface == kept.interface && ip.is_ipv4() == kept.ip.is_ipv4();
-            let is_due = tries_all || (is_missing && is_replacement);
-            kept.former == Some(*ip) || (is_due && !is_fallback)
+            let is_return = kept.former == Some(*ip) || kept.way_back(interface, *ip).is_some();
+            let is_due = tries_all || (is_missing && kept.is_replaced_by(interface, *ip));
+            *ip != kept.ip && (is_return || (is_due && !is_fallback(*ip, kept.ip)))
         });
         found.sort_by_key(|(interface, ip)| {
-            (kept.former != Some(*ip), *interface != kept.interface)
+            let way_back = kept.way_back(interface, *ip).unwrap_or(usize::MAX);
+            (way_back, kept.former != Some(*ip), *interface != kept.interface)
         });
         found.into_iter().map(|(_, ip)| ip).collect()
     }
 
     fn successor(&self, ip: IpAddr) -> Option<KeptAddress> {
         let (interface, _) = self.present.iter().find(|(_, present)| *present == ip)?;
-        let is_return = self.kept.former == Some(ip);
-        let former = if is_return { None } else { Some(self.kept.ip) };
-        Some(KeptAddress { ip, interface: interface.clone(), former })
+        let kept = &self.kept;
+        let mut next =
+            KeptAddress { left: kept.left.clone(), ..KeptAddress::new(interface.clone(), ip) };
+        if let Some(position) = kept.way_back(interface, ip) {
+            next.left.truncate(position);
+        } else if kept.former != Some(ip) {
+            next.former = Some(kept.ip);
+            if !kept.is_replaced_by(interface, ip) {
+                next.left.push((kept.interface.clone(), kept.ip));
+            }
+        }
+        Some(next)
     }
 
     fn has(&self, ip: IpAddr) -> bool {
@@ -161,6 +191,11 @@ impl OwnAddress {
             self.trial = best.copied().map_or(Trial::Idle, Trial::Reached);
         }
     }
+}
+
+/// Hosts give themselves a link-local address while their DHCP server is away.
+fn is_fallback(ip: IpAddr, replaced: IpAddr) -> bool {
+    is_link_local(ip) && !is_link_local(replaced)
 }
 
 fn is_link_local(ip: IpAddr) -> bool {

@@ -26,7 +26,7 @@ struct Node {
 
 impl Node {
     fn among(members: &[&str]) -> Node {
-        let kept = KeptAddress { ip: LAN.1, interface: LAN.0.to_owned(), former: None };
+        let kept = KeptAddress::new(LAN.0.to_owned(), LAN.1);
         let mut node = Node { core: MembershipCore::new(1), kept, now_ms: 0 };
         node.step(Input::AddressSet("a:1".to_owned()));
         node.step(Input::Observed(view(8, members, true, Some("a"))));
@@ -99,6 +99,22 @@ fn another_interface_is_used_late_and_only_until_the_address_returns() {
         assert!(node.run(seconds, &[VPN], &[VPN]).is_empty());
         assert_eq!(node.run(60, &[VPN], &[VPN]), [VPN.1]);
         assert_eq!(node.run(600, &[LAN, VPN], &[LAN, VPN]), [LAN.1]);
+    }
+}
+
+#[test]
+fn a_node_returns_to_its_interface_at_a_new_address_that_a_peer_reaches() {
+    let renumbered = (VPN.0, IpAddr::from([100, 64, 0, 2]));
+    let wireless = ("wlan0", IpAddr::from([192, 168, 0, 1]));
+    let ipv6: Address = (LAN.0, "fd00::1".parse().unwrap());
+    for detour in [&[VPN][..], &[renumbered, VPN], &[wireless, VPN]] {
+        let mut node = Node::among(&TWO);
+        for address in detour {
+            assert_eq!(node.run(60, &[*address], &[*address]), [address.1]);
+        }
+        assert!(node.run(60, &[VPN, LEASED, LINK_LOCAL, ipv6], &[LINK_LOCAL, ipv6]).is_empty());
+        let all = [VPN, wireless, renumbered, LEASED];
+        assert_eq!(node.run(600, &all, &all), [LEASED.1], "{detour:?}");
     }
 }
 
