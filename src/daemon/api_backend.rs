@@ -319,10 +319,10 @@ impl Backend for DaemonBackend {
         let paths = mesh.paths.iter().map(|path| (path.node.clone(), mesh_path(path.condition)));
         let paths = paths.collect();
         let ages = nodes.into_iter().filter_map(last_contact).collect();
-        let HealthStatus { defects: own_defects, stall, .. } =
+        let HealthStatus { defects: own_defects, stall, is_stale, .. } =
             self.channels.health.borrow().clone();
         let missing_address = *self.channels.missing_address.borrow();
-        PeerReachability { suspects, ages, paths, own_defects, stall, missing_address }
+        PeerReachability { suspects, ages, paths, own_defects, stall, is_stale, missing_address }
             .with_silent_leader(&self.channels.membership.borrow())
     }
 

@@ -60,6 +60,7 @@ pub(crate) struct TestDaemon {
     pub(crate) suspects: Mutex<BTreeSet<NodeId>>,
     /// The reason why this daemon applies no entries.
     pub(crate) stall: Mutex<Option<Fault>>,
+    pub(crate) is_stale: Mutex<bool>,
     pub(crate) missing_address: Mutex<Option<IpAddr>>,
     /// The backups in every target, by the path of their repository.
     pub(crate) backups: Mutex<BTreeMap<String, Vec<Backup>>>,
@@ -108,6 +109,7 @@ impl TestDaemon {
             listeners: Mutex::default(),
             suspects: Mutex::default(),
             stall: Mutex::default(),
+            is_stale: Mutex::default(),
             missing_address: Mutex::default(),
             backups: Mutex::default(),
             backup_notes: Mutex::default(),
@@ -342,6 +344,7 @@ impl Backend for TestDaemon {
         PeerReachability {
             suspects,
             stall: self.stall.lock().unwrap().clone(),
+            is_stale: *self.is_stale.lock().unwrap(),
             missing_address: *self.missing_address.lock().unwrap(),
             ..Default::default()
         }

@@ -21,6 +21,9 @@ const JUDGE_EVERY: Duration = Duration::from_millis(500);
 /// The time between two attempts of a leader to give way. Each one blocks proposals for a moment.
 const TRANSFER_EVERY: Duration = Duration::from_secs(10);
 
+/// An election ends sooner.
+const STALE_AFTER: Duration = Duration::from_secs(10);
+
 /// A wait of this length for a container is a reason for a trial start; in milliseconds.
 const LONG_WAIT_MS: u64 = 30_000;
 
@@ -30,6 +33,8 @@ pub struct HealthStatus {
     pub defects: Defects,
     /// Set while the node applies no entries. It then accepts no changes, and its state is outdated.
     pub stall: Option<Fault>,
+    /// The node has had no contact with a leader for longer than an election takes.
+    pub is_stale: bool,
     /// The service manager should replace this process.
     pub needs_restart: bool,
 }
@@ -42,6 +47,8 @@ pub(crate) struct HealthState {
     pub(crate) status: HealthStatus,
     /// The peer that is known to have applied the most, and its index.
     pub(crate) newest: Option<(NodeId, u64)>,
+    leader_lost_at: Option<Mono>,
+    is_stale: bool,
     judge: Judge,
     next_judgement: Mono,
     next_transfer: Mono,
@@ -117,6 +124,7 @@ impl EffectRouter {
         }
         let applied = self.state.applied_index;
         let checks = self.health.own.advance(now.mono, applied, self.index_to_reach());
+        self.watch_leader(now.mono);
         let mut steps = self.publish_health();
         steps.extend(self.judge_nodes(now));
         steps.extend(self.judge_paths(now));
@@ -125,11 +133,21 @@ impl EffectRouter {
         steps
     }
 
+    fn watch_leader(&mut self, now: Mono) {
+        let lost_at =
+            if self.reaches_leader() { None } else { self.health.leader_lost_at.or(Some(now)) };
+        self.health.leader_lost_at = lost_at;
+        self.health.is_stale = lost_at.is_some_and(|at| now.since(at) >= STALE_AFTER);
+    }
+
+    fn reaches_leader(&self) -> bool {
+        self.leader_node().is_some_and(|leader| !self.suspects.contains(&leader))
+    }
+
     /// Returns the index that this node should apply. It is zero while the node has a good reason to
     /// lag: it waits for its first snapshot, or has no contact with a leader.
     fn index_to_reach(&self) -> u64 {
-        let has_leader = self.leader_node().is_some_and(|leader| !self.suspects.contains(&leader));
-        let has_excuse = self.state.applied_index == 0 || !has_leader;
+        let has_excuse = self.state.applied_index == 0 || !self.reaches_leader();
         let has_failed_disk = self.health.status.defects.contains_key(&Defect::DiskFailing);
         if has_excuse && !has_failed_disk {
             return 0;
@@ -153,7 +171,8 @@ impl EffectRouter {
         let defects = self.health.own.defects();
         // A process that has never caught up may be receiving a large snapshot.
         let needs_restart = self.health.own.needs_restart() && self.catch_up == CatchUp::Done;
-        let status = HealthStatus { stall: self.stall(&defects), defects, needs_restart };
+        let is_stale = self.health.is_stale;
+        let status = HealthStatus { stall: self.stall(&defects), defects, is_stale, needs_restart };
         if status == self.health.status {
             return Vec::new();
         }

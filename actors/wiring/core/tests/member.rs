@@ -2,6 +2,8 @@
 
 #[path = "member/clocks.rs"]
 mod clocks;
+#[path = "member/health.rs"]
+mod health;
 #[path = "member/joiner.rs"]
 mod joiner;
 #[path = "member/levels.rs"]

@@ -103,6 +103,8 @@ pub struct PeerReachability {
     pub own_defects: jaco_model::entity::Defects,
     /// The reason why this node applies no entries, if it does not.
     pub stall: Option<Fault>,
+    /// This node has had no contact with a leader for longer than an election takes.
+    pub is_stale: bool,
     /// The listen address of this node, while its host lacks it.
     pub missing_address: Option<IpAddr>,
 }

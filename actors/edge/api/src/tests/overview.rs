@@ -107,6 +107,19 @@ async fn a_lost_majority_is_the_only_problem_and_names_the_missing_nodes() {
 }
 
 #[actix_web::test]
+async fn a_node_that_reaches_a_majority_but_no_leader_has_a_problem_unless_it_is_an_election() {
+    let server = Server::with_shop().await;
+    server.daemon.set_membership(Membership::Member { node: "a".into(), leader: None });
+    let before = server.call(ONCE).await.unwrap();
+    assert_eq!(before.warnings[0].code, ErrorCode::NoLeader);
+    assert!(before.problems.iter().all(|problem| problem.kind != ProblemKind::NoLeader));
+    *server.daemon.is_stale.lock().unwrap() = true;
+    let problem = server.call(ONCE).await.unwrap().problems.remove(0);
+    assert_eq!(problem.kind, ProblemKind::NoLeader);
+    assert!(!problem.hint.unwrap().contains("recover"));
+}
+
+#[actix_web::test]
 async fn a_missing_address_is_named_in_place_of_a_rescue() {
     let server = Server::with_shop().await;
     server.daemon.change(|state| {
