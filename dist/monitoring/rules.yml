@@ -170,7 +170,7 @@ groups:
       - alert: JacoNodeCondition
         expr: |
           max without (instance) (
-            jaco_node_condition{condition!~"disk_pressure|engine_unavailable|witness_missing|disk_failing|log_stalled|starts_failing|packets_dropped|clock_skew|path_broken"}
+            jaco_node_condition{condition!~"disk_pressure|engine_unavailable|witness_missing|disk_failing|log_stalled|starts_failing|packets_dropped|clock_skew|path_broken|proxy_failing"}
               and on (cluster, instance) max_over_time(jaco_raft_has_leader[1m]) == 1
           ) unless ignoring (condition) cluster:jaco_node_up:min == 0
         for: 2m

@@ -38,7 +38,7 @@ const WORDS: &[(&str, &str)] = &[
     ("MeshPath", "ok one_way dead small_only"),
     (
         "NodeCondition",
-        "engine_unavailable runtime_failing open_files_exhausted \
+        "engine_unavailable runtime_failing proxy_failing open_files_exhausted \
         isolation_unavailable firewall_missing iptables_failed pool_conflict \
         port_in_use dns_port_in_use disk_pressure witness_missing disk_failing \
         log_stalled starts_failing packets_dropped clock_skew path_broken avoided flapping \

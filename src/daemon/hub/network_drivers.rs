@@ -44,6 +44,10 @@ impl Hub {
                 let steps = self.inner.borrow_mut().member.routes_judged(now, failing);
                 self.run(steps);
             }
+            Event::Failed => {
+                let now = self.now();
+                self.inner.borrow_mut().member.proxy_failed(now);
+            }
             Event::Confirmed(index) => {
                 let steps = self.inner.borrow_mut().member.proxy_confirmed(index);
                 self.run(steps);

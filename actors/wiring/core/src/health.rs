@@ -3,6 +3,7 @@
 
 use crate::broken_paths::PathState;
 use crate::propose::Origin;
+use crate::proxy_failures::ProxyFailures;
 use crate::reads::CatchUp;
 use crate::router::{EffectRouter, deliver};
 use crate::step::{Delivery, Io, Step};
@@ -55,6 +56,7 @@ pub(crate) struct HealthState {
     /// The nodes with a `SetDefects` in flight.
     pub(crate) proposed: BTreeSet<NodeId>,
     pub(crate) paths: PathState,
+    pub(crate) proxy: ProxyFailures,
 }
 
 impl EffectRouter {
@@ -128,6 +130,7 @@ impl EffectRouter {
         let mut steps = self.publish_health();
         steps.extend(self.judge_nodes(now));
         steps.extend(self.judge_paths(now));
+        steps.extend(self.judge_proxy(now.mono));
         steps.extend(self.give_way(now));
         steps.extend(checks.into_iter().map(|check| Step::Io(Io::Check(check))));
         steps

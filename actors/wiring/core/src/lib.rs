@@ -30,6 +30,7 @@ mod membership;
 mod network;
 mod notify;
 mod propose;
+mod proxy_failures;
 mod reads;
 mod replay;
 mod router;

@@ -9,6 +9,7 @@ open_enum! {
         // Reported by the node.
         EngineUnavailable = "engine_unavailable",
         RuntimeFailing = "runtime_failing",
+        ProxyFailing = "proxy_failing",
         OpenFilesExhausted = "open_files_exhausted",
         IsolationUnavailable = "isolation_unavailable",
         FirewallMissing = "firewall_missing",

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const BACKUP_GRACE: Millis = Millis::secs(2 * 3_600);
 const MONTH: Millis = Millis::secs(31 * 86_400);
 
+const PROXY_FAILING: &str = "proxy_failing";
+
 /// Queries only the node itself. The empty `host` requests the ingress listeners without a route.
 pub(crate) fn requests(id: &NodeId) -> BTreeMap<NodeId, FactsRequest> {
     [(id.clone(), FactsRequest { host: Some(String::new()), ..FactsRequest::default() })].into()
@@ -52,6 +54,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
         chain.add("memory", &host, link);
     }
     chain.add("engine", "state", engine(node));
+    if let Some(link) = failing_proxy_link(node) {
+        chain.add("proxy", "state", link);
+    }
     if let Some(ingress) = cx.facts(id).and_then(|facts| facts.door.as_ref()) {
         chain.add("listener", &host, listener_link(&host, ingress, None));
     }
@@ -137,6 +142,16 @@ pub(crate) fn disk_link(node: &Node) -> Option<Link> {
     })
 }
 
+/// Returns a broken link if the node's proxy keeps failing.
+pub(crate) fn failing_proxy_link(node: &Node) -> Option<Link> {
+    node.has_condition(PROXY_FAILING).then(|| {
+        let host = &node.name;
+        let detail = format!("the proxy of {host} keeps failing, which interrupts its visitors");
+        let fix = format!("run `jaco doctor` on {host}, and see the daemon's log there");
+        broken(PROXY_FAILING, detail, fix)
+    })
+}
+
 /// Returns the link of a node that has a backup schedule.
 pub(crate) fn backup_link(cx: Context<'_>, node: &Node) -> Option<Link> {
     let host = &node.name;
@@ -181,7 +196,10 @@ pub(crate) fn engine_down_link(node: &Node) -> Link {
 /// Returns the conditions that have no link of their own. A missing witness breaks nothing.
 pub(crate) fn faulty_conditions(node: &Node) -> Vec<&String> {
     let is_fault = |word: &&String| {
-        !matches!(word.as_str(), "port_in_use" | Node::DISK_PRESSURE | "witness_missing")
+        !matches!(
+            word.as_str(),
+            "port_in_use" | Node::DISK_PRESSURE | PROXY_FAILING | "witness_missing"
+        )
     };
     node.facts.conditions.iter().filter(is_fault).collect()
 }

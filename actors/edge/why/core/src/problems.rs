@@ -160,6 +160,9 @@ impl Search<'_> {
             let kind = if lacks_files { ProblemKind::NodeUnfit } else { ProblemKind::EngineDown };
             add(kind, conclude("", node::engine_down_link(node)));
         }
+        if let Some(link) = node::failing_proxy_link(node) {
+            add(ProblemKind::NodeUnfit, conclude("", link));
+        }
         if let Some(link) = entry::reach_link(cx.state, node) {
             add(ProblemKind::EntryDegraded, conclude("", link));
         }

@@ -37,6 +37,8 @@ pub enum Event {
     Confirmed(u64),
     /// The present findings of the serving proxy. They come every few seconds.
     FailingRoutes(FailingRoutes),
+    /// The proxy has crashed, hung or not started.
+    Failed,
 }
 
 /// A node's proxies, for its users.

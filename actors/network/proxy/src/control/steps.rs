@@ -22,6 +22,7 @@ pub(super) async fn run(shared: Arc<Shared>, deliver: Rc<dyn Fn(Event)>) -> Resu
     (driver.deliver)(Event::Confirmed(0));
     let Err(error) = driver.control().await;
     (driver.deliver)(Event::Confirmed(0));
+    (driver.deliver)(Event::Failed);
     Err(error_chain(&error))
 }
 

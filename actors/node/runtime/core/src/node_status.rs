@@ -32,6 +32,8 @@ pub enum Condition {
     DnsPortInUse,
     /// The daemon cannot reach its engine because it has no file descriptor left.
     OpenFilesExhausted,
+    /// The proxy crashes, hangs or fails to start again and again.
+    ProxyFailing,
 }
 
 impl Condition {
@@ -46,6 +48,7 @@ impl Condition {
             Condition::IptablesFailed => "iptables_failed",
             Condition::DnsPortInUse => "dns_port_in_use",
             Condition::OpenFilesExhausted => Node::OPEN_FILES_EXHAUSTED,
+            Condition::ProxyFailing => "proxy_failing",
         }
     }
 }

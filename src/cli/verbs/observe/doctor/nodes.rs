@@ -76,6 +76,7 @@ fn has_own_check(node: &NodeView, condition: &NodeCondition) -> bool {
         condition,
         NodeCondition::PortInUse
             | NodeCondition::WitnessMissing
+            | NodeCondition::ProxyFailing
             | NodeCondition::PathBroken
             | NodeCondition::Avoided
     ) || node.defects.iter().any(|defect| defect.condition == *condition)

@@ -50,6 +50,17 @@ fn a_failing_route_is_listed_with_its_cause_and_nodes_until_it_serves() {
 }
 
 #[test]
+fn a_proxy_that_keeps_failing_is_a_problem_of_its_node() {
+    let mut world = World::new();
+    world.run("condition n1 proxy_failing");
+    let problems = jaco_why::problems(&Arc::new(world.state.clone()), world.state.cluster_time());
+    let problem = problems.iter().find(|problem| problem.kind == ProblemKind::NodeUnfit).unwrap();
+    for text in [problem.summary.clone(), why(&world, "node n1")] {
+        assert!(text.contains("the proxy of n1 keeps failing"), "{text}");
+    }
+}
+
+#[test]
 fn a_route_that_is_unwanted_or_explained_otherwise_is_not_listed() {
     for command in [
         "stop shop",
