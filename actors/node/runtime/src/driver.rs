@@ -404,7 +404,9 @@ impl Inner {
         container: &str,
     ) -> Result<(), String> {
         let ProbeCheck::Exec { command } = check else {
-            return probe(address, &check, timeout).await;
+            let Err(failure) = probe(address, &check, timeout).await else { return Ok(()) };
+            let listeners = async { self.engine("list ports")?.listeners(container).await };
+            return Err(failure.explain(listeners).await);
         };
         let hook = Hook {
             command,

@@ -1,18 +1,23 @@
 //! gRPC probes (`grpc.health.v1.Health/Check`). Request and response have one field each, so they
 //! are encoded by hand instead of with a gRPC library.
 
-use super::{connect, with_connection};
+use super::with_connection;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http2;
 use hyper::{HeaderMap, Request};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::net::TcpStream;
 
 /// Maximum size of a response, in bytes.
 const RESPONSE_MAX: usize = 4096;
 
-pub(super) async fn probe(address: &str, port: u16, service: &str) -> Result<(), String> {
-    let stream = connect(address, port).await?;
+pub(super) async fn probe(
+    stream: TcpStream,
+    address: &str,
+    port: u16,
+    service: &str,
+) -> Result<(), String> {
     let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(|error| format!("grpc: {error}"))?;
     let request = Request::post(format!("http://{address}:{port}/grpc.health.v1.Health/Check"))

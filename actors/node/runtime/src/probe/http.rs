@@ -1,6 +1,6 @@
 //! HTTP probes: one request on a fresh connection.
 
-use super::{connect, tls, with_connection};
+use super::{tls, with_connection};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Request;
@@ -10,12 +10,12 @@ use hyper::header::{CONNECTION, HOST, USER_AGENT};
 use hyper_util::rt::TokioIo;
 use jaco_model::spec::HttpProbe;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 
 /// Bytes of a failed response's body that are quoted in the error.
 const BODY_EXCERPT: usize = 400;
 
-pub(super) async fn probe(address: &str, probe: &HttpProbe) -> Result<(), String> {
-    let stream = connect(address, probe.port).await?;
+pub(super) async fn probe(stream: TcpStream, probe: &HttpProbe) -> Result<(), String> {
     if probe.https {
         return send(tls::unverified(stream, &probe.host).await?, probe).await;
     }

@@ -1,41 +1,47 @@
 //! HTTP, TCP and gRPC health probes. They run on the node and need no tool in the image.
 
+mod failure;
 mod grpc;
 mod http;
 mod tls;
 
+use failure::Failure;
 use jaco_model::Millis;
 use jaco_model::spec::ProbeCheck;
 use std::future::Future;
 use tokio::net::TcpStream;
 
-/// Runs one network probe. The error is a message for users.
+/// Runs one network probe.
 ///
 /// `exec` probes need the engine and are run by the driver.
 pub(crate) async fn probe(
     address: &str,
     check: &ProbeCheck,
     timeout: Millis,
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     if address.is_empty() {
-        return Err("it has no network, or shares that of a service that is not running".to_owned());
+        let reason = "it has no network, or shares that of a service that is not running";
+        return Err(Failure::new(reason.to_owned()));
     }
-    let run = async {
-        match check {
-            ProbeCheck::Http(http) => http::probe(address, http).await,
-            ProbeCheck::Tcp { port } => connect(address, *port).await.map(drop),
-            ProbeCheck::Grpc { port, service } => grpc::probe(address, *port, service).await,
-            ProbeCheck::Exec { .. } => Err("a command cannot be run over the network".to_owned()),
-        }
-    };
-    let result = tokio::time::timeout(timeout.std(), run).await;
-    let result = result.unwrap_or_else(|_| Err(format!("no answer within {timeout}")));
-    result.map_err(|reason| crate::error::last_512(&reason))
+    let result = tokio::time::timeout(timeout.std(), run(address, check)).await;
+    result.unwrap_or_else(|_| Err(Failure::new(format!("no answer within {timeout}"))))
 }
 
-async fn connect(address: &str, port: u16) -> Result<TcpStream, String> {
+async fn run(address: &str, check: &ProbeCheck) -> Result<(), Failure> {
+    let result = match check {
+        ProbeCheck::Http(http) => http::probe(connect(address, http.port).await?, http).await,
+        ProbeCheck::Tcp { port } => return connect(address, *port).await.map(drop),
+        ProbeCheck::Grpc { port, service } => {
+            grpc::probe(connect(address, *port).await?, address, *port, service).await
+        }
+        ProbeCheck::Exec { .. } => Err("a command cannot be run over the network".to_owned()),
+    };
+    result.map_err(Failure::new)
+}
+
+async fn connect(address: &str, port: u16) -> Result<TcpStream, Failure> {
     let stream = TcpStream::connect((address, port)).await;
-    stream.map_err(|error| format!("connect to {address}:{port}: {error}"))
+    stream.map_err(|error| Failure::of_connection(address, port, &error))
 }
 
 /// Polls a hyper connection until `request` completes, then drops the connection.
