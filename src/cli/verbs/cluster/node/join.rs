@@ -126,7 +126,8 @@ pub(crate) fn finish(globals: &Globals, view: JoinView, limit: Millis) -> Result
     if globals.output == Format::Table {
         notice(globals, "Joined; waiting until this node is ready.");
     }
-    let ready = Waiter::new(PACE, limit).until(&client, || {
+    let waiter = Waiter::new(PACE, limit);
+    let ready = waiter.clone().until(&client, || {
         // Until the daemon has restarted, it shows this node in its old cluster.
         let is_current = |cluster: &ClusterView| {
             view.restarts_in.is_none()
@@ -139,7 +140,7 @@ pub(crate) fn finish(globals: &Globals, view: JoinView, limit: Millis) -> Result
     })?;
     if let Some((me, cluster)) = ready {
         if globals.output == Format::Table
-            && let Some(warning) = await_mesh(&client, &cluster)
+            && let Some(warning) = await_mesh(&client, &cluster, mesh_limit(&waiter))
         {
             notice(globals, &warning);
         }
@@ -156,11 +157,19 @@ const MESH_TIMEOUT: Millis = Millis(12_000);
 /// A peer that is silent for longer may be off, which says nothing about the mesh.
 const CONTACT_MAX_SECONDS: u64 = 5;
 
+/// Returns the time for the mesh, within the deadline of the whole wait.
+fn mesh_limit(waiter: &Waiter) -> Millis {
+    match waiter.time_left() {
+        Millis(0) => MESH_TIMEOUT,
+        left => left.min(MESH_TIMEOUT),
+    }
+}
+
 /// Waits until packets pass through the mesh, and returns a warning if they do not. An error ends
 /// only this wait, because the node has joined.
-fn await_mesh(client: &Client, cluster: &ClusterView) -> Option<String> {
+fn await_mesh(client: &Client, cluster: &ClusterView, limit: Millis) -> Option<String> {
     let mut warning = mesh_warning(cluster)?;
-    let passed = Waiter::new(PACE, MESH_TIMEOUT).until(client, || {
+    let passed = Waiter::new(PACE, limit).until(client, || {
         let cluster = client.call_once(GetCluster {})?;
         let Some(latest) = mesh_warning(&cluster) else { return Ok(Some(())) };
         warning = latest;
@@ -183,8 +192,8 @@ fn mesh_warning(cluster: &ClusterView) -> Option<String> {
     }
     let ports = Vec::from_iter(ports.iter().map(|port| format!("{port}/udp"))).join(", ");
     Some(format!(
-        "warning: packets do not pass to and from {names} on {ports}, so containers here cannot \
-         reach those there ({OPEN_PORTS})"
+        "warning: packets do not yet pass to and from {names} on {ports}, so containers here \
+         cannot reach those there ({OPEN_PORTS})"
     ))
 }
 
@@ -289,6 +298,13 @@ mod tests {
         assert_eq!(mesh_warning(&cluster), None);
         cluster.nodes.push(node("cut", Some(0), Some(MeshPath::OneWay)));
         assert!(mesh_warning(&cluster).unwrap().contains("from cut on 9/udp"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_the_mesh_ends_with_the_timeout() {
+        let waiters = [0, 5, 8, 120].map(|seconds| Waiter::new(PACE, Millis::secs(seconds)));
+        tokio::time::advance(Duration::from_secs(5)).await;
+        assert_eq!(waiters.map(|waiter| mesh_limit(&waiter).0), [12_000, 1, 3_000, 12_000]);
     }
 
     #[test]
