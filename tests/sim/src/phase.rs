@@ -199,9 +199,13 @@ fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
             probe(world);
             Err("probing writes begin".to_owned())
         }
-        None => check::settled(world).and_then(|()| check_alerts(world)),
+        None => check::settled_but_for_paths(world).and_then(|()| check_alerts(world)),
     };
-    match state {
+    if state.is_ok() {
+        world.path_awaited_at = world.now;
+    }
+    let unsettled_for = world.now - world.path_awaited_at.max(since);
+    match state.and_then(|()| check::check_paths_cleared(&world.ledger.newest)) {
         Ok(()) => {
             let rescue = world.rescue.as_ref().map(|rescue| check_rescue(world, rescue));
             let writes = rescue.unwrap_or_else(|| check_acknowledged_writes(world));
@@ -210,7 +214,7 @@ fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
             standbys::check_writes_listed(world);
             world.phase = Phase::Over;
         }
-        Err(what) if time > heal_max(world) => {
+        Err(what) if is_overdue(time, unsettled_for, heal_max(world)) => {
             let seconds = time / SECOND;
             world.violate(format!("invariant 26: {seconds} s after the last fault, {what}"));
         }
@@ -218,16 +222,19 @@ fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
     }
 }
 
+/// Only the wait for a listed path gets the further time. All else must settle within `limit` while
+/// the path is listed, and again after it is cleared, when replicas move back.
+fn is_overdue(since_faults: Micros, unsettled_for: Micros, limit: Micros) -> bool {
+    unsettled_for > limit || since_faults > limit + FLAPPING_PATH_MAX
+}
+
 fn heal_max(world: &World) -> Micros {
-    let usual = match (&world.schedules, &world.entry) {
+    match (&world.schedules, &world.entry) {
         (Some(_), _) => HEAL_MAX + NEXT_TIME_MAX,
         (_, Some(_)) => HEAL_MAX + NAMES_RETRY_MAX,
         (None, None) if world.rekeys.is_some() => HEAL_MAX + ORDER_RETRY_MAX,
         (None, None) => HEAL_MAX,
-    };
-    // The further time also holds once the path is mended, because replicas may then move back.
-    let mut nodes = world.ledger.newest.nodes.values();
-    if nodes.all(|node| node.paths.is_unset()) { usual } else { usual + FLAPPING_PATH_MAX }
+    }
 }
 
 /// Starts a dead engine once its replicas have left. The time for healing begins then.
@@ -294,5 +301,24 @@ fn note_membership(world: &mut World) {
     if ids != world.last_members {
         world.last_members = ids;
         world.stable_since = world.now;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_listed_path_gets_further_time() {
+        for (since_faults, unsettled_for, expected) in [
+            (120, 120, false),
+            (121, 121, true),
+            (500, 20, false),
+            (500, 121, true),
+            (601, 0, true),
+        ] {
+            let found = is_overdue(since_faults * SECOND, unsettled_for * SECOND, HEAL_MAX);
+            assert_eq!(found, expected, "{since_faults} s, {unsettled_for} s");
+        }
     }
 }

@@ -35,6 +35,19 @@ pub(crate) fn voter_count(members: usize) -> usize {
 
 /// Checks that the cluster has converged. The error describes the first unmet condition.
 pub(crate) fn settled(world: &World) -> Result<(), String> {
+    settled_but_for_paths(world)?;
+    check_paths_cleared(&world.ledger.newest)
+}
+
+pub(crate) fn check_paths_cleared(state: &State) -> Result<(), String> {
+    if let Some(node) = state.nodes.values().find(|node| !node.paths.broken.is_empty()) {
+        return Err(format!("{} still has the broken paths {:?}", node.name, node.paths.broken));
+    }
+    Ok(())
+}
+
+/// Like [`settled`], but a path that works again may still be listed as broken.
+pub(crate) fn settled_but_for_paths(world: &World) -> Result<(), String> {
     check_schedules_recovered(world)?;
     let members: Vec<&Host> =
         world.hosts.iter().filter(|host| host.membership == Membership::Member).collect();
@@ -61,16 +74,16 @@ pub(crate) fn settled(world: &World) -> Result<(), String> {
     if let Some(node) = state.nodes.values().find(|node| !node.defects.is_empty()) {
         return Err(format!("invariant 283: {} still has {:?}", node.name, node.defects));
     }
-    if let Some(node) = state.nodes.values().find(|node| !node.paths.broken.is_empty()) {
-        return Err(format!("{} still has the broken paths {:?}", node.name, node.paths.broken));
-    }
     if !world.ledger.is_time_right && state.feature_level() >= 2 {
         return Err(format!("cluster time is {}", state.cluster_time()));
     }
     check_backups_ended(world).map_err(|what| format!("invariant 247: {what}"))?;
     backups::check_cluster_backed_up(world).map_err(|what| format!("invariant 305: {what}"))?;
     check_moves_ended(world).map_err(|what| format!("invariant 258: {what}"))?;
-    check_standbys_current(world).map_err(|what| format!("invariant 258: {what}"))?;
+    // No standby is placed across a listed path.
+    if check_paths_cleared(state).is_ok() {
+        check_standbys_current(world).map_err(|what| format!("invariant 258: {what}"))?;
+    }
     check_entry_settled(world)?;
     check_networks_settled(world).map_err(|what| format!("invariant 321: {what}"))?;
     check_deployments(state)?;

@@ -22,7 +22,8 @@ use jaco_runtime_core::Effect as RuntimeEffect;
 use jaco_state::State;
 
 pub(crate) use convergence::{
-    check_acknowledged_writes, check_voters, settled, stale_members, voter_count,
+    check_acknowledged_writes, check_paths_cleared, check_voters, settled, settled_but_for_paths,
+    stale_members, voter_count,
 };
 pub(crate) use ledger::Ledger;
 pub(crate) use one_shot::{OneShot, advance_one_shot, check_one_shot_start};

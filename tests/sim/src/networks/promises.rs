@@ -71,7 +71,7 @@ fn check_listed(world: &mut World) -> Result<(), String> {
     }
     // The state cannot list the lack of a leader.
     let is_listed = (world.leader().is_none() && world.alerts.has_open_no_leader())
-        || explanation(world).is_some();
+        || !explanations(world).is_empty();
     let Some(scenario) = &mut world.networks else { return Ok(()) };
     let has_changed = world.now < scenario.script.changed_at + RELISTED_WITHIN;
     for (host, outage) in &mut scenario.outages {
@@ -92,9 +92,9 @@ fn check_listed(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-fn explanation(world: &World) -> Option<Problem> {
+fn explanations(world: &World) -> Vec<Problem> {
     let problems = jaco_why::problems(&world.ledger.newest, WallMs(world.true_time()));
-    problems.into_iter().find(|problem| EXPLANATIONS.contains(&problem.kind))
+    problems.into_iter().filter(|problem| EXPLANATIONS.contains(&problem.kind)).collect()
 }
 
 /// Starts the faults once the site serves, and ends the phase once it does so after the last one.
@@ -155,7 +155,8 @@ fn check_member(world: &World, host: &Host) -> Result<(), String> {
 pub(crate) fn check_networks_settled(world: &World) -> Result<(), String> {
     let Some(scenario) = &world.networks else { return Ok(()) };
     check_recovered(world, scenario)?;
-    match explanation(world) {
+    // A listed path has its own check and its own time.
+    match explanations(world).into_iter().find(|problem| problem.kind != ProblemKind::PathBroken) {
         Some(problem) => Err(format!("a problem stays: {}", problem.summary)),
         None => Ok(()),
     }

@@ -120,6 +120,8 @@ pub(crate) struct World {
     pub(crate) data_home: Option<HostId>,
     /// Time of the last change to `last_members`.
     pub(crate) stable_since: Micros,
+    /// The last time at which only a listed path kept the run from its end.
+    pub(crate) path_awaited_at: Micros,
     pub(crate) last_members: Vec<u64>,
     /// Number of nodes that the operator had to rejoin or reset.
     pub(crate) stranded: u64,
@@ -168,6 +170,7 @@ impl World {
             one_shot: OneShot::default(),
             data_home: None,
             stable_since: 0,
+            path_awaited_at: 0,
             last_members: Vec::new(),
             stranded: 0,
             violation: None,
