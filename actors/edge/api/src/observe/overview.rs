@@ -260,7 +260,7 @@ mod tests {
     #[actix_web::test]
     async fn a_quiet_stream_gets_an_empty_line() {
         let daemon = TestDaemon::member_of(&["a"]);
-        let mut watch = Watch::new(Arc::new(Api::new(daemon.cluster())));
+        let mut watch = Watch::new(Arc::new(Api::new(daemon.cluster())), Caller::local());
         assert!(watch.next().await.unwrap().starts_with(b"{"));
         watch.sent_at -= KEEP_ALIVE_EVERY;
         assert_eq!(watch.next().await.unwrap(), "\n");
