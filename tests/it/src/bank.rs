@@ -126,13 +126,25 @@ impl Bank {
     /// Checks that the database takes commits on this node alone, has all that were ever
     /// acknowledged but for the accepted losses, and is sound.
     pub fn is_whole_on(&self, c: &Cluster, node: usize) -> Result<()> {
+        let acknowledged = self.await_kept_commits()?;
+        let home = self.home(c)?;
+        ensure!(home == node, "the database runs on {}", c.node(home).name());
+        self.ledger(c.node(node), "db")?.verify(&acknowledged)
+    }
+
+    /// Like [`Bank::is_whole_on`], but asks no other host, so one may be off.
+    pub fn has_commits_on(&self, node: &Node) -> Result<()> {
+        let acknowledged = self.await_kept_commits()?;
+        self.ledger(node, "db")?.verify(&acknowledged)
+    }
+
+    /// Waits for further commits, and returns all that no accepted loss covers.
+    fn await_kept_commits(&self) -> Result<Vec<Commit>> {
         let mut acknowledged = self.writer.await_more()?;
         for loss in &self.losses {
             acknowledged.retain(|commit| !loss.contains(&commit.acknowledged_at));
         }
-        let home = self.home(c)?;
-        ensure!(home == node, "the database runs on {}", c.node(home).name());
-        self.ledger(c.node(node), "db")?.verify(&acknowledged)
+        Ok(acknowledged)
     }
 
     /// Runs `jaco move`, and checks the database and that the move has left nothing behind.

@@ -1,7 +1,7 @@
 //! Applies whose program passes its healthcheck, but is out of the proxy's reach.
 
-use anyhow::{Result, ensure};
-use jaco_it::{Node, Run, Stack, probe, with_node};
+use anyhow::{Context, Result, ensure};
+use jaco_it::{Container, Node, Run, Stack, probe, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -17,11 +17,13 @@ fn a_rollout_is_judged_by_the_port_of_its_route() -> Result<()> {
 
         stack.write(site("0.0.0.0", 8080))?;
         node.ok(&["apply", &stack.path()])?;
-        let old = node.container("site", "web")?;
+        let containers = node.containers("site")?.into_iter();
+        let old = containers.max_by_key(|one| one.generation).context("no container")?;
         for (address, port) in [("127.0.0.1", 8080), ("0.0.0.0", 8081)] {
             stack.write(site(address, port))?;
             apply_fails(node, &stack, 4, &format!("{address}:8080"))?;
-            ensure!(node.containers("site")?.contains(&old), "the old container was replaced");
+            let is_old = |one: &Container| one.id == old.id && one.state == "running";
+            ensure!(node.containers("site")?.iter().any(is_old), "the old container was replaced");
             is_served(node)?;
         }
 

@@ -134,7 +134,7 @@ fn survives_the_first_host(c: &mut Cluster) -> Result<()> {
     bank.accept_loss(standbys::time(c.node(SECOND), &bank)?..now());
     c.node(REMOTE).ok(&["--yes", "promote", GROUP])?;
     standbys::await_start(c.node(SECOND), &bank)?;
-    bank.is_whole_on(c, SECOND)?;
+    bank.has_commits_on(c.node(SECOND))?;
     serve_large_pages(c, &[SECOND, REMOTE]).context("after the loss")
 }
 
