@@ -3,9 +3,9 @@
 mod checks;
 mod failing_check;
 mod port_readiness;
+mod port_trials;
 mod probe;
 mod route_gate;
-mod route_watch;
 
 pub(super) use checks::HealthStatus;
 pub(super) use probe::Pace;
@@ -21,8 +21,8 @@ use jaco_model::spec::ServiceSpec;
 use jaco_model::{Fault, Millis, WallMs, level};
 use jaco_queries::may_listen_later;
 use port_readiness::PortWatch;
+use port_trials::PortTrials;
 use probe::Target;
-use route_watch::RouteWatch;
 use std::collections::BTreeSet;
 
 /// Maximum number of reported ports. The first few of a large range are enough.
@@ -36,7 +36,7 @@ const LATE_PORT_LIMIT: Millis = Millis::secs(300);
 pub(super) struct HealthMonitor {
     checks: Checks,
     ports: PortWatch,
-    routes: RouteWatch,
+    routes: PortTrials,
     inspections: Inspections,
     /// The open ports that are reported. They outlast the process.
     listening: Vec<u16>,
@@ -47,7 +47,7 @@ impl HealthMonitor {
     pub(super) fn new(reported: &InstanceStatus) -> HealthMonitor {
         HealthMonitor {
             listening: reported.listening.clone(),
-            routes: RouteWatch::start(Mono::default(), reported.route_ports.as_deref().cloned()),
+            routes: PortTrials::start(Mono::default(), reported.route_ports.as_deref().cloned()),
             last_passed_at: reported.last_health_at,
             ..HealthMonitor::default()
         }
@@ -59,7 +59,7 @@ impl HealthMonitor {
         self.checks = Checks::start(service, now, was_healthy);
         self.ports = PortWatch::start(now);
         let found = if was_healthy.is_some() { self.routes.found().cloned() } else { None };
-        self.routes = RouteWatch::start(now, found);
+        self.routes = PortTrials::start(now, found);
         self.inspections = Inspections::default();
     }
 

@@ -1,4 +1,4 @@
-//! [`RouteWatch`]: connects to the ports of an instance's routes until each has accepted once.
+//! [`PortTrials`]: connects to the ports of an instance's routes until each has accepted once.
 //!
 //! The routes are those of the current revision, since a change of them replaces no container.
 
@@ -24,7 +24,7 @@ const REPORTED_LISTENERS_MAX: usize = 16;
 
 /// The trials of one run of a container's process.
 #[derive(Debug, Default)]
-pub(super) struct RouteWatch {
+pub(super) struct PortTrials {
     started: Mono,
     /// The revision from which `ports` are. `None` until the trials begin.
     revision: Option<Revision>,
@@ -38,10 +38,10 @@ pub(super) struct RouteWatch {
     found: Option<RoutePorts>,
 }
 
-impl RouteWatch {
+impl PortTrials {
     /// `found` is the earlier result for the same process.
-    pub(super) fn start(started: Mono, found: Option<RoutePorts>) -> RouteWatch {
-        RouteWatch { started, found, ..RouteWatch::default() }
+    pub(super) fn start(started: Mono, found: Option<RoutePorts>) -> PortTrials {
+        PortTrials { started, found, ..PortTrials::default() }
     }
 
     /// Starts a trial if one is due.
