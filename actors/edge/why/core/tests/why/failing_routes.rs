@@ -62,12 +62,7 @@ fn a_proxy_that_keeps_failing_is_a_problem_of_its_node() {
 
 #[test]
 fn a_route_that_is_unwanted_or_explained_otherwise_is_not_listed() {
-    for command in [
-        "stop shop",
-        "scale shop web 0",
-        "delete shop",
-        "report beta-db-0 pending image_pull_failed",
-    ] {
+    for command in ["stop shop", "scale shop web 0", "report beta-db-0 pending image_pull_failed"] {
         let mut world = failing(RouteCause::Timeout, Some(("beta", "db")));
         assert!(listed(&world).unwrap().summary.contains("its auth service beta/db"));
         world.run(command);
@@ -108,4 +103,15 @@ fn broken_paths_to_all_replicas_explain_only_that_they_are_unreachable() {
         }
         assert_eq!(listed(&world).is_none(), is_explained, "{cause:?}, {traffic:?}");
     }
+}
+
+#[test]
+fn a_route_is_not_listed_while_its_deployment_is_deleted() {
+    let mut world = failing(RouteCause::Timeout, None);
+    assert!(listed(&world).is_some());
+    // The command would be refused, because `proxy` is in a network of `shop`.
+    let mut shop = world.state.deployments["shop"].clone();
+    Arc::make_mut(&mut shop).deleting = Some(false);
+    world.state.deployments.insert("shop".into(), shop);
+    assert_eq!(listed(&world), None);
 }

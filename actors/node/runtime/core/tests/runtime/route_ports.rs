@@ -48,6 +48,7 @@ impl Site {
     }
 
     fn failure(&mut self) -> Fault {
+        self.0.world.may_stop = true;
         self.run("run 20");
         assert!(!self.status(2).was_ready(), "{:#?}", self.0.world.lines);
         self.status(2).fault.clone().expect("a fault")
@@ -127,6 +128,7 @@ fn the_default_limit_is_longer_while_the_program_listens_nowhere() {
         site.update("limit=60", &[80], "");
         site.run("run 180");
         assert_eq!((site.status(2).state, &site.status(2).fault), (InstanceState::Starting, &None));
+        site.0.world.may_stop = state == InstanceState::Failed;
         site.listen(listener);
         site.run(&format!("run {seconds}"));
         assert_eq!(site.status(2).state, state, "{listener}");
