@@ -239,7 +239,7 @@ impl Restart for IngressCore {
 mod tests {
     use super::*;
     use jaco_model::entity::{ClusterMeta, Node};
-    use jaco_model::{ClusterId, NodeId, WallMs};
+    use jaco_model::{ClusterId, NodeId, WallMs, level};
     use jaco_queries::TicketSecret;
 
     fn state(time: u64, key: Option<&str>) -> Input {
@@ -290,11 +290,15 @@ mod tests {
     }
 
     #[test]
-    fn the_setting_for_probes_reaches_the_proxy() {
+    fn the_level_and_the_setting_for_probes_reach_the_proxy() {
         let me = NodeId::new("n1");
         let retry = std::time::Duration::from_secs(5);
         let mut core = IngressCore::new(Settings { me, http: vec![], https: vec![], retry });
         core.step(Now::default(), state(1, None));
+        assert_eq!(core.table().probe_mode, ProbeMode::Connections);
+        let mut raised = core.state().clone();
+        Arc::make_mut(raised.cluster.as_mut().unwrap()).feature_level = level::FAILING_ROUTES;
+        core.step(Now::default(), Input::StateChanged(Arc::new(raised)));
         let before = core.table().clone();
         let mut changed = core.state().clone();
         let cluster = Arc::make_mut(changed.cluster.as_mut().unwrap());
