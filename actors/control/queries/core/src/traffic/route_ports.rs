@@ -36,8 +36,7 @@ pub fn lost_route_ports(
     let ports = routed_ports(current, service);
     let mut expected = &ports & was_open;
     for route in &current.routes {
-        let is_same = |old: &&RouteSpec| old.domain == route.domain && old.path == route.path;
-        let Some(old) = earlier.routes.iter().find(is_same) else { continue };
+        let Some(old) = counterpart(earlier, route) else { continue };
         for (old_port, port) in ports_of(old, service).into_iter().zip(ports_of(route, service)) {
             if old_port.is_some_and(|old_port| was_open.contains(&old_port)) {
                 expected.extend(port);
@@ -50,6 +49,45 @@ pub fn lost_route_ports(
         expected.extend(ports.difference(&earlier_ports));
     }
     &expected & closed
+}
+
+/// Returns the ports on which a service gets visitors whom another one has served under `earlier`.
+pub fn inherited_route_ports(
+    state: &State,
+    earlier: &DeploymentSpec,
+    current: &DeploymentSpec,
+    service: &ServiceName,
+) -> BTreeSet<u16> {
+    let service = routed_service(current, service);
+    let mut inherited = BTreeSet::new();
+    for route in current.routes.iter().filter(|route| ports_of(route, service) != [None, None]) {
+        let Some(old) = counterpart(earlier, route) else { continue };
+        for (old_upstream, port) in upstreams(old).into_iter().zip(ports_of(route, service)) {
+            if let Some((other, old_port)) = old_upstream
+                && other != service
+                && has_served(state, current, other, old_port)
+            {
+                inherited.extend(port);
+            }
+        }
+    }
+    inherited
+}
+
+/// A removed service is presumed to have served, since its reports go with it.
+fn has_served(state: &State, current: &DeploymentSpec, service: &ServiceName, port: u16) -> bool {
+    if !current.services.contains_key(service) {
+        return true;
+    }
+    let key = (current.name.clone(), service.clone());
+    let past = state.replicas_of(&key).flat_map(|replica| &replica.past);
+    let instances = state.instances_of_service(&key).map(|instance| &**instance).chain(past);
+    let mut reports = instances.filter_map(|instance| instance.status.route_ports.as_deref());
+    reports.any(|found| found.open.contains(&port))
+}
+
+fn counterpart<'a>(earlier: &'a DeploymentSpec, route: &RouteSpec) -> Option<&'a RouteSpec> {
+    earlier.routes.iter().find(|old| old.domain == route.domain && old.path == route.path)
 }
 
 /// Returns true if the program has finished its start, and listens in the wrong place: on a closed
@@ -117,10 +155,17 @@ fn join(values: impl IntoIterator<Item = impl ToString>) -> String {
 
 /// Returns the ports of the route's target and of its `forward_auth`, if they are the service's.
 fn ports_of(route: &RouteSpec, service: &ServiceName) -> [Option<u16>; 2] {
-    let target = route.target.as_ref().filter(|target| target.service == *service);
-    let auth = route.options.forward_auth.as_ref();
-    let auth = auth.filter(|auth| auth.deployment.is_none() && auth.service == *service);
-    [target.map(|target| target.port), auth.map(|auth| auth.port)]
+    upstreams(route).map(|upstream| {
+        let (name, port) = upstream?;
+        (name == service).then_some(port)
+    })
+}
+
+/// Returns the route's target, and its `forward_auth` if that is in the same deployment.
+fn upstreams(route: &RouteSpec) -> [Option<(&ServiceName, u16)>; 2] {
+    let target = route.target.as_ref().map(|target| (&target.service, target.port));
+    let auth = route.options.forward_auth.as_ref().filter(|auth| auth.deployment.is_none());
+    [target, auth.map(|auth| (&auth.service, auth.port))]
 }
 
 /// Of several sidecars none is judged, since the one that opens the port may wait for the others.

@@ -3,11 +3,11 @@
 
 use jaco_model::entity::{Desired, Instance, RolloutState};
 use jaco_model::{DeploymentName, Fault, ServiceName, level};
-use jaco_queries::{judged_ports, unreachable_by_routes};
+use jaco_queries::{inherited_route_ports, judged_ports, unreachable_by_routes};
 use jaco_state::State;
 
-/// Returns true if a route has a new port, and the rollout that judges it has not begun. The
-/// deployment looks converged until then, because no container changes.
+/// Returns true if a route has a new port or service, and the rollout that judges it has not begun.
+/// The deployment looks converged until then, because no container changes.
 pub fn awaits_route_rollout(state: &State, name: &DeploymentName) -> bool {
     if state.feature_level() < level::ROUTE_PORTS {
         return false;
@@ -18,8 +18,10 @@ pub fn awaits_route_rollout(state: &State, name: &DeploymentName) -> bool {
         let judged = state.rollouts.get(&key).and_then(|rollout| state.revision(name, rollout.to));
         let Some(judged) = judged else { return false };
         let is_serving = state.instances_of_service(&key).any(|instance| serves(instance));
-        is_serving
-            && !judged_ports(&current.spec, service).is_subset(&judged_ports(&judged.spec, service))
+        let has_new_port =
+            !judged_ports(&current.spec, service).is_subset(&judged_ports(&judged.spec, service));
+        let inherited = inherited_route_ports(state, &judged.spec, &current.spec, service);
+        is_serving && (has_new_port || !inherited.is_empty())
     })
 }
 

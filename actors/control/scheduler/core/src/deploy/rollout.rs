@@ -15,6 +15,7 @@
 
 use crate::deploy::rollout_health::{ReplicaHealth, may_be_migrating};
 use crate::deploy::rollout_monitor::{self, is_monitored};
+use crate::deploy::rollout_routes;
 use crate::jobs::revision_jobs::{self, FAILED_RESTART_HINT};
 use crate::pass::decisions::{Decisions, Rollouts};
 use crate::pass::service::Service;
@@ -318,7 +319,10 @@ fn rollback_target(
         // A service added by this revision has no `from`; use that of the other services.
         None => {
             let others = service.record.spec.services.keys();
-            others.filter_map(|other| rollouts.of(name, other)?.from).filter(is_retained).max()?
+            let froms = others.filter_map(|other| rollouts.of(name, other)?.from);
+            let newest = froms.filter(is_retained).max();
+            // None has a `from` if all were renamed.
+            newest.or_else(|| rollout_routes::inherited_from(state, service, rollout))?
         }
     };
     if revision_jobs::has_open_job(state, state.revision(name, target)?) {

@@ -4,10 +4,11 @@
 use crate::deploy::rollout_health::ReplicaHealth;
 use crate::deploy::rollout_monitor::is_monitored;
 use crate::pass::service::Service;
-use jaco_model::entity::{Rollout, RoutePorts};
-use jaco_model::level;
+use jaco_model::entity::{RevisionRecord, RevisionStatus, Rollout, RoutePorts};
+use jaco_model::{Revision, level};
 use jaco_queries::{
-    closed_route_fault, has_sidecar, judged_ports, lost_route_ports, may_listen_later,
+    closed_route_fault, has_sidecar, inherited_route_ports, judged_ports, lost_route_ports,
+    may_listen_later,
 };
 use jaco_state::{State, shown_state};
 use std::collections::BTreeSet;
@@ -25,7 +26,8 @@ pub(crate) fn evaluate_slots(state: &State, service: &mut Service<'_>, rollout: 
     let ports = judged_ports(&record.spec, &spec.name);
     let earlier = rollout.from.and_then(|from| state.revision(&rollout.deployment, from));
     let earlier_ports = earlier.map(|earlier| judged_ports(&earlier.spec, &spec.name));
-    if ports.is_subset(&earlier_ports.unwrap_or_default()) {
+    let inherited = inherited_ports(state, service, rollout);
+    if inherited.is_empty() && ports.is_subset(&earlier_ports.unwrap_or_default()) {
         return;
     }
     let has_never_served = rollout.from.is_none() && !is_any_open(service, &ports);
@@ -44,12 +46,53 @@ pub(crate) fn evaluate_slots(state: &State, service: &mut Service<'_>, rollout: 
             continue;
         }
         slot.health = match instance.status.route_ports.as_deref() {
-            Some(found) => evaluate(found, &ports, &missing(found)),
+            Some(found) => {
+                let mut lost = missing(found);
+                let is_slow_start = is_monitored(slot, instance, rollout)
+                    && found.is_overdue
+                    && may_listen_later(found);
+                if !is_slow_start {
+                    lost.extend(&inherited & &found.closed);
+                }
+                evaluate(found, &ports, &lost)
+            }
             // It has run without a route so far.
             None if earlier.is_some() && !is_monitored(slot, instance, rollout) => AWAITS_REPORT,
             None => ReplicaHealth::Healthy,
         };
     }
+}
+
+/// Returns the revision in which other services have served routes of this one.
+pub(crate) fn inherited_from(
+    state: &State,
+    service: &Service<'_>,
+    rollout: &Rollout,
+) -> Option<Revision> {
+    if state.feature_level() < level::ROUTE_PORTS
+        || inherited_ports(state, service, rollout).is_empty()
+    {
+        return None;
+    }
+    Some(revision_before(state, rollout)?.number)
+}
+
+fn inherited_ports(state: &State, service: &Service<'_>, rollout: &Rollout) -> BTreeSet<u16> {
+    let Some(earlier) = revision_before(state, rollout) else { return BTreeSet::new() };
+    inherited_route_ports(state, &earlier.spec, &service.record.spec, &service.spec.name)
+}
+
+/// A new service has no `from`, so the last revision that has not failed takes its place.
+fn revision_before<'a>(state: &'a State, rollout: &Rollout) -> Option<&'a RevisionRecord> {
+    let name = &rollout.deployment;
+    let record = match rollout.from {
+        Some(from) => state.revision(name, from)?,
+        None => (1..rollout.to.0)
+            .rev()
+            .map_while(|number| state.revision(name, Revision(number)))
+            .find(|record| record.status == RevisionStatus::Superseded)?,
+    };
+    Some(record)
 }
 
 fn is_any_open(service: &Service<'_>, ports: &BTreeSet<u16>) -> bool {

@@ -42,11 +42,15 @@ fn found(open: &[u16], closed: &[u16], listener: &str) -> RoutePorts {
 
 /// Reports for the newest instance of `web`, which is ready unless it has a fault.
 fn report(world: &mut World, found: RoutePorts, fault: Option<Fault>) {
+    report_for(world, "web", found, fault);
+}
+
+fn report_for(world: &mut World, service: &str, found: RoutePorts, fault: Option<Fault>) {
     let instance = world
         .state
         .instances
         .values()
-        .filter(|instance| instance.service.as_str() == "web")
+        .filter(|instance| instance.service.as_str() == service)
         .max_by_key(|instance| instance.id.generation)
         .unwrap()
         .clone();
@@ -102,6 +106,33 @@ fn a_change_of_routes_fails_only_if_visitors_were_served() {
         assert_eq!(rollout(&world), RolloutState::InProgress);
         report(&mut world, result, None);
         assert_eq!(rollout(&world), end, "{ports:?}");
+    }
+}
+
+#[test]
+fn a_working_route_that_moves_to_a_closed_port_of_another_service_is_rolled_back() {
+    let open = found(&[80], &[], "0.0.0.0:80");
+    let closed = found(&[], &[80], "127.0.0.1:80");
+    for (before, after, old, new, is_rolled_back) in [
+        ("web; app", "web; app", &open, &closed, true),
+        ("web; app", "web; app", &open, &open, false),
+        ("web; app", "web; app", &found(&[], &[80], "127.0.0.1:9"), &closed, false),
+        ("web", "web; app", &open, &closed, true),
+        ("web", "app", &open, &closed, true),
+        ("web", "app", &open, &open, false),
+    ] {
+        let mut world = World::new(1);
+        apply(&mut world, before, &[80]);
+        report(&mut world, old.clone(), None);
+        world.converge();
+        world.advance(Duration::from_secs(1));
+        let routes = fixtures::routes_to_ports("app", &[80]);
+        world.apply(DeploymentSpec { routes, ..spec(after, &[]) }).unwrap();
+        world.pass();
+        report_for(&mut world, "app", new.clone(), None);
+        world.converge();
+        let restored = world.state.current(&shop()).unwrap().restored_from;
+        assert_eq!(restored.is_some(), is_rolled_back, "{before} to {after}: {old:?}, {new:?}");
     }
 }
 

@@ -118,6 +118,17 @@ fn a_changed_route_is_tried_on_the_running_instance_and_outlasts_the_daemon() {
 }
 
 #[test]
+fn the_first_route_of_an_old_instance_is_not_judged_by_one_failed_connection() {
+    let mut site = Site::serving("probe", &[], "[::]:80");
+    site.run("run 30");
+    site.apply("probe", &[80]);
+    for (command, is_overdue) in [("run 2", false), ("run 9", true)] {
+        site.run(command);
+        assert_eq!(site.status(1).route_ports.as_ref().unwrap().is_overdue, is_overdue);
+    }
+}
+
+#[test]
 fn the_default_limit_is_longer_while_the_program_listens_nowhere() {
     for (listener, seconds, state) in [
         ("0.0.0.0:80", 9, InstanceState::Running),

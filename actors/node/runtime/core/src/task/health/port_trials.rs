@@ -69,6 +69,8 @@ impl PortTrials {
         if self.revision == Some(current.number) || cx.state.feature_level() < level::ROUTE_PORTS {
             return;
         }
+        let is_past_start = self.has_begun()
+            && cx.now.mono.since(self.started) >= assignment.service().start_limit.std();
         self.revision = Some(current.number);
         let ports = judged_ports(&current.spec, &assignment.service().name);
         if ports == self.ports {
@@ -78,7 +80,8 @@ impl PortTrials {
         self.op = None;
         let was_all_open = self.found.as_ref().is_some_and(|found| found.closed.is_empty());
         let has_served = self.found.as_ref().is_some_and(|found| !found.open.is_empty());
-        if has_served && self.has_untried_port() {
+        let gets_first_route = is_past_start && self.found.is_none();
+        if (has_served || gets_first_route) && self.has_untried_port() {
             self.overdue_at = Some(cx.now.mono.plus(cx.settings.port_wait));
         }
         let is_unchanged = was_all_open && self.unopened().is_empty();
