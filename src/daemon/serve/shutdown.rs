@@ -150,7 +150,7 @@ impl Daemon {
         match end {
             End::Stop => proxy.stop(Stop { lame_duck_ms, timeout_ms }).await,
             End::Removal => proxy.stop(Stop::default()).await,
-            End::Restart | End::Exit(_) | End::Relaunch => {}
+            End::Restart | End::Exit(_) | End::Relaunch => proxy.finish_takeover().await,
         }
     }
 }

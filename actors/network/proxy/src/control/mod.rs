@@ -24,10 +24,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// The longest wait of a scrape for the proxy's counters.
 const STATS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest wait of an exiting daemon for a change of proxies.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A message to the daemon.
 #[derive(Debug)]
@@ -70,6 +73,8 @@ struct Shared {
     changed: Notify,
     /// Notified when the zones, `is_alone` or the serving proxy have changed.
     plan_changed: Notify,
+    /// Its one permit is held from the retirement of a proxy until the successor listens.
+    takeover: Semaphore,
 }
 
 /// The values that the daemon and the child `proxy` leave for each other.
@@ -117,6 +122,7 @@ impl ProxyHandle {
             held: Mutex::new(held),
             changed: Notify::new(),
             plan_changed: Notify::new(),
+            takeover: Semaphore::new(1),
         });
         let deliver: Rc<dyn Fn(Event)> = Rc::new(deliver);
         let for_steps = shared.clone();
@@ -192,6 +198,15 @@ impl ProxyHandle {
     pub fn stats(&self) -> Option<Stats> {
         let pid = self.0.exchange().serving?;
         self.0.launch.proxies.ask(pid, &Request::Own(OwnRequest::Stats), STATS_TIMEOUT)
+    }
+
+    /// Completes a change of proxies, and begins no other. If the daemon exited in the middle of
+    /// one, no proxy would accept clients, and the UDP flows would be lost.
+    pub async fn finish_takeover(&self) {
+        let finished = tokio::time::timeout(TAKEOVER_TIMEOUT, self.0.takeover.acquire()).await;
+        if let Ok(Ok(permit)) = finished {
+            permit.forget();
+        }
     }
 
     /// Ends the children and all proxies, and frees their ports.

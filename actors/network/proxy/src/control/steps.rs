@@ -41,12 +41,18 @@ impl Driver {
         let found = task::blocking(move || proxies.survey(None)).await?;
         let mut controller = Controller::new(&identity, &found);
         let mut routes_due = self.clock.mono().plus(ROUND);
+        let mut takeover = None;
         loop {
             let step = {
                 let exchange = self.shared.exchange();
                 let unopened = exchange.unopened.keys().copied();
                 controller.next_step(self.clock.mono(), exchange.table.as_ref(), unopened)
             };
+            if matches!(step, Step::Retire { .. }) && takeover.is_none() {
+                takeover = self.shared.takeover.acquire().await.ok();
+            } else if matches!(step, Step::Wait(_)) {
+                takeover = None;
+            }
             self.perform(step, &identity, &mut controller).await?;
             self.publish(&controller);
             if let Some(pid) = controller.serving()
