@@ -8,6 +8,7 @@ use jaco_model::{ErrorCode, Fault};
 use jaco_runtime_core::{
     Connections, Effect, EngineFault, ExecOutcome, Input, PortTrial, Processes, PullFault,
 };
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 impl World {
@@ -37,13 +38,7 @@ impl World {
                 let result = if self.probes_pass { Ok(()) } else { Err("refused".to_owned()) };
                 Some(Input::Probed { op, result })
             }
-            Effect::TryPorts { op, mut ports, .. } => {
-                ports.retain(|port| {
-                    self.listeners.contains(&SocketAddr::from(([0, 0, 0, 0], *port)))
-                });
-                let trial = PortTrial { accepted: ports, listeners: Some(self.listeners.clone()) };
-                Some(Input::PortsTried { op, trial })
-            }
+            Effect::TryPorts { op, ports, .. } => Some(self.try_ports(op, ports)),
             _ if !self.engine_up => None,
             Effect::Observe { op } => {
                 let result =
@@ -83,6 +78,12 @@ impl World {
             }
             other => self.finish(other, alive),
         }
+    }
+
+    fn try_ports(&self, op: OpId, mut ports: BTreeSet<u16>) -> Input {
+        ports.retain(|port| self.listeners.contains(&SocketAddr::from(([0, 0, 0, 0], *port))));
+        let trial = PortTrial { accepted: ports, listeners: Some(self.listeners.clone()) };
+        Input::PortsTried { op, trial }
     }
 
     fn run_hook(&mut self) -> Result<ExecOutcome, EngineFault> {
