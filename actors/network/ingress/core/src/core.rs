@@ -135,8 +135,12 @@ impl IngressCore {
 
     /// Publishes `table` unless it equals the current table.
     fn publish(&mut self, table: Table) -> Vec<Effect> {
+        // A table from no state would take the routes from a proxy that still serves them.
+        if !self.has_state {
+            return Vec::new();
+        }
         let table = Table { readiness: self.peers.readiness(&self.state, &self.local), ..table };
-        let must_replace = self.has_state && std::mem::take(&mut self.is_driver_stale);
+        let must_replace = std::mem::take(&mut self.is_driver_stale);
         if table.is_same(&self.table) && !must_replace {
             return Vec::new();
         }
