@@ -30,6 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct PebbleOptions {
     /// Percentage of requests rejected with `badNonce`.
     pub bad_nonces: u8,
+    /// Percentage of orders that reuse a valid authorisation. With 0, one in a hundred still does.
+    pub reuse: u8,
     /// Maximum delay before validation, in seconds.
     pub sleep: u8,
     /// Certificate lifetime in seconds; `None` for Pebble's default.
@@ -46,6 +48,7 @@ impl Default for PebbleOptions {
     fn default() -> Self {
         Self {
             bad_nonces: 5,
+            reuse: 0,
             sleep: 0,
             validity: None,
             http_port: 80,
@@ -114,7 +117,7 @@ impl Pebble {
         command.args(["-strict", "-config", &path.display().to_string()]);
         command.args(["-dnsserver", &options.names.unwrap_or(names.server()).to_string()]);
         command.env("PEBBLE_WFE_NONCEREJECT", options.bad_nonces.to_string());
-        command.env("PEBBLE_AUTHZREUSE", "0");
+        command.env("PEBBLE_AUTHZREUSE", options.reuse.to_string());
         command.env("PEBBLE_VA_NOSLEEP", if options.sleep == 0 { "1" } else { "0" });
         command.env("PEBBLE_VA_SLEEPTIME", options.sleep.to_string());
         let child = spawn(&mut command, &dir.join("pebble.log"))?;

@@ -2,7 +2,9 @@
 //! Pebble's between orders, so a renewed certificate appears older than it is.
 
 use crate::pebble::Pebble;
+use crate::rfc2136::block_on;
 use crate::world::World;
+use instant_acme::{Account, Error};
 use jaco_acme_core::{AccountRef, Call, CallFailure, CallResponse};
 use jaco_lab::PebbleOptions;
 use jaco_model::WallMs;
@@ -10,13 +12,17 @@ use jaco_model::command::AcmeChange;
 use jaco_model::entity::IssuedCertificate;
 
 const DOMAIN: &str = "shop.example.test";
+const BAD_NONCE: &str = "urn:ietf:params:acme:error:badNonce";
 const MINUTE: u64 = 60_000;
 /// Every kind of call in an HTTP-01 renewal.
 const CALLS: [&str; 7] = ["advice", "new-order", "challenge", "tell", "poll", "key", "finalize"];
 
+/// Starts a Pebble that always reuses valid authorisations, because it cannot be told never to.
 fn pebble(bad_nonces: u8) -> Pebble {
     let validity = Some(3_600);
-    Pebble::start_with(PebbleOptions { bad_nonces, sleep: 2, validity, ..Default::default() })
+    let options =
+        PebbleOptions { bad_nonces, reuse: 100, sleep: 2, validity, ..Default::default() };
+    Pebble::start_with(options)
 }
 
 fn issued(world: &World) -> IssuedCertificate {
@@ -67,14 +73,38 @@ fn order_by_hand(world: &World, replaces: &str) -> Result<CallResponse, CallFail
     })
 }
 
+/// Deactivates the authorisation of the first order, so that the next one gets a challenge.
+async fn deactivate_authorisation(pebble: &Pebble, world: &World) -> Result<(), Error> {
+    let state = world.state();
+    let stored = state.acme_accounts.values().next().unwrap();
+    let credentials = serde_json::from_str(stored.credentials.reveal())?;
+    let account = Account::builder_with_root(pebble.roots())?.from_credentials(credentials).await?;
+    let url = world.changes().iter().find_map(|change| match change {
+        AcmeChange::Ordered { url, .. } => Some(url),
+        _ => None,
+    });
+    let attempt = async || {
+        let mut order = account.order(url.unwrap().clone()).await?;
+        order.authorizations().next().await.unwrap()?.deactivate().await?;
+        Ok(())
+    };
+    loop {
+        match attempt().await {
+            Err(Error::Api(problem)) if problem.r#type.as_deref() == Some(BAD_NONCE) => {}
+            outcome => return outcome,
+        }
+    }
+}
+
 fn assert_renewed(pebble: &Pebble, world: &World, first: &IssuedCertificate) -> String {
     let second = issued(world);
     pebble.verify(&second.chain, DOMAIN);
     assert_ne!(second.chain, first.chain);
     assert_ne!(second.key.reveal(), first.key.reveal(), "every certificate has a key of its own");
-    let after = (second.issued_at.0 - first.issued_at.0) / MINUTE;
+    let begun_at = world.times("preflight").into_iter().find(|at| *at > first.issued_at.0).unwrap();
+    let after = (begun_at - first.issued_at.0) / MINUTE;
     // A third of the lifetime must pass first, regardless of ARI.
-    assert!((20..=31).contains(&after), "renewed after {after} minutes");
+    assert!((20..=30).contains(&after), "the renewal began after {after} minutes");
     assert_eq!(world.n_orders(), 2, "new-order requests");
     assert_eq!(world.audited(), ["certificate_issued", "certificate_renewed"]);
     let replaced = replaced(world);
@@ -103,6 +133,7 @@ fn a_certificate_of_an_hour_is_renewed_in_time_and_replaced_once() {
 fn leader_crashes_during_a_renewal_yield_one_order() {
     let pebble = pebble(90);
     let (mut world, first) = with_certificate(&pebble);
+    block_on(deactivate_authorisation(&pebble, &world)).unwrap();
     world.crash_during(&CALLS);
     let n_leaders = world.n_leaders();
     renew(&mut world, &first, true);
