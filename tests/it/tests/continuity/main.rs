@@ -20,6 +20,7 @@ use jaco_it::release::{CRASH, Publisher};
 use jaco_it::site::{script, shell};
 use jaco_it::{Run, jaco_binary};
 use jaco_lab::{Daemon, Host, Lab, LabOptions, until};
+use serde_json::Value;
 
 use crate::streams::{COMPOSE, Clients};
 
@@ -86,8 +87,10 @@ fn run_on(host: &Host, has_unit: bool, files: &Files) -> Result<()> {
         a_stop_frees_the_ports(&mut node)
     };
     run().map_err(|error| {
-        let tail = shell(host, &format!("tail -n 60 {}", log.display())).unwrap_or_default();
-        anyhow!("{} with the proxies {:?}: {error:#}\n{tail}", host.name(), host.proxies())
+        let without_requests = format!("grep -av ' access: ' {} | tail -n 60", log.display());
+        let tail = shell(host, &without_requests).unwrap_or_default();
+        let proxies = host.proxies();
+        anyhow!("{}: {error:#}\nthe proxies after the clients: {proxies:?}\n{tail}", host.name())
     })
 }
 
@@ -101,7 +104,8 @@ fn a_new_daemon_adopts_the_proxy(node: &mut Node<'_>, clients: &mut Clients) -> 
         if event == "kill" { node.crash() } else { node.restart() }?;
         node.guard(&format!("after-{event}.test"))?;
         clients.tell(&format!("deny after-{event}.test"), event)?;
-        ensure!(node.host.proxies() == proxies, "the {event} has replaced {proxies:?}");
+        let running = node.host.proxies();
+        ensure!(running == proxies, "the {event} has replaced {proxies:?} by {running:?}");
     }
     Ok(())
 }
@@ -114,14 +118,29 @@ fn another_build_retires_the_proxy(node: &mut Node<'_>, clients: &mut Clients) -
     clients.tell("check", "a failed upgrade")?;
     for (build, event) in [(&files.next, "an upgrade"), (&files.first, "the way back")] {
         node.install(build).context(event)?;
-        until(&format!("one retired proxy after {event}"), TIMEOUT, || {
-            let [oldest, newest] = host.proxies()[..] else { return Ok(None) };
-            let size = fs::metadata(format!("/proc/{newest}/exe")).map_or(0, |exe| exe.len());
-            Ok((oldest == first && size == fs::metadata(build)?.len()).then_some(()))
-        })?;
+        await_takeover(node, first, build).context(event)?;
         clients.tell("check", event)?;
     }
     Ok(())
+}
+
+/// Waits until a proxy of `build` serves, and only `retired` runs beside it. A new process is not
+/// enough: until it has taken over, a daemon of the old build would adopt the old proxy again.
+fn await_takeover(node: &Node<'_>, retired: u32, build: &Path) -> Result<()> {
+    let size = fs::metadata(build)?.len();
+    let mut last_seen = String::new();
+    let outcome = until(&format!("a successor of the proxy {retired}"), TIMEOUT, || {
+        let view = node.view().map(|view| view["proxy"].clone());
+        let running = node.host.proxies();
+        let reported = view.as_ref().map_or_else(|error| format!("{error:#}"), Value::to_string);
+        last_seen = format!("{running:?} ran, and the daemon reported {reported}");
+        let [oldest, newest] = running[..] else { return Ok(None) };
+        let serves = view.is_ok_and(|view| view["serving"]["pid"] == newest);
+        let binary = fs::metadata(format!("/proc/{newest}/exe"));
+        let has_build = binary.is_ok_and(|binary| binary.len() == size);
+        Ok((oldest == retired && serves && has_build).then_some(()))
+    });
+    outcome.context(last_seen)
 }
 
 fn a_retired_proxy_ends_with_its_last_connection(host: &Host, mut clients: Clients) -> Result<()> {
@@ -181,6 +200,10 @@ impl<'a> Node<'a> {
         Ok(run.exits(0)?.stdout)
     }
 
+    fn view(&self) -> Result<Value> {
+        Ok(serde_json::from_str(&self.jaco("-o json cluster status")?)?)
+    }
+
     fn apply(&self) -> Result<()> {
         let path = self.host.data_dir().join("compose.yaml");
         fs::write(&path, &self.compose)?;
@@ -226,8 +249,7 @@ impl<'a> Node<'a> {
         }
         self.install(broken)?;
         until("the proxy of the broken build to fail", TIMEOUT, || {
-            let view = self.jaco("-o json cluster status").unwrap_or_default();
-            let view: serde_json::Value = serde_json::from_str(&view).unwrap_or_default();
+            let view = self.view().unwrap_or_default();
             let mut children = view["children"].as_array().into_iter().flatten();
             let proxy = children.find(|child| child["name"] == "proxy");
             Ok(proxy.is_some_and(|proxy| proxy["restarts"].as_u64() > Some(0)).then_some(()))

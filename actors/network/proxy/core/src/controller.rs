@@ -297,6 +297,12 @@ mod tests {
     }
 
     #[test]
+    fn the_way_back_before_a_takeover_keeps_the_old_proxy() {
+        let steps = take_over(&[proxy(1, "own", Some(5)), proxy(2, "other", None)]);
+        assert_eq!(steps, "add 2, add 1, ping 1, give 1, table 1, retire 2, replace 1, listen 1");
+    }
+
+    #[test]
     fn the_old_proxy_serves_until_the_daemon_has_a_table() {
         let mut controller = Controller::new("own", &[proxy(1, "other", Some(5))]);
         assert_eq!(run(&mut controller, 0, None, ListenKind::Http), "add 1, start, ping 9");
