@@ -40,6 +40,11 @@ impl Host {
         let namespace = Namespace::mounted_on(&self.layout.net_namespace());
         let mut processes = namespace.map(Namespace::processes).unwrap_or_default();
         processes.retain(is_proxy);
+        // A proxy runs `systemctl`, and that child has the proxy's command line until its exec.
+        let pids = Vec::from_iter(processes.iter().map(|proxy| proxy.pid.unsigned_abs()));
+        processes.retain(|proxy| {
+            process::parent(proxy.pid).is_some_and(|parent| !pids.contains(&parent))
+        });
         processes
     }
 }
