@@ -21,6 +21,7 @@ const VARIABLES: [&str; 3] = ["OTEL_EXPORTER_OTLP_HEADERS", "SSL_CERT_FILE", "SS
 
 /// The part of the node's configuration that a proxy needs. A change replaces the proxy.
 #[derive(Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(Default))]
 pub struct Settings {
     pub version: String,
     pub http: Vec<SocketAddr>,

@@ -39,7 +39,14 @@ impl Driver {
         let identity = identity.map_err(Error::io("identify the daemon's binary"))?;
         let proxies = launch.proxies.clone();
         let found = task::blocking(move || proxies.survey(None)).await?;
-        let mut controller = Controller::new(&identity, &found);
+        self.follow(Controller::new(&identity, &found), &identity).await
+    }
+
+    async fn follow(
+        &self,
+        mut controller: Controller,
+        identity: &str,
+    ) -> Result<Infallible, Error> {
         let mut routes_due = self.clock.mono().plus(ROUND);
         let mut takeover = None;
         loop {
@@ -53,7 +60,7 @@ impl Driver {
             } else if matches!(step, Step::Wait(_)) {
                 takeover = None;
             }
-            self.perform(step, &identity, &mut controller).await?;
+            self.perform(step, identity, &mut controller).await?;
             self.publish(&controller);
             if let Some(pid) = controller.serving()
                 && routes_due <= self.clock.mono()
@@ -191,5 +198,100 @@ impl Drop for Driver {
         exchange.open.clear();
         drop(exchange);
         (self.deliver)(Event::Ingress(Input::ProxyLost));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::Proxies;
+    use crate::control::held_sockets::HeldSockets;
+    use crate::control::{Launch, ListenerStore, ProxyHandle};
+    use crate::frame::{self, Frame};
+    use crate::settings::Settings;
+    use jaco_ingress_core::{Effect, ListenKind};
+    use jaco_kit_core::OpId;
+    use jaco_proxy_core::{Hello, SocketKey, Status};
+    use serde_json::{Value, json};
+    use std::sync::Mutex;
+    use tokio::net::UnixListener;
+    use tokio::sync::{Notify, Semaphore};
+
+    #[derive(Debug)]
+    struct NoStore;
+
+    impl ListenerStore for NoStore {
+        fn add_for_routes(&self, _: SocketKey, _: &Socket) {}
+        fn add_for_port(&self, _: SocketKey, _: &Socket) {}
+        fn release(&self, _: SocketKey) {}
+    }
+
+    fn handle_without_children(proxies: Proxies) -> ProxyHandle {
+        let settings = Settings::default();
+        ProxyHandle(Arc::new(Shared {
+            held: Mutex::new(HeldSockets::new(Arc::new(NoStore), settings.clone(), Vec::new())),
+            launch: Launch { program: "jacod".into(), proxies, settings },
+            exchange: Mutex::default(),
+            changed: Notify::new(),
+            plan_changed: Notify::new(),
+            takeover: Semaphore::new(1),
+        }))
+    }
+
+    async fn may_exit_now(handle: &ProxyHandle) -> bool {
+        tokio::select! {
+            biased;
+            () = handle.finish_takeover() => true,
+            () = std::future::ready(()) => false,
+        }
+    }
+
+    /// Answers as both proxies, and tries to exit at each call from the retirement on. Returns the
+    /// steps of the takeover that were answered before the exit.
+    async fn steps_before_exit(socket: &UnixListener, handle: &ProxyHandle) -> Vec<&'static str> {
+        let flow = json!({ "port": "[::]:1", "client": "[::1]:2", "local": "::1", "replica": "" });
+        let mut steps = Vec::new();
+        for _ in 0..30 {
+            let stream = socket.accept().await.unwrap().0.into_std().unwrap();
+            stream.set_nonblocking(false).unwrap();
+            let (step, reply) = match frame::receive::<Request>(&stream).unwrap().0 {
+                Request::Retire => (Some("retire"), json!([flow])),
+                Request::Own(OwnRequest::InheritFlows(_)) => (Some("flows"), Value::Null),
+                Request::Own(OwnRequest::Listen(_)) => (Some("listen"), json!([{ "Ok": null }])),
+                Request::Own(OwnRequest::Ping { .. } | OwnRequest::Serve(_)) => (None, json!(0)),
+                _ => (None, Value::Null),
+            };
+            let has_begun = step.is_some() || !steps.is_empty();
+            if has_begun && may_exit_now(handle).await {
+                return steps;
+            }
+            steps.extend(step);
+            Frame::new(&json!({ "Ok": reply }), Vec::new()).unwrap().send(&stream).unwrap();
+        }
+        panic!("the daemon may not exit after {steps:?}");
+    }
+
+    #[tokio::test]
+    async fn an_exit_waits_until_the_successor_has_the_flows_and_listens() {
+        let directory = tempfile::tempdir().unwrap();
+        let proxies = Proxies(directory.path().to_owned());
+        let pid = Pid(std::process::id());
+        let socket = UnixListener::bind(proxies.socket_path(pid)).unwrap();
+        let handle = handle_without_children(proxies);
+        let key = ListenKey { kind: ListenKind::Http, address: ([0, 0, 0, 0], 80).into() };
+        handle.run(Effect::Serve(Arc::default()));
+        handle.run(Effect::Listen { op: OpId(1), key });
+        let old = Hello { version: String::new(), identity: "old".to_owned(), answers_dns: true };
+        let mut controller = Controller::new("new", &[(pid, old, Status::default())]);
+        controller.started(pid);
+        let deliver = Rc::new(drop::<Event>);
+        let driver = Driver { shared: handle.0.clone(), deliver, clock: Clock::new() };
+
+        let steps = tokio::select! {
+            failure = driver.follow(controller, "new") => panic!("{failure:?}"),
+            steps = steps_before_exit(&socket, &handle) => steps,
+        };
+        assert_eq!(steps, ["retire", "flows", "listen"]);
+        assert_eq!(handle.0.takeover.available_permits(), 0, "another takeover can begin");
     }
 }
