@@ -39,7 +39,8 @@ stop_proxies() {
         pid=$(basename "$socket" .sock)
         # The socket of a proxy that was killed stays, and another process may have its id.
         arguments=$(tr '\0' ' ' 2>/dev/null <"/proc/$pid/cmdline") || continue
-        if [ "$arguments" = 'jacod proxy /run/jaco/proxy ' ]; then kill "$pid" || true; fi
+        # The directory is spelled as in `unix_socket`, by default with /var/run.
+        case $arguments in 'jacod proxy '*) kill "$pid" || true ;; esac
     done
 }
 

@@ -82,3 +82,40 @@ async fn log_exit(mut child: Child, pid: Pid) {
         tracing::error!(pid = pid.0, %status, "a proxy has failed");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+    use std::os::unix::process::ExitStatusExt;
+    use tokio::io::AsyncReadExt;
+
+    const HOOKS: &str = include_str!("../../../../../dist/packages/hooks.sh");
+
+    #[tokio::test]
+    async fn the_removal_of_a_package_recognises_the_command_line() {
+        for (name, argument, is_stopped) in [
+            ("jacod", "/var/run/jaco/proxy", true),
+            ("jacod", "/run/jaco/proxy", true),
+            ("other", "/run/jaco/proxy", false),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            // The shell takes the verb for a script, which runs until its input is closed.
+            fs::write(directory.path().join(VERB), "echo; read line").unwrap();
+            let mut command = Command::new("sh");
+            command.arg0(name).args([VERB, argument]).current_dir(directory.path());
+            let mut proxy = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+            proxy.stdout.as_mut().unwrap().read_u8().await.unwrap();
+            let proxies = Proxies(directory.path().to_owned());
+            fs::write(proxies.socket_path(Pid(proxy.id().unwrap())), "").unwrap();
+
+            let (before, after) = HOOKS.split_once("/run/jaco/proxy/*.sock").unwrap();
+            let script = format!("{before}./*.sock{after}stop_proxies");
+            let mut hook = Command::new("sh");
+            hook.arg("-c").arg(script).current_dir(directory.path());
+            assert!(hook.status().await.unwrap().success());
+            let signal = proxy.wait().await.unwrap().signal();
+            assert_eq!(signal.is_some(), is_stopped, "{name} {argument}");
+        }
+    }
+}
