@@ -6,13 +6,13 @@
 use crate::effect::Effect;
 use crate::endpoints::LocalView;
 use jaco_kit_core::{Mono, OpId, OpIds};
-use jaco_model::NodeId;
 use jaco_model::entity::{Desired, Instance};
 use jaco_model::spec::DeploymentSpec;
+use jaco_model::{DeploymentName, NodeId, ServiceName};
 use jaco_queries::avoided_nodes;
 use jaco_state::{State, routed_specs};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The wait before the first dial. By then a leader would have declared the suspects down, and the
@@ -92,9 +92,9 @@ impl PeerWatch {
         let n_silent =
             voters().filter(|node| self.results.get(&node.id) == Some(&Dialed::Silent)).count();
         if misses_a_peer(state, local) && n_silent > voters().count() / 2 {
+            let needed = needed_by_visitors(&Vec::from_iter(routed_specs(state)));
             // The loss of a single voter is as likely as a cut.
-            let must_leave = n_silent > 1
-                && routed_specs(state).any(|spec| self.lacks_part_of(state, local, spec));
+            let must_leave = n_silent > 1 && needed.iter().any(|key| self.lacks(state, local, key));
             return if must_leave { Readiness::CutOff } else { Readiness::Alone };
         }
         let avoided = avoided_nodes(state);
@@ -107,27 +107,51 @@ impl PeerWatch {
         Readiness::Ready
     }
 
-    /// Returns true if the deployment has visitors, and a service has lost all its ready replicas.
-    fn lacks_part_of(&self, state: &State, local: &LocalView, spec: &DeploymentSpec) -> bool {
-        let mut ports = spec.services.values().flat_map(|service| &service.ports);
-        if spec.routes.is_empty() && ports.all(|port| port.published.is_none()) {
-            return false;
-        }
+    /// Returns true if the service has lost all its ready replicas.
+    fn lacks(&self, state: &State, local: &LocalView, key: &(DeploymentName, ServiceName)) -> bool {
         let is_left = |instance: &Instance| {
             let is_reached = instance.node == local.me
                 || self.results.get(&instance.node) == Some(&Dialed::Answers);
             // No lease is renewed without a majority.
             is_reached && !instance.status.leased && instance.status.data_lease.is_none()
         };
-        spec.services.keys().any(|service| {
-            let key = (spec.name.clone(), service.clone());
-            let all = state.replicas_of(&key).flat_map(|replica| state.instances_of(&replica.id));
-            let ready = Vec::from_iter(all.filter(|instance| {
-                instance.desired == Desired::Run && instance.status.state.is_ready()
-            }));
-            !ready.is_empty() && !ready.iter().any(|instance| is_left(instance))
-        })
+        let all = state.replicas_of(key).flat_map(|replica| state.instances_of(&replica.id));
+        let ready = Vec::from_iter(all.filter(|instance| {
+            instance.desired == Desired::Run && instance.status.state.is_ready()
+        }));
+        !ready.is_empty() && !ready.iter().any(|instance| is_left(instance))
     }
+}
+
+/// Returns the services of the deployments with visitors, those of their `forward_auth`, and those
+/// on the external networks that they join.
+fn needed_by_visitors(specs: &[&DeploymentSpec]) -> BTreeSet<(DeploymentName, ServiceName)> {
+    let mut needed = BTreeSet::new();
+    let mut joined = BTreeSet::new();
+    for spec in specs.iter().filter(|spec| has_visitors(spec)) {
+        for service in spec.services.values() {
+            needed.insert((spec.name.clone(), service.name.clone()));
+            let scopes = spec.scopes_of(service).into_iter();
+            joined.extend(scopes.filter(|scope| scope.deployment != spec.name));
+        }
+        for auth in spec.routes.iter().filter_map(|route| route.options.forward_auth.as_ref()) {
+            let deployment = auth.deployment.as_ref().unwrap_or(&spec.name);
+            needed.insert((deployment.clone(), auth.service.clone()));
+        }
+    }
+    for spec in specs {
+        for service in spec.services.values() {
+            if spec.scopes_of(service).iter().any(|scope| joined.contains(scope)) {
+                needed.insert((spec.name.clone(), service.name.clone()));
+            }
+        }
+    }
+    needed
+}
+
+fn has_visitors(spec: &DeploymentSpec) -> bool {
+    let mut ports = spec.services.values().flat_map(|service| &service.ports);
+    !spec.routes.is_empty() || ports.any(|port| port.published.is_some())
 }
 
 fn misses_a_peer(state: &State, local: &LocalView) -> bool {
@@ -143,6 +167,7 @@ mod tests {
     use jaco_model::WallMs;
     use jaco_model::command::Command;
     use jaco_model::entity::{InstanceState, Ipam, Node, NodeStatus};
+    use jaco_model::spec::NetworkSpec;
     use std::sync::Arc;
 
     fn commit(state: &mut State, command: Command) {
@@ -212,6 +237,34 @@ mod tests {
     fn a_node_that_is_cut_off_is_not_ready() {
         assert_eq!(without_peers(cluster("n2"), Dialed::Silent), Readiness::CutOff);
         assert_eq!(without_peers(cluster("n1"), Dialed::Silent), Readiness::Alone);
+    }
+
+    #[test]
+    fn a_service_whose_lease_ends_counts_as_lost() {
+        let mut state = cluster("n1");
+        let mut leased = Instance::clone(state.instances.values().next().unwrap());
+        leased.status.leased = true;
+        state.instances.insert(leased.id.clone(), Arc::new(leased));
+        assert_eq!(without_peers(state, Dialed::Silent), Readiness::CutOff);
+    }
+
+    #[test]
+    fn visitors_also_need_services_of_other_deployments() {
+        let external =
+            |name: &str| NetworkSpec { external: Some(name.to_owned()), ..NetworkSpec::default() };
+        let mut shop = fixtures::deployment("shop", &[fixtures::service("web", &["own", "sql"])]);
+        shop.networks.insert("sql".to_owned(), external("data/sql"));
+        shop.routes = fixtures::routes_to_ports("web", &[80]);
+        shop.routes[0].options.forward_auth =
+            Some(Box::new(fixtures::forward_auth("login", "gate")));
+        let services = [fixtures::service("db", &["sql"]), fixtures::service("report", &[])];
+        let data = fixtures::deployment("data", &services);
+        let mut watch = fixtures::deployment("watch", &[fixtures::service("agent", &["shop"])]);
+        watch.networks.insert("shop".to_owned(), external("shop/own"));
+
+        let needed = needed_by_visitors(&[&data, &shop, &watch]);
+        let names = needed.iter().map(|(deployment, service)| format!("{deployment}/{service}"));
+        assert_eq!(Vec::from_iter(names), ["data/db", "login/gate", "shop/web"]);
     }
 
     #[test]
