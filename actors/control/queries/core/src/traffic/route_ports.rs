@@ -5,7 +5,7 @@ use jaco_model::entity::{Instance, RoutePorts};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, RouteSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::State;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the ports to which the proxy sends requests, as a route's target or its `forward_auth`.
 pub fn routed_ports(spec: &DeploymentSpec, service: &ServiceName) -> BTreeSet<u16> {
@@ -35,8 +35,7 @@ pub fn lost_route_ports(
     let service = routed_service(current, service);
     let ports = routed_ports(current, service);
     let mut expected = &ports & was_open;
-    for route in &current.routes {
-        let Some(old) = counterpart(earlier, route) else { continue };
+    for (old, route) in counterparts(earlier, current, service) {
         for (old_port, port) in ports_of(old, service).into_iter().zip(ports_of(route, service)) {
             if old_port.is_some_and(|old_port| was_open.contains(&old_port)) {
                 expected.extend(port);
@@ -60,8 +59,7 @@ pub fn inherited_route_ports(
 ) -> BTreeSet<u16> {
     let service = routed_service(current, service);
     let mut inherited = BTreeSet::new();
-    for route in current.routes.iter().filter(|route| ports_of(route, service) != [None, None]) {
-        let Some(old) = counterpart(earlier, route) else { continue };
+    for (old, route) in counterparts(earlier, current, service) {
         for (old_upstream, port) in upstreams(old).into_iter().zip(ports_of(route, service)) {
             if let Some((other, old_port)) = old_upstream
                 && other != service
@@ -86,8 +84,21 @@ fn has_served(state: &State, current: &DeploymentSpec, service: &ServiceName, po
     reports.any(|found| found.open.contains(&port))
 }
 
-fn counterpart<'a>(earlier: &'a DeploymentSpec, route: &RouteSpec) -> Option<&'a RouteSpec> {
-    earlier.routes.iter().find(|old| old.domain == route.domain && old.path == route.path)
+/// Pairs earlier routes with the service's current ones that have the same domain and path.
+fn counterparts<'a>(
+    earlier: &'a DeploymentSpec,
+    current: &'a DeploymentSpec,
+    service: &ServiceName,
+) -> Vec<(&'a RouteSpec, &'a RouteSpec)> {
+    let own = current.routes.iter().filter(|route| ports_of(route, service) != [None, None]);
+    let by_name: BTreeMap<_, _> = own.map(|route| ((&route.domain, &route.path), route)).collect();
+    let mut pairs = Vec::new();
+    for old in &earlier.routes {
+        if let Some(&route) = by_name.get(&(&old.domain, &old.path)) {
+            pairs.push((old, route));
+        }
+    }
+    pairs
 }
 
 /// Returns true if the program has finished its start, and listens in the wrong place: on a closed
