@@ -103,6 +103,17 @@ fn a_stopped_predecessor_counts_and_a_replica_with_data_is_left_running() {
 }
 
 #[test]
+fn the_error_of_a_late_port_names_the_key_that_gives_it_time() {
+    for options in ["probe", "probe volume=data"] {
+        let mut site = Site::serving(options, &[80], "0.0.0.0:80");
+        site.run("retire shop-web-0.g1; run 60");
+        site.update(options, &[80], "");
+        let fault = site.failure();
+        assert!(fault.detail("hint").unwrap().contains("`start_limit`"), "{fault:?}");
+    }
+}
+
+#[test]
 fn a_changed_route_is_tried_on_the_running_instance_and_outlasts_the_daemon() {
     let mut site = Site::serving("probe", &[80, 9], "0.0.0.0:80");
     site.apply("probe", &[81, 9]);

@@ -363,7 +363,7 @@ impl Checks {
     /// The fault of a container that was not ready within `limit`.
     pub(in crate::task) fn start_timeout(&self, limit: Millis) -> Fault {
         let cause = self.failure().map(|failure| format!(": {failure}")).unwrap_or_default();
-        Fault::new(ErrorCode::StartTimeout, format!("not ready within the start limit{cause}"))
+        Fault::new(ErrorCode::StartTimeout, format!("not ready within `start_limit`{cause}"))
             .with("limit", limit)
             .with_output(self.output())
     }

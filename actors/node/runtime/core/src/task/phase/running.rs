@@ -12,8 +12,8 @@ use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
 use jaco_queries::listens_elsewhere;
 
-const LEFT_RUNNING: &str =
-    "it is left running, because it may be migrating or recovering its data; see `jaco logs`";
+const LEFT_RUNNING: &str = "it is left running, because it may be migrating or recovering its data; see `jaco logs`, \
+     and raise `start_limit` if it needs more time";
 
 /// The readiness of a running process. A job is `Ready` at once; see `job.rs`.
 ///
