@@ -115,9 +115,22 @@ fn merge(mut overrides: Overrides) -> Result<Loaded, Vec<String>> {
     let mut config: Config = figment.extract().map_err(|error| vec![error.to_string()])?;
     let is_explicit = |value: &Effective| value.key == "ipam_pool" && value.origin != "default";
     config.has_ipam_pool = effective.iter().any(is_explicit);
+    overrides.warnings.extend(small_mtu_warning(config.wireguard.mtu));
     config.notify = overrides.channels;
     config.overridden = overrides.overridden;
     Ok(Loaded { config, effective, warnings: overrides.warnings, file: overrides.file })
+}
+
+/// A small MTU is no error, since it works where all nodes have it.
+fn small_mtu_warning(mtu: u16) -> Option<String> {
+    const DERIVED_MIN: u16 = 1_000;
+    if mtu == 0 || mtu >= DERIVED_MIN {
+        return None;
+    }
+    Some(format!(
+        "wireguard.mtu: {mtu} is below {DERIVED_MIN}, the least that other nodes adapt to; remove \
+         the key, and JACO finds the MTU"
+    ))
 }
 
 /// Checks that either both keys are set or neither.

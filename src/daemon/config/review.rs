@@ -51,6 +51,7 @@ fn check_values(config: &Config) -> Vec<Checked> {
         check("acme_ca", &config.acme_ca, https_url);
         check("acme_email", &config.acme_email, bare_email);
     }
+    checks.push(("wireguard.mtu", carries_ipv4(config.wireguard.mtu)));
     checks
 }
 
@@ -123,6 +124,11 @@ fn bare_email(text: &str) -> Result<(), String> {
     expect(text.contains('@') && !text.contains([' ', '<']), "an address such as ops@example.com")
 }
 
+/// Linux removes IPv4 from a link whose MTU is below the 68 bytes of RFC 791.
+fn carries_ipv4(mtu: u16) -> Result<(), String> {
+    expect(mtu == 0 || mtu >= 68, "0, or a size in bytes such as 1200")
+}
+
 fn expect(is_valid: bool, expected: &str) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err(format!("expected {expected}")) }
 }
@@ -138,6 +144,7 @@ mod tests {
             ("backup.schedule", "'@daily'", "nightly"),
             ("backup.schedule", "0 3 * * *", "0 3 30 2 *"),
             ("backup.recipients", "[]", "[AGE-SECRET-KEY-1HUSH]"),
+            ("wireguard.mtu", "68", "67"),
             ("backup.to", "offsite", "s3://bucket"),
             ("otlp.endpoint", "collector:4318", "grpc://collector"),
             ("witness", "['[::1]:22', nas:22]", "[192.0.2.1]"),

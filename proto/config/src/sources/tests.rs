@@ -66,6 +66,14 @@ fn all_errors_are_reported_with_positions() {
 }
 
 #[test]
+fn a_small_mtu_is_kept_with_a_warning() {
+    for (mtu, n_warnings) in [(0, 0), (1, 1), (999, 1), (1_000, 0)] {
+        let loaded = load_text(&format!("wireguard: {{mtu: {mtu}}}\n"), &[]).unwrap();
+        assert_eq!((loaded.config.wireguard.mtu, loaded.warnings.len()), (mtu, n_warnings));
+    }
+}
+
+#[test]
 fn a_reserved_key_is_validated_and_warns() {
     let loaded = load_text("audit: {max_age: 48h}\n", &[("JACO_NOPE", "1")]).unwrap();
     assert_eq!(
