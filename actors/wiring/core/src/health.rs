@@ -151,11 +151,15 @@ impl EffectRouter {
     /// lag: it waits for its first snapshot, or has no contact with a leader.
     fn index_to_reach(&self) -> u64 {
         let has_excuse = self.state.applied_index == 0 || !self.reaches_leader();
-        let has_failed_disk = self.health.status.defects.contains_key(&Defect::DiskFailing);
-        if has_excuse && !has_failed_disk {
+        if has_excuse && !self.cannot_write() {
             return 0;
         }
         self.health.newest.as_ref().map_or(0, |(_, index)| *index)
+    }
+
+    fn cannot_write(&self) -> bool {
+        self.health.status.defects.contains_key(&Defect::DiskFailing)
+            || self.health.own.is_blocked_by_load()
     }
 
     /// Returns true if a container of this node is overdue without an error, as on a hanging engine.
@@ -234,8 +238,7 @@ impl EffectRouter {
     /// Hands the leadership over while a failing disk still allows that. Raft chooses the successor,
     /// so every candidate must have a better disk.
     fn give_way(&mut self, now: Now) -> Option<Step> {
-        let has_failing_disk = self.health.status.defects.contains_key(&Defect::DiskFailing);
-        if !self.leads || !has_failing_disk || now.mono < self.health.next_transfer {
+        if !self.leads || !self.cannot_write() || now.mono < self.health.next_transfer {
             return None;
         }
         let others = self.state.nodes.values().filter(|node| node.id != self.me.node);

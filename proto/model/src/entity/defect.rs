@@ -91,7 +91,7 @@ impl Defect {
             Defect::DiskFailing if is_full => {
                 format!("free space on the disk of `data_dir` on {host}; it then returns by itself")
             }
-            Defect::DiskFailing if cause == Defect::OVERLOADED => format!(
+            Defect::LogStalled if cause == Defect::OVERLOADED => format!(
                 "find the load with `top` on {host}, and reduce it; suspect the disk only if this \
                  lasts after that"
             ),
@@ -151,6 +151,7 @@ mod tests {
         for (defect, cause, remedy) in [
             (Defect::DiskFailing, "No space left on device (os error 28)", "free space"),
             (Defect::DiskFailing, "Input/output error", "dmesg"),
+            (Defect::LogStalled, Defect::OVERLOADED, "`top`"),
             (Defect::StartsFailing, "Failed to Setup IP tables", "were removed"),
             (Defect::StartsFailing, "runc is missing", "journalctl -u docker"),
             (Defect::PacketsDropped, "net.ipv4.ip_forward is 0", "sysctl -w"),

@@ -213,8 +213,9 @@ impl OwnHealth {
         if let Some(cause) = self.blocked_disk() {
             defects.insert(Defect::DiskFailing, cause.to_owned());
             defects.insert(Defect::LogStalled, "it cannot store the entries".to_owned());
-        } else if self.lag.standstill() >= STALLED_AFTER {
-            defects.insert(Defect::LogStalled, STANDSTILL.to_owned());
+        } else if self.lag.standstill() >= STALLED_AFTER || self.is_blocked_by_load() {
+            let cause = if self.starved_wait().is_some() { Defect::OVERLOADED } else { STANDSTILL };
+            defects.insert(Defect::LogStalled, cause.to_owned());
         }
         defects
     }
@@ -228,7 +229,25 @@ impl OwnHealth {
     /// Returns true if only a new process can help. On a full or hanging disk it could not even
     /// start, while this one still serves DNS and routes, and names the cause.
     pub fn needs_restart(&self) -> bool {
-        self.lag.standstill() >= RESTART_AFTER && !self.defects().contains_key(&Defect::DiskFailing)
+        self.lag.standstill() >= RESTART_AFTER
+            && !self.defects().contains_key(&Defect::DiskFailing)
+            && !self.is_blocked_by_load()
+    }
+
+    /// Returns true if an overloaded host has stored nothing for so long that its disk may hang.
+    pub fn is_blocked_by_load(&self) -> bool {
+        self.starved_wait().is_some_and(|waited| waited >= OVERLOADED_HANGS_AFTER)
+    }
+
+    fn starved_wait(&self) -> Option<Duration> {
+        if self.checks[Check::Disk as usize].is_starved { self.disk_wait() } else { None }
+    }
+
+    /// Returns the time for which the check of the disk has run without an entry being stored. A
+    /// disk that still stores entries is only slow.
+    fn disk_wait(&self) -> Option<Duration> {
+        let began = self.checks[Check::Disk as usize].running_since?;
+        Some(self.now.since(began.max(self.progress_at)))
     }
 
     /// Returns the reason why no entry can be stored, if the disk is that reason.
@@ -236,13 +255,10 @@ impl OwnHealth {
         if let Some(error) = &self.write_error {
             return Some(error);
         }
-        let check = &self.checks[Check::Disk as usize];
-        let began = check.running_since?;
-        // A disk that still stores entries is only slow.
-        let waited = self.now.since(began.max(self.progress_at));
-        if check.is_starved {
-            return (waited >= OVERLOADED_HANGS_AFTER).then_some(Defect::OVERLOADED);
+        if self.starved_wait().is_some() {
+            return None;
         }
+        let waited = self.disk_wait()?;
         let is_stalled = self.lag.standstill() >= STALLED_AFTER;
         let limit = if is_stalled { DISK_SUSPECT_AFTER } else { OwnHealth::DISK_HANGS_AFTER };
         (waited >= limit).then_some("the disk of its data directory hangs or is frozen")

@@ -91,8 +91,20 @@ fn an_overloaded_host_gets_time_and_the_load_is_named() {
     host.wait(2);
     host.health.note_overload();
     assert_eq!(host.wait(90), []);
-    host.wait(10);
-    assert_eq!(host.health.defects()[&Defect::DiskFailing], Defect::OVERLOADED);
+    assert_eq!(host.wait(10), [Defect::LogStalled]);
+    assert_eq!(host.health.defects()[&Defect::LogStalled], Defect::OVERLOADED);
+    host.newest = 1;
+    host.wait(600);
+    assert!(!host.health.needs_restart());
+}
+
+#[test]
+fn the_first_report_of_a_stall_names_the_load() {
+    let mut host = Host { hanging: vec![Check::Disk], newest: 1, ..Host::default() };
+    host.wait(2);
+    host.health.note_overload();
+    assert_eq!(host.wait(25), [Defect::LogStalled]);
+    assert_eq!(host.health.defects()[&Defect::LogStalled], Defect::OVERLOADED);
 }
 
 #[test]
