@@ -210,7 +210,7 @@ impl Gate {
     }
 }
 
-/// Resets the count of recent starts, at whose limit systemd would refuse the next one.
+/// Resets the count of recent starts, which the units of older releases limit.
 fn forget_failures() {
     // It fails if the unit is not loaded, and then there is nothing to reset.
     let _ = systemctl(&["reset-failed", "jaco.service", "jaco.socket"]);

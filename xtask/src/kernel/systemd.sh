@@ -102,6 +102,32 @@ a_stop_leaves_no_proxy() {
     test -z "$(ss -Hnltu 'sport = 80 or sport = 8080 or sport = 9082')"
 }
 
+has_restarted() { (($(systemctl show --property NRestarts --value jaco) >= $1)); }
+
+# By default, systemd gives up after five quick starts. The sixty take longer than the 30 s for
+# which the proxy serves alone in a larger cluster.
+the_site_outlives_a_crash_loop_until_a_stop() {
+    systemctl start jaco
+    retry from_outside
+    trap 'rm /run/systemd/system/jaco.service.d/fail.conf; systemctl daemon-reload' EXIT
+    install -D /dev/stdin /run/systemd/system/jaco.service.d/fail.conf <<END
+[Service]
+ExecStartPre=
+ExecStart=
+ExecStart=+/bin/false
+RestartSec=0.5
+END
+    systemctl daemon-reload
+    systemctl kill --kill-whom main --signal KILL jaco
+    retry has_restarted 30
+    retry has_restarted 60
+    from_outside
+    prints 'Address: 10\.' docker exec "$(docker ps --quiet --filter ancestor=box:1)" \
+        /busybox nslookup -type=a web.
+    systemctl stop jaco
+    retry has_proxies 0
+}
+
 entry=192.168.7.50
 has_entry() { prints "inet $entry/32" ip "$@" address show dev eth0; }
 through_entry() { ip netns exec outside timeout 3 busybox wget -qO- "http://$entry:8080/page"; }
@@ -363,8 +389,9 @@ elif [[ $boot == ssh ]]; then
     run ssh the_host_has_a_network a_laptop_logs_in a_host_without_a_running_docker_is_untouched \
         init_over_ssh_starts_the_unit apply_over_ssh_runs_a_service a_second_run_changes_nothing \
         the_servers_of_streams_run the_daemon_never_crashed restarts_and_upgrades_cut_nothing \
-        a_stop_leaves_no_proxy the_unit_adds_the_entry_address a_second_node_joins \
-        the_entry_address_moves a_stop_hands_the_entry_address_over
+        a_stop_leaves_no_proxy the_site_outlives_a_crash_loop_until_a_stop \
+        the_unit_adds_the_entry_address a_second_node_joins the_entry_address_moves \
+        a_stop_hands_the_entry_address_over
 elif [[ $boot == install ]]; then
     run install the_host_has_a_network the_first_release_runs_a_service \
         the_first_release_gets_its_ports_back \
