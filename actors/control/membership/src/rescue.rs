@@ -81,8 +81,7 @@ async fn read_log(
         let replayed = loaded.map_or_else(|| replay_stored(&host), replay);
         let (marker, log) =
             replayed.map_err(|error| storage_failed(error).with("hint", ELSEWHERE))?;
-        let local = Local::open(&host.config.data_dir, &log.state);
-        let inventory = local.map(|local| local.inventory()).transpose()?.unwrap_or_default();
+        let inventory = Local::inventory(&host.config.data_dir, &log.state);
         let report = LogReport {
             log: log.describe(&NodeId::new(marker.node_id.clone()), lineage::of(&marker)),
             has_leader,

@@ -97,9 +97,9 @@ fn the_backup_of_a_released_cluster_is_restored_whole() {
     state.check().unwrap();
     assert_eq!((state.nodes.len(), state.feature_level()), (1, level::NEWEST));
     assert_eq!(state.current(&"shop".into()).unwrap().spec.files().count(), 5);
-    let store = Local::open(directory.path(), &state).unwrap();
+    let store = Local::open(directory.path(), &state).unwrap().unwrap();
     assert_eq!(
-        store.inventory().unwrap().complete,
+        Local::inventory(directory.path(), &state).complete,
         live_content(&state).into_iter().cloned().collect()
     );
     let secret = store.reader(&state.objects.values().next().unwrap().content).unwrap();

@@ -128,7 +128,12 @@ impl Store {
         handlers.call(self.clone(), |store, _, Has { has }| async move {
             // No waiting for the keys: the caller may ask because it has lost its own.
             if store.open(&store.state()).await.is_none() {
-                return Err(store.key_error().await.unwrap_or(Error::NoKey).into());
+                // The caller takes a fault that names the seal key as proof of its loss.
+                let error = match store.key_error().await {
+                    Some(Error::SealKey { is_lost: false, .. }) | None => Error::NoKey,
+                    Some(error) => error,
+                };
+                return Err(error.into());
             }
             Ok(IsComplete(store.has(&has).await?))
         });

@@ -12,9 +12,9 @@ pub enum Error {
     /// This node lacks the data key, or the newest one.
     #[error("this node has not received the data key; a member that has it must be up")]
     NoKey,
-    /// The seal key's file does not open the data keys.
+    /// The seal key's file does not open the data keys. Unless `is_lost`, a later read may.
     #[error("{} {problem}, so this node cannot decrypt secrets, configs, files and images", path.display())]
-    SealKey { path: PathBuf, problem: String },
+    SealKey { path: PathBuf, problem: String, is_lost: bool },
     /// The content is neither on this node nor on a reachable peer.
     #[error("no node that answers has content {0}")]
     Missing(ContentId),
@@ -32,10 +32,14 @@ impl From<Error> for Fault {
     fn from(error: Error) -> Fault {
         let code = match &error {
             Error::Cluster(fault) => return fault.clone(),
-            Error::SealKey { path, .. } => {
-                let hint = "put the file back, or start a member that has its own; `jaco restore \
-                            --extract` takes the content from a backup, and `jaco cluster \
-                            reset-keys` gives it up";
+            Error::SealKey { path, is_lost, .. } => {
+                let hint = if *is_lost {
+                    "put the file back, or start a member that has its own; `jaco restore \
+                     --extract` takes the content from a backup, and `jaco cluster reset-keys` \
+                     gives it up"
+                } else {
+                    "check the file's owner and its disk; move it away if it is beyond repair"
+                };
                 let fault = Fault::new(ErrorCode::StorageFailed, error.to_string());
                 return fault.with_path(path.display()).with("hint", hint);
             }

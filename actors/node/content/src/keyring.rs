@@ -123,11 +123,20 @@ impl Store {
         {
             return Err(Error::Cluster(intact(&me)));
         }
+        if let Some(error @ Error::SealKey { is_lost: false, .. }) = self.key_error().await {
+            return Err(error);
+        }
         for (node, reply) in self.ask_holders(&state, &me).await {
             let fault = match reply.map_err(Fault::from) {
                 Ok(()) => intact(node),
-                // A member that is still starting fails too, but does not name its seal key.
+                // A member that is starting or cannot read its seal key does not name the file.
                 Err(fault) if fault.path().is_some() => continue,
+                Err(fault) if fault.code == ErrorCode::StorageFailed => {
+                    let host = host_of(&state, node);
+                    let message = format!("{host} may have the data keys, and cannot read them");
+                    let hint = format!("run `jaco doctor` on {host}");
+                    Fault::new(ErrorCode::InUse, message).with("kind", "key").with("hint", hint)
+                }
                 Err(_) => {
                     let host = host_of(&state, node);
                     let message = format!("{host} may have the data keys, and does not respond");
@@ -203,13 +212,14 @@ impl Store {
 
     /// `cause` is `None` if the file holds a key, but not the right one.
     fn seal_key_error(&self, cause: Option<io::Error>) -> Error {
+        let is_lost = cause.as_ref().is_none_or(SealKey::is_lost);
         let problem = match cause {
             None => "holds another key than this node's".to_owned(),
             Some(error) if error.kind() == io::ErrorKind::NotFound => "is missing".to_owned(),
             Some(error) if error.kind() == io::ErrorKind::InvalidData => "is damaged".to_owned(),
             Some(error) => format!("cannot be used ({error})"),
         };
-        Error::SealKey { path: self.seal_key_path(), problem }
+        Error::SealKey { path: self.seal_key_path(), problem, is_lost }
     }
 
     fn seal_key_path(&self) -> PathBuf {

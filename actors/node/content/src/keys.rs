@@ -59,6 +59,11 @@ impl SealKey {
         SealKey::read(path)
     }
 
+    /// Returns true if an error of [`SealKey::read`] shows that the key is gone.
+    pub(crate) fn is_lost(error: &io::Error) -> bool {
+        matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
+    }
+
     /// Returns the data keys that are wrapped for this key.
     pub(crate) fn entry_in<'a>(&self, keyring: &'a Keyring) -> Option<&'a String> {
         let own = keyring.members.values().filter(|member| member.public_key == self.public);

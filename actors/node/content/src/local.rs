@@ -6,6 +6,7 @@ use crate::keys::{DataKeys, SealKey};
 use crate::store::Store;
 use jaco_model::entity::{Keyring, KeyringMember};
 use jaco_model::{ClusterId, ContentId, NodeId};
+use jaco_queries::live_content;
 use jaco_state::State;
 use std::io::{self, Read};
 use std::path::Path;
@@ -17,12 +18,33 @@ use zeroize::Zeroizing;
 pub struct Local(Arc<Disk>);
 
 impl Local {
-    /// Opens the store in `data_dir`. Returns `None` if its seal key opens no keys of the state.
-    pub fn open(data_dir: &Path, state: &State) -> Option<Local> {
-        let seal_key = SealKey::read(&SealKey::path(data_dir)).ok()?;
-        let cluster = &state.cluster.as_ref()?.cluster_id;
-        let keys = seal_key.unwrap(cluster, seal_key.entry_in(state.keyring()?)?)?;
-        Some(Local(Arc::new(Disk::new(data_dir, keys))))
+    /// Opens the store in `data_dir`. Returns `None` if its seal key is lost, or opens no keys of
+    /// the state.
+    pub fn open(data_dir: &Path, state: &State) -> Result<Option<Local>> {
+        let Some((keyring, cluster)) = state.keyring().zip(state.cluster.as_ref()) else {
+            return Ok(None);
+        };
+        let seal_key = match SealKey::read(&SealKey::path(data_dir)) {
+            Err(error) if SealKey::is_lost(&error) => return Ok(None),
+            read => read?,
+        };
+        let entry = seal_key.entry_in(keyring);
+        let keys = entry.and_then(|wrapped| seal_key.unwrap(&cluster.cluster_id, wrapped));
+        Ok(keys.map(|keys| Local(Arc::new(Disk::new(data_dir, keys)))))
+    }
+
+    /// Lists the content in `data_dir`. No failed read may stop a rescue, so all content of the
+    /// state counts as unreadable if the seal key or the store's directory is.
+    pub fn inventory(data_dir: &Path, state: &State) -> Inventory {
+        let listed = Local::open(data_dir, state).and_then(|opened| match opened {
+            Some(Local(disk)) => disk.inventory(),
+            None => Ok(Inventory::default()),
+        });
+        listed.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the seal key or list the content");
+            let unreadable = live_content(state).into_iter().cloned().collect();
+            Inventory { unreadable, ..Inventory::default() }
+        })
     }
 
     /// Creates a store and a seal key in `data_dir`, and returns the keyring with `node` as its only
@@ -48,11 +70,6 @@ impl Local {
     /// Returns all data keys in the clear.
     pub fn keys(&self) -> Zeroizing<Vec<u8>> {
         self.0.keys.to_bytes()
-    }
-
-    /// Lists this node's content. An unreadable file is no error, because it must not stop a rescue.
-    pub fn inventory(&self) -> Result<Inventory> {
-        self.0.inventory()
     }
 
     pub fn reader(&self, id: &ContentId) -> Result<impl Read + use<'_>> {

@@ -3,7 +3,7 @@
 //! Long because all tests share the simulated cluster at its top.
 
 use crate::disk::entries;
-use crate::{ChunkOwner, Cluster, Error, Store};
+use crate::{ChunkOwner, Cluster, Error, Local, Store};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use jaco_model::command::{Command, Envelope, InitCluster, ResourceChange};
@@ -660,6 +660,32 @@ async fn the_inventory_tells_unreadable_content_from_missing_content() {
     let inventory = disk.inventory().unwrap();
     assert_eq!(inventory.complete, BTreeSet::from([whole]));
     assert_eq!(inventory.unreadable, BTreeSet::from([bad_chunk, bad_index]));
+}
+
+#[tokio::test]
+async fn the_inventory_tells_an_unreadable_seal_key_from_a_missing_one() {
+    let world = World::new(&["a"]);
+    let id = world.upload("a", b"hush").await;
+    world.refer_to(&id);
+    let state = world.state.borrow().clone();
+    let inventory = || Local::inventory(&world.root.path().join("a"), &state);
+    make_unreadable(&world.seal_key("a"));
+    assert_eq!(inventory().unreadable, BTreeSet::from([id]));
+    std::fs::remove_file(world.seal_key("a")).unwrap();
+    assert_eq!(inventory().unreadable, BTreeSet::new());
+}
+
+#[tokio::test]
+async fn keys_are_not_reset_while_a_seal_key_is_unreadable() {
+    let world = World::new(&["a", "b"]);
+    world.upload("a", b"hush").await;
+    std::fs::remove_file(world.seal_key("a")).unwrap();
+    make_unreadable(&world.seal_key("b"));
+    let [without_key, with_unreadable_key] = ["a", "b"].map(|name| world.restart(name));
+    let error = without_key.reset_keys().await.unwrap_err();
+    assert_eq!(error.to_string(), "b may have the data keys, and cannot read them");
+    let error = with_unreadable_key.check_keys_lost().await.unwrap_err();
+    assert!(matches!(error, Error::SealKey { is_lost: false, .. }), "{error}");
 }
 
 /// Returns a node with a written file of `shop` and one of `shop-two`, and the path of the first.
