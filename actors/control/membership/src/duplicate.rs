@@ -37,7 +37,7 @@ async fn query(record: &PeerRecord, roots: &str) -> Option<LineageReport> {
 /// its address has changed or is missing.
 fn previous_record(host: &Host) -> Option<(PeerRecord, String)> {
     let node_dir = host.node_dir();
-    if !host.opens_ports || !node_dir.has_peers() || node_dir.fenced().is_some() {
+    if !host.opens_ports || !node_dir.has_peers() || !matches!(node_dir.fenced(), Ok(None)) {
         return None;
     }
     let files = NodeFiles::read(&host.config.data_dir).ok()??;

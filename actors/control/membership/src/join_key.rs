@@ -3,13 +3,14 @@
 //! The cluster accepts a repeated join only with the same token and the same key. Storing the key
 //! allows a retry after a lost response or a crash.
 
-use crate::error::internal;
+use crate::error::{internal, storage_failed};
 use crate::node_dir::{NodeDir, allow_missing};
 use jaco_kit::write_atomic;
 use jaco_model::Fault;
 use jaco_peers::pki::{JoinToken, NodeKey};
 use serde::{Deserialize, Serialize};
 use std::fs::DirBuilder;
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use zeroize::{Zeroize, Zeroizing};
 
@@ -27,7 +28,10 @@ struct StoredKey {
 pub(crate) fn load_or_create(node_dir: &NodeDir, token: &JoinToken) -> Result<NodeKey, Fault> {
     let secret_hash = token.secret_hash();
     let path = node_dir.0.join(FILE);
-    let bytes = Zeroizing::new(std::fs::read(&path).unwrap_or_default());
+    let bytes = Zeroizing::new(match std::fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        read => read.map_err(|error| storage_failed(error).with_path(path.display()))?,
+    });
     let stored = serde_json::from_slice::<StoredKey>(&bytes).ok();
     if let Some(stored) = stored.filter(|stored| stored.secret_hash == secret_hash) {
         return Ok(NodeKey { key_pem: stored.key_pem.into(), csr_der: stored.csr_der });
@@ -55,6 +59,16 @@ pub(crate) fn remove(node_dir: &NodeDir) {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn an_unreadable_key_is_not_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        let token = JoinToken::create([1; 32]).unwrap();
+        assert!(load_or_create(&NodeDir(dir.path().to_owned()), &token).is_err());
+        assert!(path.is_symlink());
+    }
 
     #[test]
     fn the_same_token_gets_the_same_key_until_the_node_is_a_member() {

@@ -1,5 +1,6 @@
 //! [`NodeDir`]: the small files in `<data_dir>/node/`, and their removal when this node leaves.
 
+use crate::Error;
 use crate::transition::FILE as NEXT;
 use jaco_config::Settings;
 use jaco_kit::write_atomic;
@@ -39,7 +40,7 @@ const SUPERSEDED: &str = " superseded";
 /// The suffix that encodes [`Fence::Duplicate`].
 const DUPLICATE: &str = " duplicate";
 
-/// The directory of this node's identity. A missing or corrupt file counts as empty.
+/// The directory of this node's identity. A missing or corrupt cache counts as empty.
 #[derive(Clone, Debug)]
 pub struct NodeDir(pub(crate) PathBuf);
 
@@ -129,18 +130,29 @@ impl NodeDir {
         }
     }
 
-    pub(crate) fn fenced(&self) -> Option<Fence> {
-        let text = fs::read_to_string(self.0.join(FENCED)).ok()?;
+    pub(crate) fn fenced(&self) -> Result<Option<Fence>, Error> {
+        let path = self.0.join(FENCED);
+        match fs::read(&path) {
+            Ok(bytes) => Ok(Some(NodeDir::parse_fence(&String::from_utf8_lossy(&bytes)))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Error::Damaged {
+                finding: format!("cannot read {}: {error}", path.display()),
+                remedy: "check the file's owner and its disk".to_owned(),
+            }),
+        }
+    }
+
+    fn parse_fence(text: &str) -> Fence {
         if let Some(epoch) = text.strip_suffix(SUPERSEDED) {
-            return Some(Fence::Superseded(epoch.parse().unwrap_or_default()));
+            return Fence::Superseded(epoch.parse().unwrap_or_default());
         }
         if let Some(address) = text.strip_suffix(DUPLICATE) {
-            return Some(Fence::Duplicate(address.to_owned()));
+            return Fence::Duplicate(address.to_owned());
         }
-        Some(match text.strip_suffix(OLD_COPY) {
+        match text.strip_suffix(OLD_COPY) {
             Some(index) => Fence::OldCopy(index.to_owned()),
-            None => Fence::Diverged(text),
-        })
+            None => Fence::Diverged(text.to_owned()),
+        }
     }
 
     pub(crate) fn lift_fence(&self) -> io::Result<()> {
@@ -181,7 +193,7 @@ mod tests {
     fn a_fence_keeps_its_reason_until_it_is_lifted() {
         let dir = tempfile::tempdir().unwrap();
         let node_dir = NodeDir(dir.path().to_owned());
-        assert_eq!(node_dir.fenced(), None);
+        assert_eq!(node_dir.fenced().unwrap(), None);
         for why in [
             Fence::Diverged("7".into()),
             Fence::OldCopy("8".into()),
@@ -189,10 +201,17 @@ mod tests {
             Fence::Duplicate("[fd00::1]:7001".into()),
         ] {
             node_dir.fence(&why);
-            assert_eq!(node_dir.fenced(), Some(why));
+            assert_eq!(node_dir.fenced().unwrap(), Some(why));
         }
         node_dir.lift_fence().unwrap();
-        assert_eq!(node_dir.fenced(), None);
+        assert_eq!(node_dir.fenced().unwrap(), None);
+    }
+
+    #[test]
+    fn an_unreadable_fence_is_not_lifted() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join(FENCED)).unwrap();
+        NodeDir(dir.path().to_owned()).fenced().unwrap_err();
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub enum Found {
 /// Opens the data directory, creating it if needed.
 pub fn open(host: &Host) -> Result<Found, Error> {
     crate::transition::complete(host)?;
-    if let Some(fence) = host.node_dir().fenced() {
+    if let Some(fence) = host.node_dir().fenced()? {
         return Ok(Found::Fenced(fence));
     }
     std::fs::DirBuilder::new().recursive(true).mode(0o711).create(&host.config.data_dir)?;
@@ -125,7 +125,7 @@ fn advise_rejoin(host: &Host, text: String) -> Option<Fault> {
 /// Returns true if this node had no peers when it last ran.
 pub(crate) fn is_single_node(host: &Host) -> bool {
     // Only a disagreement with peers fences a node, so it had some, whatever the peers file lists.
-    if host.node_dir().fenced().is_some() {
+    if !matches!(host.node_dir().fenced(), Ok(None)) {
         return false;
     }
     match host.node_dir().peers().len() {

@@ -42,7 +42,7 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
         .map_err(internal)?
         .ok_or_else(|| failed("this node's certificate is missing"))?;
     let node_dir = host.node_dir();
-    if matches!(node_dir.fenced(), Some(Fence::Duplicate(_))) {
+    if matches!(node_dir.fenced().map_err(storage_failed)?, Some(Fence::Duplicate(_))) {
         // The kept address may be that of the other host.
         node_dir.keep_address(None);
     }
@@ -120,7 +120,7 @@ async fn find_successor(
     let successor = highest.find(|report| is_superseded(lineage::of(marker), state, report));
     // A crash may have kept the fence of a node that has followed.
     let has_rejoined = state.cluster.is_none();
-    match host.node_dir().fenced() {
+    match host.node_dir().fenced().map_err(storage_failed)? {
         Some(fence @ Fence::Superseded(epoch))
             if successor.is_none() && !(has_rejoined && marker.epoch >= epoch) =>
         {

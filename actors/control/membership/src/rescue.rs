@@ -46,7 +46,7 @@ pub async fn recover(
     if request.confirm.is_none() {
         return Ok(view);
     }
-    let yielded_to = match host.node_dir().fenced() {
+    let yielded_to = match host.node_dir().fenced().map_err(storage_failed)? {
         Some(Fence::Superseded(epoch)) => Some(epoch),
         Some(Fence::Diverged(_) | Fence::OldCopy(_) | Fence::Duplicate(_)) | None => None,
     };
