@@ -18,11 +18,11 @@ pub mod restore_node;
 mod targets;
 mod unused_backups;
 
-use crate::decision::Findings;
+use crate::decision::{Findings, settled};
 use crate::facts::{BackupQuery, Facts, ListPurpose, Undecided};
 use crate::request::{Request, Requester};
 use jaco_endpoints::view::Warning;
-use jaco_model::command::{ApplyDeployment, Command, NewRestore};
+use jaco_model::command::{ApplyDeployment, NewRestore};
 use jaco_model::data::{self, declared_parts, linked_services};
 use jaco_model::entity::{PartKind, Role, Slot};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
@@ -51,8 +51,7 @@ pub(crate) fn decide_new_groups(
 
 /// Returns the state that `command` leaves once the objection to lost writes is settled.
 pub(crate) fn state_after(facts: &Facts, command: &ApplyDeployment) -> Result<State, Fault> {
-    let command = ApplyDeployment { discard_writes: true, ..command.clone() };
-    let (state, _) = facts.try_command(&Requester::local(), Command::Apply(Box::new(command)))?;
+    let (state, _) = facts.try_command(&Requester::local(), settled(command))?;
     Ok(state)
 }
 

@@ -36,8 +36,13 @@ impl Decision {
 
     /// Returns the command as it is once the objections are settled.
     pub fn settled_command(&self) -> Command {
-        Command::Apply(Box::new(ApplyDeployment { discard_writes: true, ..self.command.clone() }))
+        settled(&self.command)
     }
+}
+
+/// Returns the command of `apply` once the objection to lost writes is settled.
+pub(crate) fn settled(apply: &ApplyDeployment) -> Command {
+    Command::Apply(Box::new(ApplyDeployment { discard_writes: true, ..apply.clone() }))
 }
 
 /// The faults that stop an apply or a rollback, but not its plan. One with the detail `confirm` is

@@ -69,7 +69,7 @@ pub fn decide(
         check_privileges(state, &requester.rights, restored)?;
         findings.warn(WarningKind::LessProtection, forecast::of_revision(facts, &restored.spec)?);
     }
-    data::list_rollback_changes(facts, &decision.command, &after, restored, &mut findings)?;
+    data::list_rollback_changes(facts, &decision.command, restored, &mut findings)?;
     decision.warnings.extend(findings.finish().0);
     Ok(decision)
 }

@@ -1,7 +1,7 @@
 //! The list of what an apply, a rollback, a scaling or a restart takes from data or its protection.
 
 use super::{emptied_uploads, former_homes, layouts, left_nodes, lost_paths, protection};
-use crate::decision::Findings;
+use crate::decision::{Findings, settled};
 use crate::facts::{Facts, Pull, Undecided};
 use crate::images;
 use crate::request::{Request, Requester};
@@ -25,8 +25,6 @@ pub(super) struct NextRevision<'a> {
     /// The user has asked for a start on other data.
     is_start_meant: bool,
     command: Command,
-    /// The state after `command`, unless the state machine rejects that.
-    outcome: Option<&'a State>,
 }
 
 /// Lists what `apply` takes from the data of the current revision, or from its protection.
@@ -38,9 +36,6 @@ pub(crate) fn list_changes(
 ) -> Result<(), Undecided> {
     let is_unattended = request.options.is_unattended;
     let has_flag = request.project.has_new_volumes() || request.project.rebinds();
-    let settled = ApplyDeployment { discard_writes: true, ..apply.clone() };
-    let command = Command::Apply(Box::new(settled));
-    let outcome = outcome_of(facts, &command);
     let next = NextRevision {
         spec: &apply.spec,
         images: &apply.images,
@@ -48,17 +43,15 @@ pub(crate) fn list_changes(
         project: &request.project,
         // In an approval, the flags answer only the refusal that was shown.
         is_start_meant: has_flag && !is_unattended,
-        command,
-        outcome: outcome.as_ref(),
+        command: settled(apply),
     };
     compare_revisions(facts, next, findings)
 }
 
-/// Lists the same for a rollback, which leads to the state `outcome` with the revision `restored`.
+/// Lists the same for a rollback to the revision `restored`.
 pub(crate) fn list_rollback_changes(
     facts: &Facts,
     rollback: &Rollback,
-    outcome: &State,
     restored: &RevisionRecord,
     findings: &mut Findings,
 ) -> Result<(), Undecided> {
@@ -69,7 +62,6 @@ pub(crate) fn list_rollback_changes(
         project: &ProjectFiles::default(),
         is_start_meant: false,
         command: Command::Rollback(rollback.clone()),
-        outcome: Some(outcome),
     };
     compare_revisions(facts, next, findings)
 }
@@ -83,12 +75,12 @@ pub fn scale_warnings(
     let state = &*facts.state;
     let command = Command::Scale { deployment: deployment.clone(), services };
     let mut findings = Findings::default();
-    if let Some(after) = outcome_of(facts, &command)
+    if let Ok((after, _)) = facts.try_command(&Requester::local(), command.clone())
         && let Some(old) = scaled_spec(state, deployment)
         && let Some(new) = scaled_spec(&after, deployment)
     {
         let is_start_meant = false;
-        let listed = former_homes::check(state, &after, deployment, command, &mut findings);
+        let listed = former_homes::check(facts, deployment, command, &mut findings);
         left_nodes::check(state, &old, &new, is_start_meant, &listed, &mut findings);
     }
     findings.finish().0
@@ -101,15 +93,8 @@ pub fn restart_warnings(
     restart: Command,
 ) -> Vec<Warning> {
     let mut findings = Findings::default();
-    if let Some(after) = outcome_of(facts, &restart) {
-        former_homes::check(&facts.state, &after, deployment, restart, &mut findings);
-    }
+    former_homes::check(facts, deployment, restart, &mut findings);
     findings.finish().0
-}
-
-/// A command that the state machine rejects has no outcome. Its sender gets the fault later.
-fn outcome_of(facts: &Facts, command: &Command) -> Option<State> {
-    facts.try_command(&Requester::local(), command.clone()).ok().map(|(after, _)| after)
 }
 
 /// Returns the current spec with the numbers of `jaco scale`.
@@ -140,11 +125,10 @@ fn compare_revisions(
             findings.warn(kind, [warning]);
         }
     }
-    let listed = match next.outcome {
-        Some(outcome) if !next.is_start_meant => {
-            former_homes::check(state, outcome, &spec.name, next.command, findings)
-        }
-        Some(_) | None => BTreeSet::new(),
+    let listed = if next.is_start_meant {
+        BTreeSet::new()
+    } else {
+        former_homes::check(facts, &spec.name, next.command, findings)
     };
     left_nodes::check(state, &current.spec, spec, next.is_start_meant, &listed, findings);
     let emptied = emptied_uploads::warnings(&current.spec, spec, next.project);

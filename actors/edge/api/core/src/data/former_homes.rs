@@ -3,6 +3,8 @@
 //! The scheduler's dry run names their nodes, so a node that is full counts like one that is down.
 
 use crate::decision::Findings;
+use crate::facts::Facts;
+use crate::request::Requester;
 use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_model::command::Command;
@@ -13,14 +15,14 @@ use jaco_scheduler::preview_commands;
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 
-/// Returns the replicas that it has listed, each once. `command` leads from `state` to `after`.
+/// Returns the replicas that it has listed, each once.
 pub(super) fn check(
-    state: &State,
-    after: &State,
+    facts: &Facts,
     name: &DeploymentName,
     command: Command,
     findings: &mut Findings,
 ) -> BTreeSet<ReplicaId> {
+    let state = &*facts.state;
     let mut listed = BTreeSet::new();
     let Some(deployment) = state.deployments.get(name) else { return listed };
     let own = state.replicas.values().filter(|replica| replica.deployment == *name);
@@ -29,6 +31,10 @@ pub(super) fn check(
     if replicas.is_empty() {
         return listed;
     }
+    // The sender of a command that the state machine rejects gets the fault later.
+    let Ok((after, _)) = facts.try_command(&Requester::local(), command.clone()) else {
+        return listed;
+    };
     let is_rollback = matches!(command, Command::Rollback(_));
     let restored = if is_rollback {
         after.current(name).and_then(|record| record.restored_from)
@@ -44,13 +50,13 @@ pub(super) fn check(
         let course = Course {
             replica,
             homes,
-            awaiting: awaiting_homes(state, after, name, homes, restored),
+            awaiting: awaiting_homes(state, &after, name, homes, restored),
             holder: holder(state, replica),
             to: change.and_then(|change| change.to_host.as_deref().or(change.host.as_deref())),
             is_rollback,
         };
         let Some((kind, warning)) =
-            course.missed_volumes(after, name).or_else(|| course.left_data(state))
+            course.missed_volumes(&after, name).or_else(|| course.left_data(state))
         else {
             continue;
         };
