@@ -104,7 +104,9 @@ impl Disk {
         for (number, inode) in &mut self.tree.inodes {
             let pages = Arc::make_mut(&mut inode.node.bytes).chunks_mut(PAGE_BYTES);
             for (page, offset) in pages.zip((0..).step_by(PAGE_BYTES)) {
-                let written = states[below(states.len())].inodes.get(number);
+                // A removal changes no page, so a removed file has those of its last instant.
+                let until_then = &states[..=below(states.len())];
+                let written = until_then.iter().rev().find_map(|state| state.inodes.get(number));
                 let filled = written.map_or(0, |inode| copy_from(&inode.node.bytes, offset, page));
                 page[filled..].fill(0);
             }

@@ -2,9 +2,10 @@
 
 use super::{Pair, path};
 use crate::memory::Disk;
-use crate::{BLOCK_BYTES, Change, EntryPath, Kind, Metadata, WorkFile};
+use crate::{BLOCK_BYTES, Change, Destination, EntryPath, Kind, Metadata, WorkFile};
 use jaco_kit_core::hash::splitmix64;
 use jaco_wire::agent::PassKind;
+use std::collections::BTreeSet;
 
 /// A seeded source of changes. Its few names, bytes and times make coincidences common.
 pub(super) struct Dice(pub(super) u64);
@@ -218,4 +219,18 @@ fn a_journal_that_cannot_be_applied_does_not_block_the_next_point() {
         pair.pass(PassKind::Point).unwrap();
         assert!(pair.is_equal());
     }
+}
+
+#[test]
+fn a_crash_that_undoes_a_replacement_keeps_the_synced_pages() {
+    let mut survivors = BTreeSet::new();
+    for seed in 0..32 {
+        let mut disk = Disk::new(1, &["data"]);
+        disk.write(&path("file"), 0, b"old").unwrap();
+        disk.write(&path("draft"), 0, b"new").unwrap();
+        disk.apply(&path("file"), &Change::RenameFrom(path("draft"))).unwrap();
+        disk.crash(seed);
+        survivors.insert(disk.read(&path("file")).unwrap().to_vec());
+    }
+    assert_eq!(survivors, BTreeSet::from([b"old".to_vec(), b"new".to_vec()]));
 }

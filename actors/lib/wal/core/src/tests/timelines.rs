@@ -96,9 +96,6 @@ fn no_crash_leaves_a_signal_without_its_settings() {
     let whole = files(&promoted(&[ARCHIVES]));
     for seed in 0..80 {
         let mut disk = copy_with(&[ARCHIVES]);
-        // Unlike a real disk, this one may lose the synced pages of a file whose removal it undoes.
-        let second_name = Change::Create(Kind::HardLink(path("postgresql.auto.conf")));
-        disk.change(&path("second-name"), &second_name).unwrap();
         disk.steps_left = Some(seed / 4);
         let _ = request_new_timeline(&mut disk);
         disk.crash(seed);
