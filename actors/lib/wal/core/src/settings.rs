@@ -5,6 +5,7 @@ use jaco_model::Fault;
 use jaco_refresh::{EntryPath, Files};
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) const MAIN_FILE: &str = "postgresql.conf";
 /// The file of `ALTER SYSTEM`, which the server reads last.
 pub(crate) const AUTO_FILE: &str = "postgresql.auto.conf";
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -32,11 +33,16 @@ impl Settings {
         let command = read(files, &below(data, "postmaster.opts"), 0, FILE_BYTES_MAX)?;
         let options = parse_options(&String::from_utf8_lossy(&command));
         let mut settings = Settings { options, ..Settings::default() };
-        if !settings.options.contains_key("config_file") {
-            settings.include(files, paths, &below(data, "postgresql.conf"))?;
+        if settings.uses_main_file() {
+            settings.include(files, paths, &below(data, MAIN_FILE))?;
         }
         settings.include(files, paths, &below(data, AUTO_FILE))?;
         Ok(settings)
+    }
+
+    /// Returns false if the command line names a file in the place of [`MAIN_FILE`].
+    pub(crate) fn uses_main_file(&self) -> bool {
+        !self.options.contains_key("config_file")
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
