@@ -343,12 +343,17 @@ impl Feature {
 /// Returns the highest level that a version such as `v0.5.0` supports. Future versions map to
 /// [`NEWEST`].
 pub fn of_version(version: &str) -> u32 {
+    let numbers = version_numbers(version);
+    let known = SINCE.iter().rev().find(|(since, _)| *since <= numbers);
+    known.map_or(1, |(_, level)| *level)
+}
+
+/// Returns the major, minor and patch number of a version. A part that is no number counts as 0.
+pub fn version_numbers(version: &str) -> (u32, u32, u32) {
     let number = version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
     let mut parts = number.split('.').map(|part| part.parse().unwrap_or(0));
     let mut part = || parts.next().unwrap_or(0);
-    let version = (part(), part(), part());
-    let known = SINCE.iter().rev().find(|(since, _)| *since <= version);
-    known.map_or(1, |(_, level)| *level)
+    (part(), part(), part())
 }
 
 /// Returns the first version that supports `level`, or an empty string for an unknown level.

@@ -82,11 +82,8 @@ fn version_change(old: &str, new: &str) -> Option<&'static str> {
     if old == new || old.is_empty() || new.is_empty() {
         return None;
     }
-    let numbers = |version: &str| {
-        let parts = version.trim_start_matches('v').split(['.', '-', '+']).take(3);
-        Vec::from_iter(parts.map(|part| part.parse::<u64>().ok()))
-    };
-    Some(if numbers(new) < numbers(old) { "downgraded" } else { "upgraded" })
+    let is_lower = level::version_numbers(new) < level::version_numbers(old);
+    Some(if is_lower { "downgraded" } else { "upgraded" })
 }
 
 /// Records the end of an upgrade, once the level is stored. A new cluster rises from level 1.
