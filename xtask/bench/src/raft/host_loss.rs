@@ -167,7 +167,7 @@ fn measure_jaco(bench: &Bench, binary: &Path) -> Result<Vec<Sample>> {
 }
 
 /// Starts a cluster with three replicas that have no health check.
-pub(super) fn start_web(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
+fn start_web(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
     let jaco = Jaco::start(binary, hosts)?;
     // Both options only shorten the time between two measurements.
     let deploy = json!({ "replicas": HOSTS, "update_config": { "parallelism": 0 } });

@@ -2,6 +2,7 @@
 //!
 //! The peer for the loss of a leader or host is Docker Swarm, on the same hosts.
 
+mod alarms;
 mod failover;
 pub(crate) mod host_loss;
 mod http;

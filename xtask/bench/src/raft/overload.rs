@@ -1,26 +1,30 @@
-//! Floods a cluster with writes under full CPU load, and measures its mailboxes, its memory and the
-//! false alarms of its failure detector.
+//! Floods a cluster with writes under full CPU load, and measures its mailboxes, its memory and its
+//! false alarms.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, thread};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use jaco_lab::Visitor;
+use jaco_lab::site::PROBE_IMAGE;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Bench;
-use super::host_loss::start_web;
+use super::alarms::Alarms;
 use super::http::Http;
 use super::jaco::{Jaco, change, path};
 use crate::measure::{peak_rss_mb, reset_peak, sleep, stopwatch};
 use crate::{Figure, Goal, Reporter};
 
 pub(super) const METHOD: &str = "Three healthy nodes run while spinning threads keep all CPUs \
-    busy, and 1,536 connections to each node send writes. \
-    Every `node_down` event in the audit log is a false alarm, and so is every defect that a node \
-    lists for any node, polled once a second. Memory (peak RSS) and mailbox are those of the daemon with the highest value.";
+    busy, and 1,536 connections to each node send writes. One route has a visitor at one node, \
+    and another has only the probes of the proxies. Every `node_down` event in the audit log is a \
+    false alarm. So is every defect, and every problem `route_failing`, `path_broken` or \
+    `node_unfit`, that any node lists. The nodes are polled with pauses of a second. Memory (peak \
+    RSS) and mailbox are those of the daemon with the highest value.";
 
 const NODES: usize = 3;
 
@@ -34,6 +38,8 @@ const REFUSED: &str = "too_many_requests";
 
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
+const VISIT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The hard limit of a mailbox.
 const MAILBOX_MAX: f64 = 8_192.0;
 
@@ -42,17 +48,24 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     // The daemons inherit the limit.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
-    let jaco = start_web(binary, bench.hosts(NODES)?)?;
+    let hosts = bench.hosts(NODES)?;
+    let jaco = Jaco::start(binary, hosts)?;
+    apply_site(&jaco)?;
     jaco.apply_target()?;
+    let visitor = Visitor::reading(&hosts[0], hosts[0].address().into(), VISIT_TIMEOUT)?;
+    let served_at = visitor.await_steady(UNIX_EPOCH, 1)?;
     let idle_before = idle_seconds()?;
     let mut replies = Replies::new();
-    let mut defects = Defects::new();
-    let first = overload(bench, &jaco, &mut replies, &mut defects)?;
-    let second = overload(bench, &jaco, &mut replies, &mut defects)?;
+    let mut alarms = Alarms::default();
+    let first = overload(bench, &jaco, &mut replies, &mut alarms)?;
+    let second = overload(bench, &jaco, &mut replies, &mut alarms)?;
+    let polls = first.polls + second.polls;
+    let visits = visitor.visits_since(served_at);
+    let failed_visits = visits.iter().filter(|visit| visit.failure.is_some()).count();
     let cores = thread::available_parallelism()?.get() as f64;
     let idle = (idle_seconds()? - idle_before) / cores / bench.overload.as_secs_f64();
     let (minutes, busy) = (bench.overload.as_secs_f64() / 60.0, 100.0 * (1.0 - idle.min(1.0)));
-    let alarms = format!("false alarms in {minutes} minutes at {busy:.0} % processor load");
+    let title = format!("false alarms in {minutes} minutes at {busy:.0} % processor load");
     let events = jaco.call(0, &["audit", "--type", "node_down"])?;
     let events = events.as_array().context("no audit events")?.len() as f64;
     let [accepted, refused] =
@@ -63,36 +76,58 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let failures: Vec<_> = failures.collect();
     let by_code = failures.iter().map(|(name, n)| (name.as_str(), *n as f64, "writes", Goal::None));
     let figures = [
-        (alarms.as_str(), events, "alarms", Goal::AtMost(0.0)),
-        ("defects found in busy hosts", defects.len() as f64, "defects", Goal::AtMost(0.0)),
+        (title.as_str(), events, "alarms", Goal::AtMost(0.0)),
+        ("polls for problems answered under load", polls as f64, "polls", Goal::None),
+        ("requests of the visitor", visits.len() as f64, "requests", Goal::None),
+        ("failed requests of the visitor", failed_visits as f64, "requests", Goal::None),
         ("writes accepted", accepted, "writes", Goal::None),
         ("writes refused with 429", refused, "writes", Goal::None),
         ("writes that failed otherwise", failed, "writes", Goal::AtMost(0.0)),
         ("fullest mailbox", highest(&jaco, "mailbox_peak")?, "inputs", Goal::AtMost(MAILBOX_MAX)),
         ("restarts of a core or task", highest(&jaco, "restarts")?, "restarts", Goal::AtMost(0.0)),
-        ("memory in the first half", first, "MB", Goal::AtMost(300.0)),
-        ("memory in the second half", second, "MB", Goal::AtMost(300.0)),
+        ("memory in the first half", first.memory_mb, "MB", Goal::AtMost(300.0)),
+        ("memory in the second half", second.memory_mb, "MB", Goal::AtMost(300.0)),
     ];
     for (name, value, unit, goal) in figures.into_iter().chain(by_code) {
         reporter.record(&Figure { name: name.to_owned().into(), value, unit, peer: None, goal })?;
     }
-    ensure!(defects.is_empty(), "a busy host was taken for a sick one: {defects:?}");
-    Ok(())
+    alarms.report(reporter)?;
+    ensure!(polls > 0, "no node has answered a poll under load");
+    alarms.check()
+}
+
+/// The quiet route has a service of its own, because the routes to one port are judged together.
+fn apply_site(jaco: &Jaco) -> Result<()> {
+    let routed = |domain: &str, replicas: usize| {
+        json!({
+            "image": PROBE_IMAGE,
+            "pull_policy": "never",
+            "deploy": { "replicas": replicas },
+            "x-jaco": { "routes": [{ "domain": domain, "port": 8080, "tls": "off" }] },
+        })
+    };
+    let services = json!({ "web": routed("shop.test", NODES), "quiet": routed("quiet.test", 1) });
+    jaco.apply("shop", services, true)
 }
 
 /// The number of writes by [`outcome`].
 type Replies = BTreeMap<String, u64>;
 
-/// The messages of the defects that were listed.
-type Defects = BTreeSet<String>;
+/// The measurements of one half of the overload.
+struct Half {
+    /// The highest memory of a daemon.
+    memory_mb: f64,
+    /// The polls that were answered under load.
+    polls: usize,
+}
 
-/// Runs half of the overload, and adds its replies to `sum`. Returns the highest memory of a daemon
-/// in MB.
-fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies, defects: &mut Defects) -> Result<f64> {
+/// Runs half of the overload, and adds its replies to `sum`.
+fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies, alarms: &mut Alarms) -> Result<Half> {
     jaco.pids().into_iter().try_for_each(reset_peak)?;
     let sockets = (0..NODES).map(|node| jaco.socket(node)).collect::<Result<Vec<_>>>()?;
     let (since, length) = (stopwatch(), bench.overload / 2);
     let goes_on = || since() < length;
+    let mut polls = 0;
     thread::scope(|scope| {
         for _ in 0..bench.spinners {
             scope.spawn(|| while goes_on() {});
@@ -102,7 +137,9 @@ fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies, defects: &mut Defects
             sockets.map(|socket| scope.spawn(|| flood(socket, &goes_on))).collect();
         while goes_on() {
             // An overloaded API may not answer. A defect stays listed for ten seconds.
-            defects.extend((0..NODES).flat_map(|node| listed_defects(jaco, node)).flatten());
+            for node in 0..NODES {
+                polls += usize::from(alarms.poll(jaco, node).is_ok());
+            }
             sleep(Duration::from_secs(1));
         }
         for client in clients {
@@ -113,18 +150,10 @@ fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies, defects: &mut Defects
         anyhow::Ok(())
     })?;
     for node in 0..NODES {
-        defects.extend(listed_defects(jaco, node)?);
+        alarms.poll(jaco, node)?;
     }
     let memory = jaco.pids().into_iter().map(peak_rss_mb).collect::<Result<Vec<_>>>()?;
-    Ok(memory.into_iter().fold(0.0, f64::max))
-}
-
-/// Returns the defects of all nodes according to one of them.
-fn listed_defects(jaco: &Jaco, node: usize) -> Result<Vec<String>> {
-    let view = jaco.api(node)?.get("/v1/cluster")?;
-    let rows = view["nodes"].as_array().context("the daemon lists no nodes")?;
-    let defects = rows.iter().filter_map(|row| row["defects"].as_array()).flatten();
-    Ok(defects.map(|defect| defect["message"].to_string()).collect())
+    Ok(Half { memory_mb: memory.into_iter().fold(0.0, f64::max), polls })
 }
 
 /// Sends a write on each connection, reads all replies and repeats. Replaces failed connections.
