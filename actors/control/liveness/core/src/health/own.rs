@@ -93,8 +93,8 @@ pub struct OwnHealth {
 struct CheckState {
     due: Option<Mono>,
     running_since: Option<Mono>,
-    /// The host was overloaded during the current run.
-    is_starved: bool,
+    /// The last time during the current run at which the host was overloaded.
+    overloaded_at: Option<Mono>,
     /// False until the check has passed or failed in this process.
     has_result: bool,
     failures: u32,
@@ -135,7 +135,7 @@ impl OwnHealth {
         for (check, state) in Check::ALL.into_iter().zip(&mut self.checks) {
             if state.running_since.is_none() && state.due.take_if(|at| *at <= self.now).is_some() {
                 state.running_since = Some(self.now);
-                state.is_starved = false;
+                state.overloaded_at = None;
                 begun.push(check);
             }
         }
@@ -193,7 +193,7 @@ impl OwnHealth {
     /// processor. A hang that was found before stays.
     pub fn note_overload(&mut self) {
         if self.blocked_disk().is_none() {
-            self.checks[Check::Disk as usize].is_starved = true;
+            self.checks[Check::Disk as usize].overloaded_at = Some(self.now);
         }
     }
 
@@ -239,8 +239,10 @@ impl OwnHealth {
         self.starved_wait().is_some_and(|waited| waited >= OVERLOADED_HANGS_AFTER)
     }
 
+    /// Returns the wait for the disk as long as the load can explain it.
     fn starved_wait(&self) -> Option<Duration> {
-        if self.checks[Check::Disk as usize].is_starved { self.disk_wait() } else { None }
+        let calm_for = self.now.since(self.checks[Check::Disk as usize].overloaded_at?);
+        if calm_for < OwnHealth::DISK_HANGS_AFTER { self.disk_wait() } else { None }
     }
 
     /// Returns the time for which the check of the disk has run without an entry being stored. A

@@ -18,6 +18,7 @@ struct Host {
     newest: u64,
     failing: Vec<Check>,
     hanging: Vec<Check>,
+    is_overloaded: bool,
     trials: u32,
 }
 
@@ -33,6 +34,9 @@ impl Host {
                 } else if !self.hanging.contains(&check) {
                     self.health.checked(check, Outcome::Passed);
                 }
+            }
+            if self.is_overloaded {
+                self.health.note_overload();
             }
         }
         self.health.defects().into_keys().collect()
@@ -89,7 +93,7 @@ fn a_hanging_disk_is_found_in_an_idle_cluster_and_needs_no_restart() {
 fn an_overloaded_host_gets_time_and_the_load_is_named() {
     let mut host = Host { hanging: vec![Check::Disk], ..Host::default() };
     host.wait(2);
-    host.health.note_overload();
+    host.is_overloaded = true;
     assert_eq!(host.wait(90), []);
     assert_eq!(host.wait(10), [Defect::LogStalled]);
     assert_eq!(host.health.defects()[&Defect::LogStalled], Defect::OVERLOADED);
@@ -102,16 +106,25 @@ fn an_overloaded_host_gets_time_and_the_load_is_named() {
 fn the_first_report_of_a_stall_names_the_load() {
     let mut host = Host { hanging: vec![Check::Disk], newest: 1, ..Host::default() };
     host.wait(2);
-    host.health.note_overload();
+    host.is_overloaded = true;
     assert_eq!(host.wait(25), [Defect::LogStalled]);
     assert_eq!(host.health.defects()[&Defect::LogStalled], Defect::OVERLOADED);
+}
+
+#[test]
+fn a_disk_that_still_hangs_after_an_overload_is_named() {
+    let mut host = Host { hanging: vec![Check::Disk], is_overloaded: true, ..Host::default() };
+    host.wait(40);
+    host.is_overloaded = false;
+    assert_eq!(host.wait(29), []);
+    assert_eq!(host.wait(1), [Defect::DiskFailing, Defect::LogStalled]);
 }
 
 #[test]
 fn an_overload_does_not_excuse_an_earlier_hang() {
     let mut host = Host { hanging: vec![Check::Disk], ..Host::default() };
     host.wait(31);
-    host.health.note_overload();
+    host.is_overloaded = true;
     assert_eq!(host.wait(1), [Defect::DiskFailing, Defect::LogStalled]);
 }
 
