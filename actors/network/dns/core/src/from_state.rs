@@ -4,11 +4,11 @@
 //! of a large cluster builds no records for unrelated deployments.
 
 use crate::zone_input::{Attachment, ContainerEntry, NamedPort, ServiceEntry, ZoneInput};
-use jaco_model::entity::{Block, Instance, InstanceState, Scope};
+use jaco_model::entity::{Block, Desired, Instance, InstanceState, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortSpec, ServiceSpec};
 use jaco_model::{DeploymentName, InstanceId, NodeId};
 use jaco_queries::{Preference, preference_of};
-use jaco_state::State;
+use jaco_state::{State, down_node_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -63,18 +63,52 @@ pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u3
             let rank = preference_of(state, &instance.node, me, &facts.suspects);
             let mut entry = container_entry(state, me, facts, instance, spec, service);
             // A run asks for names, but has none.
-            let is_named = rank.is_some() && instance.run.is_none();
+            let is_named =
+                (rank.is_some() || is_last_resort(state, instance)) && instance.run.is_none();
             entry.is_running &= is_named;
             entry.is_ready &= is_named;
             ranked.push((entry, rank));
         }
     }
+    withdraw_lost(&mut ranked);
     input.containers = prefer(ranked);
     input
 }
 
+/// Returns true for an instance on a down node that is neither replaced nor given up. Its container
+/// still runs if only the daemon has failed.
+fn is_last_resort(state: &State, instance: &Instance) -> bool {
+    instance.desired == Desired::Run && down_node_of(state, instance).is_some()
+}
+
 /// A container and the rank of its node, which is `None` if the node is down.
 type Ranked = (ContainerEntry, Option<Preference>);
+
+/// Withdraws the records of a container on a down node once its service runs on a live one, as slot
+/// addresses do. It also loses each alias that another service of its deployment still serves.
+fn withdraw_lost(containers: &mut [Ranked]) {
+    let (live, lost): (Vec<_>, Vec<_>) = containers
+        .iter_mut()
+        .filter(|(entry, _)| entry.is_running)
+        .partition(|(_, rank)| rank.is_some());
+    for (entry, _) in lost {
+        for (other, _) in &live {
+            if other.deployment != entry.deployment {
+                continue;
+            }
+            if other.service == entry.service {
+                entry.is_running = false;
+                entry.is_ready = false;
+                break;
+            }
+            for (scope, own) in &mut entry.networks {
+                let Some(theirs) = other.networks.get(scope) else { continue };
+                own.aliases
+                    .retain(|alias| *alias != other.service && !theirs.aliases.contains(alias));
+            }
+        }
+    }
+}
 
 /// Lets each service resolve to its ready replicas of the best rank. A service without any resolves
 /// to its running replicas, because the replicas of a clustered application become healthy only

@@ -68,7 +68,7 @@ pub struct ContainerEntry {
     #[serde(with = "pairs")]
     pub networks: BTreeMap<Scope, Attachment>,
     pub ports: Vec<NamedPort>,
-    /// The process is running and its node is neither down nor avoided as suspect.
+    /// The process is running. On a node that is suspect or down, its service also has no better one.
     pub is_running: bool,
     /// The container is running and accepts new connections.
     pub is_ready: bool,

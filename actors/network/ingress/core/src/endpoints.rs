@@ -72,12 +72,14 @@ pub(crate) fn service_of(
     }
 }
 
-/// Keeps the endpoints on the nodes of the best [`Preference`], and none on a node that is down.
+/// Keeps the endpoints on the nodes of the best [`Preference`]. A member that is down ranks last,
+/// because its containers still serve if only its daemon has failed.
 fn keep_preferred(state: &State, local: &LocalView, endpoints: &mut Vec<Endpoint>) {
     let rank =
         |endpoint: &Endpoint| preference_of(state, &endpoint.node, &local.me, &local.suspects);
     let best: Option<Preference> = endpoints.iter().filter_map(rank).max();
-    endpoints.retain(|endpoint| best.is_some() && rank(endpoint) == best);
+    let is_member = |endpoint: &Endpoint| state.nodes.contains_key(&endpoint.node);
+    endpoints.retain(|endpoint| rank(endpoint) == best && (best.is_some() || is_member(endpoint)));
 }
 
 /// Marks all endpoints of each slot but one as reserves. That one is the newest, unless a rollback
@@ -225,8 +227,9 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_down_is_used_only_by_itself() {
-        assert_eq!(chosen("other", &["down"]), [""; 0]);
+    fn a_node_that_is_down_is_used_by_itself_and_as_a_last_resort() {
+        assert_eq!(chosen("other", &["down"]), ["0"]);
+        assert_eq!(chosen("other", &["down", "none"]), ["1"]);
         assert_eq!(chosen("0", &["down", "none"]), ["0", "1"]);
     }
 }

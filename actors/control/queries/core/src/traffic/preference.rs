@@ -20,9 +20,9 @@ pub enum Preference {
 }
 
 /// Ranks the replicas on `node` for clients on `from`, which suspects `suspects`. Returns `None`
-/// if the node is down. A node always uses its own replicas, even if the cluster considers it
-/// down. A node that is down only for its log is a last resort, so that a full disk does not
-/// cut off a database that still runs.
+/// if the node is down, which ranks below all others. A node always uses its own replicas, even if
+/// the cluster considers it down. A node that is down only for its log counts as suspect, so that a
+/// full disk does not cut off a database that still runs.
 pub fn preference_of(
     state: &State,
     node: &NodeId,

@@ -263,7 +263,7 @@ fn dead_nodes_lose_their_records_with_or_without_a_leader() {
     cluster.command(down);
     cluster.deliver_state();
     assert_eq!(cluster.resolve(WEB, "web A"), own);
-    assert!(cluster.resolve(WEB, "tasks.db A").starts_with("NOERROR | SOA"));
+    assert_eq!(cluster.resolve(WEB, "tasks.web A"), own);
     assert!(cluster.resolve(WEB, "130.0.81.10.in-addr.arpa PTR").starts_with("NXDOMAIN"));
     // After the node is up again, its records return once it reports its containers as running.
     let up = Command::SetLiveness {
@@ -298,6 +298,53 @@ fn a_replica_on_a_suspect_node_resolves_while_there_is_no_other() {
         cluster.deliver_state();
         assert_eq!(cluster.resolve(WEB, "db A"), format!("NOERROR | {address} ttl=5"));
     }
+}
+
+fn declare_down(cluster: &mut Cluster, node: &str) {
+    let evidence = vec![NodeName::from("n1")];
+    cluster.command(Command::SetLiveness { node: node.into(), up: false, epoch: 1, evidence });
+    cluster.deliver_state();
+}
+
+#[test]
+fn a_replica_on_a_down_node_resolves_until_another_runs() {
+    let mut cluster = webshop();
+    cluster.report("webshop-db-0", InstanceState::Running, &[("_default", "10.81.0.131")]);
+    cluster.place("webshop-db-1", "n1");
+    declare_down(&mut cluster, "n2");
+    for question in ["db A", "tasks.db A", "webshop-db-0 A"] {
+        assert_eq!(cluster.resolve(WEB, question), "NOERROR | 10.81.0.131 ttl=5", "{question}");
+    }
+    cluster.report("webshop-db-1", InstanceState::Starting, &[("_default", "10.81.0.3")]);
+    cluster.deliver_state();
+    for question in ["db A", "tasks.db A"] {
+        assert_eq!(cluster.resolve(WEB, question), "NOERROR | 10.81.0.3 ttl=5", "{question}");
+    }
+}
+
+#[test]
+fn a_retired_replica_on_a_down_node_does_not_resolve() {
+    let mut cluster = webshop();
+    declare_down(&mut cluster, "n2");
+    assert_eq!(cluster.resolve(WEB, "db A"), "NOERROR | 10.81.0.131 ttl=5");
+    let instance = "webshop-db-0.g1".parse().unwrap();
+    cluster.command(fixtures::schedule(vec![Step::Retire { instance }]));
+    cluster.deliver_state();
+    assert!(cluster.resolve(WEB, "db A").starts_with("NOERROR | SOA"));
+}
+
+#[test]
+fn a_shared_alias_leaves_a_down_node() {
+    let mut cluster = Cluster::new();
+    let services = ["blue", "green"].map(|name| service(name, &["_default"], Some("www")));
+    cluster.apply("webshop", &[("_default", None)], &services);
+    cluster.place("webshop-blue-0", "n1");
+    cluster.place("webshop-green-0", "n2");
+    cluster.report("webshop-blue-0", InstanceState::Running, &[("_default", WEB)]);
+    cluster.report("webshop-green-0", InstanceState::Running, &[("_default", "10.81.0.66")]);
+    declare_down(&mut cluster, "n2");
+    assert_eq!(cluster.resolve(WEB, "www A"), "NOERROR | 10.81.0.2 ttl=5");
+    assert_eq!(cluster.resolve(WEB, "green A"), "NOERROR | 10.81.0.66 ttl=5");
 }
 
 #[test]
