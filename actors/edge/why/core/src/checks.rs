@@ -87,7 +87,9 @@ impl<'a> Context<'a> {
             return defect_link(member, defect);
         }
         if is_down(member) {
-            let detail = format!("{host} is down: neither the leader nor other nodes can reach it");
+            let detail = format!(
+                "{host} is down: its daemon does not answer, but its containers may still run"
+            );
             let fix = if self.state.is_absent(member) {
                 format!(
                     "{host} has not followed the rescue; if it runs, see `jaco cluster status` there"
