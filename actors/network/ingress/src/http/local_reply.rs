@@ -106,6 +106,10 @@ impl ReplyContext {
         ReplyContext { accept: headers.get(ACCEPT).cloned(), is_grpc, id }
     }
 
+    pub(crate) fn accept(&self) -> &str {
+        self.accept.as_ref().and_then(|value| value.to_str().ok()).unwrap_or("")
+    }
+
     pub(crate) fn id(&self) -> &str {
         // Faster than `to_str`, which checks one byte at a time.
         str::from_utf8(self.id.as_bytes()).unwrap_or_default()
@@ -116,7 +120,7 @@ fn default_page(status: StatusCode, request: &ReplyContext) -> (&'static str, St
     let code = status.as_u16();
     let id = request.id();
     let reason = status.canonical_reason().unwrap_or("Error");
-    let accept = request.accept.as_ref().and_then(|value| value.to_str().ok()).unwrap_or("");
+    let accept = request.accept();
     if accept.contains("text/html") {
         let body = format!(
             "<!doctype html><title>{code} {reason}</title><h1>{code} {reason}</h1><p>{id}</p>\n"

@@ -1,10 +1,14 @@
 //! The access log as a file.
 
-use crate::support::{Proxy, TIMEOUT, echo, table};
+use crate::support::{Proxy, TIMEOUT, echo, read_head, table};
+use crate::virtual_time;
+use jaco_model::entity::RouteCause;
 use jaco_model::spec::AccessLog;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream};
 
 /// Waits until the file has `wanted` lines and returns them.
 async fn lines(path: &Path, wanted: usize) -> Vec<String> {
@@ -100,4 +104,30 @@ async fn a_route_selects_the_requests_to_log() {
     };
     let written: Vec<String> = lines(&path, wanted.len()).await.iter().map(paths).collect();
     assert_eq!(written, wanted);
+}
+
+#[test]
+fn a_visitor_who_gives_up_is_logged_with_the_attempt_and_counts_as_failed() {
+    virtual_time::run(async {
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("access.log");
+        let proxy = virtual_time::proxy(|config| {
+            config.access_log = AccessLog::All;
+            config.access_log_file = Some(path.clone());
+        });
+        let table = table(&[Ipv4Addr::LOCALHOST], service.local_addr().unwrap().port(), |_| {});
+        proxy.serve(table.clone());
+        let mut visitor = TcpStream::connect(proxy.http).await.unwrap();
+        visitor.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
+        let (mut hanging, _) = service.accept().await.unwrap();
+        read_head(&mut hanging).await;
+        tokio::time::advance(Duration::from_secs(20)).await;
+        drop(visitor);
+        let line: serde_json::Value = serde_json::from_str(&lines(&path, 1).await[0]).unwrap();
+        assert_eq!((&line["status"], &line["attempts"]), (&499.into(), &1.into()));
+        let visits = proxy.handle.route_watcher().take_visits(table.route("a.test", "").unwrap());
+        let cause = visits.prevailing_failure().map(|failure| failure.cause);
+        assert_eq!(cause, Some(RouteCause::Timeout));
+    });
 }

@@ -8,7 +8,7 @@
 
 use super::check::{Check, Extent, Probe, service_of, upstreams};
 use super::pacing::{Pacer, QUIET};
-use super::visits::{Failure, Visits};
+use super::visits::{AbandonedStreak, Failure, Visits};
 use crate::table::{Route, Table};
 use jaco_kit_core::Mono;
 use jaco_model::entity::{FailingRoute, RouteCause};
@@ -80,6 +80,7 @@ pub(super) struct Group {
     had_replicas: bool,
     /// The requests of each recent round, the oldest first.
     rounds: VecDeque<Visits>,
+    streak: AbandonedStreak,
     check: Option<Check>,
     turn: usize,
 }
@@ -93,6 +94,7 @@ impl Group {
             is_judged: false,
             had_replicas: false,
             rounds: VecDeque::new(),
+            streak: AbandonedStreak::default(),
             check: None,
             turn: 0,
         }
@@ -109,6 +111,7 @@ impl Group {
         self.name = format!("{}{}", route.spec.domain, route.spec.path);
         let is_served = visits.are_served();
         let has_failed = visits.prevailing_failure().is_some();
+        self.streak.record_round(now, &visits);
         self.rounds.push_back(visits);
         if self.rounds.len() > RECENT_ROUNDS {
             self.rounds.pop_front();
@@ -166,7 +169,7 @@ impl Group {
         let Some(check) = self.check.take_if(|check| check.is_complete()) else { return };
         if let Some(failure) = check.failure() {
             self.fail(now, failure);
-        } else if !self.recent_visits().keep_failing() {
+        } else if !self.recent_visits().keep_failing() && !self.streak.overrules_probes() {
             self.succeed(now);
         } else if let Some(failure) = self.rounds.back().and_then(Visits::prevailing_failure) {
             self.fail(now, failure);
@@ -206,6 +209,7 @@ impl Group {
     pub(super) fn discard_evidence(&mut self, now: Mono) {
         self.check = None;
         self.rounds.clear();
+        self.streak = AbandonedStreak::default();
         if let Health::Suspect { since } = &mut self.health {
             *since = now;
         }

@@ -3,11 +3,13 @@
 //! The driver calls [`RouteWatch::round`] once in each [`ROUND`], sends the probes that it returns,
 //! and passes their results to [`RouteWatch::probed`]. The findings never change the routing.
 
+mod abandoned;
 mod check;
 mod group;
 mod pacing;
 mod visits;
 
+pub use abandoned::AbandonedRequest;
 pub use check::{Probe, WHOLE_SERVER};
 pub use pacing::ProbeMode;
 pub use visits::{Failure, Visits};

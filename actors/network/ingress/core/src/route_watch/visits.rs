@@ -1,9 +1,14 @@
 //! The outcomes of a route's requests in some period.
 
+use jaco_kit_core::Mono;
 use jaco_model::entity::RouteCause;
+use std::time::Duration;
 
 /// The failures that make a route fail although its probes succeed.
 const FAILURES_MIN: u64 = 3;
+
+/// The longest time between two requests of a streak. It exceeds the default response timeout.
+const STREAK_GAP_MAX: Duration = Duration::from_secs(70);
 
 /// The reason that the proxy answers a request itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +42,8 @@ impl Failure {
 pub struct Visits {
     answered: u64,
     failed: u64,
+    /// The part of `failed` whose visitors have given up.
+    abandoned: u64,
     last_failure: Option<Failure>,
 }
 
@@ -50,9 +57,16 @@ impl Visits {
         self.last_failure = Some(failure);
     }
 
+    /// Records a visitor who has given up on a page.
+    pub fn record_abandoned(&mut self) {
+        self.abandoned += 1;
+        self.record_failure(Failure { cause: RouteCause::Timeout, is_auth: false });
+    }
+
     pub(super) fn merge(&mut self, later: &Visits) {
         self.answered += later.answered;
         self.failed += later.failed;
+        self.abandoned += later.abandoned;
         self.last_failure = later.last_failure.or(self.last_failure);
     }
 
@@ -69,5 +83,29 @@ impl Visits {
     /// Returns true if most requests have failed, and enough of them to overrule the probes.
     pub(super) fn keep_failing(&self) -> bool {
         self.failed > self.answered && self.failed >= FAILURES_MIN
+    }
+}
+
+/// The rounds since the last answer in which visitors have given up. One who waits and reloads fails
+/// too rarely for [`Visits::keep_failing`].
+#[derive(Debug, Default)]
+pub(super) struct AbandonedStreak {
+    count: u64,
+    last: Mono,
+}
+
+impl AbandonedStreak {
+    pub(super) fn record_round(&mut self, now: Mono, visits: &Visits) {
+        if visits.answered > 0 || now.since(self.last) > STREAK_GAP_MAX {
+            self.count = 0;
+        }
+        if visits.answered == 0 && visits.abandoned > 0 {
+            self.count += 1;
+            self.last = now;
+        }
+    }
+
+    pub(super) fn overrules_probes(&self) -> bool {
+        self.count > 1
     }
 }

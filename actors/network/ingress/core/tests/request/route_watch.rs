@@ -275,3 +275,25 @@ fn a_new_proxy_withdraws_no_report_before_it_has_judged() {
     site.run(5, |_| Ok(()));
     assert_eq!(site.watch.failing(), Some([].into()));
 }
+
+#[test]
+fn a_lone_visitor_who_keeps_giving_up_is_an_alarm_unless_others_are_served() {
+    for (patience, tries, answers, alarms) in [
+        (20, 4, 0, true),
+        (55, 3, 0, true),
+        (55, 2, 0, false),
+        (100, 9, 0, false),
+        (20, 9, 1, false),
+    ] {
+        let mut site = Site::serving();
+        for _ in 0..tries {
+            site.visits.record_abandoned();
+            site.run(5, |_| Ok(()));
+            site.visits = Visits::default();
+            site.visits.record_answers(answers);
+            site.run(patience - 5, |_| Ok(()));
+        }
+        assert_eq!(site.has_alarmed, alarms, "{tries} times for {patience} s");
+        assert_eq!(site.run(75, |_| Ok(())), None);
+    }
+}

@@ -15,10 +15,12 @@ use hyper::body::{Body as _, Incoming};
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri, Version};
 use jaco_ingress_core::request::header_values::{self, Origin};
+use jaco_ingress_core::route_watch::AbandonedRequest;
 use jaco_ingress_core::{Route, Table};
 use jaco_model::WallMs;
 use jaco_model::spec::AccessLog;
 use jaco_traces::{Attribute, Span};
+use std::cell::Cell;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -45,7 +47,7 @@ pub(crate) struct RequestContext {
     pub(super) route_state: Option<Rc<RouteState>>,
     /// `None` unless an auth service has allowed the request.
     pub(super) approval: Option<Box<Approval>>,
-    pub(super) attempts: u32,
+    pub(super) attempts: Cell<u32>,
     /// The route's upstreams and the index of the one that responded.
     pub(super) served: Option<(Rc<UpstreamSet>, usize)>,
     /// Held until the response body ends.
@@ -66,7 +68,13 @@ pub(crate) struct RequestContext {
 /// hyper drops the request's future if the client disconnects; the request is then recorded as 499.
 impl Drop for RequestContext {
     fn drop(&mut self) {
-        self.reason = if self.reason.is_empty() { "client_closed" } else { self.reason };
+        if self.has_ended {
+            return;
+        }
+        if self.reason.is_empty() {
+            self.reason = "client_closed";
+            self.record_abandoned();
+        }
         if let Ok(status) = StatusCode::from_u16(CLIENT_CLOSED) {
             self.finish(status, false, 0);
         }
@@ -114,7 +122,7 @@ impl RequestContext {
             began: Instant::now(),
             route_state: None,
             approval: None,
-            attempts: 0,
+            attempts: Cell::new(0),
             upstream: None,
             served: None,
             upstream_guards: None,
@@ -183,6 +191,23 @@ impl RequestContext {
         }
     }
 
+    /// Counts a visitor who has left while a replica had yet to respond.
+    #[cold]
+    fn record_abandoned(&self) {
+        let Some(route_state) = &self.route_state else { return };
+        let awaits_replica = self.attempts.get() > 0 && self.upstream.is_none();
+        let request = AbandonedRequest {
+            method: self.method.as_str(),
+            target: self.uri.path_and_query().map_or("/", |target| target.as_str()),
+            accept: self.reply_ctx.accept(),
+            has_body: self.upload.is_some(),
+            waited: self.began.elapsed(),
+        };
+        if awaits_replica && request.is_failure() {
+            route_state.counters.visits.record_abandoned();
+        }
+    }
+
     #[cold]
     fn end_span(&self, mut span: Span, status: StatusCode) {
         span.set(Attribute::Method, self.method.as_str());
@@ -234,7 +259,7 @@ impl RequestContext {
             bytes_out: bytes,
             duration_us: micros(took),
             upstream_us: self.upstream.map(micros),
-            attempts: self.attempts,
+            attempts: self.attempts.get(),
             deployment: self.route().map(|route| route.deployment.to_string()),
             service: target.map(|target| target.service.to_string()),
             replica: replica.map(|endpoint| endpoint.instance.to_string()),

@@ -31,7 +31,6 @@ use jaco_model::spec::{
     HeaderRules, HostHeader, LbPolicy, RouteOptions, RouteTarget, UpstreamProtocol,
 };
 use std::borrow::Cow;
-use std::cell::Cell;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -93,7 +92,7 @@ impl RequestContext {
             upload: self.upload.as_deref().unwrap_or(&no_upload),
             continue_timeout: expects_continue.then_some(continue_timeout),
             forwarding: template.map(|template| EncodedForwardingHeaders { template, host, id }),
-            attempts: Cell::new(0),
+            attempts: &self.attempts,
             span: self.span.as_ref(),
         };
         let clock = self.shared().config.clock;
@@ -108,7 +107,6 @@ impl RequestContext {
                 tokio::time::timeout_at(deadline, send()).await.unwrap_or_else(late)
             }
         };
-        self.attempts = forward_ctx.attempts.get();
         self.expects_continue = expects_continue && !forward_ctx.upload.is_requested();
         let upstream_response = outcome?;
         self.upstream = Some(sent.elapsed());

@@ -153,7 +153,7 @@ impl RequestContext {
             upload: &UploadProgress::default(),
             continue_timeout: None,
             forwarding: None,
-            attempts: Cell::new(0),
+            attempts: &Cell::new(0),
             span: self.span.as_ref(),
         };
         let now = self.shared().config.clock.mono();

@@ -20,6 +20,10 @@ impl VisitCounter {
         }
     }
 
+    pub(crate) fn record_abandoned(&self) {
+        self.failures().record_abandoned();
+    }
+
     pub(crate) fn take(&self, requests: &RequestMetrics) -> Visits {
         let mut visits = std::mem::take(&mut *self.failures());
         let answered = requests.answered();

@@ -53,7 +53,7 @@ pub(crate) struct ForwardContext<'a> {
     pub(crate) forwarding: Option<EncodedForwardingHeaders<'a>>,
     /// The wait for `100 Continue`, if the client expects it.
     pub(crate) continue_timeout: Option<Duration>,
-    pub(crate) attempts: Cell<u32>,
+    pub(crate) attempts: &'a Cell<u32>,
     /// The span of a request that is traced.
     pub(crate) span: Option<&'a Span>,
 }
