@@ -4,7 +4,7 @@
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::replica::{broken_by, in_progress, is_failing, stopped};
-use crate::{backup, failing_route, follow, job, route, surroundings};
+use crate::{backup, failing_route, follow, job, route, route_port, surroundings};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
@@ -52,6 +52,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
         surroundings::add(cx, &mut chain, node);
     }
     failing_route::links(cx.state, &mut chain, name, |_| true);
+    route_port::links(cx.state, &mut chain, name, &record.spec.routes);
     for service in record.spec.services.values() {
         job::schedule_links(cx, &mut chain, name, service);
     }
@@ -141,15 +142,18 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
     {
         return link;
     }
+    let port = route_port::awaited(cx, &(name.clone(), service.name.clone()));
+    let port = port.map(|awaited| format!("; {awaited}")).unwrap_or_default();
     if service.running < service.wanted {
         let awaited = replicas.iter().find_map(|assessed| assessed.verdict.reason());
         let is_job = cx.state.job(name, &service.name).is_some();
         let doing = if is_job { "the job has not ended" } else { "the others are starting" };
         let doing = awaited.map_or(doing, |fault| &fault.message);
-        return Err(in_progress("pending", format!("{count}; {doing}"), name));
+        return Err(in_progress("pending", format!("{count}; {doing}{port}"), name));
     }
     if service.updated < service.running {
-        return Err(in_progress("updating", format!("{count}, {} updated", service.updated), name));
+        let detail = format!("{count}, {} updated{port}", service.updated);
+        return Err(in_progress("updating", detail, name));
     }
     Ok(count)
 }

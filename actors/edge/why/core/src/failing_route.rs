@@ -2,6 +2,7 @@
 
 use crate::chain::{BrokenLink, Chain};
 use crate::endpoint::is_down;
+use crate::route_port::closed_everywhere;
 use jaco_model::entity::{FailingRoute, Instance, Node, RouteCause};
 use jaco_model::prose::list;
 use jaco_model::view::ProblemKind;
@@ -57,7 +58,7 @@ pub(crate) fn links(
 ) {
     for (route, nodes) in reports(state, name) {
         if route.cause != RouteCause::NoReplica && is_selected(route) {
-            chain.add("proxy", "state", Err(link(route, &nodes)));
+            chain.add("proxy", "state", Err(link(state, route, &nodes)));
         }
     }
 }
@@ -73,7 +74,7 @@ pub(crate) fn replica_links(state: &State, chain: &mut Chain, instance: &Instanc
     }
 }
 
-pub(crate) fn link(route: &FailingRoute, nodes: &[&Node]) -> BrokenLink {
+pub(crate) fn link(state: &State, route: &FailingRoute, nodes: &[&Node]) -> BrokenLink {
     let (deployment, service) = culprit(route);
     let upstream = if route.auth.is_some() {
         format!("its auth service {deployment}/{service}")
@@ -91,9 +92,21 @@ pub(crate) fn link(route: &FailingRoute, nodes: &[&Node]) -> BrokenLink {
     };
     // Without visitors, only one node notices a fault that all have.
     let seen_from = names(nodes);
+    let listens = listeners(state, route).map(|all| format!("; the program listens on {all}"));
+    let listens = listens.unwrap_or_default();
+    let name = &route.name;
     let detail =
-        format!("{} gets {status}: {upstream} {finding}, seen from {seen_from}", route.name);
+        format!("{name} gets {status}: {upstream} {finding}, seen from {seen_from}{listens}");
     BrokenLink::new(ProblemKind::RouteFailing.as_str(), detail, fix(route, nodes))
+}
+
+/// Lists the addresses on which the program listens instead of the route's port.
+fn listeners(state: &State, route: &FailingRoute) -> Option<String> {
+    if route.cause != RouteCause::Refused || route.auth.is_some() {
+        return None;
+    }
+    let addresses = closed_everywhere(state, &culprit(route), route.port)?.listeners.as_ref()?;
+    Some(if addresses.is_empty() { "no TCP port".to_owned() } else { list(addresses) })
 }
 
 fn names(nodes: &[&Node]) -> String {
@@ -111,7 +124,9 @@ fn fix(route: &FailingRoute, nodes: &[&Node]) -> String {
     let logs = format!("see `jaco logs {deployment}/{service}`");
     let host = nodes.first().map_or("", |node| node.name.as_str());
     match route.cause {
-        RouteCause::Refused => format!("the program must listen on 0.0.0.0 at that port; {logs}"),
+        RouteCause::Refused => {
+            format!("the program must listen on 0.0.0.0 at the route's port; {logs}")
+        }
         RouteCause::Closed | RouteCause::Protocol => {
             format!("check the port and the protocol of the route, and {logs}")
         }

@@ -9,6 +9,7 @@ use crate::failing_route;
 use crate::fixes::fix_for;
 use crate::ingress::{dns_link, listener_links};
 use crate::replica::stopped;
+use crate::route_port;
 use crate::subject::domains;
 use jaco_model::entity::{Defect, Replica};
 use jaco_model::prose::list;
@@ -51,6 +52,7 @@ pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
                     && failing.port == target.port
                     && (failing.auth.is_none() || route.options.forward_auth.is_some())
             });
+            route_port::links(cx.state, &mut chain, &spec.name, std::slice::from_ref(route));
         }
         None => {
             chain.add("answer", "state", Ok("the ingress responds directly".to_owned()));

@@ -29,7 +29,7 @@ impl Search<'_> {
                 || waits_for_data(state, route)
                 || nodes.iter().all(|node| is_cut_off(state, route, node));
             if !is_explained {
-                services.entry(subject(route)).or_default().push(link(route, &nodes));
+                services.entry(subject(route)).or_default().push(link(state, route, &nodes));
             }
         }
         for (service, links) in services {

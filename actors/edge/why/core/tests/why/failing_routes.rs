@@ -3,7 +3,7 @@
 use crate::why;
 use crate::world::World;
 use jaco_model::command::Command;
-use jaco_model::entity::{FailingRoute, FailingRoutes, PathTraffic, RouteCause};
+use jaco_model::entity::{FailingRoute, FailingRoutes, PathTraffic, RouteCause, RoutePorts};
 use jaco_model::level;
 use jaco_model::view::{Problem, ProblemKind};
 use std::sync::Arc;
@@ -114,4 +114,45 @@ fn a_route_is_not_listed_while_its_deployment_is_deleted() {
     Arc::make_mut(&mut shop).deleting = Some(false);
     world.state.deployments.insert("shop".into(), shop);
     assert_eq!(listed(&world), None);
+}
+
+fn listen_on_3000(world: &mut World, replica: &str) {
+    let mut instance = Arc::clone(world.state.instances_of(&replica.into()).next().unwrap());
+    let listeners = Some(vec!["0.0.0.0:3000".parse().unwrap()]);
+    let found = RoutePorts { closed: [8080].into(), listeners, ..RoutePorts::default() };
+    Arc::make_mut(&mut instance).status.route_ports = Some(Box::new(found));
+    world.state.instances.insert(instance.id.clone(), instance);
+}
+
+#[test]
+fn a_refused_route_names_the_addresses_of_the_program() {
+    let mut world = failing(RouteCause::Refused, None);
+    listen_on_3000(&mut world, "shop-web-0");
+    listen_on_3000(&mut world, "shop-web-1");
+    let summary = listed(&world).unwrap().summary;
+    assert!(summary.ends_with("the program listens on 0.0.0.0:3000"), "{summary}");
+}
+
+#[test]
+fn a_port_that_all_replicas_lack_is_explained_before_a_proxy_reports_it() {
+    let mut world = World::new();
+    world.run("route shop.test shop/web off");
+    for (replica, is_broken) in [("shop-web-0", false), ("shop-web-1", true)] {
+        listen_on_3000(&mut world, replica);
+        for question in ["shop", "route shop.test"] {
+            let answer = why(&world, question);
+            let summary = "broken at port: shop/web: the proxy cannot connect to port 8080";
+            assert_eq!(answer.contains(summary), is_broken, "{answer}");
+        }
+    }
+}
+
+#[test]
+fn a_deployment_names_the_port_that_a_starting_replica_lacks() {
+    let mut world = World::new();
+    world.run("route shop.test shop/web off");
+    world.run("report shop-web-0 starting");
+    listen_on_3000(&mut world, "shop-web-0");
+    let answer = why(&world, "shop");
+    assert!(answer.contains("shop-web-0.g1: the proxy cannot connect to port 8080"), "{answer}");
 }
