@@ -12,10 +12,10 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{GetReplica, ListReplicas, ReplicasQuery, Restart};
 use jaco_model::command::{Command, Reply};
-use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
+use jaco_model::entity::{Desired, Instance, InstanceState, Replica, Slot, Transition};
 use jaco_model::spec::{PortSpec, Protocol};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
-use jaco_queries::stopped_services;
+use jaco_queries::{stopped_services, unreachable_by_routes};
 use jaco_reports::waiver_of;
 use jaco_state::{State, Verdict, assess, assess_instance};
 use std::collections::BTreeMap;
@@ -192,6 +192,10 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
     {
         message = Some(kill.message);
         details = kill.details;
+    }
+    // A closed port has no code either, since the program may still open it.
+    if message.is_none() && instance.desired == Desired::Run && shown.has_process() {
+        message = unreachable_by_routes(state, instance).map(|closed| closed.message);
     }
     // The slot of a waived job shows no failure.
     let shown = match &slot {

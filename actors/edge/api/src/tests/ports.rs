@@ -6,7 +6,7 @@ use jaco_endpoints::view::{DeploymentState, Progress, StatusView, WaitFor};
 use jaco_endpoints::{GetStatus, ListDeployments, StatusQuery, Wait, WaitQuery};
 use jaco_fixtures as fixtures;
 use jaco_model::command::Command;
-use jaco_model::entity::{EntryHost, InstanceState};
+use jaco_model::entity::{EntryHost, InstanceState, RoutePorts};
 use jaco_model::{ErrorCode, WallMs};
 use jaco_why::{BindFailure, ClosedSocket, ListenerStatus};
 
@@ -79,4 +79,21 @@ async fn a_port_is_shown_at_the_public_address_of_its_node() {
     let query = StatusQuery { consistent: true, ..StatusQuery::default() };
     let view = server.call(GetStatus { query }).await.unwrap();
     assert_eq!(view.addresses(&[])[0].address, "203.0.113.7:8080");
+}
+
+#[actix_web::test]
+async fn a_starting_replica_shows_the_closed_port_of_its_route() {
+    let routes = "routes: [{domain: shop.test, port: 8000, tls: 'off'}]";
+    let server = shop(&format!("services: {{web: {{image: web, x-jaco: {{{routes}}}}}}}")).await;
+    let steps = [fixtures::add_replica("shop", "web", 0), fixtures::place("shop-web-0", 1, "a", 1)];
+    server.daemon.commit(fixtures::schedule(steps.into())).unwrap();
+    let id = "shop-web-0.g1".parse().unwrap();
+    let mut report = fixtures::instance_report(id, InstanceState::Starting, WallMs(1));
+    let found = RoutePorts { closed: [8000].into(), ..RoutePorts::default() };
+    report.route_ports = Some(Box::new(found));
+    let instances = vec![report];
+    server.daemon.commit(Command::Report { node: "a".into(), instances, volumes: vec![] }).unwrap();
+    let row = status(&server).await.replicas.remove(0);
+    let message = "the proxy cannot connect to port 8000 of its route";
+    assert_eq!((row.code, row.message.as_deref()), (None, Some(message)));
 }
