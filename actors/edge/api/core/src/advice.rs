@@ -12,7 +12,7 @@ mod standbys;
 mod tests;
 mod voters;
 
-use jaco_endpoints::view::{Advice, BackupRow};
+use jaco_endpoints::view::{Advice, AdviceResult, AdviceTopic, BackupRow};
 use jaco_model::{NodeId, WallMs};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +26,8 @@ pub struct Observed {
     pub now: WallMs,
     /// The nodes that the responding node cannot reach.
     pub suspects: BTreeSet<NodeId>,
+    /// The responding node follows no leader, so its state may be out of date.
+    pub lacks_leader: bool,
     /// The alert channels of each node that has answered.
     pub channels: BTreeMap<NodeId, Channels>,
     /// The nodes that back up the cluster on a schedule.
@@ -48,7 +50,25 @@ pub fn advise(state: &State, observed: &Observed) -> Vec<Advice> {
     advice.push(cluster_backup::advise(state, &observed.schedules, observed.now));
     advice.extend(standbys::advise(state));
     advice.push(entry::advise(state, observed.now));
+    if observed.lacks_leader {
+        return advice.into_iter().map(without_leader).collect();
+    }
     advice
+}
+
+/// Withdraws a good finding about failover, which takes a leader and a current state.
+fn without_leader(advice: Advice) -> Advice {
+    if !matches!(advice.result, AdviceResult::Fine | AdviceResult::Notice) {
+        return advice;
+    }
+    let question = match advice.topic {
+        AdviceTopic::Voters => "the cluster can afford to lose a voter",
+        AdviceTopic::Standbys => "a standby could take over",
+        AdviceTopic::Entry => "visitors are led to a working node",
+        _ => return advice,
+    };
+    let message = format!("Without a leader, this node cannot tell whether {question}.");
+    Advice::not_checked(advice.topic, message)
 }
 
 /// Returns the name of a target that takes backups, if the caller sees one.

@@ -23,6 +23,7 @@ impl Handle for GetAdvice {
         let observed = Observed {
             now: api.backend.cluster_time(),
             suspects: api.backend.peer_reachability().suspects,
+            lacks_leader: api.missing_leader().is_some(),
             channels,
             schedules: backup_rows(&api, &state, &request.caller),
         };

@@ -15,6 +15,7 @@ impl Handle for Why {
         let mut view = api.backend.why(state.clone(), self.query).await?;
         if let Some(cause) = stale {
             mark_entry_unknown(&mut view, &state, &cause);
+            mark_standbys_unknown(&mut view, &cause);
             put_first(&mut view, &cause);
         }
         Ok(view)
@@ -27,6 +28,17 @@ fn mark_entry_unknown(view: &mut WhyView, state: &State, cause: &Fault) {
         step.ok = false;
         step.code = Some(cause.code.to_string());
         step.detail = jaco_api_core::entry::last_known(state);
+    }
+}
+
+/// Withdraws the good findings about standbys, which only a leader records and promotes.
+fn mark_standbys_unknown(view: &mut WhyView, cause: &Fault) {
+    for step in view.chain.iter_mut().filter(|step| step.step == "standby" && step.ok) {
+        step.ok = false;
+        step.warning = true;
+        step.code = Some(cause.code.to_string());
+        step.detail =
+            format!("no standby takes over without a leader; last known: {}", step.detail);
     }
 }
 
@@ -57,6 +69,16 @@ fn put_first(view: &mut WhyView, cause: &Fault) {
 mod tests {
     use super::*;
     use jaco_model::ErrorCode;
+
+    #[test]
+    fn a_standby_is_not_ok_without_a_leader() {
+        let intact = |step: &str| WhyStep { step: step.to_owned(), ok: true, ..WhyStep::default() };
+        let mut view =
+            WhyView { chain: vec![intact("manifest"), intact("standby")], ..WhyView::default() };
+        mark_standbys_unknown(&mut view, &Fault::new(ErrorCode::QuorumLost, "no majority"));
+        let marks = Vec::from_iter(view.chain.iter().map(|step| (step.ok, step.warning)));
+        assert_eq!(marks, [(true, false), (false, true)]);
+    }
 
     #[test]
     fn the_entry_is_unknown_without_a_leader() {

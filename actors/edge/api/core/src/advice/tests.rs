@@ -37,6 +37,21 @@ fn voters_that_do_not_reach_each_other_count_as_one() {
     assert!(of_five.contains("if 1 of its 5 voters"), "{of_five}");
 }
 
+#[test]
+fn a_lost_majority_is_named() {
+    let advice = play_block(&["voters b c", "suspect b", "suspect c", "advise voters"]);
+    assert!(advice.contains("cannot reach b and c, so it has no majority"), "{advice}");
+}
+
+#[test]
+fn no_failover_is_fine_without_a_leader() {
+    for ask in ["advise voters", "advise standbys", "advise entry"] {
+        let advice = play_block(&["voters b c", "entry 203.0.113.50 a b", ask, "leaderless", ask]);
+        let results = Vec::from_iter(advice.lines().filter_map(|line| line.split(':').next()));
+        assert_eq!(results, ["fine", "not_checked"], "{advice}");
+    }
+}
+
 fn play_block(commands: &[&str]) -> String {
     let mut world =
         World { state: cluster(), observed: Observed::default(), rights: Rights::local() };
@@ -83,6 +98,7 @@ impl World {
                     node.paths.broken.insert((NodeId::new(*peer), PathTraffic::Control));
                 }
             }
+            ["leaderless"] => self.observed.lacks_leader = true,
             ["suspect", name] => _ = self.observed.suspects.insert(NodeId::new(*name)),
             ["channels", host, names @ ..] => {
                 let channels = self.observed.channels.entry(NodeId::new(*host)).or_default();

@@ -5,6 +5,7 @@ use jaco_endpoints::view::AdviceTopic::Voters;
 use jaco_model::NodeId;
 use jaco_model::entity::{Node, PathTraffic};
 use jaco_model::prose::list;
+use jaco_queries::reaches_majority;
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -18,6 +19,9 @@ pub(super) fn advise(state: &State, suspects: &BTreeSet<NodeId>) -> Advice {
     let voters = state.nodes.values().filter(|node| node.voter).count();
     if voters < VOTERS_MIN {
         return too_few_voters(voters, state.nodes.len());
+    }
+    if !reaches_majority(state, suspects) {
+        return no_majority(state, voters, suspects);
     }
     let mut failing = Vec::new();
     let mut counted: Vec<&Node> = Vec::new();
@@ -67,6 +71,15 @@ fn too_few_voters(voters: usize, nodes: usize) -> Advice {
     let instruction =
         "A node becomes a voter a few seconds after it is ready. See which ones are not";
     Advice::to_do(Voters, message).step(instruction, ["jaco node ls"])
+}
+
+fn no_majority(state: &State, voters: usize, suspects: &BTreeSet<NodeId>) -> Advice {
+    let missing = state.nodes.values().filter(|node| node.voter && suspects.contains(&node.id));
+    let message = format!(
+        "This node cannot reach {}, so it has no majority of the {voters} voters.",
+        list(BTreeSet::from_iter(missing.map(|node| node.name.as_str())))
+    );
+    Advice::to_do(Voters, message).step("See how to get it back", ["jaco cluster status"])
 }
 
 fn no_voter_to_spare(voters: usize, failing: &[String]) -> Advice {
