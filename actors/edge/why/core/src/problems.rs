@@ -77,6 +77,20 @@ pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     search.found.into_values().collect()
 }
 
+/// Returns those of [`problems`] that say that a service of the deployment is down.
+pub(crate) fn services_down(cx: Context<'_>, name: &DeploymentName) -> Vec<Problem> {
+    let observed = Observations { now: cx.observed.now, ..Observations::default() };
+    let cx = Context { state: cx.state, observed: &observed };
+    let mut search = Search { cx, found: BTreeMap::new(), waits: Vec::new() };
+    if let Some(deployment) = cx.state.deployments.get(name)
+        && deployment.deleting.is_none()
+        && !cx.state.is_paused()
+    {
+        search.deployment(deployment);
+    }
+    search.found.into_values().filter(|problem| problem.kind == ProblemKind::ServiceDown).collect()
+}
+
 /// Returns a problem for each diverged copy, even if the cluster is paused.
 pub fn diverged_copies(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     let observed = Observations { now, ..Observations::default() };

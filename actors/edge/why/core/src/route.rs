@@ -8,6 +8,7 @@ use crate::checks::Context;
 use crate::failing_route;
 use crate::fixes::fix_for;
 use crate::ingress::{dns_link, listener_links};
+use crate::problems::services_down;
 use crate::replica::stopped;
 use crate::route_port;
 use crate::subject::domains;
@@ -62,7 +63,38 @@ pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
     let to = route.target.as_ref().map_or("the ingress itself".to_owned(), |target| {
         format!("{}/{} port {}", spec.name, target.service, target.port)
     });
-    chain.end(format!("served by {to}"))
+    let caveat = route
+        .target
+        .as_ref()
+        .and_then(|target| warn_of_outages(cx, &mut chain, &spec.name, &target.service));
+    chain.end(format!("served by {to}{}", caveat.unwrap_or_default()))
+}
+
+/// Warns of the deployment's other services that are down, and returns the end of the summary.
+/// The links are intact, because the route may not need those services.
+fn warn_of_outages(
+    cx: Context<'_>,
+    chain: &mut Chain,
+    deployment: &DeploymentName,
+    target: &ServiceName,
+) -> Option<String> {
+    if !chain.is_intact() {
+        return None;
+    }
+    let own = format!("{deployment}/{target}");
+    let mut outages = services_down(cx, deployment);
+    outages.retain(|problem| problem.subject != own);
+    if outages.is_empty() {
+        return None;
+    }
+    for problem in &outages {
+        let detail =
+            format!("{}: {}; see `{}`", problem.kind.as_str(), problem.summary, problem.command);
+        chain.add("deployment", "state", Ok(detail));
+        chain.warn_if(true);
+    }
+    let services = list(outages.iter().map(|problem| problem.subject.as_str()));
+    Some(format!(", which may fail without {services}"))
 }
 
 /// Adds the auth service of a route, and the readiness of its replicas.

@@ -30,6 +30,21 @@ fn chains_are_as_written() {
     golden::check_scripts("tests/testdata", run_script);
 }
 
+#[test]
+fn a_route_warns_of_a_service_that_is_down_in_its_deployment() {
+    let mut world = World::new();
+    world.run("route shop.test shop/web off");
+    world.run("report beta-db-0 failed container_exited");
+    assert!(!why(&world, "shop.test").contains("service_down"));
+    world.run("report shop-db-0 failed container_exited");
+    let text = why(&world, "shop.test");
+    assert!(
+        text.contains("served by shop/web port 8080, which may fail without shop/db"),
+        "{text}"
+    );
+    assert!(text.contains("! deployment [state] service_down: no replica of shop/db"), "{text}");
+}
+
 /// Runs the blocks of a file and returns it with their outputs.
 fn run_script(text: &str) -> String {
     let mut world = World::new();
