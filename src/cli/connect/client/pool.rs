@@ -191,9 +191,30 @@ pub(crate) fn socket_fault(path: &Path, error: &io::Error) -> Fault {
             .with_path(socket)
             .with("hint", "run as root, or join the group that owns the socket");
     }
-    let hint = "create a cluster with `jaco cluster init ssh://USER@HOST`, or select one with \
-                --context, --server or --socket; on a node, run `sudo systemctl start jaco`";
+    // Only a daemon or its unit creates the socket, so a host that has one is a node.
+    let hint = if error.kind() == io::ErrorKind::ConnectionRefused {
+        "the daemon is not running: start it with `sudo systemctl start jaco`, or as you \
+         started it before; its log (`journalctl -u jaco`) says why it has ended"
+    } else {
+        "create a cluster with `jaco cluster init ssh://USER@HOST`, or select one with \
+         --context, --server or --socket; on a node, run `sudo systemctl start jaco`"
+    };
     Fault::new(ErrorCode::Unreachable, format!("cannot connect to the daemon at {socket}: {error}"))
         .with_server(socket)
         .with("hint", hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_socket_of_a_dead_daemon_asks_for_no_new_cluster() {
+        let suggests_init = |kind: io::ErrorKind| {
+            let fault = socket_fault(Path::new("jaco.sock"), &kind.into());
+            fault.detail("hint").unwrap().contains("cluster init")
+        };
+        assert!(!suggests_init(io::ErrorKind::ConnectionRefused));
+        assert!(suggests_init(io::ErrorKind::NotFound));
+    }
 }
