@@ -16,9 +16,9 @@ use jaco_cluster_backup::{Backups, Parts};
 use jaco_dns_providers::Resolvers;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowRequest, InitView,
-    JoinRequest, JoinTokenView, JoinView, LastPolls, MeshPath, MoveProgressView, MovedPartView,
-    ProjectFiles, ProxyView, RecoverRequest, RecoveryView, SettingsView, SupervisorName,
-    UploadBackupRequest, UploadedBackupView, VersionView, WhyQuestion, WhyView,
+    JoinRequest, JoinTokenView, JoinView, LastPolls, MoveProgressView, MovedPartView, ProjectFiles,
+    ProxyView, RecoverRequest, RecoveryView, SettingsView, SupervisorName, UploadBackupRequest,
+    UploadedBackupView, VersionView, WhyQuestion, WhyView,
 };
 use jaco_images::{Images, Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{
@@ -39,13 +39,11 @@ use jaco_model::entity::{
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
-use jaco_netmesh_core::PathCondition;
 use jaco_peers::NodeFiles;
 use jaco_sessions::Work;
 use jaco_state::State;
 use jaco_volumes::{MeasuredPart, MoveProgress, Volumes};
 use jaco_why::{Listener, ListenerAnswers};
-use jaco_wiring::HealthStatus;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -310,20 +308,7 @@ impl Backend for DaemonBackend {
     }
 
     fn peer_reachability(&self) -> PeerReachability {
-        let suspects = self.channels.suspects.borrow().clone();
-        let peers = self.channels.peers.borrow().clone();
-        let nodes: Vec<NodeId> = self.channels.state.borrow().nodes.keys().cloned().collect();
-        let last_contact =
-            |node: NodeId| Some((node.clone(), peers.as_ref()?.since_last_contact(&node)?));
-        let mesh = self.channels.mesh.borrow();
-        let paths = mesh.paths.iter().map(|path| (path.node.clone(), mesh_path(path.condition)));
-        let paths = paths.collect();
-        let ages = nodes.into_iter().filter_map(last_contact).collect();
-        let HealthStatus { defects: own_defects, stall, is_stale, .. } =
-            self.channels.health.borrow().clone();
-        let missing_address = *self.channels.missing_address.borrow();
-        PeerReachability { suspects, ages, paths, own_defects, stall, is_stale, missing_address }
-            .with_silent_leader(&self.channels.membership.borrow())
+        self.channels.peer_reachability()
     }
 
     fn connect(&self, address: String) -> BoxFuture<Result<(), String>> {
@@ -478,15 +463,6 @@ impl Backend for DaemonBackend {
                 .map_or(Ok(()), |recipient| jaco_cluster_backup::check_recipient(key, recipient)),
             _ => config::check_setting(key, value),
         }
-    }
-}
-
-fn mesh_path(condition: PathCondition) -> MeshPath {
-    match condition {
-        PathCondition::Ok => MeshPath::Ok,
-        PathCondition::OneWay => MeshPath::OneWay,
-        PathCondition::Dead => MeshPath::Dead,
-        PathCondition::SmallOnly => MeshPath::SmallOnly,
     }
 }
 

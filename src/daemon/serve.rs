@@ -353,8 +353,11 @@ impl Daemon {
         }
     }
 
-    /// Passes the host's addresses to the member, and publishes the one that it lacks.
+    /// Passes the host's addresses to the member, and publishes a missing address or carrier.
     fn check_addresses(&self) {
+        let unplugged =
+            self.member().and_then(|member| member.hub.driver().addresses()?.unplugged_interface());
+        self.channels.unplugged.send_replace(unplugged);
         let missing = self.member().and_then(|member| member.hub.driver().check_addresses());
         match (self.channels.missing_address.send_replace(missing), missing) {
             (None, Some(address)) => tracing::warn!(%address, "this node's address is missing"),

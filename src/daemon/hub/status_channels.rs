@@ -4,14 +4,15 @@ use crate::config::Channels;
 use crate::metrics::Readings;
 use crate::secret_settings::OpenedSettings;
 use crate::usage::SharedUsage;
-use jaco_api::Membership;
+use jaco_api::{Membership, PeerReachability};
+use jaco_endpoints::view::MeshPath;
 use jaco_images::Images;
 use jaco_ingress_core::{ListenError, ListenKey};
 use jaco_kit::{Clock, Supervisor};
 use jaco_kit_core::Now;
 use jaco_membership::Exit;
 use jaco_model::{NodeId, WallMs};
-use jaco_netmesh_core::MeshView;
+use jaco_netmesh_core::{MeshView, PathCondition};
 use jaco_peers::rpc::Rpc;
 use jaco_peers::transport::Peers;
 use jaco_proxy::ProxyHandle;
@@ -60,6 +61,8 @@ pub(crate) struct StatusChannels {
     pub(crate) peers: watch::Sender<Option<Peers>>,
     /// The listen address of this node, while its host lacks it.
     pub(crate) missing_address: watch::Sender<Option<IpAddr>>,
+    /// The interface with that address, while it has no carrier.
+    pub(crate) unplugged: watch::Sender<Option<String>>,
     /// The alert channels of the last configuration that was loaded.
     pub(crate) notify: watch::Sender<Channels>,
     /// The values of the cluster's secret settings.
@@ -87,6 +90,42 @@ impl StatusChannels {
         let elapsed = clock.mono().since(last.mono).as_millis();
         Some(WallMs(last.wall.0.saturating_add(elapsed.try_into().unwrap_or(u64::MAX))))
     }
+
+    pub(crate) fn peer_reachability(&self) -> PeerReachability {
+        let suspects = self.suspects.borrow().clone();
+        let peers = self.peers.borrow().clone();
+        let nodes: Vec<NodeId> = self.state.borrow().nodes.keys().cloned().collect();
+        let last_contact =
+            |node: NodeId| Some((node.clone(), peers.as_ref()?.since_last_contact(&node)?));
+        let mesh = self.mesh.borrow();
+        let paths = mesh.paths.iter().map(|path| (path.node.clone(), mesh_path(path.condition)));
+        let paths = paths.collect();
+        let ages = nodes.into_iter().filter_map(last_contact).collect();
+        let HealthStatus { defects: own_defects, stall, is_stale, .. } =
+            self.health.borrow().clone();
+        let missing_address = *self.missing_address.borrow();
+        let unplugged = self.unplugged.borrow().clone();
+        PeerReachability {
+            suspects,
+            ages,
+            paths,
+            own_defects,
+            stall,
+            is_stale,
+            missing_address,
+            unplugged,
+        }
+        .with_silent_leader(&self.membership.borrow())
+    }
+}
+
+fn mesh_path(condition: PathCondition) -> MeshPath {
+    match condition {
+        PathCondition::Ok => MeshPath::Ok,
+        PathCondition::OneWay => MeshPath::OneWay,
+        PathCondition::Dead => MeshPath::Dead,
+        PathCondition::SmallOnly => MeshPath::SmallOnly,
+    }
 }
 
 impl Default for StatusChannels {
@@ -111,6 +150,7 @@ impl Default for StatusChannels {
             usage: SharedUsage::default(),
             peers: watch::Sender::new(None),
             missing_address: watch::Sender::new(None),
+            unplugged: watch::Sender::new(None),
             notify: watch::Sender::default(),
             secret_settings: watch::Sender::default(),
             sessions: Sessions::default(),

@@ -5,6 +5,7 @@
 
 use jaco_model::name::ENTRY_LABEL_SUFFIX;
 use nix::ifaddrs::getifaddrs;
+use nix::net::if_::InterfaceFlags;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -56,6 +57,19 @@ impl Addresses {
         }
         let own = [self.peer.ip(), self.api.ip()];
         own.into_iter().find(|ip| !ip.is_loopback() && !here.contains(ip))
+    }
+
+    /// Returns the interface with the address for peers, if it is down or has no carrier.
+    pub fn unplugged_interface(&self) -> Option<String> {
+        let own = self.peer.ip();
+        let holder = getifaddrs().ok()?.find(|interface| {
+            interface.address.as_ref().is_some_and(|address| {
+                address.as_sockaddr_in().is_some_and(|ipv4| IpAddr::V4(ipv4.ip()) == own)
+                    || address.as_sockaddr_in6().is_some_and(|ipv6| IpAddr::V6(ipv6.ip()) == own)
+            })
+        })?;
+        let is_running = holder.flags.contains(InterfaceFlags::IFF_RUNNING);
+        (!is_running).then_some(holder.interface_name)
     }
 
     /// Returns the WireGuard endpoints and host addresses that `public_peer` does not state

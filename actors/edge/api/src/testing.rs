@@ -62,6 +62,7 @@ pub(crate) struct TestDaemon {
     pub(crate) stall: Mutex<Option<Fault>>,
     pub(crate) is_stale: Mutex<bool>,
     pub(crate) missing_address: Mutex<Option<IpAddr>>,
+    pub(crate) unplugged: Mutex<Option<String>>,
     /// The backups in every target, by the path of their repository.
     pub(crate) backups: Mutex<BTreeMap<String, Vec<Backup>>>,
     /// By the id of the backup.
@@ -111,6 +112,7 @@ impl TestDaemon {
             stall: Mutex::default(),
             is_stale: Mutex::default(),
             missing_address: Mutex::default(),
+            unplugged: Mutex::default(),
             backups: Mutex::default(),
             backup_notes: Mutex::default(),
             unreadable_snapshots: Mutex::default(),
@@ -346,6 +348,7 @@ impl Backend for TestDaemon {
             stall: self.stall.lock().unwrap().clone(),
             is_stale: *self.is_stale.lock().unwrap(),
             missing_address: *self.missing_address.lock().unwrap(),
+            unplugged: self.unplugged.lock().unwrap().clone(),
             ..Default::default()
         }
     }

@@ -107,6 +107,8 @@ pub struct PeerReachability {
     pub is_stale: bool,
     /// The listen address of this node, while its host lacks it.
     pub missing_address: Option<IpAddr>,
+    /// The interface with that address, while it has no carrier.
+    pub unplugged: Option<String>,
 }
 
 impl PeerReachability {

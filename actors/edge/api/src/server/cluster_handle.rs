@@ -102,9 +102,10 @@ impl Cluster {
         Some(self.with_address_hint(fault))
     }
 
-    /// Returns the error of a node whose host lacks its address.
+    /// Returns the error of a node whose host lacks its address, or the carrier for it.
     pub(crate) fn address_error(&self) -> Option<Fault> {
-        let address = self.backend.peer_reachability().missing_address?;
+        let peers = self.backend.peer_reachability();
+        let Some(address) = peers.missing_address else { return self.carrier_error(&peers) };
         let message = format!("this node's address {address} is missing on its host");
         let hint = format!(
             "bring back the link or VPN that has {address}, and the node returns by itself; if \
@@ -114,7 +115,24 @@ impl Cluster {
         Some(Fault::new(ErrorCode::NodeUnreachable, message).with("hint", hint))
     }
 
-    /// Replaces the advice for the lack of a leader if a missing address explains it.
+    fn carrier_error(&self, peers: &PeerReachability) -> Option<Fault> {
+        let interface = peers.unplugged.as_ref()?;
+        // Peers may reach the address through another interface.
+        let state = self.states.unfiltered();
+        let reached =
+            state.nodes.keys().filter(|id| state.is_alive(id) && !peers.suspects.contains(*id));
+        if reached.count() > 1 && self.membership.borrow().has_leader(&peers.suspects) {
+            return None;
+        }
+        let message = format!("{interface}, which has this node's address, has no carrier");
+        let hint = format!(
+            "check that {interface} is up, and its cable and switch; the node returns by itself \
+             with the carrier"
+        );
+        Some(Fault::new(ErrorCode::NodeUnreachable, message).with("hint", hint))
+    }
+
+    /// Replaces the advice for the lack of a leader if a missing address or carrier explains it.
     fn with_address_hint(&self, fault: Fault) -> Fault {
         let Some(cause) = self.address_error() else { return fault };
         fault.with("hint", cause.detail("hint").unwrap_or_default())

@@ -140,6 +140,19 @@ async fn a_missing_address_is_named_in_place_of_a_rescue() {
 }
 
 #[actix_web::test]
+async fn a_lost_carrier_is_named_in_place_of_a_rescue() {
+    let server = Server::with_shop().await;
+    *server.daemon.unplugged.lock().unwrap() = Some("eth0".to_owned());
+    assert!(server.call(GetCluster {}).await.unwrap().address_error.is_none(), "b is in reach");
+    server.daemon.set_membership(Membership::Member { node: "a".into(), leader: None });
+    server.daemon.suspects.lock().unwrap().insert("b".into());
+    let cluster = server.call(GetCluster {}).await.unwrap();
+    let hint = cluster.warnings[0].detail("hint").unwrap();
+    assert!(hint.contains("eth0") && !hint.contains("recover"), "{hint}");
+    assert!(cluster.address_error.unwrap().message.contains("no carrier"));
+}
+
+#[actix_web::test]
 async fn backups_are_a_problem_only_for_those_who_read_everything() {
     let server = Server::with_shop().await;
     server.daemon.change(|state| {

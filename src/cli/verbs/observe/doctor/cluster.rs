@@ -50,7 +50,7 @@ fn leader(view: &ClusterView) -> Check {
     }
 }
 
-/// Names a missing address. A node without peers works without it.
+/// Names a missing address or carrier. A node without peers works without it.
 fn own_address(view: &ClusterView) -> Option<Check> {
     let fault = view.address_error.as_ref()?;
     let hint = fault.detail("hint").unwrap_or_default();
