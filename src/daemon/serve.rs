@@ -274,7 +274,6 @@ impl Daemon {
         };
         let Signals { terminate, interrupt, hangup } = signals;
         let stopped = until_stop(leases, handles_signals.then_some((terminate, interrupt)), stop);
-        let stopped = shutdown::after_entry_hand_over(stopped, self.peer_requests.clone());
         tokio::pin!(stopped);
         let mut fatal: Pin<Box<dyn Future<Output = u8>>> = Box::pin(self.supervisor.ended());
         let mut exit = self.channels.exit.subscribe();
@@ -402,8 +401,8 @@ impl Daemon {
     }
 }
 
-/// Completes when the daemon has been asked to stop, and its leased groups are ready for that.
-/// `signals` are SIGTERM and SIGINT.
+/// Completes when the daemon has been asked to stop, and its leased groups and the entry are ready
+/// for that. `signals` are SIGTERM and SIGINT.
 async fn until_stop(
     leases: DataLeases,
     signals: Option<(&mut Signal, &mut Signal)>,
@@ -416,18 +415,23 @@ async fn until_stop(
             None => std::future::pending().await,
         }
     };
+    let hand_over = shutdown::hand_over_entry(&leases.hub);
     let Some((terminate, interrupt)) = signals else {
         requested.await;
+        hand_over.await;
         return End::Stop;
     };
     tokio::select! {
         never = leases.watch_installations() => match never {},
         () = requested => {}
         _ = interrupt.recv() => {}
-        _ = terminate.recv() => return End::after_sigterm(leases.stop_unless_restarted().await),
+        _ = terminate.recv() => {
+            let cause = data_leases::sigterm_cause().await;
+            let stop_groups = leases.stop_unless_restarted(cause);
+            return shutdown::prepare(End::after_sigterm(cause), stop_groups, hand_over).await;
+        }
     }
-    leases.stop().await;
-    End::Stop
+    shutdown::prepare(End::Stop, leases.stop(), hand_over).await
 }
 
 /// Interval between checks of a full disk.

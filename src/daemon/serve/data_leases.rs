@@ -64,11 +64,8 @@ impl DataLeases {
         }
     }
 
-    /// Stops the leased groups unless another daemon follows this one. Returns the cause of the stop.
-    pub(super) async fn stop_unless_restarted(&self) -> sd_notify::StopCause {
-        sd_notify::extend_timeout(sd_notify::STOP_CAUSE_WITHIN + SHUTDOWN_MAX);
-        let cause = sd_notify::stop_cause().await;
-        tracing::info!(?cause, "daemon is asked to stop");
+    /// Stops the leased groups unless another daemon follows this one.
+    pub(super) async fn stop_unless_restarted(&self, cause: sd_notify::StopCause) {
         if cause.is_for_good() {
             self.stop().await;
         } else if self.has_leases().await {
@@ -77,7 +74,6 @@ impl DataLeases {
                  their lease expires"
             );
         }
-        cause
     }
 
     /// Stops the leased groups, and waits until their standbys have all that they wrote.
@@ -119,6 +115,14 @@ impl DataLeases {
         };
         self.hub.call_when_free(look).await.unwrap_or(false)
     }
+}
+
+/// Asks systemd for the cause of a SIGTERM, and for the time that this takes.
+pub(super) async fn sigterm_cause() -> sd_notify::StopCause {
+    sd_notify::extend_timeout(sd_notify::STOP_CAUSE_WITHIN + SHUTDOWN_MAX);
+    let cause = sd_notify::stop_cause().await;
+    tracing::info!(?cause, "daemon is asked to stop");
+    cause
 }
 
 /// A data group with leased instances on this node.

@@ -67,22 +67,30 @@ pub(super) fn relaunch() -> io::Error {
     command.env_remove("LISTEN_PID").exec()
 }
 
-/// Returns the outcome of `stopped`, for a stop only after the entry's hand-over. It runs beside the
-/// main loop, which serves the next holder if this node leads.
-pub(super) async fn after_entry_hand_over(
-    stopped: impl Future<Output = End>,
-    hub: HubHandle,
+/// Runs the steps that need the main loop, and returns `end`. A restart keeps the entry.
+///
+/// The groups can take minutes, during which the leader must not move the entry to this node.
+pub(super) async fn prepare(
+    end: End,
+    stop_groups: impl Future<Output = ()>,
+    hand_over: impl Future<Output = ()>,
 ) -> End {
-    let end = stopped.await;
     if end == End::Stop {
-        let hand_over = |hub: Hub| async move {
-            hub.hand_over_entry().await;
-            Ok(())
-        };
-        // It fails on a node that is no member.
-        let _ = hub.run(hand_over).await;
+        tokio::join!(hand_over, stop_groups);
+    } else {
+        stop_groups.await;
     }
     end
+}
+
+/// Runs beside the main loop, which serves the next holder if this node leads.
+pub(super) async fn hand_over_entry(hub: &HubHandle) {
+    let hand_over = |hub: Hub| async move {
+        hub.hand_over_entry().await;
+        Ok(())
+    };
+    // It fails on a node that is no member.
+    let _ = hub.run(hand_over).await;
 }
 
 impl Daemon {
@@ -152,5 +160,27 @@ impl Daemon {
             End::Removal => proxy.stop(Stop::default()).await,
             End::Restart | End::Exit(_) | End::Relaunch => proxy.finish_takeover().await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::cell::Cell;
+    use std::future::{pending, ready};
+
+    #[test]
+    fn a_stop_gives_up_the_entry_while_it_waits_for_a_standby() {
+        let is_handed_over = Cell::new(false);
+        let hand_over = async { is_handed_over.set(true) };
+        assert_eq!(prepare(End::Stop, pending(), hand_over).now_or_never(), None);
+        assert!(is_handed_over.get());
+    }
+
+    #[test]
+    fn only_a_stop_waits_for_the_entry() {
+        assert_eq!(prepare(End::Stop, ready(()), pending()).now_or_never(), None);
+        assert_eq!(prepare(End::Restart, ready(()), pending()).now_or_never(), Some(End::Restart));
     }
 }
