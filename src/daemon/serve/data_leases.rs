@@ -93,6 +93,7 @@ impl DataLeases {
         if timeout(STOP_MAX, until_stopped(&leased.containers)).await.is_err() {
             tracing::warn!(%group, "a replica has not stopped; it is killed when its lease expires");
         }
+        tracing::info!(%group, at_most = ?SEND_MAX, "waiting until the standby has the last writes");
         match timeout(SEND_MAX, self.volumes.refresh_standby(group)).await {
             Ok(Ok(())) => tracing::info!(%group, "the standby has all writes"),
             Ok(Err(fault)) => tracing::warn!(%group, %fault, "the standby lacks the last writes"),
