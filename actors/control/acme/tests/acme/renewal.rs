@@ -101,7 +101,7 @@ fn assert_renewed(pebble: &Pebble, world: &World, first: &IssuedCertificate) -> 
     pebble.verify(&second.chain, DOMAIN);
     assert_ne!(second.chain, first.chain);
     assert_ne!(second.key.reveal(), first.key.reveal(), "every certificate has a key of its own");
-    let begun_at = world.times("preflight").into_iter().find(|at| *at > first.issued_at.0).unwrap();
+    let begun_at = world.times("new-order").into_iter().find(|at| *at > first.issued_at.0).unwrap();
     let after = (begun_at - first.issued_at.0) / MINUTE;
     // A third of the lifetime must pass first, regardless of ARI.
     assert!((20..=30).contains(&after), "the renewal began after {after} minutes");
