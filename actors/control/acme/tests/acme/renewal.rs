@@ -102,9 +102,10 @@ fn assert_renewed(pebble: &Pebble, world: &World, first: &IssuedCertificate) -> 
     assert_ne!(second.chain, first.chain);
     assert_ne!(second.key.reveal(), first.key.reveal(), "every certificate has a key of its own");
     let begun_at = world.times("new-order").into_iter().find(|at| *at > first.issued_at.0).unwrap();
-    let after = (begun_at - first.issued_at.0) / MINUTE;
+    let after = begun_at - first.issued_at.0;
     // A third of the lifetime must pass first, regardless of ARI.
-    assert!((20..=30).contains(&after), "the renewal began after {after} minutes");
+    let earliest = (first.not_after.0 - first.not_before.0) / 3;
+    assert!((earliest..31 * MINUTE).contains(&after), "the renewal began after {after} ms");
     assert_eq!(world.n_orders(), 2, "new-order requests");
     assert_eq!(world.audited(), ["certificate_issued", "certificate_renewed"]);
     let replaced = replaced(world);
