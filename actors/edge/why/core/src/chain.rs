@@ -146,6 +146,15 @@ impl Chain {
         self.add(step, source, link);
     }
 
+    /// Adds a broken link. If it needs a user, it matters more than earlier ones that need only time.
+    pub(crate) fn add_urgent(&mut self, step: &str, source: &str, link: BrokenLink) {
+        if self.view.is_waiting() && !link.is_waiting() {
+            self.add_overriding(step, source, Err(link));
+        } else {
+            self.add(step, source, Err(link));
+        }
+    }
+
     /// Adds a broken link that may be the cause of an earlier failure, and names it in the summary
     /// and first in the hint. Does nothing without such a failure, or if the chain has the step.
     pub(crate) fn add_suspect(&mut self, step: &str, source: &str, link: Link) {

@@ -58,7 +58,7 @@ pub(crate) fn links(
 ) {
     for (route, nodes) in reports(state, name) {
         if route.cause != RouteCause::NoReplica && is_selected(route) {
-            chain.add("proxy", "state", Err(link(state, route, &nodes)));
+            chain.add_urgent("proxy", "state", link(state, route, &nodes));
         }
     }
 }

@@ -159,16 +159,9 @@ impl Diagnosis {
         let mut problems = self.ports().report(&self.state, answers).problems;
         problems.sort_by_key(|problem| !problem.is_fatal);
         let summary = view.summary.clone();
-        let mut is_only_waiting = Chain::of_waiting(&view).is_some();
         let mut chain = Chain::of(view);
         for PortProblem { fault, .. } in problems {
-            let link = Err(BrokenLink::of(&fault, fault.message.clone(), ""));
-            // A port that needs a user matters more than replicas that need only time.
-            if std::mem::take(&mut is_only_waiting) {
-                chain.add_overriding("port", "nodes", link);
-            } else {
-                chain.add("port", "nodes", link);
-            }
+            chain.add_urgent("port", "nodes", BrokenLink::of(&fault, fault.message.clone(), ""));
         }
         chain.end(summary)
     }

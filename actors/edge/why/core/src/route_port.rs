@@ -58,7 +58,7 @@ pub(crate) fn links(state: &State, chain: &mut Chain, name: &DeploymentName, rou
         } else {
             BrokenLink::of(&fault, detail, "")
         };
-        chain.add("port", "state", Err(link));
+        chain.add_urgent("port", "state", link);
     }
 }
 

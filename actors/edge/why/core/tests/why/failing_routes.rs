@@ -152,6 +152,7 @@ fn a_deployment_names_the_port_that_a_starting_replica_lacks() {
     let mut world = World::new();
     world.run("route shop.test shop/web off");
     world.run("report shop-web-0 starting");
+    world.run("report shop-web-1 starting");
     listen_on_3000(&mut world, "shop-web-0");
     let answer = why(&world, "shop");
     assert!(answer.contains("shop-web-0.g1: the proxy cannot connect to port 8080"), "{answer}");
