@@ -41,6 +41,7 @@ impl Engine {
             if !is_named && label(Label::Deployment).as_deref() != Some(deployment) {
                 continue;
             }
+            // With an unreadable marker the volume may have the current data. No replica mounts it.
             let marker = read_marker(&volume.mountpoint).await.ok().flatten();
             left.push(LeftVolume {
                 name: volume.name.clone(),
