@@ -237,7 +237,7 @@ impl Cluster {
         let second = self.now.0 / 1_000;
         let phase = alert.ended.map_or("begin", |_| "end");
         let Alert { id, summary, .. } = &alert;
-        let summary = summary.split(": neither").next().unwrap();
+        let summary = summary.split(": its daemon does not answer").next().unwrap();
         writeln!(self.log, "{second}s n{core} to {channel}: {phase} {id}: {summary}").unwrap();
         self.accepted.push((channel, alert));
         Ok(())
