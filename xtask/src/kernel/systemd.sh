@@ -277,6 +277,14 @@ the_first_release_gets_its_ports_back() {
     /opt/jaco-new install
     publish_udp 20000-20199
     retry prints '^40[0-9]$' stored
+    # For each socket that it opens, that release warns of all that are still closed. These 80,000
+    # lines would block it for longer than its watchdog allows in an emulated guest.
+    trap 'rm /run/systemd/system/jaco.service.d/quiet.conf; systemctl daemon-reload' EXIT
+    install -D /dev/stdin /run/systemd/system/jaco.service.d/quiet.conf <<END
+[Service]
+Environment=JACO_LOG=error
+END
+    systemctl daemon-reload
     /opt/jaco-old install
     # That release does not retire the proxy, which would answer in its place.
     retry has_proxies 0
