@@ -6,7 +6,7 @@ use crate::replica::{broken_by, in_progress};
 use jaco_model::entity::{Desired, Instance, RoutePorts};
 use jaco_model::spec::RouteSpec;
 use jaco_model::{DeploymentName, ServiceName};
-use jaco_queries::{closed_route_fault, may_listen_later, unreachable_by_routes};
+use jaco_queries::{closed_route_fault, may_listen_later, route_upstreams, unreachable_by_routes};
 use jaco_state::{State, Verdict, assess_instance};
 use std::collections::BTreeSet;
 
@@ -44,9 +44,7 @@ pub(crate) fn links(state: &State, chain: &mut Chain, name: &DeploymentName, rou
         if options.maintenance.is_some() || options.redirect.is_some() {
             continue;
         }
-        let own_auth = options.forward_auth.as_ref().filter(|auth| auth.deployment.is_none());
-        upstreams.extend(own_auth.map(|auth| (&auth.service, auth.port)));
-        upstreams.extend(route.target.as_ref().map(|target| (&target.service, target.port)));
+        upstreams.extend(route_upstreams(route).into_iter().flatten());
     }
     for (service, port) in upstreams {
         let key = (name.clone(), service.clone());

@@ -60,7 +60,7 @@ pub fn inherited_route_ports(
     let service = routed_service(current, service);
     let mut inherited = BTreeSet::new();
     for (old, route) in counterparts(earlier, current, service) {
-        for (old_upstream, port) in upstreams(old).into_iter().zip(ports_of(route, service)) {
+        for (old_upstream, port) in route_upstreams(old).into_iter().zip(ports_of(route, service)) {
             if let Some((other, old_port)) = old_upstream
                 && other != service
                 && has_served(state, current, other, old_port)
@@ -166,14 +166,14 @@ fn join(values: impl IntoIterator<Item = impl ToString>) -> String {
 
 /// Returns the ports of the route's target and of its `forward_auth`, if they are the service's.
 fn ports_of(route: &RouteSpec, service: &ServiceName) -> [Option<u16>; 2] {
-    upstreams(route).map(|upstream| {
+    route_upstreams(route).map(|upstream| {
         let (name, port) = upstream?;
         (name == service).then_some(port)
     })
 }
 
 /// Returns the route's target, and its `forward_auth` if that is in the same deployment.
-fn upstreams(route: &RouteSpec) -> [Option<(&ServiceName, u16)>; 2] {
+pub fn route_upstreams(route: &RouteSpec) -> [Option<(&ServiceName, u16)>; 2] {
     let target = route.target.as_ref().map(|target| (&target.service, target.port));
     let auth = route.options.forward_auth.as_ref().filter(|auth| auth.deployment.is_none());
     [target, auth.map(|auth| (&auth.service, auth.port))]
