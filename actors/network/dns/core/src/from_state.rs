@@ -91,11 +91,13 @@ fn withdraw_lost(containers: &mut [Ranked]) {
         .iter_mut()
         .filter(|(entry, _)| entry.is_running)
         .partition(|(_, rank)| rank.is_some());
+    let mut live_by_deployment: BTreeMap<_, Vec<&ContainerEntry>> = BTreeMap::new();
+    for (entry, _) in &live {
+        live_by_deployment.entry(&entry.deployment).or_default().push(entry);
+    }
     for (entry, _) in lost {
-        for (other, _) in &live {
-            if other.deployment != entry.deployment {
-                continue;
-            }
+        let Some(neighbours) = live_by_deployment.get(&entry.deployment) else { continue };
+        for other in neighbours {
             if other.service == entry.service {
                 entry.is_running = false;
                 entry.is_ready = false;
