@@ -22,7 +22,7 @@ use actix_web::dev::ServerHandle;
 use data_leases::DataLeases;
 use jaco_api::Membership;
 use jaco_kit::{Branch, Clock, Supervisor, task};
-use jaco_membership::{AddressWatcher, Cluster, Exit, Host};
+use jaco_membership::{AddressFaults, AddressWatcher, Cluster, Exit, Host};
 use jaco_membership_core::Life;
 use jaco_raft::{Disk, HostDisk, Space};
 use jaco_reports::shown_settings;
@@ -354,10 +354,9 @@ impl Daemon {
 
     /// Passes the host's addresses to the member, and publishes a missing address or carrier.
     fn check_addresses(&self) {
-        let unplugged =
-            self.member().and_then(|member| member.hub.driver().addresses()?.unplugged_interface());
+        let faults = self.member().map(|member| member.hub.driver().check_addresses());
+        let AddressFaults { missing, unplugged } = faults.unwrap_or_default();
         self.channels.unplugged.send_replace(unplugged);
-        let missing = self.member().and_then(|member| member.hub.driver().check_addresses());
         match (self.channels.missing_address.send_replace(missing), missing) {
             (None, Some(address)) => tracing::warn!(%address, "this node's address is missing"),
             (Some(address), None) => tracing::info!(%address, "this node's address has returned"),

@@ -27,6 +27,15 @@ pub struct Addresses {
     pub public_peer: String,
 }
 
+/// The reasons on this host for which peers cannot reach its listen addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AddressFaults {
+    /// A listen address that the host lacks.
+    pub missing: Option<IpAddr>,
+    /// The interface with the address for peers, if it is down or has no carrier.
+    pub unplugged: Option<String>,
+}
+
 impl Addresses {
     /// The addresses of a node that no peer can reach: free ports on loopback.
     pub(crate) const UNADVERTISED: Addresses = {
@@ -45,31 +54,23 @@ impl Addresses {
 
     /// Returns true if both listen addresses are still assigned to this host.
     pub(crate) fn are_assigned(&self) -> bool {
-        self.missing().is_none()
+        self.faults().missing.is_none()
     }
 
-    /// Returns a listen address that this host lacks.
-    pub(crate) fn missing(&self) -> Option<IpAddr> {
-        let here: Vec<IpAddr> = interfaces().into_iter().map(|(_, ip)| ip).collect();
+    /// Compares the listen addresses with one listing of the host's interfaces.
+    pub(crate) fn faults(&self) -> AddressFaults {
+        let here = assigned_addresses();
         // Every host has loopback, so an empty list is a failed reading.
         if here.is_empty() {
-            return None;
+            return AddressFaults::default();
         }
+        let find = |ip: IpAddr| here.iter().find(|assigned| assigned.ip == ip);
         let own = [self.peer.ip(), self.api.ip()];
-        own.into_iter().find(|ip| !ip.is_loopback() && !here.contains(ip))
-    }
-
-    /// Returns the interface with the address for peers, if it is down or has no carrier.
-    pub fn unplugged_interface(&self) -> Option<String> {
-        let own = self.peer.ip();
-        let holder = getifaddrs().ok()?.find(|interface| {
-            interface.address.as_ref().is_some_and(|address| {
-                address.as_sockaddr_in().is_some_and(|ipv4| IpAddr::V4(ipv4.ip()) == own)
-                    || address.as_sockaddr_in6().is_some_and(|ipv6| IpAddr::V6(ipv6.ip()) == own)
-            })
-        })?;
-        let is_running = holder.flags.contains(InterfaceFlags::IFF_RUNNING);
-        (!is_running).then_some(holder.interface_name)
+        let unplugged = find(self.peer.ip()).filter(|assigned| !assigned.has_carrier);
+        AddressFaults {
+            missing: own.into_iter().find(|ip| !ip.is_loopback() && find(*ip).is_none()),
+            unplugged: unplugged.map(|assigned| assigned.interface.clone()),
+        }
     }
 
     /// Returns the WireGuard endpoints and host addresses that `public_peer` does not state
@@ -232,8 +233,14 @@ fn listen_address(
 const TEMPORARY_FLAGS: u32 = 0x01;
 const ENTRY_FLAGS: u32 = 0x22;
 
-/// Names and addresses of the interfaces, without those of the entry, which move.
-fn interfaces() -> Vec<(String, IpAddr)> {
+struct AssignedAddress {
+    interface: String,
+    ip: IpAddr,
+    has_carrier: bool,
+}
+
+/// Returns the addresses of the interfaces, without those of the entry, which move.
+fn assigned_addresses() -> Vec<AssignedAddress> {
     let Ok(found) = getifaddrs() else { return Vec::new() };
     let entry = ipv6_addresses_with(ENTRY_FLAGS);
     found
@@ -242,10 +249,16 @@ fn interfaces() -> Vec<(String, IpAddr)> {
             let address = interface.address?;
             let v4 = address.as_sockaddr_in().map(|at| IpAddr::V4(at.ip()));
             let ip = v4.or_else(|| Some(IpAddr::V6(address.as_sockaddr_in6()?.ip())))?;
-            Some((interface.interface_name, ip))
+            let has_carrier = interface.flags.contains(InterfaceFlags::IFF_RUNNING);
+            Some(AssignedAddress { interface: interface.interface_name, ip, has_carrier })
         })
-        .filter(|(_, ip)| !entry.contains(ip))
+        .filter(|assigned| !entry.contains(&assigned.ip))
         .collect()
+}
+
+/// Returns each assigned address with the name of its interface.
+fn interfaces() -> Vec<(String, IpAddr)> {
+    assigned_addresses().into_iter().map(|assigned| (assigned.interface, assigned.ip)).collect()
 }
 
 /// Like [`interfaces`], without the temporary IPv6 addresses of RFC 8981, which expire within days.

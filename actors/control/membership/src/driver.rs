@@ -5,7 +5,7 @@ use crate::calls::{ListMembers, Renew, RenewWithNames, StandingRequest};
 use crate::candidates::{Listeners, request_connections};
 use crate::error::{internal, random_error};
 use crate::peer_port::{describe, roster_entry};
-use crate::{Addresses, Host, PeerPort};
+use crate::{AddressFaults, Addresses, Host, PeerPort};
 use jaco_endpoints::STANDING_PATH;
 use jaco_kit::{Entropy, Mailbox, task};
 use jaco_membership_core::messages::{PeerRecord, Standing};
@@ -18,7 +18,6 @@ use jaco_peers::rpc::{Raw, Rpc};
 use jaco_peers::transport::Peers;
 use jaco_peers::{NodeFiles, Pins, join_call};
 use std::cell::{OnceCell, RefCell};
-use std::net::IpAddr;
 use std::rc::Rc;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
@@ -88,15 +87,15 @@ impl Driver {
         self.port.get_or_init(|| port);
     }
 
-    /// Reports the host's addresses to the core. Returns a listen address that the host lacks.
-    pub fn check_addresses(&self) -> Option<IpAddr> {
-        let used = self.addresses()?;
+    /// Reports the host's addresses to the core, and returns the faults of those in use.
+    pub fn check_addresses(&self) -> AddressFaults {
+        let Some(used) = self.addresses() else { return AddressFaults::default() };
         if let Some(kept) = self.host.node_dir().kept_address() {
             let check = AddressCheck { kept, present: private_addresses() };
             // The check is repeated, so dropping on a full mailbox is safe.
             self.mailbox.try_send(Input::AddressesChecked(check));
         }
-        used.missing()
+        used.faults()
     }
 
     pub(crate) fn peers(&self) -> Option<Peers> {

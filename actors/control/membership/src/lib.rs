@@ -40,7 +40,8 @@ mod start_address;
 mod transition;
 
 pub use address::{
-    Addresses, Error as AddressError, connect, host_addresses, resolve as resolve_addresses,
+    AddressFaults, Addresses, Error as AddressError, connect, host_addresses,
+    resolve as resolve_addresses,
 };
 pub use address_change::AddressWatcher;
 pub use admit::{admit, connect_back, list_members, readmit, report_lineage, standing};
