@@ -183,7 +183,7 @@ fn outcome(reply: &Result<(u16, Vec<u8>)>) -> String {
             let body: Value = serde_json::from_slice(body).unwrap_or_default();
             body["error"]["code"].as_str().map_or_else(|| format!("status {status}"), str::to_owned)
         }
-        Err(_) => "no reply".to_owned(),
+        Err(error) => format!("no reply ({})", error.root_cause()),
     }
 }
 
