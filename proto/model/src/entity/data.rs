@@ -12,10 +12,25 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GroupKey {
     pub deployment: DeploymentName,
-    /// The service that has `backup` or `standby`, or else the first one by name.
+    /// The service that has `backup` or `standby`, or else the first one by name. A project's group
+    /// has [`GroupKey::PROJECT`].
     pub service: ServiceName,
     /// Replicas with data of their own are separate groups. Those that share it have index 0.
     pub slot: Slot,
+}
+
+impl GroupKey {
+    /// Stands for the service in the key of a project's group. No service can have this name.
+    pub const PROJECT: &str = "@project";
+
+    /// Returns the key of the group that the top-level `standby` or `backup` makes.
+    pub fn of_project(deployment: DeploymentName) -> GroupKey {
+        GroupKey { deployment, service: GroupKey::PROJECT.into(), slot: Slot::Index(0) }
+    }
+
+    pub fn is_project(&self) -> bool {
+        self.service.as_str() == GroupKey::PROJECT
+    }
 }
 
 /// Formats as `shop/db`, or `shop/db@1` for a further replica. This is also the path of the group's

@@ -2,8 +2,8 @@
 
 use super::{
     BackupSpec, BoundPath, Capture, ContainerSpec, DnsProvider, FileMount, FollowImage, Isolation,
-    JobSpec, Mount, MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, RouteSpec, Schedule,
-    SecretText, StandbySpec, VolumeSpec,
+    JobSpec, Mount, MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, ProjectData,
+    RouteSpec, Schedule, SecretText, StandbySpec, VolumeSpec,
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,9 @@ pub struct DeploymentSpec {
     /// Services of disabled profiles, which only `jaco run` starts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub disabled: BTreeMap<ServiceName, ServiceSpec>,
+    /// The standby and the backup of the whole project.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project_data: Option<Box<ProjectData>>,
 }
 
 impl DeploymentSpec {

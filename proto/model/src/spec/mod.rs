@@ -15,6 +15,7 @@ mod health;
 mod job;
 mod network;
 mod privilege;
+mod project_data;
 mod route;
 mod secret;
 mod standby;
@@ -45,6 +46,7 @@ pub use network::{
     Protocol, ProxyVersion, Sharing,
 };
 pub use privilege::{TMPFS_DEFAULTS, TMPFS_OPTIONS, is_free_bind, privileged_volume_field};
+pub use project_data::ProjectData;
 pub use route::{
     AccessLog, BasicAuth, Challenge, HeaderRules, HostHeader, LbPolicy, LoadBalancing, Maintenance,
     RateKey, RateLimit, Redirect, RouteOptions, RouteSpec, RouteTarget, RouteTimeouts, SameSite,

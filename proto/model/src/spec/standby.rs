@@ -18,6 +18,9 @@ pub struct StandbySpec {
     pub after: Millis,
     /// Ship the log of PostgreSQL between points.
     pub log: bool,
+    /// Patterns of files that the standby omits, as in a backup. A move takes them along.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
 }
 
 impl StandbySpec {
@@ -51,6 +54,7 @@ impl StandbySpec {
             max_age: StandbySpec::MAX_AGE,
             after: StandbySpec::AFTER,
             log: true,
+            exclude: Vec::new(),
         }
     }
 

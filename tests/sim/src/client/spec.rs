@@ -36,6 +36,7 @@ pub(crate) fn apply(
             routes: Vec::new(),
             acme_email: None,
             disabled: Default::default(),
+            project_data: None,
             acme_dns: BTreeMap::new(),
             secrets: BTreeMap::new(),
         },

@@ -83,6 +83,7 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         routes,
         acme_email: None,
         disabled: Default::default(),
+        project_data: None,
         acme_dns: BTreeMap::new(),
         secrets: BTreeMap::new(),
     };

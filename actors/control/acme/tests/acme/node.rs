@@ -33,6 +33,7 @@ pub(crate) fn deployment(routes: &[(&str, Challenge)], own: &Providers) -> Comma
     };
     fixtures::apply(DeploymentSpec {
         routes: routes.iter().map(route).collect(),
+        project_data: None,
         acme_dns: own.iter().map(|(name, one)| (name.clone(), one.0.clone())).collect(),
         secrets: own.values().filter_map(secret).collect(),
         ..fixtures::deployment("shop", &[])

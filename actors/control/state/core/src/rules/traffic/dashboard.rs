@@ -61,6 +61,7 @@ pub(crate) fn spec_of(settings: &BTreeMap<String, String>) -> Option<Arc<Deploym
         history: None,
         routes: vec![route],
         acme_email: None,
+        project_data: None,
         acme_dns: BTreeMap::new(),
         secrets: BTreeMap::new(),
         disabled: BTreeMap::new(),
