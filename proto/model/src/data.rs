@@ -7,6 +7,7 @@
 //! | the data of a slot | [`data_of`] |
 //! | the relation of two pieces | [`DataSource::relation_to`] |
 //! | the services that data links | [`groups`] |
+//! | the services of a project's group | [`project_members`] |
 //! | the mounts that cannot be copied | [`CopyObstacle`] |
 //! | the paths that lose their data from one revision to the next | [`path_changes()`] |
 //!
@@ -20,6 +21,7 @@ mod image_layout;
 mod mount_table;
 mod path_changes;
 mod paths;
+mod project;
 mod relation;
 mod source;
 mod uses;
@@ -30,9 +32,10 @@ pub use image_layout::ImageLayout;
 pub use mount_table::{MountTable, Place};
 pub use path_changes::{MountTables, PathCause, PathChange, mount_tables, path_changes};
 pub use paths::{holds_data, is_broad, is_specific_data};
+pub use project::{keeps_anonymous_volumes, may_join_project, project_members};
 pub use relation::{Relation, shares_data};
 pub use source::DataSource;
 pub use uses::{
-    DataUse, Declaration, Storage, data_of, declared_data, declared_parts, is_mounted, mounts_any,
-    parts_of,
+    DataUse, Declaration, Storage, data_of, declared_data, declared_parts, is_mounted, may_migrate,
+    mounts_any, parts_of,
 };

@@ -273,6 +273,12 @@ pub const APPROVALS: u32 = 8;
 /// Enables [`crate::entity::Divergence`], and the time of the log in the reports of a standby.
 pub const LOG_TIMES: u32 = 8;
 
+/// Enables the reports by which a standby's node shows its age after a boot or a loss.
+pub const STANDBY_AGES: u32 = 8;
+
+/// Standbys leave a node that is drained with its data, and groups with `auto` one that is flapping.
+pub const EVASIONS: u32 = 8;
+
 /// A new version of a node and a new feature level are events.
 pub const UPGRADE_EVENTS: u32 = 8;
 
@@ -287,6 +293,9 @@ pub const ENTRY_REACH: u32 = 8;
 
 /// Enables [`crate::entity::Incident::causes`].
 pub const INCIDENT_CAUSES: u32 = 8;
+
+/// Enables [`crate::entity::Promise`] and [`crate::entity::Forecast`], and their incidents.
+pub const SURVIVAL: u32 = 8;
 
 /// Enables [`crate::entity::FailingRoute`], and the incidents that follow from it.
 pub const FAILING_ROUTES: u32 = 8;
@@ -309,6 +318,10 @@ pub const ROLLED_BACK_IMAGES: u32 = 8;
 /// The state hash has the details of stored errors by which the state decides, and a detail marks
 /// the run that a stop has canceled. Enables [`crate::entity::ClusterEvent::run`].
 pub const TYPED_FAULTS: u32 = 8;
+
+/// Enables [`crate::spec::ProjectData`] and [`crate::spec::StandbySpec::exclude`]. A standby keeps
+/// its copies when the parts of a project's group change.
+pub const PROJECT_DATA: u32 = 8;
 
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 5] =
@@ -399,6 +412,8 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
         options().any(|options| options.timeouts.min_rate != RouteTimeouts::default().min_rate);
     // Ordered by descending level, so the first match is the strictest.
     let features = [
+        (uses_project_data(spec), PROJECT_DATA, "a standby or backup for the whole project"),
+        (services().any(has_standby_exclude), PROJECT_DATA, "standby.exclude"),
         (services().any(|service| service.standby.is_some()), STANDBYS, "a standby"),
         (!spec.followed_images().is_empty(), FOLLOWS, "following an image"),
         (apply.followed.is_some(), FOLLOWS, "a follow"),
@@ -437,6 +452,14 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     features
         .into_iter()
         .find_map(|(is_used, level, name)| is_used.then_some(Feature { level, name }))
+}
+
+fn uses_project_data(spec: &crate::spec::DeploymentSpec) -> bool {
+    spec.project_data.is_some() || spec.volumes.values().any(|volume| volume.shared_by_project)
+}
+
+fn has_standby_exclude(service: &crate::spec::ServiceSpec) -> bool {
+    service.standby.as_ref().is_some_and(|standby| !standby.exclude.is_empty())
 }
 
 #[cfg(test)]

@@ -70,6 +70,7 @@ mod tests {
                     kind: PartKind::Volume("db".into()),
                     service: "db".into(),
                     target: "/db".into(),
+                    replica: 0,
                 },
                 role,
                 epoch: 1,

@@ -89,6 +89,16 @@ pub fn is_mounted(spec: &DeploymentSpec, source: &DataSource) -> bool {
     uses.any(|used| used.reaches(source))
 }
 
+/// Returns true if a new version of the service may change its data so that the old one cannot read
+/// it. An explicit `start-first` on shared volumes declares that both can use the data at once.
+pub fn may_migrate(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
+    let is_shared = |key: &str| spec.volumes.get(key).is_some_and(|volume| volume.shared);
+    let overlaps = service.has_explicit_start_first()
+        && service.container.mounts.iter().all(|mount| mount.host_directory().is_none())
+        && service.mounted_volumes().all(is_shared);
+    service.writes_data() && !overlaps
+}
+
 impl<'a> DataUse<'a> {
     /// Describes one mount of a slot. Returns `None` for a `tmpfs`, an image, or a volume that the
     /// spec does not declare.
@@ -147,7 +157,8 @@ impl<'a> DataUse<'a> {
             Declaration::Bind(_) => PartKind::Directory,
             Declaration::Upload(_) => return None,
         };
-        Some((Part { kind, service: self.service.name.clone(), target: self.target }, self.source))
+        let service = self.service.name.clone();
+        Some((Part { kind, service, target: self.target, replica: 0 }, self.source))
     }
 
     /// Returns the source if it can be a part of another slot too. Any bind can, whatever it is to

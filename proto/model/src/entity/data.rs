@@ -1,6 +1,7 @@
 //! Data groups, the copies of their volumes, and the targets of their backups.
 
 use super::Slot;
+use crate::catalog::Members;
 use crate::data::DataSource;
 use crate::spec::IdShift;
 use crate::{ContentId, DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
@@ -54,6 +55,13 @@ pub struct Part {
     pub service: ServiceName,
     /// Its path in the containers of that service.
     pub target: String,
+    /// The index of the replica that has an anonymous volume of a project's group. Otherwise 0.
+    #[serde(default, skip_serializing_if = "is_first_replica")]
+    pub replica: u32,
+}
+
+fn is_first_replica(index: &u32) -> bool {
+    *index == 0
 }
 
 /// The source of a [`Part`].
@@ -69,15 +77,24 @@ pub enum PartKind {
 }
 
 impl Part {
-    /// Returns its directory in a backup: `volumes/data`, or `mounts/db/var%2Flib%2Fmysql`.
+    /// Returns its directory in a backup: `volumes/data`, or `mounts/db/var%2Flib%2Fmysql`. A
+    /// further replica has `mounts/db@1/…`.
     pub fn directory(&self) -> String {
         match &self.kind {
             PartKind::Volume(key) => format!("volumes/{key}"),
             PartKind::Anonymous | PartKind::Directory => {
                 let name = self.target.trim_matches('/').replace('%', "%25").replace('/', "%2F");
-                format!("mounts/{}/{name}", self.service)
+                match self.replica {
+                    0 => format!("mounts/{}/{name}", self.service),
+                    index => format!("mounts/{}@{index}/{name}", self.service),
+                }
             }
         }
+    }
+
+    /// Returns the slot that mounts it as a part of this group.
+    pub fn slot_in(&self, group: &GroupKey) -> Slot {
+        if group.is_project() { Slot::Index(self.replica) } else { group.slot.clone() }
     }
 }
 
@@ -157,6 +174,9 @@ pub struct Contents {
     pub dump: Option<String>,
     /// The files have the owners that they had on the host, where this was the containers' root.
     pub id_shift: IdShift,
+    /// The services of a project's group, which has no `image` and no `dump` of its own.
+    #[serde(skip_serializing_if = "Members::is_empty")]
+    pub members: Members,
 }
 
 /// One copy of a volume or host directory. Data that was never restored has no such record.
@@ -248,6 +268,11 @@ pub fn numbered_copy(name: &str, number: u32) -> String {
 }
 
 impl VolumeCopy {
+    /// Returns the slot whose data it holds.
+    pub fn slot(&self) -> Slot {
+        self.part.slot_in(&self.group)
+    }
+
     /// Returns its name in the engine, or its path. Docker cannot rename a volume, whereas a
     /// directory has the plain name while it is the primary.
     pub fn location(&self) -> String {

@@ -172,7 +172,7 @@ fn uses(assignment: &Assignment, copy: &VolumeCopy) -> bool {
     let instance = assignment.instance();
     let is_own_part = copy.group.deployment == instance.deployment
         && copy.part.service == instance.service
-        && copy.group.slot == instance.slot;
+        && copy.slot() == instance.slot;
     is_own_part
         || volume_names(assignment).any(|name| name == copy.key.name)
         || assignment.data_user().mounts().iter().any(|mount| mount.source == copy.key.name)

@@ -7,6 +7,7 @@ pub(crate) mod data_ties;
 pub(crate) mod lost_data;
 pub(crate) mod move_room;
 pub(crate) mod moves;
+pub(crate) mod project_place;
 pub(crate) mod restores;
 pub(crate) mod standby_place;
 pub(crate) mod standbys;

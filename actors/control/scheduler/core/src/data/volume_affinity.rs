@@ -7,6 +7,7 @@
 //! | one, with `shared: true`, `per_replica` or a single replica | on that node |
 //! | several, and the owner is unknown | nowhere, until the user picks a host |
 //! | those of other replicas | with an unclaimed volume if there is one, else anywhere |
+//! | any, and it is a member of the project's group | on the node of that group |
 //! | none, but it writes to a host directory | on its last node, or that of the service that wrote there |
 //! | none, but its data links it to other services | on their node |
 //! | none, but it has anonymous volumes | on its last node, unless down, drained or excluded |
@@ -20,6 +21,7 @@
 //! Tested by `tests/testdata/10_volumes.txt` and `30_data_owner.txt`.
 
 use crate::data::lost_data;
+use crate::data::project_place::ProjectPlace;
 use crate::placement::capacity::{ClusterCapacity, NodeIndex, VolumeCopies};
 use crate::placement::filter::{self, Reason};
 use crate::placement::select_node::{NodeSelector, PlacementRequest};
@@ -30,6 +32,8 @@ use jaco_queries::DirectoryHolder;
 use jaco_state::location::{Location, Record, Seeker};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
+
+const CHOOSE_HOST: &str = "choose one with `placement: hosts` or a `node.hostname` constraint";
 
 /// The nodes on which a replica may run, and the reason for rejecting the others.
 #[derive(Debug)]
@@ -66,10 +70,17 @@ pub(crate) fn volume_affinity<'a>(
     let volumes = selector.volumes.iter().filter_map(|volume| search.of_volume(volume));
     let directories = selector.ties.directories.iter();
     let directories = directories.filter_map(|(path, holders)| search.of_directory(path, holders));
-    let (strict, loose): (Vec<_>, Vec<_>) =
-        volumes.chain(directories).partition(|requirement| requirement.is_strict);
+    let (strict, loose): (Vec<_>, Vec<_>) = volumes
+        .chain(directories)
+        .chain(search.of_project())
+        .partition(|requirement| requirement.is_strict);
     if let Some(affinity) = search.combine(&strict) {
         return Some(affinity);
+    }
+    if let Some(ProjectPlace::Open(nodes)) = &selector.project {
+        let detail = "it does not suit all services that keep the project's data".to_owned();
+        let reason = Reason::with("volume_elsewhere", detail);
+        return Some(VolumeAffinity { nodes: nodes.clone(), reason });
     }
     if let Some(first) = loose.first() {
         return Some(search.affinity_of(first));
@@ -131,6 +142,19 @@ impl<'a> Search<'_, 'a> {
         }
     }
 
+    fn of_project(&self) -> Option<Requirement> {
+        let whole = "the project's data";
+        let (name, demand) = match self.selector.project.as_ref()? {
+            ProjectPlace::Open(_) => return None,
+            ProjectPlace::On(node) => (whole, Demand::AnyOf(BTreeSet::from([*node]))),
+            ProjectPlace::Undecided(nodes) => {
+                (whole, Demand::Undecided(nodes.clone(), CHOOSE_HOST))
+            }
+            ProjectPlace::Lost(part) => (part.as_str(), Demand::Lost),
+        };
+        Some(Requirement { name: name.to_owned(), demand, is_strict: true })
+    }
+
     fn of_volume(&self, volume: &VolumeSpec) -> Option<Requirement> {
         let name = volume.name_for(self.request.slot);
         let copies = self.unexpired(self.cluster.copies_of(&name)?, volume);
@@ -184,10 +208,7 @@ impl<'a> Search<'_, 'a> {
         }
         match nodes.iter().copied().find(|node| self.may_run(*node) && self.has_replica(*node)) {
             Some(used) => Demand::AnyOf(BTreeSet::from([used])),
-            None => {
-                let advice = "choose one with `placement: hosts` or a `node.hostname` constraint";
-                Demand::Undecided(nodes, advice)
-            }
+            None => Demand::Undecided(nodes, CHOOSE_HOST),
         }
     }
 

@@ -75,7 +75,11 @@ fn pick_retired(
     }
     if let ReplicaHealth::Failed(_) = slot.health {
         // Stopping the new instance could interrupt a data migration.
-        return if may_be_migrating(service.spec, new) { Retire::Neither } else { Retire::New };
+        return if may_be_migrating(&service.record.spec, service.spec, new) {
+            Retire::Neither
+        } else {
+            Retire::New
+        };
     }
     if is_staged(state, slot, new) {
         let may_stop = service.try_disrupt(max_unavailable(service, policy));

@@ -14,9 +14,10 @@
 
 use crate::pass::timers::PhaseTimer;
 use jaco_kit_core::Mono;
+use jaco_model::data::may_migrate;
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
 use jaco_model::error::PullReason;
-use jaco_model::spec::{RestartCondition, ServiceSpec};
+use jaco_model::spec::{DeploymentSpec, RestartCondition, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_queries::listens_elsewhere;
 use jaco_state::State;
@@ -178,9 +179,13 @@ pub(crate) fn was_ready_for(status: &InstanceStatus, monitor: Millis) -> bool {
 
 /// Returns true if an instance with data is running, has not crashed and is not ready yet. It may
 /// be migrating its data to a format that the old version cannot read.
-pub(crate) fn may_be_migrating(spec: &ServiceSpec, instance: &Instance) -> bool {
+pub(crate) fn may_be_migrating(
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    instance: &Instance,
+) -> bool {
     let status = &instance.status;
-    spec.writes_data()
+    may_migrate(spec, service)
         && has_started(status)
         && status.restarts == 0
         && !has_failed_only_routes(status)

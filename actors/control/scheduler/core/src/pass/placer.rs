@@ -105,6 +105,7 @@ impl<'a> Placer<'a> {
         self.with_selector(service, |placer, service, selector| {
             let slot = &service.slots[index];
             selector.count(&slot.slot, node);
+            selector.settle_project(node);
             placer.cluster().place(node, &selector.claims, &slot.id, &slot.slot);
         });
         self.placed_on.insert(service.key.clone(), node);

@@ -1,6 +1,7 @@
 //! Node selection for one slot: runs the filters, then picks the lowest lexicographic score.
 
 use crate::data::data_ties::DataTies;
+use crate::data::project_place::ProjectPlace;
 use crate::data::volume_affinity::{VolumeAffinity, volume_affinity};
 use crate::placement::address_filter::AddressDemand;
 use crate::placement::allocations::Claims;
@@ -36,6 +37,8 @@ pub(crate) struct NodeSelector<'a> {
     pub(crate) ties: DataTies<'a>,
     /// The nodes of the services that its data links it to.
     pub(crate) linked: Option<BTreeSet<NodeIndex>>,
+    /// Set for a member of the project's group.
+    pub(crate) project: Option<ProjectPlace>,
     /// Result of filters 3 to 5 and of the volume driver check, indexed by node. Empty if the
     /// service accepts any node.
     rejected: Vec<Option<Reason>>,
@@ -97,6 +100,7 @@ impl<'a> NodeSelector<'a> {
             volumes: demand.local_volumes(),
             ties: DataTies::default(),
             linked: None,
+            project: None,
             rejected,
             load: vec![0; cluster.nodes().len()],
             slot_nodes: BTreeMap::new(),
@@ -107,6 +111,13 @@ impl<'a> NodeSelector<'a> {
     pub(crate) fn count(&mut self, slot: &Slot, node: NodeIndex) {
         self.load[node] += 1;
         self.slot_nodes.insert(slot.clone(), node);
+    }
+
+    /// Makes the node of a new instance that of its project's group.
+    pub(crate) fn settle_project(&mut self, node: NodeIndex) {
+        if let Some(place) = &mut self.project {
+            *place = ProjectPlace::On(node);
+        }
     }
 
     /// Records the last node of a slot without counting an instance there.

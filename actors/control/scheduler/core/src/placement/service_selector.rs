@@ -2,6 +2,7 @@
 
 use crate::data::data_handover;
 use crate::data::data_ties::{Home, data_ties};
+use crate::data::project_place::project_place;
 use crate::pass::service::Service;
 use crate::pass::slot_view::SlotView;
 use crate::placement::capacity::{ClusterCapacity, NodeIndex};
@@ -21,6 +22,7 @@ pub(crate) fn build<'a>(
     let slots = || service.slots.iter().chain(&service.surplus);
     let mut selector = NodeSelector::new(cluster, service.demand(), service.n_wanted);
     selector.linked = data_handover::linked_nodes(state, cluster, placed_on, service);
+    selector.project = project_place(state, cluster, placed_on, service);
     selector.ties =
         data_ties(state, service.record, service.spec, slots().filter_map(with_last_node));
     let retired = state.retired_service(&service.record.spec.name, &service.spec.name);

@@ -137,6 +137,7 @@ fn validate(tx: &Tx<'_>, request: &ApplyDeployment) -> Result<Option<Arc<Deploym
     shared_networks::check(tx.state, &request.spec)?;
     tx.state.check_auth_services(&request.spec)?;
     data::groups::check_spec(tx.state, &request.spec)?;
+    data::project_members::check_one_node(tx.state, &request.spec)?;
     volume::check_scale_up(tx.state, &request.spec, deployment.as_deref())?;
     Ok(deployment)
 }
@@ -222,10 +223,12 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
     // Nothing blocks the recovery from a failed rollout. The files that it wrote stay recorded.
     let spec = if rollback.cause.is_none() {
         data_placement::check_rollback(tx.state, &target)?;
+        data::project_members::check_one_node(tx.state, &target.spec)?;
         data::written_file::replace(tx, &target.spec, rollback.discard_writes)?;
         target.spec.clone()
     } else {
-        data_placement::keep_with_data(tx.state, &target)
+        let placed = data_placement::keep_with_data(tx.state, &target);
+        data::project_members::keep_on_one_node(tx.state, placed)
     };
     // Only an automatic rollback has a cause.
     let replaced = match rollback.cause {

@@ -2,7 +2,7 @@
 
 use super::{INTERNAL, Violation, ensure};
 use crate::State;
-use jaco_model::entity::{DataOperation, DataPhase, DataWork, Role};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, Desired, Role};
 use std::collections::BTreeSet;
 
 const ONE_OPERATION: u8 = 240;
@@ -38,7 +38,28 @@ impl State {
             })?;
         }
         ensure(filling.is_empty(), INTERNAL, || "an operation lacks a copy".to_owned())?;
+        self.check_project_groups()?;
         self.check_switched()
+    }
+
+    /// Checks that the members of a project's group write on one node, and have one standby.
+    fn check_project_groups(&self) -> Result<(), Violation> {
+        for group in self.deployments.keys().filter_map(|name| self.project_group(name)) {
+            let name = &group.key.deployment;
+            let mut standbys = self.standbys_of(name);
+            let has_second = standbys.any(|other| group.services.contains(&other.group.service));
+            ensure(!has_second, INTERNAL, || format!("a member of {name} has its own standby"))?;
+            let Some(record) = self.current(name) else { continue };
+            let writers = self.group_instances(&group).into_iter().filter(|instance| {
+                instance.desired == Desired::Run
+                    && instance.status.state.has_process()
+                    && record.hashes.get(&instance.service) == Some(&instance.spec_hash)
+                    && self.mounts_kept_data(instance)
+            });
+            let nodes = BTreeSet::from_iter(writers.map(|instance| &instance.node));
+            ensure(nodes.len() < 2, INTERNAL, || format!("{name} writes on several nodes"))?;
+        }
+        Ok(())
     }
 
     /// Checks that the copies with the role `standby` are exactly those of the whole standbys.

@@ -119,9 +119,7 @@ impl State {
         self.copy(whole, |standby: &Standby| is_own(&standby.group.deployment));
         let current = whole.deployments.keys().filter(|name| is_own(name));
         let specs = current.filter_map(|name| whole.current(name)).map(|record| &record.spec);
-        let backups = specs
-            .flat_map(|spec| spec.services.values())
-            .filter_map(|service| service.backup.as_ref());
+        let backups = specs.flat_map(|spec| spec.backups());
         for target in backups.filter_map(|backup| whole.backup_targets.get(&backup.to)) {
             let mut target =
                 BackupTarget { url: String::new(), host_key: None, ..BackupTarget::clone(target) };

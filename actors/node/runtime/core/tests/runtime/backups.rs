@@ -46,7 +46,7 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
             service: "db".into(),
             slot: Slot::Index(0),
         },
-        part: Part { kind, service: "db".into(), target: target.to_owned() },
+        part: Part { kind, service: "db".into(), target: target.to_owned(), replica: 0 },
         role: roles.into_iter().find(|known| known.as_str() == *role).expect("a role"),
         epoch: 1,
         data_as_of: WallMs(0),

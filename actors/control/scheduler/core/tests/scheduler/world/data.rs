@@ -31,7 +31,8 @@ use jaco_state::{DataGroup, State, host_of};
 pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     let key = |text: &str| {
-        let (service, index) = text.split_once('@').unwrap_or((text, "0"));
+        let (service, index) =
+            text.split_once('@').filter(|(service, _)| !service.is_empty()).unwrap_or((text, "0"));
         group_key(spec.name.as_str(), service, index.parse().unwrap())
     };
     let command = match words[..] {
@@ -110,6 +111,7 @@ fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> Ne
         kind: PartKind::Volume((*key).to_owned()),
         service: from.service.clone(),
         target: format!("/{key}"),
+        replica: 0,
     };
     let parts: Vec<Part> = words.iter().filter(|word| !word.contains('=')).map(volume).collect();
     let last = world.state.data_groups.get(&from).and_then(|record| record.last_backup.clone());
@@ -123,6 +125,7 @@ fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> Ne
     };
     NewRestore {
         group,
+        member: None,
         target: "offsite".to_owned(),
         from,
         backup,

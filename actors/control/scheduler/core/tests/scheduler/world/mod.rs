@@ -227,7 +227,12 @@ impl World {
         let volumes = self.volumes_of(&instance);
         let is_made = state != InstanceState::Pulling
             && fault.as_ref().is_none_or(|fault| fault.code != ErrorCode::ImagePullFailed);
+        // An image whose name begins with `volume` declares one.
+        let keeps_volume = self.state.spec_of(&instance).is_some_and(|service| {
+            service.container.image.starts_with("volume") && !service.has_explicit_start_first()
+        });
         let report = InstanceReport {
+            has_anonymous_volumes: is_made && keeps_volume,
             fault,
             container_id: if is_made { Some(id.to_string()) } else { None },
             restarts: instance.status.restarts + more_restarts,

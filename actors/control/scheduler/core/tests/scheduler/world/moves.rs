@@ -94,7 +94,8 @@ fn seconds(text: &str) -> Millis {
 
 fn key(spec: &DeploymentSpec, text: &str) -> GroupKey {
     let (deployment, group) = text.split_once('/').unwrap_or((spec.name.as_str(), text));
-    let (service, index) = group.split_once('@').unwrap_or((group, "0"));
+    let (service, index) =
+        group.split_once('@').filter(|(service, _)| !service.is_empty()).unwrap_or((group, "0"));
     group_key(deployment, service, index.parse().unwrap())
 }
 
@@ -129,6 +130,7 @@ fn listed(state: &State, operation: &DataOperation, of_image: &[&str]) -> MoveRe
         kind: PartKind::Anonymous,
         service: operation.group.service.clone(),
         target: (*path).to_owned(),
+        replica: 0,
     });
     MoveReport::Listed { parts: declared.map(|(part, _)| part).chain(anonymous).collect() }
 }

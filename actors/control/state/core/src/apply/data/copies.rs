@@ -151,7 +151,8 @@ fn obstacle_to_removal(state: &State, copy: &VolumeCopy) -> Option<String> {
         Role::Filling | Role::Standby
             if state.placed_standbys().any(|(_, place)| place.copies.contains(&copy.key)) =>
         {
-            Some("is the standby; remove `standby` from the service and apply instead".to_owned())
+            let owner = if copy.group.is_project() { "project" } else { "service" };
+            Some(format!("is the standby; remove `standby` from the {owner} and apply instead"))
         }
         Role::Filling => {
             let kind = state.open_operation(&copy.group).map_or("restore", kind_of);

@@ -43,7 +43,12 @@ pub(super) fn record(tx: &mut Tx<'_>, reported: &[FoundCopy]) {
 
 fn are_one_set(one: &FoundCopy, other: &FoundCopy) -> bool {
     let has_same_switch = one.marker.epoch > 0 && one.marker == other.marker;
-    one.group == other.group && (one.key.number == other.key.number || has_same_switch)
+    // A part that has joined a project's standby later has another number.
+    let is_one_standby = one.group.is_project()
+        && one.marker.role == Role::Standby
+        && other.marker.role == Role::Standby;
+    one.group == other.group
+        && (one.key.number == other.key.number || has_same_switch || is_one_standby)
 }
 
 /// Returns the role that a found copy gets, or `None` if the state is right or ahead of the marker.

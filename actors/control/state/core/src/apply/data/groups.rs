@@ -34,12 +34,22 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
     if locks.is_empty() && !has_backup(spec) {
         return Ok(());
     }
-    let groups = linked_services(spec);
+    if let Some(backup) = spec.project_backup() {
+        state.find_target(&backup.to).map_err(|fault| fault.with("field", "x-jaco.backup.to"))?;
+    }
+    let members = state.project_members_of(spec);
+    let is_member = |name: &ServiceName| members.iter().any(|member| member.name == *name);
+    let mut groups = linked_services(spec);
+    groups.retain(|services| !is_member(&services[0].name));
     groups.iter().try_for_each(|services| check_backup(state, services))?;
     // Under another name, a group that waits for its first restore would start empty.
     for lock in &locks {
         let key = &lock.operation.group;
-        let keeps_name = groups.iter().any(|services| services[0].name == key.service);
+        let keeps_name = if key.is_project() {
+            lock.group.services.iter().all(is_member)
+        } else {
+            groups.iter().any(|services| services[0].name == key.service)
+        };
         if lock.operation.blocks_start() && !keeps_name {
             return Err(awaits_restore(state, lock.operation));
         }
@@ -48,7 +58,7 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
 }
 
 fn awaits_restore(state: &State, restore: &DataOperation) -> Fault {
-    let key = &restore.group;
+    let key = &restore.subject();
     let keep = "keep the service in the files until a restore has succeeded";
     let command = state.command_for_group("restore", key);
     let (awaited, hint) = if restore.has_incomplete_files() {
@@ -78,7 +88,7 @@ fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
 }
 
 fn has_backup(spec: &DeploymentSpec) -> bool {
-    spec.services.values().any(|service| service.backup.is_some())
+    spec.backups().next().is_some()
 }
 
 /// Restarts the schedules that a new revision changes. The revision before it is still current.
@@ -86,6 +96,9 @@ pub(in crate::apply) fn on_revision(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     let Some(before) = tx.state.current(&spec.name).cloned() else { return };
     for record in records_of(tx.state, &spec.name) {
         let [old, new] = [&*before.spec, spec].map(|spec| {
+            if record.key.is_project() {
+                return spec.project_backup();
+            }
             spec.services.get(&record.key.service).and_then(|service| service.backup.as_deref())
         });
         let times = |backup: &BackupSpec| (backup.schedule.clone(), backup.timezone.clone());
@@ -104,7 +117,12 @@ pub(in crate::apply) fn on_start(
     is_started: impl Fn(&ServiceName) -> bool,
 ) {
     for record in records_of(tx.state, name) {
-        if !is_started(&record.key.service) {
+        let has_started = if record.key.is_project() {
+            tx.state.project_members(name).iter().any(|member| is_started(&member.name))
+        } else {
+            is_started(&record.key.service)
+        };
+        if !has_started {
             continue;
         }
         if tx.state.group(&record.key).is_some_and(|group| tx.state.awaits_start(&group)) {

@@ -79,7 +79,8 @@ fn source_of<'a>(state: &State, group: &'a DataGroup) -> Result<&'a NodeId, Faul
             (ErrorCode::NotFound, "it has not started, so it has no data".to_owned())
         }
     };
-    let hint = format!("`jaco why {}/{}` shows what it waits for", key.deployment, key.service);
+    let service = group.services.first().unwrap_or(&key.service);
+    let hint = format!("`jaco why {}/{service}` shows what it waits for", key.deployment);
     let fault = Fault::new(code, format!("{key} cannot move: {reason}"));
     Err(fault.about_data().with_name(key).with("hint", hint))
 }
@@ -110,7 +111,9 @@ fn source_lost(state: &State, group: &DataGroup, node: &NodeId) -> Fault {
     let message = format!("{key} cannot move: its data is on {host}, {fate}");
     let restore = state.command_for_group("restore", key);
     let hint = if state.whole_standby(key).is_some() {
-        format!("bring {host} back; without it, `jaco promote {key}` goes on from the standby")
+        let promote =
+            if key.is_project() { group.promote_command() } else { format!("jaco promote {key}") };
+        format!("bring {host} back; without it, `{promote}` goes on from the standby")
     } else {
         format!(
             "bring {host} back; without it, `jaco promote` returns to an older copy, and \
@@ -152,8 +155,9 @@ pub(super) fn check_mounts_can_move(state: &State, group: &DataGroup) -> Result<
     for (service, slot) in state.moving_slots(group) {
         check_binds(&record.spec, group, service, &slot)?;
         check_namespaces(state, &record.spec, group, service)?;
-        // A group has the anonymous volumes of one slot only.
-        if slot != group.key.slot
+        // Only a project's group has the anonymous volumes of several slots.
+        if !group.key.is_project()
+            && slot != group.key.slot
             && record.with_anonymous_volumes.contains(&service.name)
             && record.spec.job(service).is_none()
         {

@@ -285,12 +285,34 @@ pub(in crate::apply) fn on_new_images(
         if operation.group.deployment != spec.name || !state.may_begin_move(operation) {
             continue;
         }
-        let mut groups = data::groups(spec).into_iter();
-        let services = groups.find(|services| services[0].name == operation.group.service);
+        let services = if operation.group.is_project() {
+            Some(state.project_members_of(spec))
+        } else {
+            let mut groups = data::groups(spec).into_iter();
+            groups.find(|services| services[0].name == operation.group.service)
+        };
         let mut lasting =
             services.into_iter().flatten().filter(|service| spec.job(service).is_none());
         if let Some(changed) = lasting.find(|service| is_changed(&service.name)) {
             let message = format!("the image of {} was changed meanwhile", changed.name);
+            fail(tx, operation, failure(operation, message).with("hint", "start the move again"));
+        }
+    }
+}
+
+/// Fails a project's move when a replica joins it with volumes that the move may not have listed.
+pub(in crate::apply) fn on_new_volumes(tx: &mut Tx<'_>, instance: &jaco_model::entity::Instance) {
+    let state = tx.state.clone();
+    for (operation, work) in state.unswitched_moves() {
+        let prefix = format!("jaco_{}_", instance.id.replica);
+        if operation.group.is_project()
+            && operation.group.deployment == instance.deployment
+            && state.is_project_member(&instance.deployment, &instance.service)
+            && !state.anonymous_replicas(&operation.group, &instance.service).is_empty()
+            && state.may_begin_move(operation)
+            && work.copies.iter().all(|key| !key.name.starts_with(&prefix))
+        {
+            let message = format!("{} was started meanwhile", instance.id.replica);
             fail(tx, operation, failure(operation, message).with("hint", "start the move again"));
         }
     }

@@ -10,11 +10,13 @@
 //! | a move elsewhere | gets the new source |
 //! | a restore, or the promotion of another copy | is retired |
 //!
+//! The standby of a project's group keeps the copies that it can still use (`standby_parts.rs`).
+//!
 //! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 use super::standby_checks::wants_standby;
 use super::standbys::{self, diverge, give_up, record, release, release_damaged, store};
-use super::{copies, standby_promotions};
+use super::{copies, standby_parts, standby_promotions};
 use crate::State;
 use crate::apply::Tx;
 use crate::rules::data::data_group::DataGroup;
@@ -69,12 +71,16 @@ fn concerned_deployments(tx: &Tx<'_>) -> BTreeSet<DeploymentName> {
 fn on_group_gone(tx: &mut Tx<'_>, standby: &Standby, wanting: &[&DataGroup]) {
     let state = tx.state.clone();
     let own = standby.place.as_ref().map(|place| state.standby_copies(place)).unwrap_or_default();
+    let has_part = |group: &DataGroup| own.iter().any(|copy| group.part_of(copy).is_some());
     let is_heir = |group: &DataGroup| {
-        state.standbys.get(&group.key).is_none_or(|other| other.place.is_none())
-            && own.iter().any(|copy| group.part_of(copy).is_some())
+        state.standbys.get(&group.key).is_none_or(|other| other.place.is_none()) && has_part(group)
     };
     if let Some(heir) = wanting.iter().find(|group| is_heir(group)) {
         for copy in &own {
+            // The other parts of a divided project are about to be retired under its name.
+            if standby.group.is_project() && heir.part_of(copy).is_none() {
+                continue;
+            }
             let part = heir.part_of(copy).map_or_else(|| copy.part.clone(), |(part, _)| part);
             tx.state.put(VolumeCopy { group: heir.key.clone(), part, ..VolumeCopy::clone(copy) });
         }
@@ -83,6 +89,8 @@ fn on_group_gone(tx: &mut Tx<'_>, standby: &Standby, wanting: &[&DataGroup]) {
         let deployment = state.deployments.get(&standby.group.deployment);
         if deployment.is_some_and(|deployment| deployment.deleting == Some(true)) {
             give_up(tx, standby, Role::Removing, "its volumes are deleted");
+        } else if wanting.iter().any(|group| group.key.is_project() && has_part(group)) {
+            give_up(tx, standby, Role::Retired, "its data has joined that of the project");
         } else {
             release(tx, standby, "it is no longer wanted");
         }
@@ -134,7 +142,7 @@ fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place:
     } else if group.node.as_ref() == Some(&place.node) {
         diverge(tx, standby, "its services have started on its node without it");
     } else if has_other_parts(group, &own) && state.lost_primary(group).is_none() {
-        release(tx, standby, "the volumes of its services have changed");
+        standby_parts::change(tx, group, standby, standby_parts::known_parts(&state, group, place));
     } else if let Location::On(source) = &group.location
         && *source != place.source
     {
@@ -177,7 +185,7 @@ pub(super) fn on_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
         return;
     };
     let fresh = Standby::absent(group, tx.now);
-    store(tx, Standby { place, fault, absent_since, ..fresh });
+    store(tx, Standby { place, fault, absent_since, evaded_at: standby.evaded_at, ..fresh });
 }
 
 fn on_new_primary(tx: &mut Tx<'_>, operation: &DataOperation, standby: &Standby) {
@@ -191,9 +199,7 @@ fn on_new_primary(tx: &mut Tx<'_>, operation: &DataOperation, standby: &Standby)
         _ if operation.takes_standby() => {
             give_up(tx, standby, Role::Retired, "it has become the primary");
         }
-        _ => {
-            give_up(tx, standby, Role::Retired, "other data has replaced its primary");
-        }
+        _ => standby_parts::on_replaced(tx, operation, standby),
     }
 }
 

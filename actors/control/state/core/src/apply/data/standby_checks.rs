@@ -10,9 +10,10 @@ use jaco_model::{DeploymentName, Fault};
 
 const FIELD: &str = "x-jaco.standby";
 
-/// Returns true if a service of the spec has `standby`.
+/// Returns true if the spec or one of its services has `standby`.
 pub(in crate::apply) fn wants_standby(spec: &DeploymentSpec) -> bool {
     spec.services.values().any(|service| service.standby.is_some())
+        || spec.project_data.as_ref().is_some_and(|data| data.standby.is_some())
 }
 
 /// Checks the standbys of a deployment whose revision and scale are current already.
@@ -88,6 +89,11 @@ fn several_groups(group: &DataGroup) -> Fault {
 
 fn refusal(group: &DataGroup, reason: &str, hint: &str) -> Fault {
     let key = &group.key;
+    if key.is_project() {
+        let message = format!("{} cannot have a standby: {reason}", key.deployment);
+        let hint = format!("{hint}; `x-jaco: {{data: separate}}` leaves a service out");
+        return invalid(message, FIELD, "conflict").with("hint", hint);
+    }
     let message = format!("{}/{} cannot have a standby: {reason}", key.deployment, key.service);
     invalid(message, FIELD, "conflict").with_service(&key.service).with("hint", hint)
 }

@@ -71,6 +71,9 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
 fn users_of(state: &State, target: &str) -> BTreeSet<String> {
     let mut users = BTreeSet::new();
     for spec in state.deployments.keys().filter_map(|name| state.live_spec(name)) {
+        if spec.project_backup().is_some_and(|backup| backup.to == target) {
+            users.insert(spec.name.to_string());
+        }
         for service in spec.services.values() {
             if service.backup.as_ref().is_some_and(|backup| backup.to == target) {
                 users.insert(format!("{}/{}", spec.name, service.name));

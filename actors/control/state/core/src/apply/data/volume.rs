@@ -341,6 +341,7 @@ pub(in crate::apply) fn check_service_scale_up(
     service: &ServiceSpec,
     replicas: u32,
 ) -> Result<(), Fault> {
+    super::project_members::check_replicas(state, spec, service, replicas)?;
     let key = (spec.name.clone(), service.name.clone());
     let present = state.replicas_of(&key).count();
     let by_node = service.placement.max_per_node == Some(1)

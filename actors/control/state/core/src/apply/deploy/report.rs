@@ -7,6 +7,7 @@ use super::revisions::prune_history;
 use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
 use crate::apply::data::volume::{release_volumes, report_volume};
+use crate::apply::data::{moves, project_members};
 use crate::apply::traffic::address;
 use jaco_model::command::{InstanceReport, Reply, VolumeReport};
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus, Replica, Transition};
@@ -57,8 +58,14 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
         let message = format!("{id} cannot go from {from} to {to}");
         return Err(Fault::new(ErrorCode::Internal, message).with("reason", "transition"));
     }
+    let mut joined = None;
     if report.has_anonymous_volumes && instance.run.is_none() {
+        joined =
+            project_members::node_to_join(tx.state, &instance).map(|to| (instance.clone(), to));
         crate::apply::data::volume::record_anonymous(tx, &instance);
+        if instance.status.container_id.is_none() {
+            moves::on_new_volumes(tx, &instance);
+        }
     }
     // A first start waits for the report of its container, which may still be `pending`.
     let is_created = report.container_id.is_some() && instance.status.container_id.is_none();
@@ -87,6 +94,9 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
         end_instance(tx, instance, from);
     } else {
         tx.put_instance(instance, Some(from));
+    }
+    if let Some((reported, to)) = joined {
+        project_members::gather(tx, &reported, &to);
     }
     Ok(())
 }

@@ -63,16 +63,16 @@ impl State {
         let mut privileges = judge.privileges(new.spec, &kept);
         let granted =
             current.map(|record| judge.unprivileged_access(record, &kept)).unwrap_or_default();
-        let mut refused =
-            backup::added_standbys(current.map(|record| &*record.spec), new.spec, |service| {
-                privileges.get(&service.name).cloned().unwrap_or_default()
-            });
+        let mut refused = backup::added_standbys(self, new.spec, |service| {
+            privileges.get(&service.name).cloned().unwrap_or_default()
+        });
         for service @ ServiceSpec { name, .. } in new.spec.all_services() {
             let mut change = difference::of(current, new, service);
             if change.is_none() && feature_level >= level::PRIVILEGED_TIMING {
                 let old = current.and_then(|record| record.spec.runnable(name.as_str()));
                 change = old.and_then(|old| timing::difference(service, old));
             }
+            let change = change.or_else(|| backup::project_change(self, new.spec, service));
             let Some(change) = change else { continue };
             let fields = privileges.remove(name).unwrap_or_else(|| {
                 let wanted = Access::of(new.spec, service, current);
@@ -82,7 +82,7 @@ impl State {
                 refused.push(Refusal { service: name.to_string(), change, fields });
             }
         }
-        refused.extend(backup::added_directories(current.map(|record| &*record.spec), new.spec));
+        refused.extend(backup::added_directories(self, new.spec));
         let hint = if refused.iter().all(|refusal| refusal.change == difference::IMAGE) {
             "`jaco apply --resolve-image changed` keeps the deployed image"
         } else {

@@ -133,11 +133,8 @@ impl State {
         target: &str,
     ) -> Result<(), Fault> {
         let records = deployments.into_iter().filter_map(|name| self.current(name));
-        let mut services = records.flat_map(|record| record.spec.services.values());
-        if rights.deploys_all()
-            || services
-                .any(|service| service.backup.as_ref().is_some_and(|backup| backup.to == target))
-        {
+        let mut backups = records.flat_map(|record| record.spec.backups());
+        if rights.deploys_all() || backups.any(|backup| backup.to == target) {
             return Ok(());
         }
         refuse_any(self, deployments[0], [ReachItem::backup_target(target)].into())

@@ -7,6 +7,8 @@
 //! | have a `shared` volume | one |
 //! | any others | one for each node, named after the lowest slot there |
 //!
+//! The members of a project's group form one instead, which `project_group.rs` builds.
+//!
 //! Tested by `tests/state/data_groups.rs`.
 
 use super::location::{Location, Seeker};
@@ -20,7 +22,7 @@ use jaco_model::spec::{
 };
 use jaco_model::template::Task;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Bounds the work for the slots that a mistyped replica count has yet to create.
 const FUTURE_SLOTS_MAX: usize = 1_000;
@@ -29,7 +31,7 @@ const FUTURE_SLOTS_MAX: usize = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataGroup {
     pub key: GroupKey,
-    /// The first one names the group.
+    /// The first one names the group, unless that is a project's.
     pub services: Vec<ServiceName>,
     pub location: Location,
     /// The node that `location` names, which may have been removed.
@@ -38,6 +40,8 @@ pub struct DataGroup {
     pub parts: Vec<(Part, DataSource)>,
     pub capture: Capture,
     pub backup: Option<BackupSpec>,
+    /// The commands and patterns that the members of a project's group have for themselves.
+    pub member_backups: BTreeMap<ServiceName, BackupSpec>,
     pub standby: Option<StandbySpec>,
 }
 
@@ -47,21 +51,32 @@ type Members<'a> = [(&'a ServiceSpec, BTreeSet<Slot>)];
 impl State {
     /// Returns the groups of a deployment, or none while it is being deleted.
     pub fn groups_of(&self, deployment: &DeploymentName) -> Vec<DataGroup> {
-        self.groups_where(deployment, |_| true)
+        let mut groups = Vec::from_iter(self.project_group(deployment));
+        groups.extend(self.groups_where(deployment, |_| true));
+        groups
     }
 
     pub fn group(&self, key: &GroupKey) -> Option<DataGroup> {
+        if key.is_project() {
+            return self.project_group(&key.deployment).filter(|group| group.key == *key);
+        }
         let groups = self.groups_where(&key.deployment, |all| all[0].name == key.service);
         groups.into_iter().find(|group| group.key == *key)
     }
 
     /// Returns the group of a service. `slot` is required if the service has several.
+    /// [`GroupKey::PROJECT`] and each member stand for the project's group.
     pub fn find_group(
         &self,
         deployment: &DeploymentName,
         service: &ServiceName,
         slot: Option<&Slot>,
     ) -> Result<DataGroup, Fault> {
+        if let Some(project) = self.project_group(deployment)
+            && (*service == project.key.service || project.services.contains(service))
+        {
+            return Ok(project);
+        }
         let (spec, own) = self.live_service(deployment, service)?;
         let has_service = |all: &[&ServiceSpec]| all.iter().any(|member| member.name == *service);
         let mut groups = self.groups_where(deployment, has_service);
@@ -120,6 +135,7 @@ impl State {
         self.current(name).map(|record| &*record.spec)
     }
 
+    /// Returns groups of the services that are no members of the project's group.
     fn groups_where(
         &self,
         name: &DeploymentName,
@@ -135,6 +151,8 @@ impl State {
                 || declared_data(spec, service).iter().any(DataUse::is_part)
         };
         let mut linked = data::groups(spec);
+        let members = self.project_members(name);
+        linked.retain(|services| members.iter().all(|member| member.name != services[0].name));
         linked.retain(|services| is_meant(services) && services.iter().any(has_data));
         linked.iter().flat_map(|services| self.split_by_slot(spec, services)).collect()
     }
@@ -175,6 +193,7 @@ impl State {
                 node,
                 capture: capture.unwrap_or_default(),
                 backup: services[0].backup.as_deref().cloned(),
+                member_backups: BTreeMap::new(),
                 standby: services.iter().find_map(|service| service.standby.clone()),
             });
         }
@@ -271,7 +290,7 @@ impl Split {
 }
 
 /// Keeps one part for each volume, and of nested directories the outermost.
-fn distinct(all: &[(Part, DataSource)]) -> Vec<(Part, DataSource)> {
+pub(super) fn distinct(all: &[(Part, DataSource)]) -> Vec<(Part, DataSource)> {
     let mut kept = Vec::new();
     for (position, (part, own)) in all.iter().enumerate() {
         // The anonymous volumes of a replica have one source, and differ by their targets.

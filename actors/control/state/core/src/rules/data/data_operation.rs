@@ -61,7 +61,7 @@ impl State {
         let mut locks = Vec::new();
         for operation in self.locking_operations() {
             if operation.group.deployment == *name
-                && let Some(group) = self.group(&operation.group)
+                && let Some(group) = self.group_affected_by(operation)
             {
                 locks.push(RestoreLock { state: self, operation, group });
             }
@@ -94,7 +94,7 @@ impl State {
     /// Returns the ways out of a failed restore that keeps its services stopped. Incomplete files
     /// have only one, because the state machine refuses to cancel then.
     pub fn ways_after_failure(&self, restore: &DataOperation) -> String {
-        let command = self.command_for_group("restore", &restore.group);
+        let command = self.command_for_group("restore", &restore.subject());
         let again = format!("{command} --target {}", restore.target);
         if restore.needs_overwrite() {
             return format!(
@@ -278,6 +278,9 @@ fn distinct_arguments_for(group: &GroupKey, has_siblings: bool) -> String {
 
 /// Returns the arguments that name a group on the command line.
 pub fn arguments_for(group: &GroupKey) -> String {
+    if group.is_project() {
+        return format!("{}/", group.deployment);
+    }
     let replica = match &group.slot {
         Slot::Index(0) => String::new(),
         Slot::Index(index) => format!(" --replica {index}"),

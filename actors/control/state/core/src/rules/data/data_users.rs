@@ -19,6 +19,9 @@ impl State {
         slot: &Slot,
         node: Option<&NodeId>,
     ) -> bool {
+        if group.key.is_project() && group.services.contains(&service.name) {
+            return true;
+        }
         if *slot == group.key.slot && self.is_main_service(group, &service.name) {
             return true;
         }

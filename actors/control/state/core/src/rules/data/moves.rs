@@ -174,7 +174,9 @@ impl State {
         slots.retain(|(service, slot)| {
             let home = self.home_of(&group.key.deployment, &service.name, slot);
             // Any other slot was locked only because it has no node, and may get one of its own.
-            let is_bound = *slot == group.key.slot || home.is_some() && home == group.node.as_ref();
+            let is_bound = group.key.is_project()
+                || *slot == group.key.slot
+                || home.is_some() && home == group.node.as_ref();
             is_bound && matches!(slot, Slot::Index(_))
         });
         slots

@@ -10,7 +10,7 @@ use super::data_group::DataGroup;
 use crate::State;
 use crate::rules::deploy::instances::host_of;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{Part, PartKind, Role, Unsaved, VolumeCopy};
+use jaco_model::entity::{Part, PartKind, Role, Slot, Unsaved, VolumeCopy};
 use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +54,14 @@ impl DataGroup {
         if copy.part.kind != PartKind::Anonymous || !self.services.contains(service) {
             return None;
         }
-        let replica = replica_in(&self.key.deployment, service, &self.key.slot);
-        Some((copy.part.clone(), DataSource::Anonymous(replica))).filter(is_named)
+        // The copy may be from before the project's group was formed or divided.
+        let replica = match copy.slot() {
+            Slot::Index(index) if self.key.is_project() => index,
+            _ => 0,
+        };
+        let part = Part { replica, ..copy.part.clone() };
+        let owner = replica_in(&self.key.deployment, service, &part.slot_in(&self.key));
+        Some((part, DataSource::Anonymous(owner))).filter(is_named)
     }
 }
 
@@ -81,7 +87,7 @@ impl State {
     ) -> impl Iterator<Item = &'a VolumeCopy> {
         self.volume_copies.values().map(AsRef::as_ref).filter(|copy: &&VolumeCopy| {
             copy.group.deployment == group.key.deployment
-                && copy.group.slot == group.key.slot
+                && (group.key.is_project() || copy.slot() == group.key.slot)
                 && group.part_of(copy).is_some()
         })
     }
@@ -139,8 +145,9 @@ impl State {
             return None;
         }
         copy.unsaved.or_else(|| {
-            let slot = Some(&copy.group.slot);
-            let group = self.find_group(&copy.group.deployment, &copy.part.service, slot).ok()?;
+            let slot = copy.slot();
+            let group =
+                self.find_group(&copy.group.deployment, &copy.part.service, Some(&slot)).ok()?;
             (!group.excluded_from(&copy.part).is_empty()).then_some(Unsaved::Excluded)
         })
     }
@@ -149,7 +156,7 @@ impl State {
 impl DataGroup {
     /// Returns the patterns of `backup.exclude` that may match files of a part.
     pub fn excluded_from(&self, part: &Part) -> Vec<&str> {
-        let patterns = self.backup.iter().flat_map(|backup| &backup.exclude).map(String::as_str);
+        let patterns = self.exclude_of(&part.service).into_iter();
         patterns.filter(|pattern| may_match_below(pattern, &part.target)).collect()
     }
 }

@@ -33,9 +33,8 @@ impl State {
             return Fault { message, ..fault }.with("hint", hint);
         }
         // To find a group is to locate all slots of its service, and every stranded slot asks.
-        let has_backups = self
-            .live_spec(&replica.deployment)
-            .is_some_and(|spec| spec.services.values().any(|service| service.backup.is_some()));
+        let has_backups =
+            self.live_spec(&replica.deployment).is_some_and(|spec| spec.backups().next().is_some());
         let has_standbys = self.standbys_of(&replica.deployment).next().is_some();
         if !has_backups && !has_standbys && self.lost_data().is_empty() {
             return fault;

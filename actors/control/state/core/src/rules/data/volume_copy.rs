@@ -83,8 +83,9 @@ impl State {
         if copy.role != Role::Retired || !copy.is_marked || self.is_adopted_original(copy) {
             return None;
         }
-        let slot = Some(&copy.group.slot);
-        let group = self.find_group(&copy.group.deployment, &copy.part.service, slot).ok()?;
+        let slot = copy.slot();
+        let group =
+            self.find_group(&copy.group.deployment, &copy.part.service, Some(&slot)).ok()?;
         let record =
             self.data_groups.get(&group.key).filter(|record| record.shrank_from.is_none())?;
         let backup = record.last_backup.as_ref().filter(|backup| backup.time > copy.changed_at)?;

@@ -82,6 +82,10 @@ impl State {
             // A stop cancels no run that `jaco cron run` starts after it.
             return is_canceled;
         }
+        if work.service.as_str() == jaco_model::entity::GroupKey::PROJECT {
+            let members = self.project_members(work.deployment);
+            return members.iter().all(|member| self.is_stopped(work.deployment, &member.name));
+        }
         let is_removed = self
             .current(work.deployment)
             .is_some_and(|record| !record.spec.services.contains_key(work.service));

@@ -8,6 +8,7 @@ use crate::task::{Assignment, TrackedContainer};
 use crate::{ContainerFacts, Health, Settings};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::ErrorCode;
+use jaco_model::data::may_migrate;
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
 use jaco_queries::listens_elsewhere;
@@ -106,7 +107,7 @@ impl Running {
             Some(fault) => fault.with("limit", limit),
             None => health.checks().start_timeout(limit),
         };
-        if !assignment.service().writes_data() {
+        if !may_migrate(assignment.data_user().spec, assignment.service()) {
             return Some(attempts.fail(fault, assignment, cx));
         }
         *is_overdue = true;

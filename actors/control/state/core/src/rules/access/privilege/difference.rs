@@ -21,6 +21,8 @@ pub(super) fn of(
         networks, volumes, services, disabled: _,
         // Routes and certificates reach containers and remote servers, never a node's own files.
         name: _, history: _, routes: _, acme_email: _, acme_dns: _, secrets: _,
+        // `backup.rs` compares it for the members.
+        project_data: _,
     } = new.spec;
     #[rustfmt::skip]
     let ServiceSpec {

@@ -58,7 +58,7 @@ fn has_default_of_scaling(new: &ServiceSpec, old: &ServiceSpec) -> bool {
 }
 
 /// A backup runs commands in the service, and its retention deletes the service's data.
-fn keeps_backup(new: &BackupSpec, old: Option<&BackupSpec>) -> bool {
+pub(super) fn keeps_backup(new: &BackupSpec, old: Option<&BackupSpec>) -> bool {
     old.is_some_and(|old| {
         new.schedule == old.schedule
             && new.timezone == old.timezone

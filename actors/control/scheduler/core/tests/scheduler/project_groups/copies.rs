@@ -1,0 +1,68 @@
+//! The copies of a project's standby while its parts change.
+
+use super::{SITE, Site, key, plain, project};
+use crate::world::data;
+
+/// Returns the copies outside the primary's node, as `volumes/data.1 standby`.
+fn copies(site: &Site, primary: &str) -> Vec<String> {
+    let node = site.world.node_id(primary);
+    let others = site.world.state.volume_copies.values().filter(|copy| copy.key.node != node);
+    let describe = others.map(|copy| {
+        format!("{}.{} {}", copy.part.directory(), copy.key.number, copy.role.as_str())
+    });
+    describe.collect()
+}
+
+#[test]
+fn the_standby_keeps_the_others_when_a_part_joins_or_leaves() {
+    let mut site = Site::started(project("db volume=data"));
+    let host = site.host();
+    let first = site.world.state.whole_standby(&key()).unwrap().id;
+    site.world.apply(project(SITE)).unwrap();
+    assert_eq!(copies(&site, &host), ["volumes/data.1 filling", "volumes/uploads.1 filling"]);
+    site.wait(60);
+    assert_ne!(site.world.state.whole_standby(&key()).unwrap().id, first);
+
+    site.roll_out(project("db volume=data; apart volume=uploads"));
+    assert_eq!(copies(&site, &host), ["volumes/data.1 standby", "volumes/uploads.1 retired"]);
+}
+
+#[test]
+fn the_last_copy_is_not_filled_again() {
+    let mut site = Site::started(project("db volume=data"));
+    let host = site.host();
+    site.world.set_alive(&host, false);
+    site.roll_out(project(SITE));
+    assert_eq!(copies(&site, &host), ["volumes/data.1 standby"]);
+}
+
+#[test]
+fn joining_and_dividing_replace_no_container_and_remove_no_copy() {
+    let divided = || plain("db volume=data standby=manual@b; web volume=uploads standby=manual@b");
+    let mut site = Site { world: crate::world::World::new(2) };
+    site.world.change_node("b", |node| node.schedulable = false);
+    site.roll_out(divided());
+    site.world.change_node("b", |node| node.schedulable = true);
+    site.wait(60);
+    let placed = site.world.placed();
+
+    site.roll_out(project(SITE));
+    let kept = ["volumes/data.1 standby", "volumes/uploads.1 retired"];
+    assert_eq!(copies(&site, "a"), [kept[0], kept[1], "volumes/uploads.2 standby"]);
+    site.roll_out(divided());
+    let expected = [kept[0], kept[1], "volumes/uploads.2 retired", "volumes/uploads.3 standby"];
+    assert_eq!(copies(&site, "a"), expected);
+    assert_eq!(site.world.placed(), placed);
+}
+
+#[test]
+fn a_restore_of_one_part_retires_only_its_copy() {
+    let mut site = Site::started(project(SITE));
+    let host = site.host();
+    site.run(data::run, "target");
+    assert_eq!(site.run(data::run, &format!("restore @project {host} data")), "");
+    site.wait(0);
+    let expected =
+        ["volumes/data.1 retired", "volumes/data.3 standby", "volumes/uploads.1 standby"];
+    assert_eq!(copies(&site, &host), expected);
+}

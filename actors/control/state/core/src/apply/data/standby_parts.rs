@@ -1,0 +1,114 @@
+//! Keeps the copies of a project's standby when some of its parts join, leave or are replaced.
+//!
+//! The standby is filled again on its node, under a new id. Only differences are sent to the copies
+//! that it keeps. It is no point meanwhile, so this needs a source that is up and has the data.
+//!
+//! Tested by the scheduler's `tests/scheduler/project_groups.rs`.
+
+use super::copies;
+use super::destinations::{self, Destination};
+use super::standbys::{give_up, new_id, release, store};
+use crate::State;
+use crate::apply::{Tx, events};
+use crate::rules::data::data_group::DataGroup;
+use jaco_model::entity::{DataOperation, Role, Standby, StandbyPhase, StandbyPlace, VolumeCopy};
+
+/// Gives a standby these parts. That of another group than a project's is released.
+pub(super) fn change(
+    tx: &mut Tx<'_>,
+    group: &DataGroup,
+    standby: &Standby,
+    parts: Vec<Destination>,
+) {
+    let Some(place) = &standby.place else { return };
+    let was_project = tx.state.standby_copies(place).iter().any(|copy| copy.group.is_project());
+    let reason = "the volumes of its services have changed";
+    if !group.key.is_project() && !was_project {
+        release(tx, standby, reason);
+    } else if !parts.is_empty() && may_refill(tx.state, group, standby, place) {
+        refill(tx, standby, place, parts, &[]);
+    } else {
+        give_up(tx, standby, Role::Retired, reason);
+    }
+}
+
+/// Handles a restore or promotion that has replaced data of the primary.
+pub(super) fn on_replaced(tx: &mut Tx<'_>, operation: &DataOperation, standby: &Standby) {
+    let replaced = operation.replaced_names();
+    if let Some(place) = &standby.place
+        && standby.group.is_project()
+        && place.copies.iter().any(|key| !replaced.contains(&key.name.as_str()))
+        && let Some(group) = tx.state.group(&standby.group)
+        && may_refill(tx.state, &group, standby, place)
+    {
+        let parts = known_parts(tx.state, &group, place);
+        refill(tx, standby, place, parts, &replaced);
+    } else {
+        give_up(tx, standby, Role::Retired, "other data has replaced its primary");
+    }
+}
+
+/// Returns the declared parts of a group, and the volumes of its images that the standby has.
+pub(super) fn known_parts(
+    state: &State,
+    group: &DataGroup,
+    place: &StandbyPlace,
+) -> Vec<Destination> {
+    let own = state.standby_copies(place).into_iter().filter_map(|copy| group.part_of(copy));
+    destinations::listed(state, group, &Vec::from_iter(own.map(|(part, _)| part)))
+}
+
+/// Returns false while the copies may be the last ones, the way back from a move, or in other use.
+fn may_refill(state: &State, group: &DataGroup, standby: &Standby, place: &StandbyPlace) -> bool {
+    group.node.as_ref() == Some(&place.source)
+        && state.source_has_data(standby)
+        && state.can_act(&place.node)
+        && !place.awaits_ready
+        && !state.open_operations().any(|open| {
+            open.takes_standby()
+                && open.group.deployment == group.key.deployment
+                && open.node == place.node
+        })
+}
+
+/// The copies of the `replaced` names have other data than the primary, and are retired too.
+fn refill(
+    tx: &mut Tx<'_>,
+    standby: &Standby,
+    place: &StandbyPlace,
+    mut parts: Vec<Destination>,
+    replaced: &[&str],
+) {
+    let state = tx.state.clone();
+    let now = tx.now;
+    let known_time = state.standby_no_older_than(standby);
+    let mut keys = Vec::new();
+    for copy in state.standby_copies(place) {
+        let name = copy.key.name.as_str();
+        if let Some(position) = parts.iter().position(|part| part.name == name)
+            && !replaced.contains(&name)
+        {
+            let part = parts.remove(position).part;
+            let kept = VolumeCopy { group: standby.group.clone(), part, ..copy.clone() };
+            tx.state.put(kept.clone());
+            copies::set_role(tx, &kept, Role::Filling);
+            keys.push(kept.key);
+        } else if let Some(data_as_of) = known_time {
+            copies::set_role(tx, &VolumeCopy { data_as_of, ..copy.clone() }, Role::Retired);
+        } else {
+            copies::set_role(tx, copy, Role::Removing);
+        }
+    }
+    let added = copies::add_filling(tx, &standby.group, &place.node, parts, now);
+    keys.extend(added.into_iter().map(|(_, key)| key));
+    let place = StandbyPlace {
+        id: new_id(tx),
+        copies: keys,
+        phase: StandbyPhase::Filling,
+        changed_at: now,
+        ..place.clone()
+    };
+    events::standby_entered(tx, &standby.group, &place);
+    let absent_since = standby.absent_since.or(Some(now));
+    store(tx, Standby { place: Some(place), fault: None, absent_since, ..standby.clone() });
+}
