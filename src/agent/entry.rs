@@ -103,8 +103,8 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         Task::Measure(directories) => measure::sizes(&directories),
         Task::MeasureRoom(directories) => measure::rooms(&directories),
         Task::FindWrites { directory, since } => present::find_writes(&directory, since),
-        Task::Export { repository, backup, is_dump } => {
-            let exported = export::run(daemon, &repository, &backup, is_dump);
+        Task::Export { repository, backup, form } => {
+            let exported = export::run(daemon, &repository, &backup, &form);
             exported.map(done).map_err(|fault| damage::note_cause(daemon, &repository, fault))
         }
         Task::Change(actions) => change::run(&actions).map(done),

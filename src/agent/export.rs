@@ -6,6 +6,7 @@ mod output;
 use crate::daemon::Daemon;
 use crate::snapshot::{Identity, Piece, Snapshot, Step, Walk};
 use header::{BLOCK, Entry};
+use jaco_model::catalog::ExportForm;
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::Repository;
 use output::Output;
@@ -19,20 +20,27 @@ pub(crate) fn run(
     daemon: &Daemon,
     repository: &Repository,
     backup: &str,
-    is_dump: bool,
+    form: &ExportForm,
 ) -> Result<(), Fault> {
     let snapshot = Snapshot::open(daemon, repository, backup)?;
     let mut output = Output::new(daemon, &snapshot);
-    if is_dump {
-        dump(&snapshot, &mut output)?;
-    } else {
-        tar(&snapshot, &mut output)?;
+    match form {
+        ExportForm::Dump(name) => dump(&snapshot, name, &mut output)?,
+        ExportForm::Tar => tar(&snapshot, |_| true, &mut output)?,
+        ExportForm::TarOf(directories) => {
+            let is_wanted = |path: &Path| {
+                let mut wanted = directories.iter().map(Path::new);
+                wanted.any(|wanted| path.starts_with(wanted) || wanted.starts_with(path))
+            };
+            tar(&snapshot, is_wanted, &mut output)?;
+        }
     }
     output.flush()
 }
 
-fn dump(snapshot: &Snapshot, output: &mut Output<'_>) -> Result<(), Fault> {
-    let file = snapshot.dump()?.ok_or_else(no_dump)?;
+fn dump(snapshot: &Snapshot, name: &str, output: &mut Output<'_>) -> Result<(), Fault> {
+    let found = snapshot.find_below(&snapshot.root, &Path::new("dumps").join(name))?;
+    let file = found.filter(Node::is_file).ok_or_else(no_dump)?;
     for piece in snapshot.pieces(&file)? {
         output.add_piece(piece)?;
     }
@@ -43,10 +51,15 @@ fn no_dump() -> Fault {
     Fault::new(ErrorCode::NotFound, "the backup has no dump; omit `--dump`")
 }
 
-fn tar(snapshot: &Snapshot, output: &mut Output<'_>) -> Result<(), Fault> {
+fn tar(
+    snapshot: &Snapshot,
+    is_wanted: impl Fn(&Path) -> bool,
+    output: &mut Output<'_>,
+) -> Result<(), Fault> {
     let mut first_names = BTreeMap::new();
     for step in Walk::below(snapshot, &snapshot.root)? {
         match step? {
+            Step::Enter(path, _) | Step::Leaf(path, _) if !is_wanted(&path) => {}
             Step::Enter(path, node) => output.add(Entry::of(&path, &node).encode())?,
             // A tar has no type for sockets.
             Step::Leaf(path, node) if node.node_type != NodeType::Socket => {

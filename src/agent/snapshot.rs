@@ -124,14 +124,6 @@ impl Snapshot {
         Ok(Some(node))
     }
 
-    /// Returns the file of the dump, if the backup has one.
-    pub(crate) fn dump(&self) -> Result<Option<Node>, Fault> {
-        let Some(directory) = self.find_below(&self.root, Path::new("dumps"))? else {
-            return Ok(None);
-        };
-        Ok(self.entries(&directory)?.into_iter().find(Node::is_file))
-    }
-
     fn entries(&self, directory: &Node) -> Result<Vec<Node>, Fault> {
         let tree = match directory.subtree {
             Some(tree) if directory.is_dir() => tree,

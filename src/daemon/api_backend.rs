@@ -29,7 +29,7 @@ use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_kit::{Branch, Clock, Supervisor, task};
 use jaco_membership::Host;
 use jaco_model::access::Rights;
-use jaco_model::catalog::Catalog;
+use jaco_model::catalog::{Catalog, ExportForm};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
@@ -235,11 +235,11 @@ impl Backend for DaemonBackend {
         target: &str,
         group: &GroupKey,
         backup: &str,
-        is_dump: bool,
+        form: ExportForm,
     ) -> BoxFuture<Result<ByteStream, Fault>> {
         let target = target.to_owned();
         let backup = backup.to_owned();
-        Box::pin(self.volumes.clone().export_backup(target, group.clone(), backup, is_dump))
+        Box::pin(self.volumes.clone().export_backup(target, group.clone(), backup, form))
     }
 
     fn measure_data(
@@ -285,6 +285,8 @@ impl Backend for DaemonBackend {
                 age: status.age,
                 follows_log: status.follows_log,
                 log_obstacle: status.log_obstacle,
+                log_as_of: status.log_as_of,
+                held_back: status.held_back,
                 progress: status.progress.map(progress_view),
                 fault: status.fault,
             })

@@ -307,6 +307,9 @@ endpoints! {
     /// Removes a backup target that nothing uses. Its backups stay.
     RemoveBackupTarget { path: name } -> Json<RemovedView>
         = delete("/v1/backup-targets/{name}", Admin);
+    /// Lists the data groups of a deployment.
+    ListDataGroups { path: name } -> Json<DataGroupsView>
+        = get("/v1/deployments/{name}/data-groups", Read), on Deployment(name);
     /// Starts a backup of a data group.
     BackUpVolumes { path: name, body: GroupRequest } -> Json<OperationView>
         = post("/v1/deployments/{name}/backups", Operate).accepted(), on Deployment(name);

@@ -53,9 +53,9 @@ pub use data_move::{
 };
 pub use deploy::{
     AppliedView, ApplyRequest, DeletedView, DirectoryView, DocumentsRequest, PlanRequest,
-    PreviewView, Progress, ResolveImage, RestartRequest, RestartedView, RestoredReason,
-    RollbackPreviewView, RollbackRequest, RollbackView, RolloutFailure, ScaleRequest,
-    ScaledService, ScaledView, ServiceProgress, SwitchRequest, SwitchedView,
+    PlannedProjectData, PreviewView, Progress, ResolveImage, RestartRequest, RestartedView,
+    RestoredReason, RollbackPreviewView, RollbackRequest, RollbackView, RolloutFailure,
+    ScaleRequest, ScaledService, ScaledView, ServiceProgress, SwitchRequest, SwitchedView,
 };
 pub use deployment::{
     DeploymentState, DeploymentSummary, DeploymentView, DiffFile, DiffView, PlacementPolicy,
@@ -100,9 +100,10 @@ pub use status::{ClosedPortRow, DeploymentRow, RolloutState, RolloutView, Status
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
 pub use volume::{AdoptVolumeRequest, CopyRole, RemovedVolumeView, UnsavedFiles, VolumeView};
 pub use volume_backup::{
-    AcknowledgedView, AddedTargetView, CaptureMethod, ExportView, ForgottenView, GroupRequest,
-    LostPrimaryView, PromoteRequest, PromotionPlanView, RestartPlanView, RestorePlanView,
-    RestoreRequest, TargetView, VolumeBackupView, VolumeBackupsView,
+    AcknowledgedView, AddedTargetView, CaptureMethod, DataGroupView, DataGroupsView, ExportView,
+    ForgottenView, GroupRequest, LostPrimaryView, PromoteRequest, PromotionPlanView,
+    RestartPlanView, RestorePlanView, RestoreRequest, TargetView, VolumeBackupView,
+    VolumeBackupsView,
 };
 pub use work::{WorkKind, WorkOutcome, WorkView};
 

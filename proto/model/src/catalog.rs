@@ -3,10 +3,12 @@
 //! The agent decides by it what to forget, and the API what to restore and to announce. None of it
 //! is in the replicated state, so it outlasts a deployment and a cluster.
 
+mod members;
 mod retention;
 #[cfg(test)]
 mod tests;
 
+pub use members::{ExportForm, Member, Members, Selection};
 pub use retention::{Policy, REQUESTED_KEPT, Verdict};
 
 use crate::entity::Backup;
@@ -73,7 +75,7 @@ impl Catalog {
     /// Returns the backups without the snapshots that other programs have made of other files.
     pub fn usable(&self) -> impl DoubleEndedIterator<Item = &Backup> + Clone {
         self.backups.iter().filter(|backup| {
-            let is_empty = backup.contents.parts.is_empty() && backup.contents.dump.is_none();
+            let is_empty = backup.contents.parts.is_empty() && backup.contents.dumps().is_empty();
             !(is_empty && self.notes_of(backup).is_foreign)
         })
     }

@@ -37,11 +37,11 @@ pub(super) fn capture(
     mut parts: Vec<Part>,
     earlier: Option<SnapshotId>,
 ) -> Result<Point, Fault> {
-    let dump = match &task.contents.dump {
-        Some(name) => Some(dump::store(daemon, archive, name, task.now)?),
-        None => None,
-    };
-    let mut run = Run { daemon, archive, dump, earlier };
+    let mut dumps = Vec::new();
+    for (position, name) in task.contents.dumps().iter().enumerate() {
+        dumps.push(dump::store(daemon, archive, position, name, task.now)?);
+    }
+    let mut run = Run { daemon, archive, dumps, earlier };
     if parts.is_empty() {
         return run.live(&parts);
     }
@@ -57,7 +57,7 @@ pub(super) fn capture(
 struct Run<'a, 'b> {
     daemon: &'a Daemon,
     archive: &'a mut Archive<'b>,
-    dump: Option<StoredDump>,
+    dumps: Vec<StoredDump>,
     earlier: Option<SnapshotId>,
 }
 
@@ -116,15 +116,15 @@ impl Run<'_, '_> {
 
     /// Stores the files with trusted stamps, except those of the part at `omitted`.
     fn first_pass(&mut self, parts: &[Part], omitted: Option<&Path>) -> Result<Pass, Fault> {
-        let dump = self.dump.as_ref();
+        let dumps = &self.dumps;
         let items = || {
             let trees = parts.iter().map(|part| &part.tree);
             let included = trees.filter(|tree| omitted != Some(&tree.path));
             let settled = included.map(|tree| (tree.path.clone(), items::settled(tree)));
-            items::joined(dump.map(|dump| &dump.entry), settled.collect())
+            items::joined(dumps, settled.collect())
         };
-        let parent = dump.map(|dump| dump.snapshot);
-        self.archive.add_after(items, parent.as_slice(), self.earlier)
+        let parents = Vec::from_iter(dumps.iter().map(|dump| dump.snapshot));
+        self.archive.add_after(items, &parents, self.earlier)
     }
 
     /// Stores the listings of a pause, unless the first pass has exactly their entries.
@@ -169,7 +169,7 @@ impl Run<'_, '_> {
     fn joined(&self, parts: &[Part], of: impl Fn(usize, &Part) -> Items) -> Items {
         let parts =
             parts.iter().enumerate().map(|(index, part)| (part.tree.path.clone(), of(index, part)));
-        items::joined(self.dump.as_ref().map(|dump| &dump.entry), parts.collect())
+        items::joined(&self.dumps, parts.collect())
     }
 
     /// Ends the pause, and returns its length unless nothing was running.

@@ -11,7 +11,7 @@ use jaco_wire::agent::{Request, Source};
 use rustic_core::repofile::SnapshotId;
 use rustix::fs::FileType;
 use std::io::{self, Cursor, Read};
-use std::path::PathBuf;
+use std::path::Path;
 
 /// A dump that the repository has.
 pub(super) struct StoredDump {
@@ -23,10 +23,11 @@ pub(super) struct StoredDump {
 pub(super) fn store(
     daemon: &Daemon,
     archive: &mut Archive<'_>,
+    position: usize,
     name: &str,
     now: WallMs,
 ) -> Result<StoredDump, Fault> {
-    let directory = PathBuf::from("dumps");
+    let path = Path::new("dumps").join(name);
     let stat = Stat {
         mode: FileType::RegularFile.as_raw_mode() | 0o600,
         links: 1,
@@ -35,23 +36,25 @@ pub(super) fn store(
         ctime: Clock::wall_nanos().into(),
         ..Stat::default()
     };
-    let entry = Entry { path: directory.join(name), stat, ..Entry::default() };
-    let reader = Reader { pieces: output(daemon, Source::Dump), piece: Cursor::default() };
-    let items = [
-        items::directory(directory.clone()),
-        Item::new(&entry, true, Content::stream(reader)),
-        // The defect that `add_stream` needs: a repeated directory becomes a node without a tree.
-        items::directory(directory),
-    ];
+    let entry = Entry { path, stat, ..Entry::default() };
+    let reader =
+        Reader { pieces: output(daemon, Source::Dump(position)), piece: Cursor::default() };
+    let mut above = Vec::from_iter(entry.path.ancestors().skip(1).map(Path::to_owned));
+    above.retain(|directory| !directory.as_os_str().is_empty());
+    let mut items = Vec::from_iter(above.iter().rev().cloned().map(items::directory));
+    items.push(Item::new(&entry, true, Content::stream(reader)));
+    // The defect that `add_stream` needs: a repeated directory becomes a node without a tree.
+    items.extend(above.first().cloned().map(items::directory));
     let (size, snapshot) = archive.add_stream(Box::new(items.into_iter().map(Ok)))?;
     if size == 0 {
-        return Err(empty_dump());
+        return Err(empty_dump(name));
     }
     Ok(StoredDump { entry: Entry { stat: Stat { size, ..stat }, ..entry }, snapshot })
 }
 
-fn empty_dump() -> Fault {
+fn empty_dump(name: &str) -> Fault {
     Fault::new(ErrorCode::BackupFailed, "the dump is empty")
+        .with("dump", name)
         .with("hint", "`backup.dump.command` must print it to its standard output")
 }
 

@@ -1,6 +1,7 @@
 //! The items of the passes over a part, and their place in the tree of a backup.
 
 use super::archive::StoredFiles;
+use super::dump::StoredDump;
 use super::source::{Content, Item, Items};
 use crate::point::{Entry, Listed, Listing, Spooled, Tree, unreadable};
 use jaco_model::Fault;
@@ -10,14 +11,15 @@ use std::io::{self, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Joins the dump and the parts, which are in order, and adds the directories above them.
-pub(super) fn joined(dump: Option<&Entry>, parts: Vec<(PathBuf, Items)>) -> Items {
-    let dump = dump.map(|entry| {
+/// Joins the dumps and the parts, which are in order, and adds the directories above them.
+pub(super) fn joined(dumps: &[StoredDump], parts: Vec<(PathBuf, Items)>) -> Items {
+    let dumps = dumps.iter().map(|StoredDump { entry, .. }| {
         let item = Item::new(entry, true, Content::Stored);
         (entry.path.clone(), Box::new(std::iter::once(Ok(item))) as Items)
     });
+    let dumps = Vec::from_iter(dumps);
     let mut seen = BTreeSet::from([PathBuf::new()]);
-    Box::new(dump.into_iter().chain(parts).flat_map(move |(path, items)| {
+    Box::new(dumps.into_iter().chain(parts).flat_map(move |(path, items)| {
         let mut above = Vec::from_iter(path.ancestors().skip(1).map(Path::to_owned));
         above.retain(|ancestor| seen.insert(ancestor.clone()));
         above.into_iter().rev().map(directory).map(Ok).chain(items)

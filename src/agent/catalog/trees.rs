@@ -3,6 +3,7 @@
 //! `restic tag` and `restic copy` drop the description of a snapshot, and keep its tree.
 
 use crate::repository::Opened;
+use jaco_model::catalog::{Member, Members};
 use jaco_model::entity::{Contents, Part, PartKind};
 use rustic_core::repofile::{Chunker, Node, SnapshotFile};
 use rustic_core::{Id, IndexedFullStatus, PackedId, Repository, RusticResult, TreeId};
@@ -102,20 +103,25 @@ fn infer_contents(repository: &Indexed, snapshot: &SnapshotFile) -> RusticResult
     let group_service = snapshot.hostname.split(['/', '@']).nth(1).unwrap_or_default();
     for volume in below("volumes")?.iter().filter(|node| node.is_dir()) {
         let kind = PartKind::Volume(name(volume));
-        parts.push(Part { kind, service: group_service.into(), target: String::new() });
+        parts.push(Part { kind, service: group_service.into(), target: String::new(), replica: 0 });
     }
     for service in below("mounts")? {
+        let directory = name(&service);
+        let (owner, index) = directory.split_once('@').unwrap_or((&directory, "0"));
+        let Ok(replica) = index.parse() else { continue };
         for mount in entries(repository, service.subtree)?.iter().filter(|node| node.is_dir()) {
             let target = format!("/{}", name(mount).replace("%2F", "/").replace("%25", "%"));
-            parts.push(Part {
-                kind: PartKind::Directory,
-                service: name(&service).as_str().into(),
-                target,
-            });
+            parts.push(Part { kind: PartKind::Directory, service: owner.into(), target, replica });
         }
     }
     let dump = below("dumps")?.iter().find(|node| node.is_file()).map(name);
-    Ok(Contents { parts, dump, ..Contents::default() })
+    let mut members = Members::new();
+    for service in below("dumps")?.iter().filter(|node| node.is_dir()) {
+        let files = entries(repository, service.subtree)?;
+        let dump = files.iter().find(|node| node.is_file()).map(name);
+        members.insert(name(service).as_str().into(), Member { dump, ..Member::default() });
+    }
+    Ok(Contents { parts, dump, members, ..Contents::default() })
 }
 
 fn entries(repository: &Indexed, tree: Option<TreeId>) -> RusticResult<Vec<Node>> {

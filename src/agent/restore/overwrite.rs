@@ -32,7 +32,7 @@ struct Place<'a> {
 
 pub(crate) fn run(daemon: &Daemon, task: &OverwriteTask) -> Result<(), Fault> {
     let snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
-    let places = task.places.iter().map(|place| Place::open(&snapshot, place, &task.exclude));
+    let places = task.places.iter().map(|place| Place::open(&snapshot, place));
     let mut places = places.collect::<Result<Vec<_>, _>>()?;
     if task.is_trial {
         check_room(&snapshot, &places)?;
@@ -62,11 +62,7 @@ fn mark(task: &OverwriteTask, role: Role) -> Result<(), Fault> {
 }
 
 impl<'a> Place<'a> {
-    fn open(
-        snapshot: &Snapshot,
-        place: &'a OverwrittenPlace,
-        exclude: &[String],
-    ) -> Result<Place<'a>, Fault> {
+    fn open(snapshot: &Snapshot, place: &'a OverwrittenPlace) -> Result<Place<'a>, Fault> {
         let name = place.saved.directory();
         let node = snapshot.find(&name)?;
         let nesting = Nesting::of(snapshot, &node, place.pgdata.as_deref())?;
@@ -75,7 +71,7 @@ impl<'a> Place<'a> {
             .map_err(failed("open", Path::new(&name)))?;
         Ok(Place {
             destination: Destination { name, node, nesting, root, kept: None },
-            excludes: Excludes::new(exclude, &place.target, &place.subpath)?,
+            excludes: Excludes::new(&place.exclude, &place.target, &place.subpath)?,
             foreign: &place.foreign,
         })
     }

@@ -22,7 +22,7 @@ use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Select
 use jaco_inspect_core::{Excerpt, ExcerptRequest, UsageRing};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
-use jaco_model::catalog::{Catalog, Notes};
+use jaco_model::catalog::{Catalog, ExportForm, Notes};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
@@ -269,6 +269,9 @@ impl Backend for TestDaemon {
     fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
         let backups = self.backups.lock().unwrap().get(&group.to_string()).cloned();
         let notes = self.backup_notes.lock().unwrap().clone();
+        if group.is_project() && backups.is_none() {
+            return Box::pin(ready(Ok(Catalog::default())));
+        }
         let unreadable = self.unreadable_snapshots.lock().unwrap().clone();
         Box::pin(ready(Ok(Catalog {
             notes,
@@ -287,9 +290,15 @@ impl Backend for TestDaemon {
         _: &str,
         _: &GroupKey,
         backup: &str,
-        is_dump: bool,
+        form: ExportForm,
     ) -> BoxFuture<Result<ByteStream, Fault>> {
-        let text = format!("{} of {backup:.4}", if is_dump { "dump" } else { "tar" });
+        let files = match form {
+            ExportForm::Tar => "tar".to_owned(),
+            ExportForm::TarOf(directories) => directories.join(" "),
+            ExportForm::Dump(path) if path.contains('/') => path,
+            ExportForm::Dump(_) => "dump".to_owned(),
+        };
+        let text = format!("{files} of {backup:.4}");
         let parts: ByteStream = Box::pin(futures_util::stream::iter([Ok(text.into_bytes())]));
         Box::pin(ready(Ok(parts)))
     }

@@ -21,6 +21,7 @@ mod one_off_output;
 mod overview;
 mod ports;
 mod previews;
+mod project_backups;
 mod promotions;
 mod reach;
 mod resources;

@@ -11,13 +11,13 @@ use crate::agent::{Agent, Mounts, unexpected};
 use crate::parts::{self, Found};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
-use jaco_model::catalog::shrinkage;
+use jaco_model::catalog::{Member, Members, shrinkage};
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::{
     Backup, Contents, DataOperation, DataPhase, ForgottenBackup, GroupKey, GroupRecord,
 };
 use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
-use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs, level};
 use jaco_queries::{accepted_backup, lacks_backup_container};
 use jaco_state::{DataGroup, State};
 use jaco_targets::Patience;
@@ -59,13 +59,11 @@ pub(crate) async fn run(
     let Some(mut group) = volumes.state().group(&operation.group) else {
         return Err(changed_meanwhile(&operation.group));
     };
-    let Some(mut spec) = group.backup.clone() else {
+    let Some(spec) = group.backup.clone() else {
         return Err(changed_meanwhile(&operation.group));
     };
-    if jaco_queries::is_requested(&volumes.state(), operation)
-        && lacks_backup_container(&volumes.state(), &group)
-    {
-        omit_commands(&mut group, &mut spec);
+    for service in services_at_rest(&volumes.state(), operation, &group) {
+        omit_commands(&mut group, &service);
     }
     let record = volumes.state().data_groups.get(&group.key).cloned();
     let results = Results::default();
@@ -80,7 +78,7 @@ pub(crate) async fn run(
         Ok(stored) => Ok(stored),
         Err(fault) => cut_short(results.published.into_inner(), fault),
     };
-    let late_hook = hooks::after(volumes, &group.key).await.err();
+    let late_hook = hooks::after_all(volumes, &group).await.err();
     let failed_hook = results.failed_hook.into_inner().or(late_hook);
     let Stored { backup, mut maintenance } = with_hook(result, failed_hook)?;
 
@@ -111,11 +109,28 @@ fn size_in_doubt(
     found.max(by_record)
 }
 
-/// Leaves a backup only its files, which are at rest while the service does not run.
-fn omit_commands(group: &mut DataGroup, spec: &mut BackupSpec) {
-    spec.dump = None;
-    spec.before = None;
-    spec.after = None;
+/// Returns the services that do not run, and whose commands the backup does without.
+fn services_at_rest(
+    state: &State,
+    operation: &DataOperation,
+    group: &DataGroup,
+) -> Vec<ServiceName> {
+    let is_requested = jaco_queries::is_requested(state, operation);
+    let skips_stopped = group.key.is_project() && !state.awaits_start(group);
+    let is_at_rest = |service: &&ServiceName| {
+        (is_requested && lacks_backup_container(state, group, service))
+            || (skips_stopped && state.is_stopped(&group.key.deployment, service))
+    };
+    group.services.iter().filter(is_at_rest).cloned().collect()
+}
+
+/// Leaves a backup only the files of a service.
+fn omit_commands(group: &mut DataGroup, service: &ServiceName) {
+    for spec in group.backup.iter_mut().chain(group.member_backups.get_mut(service)) {
+        spec.dump = None;
+        spec.before = None;
+        spec.after = None;
+    }
     if matches!(group.capture, Capture::Tar { .. }) {
         group.capture = Capture::default();
     }
@@ -163,20 +178,25 @@ async fn back_up(
     let mut mounts = Mounts::default();
     let places = places::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
     let shift = id_shift(&engine, &state, &group.key).await?;
-    hooks::before(volumes, &group.key, spec).await?;
+    hooks::before_all(volumes, group).await?;
     // Between its two hooks a service may be locked. The session ends the hurry.
-    patience.set_hurried(spec.before.is_some() && spec.after.is_some());
+    let commands = group.backup_commands();
+    patience
+        .set_hurried(commands.iter().any(|(_, own)| own.before.is_some() && own.after.is_some()));
 
     let now = volumes.cluster.now();
     let record = state.data_groups.get(&group.key).map(AsRef::as_ref);
     let work = SessionWork { operation: id, group, parts: &parts, patience, results };
     let session = BackupSession::new(volumes, work, repository.must_exist, now);
+    let members = group.member_backups.iter();
+    let member_excludes = members.map(|(name, own)| (name.clone(), own.exclude.clone())).collect();
     let task = BackUpTask {
         repository,
         group: name,
         places,
         capture: group.capture.clone(),
         exclude: spec.exclude.clone(),
+        member_excludes,
         contents: contents(&state, group, spec, &parts, shift),
         now,
         timezone: spec.timezone.clone(),
@@ -213,9 +233,30 @@ fn contents(
         image: pin.reference,
         image_digest: pin.digest,
         parts: parts.iter().map(|found| found.part.clone()).collect(),
-        dump: spec.dump.as_ref().map(|dump| dump.name.clone()),
+        dump: group.backup.as_ref().and_then(dump_name),
         id_shift,
+        members: members(state, group),
     }
+}
+
+fn members(state: &State, group: &DataGroup) -> Members {
+    if !group.key.is_project() {
+        return Members::new();
+    }
+    let revision = state.current(&group.key.deployment);
+    let describe = |service: &ServiceName| {
+        let pin = revision.and_then(|revision| revision.images.get(service));
+        let pin = pin.cloned().unwrap_or_default();
+        let mut linked = state.subgroup(group, service).services;
+        linked.retain(|other| other != service);
+        let dump = group.member_backups.get(service).and_then(dump_name);
+        Member { image: pin.reference, image_digest: pin.digest, dump, linked }
+    };
+    group.services.iter().map(|service| (service.clone(), describe(service))).collect()
+}
+
+fn dump_name(spec: &BackupSpec) -> Option<String> {
+    spec.dump.as_ref().map(|dump| dump.name.clone())
 }
 
 /// Returns the backups to keep, or `None` if none may be forgotten.

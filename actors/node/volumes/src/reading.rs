@@ -4,12 +4,12 @@ use crate::agent::{Agent, Mounts, Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jaco_model::catalog::Catalog;
+use jaco_model::catalog::{Catalog, ExportForm};
 use jaco_model::entity::GroupKey;
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::Items;
 use jaco_targets::Patience;
-use jaco_wire::agent::{Answer, Outcome, Repository, Request, Task};
+use jaco_wire::agent::{Answer, Outcome, Repository, Request, StoreRequest, Task};
 use std::time::Duration;
 use tokio::sync::{SemaphorePermit, mpsc};
 
@@ -53,6 +53,13 @@ impl Volumes {
         let _reader = self.admit_reader().await?;
         let (store, repository) =
             self.open_repository(target, &group.to_string(), false, &Patience::brief()).await?;
+        // A request looks into each repository that a group may have had, and few of them exist.
+        if !repository.must_exist {
+            let config = StoreRequest::Read { path: "config".to_owned(), range: None };
+            if let (Answer::Missing, _) = store.call(config, Bytes::new()).await? {
+                return Ok(Catalog::default());
+            }
+        }
         let agent = Agent::start(self, Mounts::default(), task(repository)).await?;
         match agent.run(Some(&*store), &()).await? {
             Outcome::Listed(catalog) => Ok(catalog),
@@ -66,14 +73,14 @@ impl Volumes {
         target: String,
         group: GroupKey,
         backup: String,
-        is_dump: bool,
+        form: ExportForm,
     ) -> Result<Items<Vec<u8>>, Fault> {
         let mut output = self.worker.clone().stream(|output| async move {
             let _reader = self.admit_reader().await?;
             let (store, repository) = self
                 .open_repository(&target, &group.to_string(), false, &Patience::brief())
                 .await?;
-            let task = Task::Export { repository, backup, is_dump };
+            let task = Task::Export { repository, backup, form };
             let agent = Agent::start(&self, Mounts::default(), task).await?;
             let exported = agent.run(Some(&*store), &Export(output)).await;
             if let Err(fault) = &exported {

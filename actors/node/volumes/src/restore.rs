@@ -84,6 +84,6 @@ async fn id_shifts(
     operation: &DataOperation,
     work: &RestoreWork,
 ) -> Result<IdShifts, Fault> {
-    let to = id_shift(engine, state, &operation.group).await?;
+    let to = id_shift(engine, state, &operation.subject()).await?;
     Ok(IdShifts { from: work.backup.contents.id_shift, to })
 }

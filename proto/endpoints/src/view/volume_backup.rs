@@ -43,6 +43,38 @@ pub struct AddedTargetView {
     pub warnings: Vec<Warning>,
 }
 
+/// Response to `GET /v1/deployments/{name}/data-groups`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DataGroupsView {
+    /// All services of the deployment, also those without data.
+    pub services: Vec<String>,
+    /// The project's group comes first. The scratch volumes of jobs are omitted.
+    pub groups: Vec<DataGroupView>,
+}
+
+/// Services whose data lies on one node, and is backed up and moved together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DataGroupView {
+    /// Its name, such as `shop/db`, `shop/db@1` or `shop/@project`.
+    pub group: String,
+    /// The `service` that names it in a request, which is `@project` for a project's group.
+    pub service: String,
+    /// The `replica` that a request needs besides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+    pub services: Vec<String>,
+    /// The node of its data, once it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// The target of its backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// True if the manifest asks for a standby.
+    pub has_standby: bool,
+    /// False for a group without files, and for the replica of a global service.
+    pub moves_with_deployment: bool,
+}
+
 /// Names a data group of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -178,7 +210,7 @@ pub struct VolumeBackupView {
     pub verified: bool,
     /// The image of the service at that time.
     pub image: String,
-    /// The name of its dump.
+    /// The name of its dump. Those of a project's group are `SERVICE/NAME`, joined by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dump: Option<String>,
     /// In a list: true if it needs a file of the target that is lost or damaged.
@@ -189,6 +221,9 @@ pub struct VolumeBackupView {
     /// `no-prune`. Omitted unless this cluster backs the group up to the target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<Vec<String>>,
+    /// In a list: the data group that has made it, if that is not the group of the list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
 }
 
 open_enum! {

@@ -95,6 +95,9 @@ pub struct NewRestore {
     pub node: NodeId,
     #[serde(default, skip_serializing_if = "RestoreOptions::is_default")]
     pub options: RestoreOptions,
+    /// In a project's group: only the data of this service and of those that share it is replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<ServiceName>,
 }
 
 /// A decision of the scheduler.
@@ -124,6 +127,9 @@ impl DataStep {
         match self {
             DataStep::Stop { .. } | DataStep::Finish { .. } => {
                 Some(Feature { level: level::MOVES, name: "a move" })
+            }
+            DataStep::Standby { step: StandbyStep::Evade, .. } => {
+                Some(Feature { level: level::EVASIONS, name: "a move from a flapping node" })
             }
             DataStep::Standby { .. } => Some(STANDBY),
             DataStep::ExpireService { .. } => {
@@ -253,6 +259,11 @@ impl DataReport {
             } => {
                 return Feature { level: level::LOG_TIMES, name: "the time of a standby's log" };
             }
+            DataReport::Standby {
+                step:
+                    StandbyReport::Booted { .. } | StandbyReport::Resumed | StandbyReport::Judged { .. },
+                ..
+            } => return Feature { level: level::STANDBY_AGES, name: "the age of a standby" },
             DataReport::Standby { .. }
             | DataReport::Settled { .. }
             | DataReport::Halted { .. }

@@ -1,7 +1,7 @@
 //! Backups, restores, promotions and moves of data groups that are in progress, or have just ended.
 
 use super::{Backup, CopyKey, GroupKey, MoveWork, Part};
-use crate::{Fault, NodeId, WallMs};
+use crate::{Fault, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// One backup, restore, promotion or move. A group has at most one that has not ended.
@@ -27,6 +27,18 @@ pub struct DataOperation {
 }
 
 impl DataOperation {
+    /// Returns the service to which a restore in a project's group is confined.
+    pub fn restored_member(&self) -> Option<&ServiceName> {
+        let DataWork::Restore(restore) = &self.work else { return None };
+        restore.member.as_ref()
+    }
+
+    /// Returns the name under which a command repeats it: that of its member, or else of its group.
+    pub fn subject(&self) -> GroupKey {
+        let service = self.restored_member().unwrap_or(&self.group.service).clone();
+        GroupKey { service, ..self.group.clone() }
+    }
+
     /// Returns true if the services would find incomplete files unless this operation succeeds.
     pub fn has_incomplete_files(&self) -> bool {
         matches!(&self.work, DataWork::Restore(restore) if restore.has_incomplete_files)
@@ -138,6 +150,9 @@ pub struct RestoreWork {
     /// This or an earlier restore has begun to overwrite the files, and none has succeeded since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_incomplete_files: bool,
+    /// In a project's group: only the data of this service and of those that share it is replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<ServiceName>,
 }
 
 /// A user's choices for a restore.

@@ -26,6 +26,8 @@ marks! {
     "outcome" = "not_started": before_start, is_before_start;
     /// The server lacks the endpoint.
     "kind" = "call": about_endpoint, is_about_endpoint;
+    /// A backup is missing, or in the way.
+    "kind" = "backup": about_backup, is_about_backup;
     /// A deletion is in the way.
     "operation" = "delete": during_deletion, is_during_deletion;
     /// The client cannot decode the response.

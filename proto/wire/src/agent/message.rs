@@ -79,7 +79,8 @@ pub enum Request {
 /// A command in the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
-    Dump,
+    /// The dump at this position of [`jaco_model::entity::Contents::dumps`].
+    Dump(usize),
     Tar,
 }
 

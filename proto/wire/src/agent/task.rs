@@ -1,10 +1,12 @@
 //! The tasks of an agent. Each agent performs one. Paths are those inside its container.
 
 use super::{FeedTask, MaintainTask, ReceiveTask, SendTask, StandbyCopies};
+use jaco_model::catalog::ExportForm;
 use jaco_model::entity::{Contents, Marker, Part};
 use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
-use jaco_model::{Millis, WallMs};
+use jaco_model::{Millis, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// The work of one agent.
@@ -40,7 +42,7 @@ pub enum Task {
     Export {
         repository: Repository,
         backup: String,
-        is_dump: bool,
+        form: ExportForm,
     },
     /// Performs the actions in order. Repeating the task is harmless.
     Change(Vec<CopyAction>),
@@ -84,7 +86,9 @@ pub struct BackUpTask {
     pub capture: Capture,
     /// As in [`jaco_model::spec::BackupSpec::exclude`].
     pub exclude: Vec<String>,
-    /// Stored in the snapshot. If it names a dump, the agent reads one.
+    /// Further patterns for the parts of a service.
+    pub member_excludes: BTreeMap<ServiceName, Vec<String>>,
+    /// Stored in the snapshot. The agent reads each dump that it names.
     pub contents: Contents,
     /// Cluster time at the start.
     pub now: WallMs,
@@ -100,6 +104,14 @@ pub struct BackUpTask {
     pub search_limit: Millis,
     /// Read back a tenth of the old data, after pruning if backups may be forgotten.
     pub is_check_due: bool,
+}
+
+impl BackUpTask {
+    /// Returns the patterns of the files to omit from a part.
+    pub fn exclude_of(&self, part: &Part) -> Vec<String> {
+        let own = self.member_excludes.get(&part.service).into_iter().flatten();
+        self.exclude.iter().chain(own).cloned().collect()
+    }
 }
 
 /// Fills new copies from a backup, and syncs their file systems.
@@ -140,8 +152,6 @@ pub struct OverwriteTask {
     /// The snapshot's id.
     pub backup: String,
     pub places: Vec<OverwrittenPlace>,
-    /// The files that stay, as in [`jaco_model::spec::BackupSpec::exclude`].
-    pub exclude: Vec<String>,
     pub id_shifts: IdShifts,
     /// Only read all of the backup and check the room, and change no file.
     pub is_trial: bool,
@@ -156,6 +166,8 @@ pub struct OverwrittenPlace {
     /// The path in the group's containers of its directory `subpath`.
     pub target: String,
     pub subpath: PathBuf,
+    /// The files that stay, as in [`jaco_model::spec::BackupSpec::exclude`].
+    pub exclude: Vec<String>,
     /// The relative paths of other owners' data, which stays.
     pub foreign: Vec<PathBuf>,
     /// As in [`RestoredPlace::pgdata`].

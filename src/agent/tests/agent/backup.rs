@@ -12,6 +12,7 @@ use crate::daemon::{PASSWORD, Response, TestDaemon, repository};
 use crate::writer::settle;
 use jaco_lab::Program;
 use jaco_model::catalog::Catalog;
+use jaco_model::catalog::ExportForm;
 use jaco_model::command::Maintenance;
 use jaco_model::entity::{Backup, Contents, Part, PartKind};
 use jaco_model::spec::Capture;
@@ -59,7 +60,7 @@ impl Site {
 
     fn place(&self, key: &str) -> Place {
         let kind = PartKind::Volume(key.to_owned());
-        let part = Part { kind, service: "db".into(), target: format!("/srv/{key}") };
+        let part = Part { kind, service: "db".into(), target: format!("/srv/{key}"), replica: 0 };
         let directory = self.volumes.path().join(key);
         Place { part, directory, subpath: PathBuf::new(), work: self.work() }
     }
@@ -75,6 +76,7 @@ impl Site {
             places: vec![self.place("data")],
             capture: PAUSE,
             exclude: Vec::new(),
+            member_excludes: [].into(),
             contents: Contents::default(),
             now: NOW,
             timezone: "UTC".to_owned(),
@@ -125,7 +127,7 @@ impl Site {
     fn export(&self, backup: &Backup) -> Result<(), Fault> {
         let backup = backup.id.clone();
         self.daemon
-            .run(Task::Export { repository: repository(true), backup, is_dump: false })
+            .run(Task::Export { repository: repository(true), backup, form: ExportForm::Tar })
             .map(drop)
     }
 

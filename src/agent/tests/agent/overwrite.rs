@@ -20,6 +20,7 @@ fn task(daemon: &TestDaemon, backup: &str, directory: &str, is_trial: bool) -> T
         directory: daemon.path(directory),
         target: "/data".to_owned(),
         subpath: PathBuf::new(),
+        exclude: vec!["*.cache".to_owned()],
         foreign: vec!["sites/wiki".into()],
         pgdata: Some("pgdata".into()),
         marker: Some(MarkerFile {
@@ -31,7 +32,6 @@ fn task(daemon: &TestDaemon, backup: &str, directory: &str, is_trial: bool) -> T
         repository: repository(true),
         backup: backup.to_owned(),
         places: vec![place],
-        exclude: vec!["*.cache".to_owned()],
         id_shifts: Default::default(),
         is_trial,
     })

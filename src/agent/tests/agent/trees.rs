@@ -23,7 +23,7 @@ const CAPABILITY: [u8; 20] = [1, 0, 0, 2, 0, 0x20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
 
 pub(crate) fn part(key: &str) -> Part {
     let service = ServiceName::new("db");
-    Part { kind: PartKind::Volume(key.to_owned()), service, target: format!("/{key}") }
+    Part { kind: PartKind::Volume(key.to_owned()), service, target: format!("/{key}"), replica: 0 }
 }
 
 /// Returns the backup of the daemon's directories of these names, as volumes.
@@ -40,6 +40,7 @@ pub(crate) fn backup_task(daemon: &TestDaemon, keys: &[&str]) -> BackUpTask {
         places: keys.iter().map(place).collect(),
         capture: Capture::default(),
         exclude: Vec::new(),
+        member_excludes: [].into(),
         contents: Contents {
             parts: keys.iter().map(|key| part(key)).collect(),
             ..Contents::default()

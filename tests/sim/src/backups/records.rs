@@ -94,6 +94,7 @@ pub(crate) fn restore(state: &State, group: &DataGroup, node: NodeId) -> Command
     let (backup, target, key) = (backup_of(state, group), TARGET.to_owned(), &group.key);
     let new = NewRestore {
         group: key.clone(),
+        member: None,
         target,
         from: key.clone(),
         backup,

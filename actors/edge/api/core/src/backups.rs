@@ -7,12 +7,13 @@
 //! | `unused_backups` | keeps a new data group from starting empty beside its backups |
 //! | `first_restores` | selects the restores of `restore_from` |
 //! | `data_presence` | finds the data that these must leave alone |
-//! | `listing`, `restore`, [`restore_node`] | the rules for one restore, which `jaco volume restore` follows too |
+//! | `listing`, `listings`, `restore`, [`restore_node`] | the rules for one restore, which `jaco volume restore` follows too |
 
 mod data_presence;
 mod first_restores;
 pub mod forecast;
 mod listing;
+mod listings;
 mod restore;
 pub mod restore_node;
 mod targets;
@@ -24,13 +25,14 @@ use crate::request::{Request, Requester};
 use jaco_endpoints::view::Warning;
 use jaco_model::command::{ApplyDeployment, NewRestore};
 use jaco_model::data::{self, declared_parts, linked_services};
-use jaco_model::entity::{PartKind, Role, Slot};
-use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_model::entity::{GroupKey, PartKind, Role, Slot};
+use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, name};
 use jaco_state::{DataGroup, State, host_of};
 
 pub use listing::Listing;
-pub use restore::{check_access, image_warning, in_start_order, omissions};
+pub use listings::Listings;
+pub use restore::{check_access, image_warnings, in_start_order, omissions};
 pub(crate) use targets::target_warnings;
 pub use targets::{find_target, read_only_warning, same_node_warning};
 
@@ -76,11 +78,25 @@ pub(crate) fn services_without_backup(state: &State, spec: &DeploymentSpec) -> V
     for services in data::groups(spec) {
         let has_data = declared.contains(&services) || services.iter().any(has_anonymous_volumes);
         let is_scratch = services.iter().all(|service| has_only_scratch_data(spec, service));
-        if has_data && !is_scratch && services.iter().all(|service| service.backup.is_none()) {
+        let is_saved = |service: &&ServiceSpec| {
+            let by_project = spec.project_data.as_ref().is_some_and(|project| {
+                project.backup.is_some() && !project.separate.contains(&service.name)
+            });
+            by_project || service.backup.is_some()
+        };
+        if has_data && !is_scratch && !services.iter().any(is_saved) {
             groups.push(services.iter().map(|service| service.name.to_string()).collect());
         }
     }
     groups
+}
+
+/// Returns the `backup` of a service of `spec`, or for [`GroupKey::PROJECT`] that of the project.
+fn backup_in<'a>(spec: &'a DeploymentSpec, key: &GroupKey) -> Option<&'a BackupSpec> {
+    if key.is_project() {
+        return spec.project_data.as_ref()?.backup.as_ref();
+    }
+    spec.services.get(&key.service)?.backup.as_deref()
 }
 
 /// Returns true if the group has only anonymous volumes of jobs, which no later run needs.

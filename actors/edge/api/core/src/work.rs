@@ -181,14 +181,17 @@ impl Impact {
     /// Returns true if a backup is reading a dump or tar from a container that stops.
     fn cuts_dump(&self, operation: &DataOperation, changes: &Changes) -> bool {
         let key = &operation.group;
-        let is_stopped_in = |state: &State| state.is_stopped(&key.deployment, &key.service);
-        let gets_stopped = is_stopped_in(&self.after) && !is_stopped_in(&self.before);
+        let Some(group) = self.before.group(key) else { return false };
         // A global replica leaves a drained node last, after the backup.
         let is_evicted =
             self.disruption == Disruption::ForcedDrain && matches!(key.slot, Slot::Index(_));
+        let is_cut = |service: &ServiceName| {
+            let is_stopped_in = |state: &State| state.is_stopped(&key.deployment, service);
+            let gets_stopped = is_stopped_in(&self.after) && !is_stopped_in(&self.before);
+            gets_stopped || is_evicted || changes.interrupt_in_group(key, service)
+        };
         operation.phase == DataPhase::Capturing
-            && (gets_stopped || is_evicted || changes.interrupt_group(key))
-            && self.before.group(key).is_some_and(|group| group.needs_container())
+            && group.streaming_services().into_iter().any(is_cut)
     }
 
     fn session_view(&self, session: &OpenSession, around: &Work<'_>) -> WorkView {

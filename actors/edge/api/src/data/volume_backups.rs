@@ -23,10 +23,10 @@ mod targets;
 use crate::deploy::apply::gather::{self, Gatherer, Goal};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
-use crate::server::response::{ApiResult, not_found};
+use crate::server::response::{ApiResult, invalid_field, not_found};
 use crate::server::stream::Downloading;
 use futures_util::{StreamExt, TryStreamExt};
-use jaco_api_core::backups::{Listing, check_access, forecast, same_node_warning};
+use jaco_api_core::backups::{Listing, Listings, check_access, forecast, same_node_warning};
 use jaco_endpoints::view::{
     AcknowledgedView, ExportView, OperationView, VolumeBackupView, VolumeBackupsView,
 };
@@ -34,11 +34,13 @@ use jaco_endpoints::{
     AcknowledgeBackups, BackUpVolumes, BackupsQuery, CheckVolumeBackups, ExportVolumeBackup,
     ListVolumeBackups,
 };
+use jaco_model::catalog::ExportForm;
 use jaco_model::command::{Command, DataChange};
 use jaco_model::entity::{Backup, GroupKey};
 use jaco_model::{ErrorCode, Fault};
 use jaco_queries::lacks_backup_container;
 use source::{Source, backup_view};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Handle for BackUpVolumes {
@@ -56,8 +58,10 @@ impl Handle for BackUpVolumes {
                 let key = group.key.to_string();
                 warnings.extend(same_node_warning(&whole, &backup.to, &key, node));
             }
-            if lacks_backup_container(&whole, &group) {
-                warnings.extend(operations::omission(&group));
+            for service in &group.services {
+                if lacks_backup_container(&whole, &group, service) {
+                    warnings.extend(operations::omission(&group, service));
+                }
             }
             Ok((command(DataChange::BackUp { group: group.key }), warnings))
         };
@@ -94,16 +98,22 @@ impl Handle for AcknowledgeBackups {
 
 impl Handle for ListVolumeBackups {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<VolumeBackupsView> {
-        let found = list(&api, &request, &self.name, &self.query).await?;
-        Ok(list_view(&api, &found))
+        let (source, found) = list(&api, &request, &self.name, &self.query).await?;
+        list_view(&api, &source, found)
     }
 }
 
 impl Handle for CheckVolumeBackups {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<VolumeBackupsView> {
-        let mut found = list(&api, &request, &self.name, &self.body).await?;
-        found.catalog = api.backend.check_backups(&found.target, &found.group).await?;
-        Ok(list_view(&api, &found))
+        let (source, found) = list(&api, &request, &self.name, &self.body).await?;
+        let mut found = source.narrow(found);
+        if let Some(unread) = found.own.rivals.pop() {
+            return Err(unread.into());
+        }
+        for listing in found.iter_mut() {
+            listing.catalog = api.backend.check_backups(&listing.target, &listing.group).await?;
+        }
+        list_view(&api, &source, found)
     }
 }
 
@@ -112,34 +122,51 @@ async fn list(
     request: &RequestContext,
     deployment: &str,
     query: &BackupsQuery,
-) -> ApiResult<Listing> {
+) -> ApiResult<(Source, Listings)> {
     let replica = query.replica.as_deref();
     let target = query.target.as_deref();
     let source = Source::named(api, deployment, &query.service, replica, target)?;
     let found = source.list(api, &request.caller, &deployment.into(), None).await?;
-    found.check_name()?;
-    Ok(found)
+    Ok((source, found))
 }
 
-fn list_view(api: &Api, found: &Listing) -> VolumeBackupsView {
-    let Listing { target, group, catalog, .. } = found;
-    let mut reasons = forecast::reasons(&api.states.unfiltered(), found).into_iter().flatten();
-    let backups = catalog.backups.iter().map(|backup| VolumeBackupView {
-        damaged: catalog.notes_of(backup).is_damaged,
-        kept: reasons.next(),
-        ..backup_view(backup)
-    });
-    let mut warnings = Vec::new();
-    if let Some(cause) = catalog.damage() {
-        let hint = format!("`jaco volume backup {group}` stores again what the volumes still have");
-        warnings.push(Fault::new(ErrorCode::BackupInvalid, cause).with("hint", hint));
+fn list_view(api: &Api, source: &Source, found: Listings) -> ApiResult<VolumeBackupsView> {
+    let state = api.states.unfiltered();
+    // `keep` counts all backups of a repository, also those that the list omits.
+    let mut reasons = BTreeMap::new();
+    for listing in found.iter() {
+        let ids = listing.catalog.backups.iter().map(|backup| backup.id.clone());
+        reasons.extend(ids.zip(forecast::reasons(&state, listing).into_iter().flatten()));
     }
-    if let Some(latest) = found.latest() {
-        warnings.extend(found.shrunk(latest));
-        warnings.extend(found.passed_over(latest));
+    let found = source.narrow(found);
+    if found.earlier.is_empty() {
+        found.own.check_name()?;
     }
-    let backups = backups.collect();
-    VolumeBackupsView { group: group.to_string(), target: target.clone(), backups, warnings }
+    let Listing { target, group, rivals, .. } = &found.own;
+    let mut backups = Vec::new();
+    let mut warnings = rivals.clone();
+    for listing in found.iter() {
+        backups.extend(listing.catalog.backups.iter().map(|backup| VolumeBackupView {
+            damaged: listing.catalog.notes_of(backup).is_damaged,
+            kept: reasons.remove(&backup.id),
+            from: (listing.group != *group).then(|| listing.group.to_string()),
+            ..backup_view(backup)
+        }));
+        if let Some(mut cause) = listing.catalog.damage() {
+            if listing.group != *group {
+                cause = format!("in {}, {cause}", listing.group);
+            }
+            let hint =
+                format!("`jaco volume backup {group}` stores again what the volumes still have");
+            warnings.push(Fault::new(ErrorCode::BackupInvalid, cause).with("hint", hint));
+        }
+    }
+    if let Some(latest) = found.own.latest() {
+        warnings.extend(found.own.shrunk(latest));
+        warnings.extend(found.own.passed_over(latest));
+    }
+    backups.sort_by(|one, other| one.time.cmp(&other.time));
+    Ok(VolumeBackupsView { group: group.to_string(), target: target.clone(), backups, warnings })
 }
 
 impl Handle for ExportVolumeBackup {
@@ -153,15 +180,20 @@ impl Handle for ExportVolumeBackup {
         let target = query.target.as_deref();
         let source = Source::named(&api, &name, &query.service, replica, target)?;
         let found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
+        let found = source.choose(found, query.backup.as_deref(), query.at)?;
         let backup = found.select(query.backup.as_deref(), query.at)?;
         let group = &found.group;
         let contents = &backup.contents;
-        check_access(&api.states.unfiltered(), &request.caller.rights, group, &contents.parts)?;
-        if query.dump && contents.dump.is_none() {
-            return Err(no_dump(group, backup).into());
-        }
-        let dump = contents.dump.is_some() && (query.dump || contents.parts.is_empty());
-        let bytes = api.backend.export_backup(&found.target, group, &backup.id, dump).await?;
+        check_access(&api.states.unfiltered(), &request.caller.rights, group, contents)?;
+        let dump = query.dump || (contents.parts.is_empty() && contents.dumps().len() == 1);
+        let form = if dump {
+            ExportForm::Dump(find_dump(group, backup, &query.service)?)
+        } else if group.is_project() && source.selection.is_some() {
+            ExportForm::TarOf(contents.directories())
+        } else {
+            ExportForm::Tar
+        };
+        let bytes = api.backend.export_backup(&found.target, group, &backup.id, form).await?;
         let group = group.to_string();
         let target = found.target.clone();
         let is_default = query.backup.is_none() && query.at.is_none();
@@ -179,6 +211,21 @@ impl Handle for ExportVolumeBackup {
         });
         Ok((view, bytes.boxed_local()))
     }
+}
+
+/// Returns the path of the service's dump, or else of the only one.
+fn find_dump(group: &GroupKey, backup: &Backup, service: &str) -> Result<String, Fault> {
+    if let Some(own) = backup.contents.dump_of(&service.into()) {
+        return Ok(own);
+    }
+    let mut dumps = backup.contents.dumps();
+    if dumps.len() > 1 {
+        let message =
+            format!("backup {:.8} of {group} has the dumps {}", backup.id, dumps.join(", "));
+        let hint = format!("name the service of one, as {}/SERVICE", group.deployment);
+        return Err(invalid_field("service", "ambiguous", message).with("hint", hint));
+    }
+    dumps.pop().ok_or_else(|| no_dump(group, backup))
 }
 
 fn no_dump(group: &GroupKey, backup: &Backup) -> Fault {

@@ -12,7 +12,7 @@ use jaco_images::{Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_model::access::Rights;
-use jaco_model::catalog::Catalog;
+use jaco_model::catalog::{Catalog, ExportForm};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
@@ -59,6 +59,10 @@ pub struct StandbyReading {
     pub follows_log: bool,
     /// The reason why the log of a PostgreSQL server is not shipped.
     pub log_obstacle: Option<String>,
+    /// The later time of the log, if a promotion would use all of it.
+    pub log_as_of: Option<WallMs>,
+    /// The service and the file whose changes keep it old, with the remedy.
+    pub held_back: Option<String>,
     /// The pass that runs while it is filled.
     pub progress: Option<MoveProgressView>,
     /// The error that keeps it from being refreshed.
@@ -191,7 +195,7 @@ pub trait Backend: Send + Sync + 'static {
         target: &str,
         group: &GroupKey,
         backup: &str,
-        is_dump: bool,
+        form: ExportForm,
     ) -> BoxFuture<Result<ByteStream, Fault>>;
 
     /// Measures the data of a group on `source`, and asks `candidates` for their room. Fails with an

@@ -134,6 +134,7 @@ async fn the_mounts_of_a_foreign_snapshot_need_the_right_and_fill_the_volumes_of
             kind: PartKind::Directory,
             service: "db".into(),
             target: "/logs".into(),
+            replica: 0,
         });
     });
     let body = RestoreRequest { service: "db".into(), ..Default::default() };

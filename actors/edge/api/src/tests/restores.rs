@@ -127,7 +127,7 @@ async fn a_restore_names_the_data_that_it_leaves_out() {
     runs::apply(&server, SHOP).await;
     edit_newest(&server, |contents| {
         let kind = PartKind::Volume("old".into());
-        contents.parts.push(Part { kind, service: "db".into(), target: "/old".into() });
+        contents.parts.push(Part { kind, service: "db".into(), target: "/old".into(), replica: 0 });
     });
     assert_eq!(warning().await, "shop/db has no place for /old of db, which the backup has");
 }
@@ -274,7 +274,12 @@ async fn after_a_deletion() -> Server {
     let copy = VolumeCopy {
         key: CopyKey { name, node: "b".into(), number: 1 },
         group: GroupKey { deployment: "shop".into(), service: "db".into(), slot },
-        part: Part { kind: PartKind::Directory, service: "db".into(), target: "/data".into() },
+        part: Part {
+            kind: PartKind::Directory,
+            service: "db".into(),
+            target: "/data".into(),
+            replica: 0,
+        },
         role: Role::Primary,
         epoch: 1,
         data_as_of: WallMs(0),

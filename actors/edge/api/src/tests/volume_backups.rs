@@ -79,6 +79,7 @@ pub(super) fn backup(id: &str, time: u64) -> Backup {
         kind: PartKind::Volume("data".into()),
         service: "db".into(),
         target: "/data".into(),
+        replica: 0,
     };
     let contents = Contents {
         capture: "pause".into(),

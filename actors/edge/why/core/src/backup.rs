@@ -152,7 +152,7 @@ pub(crate) fn lock_link(cx: Context<'_>, operation: &DataOperation) -> Link {
 }
 
 fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
-    let key = &restore.group;
+    let key = restore.subject();
     let target = &restore.target;
     let host = cx.host(&restore.node);
     if let Some(fault) = &restore.fault {

@@ -7,6 +7,7 @@ use crate::volumes::Volumes;
 use jaco_model::entity::{Desired, GroupKey, Instance, InstanceState};
 use jaco_model::spec::BackupSpec;
 use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_state::DataGroup;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -15,16 +16,68 @@ const AFTER_TIMEOUT: Duration = Duration::from_secs(600);
 /// The wait for a container that was paused or stopped to run again.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The content of a note: a group and its `after` hook.
+/// The content of a note: a group, or a member of a project's group, and its `after` hook.
 type Owed = (GroupKey, Vec<String>);
 
+/// Runs the `before` hooks, each before those of the services that it depends on: an application
+/// needs its database to enter a maintenance mode.
+pub(super) async fn before_all(volumes: &Volumes, group: &DataGroup) -> Result<(), Fault> {
+    let mut owners = in_start_order(volumes, group);
+    owners.reverse();
+    for (key, spec) in owners {
+        before(volumes, &key, spec).await.map_err(|fault| of_member(group, &key.service, fault))?;
+    }
+    Ok(())
+}
+
+/// Runs all `after` hooks that are owed, in the opposite order, and returns the first error.
+pub(super) async fn after_all(volumes: &Volumes, group: &DataGroup) -> Result<(), Fault> {
+    let mut failure: Option<Fault> = None;
+    for (key, _) in in_start_order(volumes, group) {
+        let Err(fault) = after(volumes, &key).await else { continue };
+        let fault = of_member(group, &key.service, fault);
+        match &mut failure {
+            Some(first) => first.message = format!("{}; {}", first.message, fault.message),
+            None => failure = Some(fault),
+        }
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+fn in_start_order<'a>(volumes: &Volumes, group: &'a DataGroup) -> Vec<(GroupKey, &'a BackupSpec)> {
+    let mut commands = group.backup_commands();
+    if let Some(revision) = volumes.state().current(&group.key.deployment) {
+        commands.sort_by_key(|(service, _)| revision.spec.prerequisites_of(service).len());
+    }
+    let key_of = |service: &ServiceName| GroupKey { service: service.clone(), ..group.key.clone() };
+    commands.into_iter().map(|(service, spec)| (key_of(service), spec)).collect()
+}
+
+/// Names the service of a failed command, if the name of the group does not.
+pub(super) fn of_member(group: &DataGroup, service: &ServiceName, fault: Fault) -> Fault {
+    if !group.key.is_project() {
+        return fault;
+    }
+    Fault { message: format!("in {service}, {}", fault.message), ..fault }
+}
+
+/// Returns the group that has the service of a hook now. An apply may change it between two hooks.
+fn present_group(volumes: &Volumes, key: &GroupKey) -> GroupKey {
+    let groups = volumes.state().groups_of(&key.deployment);
+    let is_own = |group: &DataGroup| {
+        group.services.contains(&key.service)
+            && (group.key.is_project() || group.key.slot == key.slot)
+    };
+    groups.into_iter().find(is_own).map_or_else(|| key.clone(), |group| group.key)
+}
+
+fn replica_of_hook(volumes: &Volumes, key: &GroupKey) -> Option<Instance> {
+    replica(volumes, &present_group(volumes, key), &key.service)
+}
+
 /// Runs the `before` hook. From then on the `after` hook is owed. A stopped service runs neither.
-pub(super) async fn before(
-    volumes: &Volumes,
-    key: &GroupKey,
-    spec: &BackupSpec,
-) -> Result<(), Fault> {
-    let Some(instance) = replica(volumes, key, &key.service) else { return Ok(()) };
+async fn before(volumes: &Volumes, key: &GroupKey, spec: &BackupSpec) -> Result<(), Fault> {
+    let Some(instance) = replica_of_hook(volumes, key) else { return Ok(()) };
     if let Some(command) = &spec.after {
         let note = serde_json::to_vec(&(key, command)).expect("a hook is only text");
         volumes.owed_hooks.write(&key.to_string(), note).await?;
@@ -34,7 +87,7 @@ pub(super) async fn before(
 }
 
 /// Runs the group's `after` hook if it is owed. One that has failed is not owed any more.
-pub(super) async fn after(volumes: &Volumes, key: &GroupKey) -> Result<(), Fault> {
+async fn after(volumes: &Volumes, key: &GroupKey) -> Result<(), Fault> {
     let Some((_, command)) = volumes.owed_hooks.read::<Owed>(&key.to_string()).await? else {
         return Ok(());
     };
@@ -51,7 +104,7 @@ async fn run_after_resume(
 ) -> Result<(), Fault> {
     // After a timeout, the error of the hook tells that the container does not run.
     let _ = timeout(RESUME_TIMEOUT, until_running(volumes, key)).await;
-    let Some(instance) = replica(volumes, key, &key.service) else { return Ok(()) };
+    let Some(instance) = replica_of_hook(volumes, key) else { return Ok(()) };
     match timeout(AFTER_TIMEOUT, run(volumes, key, &instance, command)).await {
         Ok(ran) => ran,
         Err(_) => Err(Fault::new(ErrorCode::HookFailed, "it has not ended within 10 minutes")),
@@ -60,10 +113,15 @@ async fn run_after_resume(
 
 /// Runs the `after` hooks that an earlier daemon has not run.
 pub(crate) async fn pay_owed_hooks(volumes: &Volumes) {
-    let owed = volumes.owed_hooks.list::<Owed>().await;
+    let mut owed = volumes.owed_hooks.list::<Owed>().await;
     if let Some(fault) = &owed.failure {
         tracing::warn!(%fault, "cannot read the hook of an interrupted backup");
     }
+    let state = volumes.state();
+    owed.readable.sort_by_key(|(key, _)| {
+        let revision = state.current(&key.deployment);
+        revision.map(|revision| revision.spec.prerequisites_of(&key.service).len())
+    });
     for (group, _) in owed.readable {
         if let Err(fault) = after(volumes, &group).await {
             tracing::warn!(%group, %fault, "the hook of an interrupted backup has failed");
@@ -94,7 +152,7 @@ pub(crate) fn replica(
 }
 
 async fn until_running(volumes: &Volumes, key: &GroupKey) {
-    while let Some(instance) = replica(volumes, key, &key.service) {
+    while let Some(instance) = replica_of_hook(volumes, key) {
         if is_running(volumes, &instance).await {
             return;
         }
@@ -115,7 +173,8 @@ async fn run(
     instance: &Instance,
     command: &[String],
 ) -> Result<(), Fault> {
-    let mut output = start_command(volumes, key, instance, command, None).await?;
+    let group = present_group(volumes, key);
+    let mut output = start_command(volumes, &group, instance, command, None).await?;
     while output.next().await?.is_some() {}
     Ok(())
 }

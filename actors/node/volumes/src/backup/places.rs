@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn a_reader_is_held_only_for_a_volume_of_its_image() {
         let found = |kind| {
-            let part = Part { kind, service: "web".into(), target: "/data".to_owned() };
+            let part = Part { kind, service: "web".into(), target: "/data".to_owned(), replica: 0 };
             [Found { part, name: String::new(), source: String::new(), layout: None }]
         };
         let [writer, reader] = [false, true].map(|read_only| {

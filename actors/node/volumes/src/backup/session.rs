@@ -33,7 +33,7 @@ pub(super) struct BackupSession<'a> {
     is_repository_recorded: bool,
     phase: watch::Sender<DataPhase>,
     point: Mutex<Point>,
-    dump: Mutex<Option<CommandOutput>>,
+    dumps: Vec<Mutex<Option<CommandOutput>>>,
     tar: Mutex<Option<CommandOutput>>,
 }
 
@@ -54,13 +54,14 @@ impl<'a> BackupSession<'a> {
         is_repository_recorded: bool,
         now: WallMs,
     ) -> BackupSession<'a> {
+        let dumps = work.group.dumps().iter().map(|_| Mutex::default()).collect();
         BackupSession {
             volumes,
             work,
             is_repository_recorded,
             phase: watch::Sender::new(DataPhase::Capturing),
             point: Mutex::new(Point { time: now, hold: None, had_writers: false }),
-            dump: Mutex::default(),
+            dumps,
             tar: Mutex::default(),
         }
     }
@@ -96,27 +97,33 @@ impl<'a> BackupSession<'a> {
 
     /// Returns the next bytes of a command's output, or none at its successful end.
     async fn read(&self, source: Source) -> Result<Bytes, Fault> {
-        let mut slot = match source {
-            Source::Dump => self.dump.lock().await,
-            Source::Tar => self.tar.lock().await,
-        };
-        let output = match &mut *slot {
-            Some(output) => output,
-            None => slot.insert(self.start(source).await?),
-        };
-        Ok(output.next().await?.unwrap_or_default())
-    }
-
-    async fn start(&self, source: Source) -> Result<CommandOutput, Fault> {
-        let DataGroup { key, capture, backup, .. } = self.work.group;
-        let dump = backup.as_ref().and_then(|backup| backup.dump.as_ref());
-        let (service, command, user) = match (source, dump, capture) {
-            (Source::Dump, Some(dump), _) => (&key.service, &dump.command, dump.user.as_deref()),
-            (Source::Tar, _, Capture::Tar { command, .. }) => {
-                (tar_service(self.volumes, self.work.group), command, None)
+        let group = self.work.group;
+        let (slot, service, command, user) = match (source, &group.capture) {
+            (Source::Dump(position), _) if position < self.dumps.len() => {
+                let (service, dump) = group.dumps()[position];
+                (&self.dumps[position], service, &dump.command, dump.user.as_deref())
+            }
+            (Source::Tar, Capture::Tar { command, .. }) => {
+                (&self.tar, tar_service(self.volumes, group), command, None)
             }
             _ => return Err(unexpected(&Request::Read(source))),
         };
+        let mut slot = slot.lock().await;
+        let output = match &mut *slot {
+            Some(output) => output,
+            None => slot.insert(self.start(service, command, user).await?),
+        };
+        let piece = output.next().await.map_err(|fault| hooks::of_member(group, service, fault))?;
+        Ok(piece.unwrap_or_default())
+    }
+
+    async fn start(
+        &self,
+        service: &ServiceName,
+        command: &[String],
+        user: Option<&str>,
+    ) -> Result<CommandOutput, Fault> {
+        let key = &self.work.group.key;
         let Some(instance) = hooks::replica(self.volumes, key, service) else {
             return Err(not_running(key, service));
         };
@@ -157,7 +164,7 @@ impl Session for BackupSession<'_> {
                 }
             }
             Request::Captured => {
-                if let Err(fault) = hooks::after(self.volumes, &self.work.group.key).await {
+                if let Err(fault) = hooks::after_all(self.volumes, self.work.group).await {
                     self.work.results.failed_hook.get_or_init(|| fault);
                 }
                 self.work.patience.set_hurried(false);

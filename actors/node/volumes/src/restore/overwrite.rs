@@ -11,7 +11,7 @@ use jaco_model::data::DataSource;
 use jaco_model::entity::{DataOperation, GroupKey, Marker, OverwrittenPart, RestoreWork, Role};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
-use jaco_state::State;
+use jaco_state::{DataGroup, State};
 use jaco_targets::Patience;
 use jaco_wire::agent::{MarkerFile, OverwriteTask, OverwrittenPlace, Task};
 
@@ -61,15 +61,15 @@ async fn run_agent(
     let mut mounts = Mounts::default();
     let mut places = Vec::new();
     for part in &work.overwritten {
+        let data_directory = data_directory.as_deref();
         places.push(
-            mount(&engine, &state, operation, part, data_directory.as_deref(), &mut mounts).await?,
+            mount(&engine, &state, operation, &group, part, data_directory, &mut mounts).await?,
         );
     }
     let task = OverwriteTask {
         repository,
         backup: work.backup.id.clone(),
         places,
-        exclude: group.backup.map(|backup| backup.exclude).unwrap_or_default(),
         id_shifts: id_shifts(&engine, &state, operation, work).await?,
         is_trial,
     };
@@ -81,10 +81,12 @@ async fn mount(
     engine: &Engine,
     state: &State,
     operation: &DataOperation,
+    group: &DataGroup,
     OverwrittenPart { saved, part, name }: &OverwrittenPart,
     data_directory: Option<&str>,
     mounts: &mut Mounts,
 ) -> Result<OverwrittenPlace, Fault> {
+    let exclude = group.exclude_of(&part.service).into_iter().map(str::to_owned).collect();
     let DataOperation { group, node, .. } = operation;
     let replaced = Replaced::find(engine, state, group, node, name).await?;
     let Replaced { source, foreign, .. } = replaced.ok_or_else(|| missing(name))?;
@@ -116,6 +118,7 @@ async fn mount(
         target: part.target.clone(),
         pgdata: pgdata::in_part(data_directory, &part.target, &subpath),
         subpath,
+        exclude,
         foreign: foreign.into_iter().map(|foreign| foreign.inner).collect(),
         marker,
     })

@@ -18,9 +18,11 @@ pub(super) async fn find(
 ) -> Result<Option<String>, Fault> {
     let DataOperation { group, node, .. } = operation;
     let Some(revision) = state.current(&group.deployment) else { return Ok(None) };
-    let Some(service) = revision.spec.services.get(&group.service) else { return Ok(None) };
+    // A member may get a tar from before it joined the project's group.
+    let owner = work.member.as_ref().unwrap_or(&group.service);
+    let Some(service) = revision.spec.services.get(owner) else { return Ok(None) };
     let of_image = async {
-        let Some(pin) = revision.images.get(&group.service) else { return Ok(None) };
+        let Some(pin) = revision.images.get(owner) else { return Ok(None) };
         let arch = state.nodes.get(node).map_or("", |node| &node.facts.platform.arch);
         let name = pin.for_arch(arch).exact_name();
         let engine = volumes.engine().await?;

@@ -2,6 +2,7 @@
 
 use super::Site;
 use crate::daemon::{PASSWORD, repository};
+use jaco_model::catalog::ExportForm;
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, WallMs};
@@ -13,8 +14,12 @@ use std::os::unix::fs::MetadataExt;
 fn a_snapshot_is_restored_after_restic_has_tagged_or_copied_it() {
     let site = Site::with_file("rows");
     let mut mount = site.place("uploads");
-    mount.part =
-        Part { kind: PartKind::Anonymous, service: "web".into(), target: "/a/100%".into() };
+    mount.part = Part {
+        kind: PartKind::Anonymous,
+        service: "web".into(),
+        target: "/a/100%".into(),
+        replica: 0,
+    };
     fs::create_dir(&mount.directory).unwrap();
     site.run(BackUpTask { places: vec![site.place("data"), mount], ..site.task() }).unwrap();
 
@@ -63,7 +68,8 @@ fn a_snapshot_whose_tree_cannot_be_read_is_not_taken_for_empty() {
     site.restic(&["tag", "--set", "before-the-upgrade"]);
     let id = site.catalog(Task::List).backups[0].id.clone();
     let export_dump = || {
-        let task = Task::Export { repository: repository(true), backup: id.clone(), is_dump: true };
+        let form = ExportForm::Dump("all.sql".to_owned());
+        let task = Task::Export { repository: repository(true), backup: id.clone(), form };
         site.daemon.run(task).unwrap_err().code
     };
     assert_eq!(export_dump(), ErrorCode::NotFound);

@@ -1,6 +1,6 @@
 //! `jaco volume backup` and `jaco volume backups`.
 
-use super::group::{Group, await_success, is_failed_hook, show_canceled};
+use super::group::{Group, Subject, await_success, cancel_each, for_each, is_failed_hook};
 use crate::connect::client::Client;
 use crate::output::{Table, notice, short_id, show};
 use crate::verbs::deploy::apply::print_warning;
@@ -10,6 +10,7 @@ use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     AcknowledgedView, CaptureMethod, ForgottenView, OperationView, VolumeBackupView,
+    VolumeBackupsView,
 };
 use jaco_endpoints::{
     AcknowledgeBackups, BackUpVolumes, BackupsQuery, CancelVolumeBackup, CheckVolumeBackups,
@@ -21,7 +22,8 @@ use jaco_model::ErrorCode;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "backup")]
 pub(super) struct Backup {
-    /// a service such as db or shop/db; services that share its data are included
+    /// a service such as db or shop/db, with the services that share its data; or a whole
+    /// deployment, such as shop/
     #[argh(positional, arg_name = "SERVICE")]
     service: String,
     /// if each replica has its own data, the number of the replica, or its node for a global
@@ -44,7 +46,8 @@ pub(super) struct Backup {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "backups")]
 pub(super) struct Backups {
-    /// a service such as db or shop/db; with --target, it need not be deployed
+    /// a service such as db or shop/db, or a deployment such as shop/; with --target, it need not
+    /// be deployed
     #[argh(positional, arg_name = "SERVICE")]
     service: String,
     /// if each replica has its own data, the number of the replica, or its node for a global
@@ -60,16 +63,23 @@ pub(super) struct Backups {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome {
-    let group = Group::parse(globals, &verb.service, verb.replica.as_deref())?;
     if verb.cancel && verb.acknowledge {
-        Err(Failure::usage("--cancel and --acknowledge exclude each other"))
-    } else if verb.cancel {
-        cancel(globals, client, group)
-    } else if verb.acknowledge {
-        acknowledge(globals, client, group)
-    } else {
-        back_up(globals, client, group, verb.detach)
+        return Err(Failure::usage("--cancel and --acknowledge exclude each other"));
     }
+    let subject = Subject::resolve(globals, client, &verb.service, verb.replica.as_deref())?;
+    if verb.cancel {
+        return cancel_each(globals, subject, |group| {
+            let (name, body) = group.into_request();
+            client.call(CancelVolumeBackup { name, body })
+        });
+    }
+    for_each(globals, subject.into_backed_up(globals), |group| {
+        if verb.acknowledge {
+            acknowledge(globals, client, group)
+        } else {
+            back_up(globals, client, group, verb.detach)
+        }
+    })
 }
 
 fn back_up(globals: &Globals, client: &Client, group: Group, detach: bool) -> Outcome {
@@ -84,12 +94,6 @@ fn back_up(globals: &Globals, client: &Client, group: Group, detach: bool) -> Ou
         Some(fault) => Err(fault.into()),
         None => Ok(()),
     }
-}
-
-fn cancel(globals: &Globals, client: &Client, group: Group) -> Outcome {
-    let (name, body) = group.into_request();
-    show_canceled(globals, &client.call(CancelVolumeBackup { name, body })?);
-    Ok(())
 }
 
 fn acknowledge(globals: &Globals, client: &Client, group: Group) -> Outcome {
@@ -125,8 +129,22 @@ fn forgotten(backups: &[ForgottenView]) -> String {
 }
 
 pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcome {
-    let Group { deployment, service, replica } =
-        Group::parse(globals, &verb.service, verb.replica.as_deref())?;
+    let target = verb.target.as_deref();
+    let subject =
+        Subject::resolve_saved(globals, client, &verb.service, verb.replica.as_deref(), target)?;
+    let groups =
+        if target.is_some() { subject.into_groups() } else { subject.into_backed_up(globals) };
+    let is_one_of_several = groups.len() > 1;
+    for_each(globals, groups, |group| list_group(globals, client, verb, group, is_one_of_several))
+}
+
+fn list_group(
+    globals: &Globals,
+    client: &Client,
+    verb: &Backups,
+    Group { deployment, service, replica }: Group,
+    is_one_of_several: bool,
+) -> Outcome {
     let query = BackupsQuery { service, replica, target: verb.target.clone() };
     let view = if verb.check {
         client.call(CheckVolumeBackups { name: deployment, body: query })?
@@ -137,7 +155,7 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcom
         if view.backups.is_empty() {
             notice(globals, &format!("{} has no backup of {}", view.target, view.group));
         }
-        table(globals, &view.backups)
+        table(globals, &view, is_one_of_several)
     });
     let (damage, warnings): (Vec<_>, Vec<_>) = view
         .warnings
@@ -156,7 +174,8 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcom
     Ok(())
 }
 
-fn table(globals: &Globals, backups: &[VolumeBackupView]) -> String {
+fn table(globals: &Globals, view: &VolumeBackupsView, is_one_of_several: bool) -> String {
+    let backups = view.backups.as_slice();
     let mut table = Table::of(backups)
         .column("ID", |backup| short_id(globals, &backup.id))
         .column("TIME", |backup| &backup.time)
@@ -165,6 +184,9 @@ fn table(globals: &Globals, backups: &[VolumeBackupView]) -> String {
         .column("CAPTURE", |backup| &backup.capture)
         .column("REVISION", |backup| backup.revision)
         .column("VERIFIED", |backup| if backup.verified { "yes" } else { "no" });
+    if is_one_of_several || backups.iter().any(|backup| backup.from.is_some()) {
+        table = table.column("OF", |backup| backup.from.as_ref().unwrap_or(&view.group).clone());
+    }
     if backups.iter().any(|backup| backup.kept.is_some()) {
         table = table.optional("KEPT", kept);
     }

@@ -1,6 +1,6 @@
 //! `jaco volume restore --output`: downloads a backup of volumes into a file.
 
-use super::group::Group;
+use super::group::{Group, Subject};
 use super::restore::Choice;
 use crate::connect::client::Client;
 use crate::output::{OutputFile, notice, show};
@@ -35,13 +35,32 @@ pub(super) struct Export<'a> {
     pub(super) dump: bool,
 }
 
-pub(super) fn run(globals: &Globals, client: &Client, group: Group, flags: &Export<'_>) -> Outcome {
+pub(super) fn run(
+    globals: &Globals,
+    client: &Client,
+    subject: Subject,
+    flags: &Export<'_>,
+) -> Outcome {
     let Export { choice, file, dump } = *flags;
-    let Group { deployment, service, replica } = group;
+    let Group { deployment, service, replica } = only_group(globals, subject, choice)?;
     let at = choice.parse_at()?;
     let target = choice.target.map(str::to_owned);
     let query = ExportQuery { service, replica, target, backup: at.id, at: at.time, dump };
     write(globals, client, deployment, query, file)
+}
+
+/// Refuses a deployment with several groups, because a file holds one backup.
+fn only_group(globals: &Globals, subject: Subject, choice: Choice<'_>) -> Result<Group, Failure> {
+    let groups = if choice.target.is_some() {
+        subject.into_groups()
+    } else {
+        subject.into_backed_up(globals)
+    };
+    if let [only] = groups.as_slice() {
+        return Ok(only.clone());
+    }
+    let names = Vec::from_iter(groups.iter().map(Group::name)).join(", ");
+    Err(Failure::usage(format!("--output writes one backup, so name one of {names}")))
 }
 
 fn write(

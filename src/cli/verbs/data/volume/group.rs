@@ -1,12 +1,175 @@
-//! The data group that the verbs for backups, restores and moves act on.
+//! The data groups that the verbs for backups, restores and moves act on.
 
 use crate::connect::client::Client;
-use crate::output::show;
+use crate::connect::reconnect::or_too_old;
+use crate::output::{notice, print, show};
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::operations;
 use crate::{Failure, Format, Globals, Outcome, project};
-use jaco_endpoints::view::{GroupRequest, OperationView};
+use jaco_endpoints::ListDataGroups;
+use jaco_endpoints::view::{DataGroupView, DataGroupsView, GroupRequest, OperationView};
+use jaco_model::entity::GroupKey;
+use jaco_model::name::is_deployment_name;
 use jaco_model::{ErrorCode, Fault};
+
+/// The data that the argument of a verb names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    Service(Group),
+    /// It has at least one group.
+    Deployment {
+        name: String,
+        groups: Vec<DataGroupView>,
+    },
+}
+
+impl Subject {
+    /// Takes `name/` for a deployment. A bare name is one only if the project has no such service.
+    pub(super) fn resolve(
+        globals: &Globals,
+        client: &Client,
+        word: &str,
+        replica: Option<&str>,
+    ) -> Result<Subject, Failure> {
+        let list = |name: &str| -> Result<DataGroupsView, Failure> {
+            let listed = client.call(ListDataGroups { name: name.to_owned() });
+            listed.map_err(|failure| or_too_old(client, "act on a whole deployment", failure))
+        };
+        Subject::resolve_with(globals, word, replica, list)
+    }
+
+    fn resolve_with(
+        globals: &Globals,
+        word: &str,
+        replica: Option<&str>,
+        list: impl Fn(&str) -> Result<DataGroupsView, Failure>,
+    ) -> Result<Subject, Failure> {
+        if let Some(name) = word.strip_suffix('/').filter(|name| is_deployment_name(name)) {
+            if replica.is_some() {
+                return Err(Failure::usage(format!("{word} is a deployment, so omit --replica")));
+            }
+            return Subject::of_deployment(name, list(name)?);
+        }
+        let service = Group::parse(globals, word, replica);
+        if replica.is_some() || !is_deployment_name(word) {
+            return service.map(Subject::Service);
+        }
+        if let Ok(group) = &service {
+            let has_word = |services: &[String]| services.iter().any(|name| name == word);
+            if project::identify(globals).is_ok_and(|project| has_word(&project.services))
+                || if_known(list(&group.deployment))?.is_some_and(|own| has_word(&own.services))
+            {
+                return service.map(Subject::Service);
+            }
+        }
+        match if_known(list(word))? {
+            Some(listed) => Subject::of_deployment(word, listed),
+            None => service.map(Subject::Service),
+        }
+    }
+
+    fn of_deployment(name: &str, listed: DataGroupsView) -> Result<Subject, Failure> {
+        if listed.groups.is_empty() {
+            let message = format!("{name} has no local volume and no writable host directory");
+            return Err(Fault::new(ErrorCode::NotFound, message)
+                .about_data()
+                .with_name(name)
+                .into());
+        }
+        Ok(Subject::Deployment { name: name.to_owned(), groups: listed.groups })
+    }
+
+    /// Like [`Subject::resolve`], for reading backups. With a `target`, `name/` need not be deployed.
+    pub(super) fn resolve_saved(
+        globals: &Globals,
+        client: &Client,
+        word: &str,
+        replica: Option<&str>,
+        target: Option<&str>,
+    ) -> Result<Subject, Failure> {
+        let resolved = Subject::resolve(globals, client, word, replica);
+        let is_gone =
+            resolved.as_ref().is_err_and(|failure| failure.is(ErrorCode::DeploymentNotFound));
+        if is_gone && target.is_some() {
+            let project = format!("{word}{}", GroupKey::PROJECT);
+            return Group::parse(globals, &project, None).map(Subject::Service);
+        }
+        resolved
+    }
+
+    pub(super) fn into_groups(self) -> Vec<Group> {
+        match self {
+            Subject::Service(group) => vec![group],
+            Subject::Deployment { name, groups } => {
+                groups.iter().map(|group| Group::of(&name, group)).collect()
+            }
+        }
+    }
+
+    /// Returns the groups that have a `backup`, and names the others. If none has, it returns the
+    /// first, for which the server says what to do.
+    pub(super) fn into_backed_up(mut self, globals: &Globals) -> Vec<Group> {
+        if let Subject::Deployment { groups, .. } = &mut self {
+            if groups.iter().all(|group| group.target.is_none()) {
+                groups.truncate(1);
+            } else {
+                for skipped in groups.extract_if(.., |group| group.target.is_none()) {
+                    notice(globals, &format!("Skipping {}, which has no `backup`", skipped.group));
+                }
+            }
+        }
+        self.into_groups()
+    }
+}
+
+/// Returns `None` for a deployment that the caller does not see, or a daemon without the endpoint.
+fn if_known(listed: Result<DataGroupsView, Failure>) -> Result<Option<DataGroupsView>, Failure> {
+    let unknown = [ErrorCode::DeploymentNotFound, ErrorCode::Forbidden, ErrorCode::VersionSkew];
+    match listed {
+        Err(failure) if unknown.iter().any(|code| failure.is(*code)) => Ok(None),
+        listed => listed.map(Some),
+    }
+}
+
+/// Acts on each item, also after a fault. The last fault is returned, and the others are printed.
+pub(super) fn for_each<T>(
+    globals: &Globals,
+    items: Vec<T>,
+    mut act: impl FnMut(T) -> Outcome,
+) -> Outcome {
+    let is_stream = items.len() > 1 && globals.output == Format::Yaml;
+    let mut last: Option<Failure> = None;
+    for item in items {
+        if is_stream {
+            print("---\n");
+        }
+        let Err(failure) = act(item) else { continue };
+        let is_interrupted = failure.fault().is_none() || failure.is(ErrorCode::Canceled);
+        if let Some(earlier) = last.replace(failure) {
+            earlier.print(globals.output);
+        }
+        if is_interrupted {
+            break;
+        }
+    }
+    last.map_or(Ok(()), Err)
+}
+
+/// Cancels the operation of each group that has one, and fails if none has.
+pub(super) fn cancel_each(
+    globals: &Globals,
+    subject: Subject,
+    cancel: impl FnMut(Group) -> Result<OperationView, Failure>,
+) -> Outcome {
+    let (idle, mut results): (Vec<_>, Vec<_>) =
+        subject.into_groups().into_iter().map(cancel).partition(|result| {
+            result.as_ref().is_err_and(|failure| failure.is(ErrorCode::NotFound))
+        });
+    if results.is_empty() {
+        results.extend(idle.into_iter().take(1));
+    }
+    for_each(globals, results, |result| result.map(|operation| show_canceled(globals, &operation)))
+}
 
 /// A data group as the user has named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,13 +180,20 @@ pub(super) struct Group {
 }
 
 impl Group {
+    pub(super) fn of(deployment: &str, view: &DataGroupView) -> Group {
+        let DataGroupView { service, replica, .. } = view.clone();
+        Group { deployment: deployment.to_owned(), service, replica }
+    }
+
     /// Parses `[deployment/]service[@replica]`. The deployment defaults to the project.
     pub(super) fn parse(
         globals: &Globals,
         word: &str,
         replica: Option<&str>,
     ) -> Result<Group, Failure> {
-        let (name, replica) = match (word.split_once('@'), replica) {
+        let is_project = word.rsplit('/').next() == Some(GroupKey::PROJECT);
+        let with_replica = if is_project { None } else { word.split_once('@') };
+        let (name, replica) = match (with_replica, replica) {
             (Some(_), Some(_)) => {
                 return Err(Failure::usage(format!("{word} names a replica, so omit --replica")));
             }
@@ -42,6 +212,12 @@ impl Group {
         Ok(Group { deployment, service: service.to_owned(), replica: replica.map(str::to_owned) })
     }
 
+    /// Returns the word that [`Group::parse`] takes.
+    pub(super) fn name(&self) -> String {
+        let replica = self.replica.as_ref().map(|replica| format!("@{replica}"));
+        format!("{}/{}{}", self.deployment, self.service, replica.unwrap_or_default())
+    }
+
     /// Returns the path parameter and the body of a call.
     pub(super) fn into_request(self) -> (String, GroupRequest) {
         (self.deployment, GroupRequest { service: self.service, replica: self.replica })
@@ -52,8 +228,8 @@ impl Group {
 fn without_project(name: &str, mut failure: Failure) -> Failure {
     if let Failure::Fault(body) = &mut failure {
         body.error.message = format!(
-            "write DEPLOYMENT/SERVICE: {name} alone is taken for a service of a project, and none \
-             was found"
+            "write DEPLOYMENT/SERVICE: {name} is no deployment, and no project was found of which \
+             it could be a service"
         );
     }
     failure
@@ -83,7 +259,7 @@ pub(super) fn is_failed_hook(warning: &Fault) -> bool {
 }
 
 /// Prints the response to `--cancel`.
-pub(super) fn show_canceled(globals: &Globals, operation: &OperationView) {
+fn show_canceled(globals: &Globals, operation: &OperationView) {
     operation.warnings.iter().for_each(|warning| print_warning(globals, warning));
     show(globals, operation, || {
         format!("Canceled the {} of {}\n", operation.kind, operation.group)
@@ -101,6 +277,45 @@ mod tests {
         globals.project.path = Some("/nonexistent".into());
         let failure = Group::parse(&globals, "pg", None).unwrap_err();
         assert!(failure.fault().unwrap().message.starts_with("write DEPLOYMENT/SERVICE"));
+    }
+
+    /// Resolves a word in a cluster with the deployments `gitea`, which has a service `gitea`, and
+    /// `shop`.
+    fn resolve(project: Option<&str>, word: &str) -> Option<String> {
+        let mut globals = Globals::from_environment().unwrap();
+        globals.project.name = project.map(str::to_owned);
+        globals.project.path = Some("/nonexistent".into());
+        let list = |name: &str| {
+            let service = match name {
+                "gitea" => "gitea",
+                "shop" => "db",
+                "silent" => return Err(Fault::new(ErrorCode::Unreachable, "no answer").into()),
+                _ => return Err(Fault::new(ErrorCode::DeploymentNotFound, "none").into()),
+            };
+            let groups = vec![DataGroupView::default()];
+            Ok(DataGroupsView { services: vec![service.to_owned()], groups })
+        };
+        Some(match Subject::resolve_with(&globals, word, None, list).ok()? {
+            Subject::Service(group) => format!("{}/{}", group.deployment, group.service),
+            Subject::Deployment { name, .. } => format!("all of {name}"),
+        })
+    }
+
+    #[test]
+    fn a_bare_name_is_a_deployment_only_if_it_is_no_service() {
+        for (project, word, expected) in [
+            (Some("gitea"), "gitea", Some("gitea/gitea")),
+            (Some("gitea"), "gitea/", Some("all of gitea")),
+            (Some("shop"), "shop", Some("all of shop")),
+            (Some("shop"), "removed", Some("shop/removed")),
+            (Some("silent"), "gitea", None),
+            (None, "gitea", Some("all of gitea")),
+            (None, "shop/@project", Some("shop/@project")),
+            (None, "db", None),
+            (None, "/", None),
+        ] {
+            assert_eq!(resolve(project, word).as_deref(), expected, "{word} in {project:?}");
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ mod replace;
 pub(super) use choice::Choice;
 
 use super::export::{self, Export};
-use super::group::{Group, show_canceled};
+use super::group::{Subject, cancel_each};
 use crate::connect::client::Client;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -19,7 +19,8 @@ use replace::Replace;
 #[derive(Debug, Default, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "restore")]
 pub(super) struct Restore {
-    /// a service such as db or shop/db; services that share its data are included
+    /// a service such as db or shop/db, with the services that share its data; or a whole
+    /// deployment, such as shop/
     #[argh(positional, arg_name = "SERVICE")]
     service: String,
     /// if each replica has its own data, the number of the replica, or its node for a global
@@ -30,7 +31,7 @@ pub(super) struct Restore {
     /// an age such as 3h (default: the newest)
     #[argh(option, arg_name = "TIME_OR_ID")]
     at: Option<String>,
-    /// restore a backup of this other service, such as shop/db
+    /// restore a backup of this other service or deployment, such as shop/db or shop/
     #[argh(option, arg_name = "SERVICE")]
     from: Option<String>,
     /// read this backup target instead of the one that the service names in `backup.to`
@@ -75,18 +76,17 @@ enum Action<'a> {
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Restore) -> Outcome {
     let action = verb.action()?;
-    let group = Group::parse(globals, &verb.service, verb.replica.as_deref())?;
+    let replica = verb.replica.as_deref();
+    let target = verb.target.as_deref();
+    let subject = Subject::resolve_saved(globals, client, &verb.service, replica, target)?;
     match action {
-        Action::Replace(flags) => replace::run(globals, client, group, &flags),
-        Action::Export(flags) => export::run(globals, client, group, &flags),
-        Action::Cancel => cancel(globals, client, group),
+        Action::Replace(flags) => replace::run(globals, client, subject, &flags),
+        Action::Export(flags) => export::run(globals, client, subject, &flags),
+        Action::Cancel => cancel_each(globals, subject, |group| {
+            let (name, body) = group.into_request();
+            client.call(CancelRestore { name, body })
+        }),
     }
-}
-
-fn cancel(globals: &Globals, client: &Client, group: Group) -> Outcome {
-    let (name, body) = group.into_request();
-    show_canceled(globals, &client.call(CancelRestore { name, body })?);
-    Ok(())
 }
 
 impl Restore {

@@ -1,10 +1,10 @@
 //! The facts that decide when and how a data group is backed up, and whether it can be.
 
-use jaco_model::WallMs;
 use jaco_model::command::DataStep;
 use jaco_model::entity::{AuditType, BackupTarget, DataOperation, Desired, GroupKey, GroupRecord};
 use jaco_model::spec::Capture;
 use jaco_model::timetable::Timetable;
+use jaco_model::{ServiceName, WallMs};
 use jaco_state::{DataGroup, State, backup_retry_at};
 
 /// Returns the commands with which the next epoch takes over the targets that this one owns.
@@ -29,23 +29,22 @@ pub fn accepted_backup<'a>(state: &'a State, key: &GroupKey, target: &str) -> Op
     Some(&record.last_backup.as_ref()?.id)
 }
 
-/// Returns true if the group's backup has files and runs commands, and no container runs in
-/// which it could. A requested backup then takes the files as they are.
-pub fn lacks_backup_container(state: &State, group: &DataGroup) -> bool {
-    let Some(backup) = group.backup.as_ref().filter(|backup| backup.files) else {
-        return false;
-    };
+/// Returns true if the group's backup has files and runs commands in a service, and no container
+/// runs in which it could. A requested backup then takes the files as they are.
+pub fn lacks_backup_container(state: &State, group: &DataGroup, service: &ServiceName) -> bool {
+    let mut commands = group.backup_commands().into_iter();
+    let Some((_, backup)) = commands.find(|(name, _)| *name == service) else { return false };
     let has_commands = backup.dump.is_some()
         || backup.before.is_some()
         || backup.after.is_some()
         || matches!(group.capture, Capture::Tar { .. });
     let is_running = state.group_instances(group).iter().any(|instance| {
-        instance.service == group.key.service
+        instance.service == *service
             && instance.run.is_none()
             && instance.desired == Desired::Run
             && instance.status.state.has_process()
     });
-    has_commands && !is_running
+    backup.files && has_commands && !is_running
 }
 
 fn take_over_command(BackupTarget { name, url, .. }: &BackupTarget) -> String {

@@ -2,7 +2,7 @@
 
 use super::directories::directory_holders;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{DataOperation, DataPhase, Role, Slot};
+use jaco_model::entity::{DataOperation, DataPhase, GroupKey, Role, Slot};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, NodeId};
 use jaco_state::{RetiredSet, State};
@@ -48,6 +48,9 @@ pub fn repositories_of<'a>(
     let all = state.backup_targets.get(target).into_iter().flat_map(|target| &target.repositories);
     all.filter_map(|path| {
         let rest = path.strip_prefix(name.as_str())?.strip_prefix('/')?;
+        if rest == GroupKey::PROJECT {
+            return Some((path.as_str(), rest));
+        }
         Some((path.as_str(), rest.split('@').next()?))
     })
     .collect()

@@ -36,8 +36,13 @@ pub fn missing_volume_fault_of(state: &State, instance: &Instance, name: &str) -
     let Some(group) = group.ok().filter(|group| state.has_repository(group)) else {
         return fault;
     };
+    let mut subject = group.key;
+    // The other members still have their data, which is newer than any backup.
+    if subject.is_project() {
+        subject.service = instance.service.clone();
+    }
     let restore =
-        format!("`{}` brings its last backup back", state.command_for_group("restore", &group.key));
+        format!("`{}` brings its last backup back", state.command_for_group("restore", &subject));
     let message = format!(
         "volume {name} was removed from this node's Docker, as by a prune; {restore}, and \
          `jaco volume rm {name}` starts empty"

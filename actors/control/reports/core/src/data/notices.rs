@@ -41,11 +41,16 @@ pub fn backup_overdue_at(state: &State, group: &DataGroup) -> Option<WallMs> {
 
 /// Warns about data with backups that `spec` would back up under another name.
 pub fn renamed_group_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Fault> {
+    // The backups of a project's group and those of its members are listed together.
     let before = state.groups_of(&spec.name);
     let linked = linked_services(spec);
     let mut warnings = Vec::new();
     for services in &linked {
         let Some(backup) = &services[0].backup else { continue };
+        let project = spec.project_data.as_ref();
+        if project.is_some_and(|project| !project.separate.contains(&services[0].name)) {
+            continue;
+        }
         let key = |slot: &Slot| GroupKey {
             deployment: spec.name.clone(),
             service: services[0].name.clone(),
@@ -56,7 +61,7 @@ pub fn renamed_group_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Fault
             let mounts = |service: &&ServiceSpec| {
                 mounts_any(spec, Task::of_slot(spec, service, &old.key.slot), &old.parts)
             };
-            if state.has_repository(old) && services.iter().any(mounts) {
+            if !old.key.is_project() && state.has_repository(old) && services.iter().any(mounts) {
                 let target = Some(&*had.to).filter(|target| **target != backup.to);
                 let new = key(&old.key.slot);
                 let restore = command_for("restore", &new, state.has_sibling_groups(&old.key));
@@ -64,7 +69,8 @@ pub fn renamed_group_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Fault
             }
         }
         // Of a deleted deployment only the names are left.
-        let seen = repositories_of(state, &backup.to, &spec.name);
+        let mut seen = repositories_of(state, &backup.to, &spec.name);
+        seen.retain(|(_, service)| *service != GroupKey::PROJECT);
         if before.is_empty()
             && seen.iter().all(|(_, service)| *service != services[0].name.as_str())
         {

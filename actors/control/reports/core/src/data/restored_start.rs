@@ -24,7 +24,7 @@ pub(crate) fn failing_replica<'a>(
     };
     let mut recent = state.data_operations.values().rev().map(AsRef::as_ref).filter(is_recent);
     recent.find_map(|operation| {
-        let group = state.group(&operation.group)?;
+        let group = state.group_affected_by(operation)?;
         if service.is_some_and(|name| !group.services.contains(name)) {
             return None;
         }

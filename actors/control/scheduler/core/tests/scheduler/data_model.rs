@@ -66,6 +66,7 @@ fn restore_all(world: &mut World, host: &str) {
         let parts = group.parts.into_iter().map(|(part, _)| part).collect();
         let restore = NewRestore {
             group: group.key.clone(),
+            member: None,
             target: "offsite".to_owned(),
             from: group.key,
             backup: fixtures::backup(WallMs(0), parts),

@@ -117,6 +117,7 @@ impl World {
     pub(crate) fn new_restore(&self, from: &str, target: &str) -> NewRestore {
         NewRestore {
             group: group_key("shop", "db", 0),
+            member: None,
             target: target.to_owned(),
             from: group_key(from, "db", 0),
             backup: self.backup(from),

@@ -104,6 +104,14 @@ fn unconfigured(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
     };
     let message = format!("The data of {} has no backup{risk}.", list(&names));
     let target = writable_target(state).unwrap_or(NEW_TARGET);
+    if groups.iter().any(|group| super::suits_project_keys(state, &group.data)) {
+        let lines = ["x-jaco:".to_owned(), format!("  backup: {{to: {target}}}")];
+        let instruction =
+            "Ask for nightly backups at the top level of the compose file, and run `jaco apply`";
+        return Some(
+            with_target_step(Advice::to_do(DataBackups, message), state).step(instruction, lines),
+        );
+    }
     let lines = [
         "services:".to_owned(),
         format!("  {example}:"),
@@ -183,6 +191,9 @@ impl Group<'_> {
 
     /// Formats as `shop/web`, or as `shop/web (shared with worker)`.
     fn service_names(&self) -> String {
+        if self.data.key.is_project() {
+            return self.spec.name.to_string();
+        }
         let owner = self.owner();
         let others = self.data.services.iter().filter(|name| *name != owner);
         let others = Vec::from_iter(others.map(ToString::to_string));

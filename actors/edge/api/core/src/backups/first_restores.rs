@@ -10,7 +10,7 @@ use jaco_endpoints::not_found;
 use jaco_model::access::Rights;
 use jaco_model::command::{ApplyDeployment, NewRestore};
 use jaco_model::entity::{DataWork, RestoreOptions};
-use jaco_model::{DeploymentName, Fault, NodeId};
+use jaco_model::{DeploymentName, Fault, NodeId, ServiceName};
 use jaco_queries::repositories_of;
 use jaco_state::{DataGroup, State};
 
@@ -104,10 +104,12 @@ fn restore_of(
         findings.warn(WarningKind::EmptyStart, listing.unreadable_start(&group.key));
         return Ok(None);
     };
-    restore::check_access(state, rights, &group.key, &backup.contents.parts)?;
+    restore::check_access(state, rights, &group.key, &backup.contents)?;
+    let member = only_member(state, group, listing)?;
+    let subject = if member.is_some() { &listing.group } else { &group.key };
     findings.warn(WarningKind::DataAdvice, listing.doubts(backup, true));
     let backup = listing.fitted_to(backup, group);
-    findings.warn(WarningKind::Image, restore::image_warning(state, &group.key, &backup));
+    findings.warn(WarningKind::Image, restore::image_warnings(state, subject, &backup));
     let node = match &group.node {
         Some(own) if state.nodes.contains_key(own) => own.clone(),
         Some(_) | None => {
@@ -122,7 +124,30 @@ fn restore_of(
         backup,
         node,
         options: RestoreOptions::default(),
+        member,
     }))
+}
+
+/// Returns the member whose own backup has all data of a project's group. Fails if others would
+/// start empty beside it, because one restore reads one repository.
+fn only_member(
+    state: &State,
+    group: &DataGroup,
+    listing: &Listing,
+) -> Result<Option<ServiceName>, Fault> {
+    let Listing { target, group: saved, .. } = listing;
+    if !group.key.is_project() || saved.is_project() {
+        return Ok(None);
+    }
+    if state.subgroup(group, &saved.service).services.len() == group.services.len() {
+        return Ok(Some(saved.service.clone()));
+    }
+    let message = format!(
+        "the latest backup in target {target} is of {saved} alone, not of the whole project"
+    );
+    let hint = "nothing was applied; apply with --restore-from and without the top-level `standby` \
+                and `backup`, which gives each service its latest backup, and then add them again";
+    Err(not_found("backup", &group.key.to_string(), message).with("hint", hint))
 }
 
 /// Returns the fault for a deployment without data, or for the groups `without_backup`.

@@ -40,10 +40,15 @@ pub fn reasons(state: &State, listing: &Listing) -> Option<Vec<Vec<String>>> {
 /// Warns about the backups that a new revision's `keep` gives up.
 pub(crate) fn of_revision(facts: &Facts, spec: &DeploymentSpec) -> Result<Vec<Warning>, Undecided> {
     let state = &*facts.state;
+    let members = state.project_members_of(spec);
     let mut lowered = Vec::new();
     let mut queries = Vec::new();
     for group in state.groups_of(&spec.name) {
-        let new = spec.services.get(&group.key.service).and_then(|service| service.backup.as_ref());
+        let new = super::backup_in(spec, &group.key);
+        // The backups from before the project's group are in another repository, and stay.
+        if members.iter().any(|member| member.name == group.key.service) {
+            continue;
+        }
         let (Some(old), Some(new)) = (&group.backup, new) else { continue };
         if old.to == new.to && is_lower(&new.keep, &old.keep) && may_forget(state, new) {
             queries.push(query(&group, new));

@@ -2,7 +2,7 @@
 
 use jaco_endpoints::view::Warning;
 use jaco_endpoints::{invalid_field, not_found};
-use jaco_model::catalog::{Catalog, shrinkage};
+use jaco_model::catalog::{Catalog, Selection, shrinkage};
 use jaco_model::entity::{Backup, GroupKey, PartKind};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_queries::accepted_backup;
@@ -21,6 +21,8 @@ pub struct Listing {
     pub others: Vec<String>,
     /// The name of this group or of one of `others` is not deployed, as after a renaming.
     pub may_be_misnamed: bool,
+    /// Names the further repositories that have later backups, or cannot be read.
+    pub rivals: Vec<Warning>,
 }
 
 impl Listing {
@@ -39,7 +41,25 @@ impl Listing {
             catalog,
             others: Vec::new(),
             may_be_misnamed: false,
+            rivals: Vec::new(),
         }
+    }
+
+    /// Returns true if the repository has no snapshot, not even a damaged one.
+    pub fn is_empty(&self) -> bool {
+        self.catalog.backups.is_empty() && self.catalog.unreadable.is_empty()
+    }
+
+    /// Leaves of the backups of a project's group those with data of the selected services, and of
+    /// each only that data.
+    pub fn narrow(&mut self, selection: &Selection) {
+        if !self.group.is_project() {
+            return;
+        }
+        self.catalog.backups.retain_mut(|backup| {
+            backup.contents.narrow(selection);
+            !backup.contents.parts.is_empty() || !backup.contents.dumps().is_empty()
+        });
     }
 
     /// Fails if an empty list might hide the group's backups under another name.
@@ -92,6 +112,10 @@ impl Listing {
     /// The caller's access must have been checked before.
     pub fn fitted_to(&self, backup: &Backup, group: &DataGroup) -> Backup {
         let mut fitted = backup.clone();
+        // Such a restore is possible at feature levels whose state has no members.
+        if !group.key.is_project() {
+            fitted.contents.members.clear();
+        }
         if !self.catalog.notes_of(backup).is_foreign {
             return fitted;
         }
@@ -111,6 +135,7 @@ impl Listing {
     pub fn doubts(&self, backup: &Backup, is_default: bool) -> Vec<Warning> {
         let mut warnings = Vec::from_iter(self.shrunk(backup));
         warnings.extend(self.damaged(backup));
+        warnings.extend(self.rivals.iter().cloned());
         if is_default {
             warnings.extend(self.passed_over(backup));
             warnings.extend(self.unreadable());
@@ -193,7 +218,7 @@ fn alternative(description: &str, backup: Option<&Backup>) -> String {
     format!("; {description} is of {time}, and `jaco volume restore --at {id:.8}` takes it")
 }
 
-fn ambiguous(id: &str, count: usize) -> Fault {
+pub(super) fn ambiguous(id: &str, count: usize) -> Fault {
     let message = format!("the ids of {count} backups begin with {id}");
     invalid_field("backup", "ambiguous", message).with("hint", "give more digits")
 }

@@ -8,13 +8,13 @@ use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
-/// Refuses a caller without the privileged right to read the `parts` of a backup, if one is a host
+/// Refuses a caller without the privileged right to read a backup, if one of its parts is a host
 /// directory or if that caller may not enter the group's containers.
 pub fn check_access(
     state: &State,
     rights: &Rights,
     key: &GroupKey,
-    parts: &[Part],
+    Contents { parts, members, .. }: &Contents,
 ) -> Result<(), Fault> {
     if rights.privileged {
         return Ok(());
@@ -24,9 +24,17 @@ pub fn check_access(
     }
     let Some(record) = state.current(&key.deployment) else { return Ok(()) };
     // The key may be that of a replica which is gone, or of a group that has been renamed.
-    let named = BTreeSet::from_iter(parts.iter().map(|part| &part.service).chain([&key.service]));
-    let mut groups = state.groups_of(&key.deployment);
-    groups.retain(|group| group.services.iter().any(|service| named.contains(service)));
+    let saved = parts.iter().map(|part| &part.service).chain(members.keys());
+    let named = BTreeSet::from_iter(saved.chain([&key.service]));
+    let mut groups = Vec::new();
+    for group in state.groups_of(&key.deployment) {
+        // The volumes of a foreign snapshot name no service, and may be those of any member.
+        if key.is_project() && named.iter().any(|service| service.as_str().is_empty()) {
+            groups.push(group.clone());
+        }
+        let own = group.services.iter().filter(|service| named.contains(service));
+        groups.extend(own.map(|service| state.subgroup(&group, service)));
+    }
     let mut services = named;
     services.extend(groups.iter().flat_map(|group| &group.services));
     let check = |service| state.check_unprivileged_session(&record.spec, service, &BTreeSet::new());
@@ -67,14 +75,31 @@ pub fn omissions(state: &State, group: &DataGroup) -> Vec<Warning> {
     own.chain(saved).collect()
 }
 
-/// Warns if the backup was made by another image, which may have another format of its files.
-pub fn image_warning(state: &State, group: &GroupKey, backup: &Backup) -> Option<Warning> {
+/// Warns about each service whose backup was made by another image, which may have another format
+/// of its files. `subject` is the group that is restored, or its member.
+pub fn image_warnings(state: &State, subject: &GroupKey, backup: &Backup) -> Vec<Warning> {
+    let Contents { image, image_digest, members, .. } = &backup.contents;
+    let mut warnings = Vec::from_iter(image_warning(state, subject, image, image_digest));
+    if subject.is_project() {
+        for (service, member) in members {
+            let key = GroupKey { service: service.clone(), ..subject.clone() };
+            warnings.extend(image_warning(state, &key, &member.image, &member.image_digest));
+        }
+    }
+    warnings
+}
+
+fn image_warning(
+    state: &State,
+    group: &GroupKey,
+    image: &str,
+    image_digest: &str,
+) -> Option<Warning> {
     let pin = state.current(&group.deployment)?.images.get(&group.service)?;
-    let Contents { image, image_digest, .. } = &backup.contents;
-    if image.is_empty() || *image_digest == pin.digest {
+    if image.is_empty() || image_digest == pin.digest {
         return None;
     }
-    let difference = if *image != pin.reference {
+    let difference = if image != pin.reference {
         format!("{image}, and {group} has {}", pin.reference)
     } else if image_digest.is_empty() {
         return None;

@@ -1,7 +1,7 @@
 //! Warns about backup targets that do not protect the data as the manifest expects.
 
 use jaco_endpoints::view::Warning;
-use jaco_model::entity::BackupTarget;
+use jaco_model::entity::{BackupTarget, GroupKey};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
 use jaco_state::{DataGroup, State, host_of};
@@ -17,10 +17,18 @@ pub fn find_target<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget,
 pub(crate) fn target_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
     let mut warnings = Vec::new();
     let groups = state.groups_of(&spec.name);
-    for service in spec.services.values() {
-        let Some(backup) = &service.backup else { continue };
+    let members = state.project_members_of(spec);
+    let mut backups = Vec::new();
+    let project = GroupKey::of_project(spec.name.clone());
+    if let Some((member, backup)) = members.first().zip(super::backup_in(spec, &project)) {
+        backups.push((project.to_string(), &member.name, backup));
+    }
+    for service in spec.services.values().filter(|service| !members.contains(service)) {
         let group = format!("{}/{}", spec.name, service.name);
-        let nodes = data_nodes(state, &groups, &service.name);
+        backups.extend(service.backup.as_deref().map(|backup| (group, &service.name, backup)));
+    }
+    for (group, service, backup) in backups {
+        let nodes = data_nodes(state, &groups, service);
         warnings.extend(
             nodes.iter().find_map(|node| same_node_warning(state, &backup.to, &group, node)),
         );

@@ -72,6 +72,15 @@ pub(super) fn check(
 fn new_groups(before: &State, after: &State, apply: &ApplyDeployment) -> Vec<(DataGroup, String)> {
     let known = before.groups_of(&apply.spec.name);
     let is_known = |group: &DataGroup| {
+        // Services take their data along when they join or leave the project's group.
+        let is_regrouped = |old: &DataGroup| {
+            old.key.is_project() != group.key.is_project()
+                && old.services.iter().any(|service| group.services.contains(service))
+        };
+        let has_only_anonymous = group.parts.iter().all(|(_, source)| source.is_anonymous());
+        if has_only_anonymous && known.iter().any(is_regrouped) {
+            return true;
+        }
         if group.parts.is_empty() {
             return known.iter().any(|old| old.key == group.key);
         }
@@ -80,7 +89,10 @@ fn new_groups(before: &State, after: &State, apply: &ApplyDeployment) -> Vec<(Da
         old_parts.any(|(_, old)| group.parts.iter().any(|(_, source)| source == old))
     };
     let with_target = |group: DataGroup| {
-        let earlier = after.backup_targets.keys().find(|name| has_seen(after, name, &group.key));
+        let project = GroupKey::of_project(group.key.deployment.clone());
+        let seen_in =
+            |key: &GroupKey| after.backup_targets.keys().find(|name| has_seen(after, name, key));
+        let earlier = seen_in(&group.key).or(seen_in(&project));
         let target = group.backup.as_ref().map(|backup| &backup.to).or(earlier)?.clone();
         Some((group, target))
     };
@@ -138,7 +150,7 @@ fn judge(
     let backups = format!("target {target} has its backups, the newest of {}", newest.time);
     let restore = restore_command(after, lacking, listing);
     let fault = |message: String| {
-        Fault::new(ErrorCode::AlreadyExists, message).with("kind", "backup").with_name(key)
+        Fault::new(ErrorCode::AlreadyExists, message).about_backup().with_name(key)
     };
     if let Some(missing) = missing {
         let saved = missing.iter().filter(|part| is_among(part, &newest.contents.parts));
@@ -180,7 +192,9 @@ fn is_among(part: &Part, saved: &[Part]) -> bool {
 }
 
 fn restore_command(after: &State, lacking: &Lacking, listing: &Listing) -> String {
-    let command = after.command_for_group("restore", &lacking.group.key);
+    // The backup of a single service restores only that member of a project's group.
+    let key = if lacking.group.key.is_project() { &listing.group } else { &lacking.group.key };
+    let command = after.command_for_group("restore", key);
     if lacking.group.backup.is_some() {
         return command;
     }

@@ -7,7 +7,7 @@ use jaco_model::command::Command;
 use jaco_model::entity::{GroupKey, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::work::WorkKind;
-use jaco_model::{DeploymentName, ReplicaId};
+use jaco_model::{DeploymentName, ReplicaId, ServiceName};
 use jaco_scheduler::preview_commands;
 use jaco_state::{ServiceKey, State, Work};
 use std::collections::BTreeSet;
@@ -72,6 +72,11 @@ impl Changes {
         let is_in_interrupted_replica =
             work.container().is_some_and(|container| self.interrupted.contains(&container.replica));
         let service = (work.deployment.clone(), work.service.clone());
+        let is_member = |(name, service): &ServiceKey| {
+            name == work.deployment && state.is_project_member(name, service)
+        };
+        let is_service_interrupted = self.services.contains(&service)
+            || (work.service.as_str() == GroupKey::PROJECT && self.services.iter().any(is_member));
         match work.kind {
             WorkKind::Replica
             | WorkKind::Singleton
@@ -89,15 +94,15 @@ impl Changes {
             | WorkKind::Move
             | WorkKind::Standby => {
                 work.node.is_some()
-                    && (self.revised.contains(work.deployment) || self.services.contains(&service))
+                    && (self.revised.contains(work.deployment) || is_service_interrupted)
             }
             WorkKind::Entry | WorkKind::GitFollow | WorkKind::ImageFollow => false,
         }
     }
 
-    /// Returns true if the container of the replica that names a data group stops.
-    pub(super) fn interrupt_group(&self, group: &GroupKey) -> bool {
-        self.interrupted.contains(&replica_in(&group.deployment, &group.service, &group.slot))
+    /// Returns true if the container stops in which a service runs commands for a data group.
+    pub(super) fn interrupt_in_group(&self, group: &GroupKey, service: &ServiceName) -> bool {
+        self.interrupted.contains(&replica_in(&group.deployment, service, &group.slot))
     }
 
     /// Returns true if a data group is scaled away. A service without replicas keeps its first.

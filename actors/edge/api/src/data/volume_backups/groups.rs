@@ -1,11 +1,50 @@
-//! Finds the data group that a request names.
+//! Lists the data groups of a deployment, and finds the one that a request names.
 
-use crate::server::response::invalid_field;
+use crate::server::context::{Api, Handle};
+use crate::server::request::RequestContext;
+use crate::server::response::{ApiResult, invalid_field};
 use crate::server::target::{find_deployment, find_service};
-use jaco_endpoints::view::GroupRequest;
+use jaco_api_core::backups::is_scratch_space;
+use jaco_api_core::moves::is_taken_along;
+use jaco_endpoints::ListDataGroups;
+use jaco_endpoints::view::{DataGroupView, DataGroupsView, GroupRequest};
 use jaco_model::entity::{GroupKey, Slot};
-use jaco_model::{Fault, NodeName, name};
-use jaco_state::{DataGroup, State};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, name};
+use jaco_state::{DataGroup, State, host_of};
+use std::sync::Arc;
+
+impl Handle for ListDataGroups {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<DataGroupsView> {
+        let state = api.state()?;
+        let name = find_deployment(&state, &self.name)?;
+        let services =
+            state.current(&name).into_iter().flat_map(|record| record.spec.services.keys());
+        let mut groups = state.groups_of(&name);
+        groups.retain(|group| !is_scratch_space(&state, group));
+        Ok(DataGroupsView {
+            services: services.map(ToString::to_string).collect(),
+            groups: groups.iter().map(|group| view(&state, group)).collect(),
+        })
+    }
+}
+
+fn view(state: &State, group: &DataGroup) -> DataGroupView {
+    let replica = match &group.key.slot {
+        Slot::Index(0) if group.key.is_project() || !state.has_sibling_groups(&group.key) => None,
+        Slot::Index(index) => Some(index.to_string()),
+        Slot::Node(host) => Some(host.to_string()),
+    };
+    DataGroupView {
+        group: group.key.to_string(),
+        service: group.key.service.to_string(),
+        replica,
+        services: group.services.iter().map(ToString::to_string).collect(),
+        node: group.node.as_ref().map(|node| host_of(state, node)),
+        target: group.backup.as_ref().map(|backup| backup.to.clone()),
+        has_standby: group.standby.is_some(),
+        moves_with_deployment: is_taken_along(state, group),
+    }
+}
 
 pub(super) fn requested(
     state: &State,
@@ -23,6 +62,9 @@ pub(crate) fn find(
     replica: Option<&str>,
 ) -> Result<DataGroup, Fault> {
     let deployment = find_deployment(state, deployment)?;
+    if service == GroupKey::PROJECT {
+        return state.project_group(&deployment).ok_or_else(|| no_project_group(&deployment));
+    }
     let is_other_kind = |word: &str| {
         state.deployments.contains_key(word)
             || state.volumes.values().any(|volume| volume.name == word || volume.key == word)
@@ -45,7 +87,7 @@ pub(super) fn literal_key(
 ) -> Result<GroupKey, Fault> {
     for (field, word, is_valid) in [
         ("deployment", deployment, name::is_deployment_name(deployment)),
-        ("service", service, is_plain_name(service)),
+        ("service", service, is_plain_name(service) || service == GroupKey::PROJECT),
         ("replica", replica.unwrap_or_default(), replica.is_none_or(is_plain_name)),
     ] {
         if !is_valid {
@@ -66,7 +108,18 @@ fn slot(replica: &str) -> Slot {
     replica.parse().map_or_else(|_| Slot::Node(NodeName::new(replica)), Slot::Index)
 }
 
+fn no_project_group(deployment: &DeploymentName) -> Fault {
+    let message = format!("{deployment} has no data under a top-level `standby` or `backup`");
+    let hint = format!("name one of its services, or all of them as {deployment}/");
+    Fault::new(ErrorCode::NotFound, message).about_data().with_name(deployment).with("hint", hint)
+}
+
 pub(super) fn no_backup(group: &GroupKey) -> Fault {
+    let place = if group.is_project() { "top level of the file" } else { "service" };
     invalid_field("backup", "required", format!("{group} has no backup configured"))
-        .with("hint", "give the service `x-jaco: {backup: {to: TARGET}}`, and apply it")
+        .about_backup()
+        .with(
+            "hint",
+            format!("give the {place} `x-jaco: {{backup: {{to: TARGET}}}}`, and apply it"),
+        )
 }

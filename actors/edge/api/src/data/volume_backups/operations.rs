@@ -12,7 +12,7 @@ use jaco_endpoints::{CancelMove, CancelRestore, CancelVolumeBackup, GetOperation
 use jaco_model::command::{DataChange, Reply};
 use jaco_model::entity::{Backup, DataOperation, DataWork, GroupKey, GroupRecord};
 use jaco_model::spec::Capture;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_reports::undo_command;
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
@@ -142,7 +142,7 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         forgotten.map(|gone| ForgottenView { id: gone.id.clone(), time: rfc3339(gone.time) });
     OperationView {
         id: operation.id,
-        group: operation.group.to_string(),
+        group: operation.subject().to_string(),
         kind: OperationKind::from(&operation.work),
         node: host_of(state, &operation.node),
         target: operation.target.clone(),
@@ -168,16 +168,17 @@ fn record_after<'a>(state: &'a State, operation: &DataOperation) -> Option<&'a G
     Some(&**record)
 }
 
-/// Says what a backup leaves out if its service does not run.
-pub(super) fn omission(group: &DataGroup) -> Option<Warning> {
-    let omitted = if group.backup.as_ref()?.dump.is_some() {
+/// Says what a backup leaves out if a service does not run.
+pub(super) fn omission(group: &DataGroup, service: &ServiceName) -> Option<Warning> {
+    let omitted = if group.dumps().iter().any(|(owner, _)| *owner == service) {
         "has its files, and no dump"
     } else if matches!(group.capture, Capture::Tar { .. }) {
         "has its files as they are, instead of those of `capture.tar`"
     } else {
         return None;
     };
-    let message = format!("{} does not run, so this backup {omitted}", group.key);
+    let name = GroupKey { service: service.clone(), ..group.key.clone() };
+    let message = format!("{name} does not run, so this backup {omitted}");
     Some(Fault::new(ErrorCode::BackupIncomplete, message))
 }
 
@@ -188,11 +189,14 @@ fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> 
     let shrank = record.shrank_from.map(|before| shrink_warning(group, before, backup));
     let untidy = record.maintenance_fault.clone().map(maintenance_warning);
     // The service may have stopped only after the request.
-    let lacks_dump = |group: &DataGroup| {
-        backup.contents.dump.is_none()
-            && group.backup.as_ref().is_some_and(|spec| spec.dump.is_some())
-    };
-    let omitted = state.group(group).filter(lacks_dump).and_then(|group| omission(&group));
+    let mut omitted = Vec::new();
+    if let Some(group) = state.group(group) {
+        for (service, _) in group.dumps() {
+            if backup.contents.dump.is_none() && backup.contents.dump_of(service).is_none() {
+                omitted.extend(omission(&group, service));
+            }
+        }
+    }
     shrank.into_iter().chain(untidy).chain(omitted).collect()
 }
 

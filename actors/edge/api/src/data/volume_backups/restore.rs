@@ -1,19 +1,19 @@
 //! Plans and starts a restore: selects the backup and the node, and says what differs.
 
-use super::source::{Source, backup_view};
+use super::source::{Source, backup_view, selection_of};
 use super::{command, groups, switch};
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
-use jaco_api_core::backups::{Listing, check_access, image_warning, omissions, restore_node};
+use jaco_api_core::backups::{Listing, check_access, image_warnings, omissions, restore_node};
 use jaco_endpoints::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, DataChange, NewRestore};
-use jaco_model::entity::{Backup, RestoreOptions};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::entity::{Backup, GroupKey, RestoreOptions};
+use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
 
@@ -40,31 +40,46 @@ async fn plan(
 ) -> ApiResult<(Command, RestorePlanView)> {
     let visible = api.read(true).await?;
     let group = groups::find(&visible, deployment, &request.service, request.replica.as_deref())?;
-    let source = source(api, caller, &group, request)?;
+    check_all_replicas(&group, request)?;
     let state = api.states.unfiltered();
-    switch::check_right(&state, caller, &group)?;
+    let subgroup = state.subgroup(&group, &request.service.as_str().into());
+    let mut source = source(api, caller, &group, request)?;
+    if request.service != GroupKey::PROJECT {
+        source.selection.get_or_insert_with(|| selection_of(&subgroup));
+    } else if source.selection.is_some() {
+        return Err(needs_member(&group).into());
+    }
+    switch::check_right(&state, caller, &subgroup)?;
     let named = request.node.as_ref().map(|name| find_node(&state, name)).transpose()?;
     let node = restore_node::select(&state, &group, named)?;
     let wanted = request.backup.as_deref();
     let found = source.list(api, caller, &group.key.deployment, wanted).await?;
+    let found = source.choose(found, wanted, request.at)?;
     let backup = found.select(wanted, request.at)?.clone();
-    check_access(&state, &caller.rights, &found.group, &backup.contents.parts)?;
+    check_access(&state, &caller.rights, &found.group, &backup.contents)?;
+    let member = member(&group, request, &found);
+    if member.is_some() && found.group.is_project() {
+        check_none_starts_empty(&group, &subgroup, &node)?;
+    }
+    let group = state.stopped_by_restore(&group, member.as_ref(), &node);
+    let service = member.clone().unwrap_or_else(|| group.key.service.clone());
+    let subject = GroupKey { service, ..group.key.clone() };
     let backup = found.fitted_to(&backup, &group);
     let mut view = RestorePlanView {
-        group: group.key.to_string(),
+        group: subject.to_string(),
         services: group.services.iter().map(ToString::to_string).collect(),
         from: found.group.to_string(),
         target: found.target.clone(),
         node: host_of(&state, &node),
         backup: backup_view(&backup),
         restart: switch::restart_plan(api, &state, &group, backup.time, request.skip_jobs).await,
-        warnings: Vec::from_iter(image_warning(&state, &group.key, &backup)),
+        warnings: image_warnings(&state, &subject, &backup),
     };
     view.warnings.extend(restore_node::target_warning(&state, &group, &node));
     let is_default = wanted.is_none() && request.at.is_none();
     view.warnings.extend(found.doubts(&backup, is_default));
     if is_default {
-        view.warnings.extend(age_warning(&state, &found, &backup));
+        view.warnings.extend(age_warning(&state, source.key(), &found, &backup));
     }
     let new = NewRestore {
         group: group.key.clone(),
@@ -73,12 +88,56 @@ async fn plan(
         backup,
         node,
         options: RestoreOptions { skips_jobs: request.skip_jobs, overwrites: request.overwrite },
+        member,
     };
     let restore = command(DataChange::Restore(new));
     let started = switch::preview(api, &restore, &group)?;
     view.warnings.extend(omissions(&started, &group));
     view.warnings.extend(switch::excluded_warnings(&started, &group));
     Ok((restore, view))
+}
+
+/// Returns the member that the request names, or else the one whose earlier backup it has chosen.
+fn member(group: &DataGroup, request: &RestoreRequest, found: &Listing) -> Option<ServiceName> {
+    if !group.key.is_project() {
+        return None;
+    }
+    if request.service != GroupKey::PROJECT {
+        return Some(request.service.as_str().into());
+    }
+    if found.group.is_project() { None } else { Some(found.group.service.clone()) }
+}
+
+fn check_all_replicas(group: &DataGroup, request: &RestoreRequest) -> Result<(), Fault> {
+    if !group.key.is_project() || request.replica.as_deref().is_none_or(|index| index == "0") {
+        return Ok(());
+    }
+    let message = format!("in {}, the replicas of a service are restored together", group.key);
+    let hint = "omit --replica, or first give the service `x-jaco: {data: separate}`";
+    Err(invalid_field("replica", "conflict", message).with("hint", hint))
+}
+
+fn needs_member(group: &DataGroup) -> Fault {
+    let name = &group.key.deployment;
+    let message = format!("the backup of one service cannot replace all data of {name}");
+    let hint = format!("restore {name}/SERVICE, or give --from a deployment, as in {name}/");
+    invalid_field("from", "conflict", message).with("hint", hint)
+}
+
+/// Refuses to take one member from a project's backup to a node that lacks the data of the others.
+fn check_none_starts_empty(
+    group: &DataGroup,
+    subgroup: &DataGroup,
+    node: &NodeId,
+) -> Result<(), Fault> {
+    let stays = group.node.as_ref().is_none_or(|own| own == node);
+    if stays || subgroup.services.len() == group.services.len() {
+        return Ok(());
+    }
+    let name = &group.key.deployment;
+    let message = format!("all data of {name} lies on one node, so one service cannot get another");
+    let hint = format!("`jaco volume restore {name}/ --node NAME` restores all of it there");
+    Err(invalid_field("node", "conflict", message).with("hint", hint))
 }
 
 /// Returns the group's own backups, or those of `from`, which the caller must deploy too.
@@ -99,7 +158,8 @@ fn source(
             target,
         );
     };
-    let (from, replica) = match from.split_once('@') {
+    let (from, replica) = match from.rsplit_once('@') {
+        Some((name, _)) if name.ends_with('/') => (from.as_str(), None),
         Some((name, replica)) => (name, Some(replica)),
         None => (from.as_str(), replica),
     };
@@ -119,8 +179,13 @@ fn source(
 }
 
 /// Warns if the target's newest backup is not the group's last one.
-fn age_warning(state: &State, found: &Listing, newest: &Backup) -> Option<Warning> {
-    let Listing { target, group, .. } = found;
+fn age_warning(
+    state: &State,
+    group: &GroupKey,
+    found: &Listing,
+    newest: &Backup,
+) -> Option<Warning> {
+    let target = &found.target;
     let time = state.data_groups.get(group)?.last_backup.as_ref()?.time;
     if time <= newest.time {
         return None;

@@ -1,36 +1,76 @@
-//! Finds the repository that a request reads, and reads its list.
+//! Finds the repositories that a request reads, and reads their lists.
 
 use super::groups;
 use crate::access::caller::Caller;
 use crate::server::cluster_handle::Cluster;
 use crate::server::response::{ApiResult, rfc3339};
-use jaco_api_core::backups::{Listing, find_target};
+use jaco_api_core::backups::{Listing, Listings, find_target};
 use jaco_endpoints::view::VolumeBackupView;
-use jaco_model::catalog::Catalog;
-use jaco_model::entity::{Backup, GroupKey};
-use jaco_model::{DeploymentName, Fault, ServiceName};
+use jaco_model::catalog::{Catalog, Selection};
+use jaco_model::entity::{Backup, GroupKey, Part, PartKind, Slot};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_queries::repositories_of;
 use jaco_state::{DataGroup, State};
 
-/// A target, and the repository of one data group in it.
+/// A target, and the repositories in it that may have the data of one group.
 #[derive(Debug)]
 pub(crate) struct Source {
     target: String,
     key: GroupKey,
     /// The keys that the group has while another of its services has `backup`.
     other_keys: Vec<GroupKey>,
+    /// For a project's group the keys of its members, and for any other that of the project's.
+    earlier_keys: Vec<GroupKey>,
+    /// The data that is wanted of a project's backups, unless all is.
+    pub(super) selection: Option<Selection>,
 }
 
 impl Source {
-    pub(crate) fn of(group: &DataGroup, target: &str) -> Source {
-        Source::of_services(&group.key, &group.services, target)
+    /// Returns the source for a group, or in a project's group for the member `service`.
+    fn of(state: &State, group: &DataGroup, service: &str, target: &str) -> Source {
+        let group = state.subgroup(group, &service.into());
+        let mut source = Source::of_services(&group.key, &group.services, target);
+        if service != GroupKey::PROJECT {
+            source.selection = Some(selection_of(&group));
+        }
+        source
     }
 
-    /// Returns the source for the group `key` of these services.
+    /// Returns the source for the group `key` of these services. Without any, it is only the
+    /// repository of that key.
     pub(crate) fn of_services(key: &GroupKey, services: &[ServiceName], target: &str) -> Source {
         let others = services.iter().filter(|service| **service != key.service);
-        let other_keys = others.map(|service| GroupKey { service: service.clone(), ..key.clone() });
-        Source { target: target.to_owned(), key: key.clone(), other_keys: other_keys.collect() }
+        let others = others.map(|service| GroupKey { service: service.clone(), ..key.clone() });
+        let mut source = Source {
+            target: target.to_owned(),
+            key: key.clone(),
+            other_keys: Vec::new(),
+            earlier_keys: Vec::new(),
+            selection: None,
+        };
+        if key.is_project() {
+            source.earlier_keys.extend(others);
+            return source;
+        }
+        source.other_keys.extend(others);
+        let replica = replica_of(key);
+        if replica.is_some() && !services.is_empty() {
+            source.earlier_keys.push(GroupKey::of_project(key.deployment.clone()));
+        }
+        source.selection =
+            Some(Selection { services: services.to_vec(), volumes: Vec::new(), replica });
+        source
+    }
+
+    /// Returns the source for a name that need not be that of a deployed group.
+    fn literal(
+        deployment: &str,
+        service: &str,
+        replica: Option<&str>,
+        target: &str,
+    ) -> ApiResult<Source> {
+        let key = groups::literal_key(deployment, service, replica)?;
+        Ok(Source::of_services(&key, std::slice::from_ref(&key.service), target))
     }
 
     /// Returns the source for a service. With a `target`, the service need not be deployed.
@@ -43,32 +83,34 @@ impl Source {
     ) -> ApiResult<Source> {
         let state = cluster.state()?;
         match (groups::find(&state, deployment, service, replica), target) {
-            (Ok(group), Some(target)) => Ok(Source::of(&group, target)),
-            (Ok(group), None) => match &group.backup {
-                Some(backup) => Ok(Source::of(&group, &backup.to)),
-                None => Err(with_target_hint(groups::no_backup(&group.key)).into()),
-            },
+            (Ok(group), _) => {
+                let own = group.backup.as_ref().map(|backup| backup.to.as_str());
+                let Some(target) = target.or(own) else {
+                    return Err(with_target_hint(groups::no_backup(&group.key)).into());
+                };
+                if group.key.is_project() && replica.is_some() {
+                    return Source::literal(deployment, service, replica, target);
+                }
+                Ok(Source::of(&state, &group, service, target))
+            }
             // Without a replica, the first of several groups would pass for the only one.
             (Err(fault), _) if replica.is_none() && has_groups(&state, deployment, service) => {
                 Err(fault.into())
             }
             (Err(fault), None) => Err(with_target_hint(fault).into()),
-            (Err(_), Some(target)) => {
-                let key = groups::literal_key(deployment, service, replica)?;
-                Ok(Source { target: target.to_owned(), key, other_keys: Vec::new() })
-            }
+            (Err(_), Some(target)) => Source::literal(deployment, service, replica, target),
         }
     }
 
     /// Reads the backups for a request about `deployment`, unless the target is beyond the caller's
     /// reach. If `wanted` is the whole id of the group's last backup, the state answers with that one.
     pub(super) async fn list(
-        self,
+        &self,
         cluster: &Cluster,
         caller: &Caller,
         deployment: &DeploymentName,
         wanted: Option<&str>,
-    ) -> Result<Listing, Fault> {
+    ) -> Result<Listings, Fault> {
         let state = cluster.states.unfiltered();
         find_target(&state, &self.target)?;
         state.check_target_reach(
@@ -80,9 +122,38 @@ impl Source {
             && wanted == Some(&*last.id)
         {
             let catalog = Catalog::of(vec![last.clone()]);
-            return Ok(listing(cluster, self.target, self.key, catalog));
+            let own = listing(cluster, self.target.clone(), self.key.clone(), catalog);
+            return Ok(Listings { own, earlier: Vec::new() });
         }
-        self.read(cluster).await
+        self.read_all(cluster).await
+    }
+
+    pub(super) fn key(&self) -> &GroupKey {
+        &self.key
+    }
+
+    /// Leaves in the lists only the data that is wanted.
+    pub(super) fn narrow(&self, mut listings: Listings) -> Listings {
+        if let Some(selection) = &self.selection {
+            listings.iter_mut().for_each(|listing| listing.narrow(selection));
+        }
+        listings.earlier.retain(|listing| !listing.is_empty());
+        listings
+    }
+
+    /// Returns the list that has the backup with this id, or else the last one up to `at`.
+    pub(super) fn choose(
+        &self,
+        listings: Listings,
+        id: Option<&str>,
+        at: Option<u64>,
+    ) -> Result<Listing, Fault> {
+        let listings = self.narrow(listings);
+        if self.selection.is_some() {
+            listings.choose(id, at)
+        } else {
+            listings.choose_whole(id, at)
+        }
     }
 
     fn last_backup<'a>(&self, state: &'a State) -> Option<&'a Backup> {
@@ -93,16 +164,62 @@ impl Source {
         state.data_groups.get(&self.key)?.last_backup.as_ref()
     }
 
-    /// Like [`Source::list`], for a target that has been checked.
+    /// Returns the list with the latest files, from a target that has been checked.
     pub(crate) async fn read(self, cluster: &Cluster) -> Result<Listing, Fault> {
-        let Source { target, key, other_keys } = self;
-        for group in [key.clone()].into_iter().chain(other_keys) {
-            let catalog = cluster.backend.list_backups(&target, &group).await?;
-            if !catalog.backups.is_empty() || !catalog.unreadable.is_empty() {
-                return Ok(listing(cluster, target, group, catalog));
+        Ok(self.narrow(self.read_all(cluster).await?).choose_latest_files())
+    }
+
+    async fn read_all(&self, cluster: &Cluster) -> Result<Listings, Fault> {
+        let mut own = self.read_own(cluster).await?;
+        let mut earlier = Vec::new();
+        for key in &self.earlier_keys {
+            match self.read_one(cluster, key).await {
+                Ok(listing) if listing.is_empty() => {}
+                Ok(listing) => earlier.push(listing),
+                Err(fault) if own.is_empty() => return Err(fault),
+                // Nothing forgets in a repository that is out of use, so users delete it.
+                Err(fault) if fault.code == ErrorCode::TargetMissing => {}
+                // It must not keep anybody from the backups in the repository that is in use.
+                Err(fault) => {
+                    let message = format!("the backups of {key} were not read: {}", fault.message);
+                    own.rivals.push(Fault { message, ..fault });
+                }
             }
         }
-        Ok(empty_listing(cluster, target, key))
+        Ok(Listings { own, earlier })
+    }
+
+    async fn read_own(&self, cluster: &Cluster) -> Result<Listing, Fault> {
+        for key in std::iter::once(&self.key).chain(&self.other_keys) {
+            let listing = self.read_one(cluster, key).await?;
+            if !listing.is_empty() {
+                return Ok(listing);
+            }
+        }
+        Ok(empty_listing(cluster, self.target.clone(), self.key.clone()))
+    }
+
+    async fn read_one(&self, cluster: &Cluster, key: &GroupKey) -> Result<Listing, Fault> {
+        let catalog = cluster.backend.list_backups(&self.target, key).await?;
+        Ok(listing(cluster, self.target.clone(), key.clone(), catalog))
+    }
+}
+
+/// Selects the data of a group or subgroup in the backups of a project.
+pub(super) fn selection_of(group: &DataGroup) -> Selection {
+    let key_of = |part: &Part| match &part.kind {
+        PartKind::Volume(key) => Some(key.clone()),
+        PartKind::Anonymous | PartKind::Directory => None,
+    };
+    let volumes = group.parts.iter().filter_map(|(part, _)| key_of(part)).collect();
+    Selection { services: group.services.clone(), volumes, replica: replica_of(&group.key) }
+}
+
+/// Returns `None` for a project's group, which has all replicas, and for a global service.
+fn replica_of(key: &GroupKey) -> Option<u32> {
+    match key.slot {
+        Slot::Index(index) if !key.is_project() => Some(index),
+        Slot::Index(_) | Slot::Node(_) => None,
     }
 }
 
@@ -112,7 +229,9 @@ fn empty_listing(cluster: &Cluster, target: String, key: GroupKey) -> Listing {
     let own_path = key.to_string();
     let mut repositories = repositories_of(&state, &target, &key.deployment);
     repositories.retain(|(path, _)| *path != own_path);
-    let is_gone = |service: &str| !has_groups(&state, key.deployment.as_str(), service);
+    let is_gone = |service: &str| {
+        service != GroupKey::PROJECT && !has_groups(&state, key.deployment.as_str(), service)
+    };
     let may_be_misnamed =
         repositories.iter().any(|&(_, service)| is_gone(service) || is_gone(key.service.as_str()));
     let others = repositories.iter().map(|&(path, _)| path.to_owned()).collect();
@@ -135,6 +254,7 @@ fn with_target_hint(fault: Fault) -> Fault {
 
 pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {
     let contents = &backup.contents;
+    let dumps = contents.dumps();
     VolumeBackupView {
         id: backup.id.clone(),
         time: rfc3339(backup.time),
@@ -145,8 +265,9 @@ pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {
         revision: contents.revision,
         verified: backup.is_verified,
         image: contents.image.clone(),
-        dump: contents.dump.clone(),
+        dump: if dumps.is_empty() { None } else { Some(dumps.join(",")) },
         damaged: false,
         kept: None,
+        from: None,
     }
 }

@@ -68,6 +68,7 @@ pub(super) const CASES: &[Case] = &[
     ("ListConfigs", List, "", "", ""),
     ("Why", List, "", "node=a", ""),
     ("GetHistory", Observe, "$", "", ""),
+    ("ListDataGroups", Observe, "$", "", ""),
     ("GetChanges", Observe, "$", "", ""),
     ("GetChanges", Observe, "$", "from=1&to=2", ""),
     ("ListEvents", Observe, "", "target=$", ""),

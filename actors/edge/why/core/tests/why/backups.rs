@@ -158,6 +158,7 @@ impl World {
         let (target, backup) = (TARGET.to_owned(), self.backup(1_000));
         NewRestore {
             group: group(),
+            member: None,
             target,
             from: group(),
             backup,

@@ -39,6 +39,7 @@ pub(crate) fn operation(id: u64, service: &str, phase: DataPhase) -> DataOperati
 pub(crate) fn restore(id: u64, service: &str, phase: DataPhase) -> DataOperation {
     let work = RestoreWork {
         repository: group(service).to_string(),
+        member: None,
         backup: jaco_fixtures::data::backup(WallMs(0), Vec::new()),
         copies: Vec::new(),
         blocks_start: false,

@@ -1,14 +1,18 @@
-//! Replaces the data of a service by a backup: gets the plan, asks, starts the restore and follows it.
+//! Replaces the data of a service or deployment by backups: plans, asks, starts and follows.
 
 use super::Choice;
+use super::choice::At;
 use crate::connect::client::Client;
-use crate::verbs::data::volume::group::Group;
+use crate::output::notice;
+use crate::verbs::data::volume::group::{Group, Subject, for_each};
 use crate::verbs::data::volume::switch::{OldData, Switch, require_terminal_or_yes};
 use crate::wait::operations;
 use crate::wait::progress::parse_timeout;
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{CopyRole, RestorePlanView, RestoreRequest, VolumeView};
 use jaco_endpoints::{ListVolumes, PlanRestore, RestoreVolumes};
+use jaco_model::entity::GroupKey;
+use jaco_model::{Fault, Millis};
 
 /// The default time for a service or job to start on the restored data.
 const START_MAX: &str = "10m";
@@ -25,45 +29,105 @@ pub(super) struct Replace<'a> {
     pub(super) detach: bool,
 }
 
+/// The restore of one group, before it starts.
+struct Planned {
+    deployment: String,
+    request: RestoreRequest,
+    plan: RestorePlanView,
+}
+
 pub(super) fn run(
     globals: &Globals,
     client: &Client,
-    group: Group,
+    subject: Subject,
     flags: &Replace<'_>,
 ) -> Outcome {
-    let deployment = group.deployment.clone();
-    let request = request(group, flags)?;
+    let at = flags.choice.parse_at()?;
     let limit = parse_timeout(flags.timeout.unwrap_or(START_MAX))?;
     require_terminal_or_yes(globals, "volume restore")?;
 
-    let plan = client.call(PlanRestore { name: deployment.clone(), body: request.clone() })?;
-    let RestorePlanView { group, services, node, backup, restart, warnings, .. } = &plan;
-    let old_data = if flags.overwrite {
-        OldData::Deleted
+    let all = plan_all(globals, client, subject, flags, &at)?;
+    // The list only makes the question more exact, so the restore goes on without it.
+    let volumes = if flags.overwrite {
+        Vec::new()
     } else {
-        // The list only makes the question more exact, so the restore goes on without it.
-        fate_of_data(&client.call_once(ListVolumes {}).unwrap_or_default(), &deployment)
+        client.call_once(ListVolumes {}).unwrap_or_default()
     };
-    let switch = Switch {
-        deployment: &deployment,
-        services,
-        restart,
-        old_data,
-        detach: flags.detach,
-        limit,
-    };
-    switch.confirm(globals, &question(&plan), warnings)?;
+    for planned in &all {
+        let plan = &planned.plan;
+        planned.switch(flags, &volumes, limit).confirm(globals, &question(plan), &plan.warnings)?;
+    }
+    // All start before any is awaited, because the services of one group may need another.
+    let started = Vec::from_iter(all.iter().map(|planned| (planned, client.call(planned.call()))));
+    for_each(globals, started, |(planned, operation)| {
+        let RestorePlanView { group, node, backup, .. } = &planned.plan;
+        let result = format!("Restored {group} on {node} from {}", operations::name(backup));
+        planned.switch(flags, &volumes, limit).watch(globals, client, operation?, &result)
+    })
+}
 
-    // A backup that ends during the question must not take the place of the one that was shown.
-    let body = RestoreRequest {
-        backup: Some(backup.id.clone()),
-        node: Some(node.clone()),
-        at: None,
-        ..request
-    };
-    let operation = client.call(RestoreVolumes { name: deployment.clone(), body })?;
-    let result = format!("Restored {group} on {node} from {}", operations::name(backup));
-    switch.watch(globals, client, operation, &result)
+/// Fails unless each group can be restored. It skips those that lack the backup with a given id,
+/// and those that have neither the key `backup` nor a backup.
+fn plan_all(
+    globals: &Globals,
+    client: &Client,
+    subject: Subject,
+    flags: &Replace<'_>,
+    at: &At,
+) -> Result<Vec<Planned>, Failure> {
+    let from = flags.from.map(|from| source(from, &subject)).transpose()?;
+    let mut optional = Vec::new();
+    if let Subject::Deployment { name, groups } = &subject {
+        let unsaved = groups.iter().filter(|group| at.id.is_some() || group.target.is_none());
+        optional.extend(unsaved.map(|group| Group::of(name, group)));
+    }
+    let is_own_source = from.is_none() && flags.choice.target.is_none();
+    let groups =
+        if is_own_source { subject.into_backed_up(globals) } else { subject.into_groups() };
+    let mut all = Vec::new();
+    let mut skipped = Vec::new();
+    for group in groups {
+        let request = request(&group, from.as_deref(), flags, at);
+        match client.call(PlanRestore { name: group.deployment.clone(), body: request.clone() }) {
+            Ok(plan) => all.push(Planned { deployment: group.deployment, request, plan }),
+            Err(failure) if optional.contains(&group) && lacks_backup(&failure) => {
+                skipped.push((group, failure));
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    for (group, failure) in skipped {
+        if all.is_empty() {
+            return Err(failure);
+        }
+        notice(globals, &format!("Skipping {}, which has no such backup", group.name()));
+    }
+    Ok(all)
+}
+
+fn lacks_backup(failure: &Failure) -> bool {
+    failure.fault().is_some_and(Fault::is_about_backup)
+}
+
+impl Planned {
+    fn switch(&self, flags: &Replace<'_>, volumes: &[VolumeView], limit: Millis) -> Switch<'_> {
+        let deployment = &self.deployment;
+        let old_data =
+            if flags.overwrite { OldData::Deleted } else { fate_of_data(volumes, deployment) };
+        let RestorePlanView { services, restart, .. } = &self.plan;
+        Switch { deployment, services, restart, old_data, detach: flags.detach, limit }
+    }
+
+    /// A backup that ends during the question must not take the place of the one that was shown.
+    fn call(&self) -> RestoreVolumes {
+        let body = RestoreRequest {
+            backup: Some(self.plan.backup.id.clone()),
+            node: Some(self.plan.node.clone()),
+            at: None,
+            ..self.request.clone()
+        };
+        RestoreVolumes { name: self.deployment.clone(), body }
+    }
 }
 
 /// A volume of a removed node counts as lost until a member has one of its name.
@@ -76,24 +140,35 @@ fn fate_of_data(volumes: &[VolumeView], deployment: &str) -> OldData {
     if is_replaced { OldData::Kept } else { OldData::Lost }
 }
 
-fn request(group: Group, flags: &Replace<'_>) -> Result<RestoreRequest, Failure> {
-    let at = flags.choice.parse_at()?;
-    Ok(RestoreRequest {
-        from: flags.from.map(|service| in_deployment(service, &group.deployment)),
-        service: group.service,
-        replica: group.replica,
+fn request(group: &Group, from: Option<&str>, flags: &Replace<'_>, at: &At) -> RestoreRequest {
+    let of_group = |from: &str| {
+        if from.ends_with('/') { format!("{from}{}", group.service) } else { from.to_owned() }
+    };
+    RestoreRequest {
+        from: from.map(of_group),
+        service: group.service.clone(),
+        replica: group.replica.clone(),
         target: flags.choice.target.map(str::to_owned),
-        backup: at.id,
+        backup: at.id.clone(),
         at: at.time,
         node: flags.node.map(str::to_owned),
         skip_jobs: flags.skip_jobs,
         overwrite: flags.overwrite,
-    })
+    }
 }
 
-/// Returns `deployment/service`, unless the service has its deployment already.
-fn in_deployment(service: &str, deployment: &str) -> String {
-    if service.contains('/') { service.to_owned() } else { format!("{deployment}/{service}") }
+/// Returns `--from` as `deployment/service` or `deployment/`. A bare name is of the subject's kind.
+fn source(from: &str, subject: &Subject) -> Result<String, Failure> {
+    match (subject, from.split_once('/')) {
+        (Subject::Service(group), None) => Ok(format!("{}/{from}", group.deployment)),
+        (Subject::Deployment { .. }, None) => Ok(format!("{from}/")),
+        (Subject::Service(_), Some(_)) | (_, Some((_, "" | GroupKey::PROJECT))) => {
+            Ok(from.to_owned())
+        }
+        (Subject::Deployment { name, .. }, Some((other, _))) => Err(Failure::usage(format!(
+            "--from {from} is one service; restore {name}/SERVICE, or all with --from {other}/"
+        ))),
+    }
 }
 
 fn question(RestorePlanView { group, from, node, backup, .. }: &RestorePlanView) -> String {
@@ -104,6 +179,14 @@ fn question(RestorePlanView { group, from, node, backup, .. }: &RestorePlanView)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_backup_of_one_service_never_goes_to_each_group() {
+        let staging = Subject::Deployment { name: "staging".to_owned(), groups: Vec::new() };
+        assert_eq!(source("shop", &staging).unwrap(), "shop/");
+        assert_eq!(source("shop/", &staging).unwrap(), "shop/");
+        assert!(source("shop/db", &staging).is_err());
+    }
 
     #[test]
     fn no_copy_is_promised_of_data_on_a_removed_node() {

@@ -6,6 +6,10 @@
 //! | has the path of one of the group's parts | that part, preferably of the same service |
 //! | is anonymous, and its service mounts nothing there | the volume that the image declares |
 //! | any other | nothing; it is refused if the group also has a part without a match |
+//!
+//! In the whole of a project's group the path alone is no match, because unrelated services use
+//! paths such as `/data`. Services join and leave it, so parts without a match are refused only if
+//! they may be the same data.
 
 use super::switch_checks::{self, Work};
 use crate::State;
@@ -14,7 +18,7 @@ use jaco_model::data::{CopyObstacle, DataSource};
 use jaco_model::entity::{Backup, Part, PartKind, RestoreWork};
 use jaco_model::name::replica_in;
 use jaco_model::spec::VolumeSpec;
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
 use std::path::Path;
 
 /// A part of a backup, and the data of the group that it replaces.
@@ -37,15 +41,41 @@ impl Destination {
 pub(super) fn of(
     state: &State,
     group: &DataGroup,
+    member: Option<&ServiceName>,
     backup: &Backup,
     node: &NodeId,
 ) -> Result<Vec<Destination>, Fault> {
-    let destinations = match_parts(state, group, backup)?;
+    let destinations = match_parts(state, group, member, backup)?;
+    if let Some(member) = member {
+        check_member_stays(state, group, member, node)?;
+    }
     for destination in &destinations {
         check_replaceable(state, group, destination)?;
     }
-    switch_checks::check(state, Work::Restore, group, &destinations, node)?;
+    let stopped = state.stopped_by_restore(group, member, node);
+    switch_checks::check(state, Work::Restore, &stopped, &destinations, node)?;
     Ok(destinations)
+}
+
+/// Rejects the restore of one member away from a node that has the data of others.
+fn check_member_stays(
+    state: &State,
+    group: &DataGroup,
+    member: &ServiceName,
+    node: &NodeId,
+) -> Result<(), Fault> {
+    let Some(own) = group.node.as_ref().and_then(|own| state.nodes.get(own)) else { return Ok(()) };
+    if own.id == *node || state.subgroup(group, member).services.len() == group.services.len() {
+        return Ok(());
+    }
+    let name = &group.key.deployment;
+    let host = &own.name;
+    let message = format!("{name}/{member} cannot leave {host} without the other data of {name}");
+    let hint = format!(
+        "restore it on {host}, or all data with `jaco volume restore {name}/ --node NAME`; if \
+         {host} is lost for good, `jaco node remove --force {host}` gives its data up"
+    );
+    Err(Fault::new(ErrorCode::InUse, message).with_host(host).with("hint", hint))
 }
 
 /// Returns a destination for each part that the group's revision declares.
@@ -66,7 +96,8 @@ pub(super) fn listed(state: &State, group: &DataGroup, listed: &[Part]) -> Vec<D
 
 /// Returns true if the backup of a restore still maps to the data that it replaces.
 pub(super) fn still_fit(state: &State, group: &DataGroup, restore: &RestoreWork) -> bool {
-    let Ok(matched) = match_parts(state, group, &restore.backup) else { return false };
+    let member = restore.member.as_ref();
+    let Ok(matched) = match_parts(state, group, member, &restore.backup) else { return false };
     let (in_place, copied): (Vec<_>, Vec<_>) = matched
         .iter()
         .map(|to| (&to.saved, &to.name))
@@ -79,18 +110,38 @@ pub(super) fn still_fit(state: &State, group: &DataGroup, restore: &RestoreWork)
 fn match_parts(
     state: &State,
     group: &DataGroup,
+    member: Option<&ServiceName>,
     backup: &Backup,
 ) -> Result<Vec<Destination>, Fault> {
+    let Some(member) = member else { return match_all(state, group, None, backup) };
+    if !group.key.is_project() || !group.services.contains(member) {
+        return Err(refusal(state, group, &format!("it has no member {member}")));
+    }
+    match_all(state, &state.subgroup(group, member), Some(member), backup)
+}
+
+fn match_all(
+    state: &State,
+    group: &DataGroup,
+    member: Option<&ServiceName>,
+    backup: &Backup,
+) -> Result<Vec<Destination>, Fault> {
+    let is_whole_project = group.key.is_project() && member.is_none();
     let mut saved = Vec::from_iter(&backup.contents.parts);
     if saved.is_empty() {
         return Err(refusal(state, group, "the backup has only a dump, and no files"));
     }
     let mut own = group.parts.clone();
     let mut found = Vec::new();
-    for is_match in [has_same_key, has_same_service_and_path, has_same_path] {
+    let mut rules: Vec<fn(&Part, &Part) -> bool> = vec![has_same_key, has_same_service_and_path];
+    if !is_whole_project {
+        rules.push(has_same_path);
+    }
+    for is_match in rules {
         let mut unmatched = Vec::new();
         for part in saved {
-            match take_only_match(&mut own, |candidate| is_match(part, candidate)) {
+            let replica = replica_of(group, part);
+            match take_only_match(&mut own, |own| own.replica == replica && is_match(part, own)) {
                 Some(matched) => found.push(Destination::new(part, matched)),
                 None => unmatched.push(part),
             }
@@ -99,12 +150,17 @@ fn match_parts(
     }
     let mut unmatched = Vec::new();
     for part in saved {
-        match of_image(state, group, part) {
+        match of_image_in(state, group, member.unwrap_or(&group.key.service), part) {
             Some(new) if found.iter().all(|other| other.name != new.name) => found.push(new),
             _ => unmatched.push(part),
         }
     }
-    if found.is_empty() || (!unmatched.is_empty() && !own.is_empty()) {
+    let may_be_own = |saved: &&Part| {
+        own.iter().any(|(own, _)| {
+            !is_whole_project || saved.service == own.service || has_same_path(saved, own)
+        })
+    };
+    if found.is_empty() || unmatched.iter().any(may_be_own) {
         let theirs = list(unmatched.into_iter());
         let ours = list(own.iter().map(|(part, _)| part));
         let is_plain = state.feature_level() >= jaco_model::level::PLAIN_WORDS;
@@ -116,6 +172,11 @@ fn match_parts(
         ));
     }
     Ok(found)
+}
+
+/// Outside a project's group, each replica with data of its own is the first of its group.
+fn replica_of(group: &DataGroup, saved: &Part) -> u32 {
+    if group.key.is_project() { saved.replica } else { 0 }
 }
 
 fn has_same_key(saved: &Part, own: &Part) -> bool {
@@ -144,17 +205,31 @@ fn take_only_match(
 
 /// Returns the anonymous volume that an image declares at the path of a saved one.
 pub(super) fn of_image(state: &State, group: &DataGroup, saved: &Part) -> Option<Destination> {
+    of_image_in(state, group, &group.key.service, saved)
+}
+
+/// Like [`of_image`]. `successor` gets the volume of a service that the group does not have.
+fn of_image_in(
+    state: &State,
+    group: &DataGroup,
+    successor: &ServiceName,
+    saved: &Part,
+) -> Option<Destination> {
     if saved.kind != PartKind::Anonymous {
         return None;
     }
     let key = &group.key;
-    let name = if group.services.contains(&saved.service) { &saved.service } else { &key.service };
+    let name = if group.services.contains(&saved.service) { &saved.service } else { successor };
+    let replica = replica_of(group, saved);
+    if !state.anonymous_replicas(key, name).contains(&replica) {
+        return None;
+    }
     let mounts = &state.live_spec(&key.deployment)?.services.get(name)?.container.mounts;
     if mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(&saved.target)) {
         return None;
     }
-    let part = Part { service: name.clone(), ..saved.clone() };
-    let source = DataSource::Anonymous(replica_in(&key.deployment, name, &key.slot));
+    let part = Part { service: name.clone(), replica, ..saved.clone() };
+    let source = DataSource::Anonymous(replica_in(&key.deployment, name, &part.slot_in(key)));
     Some(Destination::new(saved, (part, source)))
 }
 
@@ -193,8 +268,12 @@ fn volume_of<'a>(state: &'a State, group: &DataGroup, part: &Part) -> Option<&'a
 
 fn refusal(state: &State, group: &DataGroup, reason: &str) -> Fault {
     let restore = state.stored_command_for_group("restore", &group.key);
+    let mut hint = format!("`{restore} --output FILE` writes the backup to a file");
+    if group.key.is_project() {
+        hint += "; a single service can be restored too, after a renaming with --from";
+    }
     Fault::new(ErrorCode::ValidationFailed, format!("{} cannot be restored: {reason}", group.key))
         .with("field", "backup")
         .with("reason", "conflict")
-        .with("hint", format!("`{restore} --output FILE` writes the backup to a file"))
+        .with("hint", hint)
 }

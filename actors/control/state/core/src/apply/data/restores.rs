@@ -35,6 +35,9 @@ pub(in crate::apply) fn start_first(
         if tx.state.open_operation(key).is_some_and(DataOperation::blocks_start) {
             continue;
         }
+        if key.is_project() {
+            super::project_members::admit_saved(tx, name, &new.backup.contents.parts);
+        }
         check_no_data(tx.state, &find(tx, key)?, &new.node)?;
         start(tx, new, true)?;
     }
@@ -68,11 +71,16 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Re
         &new.target,
     )?;
     tx.state.find_target(&new.target)?;
+    let member = new.member.as_ref();
+    let stopped = tx.state.stopped_by_restore(&group, member, node);
     if !tx.rights().privileged {
-        tx.state.check_unprivileged_restore(&group)?;
+        tx.state.check_unprivileged_restore(&stopped)?;
     }
     let lost = lost_operation(tx.state, key)?;
-    let destinations = destinations::of(tx.state, &group, &new.backup, node)?;
+    let destinations = destinations::of(tx.state, &group, member, &new.backup, node)?;
+    if let Some(member) = member {
+        check_covers_lock(tx.state, &tx.state.subgroup(&group, member))?;
+    }
 
     let failed_first = tx.state.restore_locking_group(key).cloned();
     for earlier in lost.iter().chain(&failed_first) {
@@ -89,11 +97,26 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Re
         has_incomplete_files: failed_first.is_some_and(|failed| failed.has_incomplete_files()),
         skips_jobs: new.options.skips_jobs,
         overwritten: in_place.into_iter().map(overwritten_part).collect(),
+        member: new.member.clone(),
     };
     targets::record_repository(tx, &new.target, work.repository.clone());
     let id = begin(tx, key, &new.target, node, DataWork::Restore(work));
     audit_start(tx, new);
     Ok(id)
+}
+
+/// Rejects the restore of one member in place of an operation that keeps others stopped. They would
+/// start without their data, or on incomplete files.
+fn check_covers_lock(state: &State, restored: &DataGroup) -> Result<(), Fault> {
+    let Some(earlier) = state.restore_locking_group(&restored.key) else { return Ok(()) };
+    let mut locked = state.group_affected_by(earlier).into_iter().flat_map(|group| group.services);
+    let Some(other) = locked.find(|service| !restored.services.contains(service)) else {
+        return Ok(());
+    };
+    let message =
+        format!("{}/{other} waits for its data, which must come first", restored.key.deployment);
+    let fault = Fault::new(ErrorCode::InUse, message).with("operation", "restore");
+    Err(fault.with("hint", state.ways_after_failure(earlier)))
 }
 
 fn audit_start(tx: &mut Tx<'_>, new: &NewRestore) {
@@ -103,6 +126,7 @@ fn audit_start(tx: &mut Tx<'_>, new: &NewRestore) {
         ("backup", new.backup.id.clone()),
         ("host", host_of(tx.state, &new.node)),
     ];
+    facts.extend(new.member.iter().map(|member| ("member", member.to_string())));
     if new.options.skips_jobs {
         facts.push(("skip_jobs", "true".to_owned()));
     }
@@ -157,7 +181,8 @@ pub(super) fn check_again(state: &State, operation: &DataOperation) -> Result<()
     let group = group.ok_or_else(|| changed(operation))?;
     match &operation.work {
         DataWork::Restore(restore) => {
-            destinations::of(state, &group, &restore.backup, &operation.node).map(drop)
+            let member = restore.member.as_ref();
+            destinations::of(state, &group, member, &restore.backup, &operation.node).map(drop)
         }
         DataWork::Promote(work) => {
             standby_promotions::check_still_lost(state, &group, operation)?;
@@ -206,7 +231,7 @@ pub(super) fn undo(tx: &mut Tx<'_>, operation: &DataOperation) {
             tx.state.take::<VolumeCopy>(&key);
         }
     }
-    if let Some(group) = tx.state.group(&operation.group)
+    if let Some(group) = tx.state.group_affected_by(operation)
         && matches!(operation.phase, DataPhase::Stopping | DataPhase::Finishing)
     {
         request_start(tx, &group);

@@ -1,10 +1,10 @@
-//! The start that a backup awaits, and the time of its next attempt.
+//! The commands of a backup, the start that it awaits, and the time of its next attempt.
 
 use super::data_group::DataGroup;
 use crate::State;
 use jaco_model::entity::GroupRecord;
-use jaco_model::spec::Capture;
-use jaco_model::{Millis, WallMs};
+use jaco_model::spec::{BackupSpec, Capture, Dump};
+use jaco_model::{Millis, ServiceName, WallMs};
 
 /// The delays after consecutive failures. After the last one, the schedule starts the next attempt.
 const RETRY_DELAYS: [Millis; 3] = [Millis::secs(300), Millis::secs(900), Millis::secs(3_600)];
@@ -12,15 +12,43 @@ const RETRY_DELAYS: [Millis; 3] = [Millis::secs(300), Millis::secs(900), Millis:
 impl State {
     /// Returns true if a backup takes its data from a command in a service that is stopped.
     pub fn awaits_start(&self, group: &DataGroup) -> bool {
-        group.needs_container() && self.is_stopped(&group.key.deployment, &group.key.service)
+        // One stopped member must not end the backups of all others, so they go without its dump.
+        if group.key.is_project() && group.backup.as_ref().is_some_and(|backup| backup.files) {
+            return false;
+        }
+        let services = group.streaming_services();
+        let is_stopped = |service: &&ServiceName| self.is_stopped(&group.key.deployment, service);
+        !services.is_empty() && services.iter().all(is_stopped)
     }
 }
 
 impl DataGroup {
-    /// Returns true if a backup takes data from a command in the group's first service.
-    pub fn needs_container(&self) -> bool {
-        let has_dump = self.backup.as_ref().is_some_and(|backup| backup.dump.is_some());
-        has_dump || matches!(self.capture, Capture::Tar { .. })
+    /// Returns the services in which a backup may run commands, each with its keys, by name.
+    pub fn backup_commands(&self) -> Vec<(&ServiceName, &BackupSpec)> {
+        if self.key.is_project() {
+            return self.member_backups.iter().collect();
+        }
+        self.backup.iter().map(|backup| (&self.key.service, backup)).collect()
+    }
+
+    /// Returns the dumps of a backup, in the order of their files.
+    pub fn dumps(&self) -> Vec<(&ServiceName, &Dump)> {
+        let commands = self.backup_commands().into_iter();
+        commands.filter_map(|(service, backup)| Some((service, backup.dump.as_ref()?))).collect()
+    }
+
+    /// Returns the services from which a backup reads a dump or a tar.
+    pub fn streaming_services(&self) -> Vec<&ServiceName> {
+        if matches!(self.capture, Capture::Tar { .. }) {
+            return vec![&self.key.service];
+        }
+        self.dumps().into_iter().map(|(service, _)| service).collect()
+    }
+
+    /// Returns the patterns of `backup.exclude` that hold for the parts of a service.
+    pub fn exclude_of(&self, service: &ServiceName) -> Vec<&str> {
+        let backups = self.backup.iter().chain(self.member_backups.get(service));
+        backups.flat_map(|backup| &backup.exclude).map(String::as_str).collect()
     }
 }
 

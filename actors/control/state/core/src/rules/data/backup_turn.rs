@@ -8,6 +8,10 @@ impl State {
     /// Returns true while another replica is about to serve, as after its own backup or restore. One
     /// that an error holds up does not count, or the sound replicas would get no backups.
     pub fn is_other_replica_returning(&self, group: &DataGroup) -> bool {
+        // Its replicas are all held at once.
+        if group.key.is_project() {
+            return false;
+        }
         let Some(spec) = self.live_spec(&group.key.deployment) else { return false };
         let services = group.services.iter().filter_map(|name| spec.services.get(name));
         services.filter(|service| spec.job(service).is_none()).any(|service| {

@@ -2,11 +2,19 @@
 
 use super::data_group::DataGroup;
 use crate::State;
+use jaco_model::ServiceName;
+use jaco_model::entity::GroupKey;
 
 impl State {
-    /// Returns true if this cluster has seen the group's repository in the group's target.
+    /// Returns true if this cluster has seen the group's repository in the group's target. For a
+    /// project's group, the earlier one of a member counts too.
     pub fn has_repository(&self, group: &DataGroup) -> bool {
         let target = group.backup.as_ref().and_then(|backup| self.backup_targets.get(&backup.to));
-        target.is_some_and(|target| target.repositories.contains(&group.key.to_string()))
+        let has_seen = |service: &ServiceName| {
+            let key = GroupKey { service: service.clone(), ..group.key.clone() };
+            target.is_some_and(|target| target.repositories.contains(&key.to_string()))
+        };
+        has_seen(&group.key.service)
+            || (group.key.is_project() && group.services.iter().any(has_seen))
     }
 }

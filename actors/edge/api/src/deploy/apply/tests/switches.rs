@@ -33,6 +33,7 @@ impl World {
                 self.daemon.commit(fixtures::change(target)).unwrap();
                 DataChange::Restore(NewRestore {
                     from: group.clone(),
+                    member: None,
                     group,
                     target: TARGET.to_owned(),
                     backup: fixtures::backup(WallMs(0), parts(&found)),

@@ -1,0 +1,220 @@
+//! The backups of a project's group, beside those that its services had before and after.
+
+use super::volume_backups::{backup, cluster, group, report, start, stock};
+use super::{Server, runs};
+use actix_web::test::read_body;
+use jaco_endpoints::view::*;
+use jaco_endpoints::*;
+use jaco_model::catalog::Member;
+use jaco_model::command::DataReport;
+use jaco_model::entity::{Contents, DataPhase, GroupKey, Part, PartKind};
+use jaco_model::{ErrorCode, Fault};
+
+const WHOLE: &str = GroupKey::PROJECT;
+const HOUR_MS: u64 = 3_600_000;
+
+const LINE: &str = "x-jaco: {backup: {to: offsite}}";
+const SERVICES: &str = "
+services:
+  db: {image: 'db:1', volumes: ['data:/data']}
+  web: {image: web, volumes: ['uploads:/data']}
+  worker: {image: web, volumes: ['uploads:/uploads']}
+  proxy: {image: proxy}
+volumes: {data: {name: shopdata}, uploads: {}}
+";
+
+/// Returns a project on `a` with the backup `cc`, which is later than three of `shop/db`.
+async fn project() -> Server {
+    let server = cluster().await;
+    runs::apply(&server, &format!("{SERVICES}{LINE}")).await;
+    start(&server, "shop", "db", "shopdata");
+    stock(&server, "shop/db");
+    stock_project(&server, "shop", |_| {});
+    server
+}
+
+fn stock_project(server: &Server, deployment: &str, edit: impl FnOnce(&mut Contents)) {
+    let mut whole = backup("cc", 13 * HOUR_MS);
+    let data = whole.contents.parts[0].clone();
+    let uploads =
+        Part { kind: PartKind::Volume("uploads".into()), service: "web".into(), ..data.clone() };
+    let dumping = Member { dump: Some("dump".into()), ..Member::default() };
+    let members = [
+        ("db".into(), dumping.clone()),
+        ("web".into(), Member { linked: vec!["worker".into()], ..dumping }),
+        ("worker".into(), Member { linked: vec!["web".into()], ..Member::default() }),
+    ];
+    whole.contents =
+        Contents { parts: vec![data, uploads], members: members.into(), ..Contents::default() };
+    edit(&mut whole.contents);
+    server.daemon.backups.lock().unwrap().insert(format!("{deployment}/{WHOLE}"), vec![whole]);
+}
+
+fn of(service: &str) -> RestoreRequest {
+    RestoreRequest { service: service.into(), ..Default::default() }
+}
+
+async fn plan(server: &Server, body: RestoreRequest) -> Result<String, Fault> {
+    let RestorePlanView { services, backup, from, .. } =
+        server.call(PlanRestore { name: "shop".into(), body }).await?;
+    Ok(format!("{} from {:.2} of {from}", services.join(" "), backup.id))
+}
+
+async fn listed(server: &Server, service: &str) -> String {
+    let query =
+        BackupsQuery { service: service.into(), replica: None, target: Some("offsite".into()) };
+    let view = server.call(ListVolumeBackups { name: "shop".into(), query }).await.unwrap();
+    Vec::from_iter(view.backups.iter().map(|backup| &backup.id[..2])).join(" ")
+}
+
+async fn apply_restoring(server: &Server, line: &str) -> Result<AppliedView, Fault> {
+    let compose = format!("{SERVICES}{line}");
+    let documents = DocumentsRequest { name: "shop".into(), compose, ..Default::default() };
+    let restore_from = Some("offsite".to_owned());
+    server
+        .call(Apply { body: ApplyRequest { documents, restore_from, ..Default::default() } })
+        .await
+}
+
+/// Returns the volumes that each open operation replaces.
+fn replaced(server: &Server) -> Vec<String> {
+    server.daemon.state().open_operations().map(|open| open.replaced_names().join(" ")).collect()
+}
+
+#[actix_web::test]
+async fn the_name_of_any_member_backs_up_the_one_group() {
+    let server = project().await;
+    let view = server.call(ListDataGroups { name: "shop".into() }).await.unwrap();
+    assert_eq!(Vec::from_iter(view.groups.iter().map(|group| &*group.service)), [WHOLE]);
+    let started = server.call(BackUpVolumes { name: "shop".into(), body: group("web") }).await;
+    assert_eq!(started.unwrap().group, "shop/@project");
+}
+
+#[actix_web::test]
+async fn a_member_is_restored_and_stopped_alone() {
+    let server = project().await;
+    assert_eq!(plan(&server, of(WHOLE)).await.unwrap(), "db web worker from cc of shop/@project");
+    assert_eq!(plan(&server, of("worker")).await.unwrap(), "worker web from cc of shop/@project");
+
+    let started =
+        server.call(RestoreVolumes { name: "shop".into(), body: of("db") }).await.unwrap();
+    assert_eq!(started.warnings, []);
+    assert_eq!(replaced(&server), ["shopdata"]);
+    let operation = started.id;
+    report(&server, "a", DataReport::Phase { operation, phase: DataPhase::Filling });
+    report(&server, "a", DataReport::Filled { operation, anonymous: Vec::new() });
+    let state = server.daemon.state();
+    let locks = state.restore_locks(&"shop".into());
+    assert_eq!(Vec::from_iter(locks[0].group.services.iter().map(ToString::to_string)), ["db"]);
+}
+
+#[actix_web::test]
+async fn a_member_does_not_leave_the_node_of_the_others() {
+    let server = project().await;
+    let onto_b = |service| RestoreRequest { node: Some("b".into()), ..of(service) };
+    let earlier = RestoreRequest { backup: Some("bb".into()), ..onto_b("db") };
+    for request in [onto_b("db"), earlier] {
+        let fault = plan(&server, request).await.unwrap_err();
+        assert!(fault.detail("hint").unwrap().contains("restore shop/ --node"), "{fault:?}");
+    }
+    plan(&server, onto_b(WHOLE)).await.unwrap();
+}
+
+#[actix_web::test]
+async fn earlier_backups_stay_listed_and_restore_only_their_service() {
+    let server = project().await;
+    assert_eq!(listed(&server, WHOLE).await, "aa aa bb cc");
+    assert_eq!(listed(&server, "db").await, "aa aa bb cc");
+    assert_eq!(listed(&server, "web").await, "cc");
+    let at_noon = |service| RestoreRequest { at: Some(12 * HOUR_MS), ..of(service) };
+    let by_id = RestoreRequest { backup: Some("bb".into()), ..of(WHOLE) };
+    for request in [at_noon("db"), by_id] {
+        assert_eq!(plan(&server, request).await.unwrap(), "db from bb of shop/db");
+    }
+    let fault = plan(&server, at_noon(WHOLE)).await.unwrap_err();
+    assert!(fault.message.ends_with("only those of shop/db"), "{fault:?}");
+}
+
+#[actix_web::test]
+async fn the_backups_of_the_project_outlast_its_line() {
+    let server = project().await;
+    runs::apply(&server, SERVICES).await;
+    assert_eq!(listed(&server, "db").await, "aa aa bb cc");
+    let request = RestoreRequest { target: Some("offsite".into()), ..of("db") };
+    assert_eq!(plan(&server, request).await.unwrap(), "db from cc of shop/@project");
+}
+
+#[actix_web::test]
+async fn another_deployment_gives_all_its_data_or_that_of_one_service() {
+    let server = project().await;
+    stock_project(&server, "live", |_| {});
+    let from = |service, from: &str| RestoreRequest { from: Some(from.into()), ..of(service) };
+    let whole = plan(&server, from(WHOLE, "live/@project")).await.unwrap();
+    assert_eq!(whole, "db web worker from cc of live/@project");
+    let fault = plan(&server, from(WHOLE, "live/db")).await.unwrap_err();
+    assert_eq!(fault.code, ErrorCode::ValidationFailed);
+    // The key of the saved volume is that of `web` here too.
+    server
+        .call(RestoreVolumes { name: "shop".into(), body: from("db", "live/worker") })
+        .await
+        .unwrap();
+    assert_eq!(replaced(&server), ["shopdata"]);
+}
+
+#[actix_web::test]
+async fn the_data_of_a_former_member_does_not_go_to_another_with_the_same_path() {
+    let server = project().await;
+    stock_project(&server, "shop", |contents| {
+        contents.parts[1].kind = PartKind::Volume("queue".into());
+        contents.parts[1].service = "redis".into();
+    });
+    let fault = plan(&server, of(WHOLE)).await.unwrap_err();
+    assert!(fault.message.contains("the backup has volume queue at /data"), "{fault:?}");
+}
+
+#[actix_web::test]
+async fn an_export_has_only_the_data_of_the_named_service() {
+    let server = project().await;
+    for (service, dump, expected) in [
+        (WHOLE, false, "tar of cc00"),
+        (WHOLE, true, "backup cc000000 of shop/@project has the dumps db/dump, web/dump"),
+        ("db", false, "volumes/data dumps/db mounts/db of cc00"),
+        ("worker", true, "web/dump of cc00"),
+    ] {
+        let query = ExportQuery { service: service.into(), dump, ..Default::default() };
+        let text =
+            match server.send(ExportVolumeBackup { name: "shop".into(), query }.encode()).await {
+                Ok(response) => String::from_utf8(read_body(response).await.into()).unwrap(),
+                Err(fault) => fault.message,
+            };
+        assert_eq!(text, expected);
+    }
+}
+
+#[actix_web::test]
+async fn a_new_cluster_restores_a_project_with_or_without_its_line() {
+    let whole = vec!["shopdata jaco_shop_uploads"];
+    for (line, expected) in [(LINE, whole), ("", vec!["shopdata", "jaco_shop_uploads"])] {
+        let server = cluster().await;
+        stock(&server, "shop/db");
+        stock_project(&server, "shop", |_| {});
+        apply_restoring(&server, line).await.unwrap();
+        assert_eq!(replaced(&server), expected);
+    }
+}
+
+#[actix_web::test]
+async fn no_member_starts_empty_beside_the_restore_of_another() {
+    let server = cluster().await;
+    stock(&server, "shop/db");
+    let fault = apply_restoring(&server, LINE).await.unwrap_err();
+    assert!(fault.message.contains("is of shop/db alone"), "{fault:?}");
+
+    stock_project(&server, "shop", |_| {});
+    apply_restoring(&server, LINE).await.unwrap();
+    let first = server.daemon.state().open_operations().next().unwrap().clone();
+    let fault = Fault::new(ErrorCode::TargetUnavailable, "no answer");
+    report(&server, first.node.as_str(), DataReport::Failed { operation: first.id, fault });
+    assert_eq!(plan(&server, of("db")).await.unwrap_err().code, ErrorCode::InUse);
+    plan(&server, of(WHOLE)).await.unwrap();
+}
