@@ -8,7 +8,7 @@ use jaco_model::data::is_broad;
 use jaco_model::entity::Node;
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{BoundPath, DeploymentSpec, MountKind, RestartCondition};
-use jaco_model::{ErrorCode, NodeName, level};
+use jaco_model::{ErrorCode, NodeName, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -38,6 +38,10 @@ pub struct ClusterContext<'a> {
     pub nodes: Vec<&'a Node>,
     /// The keys of the volumes that the deployment has or had.
     pub volumes: BTreeSet<String>,
+    /// The services that are in the project's data group now.
+    pub project_members: BTreeSet<ServiceName>,
+    /// The node that has the data of that group.
+    pub project_node: Option<NodeName>,
     /// `--rebind`: resolve paths as in a first apply from `directory`.
     pub rebinds: bool,
     /// `--new-volumes`: a written directory that no node has starts as an empty volume.
@@ -67,6 +71,8 @@ impl Default for ClusterContext<'_> {
             written_by_others: BTreeMap::new(),
             nodes: Vec::new(),
             volumes: BTreeSet::new(),
+            project_members: BTreeSet::new(),
+            project_node: None,
             rebinds: false,
             has_new_volumes: false,
             is_followed: false,

@@ -88,6 +88,8 @@ secrets: {any: {file: any}}
 configs: {any: {file: any}}
 x-jaco:
   acme_dns: {any: {type: rfc2136}, any2: {type: webhook}, any3: {type: cloudflare}, any4: {type: route53}}
+  backup: {keep: {last: 1}}
+  standby: {log: true}
   routes: [*route]
   services: [{<<: *options}, {probe: *tcp}, {probe: *grpc}, {probe: *exec}]
 ";

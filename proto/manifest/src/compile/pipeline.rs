@@ -1,7 +1,7 @@
 //! Entry point of compilation: runs decoding, resolving and the cross checks in order.
 
 use super::access::admission::{ALLOW_LABEL, gated_fields, has_label};
-use super::data::{backup_checks, project_paths, resolve_mounts, standby_checks, volumes};
+use super::data::{project_data, project_paths, resolve_mounts, volumes};
 use super::decode::context::{Context, Fields, Item, Spanned};
 use super::deploy::resolve_service::{self, Declarations};
 use super::deploy::service::{self, Draft};
@@ -69,19 +69,9 @@ pub(crate) fn compile_documents(
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = resolve_mounts::volumes(cx, &name, volumes, &services);
-    let declarations = Declarations { name: &name, networks: &declared, volumes: &volumes };
-    let mut specs = BTreeMap::new();
-    for draft in services.iter() {
-        let mounts = resolve_mounts::mounts(cx, draft, &services, &volumes);
-        let mut spec = resolve_service::resolve(cx, draft, mounts, &declarations);
-        spec.depends_on = dependency_graph::dependencies(cx, draft, &services);
-        dependency_graph::check_joins(cx, draft, &services);
-        spec.container.files.extend(resolve_mounts::inherited_files(cx, draft, &services));
-        specs.insert(draft.name.clone(), spec);
-    }
-    add_link_aliases(&services, &mut specs);
-    check_shared_namespaces(cx, &services, &specs);
-    pins.apply(cx, &input.cluster, &drafts, &mut specs);
+    let level = input.cluster.level;
+    let declarations = Declarations { name: &name, networks: &declared, volumes: &volumes, level };
+    let mut specs = resolve_services(cx, &services, &declarations);
     templates::mark_mounts(cx, &input.cluster, &drafts, &volumes, &mut specs);
     dependency_graph::check_cycles(cx, &services);
     let acme = overlay.acme.or(extension.acme).unwrap_or(true);
@@ -103,16 +93,36 @@ pub(crate) fn compile_documents(
         acme_dns,
         secrets: secrets.used,
         disabled: BTreeMap::new(),
+        project_data: None,
         name,
     };
-    backup_checks::check(cx, input, &mut spec, &services);
-    standby_checks::check(cx, input, &spec, &services);
+    project_data::resolve(cx, input, &overlay.data.or(extension.data), &mut spec, &services);
+    pins.apply(cx, input, &drafts, &mut spec);
     follow_image::check(cx, input, &spec, &services);
     let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;
     let builds = builds_of(&services);
     let privileged = check_admission(cx, input, &spec, &services);
     let spec = Some(spec);
     Outcome { spec, needed_secrets, needed_configs, privileged, builds, ..Outcome::default() }
+}
+
+fn resolve_services(
+    cx: &mut Context,
+    services: &Services<'_>,
+    declarations: &Declarations<'_>,
+) -> BTreeMap<ServiceName, ServiceSpec> {
+    let mut specs = BTreeMap::new();
+    for draft in services.iter() {
+        let mounts = resolve_mounts::mounts(cx, draft, services, declarations.volumes);
+        let mut spec = resolve_service::resolve(cx, draft, mounts, declarations);
+        spec.depends_on = dependency_graph::dependencies(cx, draft, services);
+        dependency_graph::check_joins(cx, draft, services);
+        spec.container.files.extend(resolve_mounts::inherited_files(cx, draft, services));
+        specs.insert(draft.name.clone(), spec);
+    }
+    add_link_aliases(services, &mut specs);
+    check_shared_namespaces(cx, services, &specs);
+    specs
 }
 
 fn builds_of(services: &Services<'_>) -> BTreeMap<ServiceName, Build> {

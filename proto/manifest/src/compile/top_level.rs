@@ -1,5 +1,6 @@
 //! Decodes the top-level keys of the compose file, its `x-jaco`, and jaco.yaml.
 
+use super::data::project_data::ProjectKeys;
 use super::decode::context::{Context, Fields, Item, Location, Spanned};
 use super::decode::extension_keys;
 use super::decode::schema::{
@@ -36,6 +37,7 @@ macro_rules! top_level_keys {
             honoured("acme"),
             honoured("acme_dns"),
             honoured("acme_email"),
+            honoured("backup"),
             refused("compose_service", "this key does not exist; set name to the compose service"),
             client_only("decrypt"),
             honoured("deployment"),
@@ -46,6 +48,7 @@ macro_rules! top_level_keys {
             honoured("routes"),
             honoured("routes_from"),
             honoured("services"),
+            honoured("standby"),
         ])
     };
 }
@@ -65,6 +68,7 @@ pub(crate) struct TopLevel {
     /// If false, routes default to `tls: off`.
     pub(crate) acme: Option<bool>,
     pub(crate) acme_email: Option<String>,
+    pub(crate) data: ProjectKeys,
 }
 
 /// Decodes jaco.yaml.
@@ -96,6 +100,7 @@ fn decode(cx: &mut Context, fields: &Fields<'_>) -> TopLevel {
         acme,
         acme_email: email(cx, fields, acme.unwrap_or(true)),
         providers: dns_providers::decode(cx, fields),
+        data: ProjectKeys::decode(cx, fields),
     }
 }
 

@@ -13,6 +13,7 @@ mod mounts;
 mod mutations;
 mod notices;
 mod placement;
+mod project_data;
 mod project_paths;
 mod saved_files;
 mod shared_paths;

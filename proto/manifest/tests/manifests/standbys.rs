@@ -55,6 +55,7 @@ fn every_key_reaches_the_spec() {
         max_age: Millis::secs(300),
         after: Millis::secs(60),
         log: false,
+        exclude: Vec::new(),
     };
     assert_eq!(db(keys).standby, Some(expected));
 }

@@ -252,7 +252,7 @@ fn privileged_mount(
             let VolumeSpec {
                 external, driver, driver_opts,
                 name: _, adopted_from: _, adopted_slots: _, labels: _, per_replica: _, shared: _,
-                recreate_after: _,
+                shared_by_project: _, recreate_after: _,
             } = volumes.get(key)?;
             let field = privileged_volume_field(driver, driver_opts);
             let name = if *external { "external" } else { "name" };

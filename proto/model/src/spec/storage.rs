@@ -22,6 +22,9 @@ pub struct VolumeSpec {
     /// All replicas use one volume, on the node that holds it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    /// The project's `standby` or `backup` has set `shared`, which later revisions keep.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_by_project: bool,
     /// If set, the volume of a lost node is replaced by an empty one after this delay.
     pub recreate_after: Option<Millis>,
     /// Nodes on which the volume existed before the deployment adopted it.

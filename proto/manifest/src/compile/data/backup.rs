@@ -1,8 +1,9 @@
 //! Decodes `backup` and resolves its defaults. `backup_checks.rs` relates it to the data.
 
+use super::exclude;
 use crate::Reason;
 use crate::compile::decode::context::{Context, Fields, Item, Location, Spanned};
-use crate::compile::decode::schema::{Schema, closed, honoured};
+use crate::compile::decode::schema::{Schema, closed, honoured, refused};
 use crate::compile::jobs::schedule::{self, UTC};
 use jaco_model::spec::{BackupSpec, Dump, Retention};
 use jaco_model::timetable::Timetable;
@@ -29,6 +30,25 @@ const BACKUP: Schema = Schema {
         honoured("to"),
     ])
 };
+const OF_PROJECT: Schema = Schema {
+    synonyms: BACKUP.synonyms,
+    ..closed(&[
+        refused("after", COMMAND_OF_PROJECT),
+        refused("before", COMMAND_OF_PROJECT),
+        refused("dump", COMMAND_OF_PROJECT),
+        honoured("exclude"),
+        honoured("files"),
+        honoured("keep"),
+        honoured("schedule"),
+        honoured("timeout"),
+        honoured("timezone"),
+        honoured("to"),
+    ])
+};
+const COMMAND_OF_PROJECT: &str =
+    "a command runs in one service; write it in the x-jaco.backup of that service";
+/// The keys that hold for a whole data group.
+const GROUP_KEYS: [&str; 6] = ["files", "keep", "schedule", "timeout", "timezone", "to"];
 const KEEP: Schema = closed(&[
     honoured("daily"),
     honoured("hourly"),
@@ -44,9 +64,10 @@ const TIMEOUTS: RangeInclusive<Millis> = Millis::secs(1)..=Millis::secs(7 * 86_4
 const DUMP_NAME: &str = "dump";
 
 /// The content of `backup`. `None` means not set.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Backup {
-    to: String,
+    /// Empty if it is invalid.
+    to: Option<String>,
     schedule: Option<String>,
     timezone: Option<String>,
     keep: Option<Retention>,
@@ -56,6 +77,8 @@ pub(crate) struct Backup {
     after: Option<Spanned<Vec<String>>>,
     pub(crate) exclude: Vec<Spanned<String>>,
     timeout: Option<Millis>,
+    /// The places of the keys that no member of a project's group may have.
+    pub(crate) group_keys: Vec<Location>,
 }
 
 impl Backup {
@@ -65,12 +88,29 @@ impl Backup {
         hooks.chain(self.dump.iter().map(|dump| &dump.location))
     }
 
+    pub(crate) fn has_target(&self) -> bool {
+        self.to.is_some()
+    }
+
+    /// Takes the target, the times and the retention from `project`, unless they are set.
+    pub(crate) fn or(&self, project: &Backup) -> Backup {
+        let own = self.clone();
+        Backup {
+            to: own.to.or_else(|| project.to.clone()),
+            schedule: own.schedule.or_else(|| project.schedule.clone()),
+            timezone: own.timezone.or_else(|| project.timezone.clone()),
+            keep: own.keep.or(project.keep),
+            timeout: own.timeout.or(project.timeout),
+            ..own
+        }
+    }
+
     pub(crate) fn resolve(&self, deployment: &DeploymentName, service: &ServiceName) -> BackupSpec {
         let schedule =
             self.schedule.clone().unwrap_or_else(|| nightly(&format!("{deployment}/{service}")));
         let (prefix, _) = Timetable::split_zone(&schedule);
         BackupSpec {
-            to: self.to.clone(),
+            to: self.to.clone().unwrap_or_default(),
             timezone: prefix.or(self.timezone.as_deref()).unwrap_or(UTC).to_owned(),
             schedule,
             keep: self.keep.unwrap_or_default(),
@@ -92,38 +132,56 @@ pub(crate) fn nightly(name: &str) -> String {
     format!("{} {} * * *", minutes % 60, 2 + minutes / 60)
 }
 
+/// Decodes the `backup` of a service. It may lack `to`, which the project can give.
 pub(crate) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<Backup>> {
     let item = service.get("backup")?;
+    let fields = map(cx, &item, &BACKUP)?;
+    let backup = Backup {
+        dump: fields.get("dump").map(|section| section.spanned(dump(cx, &section))),
+        before: fields.get("before").and_then(|hook| hook.non_empty_command(cx)),
+        after: fields.get("after").and_then(|hook| hook.non_empty_command(cx)),
+        ..without_commands(cx, &fields)
+    };
+    if let Some(files) = &backup.files
+        && !files.value
+        && backup.dump.is_none()
+    {
+        let message = "the backups would be empty; add dump, or remove files: false";
+        cx.fail(&files.location, Reason::Required, message);
+    }
+    Some(item.spanned(backup))
+}
+
+/// Decodes the top-level `backup`.
+pub(crate) fn decode_of_project(cx: &mut Context, top: &Fields<'_>) -> Option<Spanned<Backup>> {
+    let item = top.get("backup")?;
+    let fields = map(cx, &item, &OF_PROJECT)?;
+    fields.require(cx, "to");
+    Some(item.spanned(without_commands(cx, &fields)))
+}
+
+fn map<'n>(cx: &mut Context, item: &Item<'n>, schema: &Schema) -> Option<Fields<'n>> {
     if !item.is_map() {
         let message = format!("expected a map such as {{to: offsite}}, got {}", item.node.kind());
         return cx.reject(&item.location, Reason::Type, message);
     }
-    let fields = item.map(cx, &BACKUP);
-    let files = fields.get("files").and_then(|files| Some(files.spanned(files.boolean(cx)?)));
-    if let Some(files) = files.as_ref().filter(|files| !files.value && !fields.has("dump")) {
-        let message = "the backups would be empty; add dump, or remove files: false";
-        cx.fail(&files.location, Reason::Required, message);
+    Some(item.map(cx, schema))
+}
+
+fn without_commands(cx: &mut Context, fields: &Fields<'_>) -> Backup {
+    Backup {
+        to: fields.get("to").map(|target| target_name(cx, &target).unwrap_or_default()),
+        schedule: fields.get("schedule").map(|schedule| schedule::expression(cx, &schedule)),
+        timezone: fields
+            .get("timezone")
+            .and_then(|zone| Some(schedule::timezone(cx, &zone)?.value)),
+        keep: fields.get("keep").map(|keep| retention(cx, &keep)),
+        files: fields.get("files").and_then(|files| Some(files.spanned(files.boolean(cx)?))),
+        exclude: exclude::decode(cx, fields, exclude::EMPTY_BACKUP),
+        timeout: fields.get("timeout").and_then(|timeout| timeout.duration_in(cx, TIMEOUTS)),
+        group_keys: GROUP_KEYS.iter().filter_map(|key| Some(fields.get(key)?.location)).collect(),
+        ..Backup::default()
     }
-    let exclude = fields.one_or_many("exclude");
-    Some(
-        item.spanned(Backup {
-            to: fields
-                .require(cx, "to")
-                .and_then(|target| target_name(cx, &target))
-                .unwrap_or_default(),
-            schedule: fields.get("schedule").map(|schedule| schedule::expression(cx, &schedule)),
-            timezone: fields
-                .get("timezone")
-                .and_then(|zone| Some(schedule::timezone(cx, &zone)?.value)),
-            keep: fields.get("keep").map(|keep| retention(cx, &keep)),
-            dump: fields.get("dump").map(|section| section.spanned(dump(cx, &section))),
-            files,
-            before: fields.get("before").and_then(|hook| hook.non_empty_command(cx)),
-            after: fields.get("after").and_then(|hook| hook.non_empty_command(cx)),
-            exclude: exclude.iter().filter_map(|entry| pattern(cx, entry)).collect(),
-            timeout: fields.get("timeout").and_then(|timeout| timeout.duration_in(cx, TIMEOUTS)),
-        }),
-    )
 }
 
 fn target_name(cx: &mut Context, item: &Item<'_>) -> Option<String> {
@@ -168,36 +226,4 @@ fn file_name(cx: &mut Context, item: &Item<'_>) -> Option<String> {
         && !matches!(name.as_str(), "." | "..")
         && !name.contains(|c: char| c == '/' || c.is_control());
     item.parsed(cx, &name, is_plain.then(|| name.clone()), "a file name such as db.sql")
-}
-
-fn pattern(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<String>> {
-    let text = item.non_blank(cx)?;
-    let names = || text.split('/').filter(|name| !name.is_empty());
-    let message = if text.starts_with('!') {
-        "a pattern cannot be negated; list only what to omit"
-    } else if text.contains(['{', '\\']) {
-        "a pattern has only the wildcards *, **, ? and […]; write ? for a brace or backslash"
-    } else if has_open_bracket(&text) {
-        "a [ is never closed; write [[] for the character"
-    } else if names().any(|name| name.contains("**") && name != "**") {
-        "** must be a whole name, as in a/**/b"
-    } else if names().any(|name| matches!(name, "." | "..")) {
-        "a pattern cannot have . or .. as a name; write a name, or a path in the container"
-    } else if names().all(|name| name.chars().all(|c| c == '*')) {
-        "omits every file; for a backup of only a dump, set files: false"
-    } else {
-        return Some(item.spanned(text));
-    };
-    cx.reject(&item.location, Reason::Format, message)
-}
-
-/// Returns true if a set of characters has no end. Its first character may be `]`.
-fn has_open_bracket(mut pattern: &str) -> bool {
-    while let Some((_, set)) = pattern.split_once('[') {
-        let mut characters = set.strip_prefix('!').unwrap_or(set).chars();
-        characters.next();
-        let Some((_, rest)) = characters.as_str().split_once(']') else { return true };
-        pattern = rest;
-    }
-    false
 }

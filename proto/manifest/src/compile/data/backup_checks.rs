@@ -4,6 +4,7 @@
 
 use super::backup::Backup;
 use super::capture::Tar;
+use super::exclude;
 use crate::Reason;
 use crate::compile::Input;
 use crate::compile::decode::context::{Context, Location, Spanned};
@@ -40,7 +41,7 @@ pub(crate) fn check(
             group.reject_second_backup(cx, location);
             continue;
         }
-        group.check_commands(cx);
+        check_commands(cx, spec, draft, service);
         match &draft.options.backup {
             None => group.check_capture_alone(cx, location),
             Some(backup) if group.has_files(&backup.value) => group.check_files(cx, backup),
@@ -81,6 +82,55 @@ fn saved_mounts<'a>(spec: &DeploymentSpec, service: &'a ServiceSpec) -> Vec<&'a 
     service.container.mounts.iter().filter(is_saved).collect()
 }
 
+/// Returns the paths in the containers that a backup or a standby of these services has.
+pub(super) fn saved_targets<'a>(
+    spec: &DeploymentSpec,
+    members: &[&'a ServiceSpec],
+) -> Vec<&'a Path> {
+    let mounts = members.iter().copied().flat_map(|member| saved_mounts(spec, member));
+    mounts.map(|mount| Path::new(&mount.target)).collect()
+}
+
+/// Rejects the commands of a job.
+pub(super) fn check_commands(
+    cx: &mut Context,
+    spec: &DeploymentSpec,
+    draft: &Draft,
+    service: &ServiceSpec,
+) {
+    if spec.job(service).is_none() {
+        return;
+    }
+    let options = &draft.options;
+    let tar = options.capture.tar().map(|tar| &tar.command.location);
+    for location in options.backup.iter().flat_map(|backup| backup.value.commands()).chain(tar) {
+        let message = format!(
+            "{} is a job, so it has no running replica for this command; move backup to a \
+             service that lasts",
+            service.name
+        );
+        cx.fail(location, Reason::Conflict, message);
+    }
+}
+
+/// Checks the patterns of a group's backup, and warns of the mounts that it lacks.
+pub(super) fn check_contents(
+    cx: &mut Context,
+    spec: &DeploymentSpec,
+    members: &[&ServiceSpec],
+    backup: &Spanned<Backup>,
+) {
+    let targets = saved_targets(spec, members);
+    for pattern in &backup.value.exclude {
+        exclude::check(cx, &pattern.value, &pattern.location, &targets, exclude::EMPTY_BACKUP);
+    }
+    for used in members.iter().flat_map(|member| declared_data(spec, member)) {
+        if let Some(reason) = omission(&used) {
+            cx.warn(&backup.location, format!("omits {}: {reason}", used.target));
+        }
+    }
+}
+
 /// Returns the reason why a backup lacks a mount that may have data.
 fn omission(used: &DataUse<'_>) -> Option<&'static str> {
     match (used.declaration, used.storage) {
@@ -107,12 +157,6 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
-    /// Returns the paths in the containers that a backup of files has.
-    fn targets(&self) -> impl Iterator<Item = &Path> {
-        let mounts = self.members.iter().flat_map(|member| saved_mounts(self.spec, member));
-        mounts.map(|mount| Path::new(&mount.target))
-    }
-
     /// Returns false if the backup can have only a dump. A service that only reads the files of
     /// others also gets that if it has a dump, and settings that cannot work for those files.
     fn has_files(&self, backup: &Backup) -> bool {
@@ -122,11 +166,11 @@ impl Group<'_> {
         let is_unworkable = self.draft.options.capture.tar().is_some()
             || backup.exclude.iter().any(|pattern| self.omits_all(&pattern.value));
         let falls_back = is_unworkable && backup.dump.is_some() && backup.files.is_none();
-        self.targets().next().is_some() && !falls_back
+        !saved_targets(self.spec, self.members).is_empty() && !falls_back
     }
 
     fn omits_all(&self, pattern: &str) -> bool {
-        self.targets().all(|target| target.starts_with(pattern))
+        saved_targets(self.spec, self.members).iter().all(|target| target.starts_with(pattern))
     }
 
     fn reject_second_backup(&self, cx: &mut Context, location: &Location) {
@@ -147,7 +191,11 @@ impl Group<'_> {
         if self.members[0].backup.is_none() && !self.has_standby() {
             return cx.warn(location, "ignored: the service has no backup");
         }
-        self.check_tar_of_standby(cx);
+        match self.draft.options.capture.tar() {
+            // The project has given the service its backup.
+            Some(tar) if self.service.backup.is_some() => self.check_tar(cx, tar),
+            Some(_) | None => self.check_tar_of_standby(cx),
+        }
         let deciding = self.members.iter().find(|member| member.capture.is_some());
         if let Some(other) = deciding.filter(|member| member.name != self.service.name) {
             let message =
@@ -170,23 +218,6 @@ impl Group<'_> {
         }
     }
 
-    fn check_commands(&self, cx: &mut Context) {
-        if self.spec.job(self.service).is_none() {
-            return;
-        }
-        let options = &self.draft.options;
-        let tar = options.capture.tar().map(|tar| &tar.command.location);
-        for location in options.backup.iter().flat_map(|backup| backup.value.commands()).chain(tar)
-        {
-            let message = format!(
-                "{} is a job, so it has no running replica for this command; move backup to a \
-                 service that lasts",
-                self.service.name
-            );
-            cx.fail(location, Reason::Conflict, message);
-        }
-    }
-
     fn check_files(&self, cx: &mut Context, backup: &Spanned<Backup>) {
         if backup.value.files.as_ref().is_some_and(|files| !files.value) {
             return self.check_without_files(cx, &backup.value);
@@ -194,14 +225,7 @@ impl Group<'_> {
         if let Some(tar) = self.draft.options.capture.tar() {
             self.check_tar(cx, tar);
         }
-        for pattern in &backup.value.exclude {
-            self.check_pattern(cx, pattern);
-        }
-        for used in self.members.iter().flat_map(|member| declared_data(self.spec, member)) {
-            if let Some(reason) = omission(&used) {
-                cx.warn(&backup.location, format!("omits {}: {reason}", used.target));
-            }
-        }
+        check_contents(cx, self.spec, self.members, backup);
     }
 
     fn check_dump_alone(&self, cx: &mut Context, backup: &Spanned<Backup>) {
@@ -246,25 +270,5 @@ impl Group<'_> {
             self.service.name
         );
         cx.fail(&into.location, Reason::Unknown, message);
-    }
-
-    /// Compares the part of an absolute pattern before its first wildcard with the mounts.
-    fn check_pattern(&self, cx: &mut Context, pattern: &Spanned<String>) {
-        let whole = Path::new(&pattern.value);
-        let is_literal = |path: &&Path| !path.to_string_lossy().contains(['*', '?', '[']);
-        let Some(start) = whole.ancestors().find(is_literal).filter(|path| path.has_root()) else {
-            return;
-        };
-        if self.omits_all(&pattern.value) {
-            let message = "omits every file; for a backup of only a dump, set files: false";
-            cx.fail(&pattern.location, Reason::Conflict, message);
-        } else if !self
-            .targets()
-            .any(|target| target.starts_with(start) || start.starts_with(target))
-        {
-            let message =
-                "matches nothing: a pattern that starts with / is a path in the container";
-            cx.warn(&pattern.location, message);
-        }
     }
 }

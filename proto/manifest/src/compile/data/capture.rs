@@ -47,6 +47,12 @@ impl CaptureKeys {
         method.or(self.max_pause.as_ref().map(|limit| &limit.location))
     }
 
+    /// Returns the place of a `capture` other than `pause`.
+    pub(crate) fn other_than_pause(&self) -> Option<&Location> {
+        let method = self.method.as_ref()?;
+        if matches!(method.value, Method::Pause) { None } else { Some(&method.location) }
+    }
+
     pub(crate) fn tar(&self) -> Option<&Tar> {
         let Method::Tar(tar) = &self.method.as_ref()?.value else { return None };
         Some(tar)

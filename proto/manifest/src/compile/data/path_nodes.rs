@@ -4,6 +4,7 @@
 //! |---|---|
 //! | was bound or written before, or lies inside such a path | the one that has it |
 //! | must be beside a path on another node than the default | that node |
+//! | is empty, and joins the project's data group | the node of that group |
 //! | any other | the default, [`ClusterContext::default_place`] |
 //!
 //! Tested by `testdata/apply/moved_paths.txt` of the API.
@@ -29,10 +30,12 @@ pub(crate) struct PathNodes<'a> {
 }
 
 impl<'a> PathNodes<'a> {
-    /// Returns no places if no node has the project.
+    /// Returns no places if no node has the project. `joining` are the empty paths of the members
+    /// of the project's data group.
     pub(crate) fn choose(
         cluster: &ClusterContext<'_>,
         bound: &'a Bindings,
+        joining: &BTreeSet<&str>,
         specs: &BTreeMap<ServiceName, ServiceSpec>,
     ) -> PathNodes<'a> {
         let mut chosen = PathNodes { bound, places: BTreeMap::new(), is_split: false };
@@ -58,8 +61,16 @@ impl<'a> PathNodes<'a> {
                 }
             }
         }
+        let has_content = |path: &str| !joining.contains(path);
         for path in paths {
-            chosen.places.entry(path).or_insert_with(|| default.clone());
+            // A path with content has to be beside the others of its service, in the checkout.
+            let is_free = !has_content(path)
+                && !mounted_beside(path, bound, specs).into_iter().any(has_content);
+            let place = match &cluster.project_node {
+                Some(node) if is_free => BoundPath::new(node.clone(), &default.directory),
+                Some(_) | None => default.clone(),
+            };
+            chosen.places.entry(path).or_insert(place);
         }
         chosen
     }

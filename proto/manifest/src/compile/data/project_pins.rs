@@ -3,9 +3,9 @@
 use super::binds::fail;
 use super::path_nodes::PathNodes;
 use super::path_uses::PathUse;
-use crate::compile::ClusterContext;
 use crate::compile::decode::context::Context;
 use crate::compile::deploy::service::Draft;
+use crate::compile::{ClusterContext, Input, PathKind};
 use jaco_model::spec::{
     Constraint, ConstraintKey, DeploymentSpec, Placement, PlacementPolicy, ServiceSpec,
 };
@@ -55,11 +55,14 @@ impl Pins {
     pub(crate) fn apply(
         &self,
         cx: &mut Context,
-        cluster: &ClusterContext<'_>,
+        input: &Input<'_>,
         drafts: &[Draft],
-        specs: &mut Specs,
+        deployment: &mut DeploymentSpec,
     ) {
-        let places = PathNodes::choose(cluster, &self.bound, specs);
+        let cluster = &input.cluster;
+        let joining = self.empty_paths_of_members(input, deployment);
+        let specs = &mut deployment.services;
+        let places = PathNodes::choose(cluster, &self.bound, &joining, specs);
         let mut by_node: BTreeMap<&NodeName, BTreeSet<ServiceName>> = BTreeMap::new();
         for draft in drafts {
             let Some(spec) = specs.get_mut(&draft.name) else { continue };
@@ -84,6 +87,21 @@ impl Pins {
             }
         }
     }
+
+    /// Returns the paths that can begin on the node of the project's data, because the caller's
+    /// checkout has nothing in them.
+    fn empty_paths_of_members(&self, input: &Input<'_>, spec: &DeploymentSpec) -> BTreeSet<&str> {
+        let Some(project) = &spec.project_data else { return BTreeSet::new() };
+        if input.cluster.rebinds {
+            return BTreeSet::new();
+        }
+        let is_empty = |path: &&str| {
+            let kind = input.path_kind.map_or(PathKind::Missing, |path_kind| path_kind(path));
+            matches!(kind, PathKind::Missing | PathKind::EmptyDir)
+        };
+        let members = self.bound.iter().filter(|(name, _)| !project.separate.contains(*name));
+        members.flat_map(|(_, paths)| paths).map(String::as_str).filter(is_empty).collect()
+    }
 }
 
 /// Returns the node to which a revision pins all of these mounts' services.
@@ -100,7 +118,8 @@ fn pinned_to(placement: &Placement) -> Option<&str> {
     placement.constraints.iter().find(is_pin).map(|constraint| constraint.value.as_str())
 }
 
-/// Returns the node of the current revision if it admits all services, else the first one that does.
+/// Returns the node of the current revision if it admits all services, else that of the project's
+/// data, else the first one that does.
 fn choose_node<'a>(
     group: &BTreeSet<ServiceName>,
     cluster: &ClusterContext<'a>,
@@ -111,7 +130,9 @@ fn choose_node<'a>(
     let services = || group.iter().filter_map(|name| specs.get(name));
     let nodes = cluster.nodes.iter().copied();
     let admitted = nodes.filter(|node| services().all(|service| service.placement.admits(node)));
-    admitted.map(|node| &node.name).min_by_key(|name| Some(name.as_str()) != before)
+    admitted.map(|node| &node.name).min_by_key(|name| {
+        (Some(name.as_str()) != before, Some(*name) != cluster.project_node.as_ref())
+    })
 }
 
 fn pin(

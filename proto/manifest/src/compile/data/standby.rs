@@ -1,5 +1,6 @@
 //! Decodes `standby` and resolves its defaults. `standby_checks.rs` relates it to the data.
 
+use super::exclude;
 use crate::Reason;
 use crate::compile::decode::context::{Context, Fields, Item, Spanned};
 use crate::compile::decode::schema::{Schema, closed, honoured};
@@ -12,6 +13,7 @@ const STANDBY: Schema = Schema {
     ..closed(&[
         honoured("after"),
         honoured("every"),
+        honoured("exclude"),
         honoured("failover"),
         honoured("log"),
         honoured("max_age"),
@@ -45,6 +47,7 @@ fn long_form(cx: &mut Context, item: &Item<'_>) -> StandbySpec {
         cx.warn(&after.location, "ignored: failover is manual by default; add failover: auto");
     }
     let max_age = fields.get("max_age").and_then(|max_age| given_max_age(cx, &max_age, every));
+    let patterns = exclude::decode(cx, &fields, exclude::EMPTY_STANDBY);
     StandbySpec {
         failover,
         node: fields.string_unless_empty(cx, "node").map(NodeName::new),
@@ -52,6 +55,7 @@ fn long_form(cx: &mut Context, item: &Item<'_>) -> StandbySpec {
         max_age: max_age.unwrap_or_else(|| default_max_age(every)),
         after: after.unwrap_or(StandbySpec::AFTER),
         log: fields.boolean(cx, "log").unwrap_or(true),
+        exclude: patterns.into_iter().map(|pattern| pattern.value).collect(),
     }
 }
 

@@ -2,9 +2,11 @@
 //!
 //! The anonymous volumes of images and the counts of `jaco scale` are checked when the state is known.
 
+use super::backup_checks::saved_targets;
+use super::exclude;
 use crate::Reason;
 use crate::compile::Input;
-use crate::compile::decode::context::{Context, Location};
+use crate::compile::decode::context::{Context, Location, Spanned};
 use crate::compile::deploy::service_index::Services;
 use jaco_model::data::{self, CopyObstacle, DataUse, Declaration, declared_data};
 use jaco_model::level;
@@ -39,6 +41,25 @@ pub(crate) fn check(
         group.check_single_place(cx);
         group.check_recreated_volumes(cx);
         group.check_capture(cx, &standby.value);
+        if !standby.value.exclude.is_empty() {
+            input.cluster.require(cx, &standby.location, "standby.exclude", level::PROJECT_DATA);
+        }
+        check_patterns(cx, spec, &members, standby);
+    }
+}
+
+/// Compares `exclude` with the mounts of a group.
+pub(super) fn check_patterns(
+    cx: &mut Context,
+    spec: &DeploymentSpec,
+    members: &[&ServiceSpec],
+    standby: &Spanned<StandbySpec>,
+) {
+    let targets = saved_targets(spec, members);
+    for (index, pattern) in standby.value.exclude.iter().enumerate() {
+        let path = format!("{}.exclude[{index}]", standby.location.path);
+        let location = Location { at: standby.location.at, path };
+        exclude::check(cx, pattern, &location, &targets, exclude::EMPTY_STANDBY);
     }
 }
 
@@ -141,7 +162,7 @@ impl Group<'_> {
     }
 }
 
-const fn remedy(obstacle: CopyObstacle) -> &'static str {
+pub(super) const fn remedy(obstacle: CopyObstacle) -> &'static str {
     match obstacle {
         CopyObstacle::ExternalVolume => "use a volume that JACO creates",
         CopyObstacle::Device => "use a volume without a device",

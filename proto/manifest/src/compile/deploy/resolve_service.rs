@@ -14,7 +14,7 @@ use jaco_model::spec::{
     RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy, VolumeSpec,
     default_start_limit,
 };
-use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName, level};
 use std::collections::BTreeMap;
 
 const DRAIN_TIMEOUT: Millis = Millis::secs(30);
@@ -24,6 +24,8 @@ pub(crate) struct Declarations<'a> {
     pub(crate) name: &'a DeploymentName,
     pub(crate) networks: &'a BTreeMap<String, Spanned<NetworkSpec>>,
     pub(crate) volumes: &'a BTreeMap<String, VolumeSpec>,
+    /// The cluster's feature level.
+    pub(crate) level: u32,
 }
 
 /// Properties of a service from which several defaults are derived.
@@ -32,6 +34,8 @@ struct ServiceTraits {
     local_volume: bool,
     /// A local volume that may not be recreated on another node.
     pinning_volume: bool,
+    /// The file lets two containers of a replica use all its data at once.
+    shares_data: bool,
     host_directory: bool,
     host_port: bool,
     host_network: bool,
@@ -120,17 +124,23 @@ impl ServiceTraits {
         });
         let (local, shared): (Vec<_>, Vec<_>) = named.partition(|volume| volume.is_node_local());
         let is_single = matches!(mode, ServiceMode::Replicated { replicas: 1 });
+        let host_directory = mounts.iter().any(|mount| mount.host_directory().is_some())
+            || draft.mounts.iter().any(|mount| mount.value.writes_in_place());
+        // A single replica on network storage must not overlap with its replacement.
+        let singleton = draft.options.singleton.unwrap_or(is_single && !shared.is_empty());
         ServiceTraits {
             mode,
             local_volume: !local.is_empty(),
             pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
-            host_directory: mounts.iter().any(|mount| mount.host_directory().is_some())
-                || draft.mounts.iter().any(|mount| mount.value.writes_in_place()),
+            shares_data: declarations.level >= level::PROJECT_DATA
+                && local.iter().chain(&shared).all(|volume| volume.shared)
+                && !host_directory
+                && !singleton,
+            host_directory,
             host_port: has_host_port(draft),
             host_network: draft.container.network_mode == NetworkMode::Host,
             devices: !draft.container.resources.devices.is_empty(),
-            // A single replica on network storage must not overlap with its replacement.
-            singleton: draft.options.singleton.unwrap_or(is_single && !shared.is_empty()),
+            singleton,
         }
     }
 
@@ -146,6 +156,14 @@ impl ServiceTraits {
         ]
         .into_iter()
         .find_map(|(holds, what)| holds.then_some(what))
+    }
+
+    /// Names a resource that rules out even an explicit `start-first`.
+    fn obstacle_to_start_first(&self) -> Option<&'static str> {
+        if self.local_volume && !self.shares_data {
+            return Some("a local volume");
+        }
+        self.host_port.then_some("a port with mode: host")
     }
 
     /// Resolves `on_node_loss`. By default, a service with node-local data waits for its node.
@@ -275,7 +293,7 @@ fn policy(
     };
     // An impossible start-first falls back to the default; `check_orders` warns about it.
     let is_possible = |order: &&Spanned<_>| {
-        order.value == UpdateOrder::StopFirst || !(traits.local_volume || traits.host_port)
+        order.value == UpdateOrder::StopFirst || traits.obstacle_to_start_first().is_none()
     };
     let explicit = written.order.as_ref().filter(is_possible);
     let order = explicit.map_or(default, |order| order.value);
@@ -308,9 +326,7 @@ fn check_orders(cx: &mut Context, draft: &Draft, traits: &ServiceTraits) {
         if order.value == UpdateOrder::StopFirst {
             continue;
         }
-        if let Some(what) = traits.exclusive_resource()
-            && (traits.local_volume || traits.host_port)
-        {
+        if let Some(what) = traits.obstacle_to_start_first() {
             cx.warn(
                 &order.location,
                 format!("start-first is impossible with {what}; stop-first is used"),

@@ -16,6 +16,13 @@ impl<'d> Services<'d> {
         Services { drafts: enabled.map(|draft| (&draft.name, draft)).collect(), disabled }
     }
 
+    /// Returns an index of only some of the enabled services.
+    pub(crate) fn filtered(&self, is_kept: impl Fn(&ServiceName) -> bool) -> Services<'d> {
+        let mut drafts = self.drafts.clone();
+        drafts.retain(|name, _| is_kept(name));
+        Services { drafts, disabled: self.disabled }
+    }
+
     pub(crate) fn enabled(&self, name: &ServiceName) -> Option<&'d Draft> {
         self.drafts.get(name).copied()
     }

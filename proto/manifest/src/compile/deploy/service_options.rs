@@ -2,8 +2,8 @@
 
 use super::{constraints, probe};
 use crate::Reason;
-use crate::compile::data::{backup, capture, standby};
-use crate::compile::decode::context::{Context, Fields, Item, Spanned};
+use crate::compile::data::{backup, capture, project_data, standby};
+use crate::compile::decode::context::{Context, Fields, Item, Location, Spanned};
 use crate::compile::decode::schema::{Schema, closed, honoured, refused};
 use crate::compile::follow_image;
 use crate::compile::jobs::{job, schedule};
@@ -25,6 +25,7 @@ macro_rules! service_keys {
             honoured("concurrency"),
             honoured("constraints"),
             honoured("cron"),
+            honoured("data"),
             honoured("drain_timeout"),
             honoured("follow_image"),
             honoured("hosts"),
@@ -82,6 +83,8 @@ pub(crate) struct Options {
     pub(crate) capture: capture::CaptureKeys,
     pub(crate) backup: Option<Spanned<backup::Backup>>,
     pub(crate) standby: Option<Spanned<StandbySpec>>,
+    /// The place of `data: separate`.
+    pub(crate) separate: Option<Location>,
     pub(crate) follow_image: Option<Spanned<Option<follow_image::Keys>>>,
 }
 
@@ -109,6 +112,7 @@ impl Options {
             capture: self.capture.or(lower.capture),
             backup: self.backup.or(lower.backup),
             standby: self.standby.or(lower.standby),
+            separate: self.separate.or(lower.separate),
             follow_image: self.follow_image.or(lower.follow_image),
         }
     }
@@ -149,6 +153,7 @@ pub(crate) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Options {
         capture: capture::decode(cx, fields),
         backup: backup::decode(cx, fields),
         standby: standby::decode(cx, fields),
+        separate: project_data::decode_separate(cx, fields),
         follow_image: follow_image::decode(cx, fields),
     }
 }

@@ -70,6 +70,7 @@ fn reduce_to_run(draft: &mut Draft, spec: &DeploymentSpec) {
     draft.options.schedules = Default::default();
     (draft.options.capture, draft.options.backup) = Default::default();
     draft.options.standby = None;
+    draft.options.separate = None;
     draft.options.follow_image = None;
     draft.depends_on.retain(|dependency| spec.services.contains_key(&dependency.value.service));
     draft.links.retain(|link| spec.services.contains_key(&link.value.service));

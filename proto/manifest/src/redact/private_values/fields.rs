@@ -250,6 +250,7 @@ fn add_volume(values: &mut Collector, volume: &VolumeSpec) {
         driver: _,
         per_replica: _,
         shared: _,
+        shared_by_project: _,
         recreate_after: _,
         adopted_from: _,
         adopted_slots: _,

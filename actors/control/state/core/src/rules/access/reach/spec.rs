@@ -30,6 +30,8 @@ pub(super) fn reach(state: &State, spec: &DeploymentSpec) -> BTreeSet<ReachItem>
         // The values come with the documents.
         secrets: _,
         disabled,
+        // Only the target of its backup is outside the deployment.
+        project_data: _,
     } = spec;
     let neighbours = Neighbours::of(state, &spec.name);
     let mut walk = Walk { state, spec, neighbours, found: BTreeSet::new() };
@@ -42,6 +44,7 @@ pub(super) fn reach(state: &State, spec: &DeploymentSpec) -> BTreeSet<ReachItem>
     volumes.iter().for_each(|(key, volume)| walk.volume(key, volume));
     routes.iter().for_each(|route| walk.route(route));
     acme_dns.iter().for_each(|(key, provider)| walk.dns_provider(key, provider));
+    walk.found.extend(spec.project_backup().map(|backup| ReachItem::backup_target(&backup.to)));
     walk.found
 }
 
@@ -235,6 +238,7 @@ impl Walk<'_> {
             labels: _,
             per_replica,
             shared: _,
+            shared_by_project: _,
             recreate_after: _,
             adopted_from,
             adopted_slots,

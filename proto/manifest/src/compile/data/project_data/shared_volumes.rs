@@ -1,0 +1,57 @@
+//! Makes the new volumes of several replicas `shared` in a project's group, as they are in Compose.
+//!
+//! They stay so without the project's keys. Otherwise their containers would be replaced, and a
+//! replica could start on an empty volume of another node.
+
+use super::obstacle::replicas_of;
+use crate::compile::Input;
+use jaco_model::data::{Declaration, declared_data};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
+use std::collections::BTreeSet;
+
+/// Keeps the volumes shared that an earlier revision has made so.
+pub(super) fn keep(input: &Input<'_>, spec: &mut DeploymentSpec) {
+    let Some(current) = input.cluster.current else { return };
+    let mut kept = BTreeSet::new();
+    for (key, volume) in &spec.volumes {
+        let was_shared = current.volumes.get(key).is_some_and(|old| old.shared_by_project);
+        if was_shared && (volume.shared || is_unspecified(input, key, volume)) {
+            kept.insert(key.clone());
+        }
+    }
+    share(spec, &kept);
+}
+
+/// Returns the keys of the volumes that become shared if these services are members.
+pub(super) fn candidates(
+    input: &Input<'_>,
+    spec: &DeploymentSpec,
+    linked: &[&ServiceSpec],
+) -> BTreeSet<String> {
+    let mut keys = BTreeSet::new();
+    for service in linked.iter().filter(|service| replicas_of(service) > 1) {
+        for used in declared_data(spec, service) {
+            let Declaration::Volume(key, volume) = used.declaration else { continue };
+            let is_new = !input.cluster.volumes.contains(key);
+            if is_new && used.is_part() && is_unspecified(input, key, volume) {
+                keys.insert(key.to_owned());
+            }
+        }
+    }
+    keys
+}
+
+pub(super) fn share(spec: &mut DeploymentSpec, keys: &BTreeSet<String>) {
+    for key in keys {
+        let Some(volume) = spec.volumes.get_mut(key) else { continue };
+        volume.shared = true;
+        volume.shared_by_project = true;
+    }
+}
+
+/// Returns true if the file leaves open whether replicas share a volume. `shared: false` does not.
+fn is_unspecified(input: &Input<'_>, key: &str, volume: &VolumeSpec) -> bool {
+    let declared = input.compose.get("volumes").and_then(|volumes| volumes.get(key));
+    let written = declared.and_then(|declared| declared.get("x-jaco")?.get("shared")?.text());
+    written.is_none() && !volume.per_replica
+}
