@@ -8,6 +8,7 @@ mod directories;
 mod entries;
 mod histories;
 mod peer;
+mod quiet;
 mod source_agent;
 mod spool;
 mod standby_agent;
@@ -44,7 +45,8 @@ pub(crate) fn send(daemon: &Daemon, task: SendTask) -> Result<(), Fault> {
 }
 
 fn answer(daemon: &Daemon, peer: &Peer, task: &SendTask) -> Result<(), Fault> {
-    let source = Directories::of_source(&task.places)?;
+    // A move also takes the files that a standby omits.
+    let source = Directories::of_source(&task.places, &[])?;
     let mut sender = Sender::default();
     let mut time = WallMs::default();
     loop {

@@ -16,14 +16,14 @@ pub use refresh::{
     DirectoryUse, PassKind, PassProgress, PassResult, ReceiveTask, ReceivedPlace, SendTask,
 };
 pub use standby::{
-    FeedTask, Finding, FormerPrimary, Look, Looked, MaintainTask, StandbyCopies, StandbyNews,
-    StandbyState,
+    BusyFile, FeedTask, Finding, FormerPrimary, Look, Looked, MaintainTask, StandbyCopies,
+    StandbyNews, StandbyState,
 };
 pub use task::{
     BackUpTask, CopyAction, IdShifts, MarkerFile, OverwriteTask, OverwrittenPlace, Place,
     Repository, RestoreTask, RestoredPlace, Task,
 };
-pub use wal::{ControlQuery, LogState};
+pub use wal::{ControlQuery, LogMark, LogState};
 
 /// The argument of `jacod` that runs the agent. The path of the socket follows.
 pub const VERB: &str = "volume-agent";

@@ -1,4 +1,4 @@
-//! The patterns of `backup.exclude`, for one part.
+//! The patterns of `backup.exclude` or `standby.exclude`, for one part.
 
 use glob::{MatchOptions, Pattern};
 use jaco_model::{ErrorCode, Fault};
@@ -10,7 +10,7 @@ const OPTIONS: MatchOptions = MatchOptions {
     require_literal_leading_dot: false,
 };
 
-/// The files of a part that a backup omits.
+/// The files of a part that a backup or a standby omits.
 #[derive(Debug, Default)]
 pub(crate) struct Excludes {
     /// The path in the container of the part's directory `subpath`.
@@ -54,7 +54,7 @@ impl Excludes {
 
 fn parse(prefix: &str, text: &str) -> Result<Pattern, Fault> {
     Pattern::new(&format!("{prefix}{}", text.trim_end_matches('/'))).map_err(|error| {
-        let message = format!("`backup.exclude` has the pattern {text:?}: {}", error.msg);
+        let message = format!("`exclude` has the pattern {text:?}: {}", error.msg);
         Fault::new(ErrorCode::ValidationFailed, message)
     })
 }

@@ -60,6 +60,10 @@ impl Tree {
         Ok(Tree { path, root, single: None, excludes: Excludes::default(), trust })
     }
 
+    pub(crate) fn without(self, excludes: Excludes) -> Tree {
+        Tree { excludes, ..self }
+    }
+
     pub(crate) fn is_directory(&self) -> bool {
         self.single.is_none()
     }
@@ -67,6 +71,15 @@ impl Tree {
     /// Returns the root and all below it, each directory before its entries, and these by name.
     pub(crate) fn walk(self: &Arc<Tree>) -> impl Iterator<Item = Result<Entry, Fault>> + use<> {
         Walk::new(self.clone())
+    }
+
+    /// Like [`Tree::walk`], but omits the skipped entries and all below them.
+    pub(crate) fn walk_except<'a>(
+        self: &Arc<Tree>,
+        is_skipped: &'a dyn Fn(&Path) -> bool,
+    ) -> impl Iterator<Item = Result<Entry, Fault>> + use<'a> {
+        let mut walk = Walk::new(self.clone());
+        std::iter::from_fn(move || walk.advance(is_skipped).transpose())
     }
 
     pub(super) fn is_excluded(&self, path: &Path) -> bool {
@@ -96,6 +109,15 @@ impl Tree {
     /// Returns true if the stamp is trusted for a read that follows [`Tree::flush`].
     pub(crate) fn is_settled(&self, entry: &Entry) -> bool {
         self.trust.is_settled(&entry.stat)
+    }
+
+    /// Returns true if each write that begins after a flush changes the stamp.
+    pub(crate) fn is_still(&self, entry: &Entry) -> bool {
+        self.trust.is_still(&entry.stat)
+    }
+
+    pub(crate) fn reset_flush_count(&self) {
+        self.trust.reset_flush_count();
     }
 
     pub(crate) fn has_holes(&self, entry: &Entry) -> bool {

@@ -7,6 +7,7 @@ use super::Stat;
 use super::sys::MappedByte;
 use crate::backend::locked;
 use jaco_kit::{Clock, Stopwatch};
+use rustix::time::{ClockId, clock_gettime};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
@@ -16,6 +17,12 @@ use std::time::UNIX_EPOCH;
 
 /// A later write could have the same times as one that is younger.
 const AGE_NANOS: i128 = 2_000_000_000;
+
+/// The same on a file system with fine times. Most writes have also landed after it.
+const STILL_NANOS: i128 = 20_000_000;
+
+/// A time that is no multiple of this shows that its file system stores finer ones.
+const FINE_NANOS: i128 = 1_000_000;
 
 /// After this many files, the whole file system is flushed. Even for a clean file, `fdatasync`
 /// waits for the disk.
@@ -78,6 +85,18 @@ impl Trust {
         self.device == Some(stat.device) && stat.ctime + AGE_NANOS <= now()
     }
 
+    /// Returns true if each write that begins after a flush changes the stamp.
+    pub(super) fn is_still(&self, stat: &Stat) -> bool {
+        let is_fine =
+            self.is_known && self.device == Some(stat.device) && stat.ctime % FINE_NANOS != 0;
+        self.is_settled(stat) || (is_fine && stat.ctime + STILL_NANOS <= last_tick())
+    }
+
+    /// Begins a new count of the flushes, so that a few in each look never flush the file system.
+    pub(super) fn reset_flush_count(&self) {
+        locked(&self.flushes).single_since = 0;
+    }
+
     /// Returns true if a file has holes that can be skipped. Other file systems have reported data
     /// that was not yet written as a hole.
     pub(super) fn has_holes(&self, stat: &Stat) -> bool {
@@ -106,6 +125,12 @@ fn now() -> i128 {
     Clock::wall_nanos().into()
 }
 
+/// Returns the earliest time that a write can get now. It lags while a virtual machine stalls.
+fn last_tick() -> i128 {
+    let time = clock_gettime(ClockId::RealtimeCoarse);
+    i128::from(time.tv_sec) * 1_000_000_000 + i128::from(time.tv_nsec)
+}
+
 /// Returns true if, after a reader's `fdatasync`, a write to a dirty mapped page changes the times.
 fn sees_mapped_writes(path: &Path) -> io::Result<bool> {
     let mut file = File::options().read(true).write(true).create_new(true).open(path)?;
@@ -129,6 +154,26 @@ mod tests {
         let start = Start { wall_nanos: before_the_step, since: Stopwatch::start() };
         let flushes = Flushes { whole: Some(start), single_since: 0 };
         assert!(flushes.covers(now() - 30 * AGE_NANOS) && !flushes.covers(now()));
+    }
+
+    #[test]
+    fn only_a_fine_time_on_a_known_file_system_is_still_before_it_is_settled() {
+        let trust = |is_known| Trust { device: Some(0), is_known, flushes: Mutex::default() };
+        let coarse = (last_tick() / FINE_NANOS - 30) * FINE_NANOS;
+        let fine = Stat { ctime: coarse + 1, ..Stat::default() };
+        assert!(trust(true).is_still(&fine));
+        let cases = [
+            (false, fine),
+            (true, Stat { ctime: coarse, ..fine }),
+            (true, Stat { device: 1, ..fine }),
+            (true, Stat { ctime: fine.ctime + 30 * AGE_NANOS, ..fine }),
+        ];
+        for (is_known, stat) in cases {
+            assert!(
+                !trust(is_known).is_still(&stat) || trust(is_known).is_settled(&stat),
+                "{stat:?}"
+            );
+        }
     }
 
     #[test]

@@ -39,7 +39,11 @@ impl Walk {
         Walk { tree, has_begun: false, open: Vec::new() }
     }
 
-    fn advance(&mut self) -> Result<Option<Entry>, Fault> {
+    /// Returns the next entry, but examines no skipped one below the root.
+    pub(super) fn advance(
+        &mut self,
+        is_skipped: &dyn Fn(&Path) -> bool,
+    ) -> Result<Option<Entry>, Fault> {
         if !self.has_begun {
             self.has_begun = true;
             return self.visit_root();
@@ -50,7 +54,7 @@ impl Walk {
                 continue;
             };
             let path = parent.path.join(&name);
-            if self.tree.is_excluded(&path) {
+            if is_skipped(&path) || self.tree.is_excluded(&path) {
                 continue;
             }
             let visited = unless_gone(visit(&parent.file, &name, &path), &path)?;
@@ -79,7 +83,7 @@ impl Iterator for Walk {
     type Item = Result<Entry, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.advance().transpose()
+        self.advance(&|_| false).transpose()
     }
 }
 

@@ -139,6 +139,14 @@ impl Files for Copies {
         self.directories.list(visit)
     }
 
+    fn list_except(
+        &self,
+        is_skipped: &dyn Fn(&EntryPath) -> bool,
+        visit: &mut dyn FnMut(Listed) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        self.directories.list_except(is_skipped, visit)
+    }
+
     fn open(&self, path: &EntryPath) -> Result<Option<Box<dyn OpenFile + '_>>, Fault> {
         self.directories.open(path)
     }

@@ -2,12 +2,12 @@
 
 use super::random;
 use crate::parallel::{in_parallel, processors};
-use crate::point::{Entry, ScratchDirectory, Stat, Tree, is_hole, open_directory};
+use crate::point::{Entry, Excludes, ScratchDirectory, Stat, Tree, is_hole, open_directory};
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault};
 use jaco_refresh::{EntryPath, Files, Kind, Listed, Metadata, OpenFile, Stamp};
 use jaco_wire::agent::Place;
-use rustix::fs::{CWD, FileType};
+use rustix::fs::{CWD, FileType, SeekFrom, seek};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -55,13 +55,17 @@ impl Root {
 }
 
 impl Directories {
-    pub(super) fn of_source(places: &[Place]) -> Result<Directories, Fault> {
+    pub(super) fn of_source(places: &[Place], exclude: &[String]) -> Result<Directories, Fault> {
         let mut roots = Vec::new();
         for place in places {
             // A full disk is a reason to move, so the test must not be a condition.
             let work = ScratchDirectory::create(&place.work, "refresh").ok();
             let work = work.as_ref().map(ScratchDirectory::path);
-            roots.push(Root::open(&place.part, &place.directory, work)?);
+            let excludes = Excludes::new(exclude, &place.part.target, &place.subpath)?;
+            let tree =
+                Tree::of_directory(&place.part, &place.directory, work).map_err(unreadable)?;
+            let tree = Arc::new(tree.without(excludes));
+            roots.push(Root { directory: place.directory.clone(), tree });
         }
         Directories::new(roots)
     }
@@ -110,16 +114,16 @@ impl Directories {
     }
 
     pub(super) fn listed(&self, part: u16, tree: &Tree, entry: Entry) -> Listed {
-        let relative = tree.below_root(&entry.path).as_os_str().as_bytes();
         let stat = entry.stat;
         Listed {
-            path: EntryPath::new(part, relative).expect("a walk has only plain names"),
+            path: entry_path(part, tree, &entry.path),
             kind: kind(&entry),
             size: if stat.is_file() { stat.size } else { 0 },
             data_bytes: if stat.is_file() { stat.data_bytes() } else { 0 },
             identity: stat.identity(),
             has_several_names: stat.links > 1,
             stamp: self.stamp(&stat),
+            is_still: tree.is_still(&entry),
             is_settled: tree.is_settled(&entry),
             metadata: Metadata {
                 mode: stat.mode & 0o7777,
@@ -132,6 +136,11 @@ impl Directories {
             },
         }
     }
+}
+
+fn entry_path(part: u16, tree: &Tree, path: &Path) -> EntryPath {
+    let relative = tree.below_root(path).as_os_str().as_bytes();
+    EntryPath::new(part, relative).expect("a walk has only plain names")
 }
 
 fn kind(entry: &Entry) -> Kind {
@@ -153,7 +162,26 @@ impl Files for Directories {
     fn list(&self, visit: &mut dyn FnMut(Listed) -> Result<(), Fault>) -> Result<(), Fault> {
         for (part, root) in (0..).zip(&self.roots) {
             root.check_in_place()?;
+            root.tree.reset_flush_count();
             for entry in root.tree.walk() {
+                visit(self.listed(part, &root.tree, entry.map_err(unreadable)?))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn list_except(
+        &self,
+        is_skipped: &dyn Fn(&EntryPath) -> bool,
+        visit: &mut dyn FnMut(Listed) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        for (part, root) in (0..).zip(&self.roots) {
+            root.check_in_place()?;
+            if is_skipped(&EntryPath::root(part)) {
+                continue;
+            }
+            let is_skipped = |path: &Path| is_skipped(&entry_path(part, &root.tree, path));
+            for entry in root.tree.walk_except(&is_skipped) {
                 visit(self.listed(part, &root.tree, entry.map_err(unreadable)?))?;
             }
         }
@@ -197,10 +225,17 @@ impl OpenFile for Opened<'_> {
     }
 
     fn flush(&self) -> Result<bool, Fault> {
-        if !self.tree.is_settled(&self.entry) {
+        if !self.tree.is_still(&self.entry) {
             return Ok(false);
         }
-        self.tree.flush(&self.file, &self.entry).map_err(unreadable)?;
+        // A write sets the stamp before it copies its bytes. On ext4 and btrfs this call waits for the
+        // lock of such a write, as a read does on XFS. Its result is of no interest.
+        let _ = seek(&self.file, SeekFrom::Data(0));
+        if self.tree.is_settled(&self.entry) {
+            self.tree.flush(&self.file, &self.entry).map_err(unreadable)?;
+        } else {
+            self.file.sync_data().map_err(|error| self.failed(error))?;
+        }
         Ok(true)
     }
 

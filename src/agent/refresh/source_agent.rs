@@ -3,13 +3,17 @@
 use super::directories::Directories;
 use super::histories::Histories;
 use super::peer::{self, Peer};
+use super::quiet::{self, Attempted, Meter};
 use super::wal::SentLog;
 use super::{capture, random};
 use crate::daemon::Daemon;
 use jaco_kit::Stopwatch;
-use jaco_model::{Fault, Millis, WallMs};
-use jaco_refresh::{Comparison, ListingCost, Scope, SourceSide, Timing, rest_after};
-use jaco_wire::agent::{Answer, FeedTask, Finding, Look, Looked, Request};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_refresh::{
+    Comparison, Effort, EntryPath, Files, Listing, ListingCost, Pace, QuietPoint, Scope,
+    SourceSide, Timing, largest_entry, rest_after,
+};
+use jaco_wire::agent::{Answer, BusyFile, FeedTask, Finding, LogMark, Look, Looked, Request};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +22,7 @@ pub(crate) fn feed(daemon: &Daemon, task: FeedTask) -> Result<(), Fault> {
     peer::converse_as_source(daemon, move |daemon, peer| {
         let mut agent = SourceAgent::start(daemon, peer, &task)?;
         while let (Answer::Look(look), _) = daemon.call(&Request::NextLook, &[])? {
-            let looked = agent.look(&look)?;
+            let looked = agent.look(&look).map_err(|fault| agent.with_largest_entry(fault))?;
             daemon.call(&Request::Log(agent.log.state()), &[])?;
             daemon.call(&Request::Looked(looked), &[])?;
         }
@@ -39,9 +43,29 @@ pub(super) struct SourceAgent<'a> {
     answered: Stopwatch,
     /// A first point without a live pass would need the room for all data twice.
     has_filled: bool,
-    /// The time that this look has spent on listings, and on a point whose files did not rest.
-    cost: Duration,
+    /// The time that a full listing is taken to need.
+    pub(super) listing_time: Duration,
     listing_cost: ListingCost,
+    pace: Pace,
+    /// The last look has attempted a quiet point, so the next one probably does too.
+    expects_point: bool,
+}
+
+/// The facts that one look gathers.
+struct RunningLook<'a> {
+    order: &'a Look,
+    start: Moment,
+    meter: Meter,
+    /// The directories whose changes the log has.
+    logged: Vec<EntryPath>,
+    /// The standby has examined its copies in this look.
+    is_prepared: bool,
+    has_attempted: bool,
+    /// A point of all files has asked a server, which costs more than the meter shows.
+    has_asked_server: bool,
+    /// The daemon spaces captures, so they must not delay the next look too.
+    effort_before_capture: Option<Effort>,
+    busy: Option<EntryPath>,
 }
 
 /// A time, and a stopwatch that was started no later.
@@ -67,7 +91,7 @@ impl<'a> SourceAgent<'a> {
         peer: &'a Arc<Peer>,
         task: &'a FeedTask,
     ) -> Result<SourceAgent<'a>, Fault> {
-        let source = Directories::of_source(&task.places)?;
+        let source = Directories::of_source(&task.places, &task.exclude)?;
         let mut histories = Histories::of_source(&task.places, &task.histories)?;
         let side = SourceSide::greet(&mut histories, u64::from_le_bytes(random()?), &**peer)?;
         let log = SentLog::start(daemon, peer, task, histories.clone())?;
@@ -81,47 +105,79 @@ impl<'a> SourceAgent<'a> {
             log,
             answered: Stopwatch::start(),
             has_filled: false,
-            cost: Duration::ZERO,
+            listing_time: Duration::ZERO,
             listing_cost: ListingCost::default(),
+            pace: Pace::default(),
+            expects_point: false,
         };
         agent.await_answer()?;
         Ok(agent)
     }
 
-    fn look(&mut self, look: &Look) -> Result<Looked, Fault> {
-        let start = Moment { time: look.now, since: Stopwatch::start() };
-        if self.side.is_unprepared(look.now) {
-            self.prepare(look.now)?;
+    fn look(&mut self, order: &Look) -> Result<Looked, Fault> {
+        let start = Moment { time: order.now, since: Stopwatch::start() };
+        let meter = Meter::start();
+        // After the listing, the idle files would have to rest during this wait too.
+        let is_prepared = self.expects_point || self.side.is_unprepared(order.now);
+        if is_prepared {
+            self.prepare(order.now)?;
         }
-        let listing = Stopwatch::start();
-        let logged = self.log.look(start);
-        let comparison = if look.is_quiet_allowed {
-            self.side.compare(&self.source, &logged)?
-        } else {
-            Comparison::Restless
+        let mut look = RunningLook {
+            order,
+            start,
+            meter,
+            logged: self.log.look(start),
+            is_prepared,
+            has_attempted: false,
+            has_asked_server: false,
+            effort_before_capture: None,
+            busy: None,
         };
-        self.cost = self.listing_cost.after(listing.elapsed());
-        let finding = self.act_on(comparison, look, start)?;
-        Ok(Looked { rest: rest_after(&finding, self.cost), finding })
+        let finding = self.refresh(&mut look)?;
+        self.expects_point = look.has_attempted;
+        let is_held_back =
+            !matches!(finding, Finding::Unchanged | Finding::Logged | Finding::Quiet);
+        let held_back_by = match &look.busy {
+            Some(path) if is_held_back => self.busy_file(path),
+            _ => None,
+        };
+        Ok(Looked { rest: self.rest(&look, &finding), finding, held_back_by })
     }
 
-    fn act_on(
-        &mut self,
-        comparison: Comparison,
-        look: &Look,
-        start: Moment,
-    ) -> Result<Finding, Fault> {
-        let is_point_impossible = comparison == Comparison::Restless && look.capture.is_none();
-        if !self.side.is_whole() && (is_point_impossible || !self.has_filled) {
-            return self.fill(look.now);
+    fn rest(&mut self, look: &RunningLook<'_>, finding: &Finding) -> Millis {
+        let unpaced = rest_after(finding, self.listing_time);
+        let is_cut_behind = self.log.is_cut_behind();
+        if !look.has_attempted && !is_cut_behind {
+            return unpaced;
         }
-        if is_point_impossible {
-            return Ok(Finding::Busy);
+        let effort = look.effort_before_capture.unwrap_or_else(|| look.meter.effort());
+        let paced = self.pace.rest_after(effort);
+        let is_costly =
+            (look.has_asked_server && !is_cut_behind) || matches!(finding, Finding::Failed(_));
+        if is_costly { paced.max(unpaced) } else { paced }
+    }
+
+    fn refresh(&mut self, look: &mut RunningLook<'_>) -> Result<Finding, Fault> {
+        let order = look.order;
+        // Files that the listing finds unchanged were the same at this instant.
+        let mark = if self.task.has_file_points { self.log.mark() } else { None };
+        let since = Stopwatch::start();
+        let listing = order.is_quiet_allowed.then(|| Listing::of(&self.source)).transpose()?;
+        let comparison = match &listing {
+            Some(listing) => self.side.compare_listed(listing, &look.logged)?,
+            None => Comparison::Restless,
+        };
+        self.listing_time = self.listing_cost.after(since.elapsed());
+        let is_point_unlikely = comparison == Comparison::Restless && order.capture.is_none();
+        if !self.side.is_whole() && (is_point_unlikely || !self.has_filled) {
+            drop(listing);
+            return self.fill(order.now);
         }
         match comparison {
-            Comparison::Equal if !look.is_forced => self.confirm(Scope::All, start),
-            Comparison::Logged if !look.is_forced => self.confirm(Scope::Unlogged, start),
-            _ => self.point(look, start),
+            Comparison::Equal if !order.is_forced => self.confirm(Scope::All, look.start),
+            Comparison::Logged if !order.is_forced => self.confirm_unlogged(mark, look.start),
+            _ if is_point_unlikely && listing.is_none() => Ok(Finding::Busy),
+            _ => self.point(listing, is_point_unlikely, look),
         }
     }
 
@@ -143,17 +199,86 @@ impl<'a> SourceAgent<'a> {
         })
     }
 
+    fn confirm_unlogged(&mut self, mark: Option<LogMark>, start: Moment) -> Result<Finding, Fault> {
+        if !self.task.has_file_points {
+            return self.confirm(Scope::Unlogged, start);
+        }
+        let Some(mark) = self.send_log_up_to(mark)? else { return Ok(Finding::Busy) };
+        let timing = self.timing(start);
+        self.side.confirm_marked(mark, timing, self.peer)?;
+        self.await_answer()?;
+        Ok(Finding::Logged)
+    }
+
+    /// Returns the mark, unless the log has ended before it.
+    fn send_log_up_to(&self, mark: Option<LogMark>) -> Result<Option<LogMark>, Fault> {
+        let Some(mark) = mark else { return Ok(None) };
+        Ok(self.log.send_up_to(mark)?.then_some(mark))
+    }
+
     /// Makes a point of any kind. Its failure ends the stream only if the standby is not reached.
-    fn point(&mut self, look: &Look, start: Moment) -> Result<Finding, Fault> {
-        self.prepare(look.now)?;
+    fn point(
+        &mut self,
+        listing: Option<Listing>,
+        is_unlikely: bool,
+        look: &mut RunningLook<'_>,
+    ) -> Result<Finding, Fault> {
+        let order = look.order;
+        if !look.is_prepared {
+            self.prepare(order.now)?;
+        }
+        let may_leave_log = self.task.has_file_points && !order.is_forced;
+        let logged: &[EntryPath] = if may_leave_log { &look.logged } else { &[] };
+        let mut quiet =
+            listing.map(|listing| self.side.begin_quiet(listing, logged)).transpose()?;
+        if let Some(point) = quiet.take_if(|point| point.is_files_only()) {
+            match self.send_files(point, look) {
+                Ok(true) => return self.await_answer().map(|()| Finding::Logged),
+                Ok(false) if order.capture.is_none() => return Ok(Finding::Busy),
+                Ok(false) => {}
+                Err(fault) => return self.side.abort(self.peer).map(|()| Finding::Failed(fault)),
+            }
+        }
+        let has_server = !look.logged.is_empty() || self.log.state().is_point_due;
+        if has_server && is_unlikely {
+            return Ok(Finding::Busy);
+        }
+        look.has_asked_server = has_server;
+        self.whole_point(quiet, look)
+    }
+
+    /// Returns true if it has sealed a point of the files outside the directories of the log.
+    fn send_files(&mut self, point: QuietPoint, look: &mut RunningLook<'_>) -> Result<bool, Fault> {
+        look.has_attempted = true;
+        let mark = match quiet::attempt(self, point, &look.logged, look.order)? {
+            Attempted::Sent(mark) => self.send_log_up_to(mark)?,
+            Attempted::Busy(path) => {
+                look.busy = Some(path);
+                return Ok(false);
+            }
+        };
+        if mark.is_none() {
+            return self.side.abort(self.peer).map(|()| false);
+        }
+        let timing = self.timing(look.start);
+        let SourceAgent { log, side, histories, peer, .. } = self;
+        log.seal_files(|| side.seal_marked(timing, None, mark, histories, *peer))?;
+        Ok(true)
+    }
+
+    fn whole_point(
+        &mut self,
+        quiet: Option<QuietPoint>,
+        look: &mut RunningLook<'_>,
+    ) -> Result<Finding, Fault> {
         self.log.before_point()?;
-        let read = self.read(look, start);
+        let read = self.read(quiet, look);
         if !matches!(read, Ok(Read::Point(..))) {
             self.log.point_failed();
         }
         let sealed = match read {
             Ok(Read::Point(moment, finding)) => self.seal(moment).map(|()| finding),
-            Ok(Read::Equal) => return self.confirm(Scope::All, start),
+            Ok(Read::Equal) => return self.confirm(Scope::All, look.start),
             Ok(Read::Restless) => return Ok(Finding::Busy),
             Err(fault) => Err(fault),
         };
@@ -167,29 +292,54 @@ impl<'a> SourceAgent<'a> {
         }
     }
 
-    fn read(&mut self, look: &Look, start: Moment) -> Result<Read, Fault> {
-        if look.is_quiet_allowed {
-            let attempt = Stopwatch::start();
-            if self.side.send_quiet(&self.source, self.peer)? {
-                return Ok(Read::Point(start, Finding::Quiet));
-            }
-            // The daemon spaces captures, so a stall before one must not delay the next look too.
-            if look.capture.is_none() {
-                self.cost += attempt.elapsed();
+    fn read(
+        &mut self,
+        quiet: Option<QuietPoint>,
+        look: &mut RunningLook<'_>,
+    ) -> Result<Read, Fault> {
+        let order = look.order;
+        if let Some(point) = quiet {
+            look.has_attempted = true;
+            match quiet::attempt(self, point, &[], order)? {
+                Attempted::Sent(_) => return Ok(Read::Point(look.start, Finding::Quiet)),
+                Attempted::Busy(path) => look.busy = Some(path),
             }
         }
-        let Some(kind) = &look.capture else { return Ok(Read::Restless) };
-        if self.side.is_unprepared(look.now) {
-            self.prepare(look.now)?;
+        let Some(kind) = &order.capture else { return Ok(Read::Restless) };
+        look.effort_before_capture = Some(look.meter.effort());
+        if self.side.is_unprepared(order.now) {
+            self.prepare(order.now)?;
         }
-        capture::read(self, kind, look, start).map_err(capture::for_standby)
+        capture::read(self, kind, order, look.start).map_err(capture::for_standby)
     }
 
     fn seal(&mut self, moment: Moment) -> Result<(), Fault> {
         let timing = self.timing(moment);
         let SourceAgent { log, side, histories, peer, .. } = self;
-        let sealed = log.seal(|name| side.seal(timing, name, histories, *peer));
+        let mark = log.whole_mark();
+        let sealed = log.seal(|name| side.seal_marked(timing, name, mark, histories, *peer));
         sealed.inspect_err(|_| log.point_failed())
+    }
+
+    fn busy_file(&self, path: &EntryPath) -> Option<BusyFile> {
+        let name = self.source.parts().get(path.part())?;
+        let place = self.task.places.iter().find(|place| place.part.directory() == *name)?;
+        let path = String::from_utf8_lossy(&path.relative()).into_owned();
+        Some(BusyFile { part: place.part.clone(), path })
+    }
+
+    /// Adds to the fault of a limit the service and the entry that have the most data.
+    fn with_largest_entry(&self, fault: Fault) -> Fault {
+        if fault.code != ErrorCode::LimitExceeded {
+            return fault;
+        }
+        let largest = largest_entry(&self.source).and_then(|path| self.busy_file(&path));
+        let Some(BusyFile { part, path }) = largest else { return fault };
+        let message = format!(
+            "{}; the largest share has {path:?} in {} of the service {}",
+            fault.message, part.target, part.service
+        );
+        Fault { message, ..fault }
     }
 
     fn timing(&self, moment: Moment) -> Timing {

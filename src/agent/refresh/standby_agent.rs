@@ -19,6 +19,10 @@ use std::sync::Arc;
 /// The advice for a standby whose disk is too full.
 const MAKE_ROOM: &str = "make room on that node, or name another one in `standby.node`";
 
+/// The advice for data that exceeds a limit.
+const OMIT_SERVICE: &str = "give that service `data: separate` if the project has `standby`, or else \
+                            remove its `standby`; a database can use its own replication";
+
 /// Takes refreshes until the pipe closes, or returns the state of copies that take no refresh.
 pub(crate) fn maintain(daemon: &Daemon, task: MaintainTask) -> Result<StandbyState, Fault> {
     peer::converse(daemon, move |daemon, peer| open_and_take(daemon, peer, &task))
@@ -70,7 +74,10 @@ fn take_all(
     let mut answered = Stopwatch::start();
     let mut reported = Stopwatch::start();
     loop {
-        match side.receive(&peer.receive()?, copies, peer)? {
+        let message = peer.receive()?;
+        // A mark counts only once the log before it is stored.
+        log.await_stored(peer)?;
+        match side.receive(&message, copies, peer)? {
             Step::Taken => {
                 if let Some(progress) = side.progress()
                     && side.ledger().point().is_none()
@@ -143,7 +150,7 @@ fn with_standby_advice(fault: Fault) -> Fault {
     // The faults of the source arrive here too, and its disk may be the one that is full.
     let hint = match fault.code {
         ErrorCode::NoSpace if fault.is_on_receiving_node() => MAKE_ROOM,
-        ErrorCode::LimitExceeded => "remove `standby`, and use the database's own replication",
+        ErrorCode::LimitExceeded => OMIT_SERVICE,
         _ => return fault,
     };
     fault.with("hint", hint)

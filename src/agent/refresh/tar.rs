@@ -41,7 +41,7 @@ impl<'a> WithTar<'a> {
         for mut member in list_tar(&part, into, command_output(daemon, Source::Tar))? {
             member.entry.stat.allocated = member.entry.stat.size;
             let listed = directories.listed(position, &part.tree, member.entry);
-            let listed = Listed { stamp, is_settled: false, ..listed };
+            let listed = Listed { stamp, is_still: false, is_settled: false, ..listed };
             members.insert(listed.path.clone(), (listed, member.copy));
         }
         Ok(WithTar { directories, position: position.into(), members, _part: part })

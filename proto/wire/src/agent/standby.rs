@@ -9,6 +9,7 @@
 //! point. The daemons pass both lanes on unread.
 
 use super::{CopyAction, IdShifts, Place, ReceivedPlace};
+use jaco_model::entity::Part;
 use jaco_model::spec::Capture;
 use jaco_model::{Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,16 @@ pub struct FeedTask {
     /// The reason why the log of a PostgreSQL in the group must not be shipped. The agent reports it
     /// if it finds such a server. Without one, the points must be pauses.
     pub log_prohibition: Option<String>,
+    /// As in [`jaco_model::spec::StandbySpec::exclude`].
+    #[serde(default)]
+    pub exclude: Vec<String>,
+    /// True if the files outside the directories of a shipped log get points of their own. The
+    /// standby's agent must have feature level 8.
+    #[serde(default)]
+    pub has_file_points: bool,
+    /// As in [`super::LogMark::cut_within`].
+    #[serde(default)]
+    pub cut_log_within: Option<Millis>,
 }
 
 /// The copies of a standby.
@@ -88,6 +99,17 @@ pub struct Looked {
     pub finding: Finding,
     /// The time after which the next look is due. A capture that comes due need not wait for it.
     pub rest: Millis,
+    /// It is absent after a look that has made the standby current without a capture.
+    #[serde(default)]
+    pub held_back_by: Option<BusyFile>,
+}
+
+/// A file or directory whose changes have prevented a point without a capture.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BusyFile {
+    pub part: Part,
+    /// Relative to the part's root.
+    pub path: String,
 }
 
 /// The state of the source at a look, and the consequence for the standby.
@@ -95,7 +117,7 @@ pub struct Looked {
 pub enum Finding {
     /// Nothing has changed, and the standby's time was confirmed.
     Unchanged,
-    /// A shipped log has all changes, and the time of the other files was confirmed.
+    /// A shipped log has all changes of its database, and the standby has the other files.
     Logged,
     /// The files have changed and do not rest, and no capture was due.
     Busy,

@@ -13,6 +13,18 @@ pub trait Files: Sync {
     /// Visits each root and all entries below it, in any order. Links are not followed.
     fn list(&self, visit: &mut dyn FnMut(Listed) -> Result<(), Fault>) -> Result<(), Fault>;
 
+    /// Like [`Files::list`], but omits the skipped entries and all below them.
+    fn list_except(
+        &self,
+        is_skipped: &dyn Fn(&EntryPath) -> bool,
+        visit: &mut dyn FnMut(Listed) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        self.list(&mut |listed| {
+            let is_omitted = listed.path.ancestors().any(|above| is_skipped(&above));
+            if is_omitted { Ok(()) } else { visit(listed) }
+        })
+    }
+
     /// Opens the regular file that is at this path now, if any.
     fn open(&self, path: &EntryPath) -> Result<Option<Box<dyn OpenFile + '_>>, Fault>;
 

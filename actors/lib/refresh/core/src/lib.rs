@@ -33,12 +33,12 @@ pub use blocks::BLOCK_BYTES;
 pub use change::{Change, Kind, Metadata, Xattr};
 pub use files::{Destination, Files, OpenFile, Pipe, WorkFile};
 pub use history::{History, HistoryFiles, RootId};
-pub use listing::{DATA_BYTES_MAX, FILES_MAX, Listed, Stamp, check_limits};
+pub use listing::{DATA_BYTES_MAX, FILES_MAX, Listed, Listing, Stamp, check_limits, largest_entry};
 pub use message::MESSAGE_BYTES_MAX;
 pub use path::EntryPath;
 pub use receiver::{Passed, Receiver};
 pub use sender::{Demand, Sender};
 pub use standby::{
-    Comparison, Inheritance, Ledger, ListingCost, Point, Rehearsal, Scope, Seal, SourceSide,
-    StandbySide, Step, Timing, rest_after,
+    Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Pace, Point, QuietPoint,
+    Rehearsal, Scope, Seal, SourceSide, StandbySide, Step, Timing, rest_after,
 };

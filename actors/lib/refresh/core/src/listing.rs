@@ -2,7 +2,7 @@
 
 use crate::{EntryPath, Files, Kind, Metadata};
 use jaco_model::{ErrorCode, Fault};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most entries of all parts. Each takes about 700 bytes of memory on either side.
 pub const FILES_MAX: u64 = 1_000_000;
@@ -43,22 +43,38 @@ pub struct Listed {
     pub has_several_names: bool,
     pub stamp: Stamp,
     /// True if its last change is so old that a further one cannot get the same times.
+    pub is_still: bool,
+    /// True if it is also so old that its write has landed, so that the stamp can become trusted.
     pub is_settled: bool,
 }
 
 /// All entries in the order of their paths. Only the first name of an entry has its real kind.
 #[derive(Debug, Default)]
-pub(crate) struct Listing {
+pub struct Listing {
     pub(crate) entries: Vec<Listed>,
     /// Bytes of all files, without holes.
     pub(crate) data_bytes: u64,
 }
 
+type Visit<'a> = dyn FnMut(Listed) -> Result<(), Fault> + 'a;
+
 impl Listing {
     /// Lists the files, and stops as soon as they exceed a limit.
-    pub(crate) fn of(files: &dyn Files) -> Result<Listing, Fault> {
-        let mut entries = Vec::new();
-        files.list(&mut |listed| {
+    pub fn of(files: &dyn Files) -> Result<Listing, Fault> {
+        Listing::collect(|visit| files.list(visit))
+    }
+
+    /// Lists all but the skipped entries and those below them.
+    pub(crate) fn except(
+        files: &dyn Files,
+        skipped: &BTreeSet<EntryPath>,
+    ) -> Result<Listing, Fault> {
+        Listing::collect(|visit| files.list_except(&|path| skipped.contains(path), visit))
+    }
+
+    fn collect(list: impl FnOnce(&mut Visit<'_>) -> Result<(), Fault>) -> Result<Listing, Fault> {
+        let mut entries: Vec<Listed> = Vec::new();
+        list(&mut |listed| {
             entries.push(listed);
             check_limits(entries.len() as u64, 0)
         })?;
@@ -109,6 +125,25 @@ pub fn check_limits(files: u64, data_bytes: u64) -> Result<(), Fault> {
         return Err(too_large(&format!("{} GiB", DATA_BYTES_MAX >> 30)));
     }
     Ok(())
+}
+
+/// Returns the entry directly below a root that takes the largest share of a limit, with all below it.
+pub fn largest_entry(files: &dyn Files) -> Option<EntryPath> {
+    let mut amounts = BTreeMap::<EntryPath, (u64, u64)>::new();
+    let mut n_listed = 0;
+    // The entries before the limit or a failure are enough for an advice.
+    let _ = files.list(&mut |listed| {
+        if let Some(top) = listed.path.ancestors().find(|above| above.names().count() == 1) {
+            let (n_entries, bytes) = amounts.entry(top).or_default();
+            *n_entries += 1;
+            *bytes = bytes.saturating_add(listed.size);
+        }
+        n_listed += 1;
+        check_limits(n_listed, 0)
+    });
+    let weight =
+        |(n_entries, bytes): (u64, u64)| bytes.max(n_entries * (DATA_BYTES_MAX / FILES_MAX));
+    amounts.into_iter().max_by_key(|(_, amount)| weight(*amount)).map(|(path, _)| path)
 }
 
 fn too_large(limit: &str) -> Fault {

@@ -71,6 +71,11 @@ impl EntryPath {
         Some(EntryPath(Arc::from(&self.0[..self.last_separator()?])))
     }
 
+    /// Returns this path and each directory above it, the root last.
+    pub(crate) fn ancestors(&self) -> impl Iterator<Item = EntryPath> + use<> {
+        std::iter::successors(Some(self.clone()), EntryPath::parent)
+    }
+
     fn last_separator(&self) -> Option<usize> {
         let position = self.0[PART_BYTES..].iter().rposition(|byte| *byte == SEPARATOR)?;
         Some(PART_BYTES + position)

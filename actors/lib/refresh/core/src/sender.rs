@@ -115,7 +115,7 @@ impl Sender {
 /// A pass whose paths and sizes have been sent.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
-    listing: Listing,
+    pub(crate) listing: Listing,
     /// The origins before the reading.
     origins: Vec<Origin>,
 }
@@ -193,7 +193,7 @@ fn is_deferred(listed: &Listed, deferred: &Deferred) -> bool {
 }
 
 /// Returns true for a file without an equal trusted stamp.
-fn is_due(listed: &Listed, entry: &Entry) -> bool {
+pub(crate) fn is_due(listed: &Listed, entry: &Entry) -> bool {
     listed.kind == Kind::File && entry.origin.stamp != Some(listed.stamp)
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `Greeting` | checks the histories | `Ready` |
 //! | `Prepare` | examines its copies | its index if needed, and `Ready` |
-//! | `Confirm` | stores the time | `Ready` |
+//! | `Confirm`, `ConfirmMarked` | stores the time | `Ready` |
 //! | `Begin`, and a live pass | writes it to copies that are filling | `Ready` |
 //! | `Begin`, a pass and its `Seal` | journals and applies the point | `Ready` |
 //! | `Abort` | drops the open journal | nothing |
@@ -14,6 +14,7 @@
 mod comparison;
 pub(crate) mod ledger;
 pub(crate) mod note;
+mod quiet;
 mod rest;
 mod source_side;
 mod standby_side;
@@ -21,6 +22,7 @@ mod standby_side;
 pub use comparison::Comparison;
 pub use ledger::{Inheritance, Ledger, Point};
 pub use note::{Scope, Seal, Timing};
-pub use rest::{ListingCost, rest_after};
+pub use quiet::{Attempt, QuietPoint};
+pub use rest::{Effort, ListingCost, Pace, rest_after};
 pub use source_side::{Rehearsal, SourceSide};
 pub use standby_side::{StandbySide, Step};

@@ -7,10 +7,14 @@
 //! |---|---|
 //! | lacks a change | `every` after it was last current, and after the last capture |
 //! | has no point yet | after a live pass, and 10 s after the last capture |
-//! | needs a point, after a job or for its log | 10 s after the last capture |
+//! | needs a point after a job | 10 s after the last capture |
+//! | needs a point for its log | ten times the last capture's length after it, from 2 to 10 s |
 //!
-//! A capture whose point has not arrived is always followed by `every`. The cadence outlasts the streams
-//! to a standby, so one that keeps failing causes no further pauses.
+//! The default of `every` is 100 times the last capture. It is at least 10 s for a pause, and at least
+//! a minute for other captures and after one whose point has not arrived.
+//!
+//! Such a wasted capture is followed by `every`, except that the log gets one early retry. The cadence
+//! outlasts the streams to a standby, so one that keeps failing causes no further pauses.
 
 use jaco_kit_core::Mono;
 use jaco_model::spec::StandbySpec;
@@ -19,6 +23,10 @@ use std::time::Duration;
 
 /// Without a given `every`, captures take at most one part in this many of the time.
 const CAPTURE_SHARE: u32 = 100;
+
+/// A log protects nothing until it has its point, so that capture may take a larger part.
+const FORCED_SHARE: u32 = 10;
+const FORCED_APART_MIN: Duration = Duration::from_secs(2);
 
 /// The memory of a source about the looks at one group.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +41,10 @@ pub struct Cadence {
     captured_for: Duration,
     /// The standby has not had the point of that capture.
     is_capture_wasted: bool,
+    /// The rounds since the last captured point that have ended with a wasted capture.
+    n_wasted: u32,
+    /// The present round has a capture.
+    is_capturing: bool,
     /// The time of the last demand that no point has met.
     demanded_at: Option<Mono>,
     is_forced: bool,
@@ -47,6 +59,8 @@ pub struct Circumstances {
     pub is_whole: bool,
     /// The group can be captured, and a pause would keep no health check from running.
     pub may_capture: bool,
+    /// A capture is a pause, which costs the services nothing but its length.
+    pub is_pause: bool,
 }
 
 /// The next action of a source.
@@ -76,27 +90,35 @@ impl Cadence {
         if !around.may_capture {
             return None;
         }
-        let every = self.every(around.every);
+        let every = self.every(around);
         let after_last = |apart| self.captured_at.map_or(Mono(0), |last| last.plus(apart));
         let is_urgent =
             if around.is_whole { self.demanded_at.is_some() } else { self.behind_since.is_some() };
         if is_urgent {
             let soon = StandbySpec::MIN_EVERY.std().max(self.captured_for).min(every);
+            // The restart of a server that ends its log can also break one capture.
+            if self.is_forced && self.n_wasted <= 1 {
+                let share = self.captured_for.saturating_mul(FORCED_SHARE);
+                return Some(after_last(share.max(FORCED_APART_MIN).min(soon)));
+            }
             return Some(after_last(if self.is_capture_wasted { every } else { soon }));
         }
         let behind_since = self.behind_since?;
         Some(after_last(every).max(self.current_at.unwrap_or(behind_since).plus(every)))
     }
 
-    fn every(&self, given: Option<Duration>) -> Duration {
+    fn every(&self, around: Circumstances) -> Duration {
         let share = self.captured_for.saturating_mul(CAPTURE_SHARE);
-        given.unwrap_or_else(|| StandbySpec::EVERY.std().max(share))
+        let is_cheap = around.is_pause && !self.is_capture_wasted;
+        let least = if is_cheap { StandbySpec::MIN_EVERY } else { StandbySpec::EVERY };
+        around.every.unwrap_or_else(|| least.std().max(share))
     }
 
     /// Records a new stream. A look without a capture must first show what its standby lacks.
     pub fn connected(&mut self) {
         self.behind_since = None;
         self.next_look = Mono(0);
+        self.count_wasted();
     }
 
     /// Records that writers were held or a `tar` has run, for `length` so far. It counts even if the
@@ -105,6 +127,7 @@ impl Cadence {
         self.captured_at = Some(now);
         self.captured_for = length;
         self.is_capture_wasted = true;
+        self.is_capturing = true;
     }
 
     /// Records the result of a round that began at `began`.
@@ -121,6 +144,7 @@ impl Cadence {
                 self.captured_at = self.captured_at.max(Some(began));
                 self.captured_for = held.std();
                 self.is_capture_wasted = false;
+                self.n_wasted = 0;
                 self.became_current(began);
                 self.meet_demand(began);
             }
@@ -130,6 +154,13 @@ impl Cadence {
                 self.capturing(self.captured_for, now);
                 self.fell_behind(began);
             }
+        }
+        self.count_wasted();
+    }
+
+    fn count_wasted(&mut self) {
+        if std::mem::take(&mut self.is_capturing) && self.is_capture_wasted {
+            self.n_wasted = self.n_wasted.saturating_add(1);
         }
     }
 

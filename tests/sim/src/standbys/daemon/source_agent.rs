@@ -12,7 +12,7 @@ use crate::world::World;
 use jaco_kit_core::Mono;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_refresh::memory::{Disk, Messages};
-use jaco_refresh::{Comparison, Scope, SourceSide, Timing, rest_after};
+use jaco_refresh::{Comparison, Effort, Pace, Scope, SourceSide, Timing, rest_after};
 use jaco_runtime_core::HoldNotice;
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{Circumstances, Round};
@@ -180,7 +180,7 @@ fn begin_look(
 ) -> Result<Option<Look>, Fault> {
     let every = agent.group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std);
     let is_whole = state.whole_standby(&agent.group.key).is_some();
-    let around = Circumstances { every, is_whole, may_capture: true };
+    let around = Circumstances { every, is_whole, may_capture: true, is_pause: true };
     let round = match feed.cadence.next(around, since_boot(world)) {
         _ if feed.is_requested => Round::Capture { is_forced: false },
         Round::Wait(_) => return Ok(None),
@@ -309,6 +309,11 @@ fn end_look(world: &mut World, feed: &mut Feed, agent: &SourceAgent, look: Look,
     if is_current && look.is_requested {
         feed.is_requested = false;
     }
-    let looked = Looked { rest: rest_after(&finding, Duration::ZERO), finding };
+    let rest = if point.is_some() || finding == Finding::Busy {
+        Pace::default().rest_after(Effort::default())
+    } else {
+        rest_after(&finding, Duration::ZERO)
+    };
+    let looked = Looked { rest, finding, held_back_by: None };
     feed.cadence.looked(look.round, &looked, look.start.mono, since_boot(world));
 }

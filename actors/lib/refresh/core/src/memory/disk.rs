@@ -12,13 +12,15 @@ const PAGE_BYTES: usize = 4096;
 
 /// The parts of a source or their copies, and the work files of a receiver.
 ///
-/// Its clock moves only by [`Disk::tick`]. Until then, further changes can keep a stamp.
+/// Its clock moves only by ticks. Until then, further changes can keep a stamp.
 #[derive(Clone, Debug)]
 pub struct Disk {
     parts: Vec<String>,
     host: u64,
     boots: u64,
     now: i64,
+    /// The time of the last [`Disk::tick`].
+    settled_at: i64,
     tree: Tree,
     /// The earlier states of the tree since the last sync.
     unsynced: Vec<Tree>,
@@ -44,6 +46,7 @@ impl Disk {
             host,
             boots: 0,
             now: 0,
+            settled_at: 0,
             tree,
             unsynced: Vec::new(),
             work: BTreeMap::new(),
@@ -83,7 +86,20 @@ impl Disk {
 
     /// Lets so much time pass that all stamps are settled.
     pub fn tick(&mut self) {
+        self.tick_briefly();
+        self.settled_at = self.now;
+    }
+
+    /// Lets so much time pass that a further change gets another stamp, but settles none.
+    pub fn tick_briefly(&mut self) {
         self.now += 1;
+    }
+
+    /// Lets the bytes of a stalled write arrive, which has set the file's stamp earlier.
+    pub fn land(&mut self, path: &EntryPath, offset: u64, bytes: &[u8]) -> Result<(), Fault> {
+        let (_, inode) = self.tree.get(path).ok_or_else(|| absent(path))?;
+        let stamped_at = inode.ctime;
+        self.tree.apply(path, &Change::Write { offset, bytes }, stamped_at)
     }
 
     /// Cuts the power and boots again. The seed decides which unsynced changes survive.
@@ -167,7 +183,8 @@ impl Files for Disk {
                 identity: (self.host, *number),
                 has_several_names: names.count() > 1,
                 stamp: self.stamp_of(*number, inode),
-                is_settled: inode.ctime < self.now,
+                is_still: inode.ctime < self.now,
+                is_settled: inode.ctime < self.settled_at,
             })?;
         }
         Ok(())

@@ -13,19 +13,14 @@ pub enum Comparison {
     Logged,
     /// It may lack a change, and no file has changed lately. A quiet point may succeed.
     Resting,
-    /// It may lack a change, and a stamp cannot be trusted.
+    /// It may lack a change, and a further one could keep a stamp.
     Restless,
 }
 
 /// `logged` are the directories whose changes a shipped log has.
 pub(super) fn compare(index: &Index, listing: &Listing, logged: &[EntryPath]) -> Comparison {
-    let is_changed = |listed: &&Listed| {
-        index.entries.get(&listed.path).is_none_or(|entry| !is_equal(listed, entry))
-    };
-    let changed = listing.entries.iter().filter(is_changed).map(|listed| &listed.path);
-    let removed = index.entries.keys().filter(|path| listing.get(path).is_none());
-    let has_dropped_slot = removed.clone().any(is_replication_slot);
-    let mut differing = changed.chain(removed).peekable();
+    let has_dropped_slot = removed(index, listing).any(is_replication_slot);
+    let mut differing = differing(index, listing).peekable();
     if differing.peek().is_none() {
         Comparison::Equal
     } else if !has_dropped_slot && differing.all(|path| is_logged(path, logged)) {
@@ -37,8 +32,45 @@ pub(super) fn compare(index: &Index, listing: &Listing, logged: &[EntryPath]) ->
     }
 }
 
+/// Returns true if the log has each change below its directories, and a point can leave them alone.
+pub(super) fn is_left_to_log(index: &Index, listing: &Listing, logged: &[EntryPath]) -> bool {
+    let is_inside = |path: &EntryPath| is_within_any(path, logged);
+    let is_on_both_sides = |path: &EntryPath| {
+        let kinds = [index.kind(path), listing.get(path).map(|listed| &listed.kind)];
+        kinds == [Some(&Kind::Directory); 2]
+    };
+    let indexed = index.entries.iter().map(|(path, entry)| (path, &entry.kind));
+    let listed = listing.entries.iter().map(|listed| (&listed.path, &listed.kind));
+    // A write to the outer name of such a link would change the database's file in the copy.
+    let is_link_across = |(path, kind): (&EntryPath, &Kind)| matches!(kind, Kind::HardLink(first) if is_inside(first) != is_inside(path));
+    !logged.is_empty()
+        && logged.iter().all(is_on_both_sides)
+        && !indexed.chain(listed).any(is_link_across)
+        && !removed(index, listing).any(is_replication_slot)
+        && differing(index, listing).all(|path| !is_inside(path) || is_logged(path, logged))
+}
+
+/// Returns the paths that may have been added, changed or removed.
+pub(super) fn differing<'a>(
+    index: &'a Index,
+    listing: &'a Listing,
+) -> impl Iterator<Item = &'a EntryPath> {
+    let changed = listing.entries.iter().filter(move |listed| {
+        index.entries.get(&listed.path).is_none_or(|entry| !is_equal(listed, entry))
+    });
+    changed.map(|listed| &listed.path).chain(removed(index, listing))
+}
+
+fn removed<'a>(index: &'a Index, listing: &'a Listing) -> impl Iterator<Item = &'a EntryPath> {
+    index.entries.keys().filter(move |path| listing.get(path).is_none())
+}
+
+pub(super) fn is_within_any(path: &EntryPath, directories: &[EntryPath]) -> bool {
+    directories.iter().any(|directory| path.is_within(directory))
+}
+
 pub(super) fn is_resting(listing: &Listing) -> bool {
-    listing.entries.iter().all(|listed| listed.is_settled)
+    listing.entries.iter().all(|listed| listed.is_still)
 }
 
 fn is_equal(listed: &Listed, entry: &Entry) -> bool {
@@ -53,9 +85,7 @@ fn is_equal(listed: &Listed, entry: &Entry) -> bool {
 /// A log has no change of a server's configuration.
 fn is_logged(path: &EntryPath, logged: &[EntryPath]) -> bool {
     let is_configuration = path.name().is_some_and(|name| name.ends_with(b".conf"));
-    !is_configuration
-        && !is_of_extension(path)
-        && logged.iter().any(|directory| path.is_within(directory))
+    !is_configuration && !is_of_extension(path) && is_within_any(path, logged)
 }
 
 /// The log lacks the end of a slot. One that returned would make the server keep its log for ever.

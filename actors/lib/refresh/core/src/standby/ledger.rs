@@ -15,7 +15,7 @@ use crate::record::{Decoder, Record};
 use crate::work::Reader;
 use crate::{Destination, History, WorkFile};
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_wire::agent::StandbyState;
+use jaco_wire::agent::{LogMark, StandbyState};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -41,6 +41,9 @@ pub struct Point {
     pub histories: Vec<History>,
     /// As in [`Seal::run`].
     pub run: Option<String>,
+    /// The end of the log at the instant of the files whose changes it does not have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_mark: Option<LogMark>,
     /// The time of the last point for which all files were read.
     pub(crate) read_at: WallMs,
     /// The number of parts that are not empty.
@@ -182,8 +185,15 @@ impl Ledger {
         // The last writes of the services may still be only in memory.
         copies.sync()?;
         let n_filled = count_filled(copies)?;
-        let point =
-            Point { time, unlogged_time: time, histories, run: None, read_at: time, n_filled };
+        let point = Point {
+            time,
+            unlogged_time: time,
+            histories,
+            run: None,
+            log_mark: None,
+            read_at: time,
+            n_filled,
+        };
         *self = Ledger { point: Some(point), ..Ledger::default() };
         self.store(copies)
     }
@@ -194,8 +204,15 @@ impl Ledger {
             Some(point) if !seal.is_full => point.read_at,
             _ => time,
         };
-        let Seal { histories, run, .. } = seal;
-        Point { time, unlogged_time: time, histories, run, read_at, n_filled }
+        let Seal { histories, run, log_mark, is_files_only, .. } = seal;
+        let point =
+            Point { time, unlogged_time: time, histories, run, log_mark, read_at, n_filled };
+        match &self.point {
+            Some(former) if is_files_only => {
+                Point { time: former.time.min(time), run: former.run.clone(), ..point }
+            }
+            _ => point,
+        }
     }
 
     fn find_damage(&self, copies: &dyn Destination) -> Result<Option<Fault>, Fault> {
@@ -229,7 +246,7 @@ fn sound_seal(copies: &dyn Destination) -> Result<Option<Seal>, Fault> {
 
 fn count_filled(copies: &dyn Destination) -> Result<usize, Fault> {
     let mut filled = BTreeSet::new();
-    copies.list(&mut |listed| {
+    copies.list_except(&|path| path.names().count() > 1, &mut |listed| {
         if listed.path.name().is_some() {
             filled.insert(listed.path.part());
         }

@@ -4,7 +4,7 @@ use crate::message::single;
 use crate::record::Record;
 use crate::{History, Pipe};
 use jaco_model::{Fault, Millis, WallMs};
-use jaco_wire::agent::PassKind;
+use jaco_wire::agent::{LogMark, PassKind};
 use serde::{Deserialize, Serialize};
 
 /// One note. The parent module has their order.
@@ -18,6 +18,8 @@ pub(crate) enum Note {
         is_full: bool,
     },
     Confirm(Scope, Timing),
+    /// It confirms [`Scope::Unlogged`], and needs feature level 8.
+    ConfirmMarked(LogMark, Timing),
     Begin(PassKind),
     /// It precedes the end of a point, and so is in its journal.
     Seal(Seal),
@@ -75,4 +77,10 @@ pub struct Seal {
     pub run: Option<String>,
     /// True if both sides have read all files for it.
     pub is_full: bool,
+    /// The end of the log at the point's instant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_mark: Option<LogMark>,
+    /// True if the directories of the log stay at their earlier point. It needs feature level 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_files_only: bool,
 }

@@ -16,6 +16,20 @@ const SHARE: u32 = 20;
 const IDLE_SHARE: u32 = 200;
 const IDLE_REST_MAX: Duration = Duration::from_secs(10);
 
+/// Looks at files that keep changing take one part in this many of a processor.
+const CHANGING_SHARE: u32 = 10;
+
+/// Each point syncs the disks of both nodes.
+const CHANGING_PERIOD_MIN: Duration = Duration::from_secs(1);
+const CHANGING_REST_MIN: Duration = Duration::from_millis(250);
+
+/// The most that a costly look after a cheap one counts for.
+const SINGLE_COST_MAX: Duration = Duration::from_millis(500);
+
+/// The attempts of one look outlast the period of a writer that rests once a second.
+const ATTEMPTS_MAX: Duration = Duration::from_millis(1_500);
+const ATTEMPTS_PROCESSOR_MAX: Duration = Duration::from_millis(250);
+
 /// The time that a listing is taken to need: the shorter of the last two.
 ///
 /// The rest is a multiple of it, so one stall of the host would otherwise stop the standby's time for
@@ -32,7 +46,40 @@ impl ListingCost {
     }
 }
 
-/// `cost` is the time that the look has spent on listings, and on a point whose files did not rest.
+/// The amounts that a look has used, without any capture.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Effort {
+    /// The time of all threads on a processor.
+    pub processor: Duration,
+    pub elapsed: Duration,
+}
+
+impl Effort {
+    /// Returns true if attempts that have used this much may go on. A full listing, which took
+    /// `listing`, is worth more patience, because the next look would have to repeat it.
+    pub fn allows_attempt(self, listing: Duration) -> bool {
+        self.processor < ATTEMPTS_PROCESSOR_MAX + listing && self.elapsed < ATTEMPTS_MAX + listing
+    }
+}
+
+/// The rests between the looks at files that keep changing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pace {
+    last_processor: Duration,
+}
+
+impl Pace {
+    /// Records a look, and returns the rest after it.
+    pub fn rest_after(&mut self, effort: Effort) -> Millis {
+        let last = std::mem::replace(&mut self.last_processor, effort.processor);
+        // One large upload must not stop the standby's time for minutes.
+        let cost = effort.processor.min(last.saturating_mul(2).max(SINGLE_COST_MAX));
+        let period = cost.saturating_mul(CHANGING_SHARE).max(CHANGING_PERIOD_MIN);
+        Millis::from(period.saturating_sub(effort.elapsed).max(CHANGING_REST_MIN))
+    }
+}
+
+/// Returns the rest after a look that keeps no [`Pace`]. `cost` is the time of its listing.
 pub fn rest_after(finding: &Finding, cost: Duration) -> Millis {
     let least = match finding {
         Finding::Unchanged | Finding::Logged => {
@@ -53,6 +100,16 @@ mod tests {
         assert_eq!(rest_after(&Finding::Unchanged, Duration::ZERO), Millis::secs(5));
         assert_eq!(rest_after(&Finding::Busy, Duration::ZERO), Millis(2_050));
         assert_eq!(rest_after(&Finding::Busy, Duration::from_secs(1)), Millis::secs(19));
+    }
+
+    #[test]
+    fn changing_files_get_a_tenth_of_a_processor_and_one_large_point_is_forgiven() {
+        let mut pace = Pace::default();
+        let rests = [10, 200, 3_000, 3_000, 10].map(|cost_ms| {
+            let cost = Duration::from_millis(cost_ms);
+            pace.rest_after(Effort { processor: cost, elapsed: cost }).0
+        });
+        assert_eq!(rests, [990, 1_800, 2_000, 27_000, 990]);
     }
 
     #[test]

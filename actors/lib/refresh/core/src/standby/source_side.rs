@@ -3,16 +3,17 @@
 //! No call waits for the standby. After each one, pass its messages to [`SourceSide::receive`] while
 //! [`SourceSide::is_waiting`].
 
-use super::comparison::{Comparison, compare, digest_of_stamps, is_resting};
+use super::comparison::{Comparison, compare, digest_of_stamps, is_left_to_log, is_resting};
 use super::note::{Note, Scope, Seal, Timing};
+use super::quiet::{Attempt, QuietPoint, Withheld};
 use crate::index::Index;
 use crate::listing::Listing;
-use crate::message::{Batch, malformed, unpack};
+use crate::message::{Batch, malformed, single, unpack};
 use crate::record::{Decoder, Record};
 use crate::sender::{Deferred, Outgoing};
 use crate::{EntryPath, Files, History, HistoryFiles, Pipe, Sender};
 use jaco_model::{Fault, WallMs};
-use jaco_wire::agent::PassKind;
+use jaco_wire::agent::{LogMark, PassKind};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -43,6 +44,8 @@ pub struct SourceSide {
     held: Option<Outgoing>,
     /// The last message of a point that has been read.
     end: Option<Vec<u8>>,
+    /// That point leaves the directories of a database to its log.
+    is_files_only: bool,
 }
 
 /// The work that a held point would have now.
@@ -84,6 +87,7 @@ impl SourceSide {
             learnt: BTreeSet::new(),
             held: None,
             end: None,
+            is_files_only: false,
         })
     }
 
@@ -146,17 +150,35 @@ impl SourceSide {
     ///
     /// Only a standby with a point, and with no full reading under way, is `Equal` or `Logged`.
     pub fn compare(&self, source: &dyn Files, logged: &[EntryPath]) -> Result<Comparison, Fault> {
-        let listing = Listing::of(source)?;
+        self.compare_listed(&Listing::of(source)?, logged)
+    }
+
+    /// Like [`SourceSide::compare`], for a listing with which a quiet point can then begin.
+    pub fn compare_listed(
+        &self,
+        listing: &Listing,
+        logged: &[EntryPath],
+    ) -> Result<Comparison, Fault> {
         if self.may_be_confirmed() {
             let logged = if self.has_foreign_change { &[] } else { logged };
-            return Ok(compare(self.index()?, &listing, logged));
+            return Ok(compare(self.index()?, listing, logged));
         }
-        Ok(if is_resting(&listing) { Comparison::Resting } else { Comparison::Restless })
+        Ok(if is_resting(listing) { Comparison::Resting } else { Comparison::Restless })
     }
 
     /// Advances the standby's time to an instant before a comparison that has found it equal.
     pub fn confirm(&mut self, scope: Scope, timing: Timing, pipe: &dyn Pipe) -> Result<(), Fault> {
         self.ask(Note::Confirm(scope, timing), pipe)
+    }
+
+    /// Confirms [`Scope::Unlogged`], with the end that the log had before the listing.
+    pub fn confirm_marked(
+        &mut self,
+        mark: LogMark,
+        timing: Timing,
+        pipe: &dyn Pipe,
+    ) -> Result<(), Fault> {
+        self.ask(Note::ConfirmMarked(mark, timing), pipe)
     }
 
     /// Sends a live pass to a standby that is not whole.
@@ -168,35 +190,50 @@ impl SourceSide {
         pipe.send(end)
     }
 
-    /// Sends a quiet point. Returns true if the files have rested throughout, and it can be sealed.
+    /// Makes one attempt at a quiet point of all files. Returns true if it can be sealed.
     pub fn send_quiet(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<bool, Fault> {
-        let first = Listing::of(source)?;
-        if !is_resting(&first) {
-            return Ok(false);
-        }
-        let stamps = digest_of_stamps(&first);
-        self.send_listed(first, source, pipe)?;
-        let second = Listing::of(source)?;
-        // The index is equal only if the stamp of each file was trusted when it was read.
-        let has_rested = digest_of_stamps(&second) == stamps
-            && compare(self.index()?, &second, &[]) == Comparison::Equal;
-        if !has_rested {
+        let point = self.begin_quiet(Listing::of(source)?, &[])?;
+        Ok(matches!(self.attempt(&point, source, &mut || {}, pipe)?, Attempt::Sent))
+    }
+
+    /// Returns a point that leaves the directories `logged` to their log if that has all their
+    /// changes, and otherwise one of all files. It is void after [`SourceSide::prepare`] or an abort.
+    pub fn begin_quiet(&self, listing: Listing, logged: &[EntryPath]) -> Result<QuietPoint, Fault> {
+        let index = self.index()?;
+        let is_files_only = self.may_be_confirmed()
+            && !self.has_foreign_change
+            && is_left_to_log(index, &listing, logged);
+        Ok(QuietPoint::new(index, &listing, if is_files_only { logged } else { &[] }))
+    }
+
+    /// Tries to send the point, and calls `at_instant` at the instant that it would have.
+    ///
+    /// A failed attempt with many changes aborts, after which [`SourceSide::is_unprepared`].
+    pub fn attempt(
+        &mut self,
+        point: &QuietPoint,
+        source: &dyn Files,
+        at_instant: &mut dyn FnMut(),
+        pipe: &dyn Pipe,
+    ) -> Result<Attempt, Fault> {
+        let index = self.sender.index.as_mut().ok_or_else(malformed)?;
+        let withheld = Withheld::new(pipe);
+        Note::Begin(PassKind::Point).send(&withheld)?;
+        let attempt = point.attempt(index, source, at_instant, &withheld)?;
+        if matches!(attempt, Attempt::Sent) {
+            withheld.release()?;
+            self.end =
+                Some(single(&Record::End { size: point.data_bytes, digest: index.digest() }));
+            self.is_files_only = point.is_files_only();
+        } else if withheld.has_overflowed() {
             self.abort(pipe)?;
         }
-        Ok(has_rested)
+        Ok(attempt)
     }
 
     /// Sends the files as they are, as `capture: live` and `tar` do. The point can then be sealed.
     pub fn send_live(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
-        self.send_listed(Listing::of(source)?, source, pipe)
-    }
-
-    fn send_listed(
-        &mut self,
-        listing: Listing,
-        source: &dyn Files,
-        pipe: &dyn Pipe,
-    ) -> Result<(), Fault> {
+        let listing = Listing::of(source)?;
         Note::Begin(PassKind::Point).send(pipe)?;
         self.sender.listed = Some((PassKind::Live, listing));
         self.end = Some(self.sender.send(source, pipe)?);
@@ -292,11 +329,25 @@ impl SourceSide {
         files: &mut dyn HistoryFiles,
         pipe: &dyn Pipe,
     ) -> Result<(), Fault> {
+        self.seal_marked(timing, run, None, files, pipe)
+    }
+
+    /// Like [`SourceSide::seal`], with the end of the log at the point's instant.
+    pub fn seal_marked(
+        &mut self,
+        timing: Timing,
+        run: Option<String>,
+        log_mark: Option<LogMark>,
+        files: &mut dyn HistoryFiles,
+        pipe: &dyn Pipe,
+    ) -> Result<(), Fault> {
+        let is_files_only = std::mem::take(&mut self.is_files_only);
         let end = self.end.take().ok_or_else(malformed)?;
         let histories = History::advance(files)?;
         let is_full = std::mem::take(&mut self.is_full);
         self.has_foreign_change = false;
-        self.ask(Note::Seal(Seal { timing, histories, run, is_full }), pipe)?;
+        let seal = Seal { timing, histories, run, is_full, log_mark, is_files_only };
+        self.ask(Note::Seal(seal), pipe)?;
         pipe.send(end)
     }
 
@@ -306,6 +357,7 @@ impl SourceSide {
         self.sender = Sender::default();
         self.held = None;
         self.end = None;
+        self.is_files_only = false;
         Note::Abort.send(pipe)
     }
 

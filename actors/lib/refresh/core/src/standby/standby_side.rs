@@ -6,7 +6,7 @@ use crate::message::{Batch, malformed, unpack};
 use crate::record::{Decoder, Record};
 use crate::{Destination, History, Pipe, Receiver, WorkFile};
 use jaco_model::Fault;
-use jaco_wire::agent::{PassKind, PassProgress, StandbyState};
+use jaco_wire::agent::{LogMark, PassKind, PassProgress, StandbyState};
 
 /// The index is stored after one point in this many, because a point is often far smaller than it.
 const POINTS_PER_INDEX: u64 = 16;
@@ -96,7 +96,12 @@ impl StandbySide {
             Record::Note(Note::Prepare { needs_index, is_full }) => {
                 self.prepare(needs_index, is_full, copies, pipe)?
             }
-            Record::Note(Note::Confirm(scope, timing)) => self.confirm(scope, timing, copies)?,
+            Record::Note(Note::Confirm(scope, timing)) => {
+                self.confirm(scope, None, timing, copies)?
+            }
+            Record::Note(Note::ConfirmMarked(mark, timing)) => {
+                self.confirm(Scope::Unlogged, Some(mark), timing, copies)?
+            }
             Record::Note(Note::Begin(kind)) => self.begin(kind, copies)?,
             Record::Note(Note::Abort) => {
                 self.receiver.abandon(copies)?;
@@ -142,10 +147,14 @@ impl StandbySide {
     fn confirm(
         &mut self,
         scope: Scope,
+        log_mark: Option<LogMark>,
         timing: Timing,
         copies: &mut dyn Destination,
     ) -> Result<Step, Fault> {
         let point = self.ledger_mut().point.as_mut().ok_or_else(malformed)?;
+        if scope == Scope::Unlogged {
+            point.log_mark = log_mark;
+        }
         // If the clock was set back, a former time would claim writes that are still to come.
         point.unlogged_time = timing.time;
         point.time = match scope {
@@ -185,6 +194,7 @@ impl StandbySide {
         }
         let Some(seal) = self.receiver.seal() else { return Ok(Step::Answered) };
         self.n_points += 1;
-        Ok(Step::Advanced(Scope::All, seal.timing))
+        let scope = if seal.is_files_only { Scope::Unlogged } else { Scope::All };
+        Ok(Step::Advanced(scope, seal.timing))
     }
 }

@@ -6,7 +6,8 @@ use jaco_volumes_core::{Cadence, Circumstances, Round};
 use jaco_wire::agent::{Finding, Looked};
 use std::time::Duration;
 
-const WHOLE: Circumstances = Circumstances { every: None, is_whole: true, may_capture: true };
+const WHOLE: Circumstances =
+    Circumstances { every: None, is_whole: true, may_capture: true, is_pause: false };
 
 /// A source whose looks take no time.
 struct Source {
@@ -52,7 +53,7 @@ impl Source {
     }
 
     fn end_look(&mut self, round: Round, finding: Finding) {
-        let looked = Looked { finding, rest: Millis::secs(2) };
+        let looked = Looked { finding, rest: Millis::secs(2), held_back_by: None };
         self.cadence.looked(round, &looked, self.now, self.now);
     }
 }
@@ -98,11 +99,11 @@ fn a_standby_that_loses_every_point_causes_no_more_pauses() {
 }
 
 #[test]
-fn a_demand_whose_captures_fail_waits_for_every() {
+fn a_log_whose_captures_fail_waits_for_every_after_one_retry() {
     let captured = Some(Finding::Failed(Fault::new(ErrorCode::PauseTooLong, "too long")));
     let mut source = Source { captured, ..Source::finding(Finding::Busy) };
     source.cadence.force_point(Mono(0));
-    assert_eq!(source.captures_until(120), [0, 60, 120]);
+    assert_eq!(source.captures_until(122), [0, 2, 62, 122]);
 }
 
 #[test]
@@ -130,5 +131,21 @@ fn a_shipped_log_needs_a_capture_only_when_it_forces_one() {
     source.cadence.force_point(source.now);
     assert_eq!(source.captures_until(601), [600]);
     source.cadence.force_point(source.now);
-    assert_eq!(source.captures_until(900), [610]);
+    assert_eq!(source.captures_until(900), [602]);
+}
+
+#[test]
+fn pauses_come_as_often_as_they_cost_one_part_in_a_hundred() {
+    let around = Circumstances { is_pause: true, ..WHOLE };
+    let failed = Finding::Failed(Fault::new(ErrorCode::PauseTooLong, "too long"));
+    let cases = [
+        (Finding::Captured { held: Millis(50) }, [10, 20, 30]),
+        (Finding::Captured { held: Millis(300) }, [10, 40, 70]),
+        (failed, [10, 70, 130]),
+    ];
+    for (captured, expected) in cases {
+        let captured = Some(captured);
+        let mut source = Source { around, captured, ..Source::finding(Finding::Busy) };
+        assert_eq!(source.captures_until(expected[2]), expected);
+    }
 }
