@@ -15,6 +15,7 @@ use jaco_refresh::{MESSAGE_BYTES_MAX, Pipe, Sender};
 use jaco_wire::agent::Request;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -36,7 +37,9 @@ pub(super) struct Peer {
     turn: Mutex<()>,
     /// At most one other message competes with one of the log.
     sending: Mutex<()>,
-    incoming: Mutex<mpsc::Receiver<Vec<u8>>>,
+    /// Each message has the number of messages of the log that have arrived before it.
+    incoming: Mutex<mpsc::Receiver<(u64, Vec<u8>)>>,
+    n_earlier_logs: AtomicU64,
     incoming_log: Mutex<mpsc::Receiver<Vec<u8>>>,
 }
 
@@ -84,18 +87,23 @@ pub(super) fn converse<T: Send + 'static>(
         turn: Mutex::new(()),
         sending: Mutex::new(()),
         incoming: Mutex::new(incoming),
+        n_earlier_logs: AtomicU64::new(0),
         incoming_log: Mutex::new(incoming_log),
     });
     let daemon = daemon.clone();
     let (report, ends) = mpsc::channel();
     start("refresh", report.clone(), move || Ended::Work(work(&daemon, &peer)))?;
     start("pipe", report, move || {
+        let mut n_logs = 0;
         // The pipe stays open after the work, so that the daemon gets the result before its end.
         while let Some((lane, message)) = read_message(&stream) {
-            let _ = match lane {
-                Lane::Files => queue.send(message),
-                Lane::Log => log_queue.send(message),
-            };
+            match lane {
+                Lane::Files => drop(queue.send((n_logs, message))),
+                Lane::Log => {
+                    n_logs += 1;
+                    drop(log_queue.send(message));
+                }
+            }
         }
         Ended::Pipe
     })?;
@@ -138,7 +146,14 @@ fn read_message(mut stream: &UnixStream) -> Option<(Lane, Vec<u8>)> {
 impl Peer {
     /// Waits for the next message.
     pub(super) fn receive(&self) -> Result<Vec<u8>, Fault> {
-        locked(&self.incoming).recv().map_err(|_| closed())
+        let (n_logs, message) = locked(&self.incoming).recv().map_err(|_| closed())?;
+        self.n_earlier_logs.store(n_logs, Ordering::Relaxed);
+        Ok(message)
+    }
+
+    /// Returns the number of messages of the log before the last result of [`Peer::receive`].
+    pub(super) fn n_earlier_logs(&self) -> u64 {
+        self.n_earlier_logs.load(Ordering::Relaxed)
     }
 
     /// Waits for the next message of the log.

@@ -1,5 +1,6 @@
 //! The questions and the news of the source's agent about the log of PostgreSQL (ADR 0073).
 
+use jaco_model::Millis;
 use serde::{Deserialize, Serialize};
 
 /// A call of `pg_controldata` in the replica that runs the server.
@@ -22,4 +23,14 @@ pub struct LogState {
     pub is_point_due: bool,
     /// The reason why the log is not shipped. It is absent if it is, or if there is no PostgreSQL.
     pub obstacle: Option<String>,
+}
+
+/// The end of the log at the instant of the files outside the data directory (ADR 0094).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogMark {
+    /// The address after the last byte. It is 0 for a point that has the data directory too.
+    pub address: u64,
+    /// A promotion cuts the log at the mark, unless the files are older than the log by more than
+    /// this. With `None` it uses all log.
+    pub cut_within: Option<Millis>,
 }

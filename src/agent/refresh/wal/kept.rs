@@ -10,14 +10,18 @@ use jaco_model::{Fault, WallMs};
 use jaco_refresh::{History, Ledger};
 use jaco_wal::Store;
 use jaco_wire::agent::{Request, StandbyState};
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 
 /// The log beside the copies. Drop it before the lock of the work directory.
 pub(in crate::refresh) struct KeptLog {
     shared: Arc<Mutex<Shared>>,
-    /// It disconnects when the thread has ended.
+    /// It has one item for each message that the thread has handled since the last look, and
+    /// disconnects when the thread has ended.
     receiving: Option<mpsc::Receiver<()>>,
+    /// The number of items that were taken from it.
+    n_awaited: Cell<u64>,
 }
 
 struct Shared {
@@ -34,7 +38,7 @@ impl KeptLog {
         let mut pieces = PieceFiles::open(work)?;
         let store = Store::open(&mut pieces)?;
         let shared = Arc::new(Mutex::new(Shared { store, pieces, shipped: None, failure: None }));
-        Ok(KeptLog { shared, receiving: None })
+        Ok(KeptLog { shared, receiving: None, n_awaited: Cell::new(0) })
     }
 
     /// Returns the histories that a source must have reached to replace the log of the point.
@@ -49,8 +53,8 @@ impl KeptLog {
         daemon: &Daemon,
         peer: &Arc<Peer>,
     ) -> Result<(), Fault> {
-        let (running, ended) = mpsc::channel();
-        self.receiving = Some(ended);
+        let (report, handled) = mpsc::channel();
+        self.receiving = Some(handled);
         let shared = Arc::clone(&self.shared);
         let peer = Arc::clone(peer);
         let daemon = daemon.clone();
@@ -58,12 +62,12 @@ impl KeptLog {
             // A queue that nobody empties would block the other lane too.
             while let Ok(message) = peer.receive_log() {
                 let reached = locked(&shared).keep(&message);
+                let _ = report.send(());
                 if let Some(time) = reached {
                     // The other thread fails without a daemon too.
                     let _ = daemon.call(&Request::LogReached(time), &[]);
                 }
             }
-            drop(running);
         })
     }
 
@@ -79,10 +83,24 @@ impl KeptLog {
         daemon.call(&Request::LogReached(time), &[]).map(drop)
     }
 
+    /// Waits until the rounds are stored that the source has sent before its last other message. So
+    /// no point of the files counts before the log has reached its mark.
+    pub(in crate::refresh) fn await_stored(&self, peer: &Peer) -> Result<(), Fault> {
+        let Some(handled) = &self.receiving else { return Ok(()) };
+        let n_earlier = peer.n_earlier_logs();
+        if n_earlier == self.n_awaited.get() {
+            return Ok(());
+        }
+        for _ in self.n_awaited.replace(n_earlier)..n_earlier {
+            handled.recv().map_err(|_| peer::closed())?;
+        }
+        locked(&self.shared).failure.clone().map_or(Ok(()), Err)
+    }
+
     /// Waits until all rounds of a pipe that has closed are stored.
     pub(in crate::refresh) fn finish(&self) {
-        if let Some(ended) = &self.receiving {
-            let _ = ended.recv();
+        if let Some(handled) = &self.receiving {
+            while handled.recv().is_ok() {}
         }
     }
 
@@ -96,8 +114,8 @@ impl KeptLog {
 
     /// Returns the state that the copies would have with the log.
     pub(in crate::refresh) fn state(&self, ledger: &Ledger) -> StandbyState {
-        let time = name(ledger).and_then(|name| locked(&self.shared).store.time(name));
-        with_log(ledger, time)
+        let store = &locked(&self.shared).store;
+        with_log(ledger, store, name(ledger).and_then(|name| store.time(name)))
     }
 
     /// Lays the log into copies that are whole, and returns their state.
@@ -106,14 +124,17 @@ impl KeptLog {
         ledger: &Ledger,
         copies: &mut Copies,
     ) -> Result<StandbyState, Fault> {
+        let Shared { store, pieces, .. } = &*locked(&self.shared);
         let time = match (ledger.state(), name(ledger)) {
             (StandbyState::Whole { .. } | StandbyState::Diverged { .. }, Some(name)) => {
-                let shared = locked(&self.shared);
-                shared.store.lay(name, &shared.pieces, copies)?
+                match cut(ledger, store) {
+                    Some(mark) => store.lay_up_to(name, mark, pieces, copies)?,
+                    None => store.lay(name, pieces, copies)?,
+                }
             }
             _ => None,
         };
-        Ok(with_log(ledger, time))
+        Ok(with_log(ledger, store, time))
     }
 }
 
@@ -144,10 +165,17 @@ fn name(ledger: &Ledger) -> Option<&str> {
     ledger.point()?.run.as_deref()
 }
 
-fn with_log(ledger: &Ledger, log_time: Option<WallMs>) -> StandbyState {
+/// As in [`Store::cut`].
+fn cut(ledger: &Ledger, store: &Store) -> Option<u64> {
+    let point = ledger.point()?;
+    store.cut(name(ledger)?, point.log_mark?, point.unlogged_time)
+}
+
+fn with_log(ledger: &Ledger, store: &Store, log_time: Option<WallMs>) -> StandbyState {
     let Some(point) = ledger.point() else { return ledger.state() };
     let time = point.time_with_log(log_time.unwrap_or_default());
-    let log_time = log_time.filter(|reached| *reached > time);
+    let is_ahead = log_time > Some(time) && cut(ledger, store).is_none();
+    let log_time = if is_ahead { log_time } else { None };
     match ledger.state() {
         StandbyState::Whole { .. } => {
             StandbyState::Whole { time, is_logged: point.run.is_some(), log_time }

@@ -3,6 +3,7 @@
 use crate::daemon::Daemon;
 use crate::point::{Stat, names};
 use crate::refresh::directories::{Directories, Root};
+use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault};
 use jaco_refresh::{EntryPath, Files, Stamp};
 use jaco_wal::{Layout, Mount, Obstacle, Source};
@@ -28,7 +29,8 @@ impl Replica {
         let mount = |place: &Place| {
             let (part, _) = directories.tree_of(&place.part)?;
             let directory = EntryPath::new(part, place.subpath.as_os_str().as_bytes())?;
-            Some(Mount { directory, target: place.part.target.clone() })
+            let Part { target, service, .. } = place.part.clone();
+            Some(Mount { directory, target, service })
         };
         let mounts = places.iter().filter_map(mount).collect();
         Ok(Replica { daemon: daemon.clone(), directories, mounts })

@@ -11,8 +11,8 @@ use jaco_kit::Stopwatch;
 use jaco_kit_core::Mono;
 use jaco_model::{Fault, Millis, WallMs};
 use jaco_refresh::{EntryPath, History};
-use jaco_wal::{Obstacle, ROUND_INTERVAL, Sender};
-use jaco_wire::agent::{FeedTask, LogState};
+use jaco_wal::{Obstacle, ROUND_INTERVAL, Round, Sender, Source};
+use jaco_wire::agent::{FeedTask, LogMark, LogState, Request};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,11 +20,16 @@ use std::time::Duration;
 /// The wait between two rounds while pages are waiting, in which a look and a point get their turn.
 const BREAK: Duration = Duration::from_millis(10);
 
+/// The time after its last pages for which a server is expected to write more.
+const ACTIVE: Duration = Duration::from_secs(10);
+
 /// The log of a source. Its thread ends when it is dropped.
 pub(in crate::refresh) struct SentLog {
     shared: Arc<Shared>,
     /// As in [`FeedTask::log_prohibition`]. With it, no server is ever asked.
     prohibition: Option<String>,
+    /// As in [`LogMark::cut_within`].
+    cut_within: Option<Millis>,
     /// True if there is a prohibition, and the last listing had the files of a server.
     has_prohibited_log: bool,
     /// A group without PostgreSQL is listed for the log only after it has changed.
@@ -54,6 +59,8 @@ struct State {
     histories: Histories,
     /// The start of the last look, from which the rounds get the cluster's time.
     look: Option<Moment>,
+    /// The time until which the server is expected to write.
+    active_until: Mono,
 }
 
 impl SentLog {
@@ -68,16 +75,18 @@ impl SentLog {
             replica: Replica::open(daemon, &task.places)?,
             peer: Arc::clone(peer),
             started: Stopwatch::start(),
-            state: Mutex::new(State { sender, histories, look: None }),
+            state: Mutex::new(State { sender, histories, look: None, active_until: Mono(0) }),
         });
         let (running, dropped) = mpsc::channel();
         if task.log_prohibition.is_none() {
             let shared = Arc::clone(&shared);
-            start_thread("wal", move || shared.send_rounds(&dropped))?;
+            let daemon = daemon.clone();
+            start_thread("wal", move || shared.send_rounds(&daemon, &dropped))?;
         }
         Ok(SentLog {
             shared,
             prohibition: task.log_prohibition.clone(),
+            cut_within: task.cut_log_within,
             has_prohibited_log: false,
             may_have_changed: true,
             point: PointLog::Unchecked,
@@ -112,12 +121,57 @@ impl SentLog {
         if self.has_prohibited_log {
             return LogState { is_point_due: false, obstacle: self.prohibition.clone() };
         }
+        self.shared.log_state()
+    }
+
+    /// Returns the present end of the log, or `None` if none is shipped.
+    pub(in crate::refresh) fn mark(&self) -> Option<LogMark> {
+        let Shared { replica, state, .. } = &*self.shared;
+        let address = locked(state).sender.mark(replica, self.shared.now())?;
+        Some(LogMark { address, cut_within: self.cut_within() })
+    }
+
+    /// Returns the mark of a point that has the data directory too.
+    pub(in crate::refresh) fn whole_mark(&self) -> Option<LogMark> {
+        Some(LogMark { address: 0, cut_within: Some(self.cut_within()?) })
+    }
+
+    /// Returns true if the server writes, and its commits count only with the next mark.
+    pub(in crate::refresh) fn is_cut_behind(&self) -> bool {
+        let active_until = locked(&self.shared.state).active_until;
+        self.shared.now() < active_until && self.cut_within().is_some()
+    }
+
+    /// A database that has all parts to itself is one instant with all its log.
+    fn cut_within(&self) -> Option<Millis> {
         let state = locked(&self.shared.state);
-        let obstacle = match state.sender.shipped() {
-            Ok(_) | Err(Obstacle::NoDatabase) => None,
-            Err(obstacle) => Some(obstacle.to_string()),
-        };
-        LogState { is_point_due: state.sender.is_point_due(self.shared.now()), obstacle }
+        let files = self.shared.replica.files();
+        if state.sender.layout().is_some_and(|layout| layout.covers_all_parts(files)) {
+            return None;
+        }
+        self.cut_within
+    }
+
+    /// Sends the log up to a mark. Returns false if the log has ended before that.
+    pub(in crate::refresh) fn send_up_to(&self, mark: LogMark) -> Result<bool, Fault> {
+        let state = &mut *locked(&self.shared.state);
+        while let Some(round) = self.shared.read_round(state) {
+            let is_last = round.reaches(mark.address);
+            self.shared.send(round, state)?;
+            if is_last {
+                return Ok(state.sender.shipped().is_ok());
+            }
+        }
+        Ok(false)
+    }
+
+    /// Calls `seal` for a point of the other files. No round advances the histories meanwhile.
+    pub(in crate::refresh) fn seal_files(
+        &self,
+        seal: impl FnOnce() -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let _state = locked(&self.shared.state);
+        seal()
     }
 
     pub(in crate::refresh) fn before_point(&mut self) -> Result<(), Fault> {
@@ -160,12 +214,16 @@ impl SentLog {
 }
 
 impl Shared {
-    fn send_rounds(&self, dropped: &mpsc::Receiver<()>) {
+    fn send_rounds(&self, daemon: &Daemon, dropped: &mpsc::Receiver<()>) {
         let mut wait = ROUND_INTERVAL;
         while dropped.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
             let since = Stopwatch::start();
             // The looks fail on the same closed pipe.
             let Ok(has_more) = self.send_round() else { return };
+            // The next look may be many seconds away, and no commit is sent before the next point.
+            if self.reopen() && daemon.call(&Request::Log(self.log_state()), &[]).is_err() {
+                return;
+            }
             let rest =
                 if has_more { BREAK } else { ROUND_INTERVAL.saturating_sub(since.elapsed()) };
             wait = rest.max(BREAK);
@@ -174,17 +232,48 @@ impl Shared {
 
     /// Returns true if more pages are waiting.
     fn send_round(&self) -> Result<bool, Fault> {
-        let State { sender, histories, look } = &mut *locked(&self.state);
-        let Some(look) = *look else { return Ok(false) };
-        let time = WallMs(look.time.0 + Millis::from(look.since.elapsed()).0);
-        let Some(round) = sender.round(&self.replica, time, self.now()) else { return Ok(false) };
+        let state = &mut *locked(&self.state);
+        let Some(round) = self.read_round(state) else { return Ok(false) };
         let has_more = round.has_more();
-        let advanced = if round.has_pages() { History::advance(histories) } else { Ok(Vec::new()) };
-        match advanced {
-            Ok(advanced) => self.peer.send_log(&round.into_message(advanced))?,
-            Err(fault) => sender.end(Obstacle::from(fault), self.now()),
-        }
+        self.send(round, state)?;
         Ok(has_more)
+    }
+
+    fn read_round(&self, state: &mut State) -> Option<Round> {
+        let look = state.look?;
+        let time = WallMs(look.time.0 + Millis::from(look.since.elapsed()).0);
+        state.sender.round(&self.replica, time, self.now())
+    }
+
+    fn send(&self, round: Round, state: &mut State) -> Result<(), Fault> {
+        if !round.has_pages() {
+            return self.peer.send_log(&round.into_message(Vec::new()));
+        }
+        state.active_until = self.now().plus(ACTIVE);
+        match History::advance(&mut state.histories) {
+            Ok(advanced) => self.peer.send_log(&round.into_message(advanced))?,
+            Err(fault) => state.sender.end(Obstacle::from(fault), self.now()),
+        }
+        Ok(())
+    }
+
+    /// Returns true if the server of a log that has ended is ready, and was examined.
+    fn reopen(&self) -> bool {
+        let sender = &mut locked(&self.state).sender;
+        let is_ready = sender.seek_server(&self.replica, self.now());
+        if is_ready {
+            sender.examine(&self.replica, self.replica.layout(), self.now());
+        }
+        is_ready
+    }
+
+    fn log_state(&self) -> LogState {
+        let state = locked(&self.state);
+        let obstacle = match state.sender.shipped() {
+            Ok(_) | Err(Obstacle::NoDatabase) => None,
+            Err(obstacle) => Some(obstacle.to_string()),
+        };
+        LogState { is_point_due: state.sender.is_point_due(self.now()), obstacle }
     }
 
     fn now(&self) -> Mono {

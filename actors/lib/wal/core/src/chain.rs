@@ -86,6 +86,11 @@ impl Chain {
         self.tail.address()
     }
 
+    /// As in [`Tail::present_end`]. Only a later reading shows that it is of this run.
+    pub(crate) fn present_end(&self, source: &dyn Source) -> Result<u64, Obstacle> {
+        self.tail.present_end(source)
+    }
+
     pub(crate) fn position(&self) -> Position {
         self.position
     }

@@ -5,6 +5,9 @@
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
+/// The place of `xlp_tli` in the header of each page.
+pub(crate) const TIMELINE: Range<usize> = 4..8;
+
 /// The place of `xlp_pageaddr` in the header of each page.
 pub(crate) const ADDRESS: Range<usize> = 8..16;
 
@@ -72,6 +75,11 @@ impl Geometry {
         let size = self.page_bytes as usize;
         (first..).step_by(size).zip(bytes.chunks_exact(size))
     }
+}
+
+/// Returns the number of bytes before the zeros that the server has yet to write over.
+pub(crate) fn written_bytes(pages: &[u8]) -> u64 {
+    pages.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1)
 }
 
 #[cfg(test)]

@@ -6,9 +6,12 @@
 //! - Nothing is written before a stored page has met its earlier version in the copy.
 //! - A page of the copy is replaced only by one that has all its bytes. The server only appends to a
 //!   page, whose rest is zeros.
+//!
+//! So a log that is cut at a mark never ends before the copy's own.
 
 use crate::archive;
 use crate::files::{below, read};
+use crate::geometry::written_bytes;
 use crate::message::{Beginning, Message, Position, Record};
 use jaco_model::{Fault, WallMs};
 use jaco_refresh::{Change, Destination, EntryPath, Kind, Metadata};
@@ -25,12 +28,24 @@ pub(crate) struct Laying<'a> {
     /// The last version of that page. It is written last, because a later round may replace it.
     open_page: Vec<u8>,
     has_met_copy: bool,
+    /// The address from which no byte is laid.
+    mark: u64,
+    /// True once a round has had bytes after the mark.
+    is_cut: bool,
     /// The segments that have their size and their owner.
     prepared: BTreeSet<EntryPath>,
     /// The progress at the last round, whose open page may not be written yet.
     taken: Progress,
     /// The progress at the last round whose open page the copy has.
     laid: Progress,
+}
+
+/// The result of a laying.
+pub(crate) enum Laid {
+    /// The copy has the log up to the mark, and the store has more.
+    Cut,
+    /// The copy has the log up to this time.
+    Until(Option<WallMs>),
 }
 
 /// The latest values of these fields of [`Record::Round`].
@@ -41,7 +56,7 @@ struct Progress {
 }
 
 impl<'a> Laying<'a> {
-    pub(crate) fn new(copy: &'a mut dyn Destination, first: Position) -> Laying<'a> {
+    pub(crate) fn new(copy: &'a mut dyn Destination, first: Position, mark: u64) -> Laying<'a> {
         Laying {
             copy,
             expected: Some(first),
@@ -49,6 +64,8 @@ impl<'a> Laying<'a> {
             next: None,
             open_page: Vec::new(),
             has_met_copy: false,
+            mark,
+            is_cut: false,
             prepared: BTreeSet::new(),
             taken: Progress::default(),
             laid: Progress::default(),
@@ -63,6 +80,10 @@ impl<'a> Laying<'a> {
         let pages = message.pages();
         let is_laid = match (message.record, pages) {
             (Record::Begin(beginning), _) => self.begin(beginning),
+            (Record::Round { address, .. }, Some(pages)) if self.passes_mark(address, &pages) => {
+                self.is_cut = self.lay_up_to_mark(address, pages)?;
+                false
+            }
             (Record::Round { address, has_open_page, time, archived, .. }, Some(pages)) => {
                 let is_laid = pages.is_empty() || self.lay_round(address, &pages, has_open_page)?;
                 if is_laid {
@@ -77,14 +98,16 @@ impl<'a> Laying<'a> {
         Ok(is_laid)
     }
 
-    /// Returns the time up to which the copy has the log.
-    pub(crate) fn finish(mut self) -> Result<Option<WallMs>, Fault> {
+    pub(crate) fn finish(mut self) -> Result<Laid, Fault> {
         let open_page = std::mem::take(&mut self.open_page);
         if let Some(address) = self.next
             && !open_page.is_empty()
-            && self.lay_pages(address, &open_page)?
         {
-            self.laid = self.taken;
+            if self.lay_pages(address, &open_page)? {
+                self.laid = self.taken;
+            } else {
+                self.is_cut = false;
+            }
         }
         if self.has_met_copy
             && let Some(end) = self.laid.archived
@@ -93,7 +116,26 @@ impl<'a> Laying<'a> {
             archive::mark(&mut *self.copy, beginning, directory, end)?;
         }
         self.copy.sync()?;
-        Ok(if self.has_met_copy { self.laid.time } else { None })
+        if !self.has_met_copy {
+            return Ok(Laid::Until(None));
+        }
+        Ok(if self.is_cut { Laid::Cut } else { Laid::Until(self.laid.time) })
+    }
+
+    fn passes_mark(&self, address: u64, pages: &[u8]) -> bool {
+        written_bytes(pages) > self.mark.saturating_sub(address)
+    }
+
+    /// Lays the pages as they were when the log ended at the mark.
+    fn lay_up_to_mark(&mut self, address: u64, mut pages: Vec<u8>) -> Result<bool, Fault> {
+        let Some((Beginning { geometry, .. }, _)) = self.log else { return Ok(false) };
+        let kept = self.mark.saturating_sub(address);
+        if kept == 0 {
+            return Ok(true);
+        }
+        pages.truncate(kept as usize);
+        pages.resize(kept.next_multiple_of(geometry.page_bytes) as usize, 0);
+        self.lay_round(address, &pages, true)
     }
 
     fn begin(&mut self, beginning: Beginning) -> bool {

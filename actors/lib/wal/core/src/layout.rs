@@ -2,6 +2,7 @@
 
 use crate::Obstacle;
 use crate::files::below;
+use jaco_model::ServiceName;
 use jaco_refresh::{EntryPath, Files, Kind, Listed, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -13,6 +14,8 @@ pub struct Mount {
     pub directory: EntryPath,
     /// Its absolute path in the replica.
     pub target: String,
+    /// The service whose replicas have it at that path.
+    pub service: ServiceName,
 }
 
 /// The directories of one server.
@@ -48,6 +51,7 @@ impl Layout {
             Ok(())
         })?;
         let (data, control) = running_server(&listing)?;
+        let mounts = &mounts_of_server(&data, mounts);
         let entries = Entries::from_iter(listing.iter().map(|listed| (&listed.path, listed)));
         let links = below(&data, "pg_tblspc");
         let tablespaces_stamp = match entries.get(&links) {
@@ -70,6 +74,25 @@ impl Layout {
     pub fn directories(&self) -> impl Iterator<Item = &EntryPath> {
         [&self.data, &self.log].into_iter().chain(&self.tablespaces)
     }
+
+    /// Returns true if each part is one of these directories, so that no other files can exist.
+    pub fn covers_all_parts(&self, files: &dyn Files) -> bool {
+        let mut roots = (0..files.parts().len()).map(|part| EntryPath::root(part as u16));
+        roots.all(|root| self.directories().any(|directory| *directory == root))
+    }
+}
+
+/// Leaves out the parts that other services have at the server's own paths, such as `/data`. The rest
+/// stay, because a part that the server shares has the name of only one of its services.
+fn mounts_of_server(data: &EntryPath, mounts: &[Mount]) -> Vec<Mount> {
+    let holder = mounts.iter().find(|mount| data.is_within(&mount.directory));
+    let (Some(holder), Some(seen)) = (holder, in_replica(data, mounts)) else { return Vec::new() };
+    let is_own = |mount: &Mount| mount.service == holder.service;
+    let is_taken = |target: &str| {
+        plain_names(&seen).starts_with(&plain_names(target))
+            || mounts.iter().any(|mount| is_own(mount) && mount.target == target)
+    };
+    mounts.iter().filter(|mount| is_own(mount) || !is_taken(&mount.target)).cloned().collect()
 }
 
 /// Returns the data directory, and its file `global/pg_control`.

@@ -44,6 +44,8 @@ const BYTES_MAX: u64 = 16 << 30;
 /// | [`Sender::after_point`] | once the writers go on, and before the point is sealed |
 /// | [`Sender::point_arrived`] or [`Sender::point_failed`] | at the end of the point |
 /// | [`Sender::round`] | each [`ROUND_INTERVAL`], also during a point |
+/// | [`Sender::seek_server`] | with each round, and then [`Sender::examine`] if it returns true |
+/// | [`Sender::mark`] | at the instant of the other files, and then rounds until [`Round::reaches`] |
 ///
 /// The messages must reach [`crate::Store::receive`] in the order of the calls.
 #[derive(Debug)]
@@ -54,6 +56,16 @@ pub struct Sender {
     /// The number of successive chains that have ended early.
     early_ends: u32,
     refusal: Option<Refusal>,
+    lost: Option<LostServer>,
+}
+
+/// The server of a chain that has ended. Its return shows without a listing.
+#[derive(Debug)]
+struct LostServer {
+    layout: Layout,
+    sought_from: Mono,
+    /// The last run that was found.
+    found: Option<Run>,
 }
 
 /// A run of the server whose log could not be shipped when it was last asked.
@@ -73,20 +85,20 @@ struct Reading {
     has_begun: bool,
     pending: Pending,
     /// The last point that the standby has of this chain.
-    point: Option<Mark>,
+    point: Option<PointStart>,
 }
 
 /// The progress of the point that is being made.
 #[derive(Clone, Copy, Debug)]
 enum Pending {
     None,
-    Begun(Mark),
-    Checked(Mark),
+    Begun(PointStart),
+    Checked(PointStart),
 }
 
 /// The state of a chain when a point began.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct PointStart {
     time: Mono,
     address: u64,
     position: Position,
@@ -112,6 +124,11 @@ impl Round {
         !self.pages.is_all
     }
 
+    /// Returns true if the standby has the log up to an earlier [`Sender::mark`] with this round.
+    pub fn reaches(&self, mark: u64) -> bool {
+        self.pages.is_all || self.pages.address + self.pages.bytes.len() as u64 >= mark
+    }
+
     /// `histories` are the result of [`History::advance`] for a round with pages, and else empty.
     pub fn into_message(self, histories: Vec<History>) -> Vec<u8> {
         let Pages { address, bytes, has_open_page, .. } = self.pages;
@@ -135,11 +152,28 @@ impl Sender {
             next_attempt: Mono(0),
             early_ends: 0,
             refusal: None,
+            lost: None,
         }
     }
 
     pub fn wants_listing(&self, now: Mono) -> bool {
         self.reading.is_err() && now >= self.next_attempt
+    }
+
+    /// Returns true, once for each run, if the server of a log that has ended is ready. A listing is
+    /// then wanted at once.
+    pub fn seek_server(&mut self, source: &dyn Source, now: Mono) -> bool {
+        let Some(lost) = &mut self.lost else { return false };
+        if now < lost.sought_from {
+            return false;
+        }
+        let run = ready_run(source, &lost.layout);
+        if run.is_none() || run == lost.found {
+            return false;
+        }
+        lost.found = run;
+        self.next_attempt = now;
+        true
     }
 
     /// Begins to read the log if the server allows that. A point is then due.
@@ -158,6 +192,9 @@ impl Sender {
         let chain = layout.and_then(|layout| Chain::open(source, layout, id));
         self.refusal =
             if chain.is_ok() { None } else { run.map(|run| Refusal { run, asked: now, wait }) };
+        if chain.is_ok() {
+            self.lost = None;
+        }
         self.reading = chain.map(|chain| Reading {
             chain,
             opened: now,
@@ -181,6 +218,11 @@ impl Sender {
         }
     }
 
+    /// Returns the directories of a log that is read, also before its first point.
+    pub fn layout(&self) -> Option<&Layout> {
+        self.reading.as_ref().ok().map(|reading| &reading.chain.layout)
+    }
+
     /// Returns true if the log needs a point, whether or not a file has changed.
     pub fn is_point_due(&self, now: Mono) -> bool {
         let Ok(reading) = &self.reading else { return false };
@@ -200,7 +242,7 @@ impl Sender {
             }
             let address = reading.chain.address();
             let position = reading.chain.position();
-            reading.pending = Pending::Begun(Mark { time: now, address, position });
+            reading.pending = Pending::Begun(PointStart { time: now, address, position });
             Ok(Some(reading.chain.begin()))
         })
     }
@@ -208,10 +250,10 @@ impl Sender {
     /// Asks the server again. Returns the name of the log that may continue the point, for its seal.
     pub fn after_point(&mut self, source: &dyn Source, now: Mono) -> Option<String> {
         self.attempt(now, |reading| {
-            let Pending::Begun(mark) = reading.pending else { return Ok(None) };
+            let Pending::Begun(start) = reading.pending else { return Ok(None) };
             reading.chain.check_server(source)?;
-            reading.pending = Pending::Checked(mark);
-            Ok(Some(mark.position.name()))
+            reading.pending = Pending::Checked(start);
+            Ok(Some(start.position.name()))
         })
     }
 
@@ -219,7 +261,7 @@ impl Sender {
     pub fn point_arrived(&mut self) {
         if let Ok(reading) = &mut self.reading {
             reading.point = match std::mem::replace(&mut reading.pending, Pending::None) {
-                Pending::Checked(mark) => Some(mark),
+                Pending::Checked(start) => Some(start),
                 Pending::None | Pending::Begun(_) => None,
             };
         }
@@ -235,6 +277,16 @@ impl Sender {
             self.next_attempt = now;
             self.reading = Err(Obstacle::AwaitsPoint);
         }
+    }
+
+    /// Returns the present end of a log that is shipped, for [`crate::Store::lay_up_to`].
+    pub fn mark(&mut self, source: &dyn Source, now: Mono) -> Option<u64> {
+        self.attempt(now, |reading| {
+            if reading.point.is_none() {
+                return Ok(None);
+            }
+            reading.chain.present_end(source).map(Some)
+        })
     }
 
     /// Reads the new pages. `time` is a cluster time from before this call.
@@ -279,6 +331,8 @@ impl Sender {
             ends => doubled(RETRY, ends - 2, RETRY_MAX),
         };
         self.next_attempt = now.plus(wait);
+        let layout = reading.chain.layout.clone();
+        self.lost = Some(LostServer { layout, sought_from: self.next_attempt, found: None });
         self.reading = Err(obstacle);
     }
 }

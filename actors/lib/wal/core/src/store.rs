@@ -5,10 +5,11 @@
 //! and its log need no common write.
 
 use crate::Pieces;
-use crate::lay::Laying;
+use crate::lay::{Laid, Laying};
 use crate::message::{self, HEAD_BYTES, Message, Position, Record};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_refresh::{Destination, History};
+use jaco_wire::agent::LogMark;
 
 /// The log that a standby has. It is useless after an error.
 ///
@@ -111,9 +112,28 @@ impl Store {
         files: &dyn Pieces,
         copy: &mut dyn Destination,
     ) -> Result<Option<WallMs>, Fault> {
+        self.lay_up_to(name, u64::MAX, files, copy)
+    }
+
+    /// Returns the address at which a promotion cuts the log, or `None` if it uses all of it. The
+    /// files outside the data directory have `mark` and `files_time`.
+    pub fn cut(&self, name: &str, mark: LogMark, files_time: WallMs) -> Option<u64> {
+        let lead_ms = self.time(name).unwrap_or_default().0.saturating_sub(files_time.0);
+        (lead_ms <= mark.cut_within?.0).then_some(mark.address)
+    }
+
+    /// Like [`Store::lay`], for the log before a result of [`crate::Sender::mark`]. The copy has the
+    /// log up to the returned time or up to the mark, whichever is earlier.
+    pub fn lay_up_to(
+        &self,
+        name: &str,
+        mark: u64,
+        files: &dyn Pieces,
+        copy: &mut dyn Destination,
+    ) -> Result<Option<WallMs>, Fault> {
         let log = self.log_of(name);
         let Some(first) = log.first() else { return Ok(None) };
-        let mut laying = Laying::new(copy, first.first);
+        let mut laying = Laying::new(copy, first.first, mark);
         for piece in log {
             let mut offset = 0;
             while let Some(message) = read_message(files, piece.number, &mut offset)? {
@@ -122,7 +142,10 @@ impl Store {
                 }
             }
         }
-        laying.finish()
+        Ok(match laying.finish()? {
+            Laid::Cut => self.time(name),
+            Laid::Until(time) => time,
+        })
     }
 
     fn log_of(&self, name: &str) -> &[Piece] {

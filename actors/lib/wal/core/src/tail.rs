@@ -5,7 +5,7 @@
 //! before that page were then read after a later one had its address, and are final.
 
 use crate::files::{below, read};
-use crate::geometry::{Geometry, SYSTEM};
+use crate::geometry::{Geometry, SYSTEM, TIMELINE, written_bytes};
 use crate::message::PAGES_BYTES_MAX;
 use crate::{Obstacle, Source};
 use jaco_refresh::{EntryPath, Stamp};
@@ -75,6 +75,18 @@ impl Tail {
     /// Returns the address up to which the pages were returned as final.
     pub(crate) fn address(&self) -> u64 {
         self.next
+    }
+
+    /// Returns the address after the last byte that the log has had at an instant during this call.
+    pub(crate) fn present_end(&self, source: &dyn Source) -> Result<u64, Obstacle> {
+        let segment = self.newest_segment(source)?;
+        let start = self.next.max(segment);
+        let end = self.written_end(source, start, segment + self.geometry.segment_bytes)?;
+        if end <= start {
+            return Err(Obstacle::Gap);
+        }
+        let last_page = end - self.geometry.page_bytes;
+        Ok(last_page + written_bytes(&self.read_exactly(source, last_page, end)?))
     }
 
     /// Makes the next reading return the open page, even if it has not changed.
@@ -206,6 +218,50 @@ impl Tail {
     /// Opens the segment by its name each time, because an open file follows it when it is recycled.
     fn read(&self, source: &dyn Source, start: u64, end: u64) -> Result<Vec<u8>, Obstacle> {
         let path = below(&self.directory, &self.geometry.name(start));
-        Ok(read(source.files(), &path, self.geometry.offset(start), end - start)?)
+        let bytes = read(source.files(), &path, self.geometry.offset(start), end - start)?;
+        if bytes.len() as u64 == end - start {
+            return Ok(bytes);
+        }
+        self.read_recycled(source, start, end)
+    }
+
+    /// Reads a segment to which a checkpoint has given a future name, or returns nothing.
+    ///
+    /// The server reuses such a file from its first page on. So the bytes are sound if that page still
+    /// has its header after they were read.
+    fn read_recycled(
+        &self,
+        source: &dyn Source,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<u8>, Obstacle> {
+        let segment = self.geometry.segment(start);
+        for name in source.names(&self.directory)? {
+            if self.geometry.parse(&name).is_none_or(|(_, named)| named <= segment) {
+                continue;
+            }
+            let path = below(&self.directory, &name);
+            if !self.has_segment(source, &path, segment)? {
+                continue;
+            }
+            let bytes = read(source.files(), &path, self.geometry.offset(start), end - start)?;
+            if self.has_segment(source, &path, segment)? {
+                return Ok(bytes);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// The last segment of an earlier timeline can have the same address, and other records.
+    fn has_segment(
+        &self,
+        source: &dyn Source,
+        path: &EntryPath,
+        segment: u64,
+    ) -> Result<bool, Obstacle> {
+        let header = read(source.files(), path, 0, SYSTEM.end as u64)?;
+        let timeline = self.geometry.timeline.to_ne_bytes();
+        Ok(self.geometry.has_address(&header, segment)
+            && header.get(TIMELINE) == Some(&timeline[..]))
     }
 }

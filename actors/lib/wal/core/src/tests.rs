@@ -4,6 +4,7 @@ mod archives;
 mod golden;
 mod interleavings;
 mod layouts;
+mod marks;
 mod refusals;
 mod timelines;
 

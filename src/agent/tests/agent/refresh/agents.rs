@@ -8,6 +8,7 @@ use jaco_wire::agent::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -68,6 +69,8 @@ pub(super) struct Agents {
     sender: Process,
     receiver: Process,
     events: mpsc::Receiver<Event>,
+    /// They come before `events`.
+    postponed: RefCell<VecDeque<Event>>,
     traffic: Arc<Traffic>,
     /// The last news of the agents of a standby.
     standby_time: Cell<Option<WallMs>>,
@@ -97,6 +100,7 @@ impl Agents {
             sender,
             receiver,
             events,
+            postponed: RefCell::default(),
             traffic,
             standby_time: Cell::default(),
             log_time: Cell::default(),
@@ -191,6 +195,21 @@ impl Agents {
         }
     }
 
+    /// Waits for news of the log that no look has caused. The order for the next look stays open.
+    pub(super) fn await_log_news(&self) -> LogState {
+        let mut unanswered = VecDeque::new();
+        loop {
+            match self.next_event() {
+                Event::Request(_, Request::Log(state), stream) => {
+                    send(&stream, &Reply::Ok(Answer::Done), &[]);
+                    self.postponed.replace(unanswered);
+                    return state;
+                }
+                event => unanswered.push_back(event),
+            }
+        }
+    }
+
     pub(super) fn standby_time(&self) -> Option<WallMs> {
         self.standby_time.get()
     }
@@ -248,7 +267,11 @@ impl Agents {
     }
 
     pub(super) fn kill(&self, side: Side) {
-        kill_process(Pid::from_child(&self.process(side).child), Signal::KILL).expect("it exists");
+        self.signal(side, Signal::KILL);
+    }
+
+    pub(super) fn signal(&self, side: Side, signal: Signal) {
+        kill_process(Pid::from_child(&self.process(side).child), signal).expect("it exists");
     }
 
     /// Closes the first connection of an agent, as the end of its daemon does.
@@ -272,6 +295,9 @@ impl Agents {
     }
 
     fn next_event(&self) -> Event {
+        if let Some(event) = self.postponed.borrow_mut().pop_front() {
+            return event;
+        }
         self.events.recv_timeout(PATIENCE).expect("the agents do not hang")
     }
 }

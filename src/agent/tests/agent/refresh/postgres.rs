@@ -1,10 +1,10 @@
 //! The log of a real PostgreSQL. Its pause is a `SIGSTOP`, and its promotion a start on the copy.
 
 use super::Nodes;
-use super::agents::{Agents, Moment};
+use super::agents::{Agents, Moment, Side};
 use super::standbys::{PAUSE, look, rest};
 use jaco_lab::Program;
-use jaco_model::WallMs;
+use jaco_model::{Millis, WallMs};
 use jaco_wire::agent::{ControlQuery, Finding, IdShifts, Look, StandbyState};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use std::fs::{self, Permissions};
@@ -127,6 +127,10 @@ impl Drop for Server {
 impl Trial {
     /// Begins with a point that has the row 1.
     fn start(settings: &str) -> Trial {
+        Trial::start_with(settings, Nodes::start_with_log)
+    }
+
+    fn start_with(settings: &str, start_agents: impl FnOnce(&Nodes) -> Agents) -> Trial {
         // The server's user must reach it, and the path of a socket must be short.
         let root = TempDir::new_in("/var/tmp").expect("a directory");
         let nodes = Nodes { root, id_shifts: IdShifts::default() };
@@ -136,7 +140,7 @@ impl Trial {
         let server = Server::create(nodes.source(DATA), settings);
         server.sql(&["CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)"]);
         rest();
-        let mut trial = Trial { agents: nodes.start_with_log(), server, nodes, now: 0 };
+        let mut trial = Trial { agents: start_agents(&nodes), server, nodes, now: 0 };
         assert_eq!(trial.look(), Finding::Filled);
         trial.point();
         trial
@@ -150,6 +154,25 @@ impl Trial {
     fn look(&mut self) -> Finding {
         let order = self.order();
         self.agents.look(&order).expect("the agents run")
+    }
+
+    /// Performs a look that can make no point, whenever the files have changed.
+    fn look_in_vain(&mut self) {
+        let order = Look { is_quiet_allowed: false, ..self.order() };
+        assert_eq!(self.agents.look(&order), Ok(Finding::Busy));
+    }
+
+    /// Waits until the log has all commits so far, while the other files get no point.
+    fn await_log_alone(&mut self) {
+        let wanted = Some(WallMs(self.now + STEP_MS));
+        for _ in 0..50 {
+            self.look_in_vain();
+            if self.agents.log_time() >= wanted {
+                return;
+            }
+            rest();
+        }
+        panic!("the log's time stays at {:?}", self.agents.log_time());
     }
 
     fn point(&mut self) {
@@ -222,15 +245,7 @@ fn the_time_of_the_log_advances_while_that_of_the_other_files_stands_still() {
     trial.server.insert(2, 10);
     let paused_at = WallMs(trial.now);
     let wanted = Some(WallMs(trial.now + STEP_MS));
-    for attempt in 0.. {
-        assert!(attempt < 50, "the log's time stays at {:?}", trial.agents.log_time());
-        fs::write(trial.nodes.source("upload"), attempt.to_string()).unwrap();
-        assert_eq!(trial.look(), Finding::Busy);
-        if trial.agents.log_time() >= wanted {
-            break;
-        }
-        rest();
-    }
+    trial.await_log_alone();
     let (state, rows) = trial.promote();
     let StandbyState::Whole { time, is_logged: true, log_time } = state else {
         panic!("{state:?}")
@@ -244,7 +259,7 @@ fn the_time_of_the_log_advances_while_that_of_the_other_files_stands_still() {
 fn a_minimal_log_is_not_shipped() {
     let mut trial = Trial::start("wal_level=minimal\nmax_wal_senders=0");
     trial.server.insert(2, 10);
-    assert_eq!(trial.look(), Finding::Busy);
+    trial.look_in_vain();
     assert!(trial.agents.log_state().obstacle.unwrap().contains("`wal_level`"));
     let (state, rows) = trial.promote();
     assert!(!has_log(&state), "{state:?}");
@@ -265,9 +280,7 @@ fn restarted_trial() -> Trial {
 #[test]
 fn a_restart_ends_the_log_and_makes_a_point_due() {
     let mut trial = restarted_trial();
-    // Otherwise the finding would depend on the time since the last insert.
-    let order = Look { is_quiet_allowed: false, ..trial.order() };
-    assert_eq!(trial.agents.look(&order), Ok(Finding::Busy));
+    trial.look_in_vain();
     assert!(trial.agents.log_state().is_point_due);
     assert_eq!(trial.promote().1, "10|10");
 }
@@ -340,4 +353,86 @@ fn a_source_from_before_the_last_round_overwrites_no_standby() {
     let (state, rows) = Trial { agents, server, nodes, now }.promote();
     assert!(matches!(state, StandbyState::Diverged { .. }), "{state:?}");
     assert_eq!(rows, "10|10");
+}
+
+#[test]
+fn the_log_returns_after_a_restart_without_waiting_for_a_look() {
+    let mut trial = restarted_trial();
+    while !trial.agents.await_log_news().is_point_due {}
+    trial.point();
+    trial.server.insert(21, 30);
+    trial.await_log();
+    assert_eq!(trial.promote().1, "30|30");
+}
+
+#[test]
+fn a_checkpoint_after_a_bulk_load_does_not_end_the_log() {
+    let mut trial = Trial::start("min_wal_size=80MB");
+    // The checkpoint must recycle segments that no round has read.
+    trial.agents.signal(Side::Sender, Signal::STOP);
+    let unread = trial.server.sql(&["SELECT pg_walfile_name(pg_current_wal_lsn())"]);
+    trial.server.insert(2, 50_000);
+    trial.server.sql(&["SELECT pg_switch_wal()", "CHECKPOINT"]);
+    trial.server.insert(50_001, 50_001);
+    trial.agents.signal(Side::Sender, Signal::CONT);
+    assert!(!trial.server.data.join("pg_wal").join(unread).exists());
+    trial.await_log();
+    assert_eq!(trial.promote().1, "50001|50001");
+}
+
+fn trial_with_file_points(cut_log_within: Option<Millis>) -> Trial {
+    Trial::start_with("", |nodes| {
+        nodes.start_feeding(|task| {
+            task.has_file_points = true;
+            task.cut_log_within = cut_log_within;
+        })
+    })
+}
+
+/// Promotes a standby whose files are those of the row 10, and whose log has the row 2000. Returns
+/// whether the log has a time of its own, and the rows.
+fn promote_with_older_files(cut_log_within: Option<Millis>) -> (bool, String) {
+    let mut trial = trial_with_file_points(cut_log_within);
+    let upload = trial.nodes.source("upload");
+    fs::write(&upload, "10").expect("the volume exists");
+    rest();
+    trial.server.insert(2, 10);
+    assert_eq!(trial.look(), Finding::Logged);
+    let files_time = WallMs(trial.now);
+
+    fs::write(&upload, "2000").expect("the volume exists");
+    // This commit is on the page of the mark.
+    trial.server.insert(11, 11);
+    trial.server.insert(12, 2_000);
+    trial.await_log_alone();
+    assert_eq!(fs::read_to_string(trial.nodes.copy("upload")).expect("it was copied"), "10");
+    let (state, rows) = trial.promote();
+    let StandbyState::Whole { time, log_time, .. } = state else { panic!("{state:?}") };
+    assert!(files_time <= time && time < WallMs(files_time.0 + STEP_MS), "{time}");
+    (log_time.is_some(), rows)
+}
+
+#[test]
+fn the_database_of_a_project_returns_to_the_instant_of_its_files() {
+    assert_eq!(promote_with_older_files(Some(Millis(100 * STEP_MS))), (false, "10|10".to_owned()));
+}
+
+#[test]
+fn all_log_is_used_for_a_service_and_for_files_that_are_too_old() {
+    for cut_log_within in [None, Some(Millis(STEP_MS / 2))] {
+        assert_eq!(promote_with_older_files(cut_log_within), (true, "2000|2000".to_owned()));
+    }
+}
+
+#[test]
+fn a_point_of_the_data_directory_replaces_an_earlier_mark() {
+    let mut trial = trial_with_file_points(Some(Millis(100 * STEP_MS)));
+    trial.server.insert(2, 10);
+    trial.await_log();
+    trial.server.insert(11, 20);
+    trial.server.sql(&["CHECKPOINT"]);
+    trial.point();
+    trial.server.insert(21, 30);
+    trial.await_log_alone();
+    assert_eq!(trial.promote().1, "20|20");
 }

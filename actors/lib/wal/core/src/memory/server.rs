@@ -4,7 +4,7 @@
 //! the address at which a recovery begins and the number of writes before it.
 
 use crate::files::below;
-use crate::geometry::{ADDRESS, Geometry, SYSTEM};
+use crate::geometry::{ADDRESS, Geometry, SYSTEM, TIMELINE};
 use crate::{Layout, Mount, Obstacle, Source};
 use jaco_model::Fault;
 use jaco_refresh::memory::Disk;
@@ -90,18 +90,29 @@ impl Server {
 
     /// Gives a future name to a segment that no recovery needs. `skipped` older ones stay.
     pub fn recycle(&mut self, skipped: usize) -> Result<(), Fault> {
+        let Some((old, future)) = self.spare_segment(skipped)? else { return Ok(()) };
+        self.disk.change(&future, &Change::RenameFrom(old))
+    }
+
+    /// Like [`Server::recycle`], with `wal_recycle = off`.
+    pub fn remove(&mut self, skipped: usize) -> Result<(), Fault> {
+        let Some((old, _)) = self.spare_segment(skipped)? else { return Ok(()) };
+        self.disk.change(&old, &Change::Remove)
+    }
+
+    /// Returns the path of a segment that no recovery needs, and the next free one.
+    fn spare_segment(&self, skipped: usize) -> Result<Option<(EntryPath, EntryPath)>, Fault> {
         let names = self.names(&path("pg_wal"))?;
         let segments =
             Vec::from_iter(names.iter().filter_map(|name| Some(GEOMETRY.parse(name)?.1)));
         let (Some(old), Some(last)) = (segments.get(skipped), segments.last()) else {
-            return Ok(());
+            return Ok(None);
         };
         // The segment with the last record stays, as that with a checkpoint's record does.
         if *old >= GEOMETRY.segment(self.redo - 1) {
-            return Ok(());
+            return Ok(None);
         }
-        let rename = Change::RenameFrom(segment_path(*old));
-        self.disk.change(&segment_path(last + GEOMETRY.segment_bytes), &rename)
+        Ok(Some((segment_path(*old), segment_path(last + GEOMETRY.segment_bytes))))
     }
 
     /// Starts a new run in the same container.
@@ -120,13 +131,18 @@ impl Server {
 
     /// Returns the result of [`Layout::find`] for the files now.
     pub fn layout(&self) -> Result<Layout, Obstacle> {
-        let mount = Mount { directory: EntryPath::root(0), target: "/data".to_owned() };
+        let mount = Mount {
+            directory: EntryPath::root(0),
+            target: "/data".to_owned(),
+            service: "db".into(),
+        };
         Layout::find(&self.disk, &[mount])
     }
 
     fn append(&mut self, record: u64) -> Result<(), Fault> {
         if self.insert.is_multiple_of(PAGE_BYTES) {
             self.page = vec![0; PAGE_BYTES as usize];
+            self.page[TIMELINE].copy_from_slice(&GEOMETRY.timeline.to_ne_bytes());
             self.page[ADDRESS].copy_from_slice(&self.insert.to_ne_bytes());
             self.page[SYSTEM].copy_from_slice(&GEOMETRY.system.to_ne_bytes());
             self.insert += HEADER_BYTES;

@@ -2,7 +2,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `write N`, `switch`, `checkpoint`, `recycle SKIPPED`, `tablespace` | a step of the server |
+//! | `write N`, `switch`, `checkpoint`, `recycle SKIPPED`, `remove SKIPPED`, `tablespace` | a step of the server |
 //! | `restart server`, `restart container`, `level L`, `state recovery` | changes its run |
 //! | `point`, or `begin`, `pause` and `end` | makes a point |
 //! | `rounds` | sends the log |
@@ -40,6 +40,7 @@ impl Script {
             ["switch"] => server.switch()?,
             ["checkpoint"] => server.checkpoint()?,
             ["recycle", skipped] => server.recycle(number(skipped) as usize)?,
+            ["remove", skipped] => server.remove(number(skipped) as usize)?,
             ["tablespace"] => server.touch_tablespaces()?,
             ["restart", "server"] => server.restart()?,
             ["restart", "container"] => server.starts += 1,

@@ -39,7 +39,8 @@ impl Busy {
             1 => server.touch_tablespaces(),
             2..8 => server.switch(),
             8..20 => server.checkpoint(),
-            20..45 => server.recycle(0),
+            20..40 => server.recycle(0),
+            40..45 => server.remove(0),
             _ => write(server, count),
         }
     }
@@ -181,4 +182,30 @@ fn a_promoted_standby_has_a_prefix_of_the_writes_and_all_before_its_time() {
         }
     }
     assert!(gained > 10_000, "the log has added only {gained} writes");
+}
+
+#[test]
+fn a_log_that_is_cut_ends_at_an_instant_of_its_mark() {
+    let mut n_cut = 0;
+    for seed in 0..500 {
+        let busy = Busy(Mutex::new((server(), seed)));
+        let mut pair = Pair::new();
+        pair.make_point(&busy.server()).unwrap();
+        rounds(&mut pair, &busy).unwrap();
+        let before = busy.server().writes.len();
+        let Some(mark) = pair.sender.mark(&busy, pair.now) else { continue };
+        let after = busy.server().writes.len();
+        rounds(&mut pair, &busy).unwrap();
+        pair.catch_up(&busy.server()).unwrap();
+        if pair.sender.shipped().is_err() {
+            continue;
+        }
+        let mut copy = pair.copy.clone().unwrap();
+        pair.store.lay_up_to(&pair.name, mark, &pair.pieces, &mut copy).unwrap();
+        let writes = recover(&copy).unwrap();
+        assert!(busy.server().writes.starts_with(&writes), "seed {seed}");
+        assert!((before..=after).contains(&writes.len()), "seed {seed}");
+        n_cut += usize::from(writes.len() < busy.server().writes.len());
+    }
+    assert!(n_cut > 100, "only {n_cut} logs were cut");
 }

@@ -23,9 +23,12 @@ fn find(entries: &[&str], second_target: &str) -> Result<Layout, Obstacle> {
             disk.change(&path(words[1]), &Change::Create(kind))?;
         }
     }
-    let mount =
-        |part, target: &str| Mount { directory: EntryPath::root(part), target: target.to_owned() };
-    Layout::find(&disk, &[mount(0, "/var/lib/postgresql"), mount(1, second_target)])
+    let mount = |part, service: &str, target: &str| Mount {
+        directory: EntryPath::root(part),
+        target: target.to_owned(),
+        service: service.into(),
+    };
+    Layout::find(&disk, &[mount(0, "db", "/var/lib/postgresql"), mount(1, "app", second_target)])
 }
 
 fn directories(entries: &[&str], second_target: &str) -> Result<String, Obstacle> {
@@ -60,4 +63,12 @@ fn only_the_one_running_server_is_shipped() {
     assert_eq!(directories(&upgraded, "/fast").unwrap(), "[0:/18/docker, 0:/18/docker/pg_wal]");
     let second = ["0 17/global/pg_control", "0 17/postmaster.pid"];
     assert_eq!(directories(&second, "/fast"), Err(Obstacle::SeveralServers));
+}
+
+#[test]
+fn a_part_of_another_service_at_the_same_path_hides_nothing() {
+    for target in ["/var/lib/postgresql", "/var/lib/postgresql/18"] {
+        let found = directories(&["0 18/docker/pg_wal/"], target).unwrap();
+        assert_eq!(found, "[0:/18/docker, 0:/18/docker/pg_wal]");
+    }
 }

@@ -1,14 +1,14 @@
 //! Servers whose log must not be shipped, and stores that must not be believed.
 
 use super::{Pair, server, write};
-use crate::geometry::{ADDRESS, Geometry, SYSTEM};
+use crate::geometry::{ADDRESS, Geometry, SYSTEM, TIMELINE};
 use crate::memory::recover;
 use crate::memory::server::{GEOMETRY, path, segment_path};
 use crate::tail::Tail;
 use crate::{Obstacle, Sender, Source, Store, control};
 use jaco_kit_core::Mono;
 use jaco_model::WallMs;
-use jaco_refresh::History;
+use jaco_refresh::{Change, History};
 use jaco_wire::agent::ControlQuery;
 use std::time::Duration;
 
@@ -204,4 +204,35 @@ fn a_run_that_was_refused_is_asked_less_and_less_often_and_a_new_one_at_once() {
     server.restart().unwrap();
     sender.examine(&server, server.layout(), Mono(200_000));
     assert_eq!(sender.shipped(), Err(Obstacle::AwaitsPoint));
+}
+
+#[test]
+fn a_recycled_segment_of_another_timeline_is_not_read() {
+    let mut server = server();
+    let mut pair = Pair::new();
+    pair.make_point(&server).unwrap();
+    write(&mut server, 20).unwrap();
+    let [unread, future] = [2, 9].map(|number| segment_path(number * GEOMETRY.segment_bytes));
+    server.disk.change(&future, &Change::RenameFrom(unread)).unwrap();
+    server.disk.write(&future, TIMELINE.start as u64, &0_u32.to_ne_bytes()).unwrap();
+    pair.catch_up(&server).unwrap();
+    assert_eq!(pair.sender.shipped(), Err(Obstacle::Gap));
+}
+
+#[test]
+fn a_server_that_is_ready_again_is_found_at_once() {
+    let mut server = server();
+    let mut pair = Pair::new();
+    pair.make_point(&server).unwrap();
+    server.disk.change(&path("postmaster.pid"), &Change::Remove).unwrap();
+    pair.catch_up(&server).unwrap();
+    let Pair { mut sender, now, .. } = pair;
+    sender.examine(&server, server.layout(), now);
+    assert!(!sender.seek_server(&server, now) && !sender.wants_listing(now));
+
+    server.restart().unwrap();
+    assert!(sender.seek_server(&server, now));
+    assert!(!sender.seek_server(&server, now));
+    sender.examine(&server, server.layout(), now);
+    assert!(sender.is_point_due(now));
 }
