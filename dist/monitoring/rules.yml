@@ -161,6 +161,12 @@ groups:
         annotations:
           summary: The standby of {{ $labels.subject }} is too old or missing, so nothing would take over by itself.
           command: jaco why {{ $labels.deployment }}
+      - alert: JacoProtectionLost
+        expr: cluster:jaco_alarm:max{code="protection_lost"}
+        labels: {severity: warning}
+        annotations:
+          summary: The deployment {{ $labels.subject }} would no longer survive the loss of a host.
+          command: jaco status {{ $labels.deployment }}
       - alert: JacoDataDiverged
         expr: cluster:jaco_alarm:max{code="data_diverged"}
         labels: {severity: warning}

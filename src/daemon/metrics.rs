@@ -88,6 +88,7 @@ pub(crate) fn text(channels: &StatusChannels) -> Option<String> {
         }
         if let Some(me) = channels.me() {
             cluster::record(&state, node::cluster_time(channels).unwrap_or(state.cluster_time()));
+            cluster::record_survival(&channels.surveys.compute(&state));
             replicas::record(&state, &me);
         }
         if let Some(volumes) = &volumes {

@@ -56,9 +56,11 @@ const WORDS: &[(&str, &str)] = &[
     ("PlacementPolicy", "spread pack hosts global"),
     (
         "ProblemCode",
-        "no_leader entry_down node_lost node_unfit path_broken engine_down service_down \
+        "no_leader entry_down node_lost recovery_late node_unfit path_broken engine_down \
+         service_down \
          route_failing restore_failed rollout_failed disk_full clock_skew entry_degraded \
-         certificate_expiring job_failed job_overdue follow_stuck standby_stale data_diverged \
+         certificate_expiring job_failed job_overdue follow_stuck standby_stale protection_lost \
+         data_diverged \
          backup_failed backup_overdue backup_shrank backup_maintenance_failed image_outdated \
          service_degraded",
     ),

@@ -75,7 +75,7 @@ pub use follow::{
 };
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use image_follow::{FollowedTag, ImageFollow, SkippedDigest};
-pub use incident::{Incident, IncidentCause, IncidentPhase};
+pub use incident::{Forecast, Incident, IncidentCause, IncidentPhase, Promise};
 pub use instance::{
     Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, RunSpec, Slot, Transition,
 };
@@ -96,5 +96,5 @@ pub use rollout::{Rollout, RolloutState};
 pub use route_ports::RoutePorts;
 pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};
 pub use secret_setting::{SecretKey, SecretSetting, SettingText};
-pub use standby::{Standby, StandbyPhase, StandbyPlace};
+pub use standby::{Standby, StandbyBoot, StandbyPhase, StandbyPlace};
 pub use token::Token;

@@ -13,6 +13,7 @@ mod recovery;
 mod resource;
 mod route;
 mod run;
+mod survival;
 mod volume_backup;
 mod why;
 
@@ -26,5 +27,6 @@ pub use recovery::{RecoverRequest, RecoveryView, SurvivorView};
 pub use resource::{ProjectFiles, VolumeChoice};
 pub use route::{RouteAction, RouteChange};
 pub use run::{RunState, RunTrigger, RunView, ScheduleView};
+pub use survival::SurvivalView;
 pub use volume_backup::AddTargetRequest;
 pub use why::{SubjectKind, WhyQuestion, WhyStep, WhyView};

@@ -10,7 +10,7 @@ use jaco_kit::task;
 use jaco_kit_core::OpId;
 use jaco_model::{Fault, WallMs};
 use jaco_notify::{Message, Origin};
-use jaco_notify_core::{Alert, Input};
+use jaco_notify_core::{Alert, Audience, Input};
 use jaco_peers::rpc::{Call, DecodeError, Method, Payload};
 use jaco_queries::cluster_channels;
 use std::collections::BTreeMap;
@@ -30,8 +30,22 @@ impl Hub {
     /// Passes the names of the channels in this node's file to the core.
     pub(crate) fn announce_channels(&self) {
         let inner = self.inner.borrow();
-        let names = inner.channels.notify.borrow().keys().cloned().collect();
+        let mut names = Vec::new();
+        for (name, channel) in inner.channels.notify.borrow().iter() {
+            names.push((name.clone(), Audience::of_type(channel.kind())));
+        }
         inner.shells.notify.send(Input::Channels(names));
+    }
+
+    /// Passes the verdicts on the survival of the deployments to the core.
+    pub(super) fn survey(&self, op: OpId) {
+        let inner = self.inner.borrow();
+        let surveys = inner.channels.surveys.clone();
+        let state = inner.channels.state.borrow().clone();
+        let core = inner.shells.notify.clone();
+        task::spawn_local(task::operation(async move {
+            core.send(Input::Surveyed { op, survey: surveys.recent(state).await });
+        }));
     }
 
     /// Makes one attempt in a task, and passes its result to the core.

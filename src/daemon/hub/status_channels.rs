@@ -4,7 +4,7 @@ use crate::config::Channels;
 use crate::metrics::Readings;
 use crate::secret_settings::OpenedSettings;
 use crate::usage::SharedUsage;
-use jaco_api::{Membership, PeerReachability};
+use jaco_api::{Membership, PeerReachability, Surveys};
 use jaco_endpoints::view::MeshPath;
 use jaco_images::Images;
 use jaco_ingress_core::{ListenError, ListenKey};
@@ -57,6 +57,7 @@ pub(crate) struct StatusChannels {
     pub(crate) tag_checks: watch::Sender<TagChecks>,
     /// The samples of this node's last hour.
     pub(crate) usage: SharedUsage,
+    pub(crate) surveys: Arc<Surveys>,
     /// The peer transport, once it has started.
     pub(crate) peers: watch::Sender<Option<Peers>>,
     /// The listen address of this node, while its host lacks it.
@@ -148,6 +149,7 @@ impl Default for StatusChannels {
             images: watch::Sender::new(None),
             tag_checks: watch::Sender::default(),
             usage: SharedUsage::default(),
+            surveys: Arc::default(),
             peers: watch::Sender::new(None),
             missing_address: watch::Sender::new(None),
             unplugged: watch::Sender::new(None),

@@ -4,6 +4,7 @@
 use super::seconds;
 use jaco_model::WallMs;
 use jaco_model::entity::{GroupKey, InstanceState, NodeStatus, RunState, Trigger};
+use jaco_scheduler::Survey;
 use jaco_state::{ServiceKey, State, assess, deployment_status};
 use metrics::gauge;
 use std::collections::BTreeMap;
@@ -45,6 +46,13 @@ pub(super) fn record(state: &Arc<State>, now: WallMs) {
     record_successes(state);
     record_schedules(state);
     record_totals(state);
+}
+
+pub(super) fn record_survival(survey: &Survey) {
+    for (name, verdict) in survey {
+        gauge!("jaco_deployment_survives", "deployment" => name.to_string())
+            .set(u8::from(verdict.survives));
+    }
 }
 
 fn record_service(state: &State, key: &ServiceKey, service: &(&'static str, String)) {

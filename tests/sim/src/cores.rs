@@ -16,7 +16,7 @@ use jaco_liveness_core::LivenessCore;
 use jaco_membership_core::MembershipCore;
 use jaco_model::NodeId;
 use jaco_netmesh_core::NetmeshCore;
-use jaco_notify_core::NotifyCore;
+use jaco_notify_core::{Audience, NotifyCore};
 use jaco_raft_core::RaftCore;
 use jaco_runtime_core::{Host, RuntimeCore};
 use jaco_scheduler::Scheduler;
@@ -67,7 +67,8 @@ impl Cores {
         let node = host.node.clone();
         let me = move || node.clone();
         let mut notify = shell(me(), move |me| NotifyCore::new(me, seed).sped_up(5));
-        notify.push(jaco_notify_core::Input::Channels(CHANNELS.map(str::to_owned).into()));
+        let channels = CHANNELS.map(|name| (name.to_owned(), Audience::Program));
+        notify.push(jaco_notify_core::Input::Channels(channels.into()));
         Cores {
             notify,
             follow: Shell::restarting(FollowCore::default),

@@ -8,6 +8,8 @@ use jaco_notify_core::Alert;
 // of a Discord embed and the 4,096 bytes of ntfy.
 const TITLE_MAX: usize = 200;
 const SUMMARY_MAX: usize = 1_000;
+/// A forecast takes its bytes from those of the summary.
+const FORECAST_MAX: usize = 610;
 const HINT_MAX: usize = 400;
 const COMMAND_MAX: usize = 300;
 
@@ -96,7 +98,9 @@ impl Message {
             return "This channel works. `jaco notify test` sent this message.".to_owned();
         };
         let since = alert.since;
-        let summary = line(&alert.summary, SUMMARY_MAX);
+        let forecast = alert.forecast.as_ref().map(|text| line(text, FORECAST_MAX) + "\n");
+        let forecast = forecast.unwrap_or_default();
+        let summary = line(&alert.summary, SUMMARY_MAX - forecast.len());
         if let Some(ended) = alert.ended {
             let lasted = Millis::secs(ended.0.saturating_sub(since.0) / 1_000);
             return format!("{summary}\nLasted: {lasted}, from {since} to {ended}");
@@ -104,7 +108,7 @@ impl Message {
         let hint = alert.hint.as_ref().map(|hint| format!("Hint: {}\n", line(hint, HINT_MAX)));
         let hint = hint.unwrap_or_default();
         let command = line(&alert.command, COMMAND_MAX);
-        format!("{summary}\n{hint}Since: {since}\nMore: {command}")
+        format!("{forecast}{summary}\n{hint}Since: {since}\nMore: {command}")
     }
 }
 
@@ -113,6 +117,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::NoLeader => "No leader",
         ProblemKind::EntryDown => "Entry down",
         ProblemKind::NodeLost => "Node lost",
+        ProblemKind::RecoveryLate => "Recovery late",
         ProblemKind::NodeUnfit => "Node unfit",
         ProblemKind::PathBroken => "Path broken",
         ProblemKind::EngineDown => "Docker down",
@@ -128,6 +133,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::JobOverdue => "Job overdue",
         ProblemKind::FollowStuck => "Follow stuck",
         ProblemKind::StandbyStale => "Standby stale",
+        ProblemKind::ProtectionLost => "Protection lost",
         ProblemKind::DataDiverged => "Data diverged",
         ProblemKind::BackupFailed => "Backup failed",
         ProblemKind::BackupOverdue => "Backup overdue",

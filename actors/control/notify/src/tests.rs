@@ -25,6 +25,7 @@ fn alert() -> Alert {
         kind: ProblemKind::ServiceDown,
         subject: "shop/web".into(),
         deployment: Some("shop".into()),
+        forecast: None,
         summary: "shop-web-0 keeps exiting with code 1.".into(),
         hint: Some("read `jaco logs shop/web`".into()),
         command: "jaco why shop/web".into(),
@@ -64,6 +65,12 @@ fn an_incident_begins_and_ends() {
 }
 
 #[test]
+fn a_forecast_comes_first() {
+    let alert = Alert { forecast: Some("To do:\nthis.".into()), ..alert() };
+    assert!(Message::alert(origin("node-1"), alert).body().starts_with("To do: this.\nshop-web-0"));
+}
+
+#[test]
 fn a_test_names_its_node() {
     golden::check("testdata/test.txt", &all_forms(&Message::test(origin("node-1"), SINCE)));
 }
@@ -86,7 +93,7 @@ fn the_longest_message_fits_every_receiver() {
         let summary = long();
         let hint = Some(long());
         let command = long();
-        let alert = Alert { subject, summary, hint, command, ..alert() };
+        let alert = Alert { subject, forecast: Some(long()), summary, hint, command, ..alert() };
         let message = Message::alert(origin("node-1"), alert);
         let length = |format, pointer| {
             let body: Value = serde_json::from_str(&forms::encode(format, &message).body).unwrap();

@@ -31,6 +31,7 @@ pub use cluster::join_api::JoinService;
 pub use follow::serve_follow_agent;
 pub use jaco_endpoints::ChannelResult;
 pub use observe::dashboard::serve_dashboard;
+pub use observe::survival::Surveys;
 pub use server::backend::{
     Backend, BoxFuture, ByteStream, ChannelDigests, DataSizes, Membership, PeerReachability,
     StandbyReading,

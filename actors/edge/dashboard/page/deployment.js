@@ -23,7 +23,7 @@ import {
 } from "./parts.js";
 import { problems } from "./problems.js";
 import { replicaTable } from "./replicas.js";
-import { standbys } from "./standbys.js";
+import { groupArgument, standbys } from "./standbys.js";
 import { readUsage, routeCharts, serviceCharts } from "./usage.js";
 
 /**
@@ -35,8 +35,9 @@ export function deploymentView(overview, name) {
   if (!deployment) return noDeployment(name);
   const { status } = deployment;
   const own = overview.problems.filter((it) => it.deployment === name);
-  const backedUp = deployment.data?.find((it) => it.target && !it.name.includes("@"))?.name;
-  const withData = deployment.data?.find((group) => !group.name.includes("@"))?.name;
+  const groups = deployment.data?.map((group) => ({ ...group, name: groupArgument(group.name) }));
+  const backedUp = groups?.find((group) => group.target && !group.name.includes("@"))?.name;
+  const withData = groups?.find((group) => !group.name.includes("@"))?.name;
   const serviceList = section("Services", [
     own.length === 0 && status.message && h("p.outdated", {}, prose(status.message)),
     rollout(status),

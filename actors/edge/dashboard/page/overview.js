@@ -24,6 +24,7 @@ import {
   toneOf,
 } from "./parts.js";
 import { problems, worstTone } from "./problems.js";
+import { isUnprotected, survivalLine } from "./survival.js";
 import { choice, search } from "./table.js";
 import { nodeGauges, readUsage } from "./usage.js";
 
@@ -106,6 +107,9 @@ export function judge({ problems, warnings, deployments, nodes, entry }) {
   if (standbys.some(({ state, reason, auto_off }) => state !== "current" || reason || auto_off)) {
     return ["warn", "A standby is not ready"];
   }
+  if (inUse.some(({ status }) => isUnprotected(status))) {
+    return ["warn", "A deployment would not survive a host"];
+  }
   return ["done", "All is well"];
 }
 
@@ -146,7 +150,14 @@ function row(deployment, problems) {
       h("p", {}, badge(status.state ?? status.status), note(`rev ${status.applied_revision}`)),
       hasFailed && h("p", {}, badge("rollout_failed", "bad")),
     ),
-    h("div", {}, services(deployment, shown, "brief"), rollout(status), moves(status.moves)),
+    h(
+      "div",
+      {},
+      services(deployment, shown, "brief"),
+      rollout(status),
+      moves(status.moves),
+      survivalLine(status),
+    ),
   );
 }
 

@@ -19,6 +19,7 @@ const OUTAGES = [
   "no_leader",
   "entry_down",
   "node_lost",
+  "recovery_late",
   "node_unfit",
   "path_broken",
   "engine_down",
@@ -48,7 +49,7 @@ function addressOf({ kind, subject, deployment }) {
   if (!deployment) return to.node(subject);
   if (kind === "rollout_failed") return to.history(deployment);
   if (kind.startsWith("job_")) return to.jobs(deployment);
-  return to.deployment(deployment, subject.split(/[/@]/)[1]);
+  return to.deployment(deployment, subject.split(/[/@]/)[1] || undefined);
 }
 
 /**

@@ -10,6 +10,14 @@ import { table } from "./table.js";
 /** @type {Record<string, Tone | undefined>} */
 const TONES = { current: "ok", filling: "busy", stale: "warn", absent: "warn" };
 
+/**
+ * Returns the name of a data group in a command, which is `shop/` for that of a project.
+ * @param {string} group
+ */
+export function groupArgument(group) {
+  return group.replace(/\/@project$/, "/");
+}
+
 /** @param {StandbyView[]} [all] */
 export function standbys(all = []) {
   if (all.length === 0) return null;
@@ -30,13 +38,17 @@ function progress({ state, reason }) {
 }
 
 /** @param {StandbyView} standby */
-function age({ state, age_ms, filled_percent, follows_log, log_off, written_files = [] }) {
+function age(standby) {
+  const { state, age_ms, filled_percent, held_back, written_files = [] } = standby;
+  const { follows_log, log_age_ms, log_off } = standby;
   if (state === "absent") return null;
   if (state === "filling") {
     return typeof filled_percent === "number" ? `${filled_percent} % copied` : null;
   }
   return [
     typeof age_ms === "number" ? duration(age_ms) : "unknown",
+    typeof log_age_ms === "number" && note(`The database is ${duration(log_age_ms)} old.`),
+    held_back && note(prose(held_back)),
     follows_log && note("The log is copied each second."),
     log_off && note(prose(`The log is not copied: ${log_off}`)),
     written_files.length > 0 && note(`It lacks the changes to ${written_files.join(", ")}.`),
@@ -47,6 +59,6 @@ function age({ state, age_ms, filled_percent, follows_log, log_off, written_file
 function takeover({ group, state, failover, auto_off }) {
   if (state === "absent" || state === "filling") return "not yet";
   if (failover === "auto" && !auto_off) return "by itself";
-  const command = prose(`with \`jaco promote ${group}\``);
+  const command = prose(`with \`jaco promote ${groupArgument(group)}\``);
   return [command, auto_off && note(prose(`\`auto\` is off: ${auto_off}`))];
 }

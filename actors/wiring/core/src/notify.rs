@@ -17,8 +17,9 @@ impl EffectRouter {
                 self.propose_own(now, Origin::Core(op, reply), Command::ChangeIncidents { changes })
             }
             Effect::Send { op, channel, alert } => {
-                vec![Step::Io(Io::Notify { op, channel, alert: Box::new(alert) })]
+                vec![Step::Io(Io::Notify { op, channel, alert })]
             }
+            Effect::Survey { op } => vec![Step::Io(Io::Survey { op })],
         }
     }
 }

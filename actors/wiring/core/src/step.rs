@@ -75,6 +75,10 @@ pub enum Io {
         channel: String,
         alert: Box<jaco_notify_core::Alert>,
     },
+    /// Judge on another thread which deployments would survive a host, then reply to the notify core.
+    Survey {
+        op: OpId,
+    },
     /// Reply to the call that submitted a command.
     Reply {
         call_id: CallId,

@@ -2,8 +2,8 @@
 
 use super::{
     BackupRow, CertificateView, DeploymentState, EntryPortsView, FollowView, OperationView,
-    OverrideView, Problem, ProblemRow, ReplicaRow, RouteRow, ScheduleView, StandbyView, Warning,
-    WrittenFileRow,
+    OverrideView, Problem, ProblemRow, ReplicaRow, RouteRow, ScheduleView, StandbyView,
+    SurvivalView, Warning, WrittenFileRow,
 };
 use jaco_model::{entity, open_enum};
 use schemars::JsonSchema;
@@ -122,6 +122,9 @@ pub struct DeploymentRow {
     /// One for each data group whose manifest asks for a standby, by group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<StandbyView>,
+    /// Omitted with one node, without a leader, and while one of its services is down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survival: Option<SurvivalView>,
 }
 
 /// The progress of a rollout, summed over all services of a deployment.

@@ -1,8 +1,8 @@
 //! The leader's changes to incidents.
 
-use crate::WallMs;
-use crate::entity::{IncidentCause, IncidentPhase};
+use crate::entity::{IncidentCause, IncidentPhase, Promise};
 use crate::view::Problem;
+use crate::{DeploymentName, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// One item of [`super::Command::ChangeIncidents`]. A repeated or outdated one has no effect.
@@ -23,4 +23,6 @@ pub enum IncidentChange {
     Record { id: String, channel: String, phase: IncidentPhase },
     /// Removes an incident that has ended.
     Remove { id: String },
+    /// Replaces the promise of a deployment. No leader proposes it below [`crate::level::SURVIVAL`].
+    SetPromise { deployment: DeploymentName, promise: Option<Promise> },
 }

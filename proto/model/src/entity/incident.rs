@@ -2,7 +2,7 @@
 
 use super::CopyKey;
 use crate::view::Problem;
-use crate::{ErrorCode, WallMs};
+use crate::{DeploymentName, ErrorCode, Millis, NodeName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -43,6 +43,22 @@ impl Incident {
             && (self.problem.kind, &self.problem.subject) == (problem.kind, &problem.subject)
     }
 
+    /// Returns the forecast with which the loss of a host was announced.
+    pub fn forecast(&self) -> Option<&Forecast> {
+        self.causes.iter().find_map(|cause| match cause {
+            IncidentCause::Forecast(forecast) => Some(forecast),
+            _ => None,
+        })
+    }
+
+    /// Returns the host from whose loss the incident has followed.
+    pub fn lost_host(&self) -> Option<&NodeName> {
+        self.causes.iter().find_map(|cause| match cause {
+            IncidentCause::LostHost(host) => Some(host),
+            _ => None,
+        })
+    }
+
     /// Returns the alert that `channel` must get next.
     pub fn due_on(&self, channel: &str) -> Option<IncidentPhase> {
         if !self.begun_on.contains(channel) {
@@ -77,6 +93,40 @@ pub enum IncidentCause {
     Outage(ErrorCode),
     /// A follow is held, or its attempt has no outcome yet.
     Waiting,
+    /// The problem follows from the loss of this host, which has its own incident.
+    LostHost(NodeName),
+    Forecast(Forecast),
+    /// A deployment does not return as forecast.
+    LateDeployment(DeploymentName),
+}
+
+/// The expected outcome of the loss of a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forecast {
+    /// The first sentences of the message.
+    pub text: String,
+    /// The deployments that wait for a user.
+    pub stuck: BTreeSet<DeploymentName>,
+    /// The time from the beginning of the incident until all others serve again.
+    pub back_after: Millis,
+}
+
+/// The record that a deployment with `standby: auto` was once fit to survive the loss of any host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Promise {
+    Held,
+    /// `summary` and `hint` are those of the latest verdict.
+    Broken {
+        since: WallMs,
+        summary: String,
+        hint: Option<String>,
+    },
+}
+
+impl Promise {
+    /// The time for which a promise may be broken without an alert, as for a reboot.
+    pub const ALERT_AFTER: Millis = Millis::secs(15 * 60);
 }
 
 /// One of the two alerts of an incident.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{ImagePin, Slot};
+use super::{ImagePin, Promise, Slot};
 
 /// A deployment. Its spec is in the current [`RevisionRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +39,9 @@ pub struct Deployment {
     /// The digests that a person has rolled back and that have not run since, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rolled_back_images: Vec<String>,
+    /// Written by the leader, from [`crate::level::SURVIVAL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promise: Option<Promise>,
 }
 
 /// A node on which a replica has left anonymous volumes, by its removal or by its placement.

@@ -39,6 +39,11 @@ impl Fault {
         self.reason() == Some("stopped") || self.message == CANCELED_BY_STOP
     }
 
+    /// Returns true if a replica waits for its lost node only until a grace period or a lease ends.
+    pub fn is_timed_wait(&self) -> bool {
+        matches!(self.detail("held_by"), Some("grace" | "storm" | "lease"))
+    }
+
     /// Adds the reason why a replica does not fit on a node.
     #[must_use]
     pub fn with_node_reason(self, node: &str, reason: &str) -> Fault {

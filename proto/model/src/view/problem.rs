@@ -32,6 +32,8 @@ pub enum ProblemKind {
     /// Visitors may not reach the entry: no node can hold it, or its address or names are not in place.
     EntryDown,
     NodeLost,
+    /// A deployment does not return as the alert about a lost node has forecast.
+    RecoveryLate,
     /// A node responds, but cannot write its disk, apply the log, start containers or pass their
     /// packets.
     NodeUnfit,
@@ -58,6 +60,8 @@ pub enum ProblemKind {
     FollowStuck,
     /// The standby of a data group is older than its `max_age`, or has been absent for that long.
     StandbyStale,
+    /// A deployment with `standby: auto` has been unfit to survive the loss of a host for 15 minutes.
+    ProtectionLost,
     /// A copy of a data group may have writes that its primary lacks.
     DataDiverged,
     BackupFailed,
@@ -79,6 +83,7 @@ impl ProblemKind {
             ProblemKind::NoLeader => "no_leader",
             ProblemKind::EntryDown => "entry_down",
             ProblemKind::NodeLost => "node_lost",
+            ProblemKind::RecoveryLate => "recovery_late",
             ProblemKind::NodeUnfit => "node_unfit",
             ProblemKind::PathBroken => "path_broken",
             ProblemKind::EngineDown => "engine_down",
@@ -94,6 +99,7 @@ impl ProblemKind {
             ProblemKind::JobOverdue => "job_overdue",
             ProblemKind::FollowStuck => "follow_stuck",
             ProblemKind::StandbyStale => "standby_stale",
+            ProblemKind::ProtectionLost => "protection_lost",
             ProblemKind::DataDiverged => "data_diverged",
             ProblemKind::BackupFailed => "backup_failed",
             ProblemKind::BackupOverdue => "backup_overdue",

@@ -11,6 +11,7 @@ mod problems;
 mod production;
 mod summary;
 
+use super::survival;
 use crate::connect::client::Client;
 use crate::output::check::{self, Check, Grade};
 use crate::output::{notice, one_line, show, wrap_message};
@@ -43,6 +44,9 @@ pub(crate) struct Report {
     ok: bool,
     checks: Vec<Check>,
     production: Production,
+    /// One line for each deployment. They never change the exit code.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    survival: Vec<String>,
 }
 
 /// The longest line of prose on a terminal.
@@ -57,11 +61,13 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     }
     let client = Client::new(globals)?;
     let mut warnings = Vec::new();
+    let mut verdicts = Vec::new();
     let (mut checks, advice) = match settled_cluster(&client) {
         Ok(view) if view.initialized => {
             let answers = Answers::fetch(&client, &view);
             if let Ok(status) = &answers.status {
                 warnings = deployments::warnings(status, &answers.known_problems());
+                verdicts = survival::lines(&status.deployments);
             }
             let mut checks = daemon(&client, &view);
             checks.extend(cluster::checks(&view, &answers));
@@ -86,7 +92,8 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
         checks.extend(host::current().checks());
     }
     let production = Production::new(advice, &checks);
-    let report = Report { ok: !checks.iter().any(Check::has_failed), checks, production };
+    let ok = !checks.iter().any(Check::has_failed);
+    let report = Report { ok, checks, production, survival: verdicts };
     show(globals, &report, || text(globals, &report));
     for warning in warnings {
         notice(globals, &warning);
@@ -104,11 +111,15 @@ fn text(globals: &Globals, report: &Report) -> String {
         Grade::Ok => 3,
     });
     let width = globals.width();
-    let results = if width.is_some() && !globals.verbose {
+    let mut results = if width.is_some() && !globals.verbose {
         summary::text(&checks, width)
     } else {
         check::table(&checks, width)
     };
+    if !report.survival.is_empty() {
+        results += &format!("\n{}\n", survival::TITLE);
+        results.extend(report.survival.iter().map(|line| fit(line, width)));
+    }
     format!("{results}\n{}", report.production.text(&checks, width))
 }
 

@@ -9,5 +9,6 @@ pub(crate) mod notify;
 pub(crate) mod ps;
 pub(crate) mod stats;
 pub(crate) mod status;
+pub(crate) mod survival;
 pub(crate) mod ui;
 pub(crate) mod why;

@@ -95,6 +95,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     text += &paragraphs(globals, &crate::verbs::follow::table::section(globals, &view.follows));
     text += &paragraphs(globals, &wait::moves::status::section(&view.deployments));
     text += &paragraphs(globals, &crate::output::standbys::section(&view.deployments));
+    text += &paragraphs(globals, &super::survival::section(&view.deployments));
     text += &paragraphs(globals, &problem_section("Diverged copies", &view.diverged_copies));
     text += &paragraphs(globals, &written_files(&view.written_files));
     text += &backups(globals, &view.backups);

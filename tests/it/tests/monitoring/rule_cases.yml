@@ -271,6 +271,17 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoStandbyStale",alertstate="firing",severity="warning",code="standby_stale",subject="shop/db",deployment="shop"}', value: 1}
+  - name: JacoProtectionLost
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="protection_lost",subject="shop",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="protection_lost",subject="shop",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoProtectionLost",alertstate="firing",severity="warning",code="protection_lost",subject="shop",deployment="shop"}', value: 1}
   - name: JacoDataDiverged
     interval: 1m
     input_series:

@@ -10,6 +10,7 @@ use jaco_model::view::ProblemKind;
 use jaco_notify_core::{Alert, Input, Leader};
 use jaco_wiring::Delivery;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The first accepts every alert. The second rejects half of them while faults happen.
 pub(crate) const CHANNELS: [&str; 2] = ["sure", "flaky"];
@@ -60,6 +61,12 @@ pub(crate) fn send_alert(
     let delay = world.random.between(MILLI, 2_000 * MILLI);
     let sent = Delivery::Notify(Input::Sent { op, result });
     world.after(delay, Event::Deliver(from, Box::new(sent)));
+}
+
+pub(crate) fn send_survey(world: &mut World, to: Incarnation, op: OpId) {
+    let survey = Arc::new(jaco_scheduler::survey(&world.ledger.newest));
+    let surveyed = Delivery::Notify(Input::Surveyed { op, survey });
+    world.after(MILLI, Event::Deliver(to, Box::new(surveyed)));
 }
 
 fn accept_alert(

@@ -1,6 +1,6 @@
 //! Executes the I/O requested by a daemon's wiring.
 
-use super::alerts::send_alert;
+use super::alerts::{send_alert, send_survey};
 use super::certificates::send_acme_request;
 use super::membership::membership_effect;
 use super::mesh::mesh_effect;
@@ -65,6 +65,7 @@ impl World {
             Io::Notify { op, channel, alert } => {
                 send_alert(self, incarnation, op, &channel, &alert)
             }
+            Io::Survey { op } => send_survey(self, incarnation, op),
             Io::Ingress(effect) => network_drivers::ingress_effect(self, incarnation, effect),
             Io::Entry(effect) => entry_effect(self, incarnation, effect),
             Io::Follow(effect) => follow_effect(self, incarnation, effect),

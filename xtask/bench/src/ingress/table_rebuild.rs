@@ -114,6 +114,7 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         retired: BTreeMap::new(),
         former_homes: BTreeMap::new(),
         rolled_back_images: Vec::new(),
+        promise: None,
         deleting: None,
         origin: Origin::default(),
         updated_at: WallMs(0),

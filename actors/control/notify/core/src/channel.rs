@@ -1,5 +1,6 @@
 //! The order, pace and retries of one channel's alerts.
 
+use crate::Audience;
 use crate::settings::{ATTEMPTS_IN_TURN, BURST, PACE, RETRY};
 use jaco_kit_core::{Backoff, Mono, OpId};
 use jaco_model::entity::{Incident, IncidentPhase};
@@ -12,6 +13,7 @@ pub(crate) type AlertKey = (String, IncidentPhase);
 #[derive(Debug)]
 pub(crate) struct Channel {
     pub(crate) name: String,
+    pub(crate) audience: Audience,
     /// An accepted alert that the state does not show yet. The next one waits for that, so a change
     /// of leader repeats at most one.
     pub(crate) unrecorded: Option<AlertKey>,
@@ -27,9 +29,10 @@ pub(crate) struct Channel {
 }
 
 impl Channel {
-    pub(crate) fn new(name: String, seed: u64) -> Channel {
+    pub(crate) fn new(name: String, audience: Audience, seed: u64) -> Channel {
         Channel {
             name,
+            audience,
             unrecorded: None,
             deadline: None,
             in_flight: None,
@@ -77,6 +80,12 @@ impl Channel {
     /// Returns true if the last attempt has failed.
     pub(crate) fn is_failing(&self) -> bool {
         self.backoff.failures() > 0
+    }
+
+    /// Returns true if an alert of the incident is on its way, or its delivery is not recorded yet.
+    pub(crate) fn is_sending(&self, incident: &str) -> bool {
+        let in_flight = self.in_flight.iter().map(|(_, alert)| alert);
+        in_flight.chain(&self.unrecorded).any(|(id, _)| id == incident)
     }
 
     pub(crate) fn start(&mut self, op: OpId, alert: AlertKey) {

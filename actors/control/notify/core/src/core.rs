@@ -1,10 +1,12 @@
 //! [`NotifyCore`]: stores each input, then derives the proposals and alerts that are due.
 
 use crate::channel::{AlertKey, Channel};
+use crate::consequences::{Consequences, is_folded};
 use crate::leaderless::Leaderless;
+use crate::promises::Promises;
 use crate::settings::{GIVE_UP, PROPOSAL_RETRY, STARTUP};
 use crate::tracker::Tracker;
-use crate::{Alert, Effect, Input, Leader};
+use crate::{Alert, Audience, Effect, Input, Leader};
 use jaco_kit_core::{Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::IncidentChange;
 use jaco_model::entity::Incident;
@@ -23,7 +25,7 @@ pub struct NotifyCore {
     started: Option<Mono>,
     state: Option<Arc<State>>,
     /// The names in this node's file.
-    own_channels: Vec<String>,
+    own_channels: Vec<(String, Audience)>,
     channels: Vec<Channel>,
     leader: Leader,
     term: Term,
@@ -35,6 +37,8 @@ pub struct NotifyCore {
 #[derive(Debug, Default)]
 struct Term {
     tracker: Tracker,
+    consequences: Consequences,
+    promises: Promises,
     /// A command of this term was applied, so the state has the deliveries of all earlier leaders.
     is_current: bool,
     proposal: Option<OpId>,
@@ -80,6 +84,7 @@ impl NotifyCore {
             Input::StateChanged(state) => {
                 self.state = Some(state);
                 self.term.tracker.state_changed();
+                self.term.promises.state_changed();
                 self.update_channels();
             }
             Input::LeaderChanged(leader) => {
@@ -100,6 +105,7 @@ impl NotifyCore {
                     }
                 }
             }
+            Input::Surveyed { op, survey } => self.term.promises.finish(op, survey),
             Input::Sent { op, result } => {
                 for channel in &mut self.channels {
                     let Some((id, phase)) = channel.finish(now, op, result.is_ok()) else {
@@ -118,12 +124,14 @@ impl NotifyCore {
     /// stays, so it repeats no alert.
     fn update_channels(&mut self) {
         let shared = self.state.iter().flat_map(|state| cluster_channels(state));
-        let own = self.own_channels.iter().map(String::as_str);
-        let names = Vec::from_iter(own.chain(shared.map(|(name, _)| name)));
-        self.channels.retain(|channel| names.contains(&channel.name.as_str()));
-        for name in names {
-            if self.channels.iter().all(|channel| channel.name != name) {
-                self.channels.push(Channel::new(name.to_owned(), self.seed));
+        let shared = shared.map(|(name, record)| (name, Audience::of_type(&record.type_name)));
+        let own = self.own_channels.iter().map(|(name, audience)| (name.as_str(), *audience));
+        let wanted = Vec::from_iter(own.chain(shared));
+        self.channels.retain(|channel| wanted.iter().any(|(name, _)| *name == channel.name));
+        for (name, audience) in wanted {
+            match self.channels.iter_mut().find(|channel| channel.name == name) {
+                Some(channel) => channel.audience = audience,
+                None => self.channels.push(Channel::new(name.to_owned(), audience, self.seed)),
             }
         }
     }
@@ -148,6 +156,17 @@ impl NotifyCore {
         self.deadline = self.deadline.into_iter().chain(time).min();
     }
 
+    /// Returns the effects that only the leader has.
+    fn lead(&mut self, now: Now, state: &Arc<State>) -> Vec<Effect> {
+        if !self.decides(state) {
+            self.term = Term::default();
+            return Vec::new();
+        }
+        let request = self.term.promises.request(now.mono, state, &mut self.ops);
+        self.wake_at(self.term.promises.deadline());
+        request.into_iter().chain(self.propose(now, state)).collect()
+    }
+
     /// Proposes the changes that are due, unless a proposal is in flight.
     fn propose(&mut self, now: Now, state: &Arc<State>) -> Option<Effect> {
         if self.term.proposal.is_some() {
@@ -157,20 +176,29 @@ impl NotifyCore {
             self.wake_at(Some(self.term.not_before));
             return None;
         }
+        let mut changes = self.term.promises.take_changes(now, state);
+        if self.channels.is_empty() {
+            return if changes.is_empty() { None } else { Some(self.proposal(changes)) };
+        }
         let settled = self.started(now.mono).plus(STARTUP / self.speed);
-        let mut changes = self.finished(now, state);
+        changes.extend(self.finished(now, state));
         // A new leader may not have applied the last entries. A command, even an empty one, follows
         // them in the log.
         let must_catch_up = !self.term.is_current && !state.incidents.is_empty();
         if !must_catch_up && now.mono >= self.term.tracker.deadline().max(settled) {
             changes.extend(self.term.tracker.check(now, state, self.speed));
+            self.term.consequences.check(now.mono, state);
         }
         if changes.is_empty() && !must_catch_up {
             self.wake_at(Some(self.term.tracker.deadline().max(settled)));
             return None;
         }
+        Some(self.proposal(changes))
+    }
+
+    fn proposal(&mut self, changes: Vec<IncidentChange>) -> Effect {
         let op = *self.term.proposal.insert(self.ops.next_id());
-        Some(Effect::Propose { op, changes })
+        Effect::Propose { op, changes }
     }
 
     /// Returns the deliveries to record, and the incidents to remove.
@@ -200,10 +228,12 @@ impl NotifyCore {
             self.leaderless.skip_beginnings(&channel.name);
             let shared = state.incidents.values().map(AsRef::as_ref);
             let shared = shared.take_while(|_| may_send && channel.unrecorded.is_none());
-            let incidents: Vec<&Incident> = self.leaderless.to_send().chain(shared).collect();
+            let mut incidents: Vec<&Incident> = self.leaderless.to_send().chain(shared).collect();
+            let consequences = &self.term.consequences;
+            incidents.retain(|incident| !consequences.withholds(now.mono, incident, channel));
             if let Some((incident, phase)) = channel.next(now.mono, &incidents) {
                 let op = self.ops.next_id();
-                let alert = Alert::of(incident, phase);
+                let alert = Box::new(Alert::of(incident, phase));
                 channel.start(op, (alert.id.clone(), phase));
                 effects.push(Effect::Send { op, channel: channel.name.clone(), alert });
             }
@@ -217,7 +247,9 @@ fn is_done(incident: &Incident, channels: &[Channel], now: Now) -> bool {
     incident.end.as_ref().is_some_and(|(at, _)| {
         let is_old = Millis(now.wall.0.saturating_sub(at.0)).std() >= GIVE_UP;
         channels.iter().all(|channel| {
-            incident.due_on(&channel.name).is_none() || (is_old && channel.is_failing())
+            incident.due_on(&channel.name).is_none()
+                || is_folded(incident, channel)
+                || (is_old && channel.is_failing())
         })
     })
 }
@@ -236,11 +268,11 @@ impl Core for NotifyCore {
         self.started(now.mono);
         self.deadline = None;
         let mut effects = Vec::new();
-        if self.channels.is_empty() {
-            return effects;
-        }
         let Some(state) = self.state.clone() else { return effects };
         let Some(me) = state.nodes.get(&self.me) else { return effects };
+        if self.channels.is_empty() {
+            return self.lead(now, &state);
+        }
         for channel in &mut self.channels {
             let is_due = |(id, phase): &AlertKey| {
                 state.incidents.get(id).and_then(|incident| incident.due_on(&channel.name))
@@ -253,11 +285,7 @@ impl Core for NotifyCore {
             self.leaderless.check(now, &state, me);
             self.wake_at(self.leaderless.deadline());
         }
-        if self.decides(&state) {
-            effects.extend(self.propose(now, &state));
-        } else {
-            self.term = Term::default();
-        }
+        effects.extend(self.lead(now, &state));
         self.send(now, &state, &mut effects);
         effects
     }

@@ -12,7 +12,9 @@ pub enum Effect {
     /// Propose the changes as one command, then reply with [`crate::Input::Proposed`].
     Propose { op: OpId, changes: Vec<IncidentChange> },
     /// Make one attempt to deliver the alert, then reply with [`crate::Input::Sent`].
-    Send { op: OpId, channel: String, alert: Alert },
+    Send { op: OpId, channel: String, alert: Box<Alert> },
+    /// Run [`jaco_scheduler::survey`] on another thread, then reply with [`crate::Input::Surveyed`].
+    Survey { op: OpId },
 }
 
 /// The message about the beginning or the end of an incident.
@@ -23,6 +25,8 @@ pub struct Alert {
     pub kind: ProblemKind,
     pub subject: String,
     pub deployment: Option<String>,
+    /// For a lost host: the user's next step, or the time at which all is back. `None` for an end.
+    pub forecast: Option<String>,
     /// The sentence of `jaco why`, or for an end, the way in which the incident has ended.
     pub summary: String,
     /// Advice for fixing the problem; `None` for an end.
@@ -42,8 +46,10 @@ impl Alert {
             (IncidentPhase::End, Some((at, summary))) => (summary.clone(), None, Some(*at)),
             _ => (summary, hint, None),
         };
+        let forecast = if ended.is_none() { incident.forecast() } else { None };
+        let forecast = forecast.map(|forecast| forecast.text.clone());
         let id = incident.id.clone();
         let since = incident.since;
-        Alert { id, kind, subject, deployment, summary, hint, command, since, ended }
+        Alert { id, kind, subject, deployment, forecast, summary, hint, command, since, ended }
     }
 }

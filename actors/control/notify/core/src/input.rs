@@ -2,6 +2,7 @@
 
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::Fault;
+use jaco_scheduler::Survey;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -9,8 +10,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug, strum::AsRefStr)]
 pub enum Input {
     /// The names of the channels in this node's file. The state has those of the cluster. Without
-    /// any channel, the core does nothing.
-    Channels(Vec<String>),
+    /// any channel, the core only keeps the promises.
+    Channels(Vec<(String, Audience)>),
     StateChanged(Arc<State>),
     LeaderChanged(Leader),
     /// This member has ceased to apply the log for this reason, or has resumed. Meanwhile it counts
@@ -26,6 +27,27 @@ pub enum Input {
         op: OpId,
         result: Result<(), String>,
     },
+    /// The result of [`crate::Effect::Survey`].
+    Surveyed {
+        op: OpId,
+        survey: Arc<Survey>,
+    },
+}
+
+/// The readers of a channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audience {
+    /// A chat or a mailbox. It gets one message for a lost host and all that follows from it.
+    People,
+    /// A plain webhook. It gets each incident.
+    Program,
+}
+
+impl Audience {
+    /// Returns the audience of a channel with this value of `type`.
+    pub fn of_type(name: &str) -> Audience {
+        if name == "webhook" { Audience::Program } else { Audience::People }
+    }
 }
 
 /// The leader, as this member sees it.
@@ -45,7 +67,7 @@ impl Queued for Input {
             Input::StateChanged(_) => Policy::State,
             Input::LeaderChanged(_) => Policy::Change("leader"),
             Input::Stalled(_) => Policy::Change("stall"),
-            Input::Proposed { .. } | Input::Sent { .. } => Policy::Keep,
+            Input::Proposed { .. } | Input::Sent { .. } | Input::Surveyed { .. } => Policy::Keep,
         }
     }
 }

@@ -15,10 +15,12 @@ mod input;
 mod settings;
 
 mod channel;
+mod consequences;
 mod core;
 mod leaderless;
+mod promises;
 mod tracker;
 
 pub use crate::core::NotifyCore;
 pub use effect::{Alert, Effect};
-pub use input::{Input, Leader};
+pub use input::{Audience, Input, Leader};

@@ -12,6 +12,11 @@ pub(crate) const CHECK_GAP: Duration = Duration::from_secs(1);
 /// The longest such time. Some problems come with time alone.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(15);
 
+/// The time between two requests for a survey. The driver answers for an unchanged state from memory.
+pub(crate) const SURVEY_GAP: Duration = Duration::from_secs(5);
+/// The time in which a consequence of a lost host may end after its cause, without a message.
+pub(crate) const CONSEQUENCE_GRACE: Duration = Duration::from_mins(5);
+
 /// A problem that returns within this time after it went is flapping.
 pub(crate) const FLAP_WINDOW: Duration = Duration::from_mins(30);
 /// Each return doubles the hold time of the end, this many times at most.
@@ -48,6 +53,8 @@ impl Delays {
             }
             // The defect itself has lasted before the state lists it.
             ProblemKind::NodeUnfit | ProblemKind::ClockSkew => (10, 10),
+            // These are listed only after a wait of their own.
+            ProblemKind::RecoveryLate | ProblemKind::ProtectionLost => (10, 10),
             ProblemKind::ServiceDown | ProblemKind::RouteFailing | ProblemKind::ServiceDegraded => {
                 (20, 30)
             }

@@ -214,12 +214,24 @@ impl Timer {
 }
 
 fn opening(now: Now, state: &State, problem: Problem, since: WallMs) -> IncidentChange {
-    let causes = if state.feature_level() >= level::INCIDENT_CAUSES {
+    let mut causes = if state.feature_level() >= level::INCIDENT_CAUSES {
         jaco_why::incident_causes(state, &problem, WallMs(now.wall.0))
     } else {
         Vec::new()
     };
+    if state.feature_level() >= level::SURVIVAL {
+        causes.extend(part_in_loss(state, &problem, since));
+    }
     IncidentChange::Open { problem, since, causes }
+}
+
+/// Returns the forecast for the loss of a host, or the host for one of its consequences.
+fn part_in_loss(state: &State, problem: &Problem, since: WallMs) -> Option<IncidentCause> {
+    if problem.kind != ProblemKind::NodeLost {
+        return jaco_why::lost_host_behind(state, problem).map(IncidentCause::LostHost);
+    }
+    jaco_why::forecast(state, &problem.subject, since, jaco_scheduler::promotion_rejection)
+        .map(IncidentCause::Forecast)
 }
 
 fn key(problem: &Problem) -> (ProblemKind, String) {

@@ -3,3 +3,4 @@
 pub(crate) mod content;
 pub(crate) mod given_up;
 pub(crate) mod services;
+pub(crate) mod serving;

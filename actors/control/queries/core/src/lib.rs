@@ -44,6 +44,9 @@ pub use data::writers::{SHARE_LABEL, Writer};
 pub use deploy::content::{content_of_every_node, earlier_versions, live_content};
 pub use deploy::given_up::{given_up_instances, was_given_up};
 pub use deploy::services::{namespace_owner, scale_overrides, stopped_services, task_of};
+pub use deploy::serving::{
+    asks_to_survive, interrupted_services, is_serving, lasting_services, rescheduling_delay,
+};
 pub use follow::updates::{follow_secrets, is_backing_up_for, rolled_back_digests};
 pub use jobs::progress::{has_only_global_replicas, last_job_success};
 pub use traffic::acme::{deployment_dns_provider, next_preflight_at, serving_wildcard};

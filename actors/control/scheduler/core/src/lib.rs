@@ -36,6 +36,7 @@ pub use effect::Effect;
 pub use input::{Dirty, Input};
 pub use preview::promotions::promotion_rejection;
 pub use preview::spec_diff::changed_container_fields;
+pub use preview::survival::{Survey, settled, survey, survey_of, survival_without};
 pub use preview::{Preview, preview, preview_commands};
 pub use scheduler::{Pass, Scheduler};
 pub use settings::Settings;

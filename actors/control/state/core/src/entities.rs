@@ -20,9 +20,9 @@ use jaco_model::entity::{
     ClusterBackup, ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation,
     Deployment, Entry, EntryNode, EventId, ExposedCertificate, ExposedCertificateId, Follow,
     GroupKey, GroupRecord, ImageFollow, Incident, Instance, JoinToken, Keyring, Node, Object,
-    ObjectKey, Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
-    ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby, StoredImage,
-    Token, Tombstone, Volume, VolumeCopy,
+    ObjectKey, Promise, Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run,
+    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby,
+    StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::error::Facts;
 use jaco_model::{
@@ -406,6 +406,9 @@ impl Entity for Deployment {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.updated_at);
         self.retired.values_mut().for_each(|service| visit(&mut service.removed_at));
+        if let Some(Promise::Broken { since, .. }) = &mut self.promise {
+            visit(since);
+        }
     }
 }
 

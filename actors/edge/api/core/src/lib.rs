@@ -33,6 +33,7 @@ pub mod rekey;
 pub mod rollback;
 pub mod settings;
 pub mod standbys;
+pub mod survival;
 pub mod work;
 
 // The steps of `decide`.

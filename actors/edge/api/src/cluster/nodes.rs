@@ -96,6 +96,7 @@ fn secret_hash(command: &Command) -> Option<String> {
 impl Handle for RemoveNode {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedNodeView> {
         let mut warnings = Vec::new();
+        let rights = request.caller.rights.clone();
         let prepare = async {
             let node = find_node(&*api.state()?, &self.name)?.id.clone();
             warnings = removal_warnings(&*api.state()?, &node);
@@ -106,7 +107,9 @@ impl Handle for RemoveNode {
             }
             // Receipts of earlier releases have `null` here.
             let copies = Some(crate::data::volume_copies::unused_on(&*api.state()?, &node));
-            Ok((removal(node, &self.body), copies.filter(|copies| !copies.is_empty())))
+            let command = removal(node, &self.body);
+            warnings.extend(api.ended_promises(&command, &rights).await);
+            Ok((command, copies.filter(|copies| !copies.is_empty())))
         };
         let (_, copies, work) = match api.disrupt(&request.with_body(&self.body), prepare).await {
             Ok(removed) => removed,
@@ -117,14 +120,16 @@ impl Handle for RemoveNode {
 }
 
 impl Handle for PlanNodeRemoval {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<RemovedNodeView> {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedNodeView> {
         let state = api.state()?;
         let node = &find_node(&state, &self.name)?.id;
         let command = removal(node.clone(), &self.query);
         api.checked_preview(&command)?;
         let copies = crate::data::volume_copies::unused_on(&state, node);
+        let mut warnings = removal_warnings(&state, node);
+        warnings.extend(api.ended_promises(&command, &request.caller.rights).await);
         let work = api.work_met_by(&[command]).await;
-        Ok(removal_view(self.name, copies, work, removal_warnings(&state, node)))
+        Ok(removal_view(self.name, copies, work, warnings))
     }
 }
 
@@ -178,15 +183,16 @@ impl Handle for UncordonNode {
 }
 
 impl Handle for PlanDrain {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<DrainPlanView> {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<DrainPlanView> {
         crate::deploy::files::collect_writes(&api, None).await;
         let state = api.state()?;
         let node = find_node(&state, &self.name)?;
-        let (action, plan) = drain::plan(&api, node, &self.body).await?;
+        let (action, mut plan) = drain::plan(&api, node, &self.body).await?;
         let command = Command::ManageNode { node: node.id.clone(), action };
         if let Err(error) = api.checked_preview(&command) {
             return Err(drain::with_sizes(&api, &self.name, error).await);
         }
+        plan.warnings.extend(api.ended_promises(&command, &request.caller.rights).await);
         Ok(DrainPlanView { work: api.work_met_by(&[command]).await, ..plan })
     }
 }
@@ -249,9 +255,10 @@ async fn propose(
     planned: impl Future<Output = ApiResult<(NodeAction, Vec<Warning>)>>,
 ) -> ApiResult<NodeView> {
     let prepare = async {
-        let (action, warnings) = planned.await?;
+        let (action, mut warnings) = planned.await?;
         let node = find_node(&*api.state()?, name)?.id.clone();
         let command = Command::ManageNode { node, action };
+        warnings.extend(api.ended_promises(&command, &request.caller.rights).await);
         let after = api.preview(&command)?;
         let member = row(&after, find_node(&after, name)?, &api.backend.peer_reachability());
         // The receipt goes into the log and the state, and this list has a row for each replica.

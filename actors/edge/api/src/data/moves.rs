@@ -138,9 +138,10 @@ impl Wanted {
             measure(api, request, group.clone()).await.map_err(moves::with_advice_without_data)?;
         let chosen = request.choose(slice::from_ref(&measured)).pop();
         let new = chosen.expect("there is a result for each group")?;
-        let view = moves::describe(state, &measured, &new);
+        let mut view = moves::describe(state, &measured, &new);
         let start = command(DataChange::Move(new));
         api.checked_preview(&start)?;
+        view.warnings.extend(api.ended_promises(&start, &caller.rights).await);
         let work = api.work_in(Impact::of_move(api.states.unfiltered(), group)).await;
         Ok((start, MovePlanView { work, ..view }))
     }

@@ -19,6 +19,7 @@ use crate::access::caller::Caller;
 use crate::data::volume_backups::operations;
 use crate::deploy::deployments::applied;
 use crate::jobs::schedules;
+use crate::observe::survival;
 use crate::server::cluster_handle::Cluster;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
@@ -90,7 +91,10 @@ async fn apply(
         let (facts, decision) =
             gather::decide(cluster, &request.caller, wanted.documents, options, Goal::Act).await?;
         decision.objections.check()?;
-        act::stage(cluster, &request, &facts.state, decision).await
+        let (command, mut staged) = act::stage(cluster, &request, &facts.state, decision).await?;
+        let Staged(warnings, ..) = &mut staged;
+        warnings.extend(cluster.ended_promises(&command, &request.caller.rights).await);
+        Ok((command, staged))
     };
     let written = cluster.disrupt(&request, Box::pin(prepare)).await;
     let (reply, Staged(warnings, given_up, started), work) =
@@ -143,7 +147,10 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
     };
     let (facts, decision) =
         gather::decide(cluster, caller, wanted.documents, options, Goal::Preview).await?;
-    let mut commands = vec![decision.settled_command()];
+    let command = decision.settled_command();
+    let ended_promises = cluster.ended_promises(&command, &caller.rights).await;
+    let survival = survival::planned(cluster, &command, scenario.without_nodes.clone()).await;
+    let mut commands = vec![command];
     if scenario.force_recreate {
         let target = RestartTarget::Deployment { deployment: decision.command.spec.name.clone() };
         commands.push(Command::Restart { target, in_place: false });
@@ -154,9 +161,10 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
         let mut preview = jaco_api_core::plan(&facts.state, &decision, &scenario)?;
         preview.plan.schedules = schedules::planned(&facts.state, spec, facts.cluster_time);
         preview.plan.warnings.extend(schedules::removals(&facts.state, spec));
+        preview.plan.warnings.extend(ended_promises);
         Ok::<_, Fault>(preview)
     });
-    Ok(PreviewView { work, ..preview.await?? })
+    Ok(PreviewView { work, survival, ..preview.await?? })
 }
 
 /// Pins the image of one service of `spec` as an apply would, and makes it available to the nodes.

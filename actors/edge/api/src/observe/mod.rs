@@ -11,5 +11,6 @@ pub(crate) mod overview;
 mod problems;
 mod stats;
 mod status;
+pub(crate) mod survival;
 mod usage;
 mod why;

@@ -6,6 +6,7 @@ use crate::cluster::recovery::backup_rows;
 use crate::data::standbys;
 use crate::deploy::replicas;
 use crate::observe::status::{add_progress_of_moves, deployment_row};
+use crate::observe::survival;
 use crate::server::backend::Membership;
 use crate::server::cluster_handle::Cluster;
 use crate::server::context::{Api, Handle};
@@ -169,6 +170,8 @@ async fn overview(api: &Api, caller: &Caller, stored: Arc<State>) -> OverviewVie
     add_progress_of_moves(api, &state, rows).await;
     let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
     standbys::complete_rows(api, &state, rows).await;
+    let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
+    survival::complete_rows(api, rows).await;
     let entry = jaco_api_core::entry::view(&state, api.backend.cluster_time(), stale.is_some());
     OverviewView {
         cluster: state.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default(),

@@ -8,6 +8,7 @@ use crate::data::volume_backups::operations;
 use crate::deploy::deployments::shown_state;
 use crate::deploy::replicas;
 use crate::jobs::schedules;
+use crate::observe::survival;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
@@ -42,6 +43,7 @@ impl Handle for GetStatus {
                 status_view(state.clone(), target.as_ref(), query.all, (&api, &caller), &ports);
             add_progress_of_moves(&api, &state, view.deployments.iter_mut()).await;
             standbys::complete_rows(&api, &state, view.deployments.iter_mut()).await;
+            survival::complete_rows(&api, view.deployments.iter_mut()).await;
             if query.consistent {
                 add_public_addresses(&api, &state, &mut view).await;
             }
@@ -61,6 +63,7 @@ impl Handle for GetStatus {
                         status_view(state.clone(), target.as_ref(), all, (&api, &caller), &ports);
                     add_progress_of_moves(&api, &state, view.deployments.iter_mut()).await;
                     standbys::complete_rows(&api, &state, view.deployments.iter_mut()).await;
+                    survival::complete_rows(&api, view.deployments.iter_mut()).await;
                     let coarse = standbys::with_coarse_ages(&view);
                     if last.as_ref() != Some(&coarse) {
                         return Some((view, (states, Some(coarse))));
@@ -194,6 +197,7 @@ pub(crate) fn deployment_row(
         overrides: scale_overrides(state, &deployment.name),
         moves: move_views(state, deployment),
         standbys: jaco_api_core::standbys::views(state, &deployment.name),
+        survival: None,
     };
     crate::traffic::ports::mark_row(&mut row, &deployment.name, ports);
     row

@@ -2,6 +2,7 @@
 
 use crate::access::admission::Admission;
 use crate::access::upload_ledger::UploadLedger;
+use crate::observe::survival::Surveys;
 use crate::server::backend::{Backend, Membership, PeerReachability};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiError, ApiResult};
@@ -30,6 +31,7 @@ pub struct Cluster {
     pub content: Arc<Store>,
     pub images: Arc<Images>,
     pub uploads: Arc<UploadLedger>,
+    pub surveys: Arc<Surveys>,
     pub clock: Clock,
     pub config: Arc<NodeConfig>,
 }

@@ -104,7 +104,11 @@ fn moves_slot(state: &State, operation: &DataOperation, id: &ReplicaId) -> bool 
 /// Explains a move in any phase but `succeeded`.
 pub(crate) fn link(cx: Context<'_>, operation: &DataOperation, work: &MoveWork) -> Link {
     let key = &operation.group;
-    let route = format!("from {} to {}", cx.host(&work.source), cx.host(&operation.node));
+    let source = cx.host(&work.source);
+    let mut route = format!("from {source} to {}", cx.host(&operation.node));
+    if cx.state.is_evasion(operation) {
+        route += &format!(" (because {source} keeps going down)");
+    }
     if let Some(fault) = &operation.fault {
         let detail = format!("the move of {key} {route} has failed: {}", fault.message);
         return broken(fault.code, detail, way_after_failure(cx, operation, fault));

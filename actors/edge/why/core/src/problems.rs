@@ -5,13 +5,17 @@
 mod causes;
 mod cluster_backup;
 mod ending;
+mod forecast;
 mod images;
+mod lost_host;
 mod routes;
 mod volumes;
 mod workload;
 
 pub use causes::{incident_causes, superseding};
 pub use ending::{ended_at, ending};
+pub use forecast::{RoomCheck, forecast};
+pub use lost_host::lost_host_behind;
 pub use workload::{Cause, cause_of};
 
 use crate::chain::{Chain, Link};
@@ -53,8 +57,10 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
             search.follows(&deployment.name);
             search.outdated_images(&deployment.name);
             search.data_groups(deployment);
+            search.promise(deployment);
         }
         search.drop_consequences();
+        search.failed_forecasts();
         search.failing_routes();
         search.cluster_backup();
         search.automatic_certificates();

@@ -127,17 +127,22 @@ pub(crate) fn stale(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> Op
         let fix = format!("`jaco status {}` shows its age and what delays it", key.deployment);
         return Some(BrokenLink::new(code, finding, fix));
     };
-    let fix = remedy(group, standby, &hindrance);
+    let fix = remedy(cx.state, group, standby, &hindrance);
     Some(BrokenLink::new(code, format!("{finding}: {hindrance}"), fix))
 }
 
-fn remedy(group: &DataGroup, standby: &Standby, hindrance: &StandbyHindrance) -> String {
+fn remedy(
+    state: &State,
+    group: &DataGroup,
+    standby: &Standby,
+    hindrance: &StandbyHindrance,
+) -> String {
     match hindrance {
         StandbyHindrance::PrimaryDown(host) | StandbyHindrance::PrimaryLost(host)
             if standby.whole().is_some() =>
         {
-            let command = group.promote_command();
-            format!("bring {host} back, or go on from the standby with `{command}`")
+            let commands = state.promotion_advice(group);
+            format!("bring {host} back, or go on from the standby with {commands}")
         }
         StandbyHindrance::NodeDown(host)
         | StandbyHindrance::PrimaryDown(host)
@@ -151,6 +156,9 @@ fn remedy(group: &DataGroup, standby: &Standby, hindrance: &StandbyHindrance) ->
         }
         // Neither a dump nor another file system shortens the pause for a standby.
         StandbyHindrance::Failed(fault) if fault.code == ErrorCode::PauseTooLong => {
+            if group.key.is_project() {
+                return "raise `max_pause`, or give the busy service `data: separate`".to_owned();
+            }
             "raise `max_pause`, or use `capture: {tar: …}`".to_owned()
         }
         StandbyHindrance::Failed(fault) => crate::backup::remedy(fault).to_owned(),
@@ -177,7 +185,7 @@ fn takeover(cx: Context<'_>, group: &DataGroup) -> String {
     match cx.state.auto_obstacle(group) {
         None => "which takes over by itself".to_owned(),
         Some(AutoObstacle::Unleased(NoLease::Manual)) => {
-            format!("which takes over with `{}`", group.promote_command())
+            format!("which takes over with {}", cx.state.promotion_advice(group))
         }
         Some(obstacle) => format!("which does not take over by itself, because {obstacle}"),
     }

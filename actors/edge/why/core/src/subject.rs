@@ -1,7 +1,7 @@
 //! Parses a question and resolves its subject in the state.
 
 use crate::endpoint::hostname;
-use jaco_model::entity::{Instance, Node, Replica};
+use jaco_model::entity::{GroupKey, Instance, Node, Replica};
 use jaco_model::name::ANY_HOST;
 use jaco_model::{
     DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId, RunId, ServiceName,
@@ -170,8 +170,13 @@ fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
     {
         return Ok(Subject::Route { host, path });
     }
-    if state.deployments.contains_key(text) {
-        return Ok(Subject::Deployment(DeploymentName::from(text)));
+    // Messages name the group of a project `shop/@project`, and commands `shop/`.
+    let name = match text.split_once('/') {
+        Some((name, "" | GroupKey::PROJECT)) => name,
+        _ => text,
+    };
+    if state.deployments.contains_key(name) {
+        return Ok(Subject::Deployment(DeploymentName::from(name)));
     }
     let deployments = state.deployments.keys().map(ToString::to_string);
     let names = slot_names(state).chain(node_names(state)).chain(domains(state)).chain(deployments);

@@ -44,6 +44,7 @@ pub(crate) struct Label {
 
 pub(super) fn cordon(globals: &Globals, client: &Client, verb: &Cordon) -> Outcome {
     let node = client.call(CordonNode { name: verb.host.clone() })?;
+    node.warnings.iter().for_each(|warning| print_warning(globals, warning));
     show(globals, &node, || format!("Cordoned node {}\n", verb.host));
     Ok(())
 }
@@ -77,6 +78,7 @@ pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome
         return Err(Failure::usage("label needs at least one KEY=VALUE or KEY-"));
     }
     let node = client.call(LabelNode { name: verb.host.clone(), body: request })?;
+    node.warnings.iter().for_each(|warning| print_warning(globals, warning));
     let labels = if node.labels.is_empty() { "none".to_owned() } else { pairs(&node.labels, ", ") };
     show(globals, &node, || format!("Labels of {}: {labels}\n", verb.host));
     for replica in &node.constraint_violated {

@@ -7,7 +7,8 @@ use jaco_model::entity::{InstanceState, Node, NodeStatus};
 use jaco_model::exit::{Exit, MemoryKill, MemoryLimit};
 use jaco_model::spec::ServiceMode;
 use jaco_model::{ErrorCode, Fault, level};
-use jaco_notify_core::{Alert, Effect, Input, Leader, NotifyCore};
+use jaco_notify_core::{Alert, Audience, Effect, Input, Leader, NotifyCore};
+use jaco_scheduler::Survey;
 use jaco_state::State;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -31,6 +32,8 @@ pub(crate) struct Cluster {
     pub(crate) written: u64,
     pub(crate) accepted: Vec<(String, Alert)>,
     pub(crate) log: String,
+    /// The answer to each request for a survey.
+    pub(crate) survey: Survey,
 }
 
 impl Cluster {
@@ -47,6 +50,7 @@ impl Cluster {
             written: 0,
             accepted: Vec::new(),
             log: String::new(),
+            survey: Survey::new(),
         };
         cluster.apply(fixtures::init("c1", fixtures::node("n0", "n0", 1), None));
         cluster.written = 0;
@@ -65,7 +69,8 @@ impl Cluster {
                 return self.run("channels chat mail");
             }
             ["channels", ref names @ ..] => {
-                self.tell_all(&Input::Channels(names.iter().map(ToString::to_string).collect()));
+                let channels = names.iter().map(|name| (name.to_string(), Audience::of_type(name)));
+                self.tell_all(&Input::Channels(channels.collect()));
             }
             ["leader", name] => self.elect(name),
             // The new leader has not applied the last command yet.
@@ -215,7 +220,10 @@ impl Cluster {
                     Input::Proposed { op, result: Ok(()) }
                 }
                 Effect::Send { op, channel, alert } => {
-                    Input::Sent { op, result: self.receive(core, channel, alert) }
+                    Input::Sent { op, result: self.receive(core, channel, *alert) }
+                }
+                Effect::Survey { op } => {
+                    Input::Surveyed { op, survey: Arc::new(self.survey.clone()) }
                 }
             };
             self.inputs.push_back((core, input));

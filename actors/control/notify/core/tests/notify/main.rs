@@ -6,6 +6,8 @@
 
 mod cluster;
 mod follows;
+mod lost_hosts;
+mod promises;
 mod properties;
 
 use cluster::Cluster;

@@ -4,22 +4,22 @@
 //! so the plan follows the same rules as the scheduler.
 //!
 //! `nodes` plays the nodes, `promotions` the loss of one, and `spec_diff` names what has changed.
+//! `survival` judges the loss of each node with the same parts.
 
-mod nodes;
+pub(crate) mod changes;
+pub(crate) mod nodes;
 pub(crate) mod promotions;
 pub(crate) mod spec_diff;
+pub(crate) mod survival;
 
 use crate::Settings;
 use crate::pass::plan;
 use crate::pass::timers::LocalState;
 use crate::placement::allocations::Allocations;
 use jaco_kit_core::{Mono, Now, Wall};
-use jaco_model::command::{ApplyDeployment, Command, Envelope, Step};
-use jaco_model::entity::{Desired, GroupKey, Instance, Node, NodeStatus};
-use jaco_model::{
-    DeploymentName, ErrorCode, Fault, Identity, NodeName, ReplicaId, RequestId, Revision,
-    ServiceName, WallMs,
-};
+use jaco_model::command::{ApplyDeployment, Command, Step};
+use jaco_model::entity::{Desired, Instance};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, ReplicaId, Revision, ServiceName};
 use jaco_queries::{scale_overrides, stopped_services};
 use jaco_state::{State, host_of};
 use jaco_views::{ChangeView, PlanView, ReplacementOrder, ReplicaAction, UnplacedView};
@@ -59,7 +59,7 @@ pub fn preview_commands(
 ) -> Result<PlanView, Fault> {
     let before = state.deployments.get(name).map_or(Revision(0), |deployment| deployment.revision);
     let mut dry_run = DryRun::of(state, name);
-    dry_run.mark_down(without_nodes);
+    changes::mark_down(&mut dry_run.state, without_nodes);
     for command in commands {
         dry_run.send(command.clone())?;
     }
@@ -68,7 +68,7 @@ pub fn preview_commands(
     nodes::open_route_ports(&mut dry_run.state, name);
     let promotions = promotions::find(&dry_run.state, name, without_nodes);
     for group in promotions.iter().filter_map(Promotion::automatic_group) {
-        dry_run.begin_promotion(group)?;
+        promotions::begin(&mut dry_run.state, group)?;
     }
     dry_run.run();
     let mut plan = dry_run.report(state, before);
@@ -100,37 +100,8 @@ impl DryRun {
         }
     }
 
-    fn mark_down(&mut self, names: &BTreeSet<NodeName>) {
-        let lost: Vec<_> =
-            self.state.nodes.values().filter(|node| names.contains(&node.name)).cloned().collect();
-        for node in lost {
-            let node = Node { status: NodeStatus::Down, ..node.as_ref().clone() };
-            self.state.nodes.insert(node.id.clone(), Arc::new(node));
-        }
-    }
-
     fn send(&mut self, command: Command) -> Result<(), Fault> {
-        let timestamp = self.state.cluster.as_ref().map_or(0, |cluster| cluster.cluster_time.0);
-        let index = self.state.applied_index.saturating_add(1);
-        let envelope = Envelope {
-            // Each command needs its own id, or it would be deduplicated as a retry.
-            request_id: RequestId(u128::MAX - u128::from(index)),
-            at: WallMs(timestamp.saturating_add(1)),
-            identity: Identity::new("system"),
-            os_user: None,
-            token: None,
-            receipt: None,
-            trace: None,
-            command,
-        };
-        jaco_state::apply(&mut self.state, index, &envelope).result.map(|_| ())
-    }
-
-    /// Starts the promotion of a standby, and reports for its node that the copies are settled.
-    fn begin_promotion(&mut self, group: &GroupKey) -> Result<(), Fault> {
-        self.send(promotions::start(group))?;
-        let settled = promotions::settlement(&self.state, group);
-        settled.map_or(Ok(()), |report| self.send(report))
+        changes::send(&mut self.state, command)
     }
 
     fn run(&mut self) {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// Returns a report of each node that is up, and has an instance of the deployment to change.
 pub(crate) fn reports(state: &State, name: &DeploymentName) -> Vec<Command> {
     let mut by_node: BTreeMap<_, (Vec<_>, Vec<_>)> = BTreeMap::new();
-    for instance in state.instances.values().filter(|instance| instance.deployment == *name) {
+    for instance in state.instances_in(name) {
         let next = next_state(state, instance);
         if instance.status.state == next || !state.is_alive(&instance.node) {
             continue;
@@ -32,7 +32,7 @@ pub(crate) fn reports(state: &State, name: &DeploymentName) -> Vec<Command> {
 /// Lets the existing instances accept connections on the ports of the current routes.
 pub(crate) fn open_route_ports(state: &mut State, name: &DeploymentName) {
     let Some(current) = state.current(name).cloned() else { return };
-    let instances = state.instances.values().filter(|instance| instance.deployment == *name);
+    let instances = state.instances_in(name);
     for mut instance in Vec::from_iter(instances.cloned()) {
         let open = judged_ports(&current.spec, &instance.service);
         let found = RoutePorts { open, ..RoutePorts::default() };

@@ -6,13 +6,14 @@
 //!
 //! Tested by `tests/scheduler/standbys/plans.rs`.
 
+use super::changes::send;
 use crate::cluster::node_status::SilentNodes;
 use crate::data::move_room;
 use crate::placement::allocations::Allocations;
 use crate::placement::capacity::ClusterCapacity;
 use jaco_model::command::{Command, DataChange, DataReport};
 use jaco_model::entity::{DataPhase, GroupKey, Node, NodeStatus, Role};
-use jaco_model::{DeploymentName, NodeId, NodeName};
+use jaco_model::{DeploymentName, Fault, NodeId, NodeName};
 use jaco_queries::reaches_majority;
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
 use jaco_views::{PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction};
@@ -23,8 +24,8 @@ const FROM_STANDBY: &str = "promotion of its standby";
 
 /// A promotion, with the replicas that it starts on the standby's node.
 pub(crate) struct Promotion {
-    group: GroupKey,
-    view: PlannedPromotion,
+    pub(crate) group: GroupKey,
+    pub(crate) view: PlannedPromotion,
     replicas: BTreeSet<String>,
 }
 
@@ -92,7 +93,7 @@ fn promotion_of(
     Some(Promotion { group: group.key.clone(), view, replicas })
 }
 
-fn keeps_majority(state: &State) -> bool {
+pub(crate) fn keeps_majority(state: &State) -> bool {
     let down = state.nodes.values().filter(|node| node.status == NodeStatus::Down);
     reaches_majority(state, &down.map(|node| node.id.clone()).collect())
 }
@@ -106,14 +107,15 @@ pub fn promotion_rejection(state: &State, group: &DataGroup, node: &Node) -> Opt
     Some(move_room::rejection_of_group(state, &mut cluster, group, node)?.text())
 }
 
-/// Returns the command that starts the promotion of a group's standby.
-pub(crate) fn start(group: &GroupKey) -> Command {
+/// Starts the promotion of a standby, and reports for its node that the copies are settled.
+pub(crate) fn begin(state: &mut State, group: &GroupKey) -> Result<(), Fault> {
     let change = DataChange::PromoteStandby { group: group.clone(), skips_jobs: false };
-    Command::ChangeData { change: Box::new(change) }
+    send(state, Command::ChangeData { change: Box::new(change) })?;
+    settlement(state, group).map_or(Ok(()), |report| send(state, report))
 }
 
 /// Returns the report that the standby of an open promotion is settled, and lacks no write.
-pub(crate) fn settlement(state: &State, group: &GroupKey) -> Option<Command> {
+fn settlement(state: &State, group: &GroupKey) -> Option<Command> {
     let operation = state.open_operation(group)?;
     let settled = DataReport::Settled {
         operation: operation.id,
@@ -136,7 +138,7 @@ pub(crate) fn marks(state: &State) -> Vec<Command> {
     reports
 }
 
-fn report_of(node: &NodeId, report: DataReport) -> Command {
+pub(crate) fn report_of(node: &NodeId, report: DataReport) -> Command {
     Command::ReportData { node: node.clone(), report: Box::new(report) }
 }
 

@@ -1,6 +1,6 @@
 //! The facts behind a problem, and whether a change of them needs another alert.
 
-use super::publishable;
+use super::{forecast, publishable};
 use crate::diverged;
 use jaco_model::entity::{Follow, IncidentCause};
 use jaco_model::view::{FollowState, FollowView, Problem, ProblemKind};
@@ -10,6 +10,9 @@ use std::time::Duration;
 
 /// Returns the causes of a present problem. Only the kinds that [`superseding`] judges have any.
 pub fn incident_causes(state: &State, problem: &Problem, now: WallMs) -> Vec<IncidentCause> {
+    if problem.kind == ProblemKind::RecoveryLate {
+        return forecast::causes(state, &problem.subject, now);
+    }
     let Some(name) = problem.deployment.as_deref() else { return Vec::new() };
     let name = DeploymentName::new(name);
     match problem.kind {
@@ -51,6 +54,9 @@ pub fn superseding(
         IncidentCause::Outage(_) | IncidentCause::Refusal { .. } => {
             Some("cannot follow for another reason; a new alert names it")
         }
-        IncidentCause::Waiting => None,
+        IncidentCause::LateDeployment(_) => {
+            Some("keeps another deployment waiting; a new alert names all")
+        }
+        IncidentCause::Waiting | IncidentCause::LostHost(_) | IncidentCause::Forecast(_) => None,
     }
 }

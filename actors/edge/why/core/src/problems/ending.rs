@@ -1,6 +1,6 @@
 //! Decides whether a problem that is no longer listed is over, and words its end.
 
-use super::{cluster_backup, images, routes, volumes};
+use super::{cluster_backup, images, lost_host, routes, volumes};
 use crate::endpoint::is_down;
 use crate::follow;
 use crate::rollout::failed_revision;
@@ -20,6 +20,7 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
     let deployment = deployment.filter(|deployment| deployment.deleting.is_none());
     let outcome = match (problem.kind, deployment) {
         (ProblemKind::NoLeader, _) => "has a leader again",
+        (ProblemKind::RecoveryLate, _) => "no longer delays a deployment beyond the forecast",
         (ProblemKind::EntryDown, _) => of_entry(state, subject)?,
         (ProblemKind::CertificateExpiring, _) => of_certificate(state, subject)?,
         _ if cluster_backup::is_about(problem) => cluster_backup::outcome(state)?,
@@ -29,6 +30,9 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
         (ProblemKind::FollowStuck, Some(deployment)) => follow::outcome(state, &deployment.name)?,
         (ProblemKind::ImageOutdated, Some(deployment)) => {
             images::outcome(state, &deployment.name, subject)
+        }
+        (ProblemKind::ProtectionLost, Some(deployment)) => {
+            lost_host::outcome_of_promise(state, deployment)?
         }
         (ProblemKind::RolloutFailed, Some(deployment)) => of_rollout(state, deployment)?,
         (ProblemKind::RouteFailing, Some(deployment))

@@ -2,7 +2,7 @@
 
 use crate::apply::Tx;
 use jaco_model::command::{IncidentChange, Reply};
-use jaco_model::entity::{Deployment, Incident};
+use jaco_model::entity::{Deployment, Incident, Promise};
 use jaco_model::{DeploymentName, level};
 
 pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> Reply {
@@ -31,6 +31,9 @@ pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> R
             IncidentChange::Record { id, channel, phase } => {
                 update(tx, id, &|incident| incident.record_delivery(channel, *phase));
             }
+            IncidentChange::SetPromise { deployment, promise } => {
+                set_promise(tx, deployment, promise.clone());
+            }
             IncidentChange::Remove { id } => {
                 if tx.state.incidents.get(id).is_some_and(|incident| incident.end.is_some()) {
                     tx.state.take::<Incident>(id);
@@ -39,6 +42,15 @@ pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> R
         }
     }
     Reply::Done
+}
+
+fn set_promise(tx: &mut Tx<'_>, name: &DeploymentName, mut promise: Option<Promise>) {
+    if let Some(Promise::Broken { since, .. }) = &mut promise {
+        *since = tx.now.min(*since);
+    }
+    if let Some(deployment) = tx.state.deployments.get(name) {
+        tx.state.put(Deployment { promise, ..Deployment::clone(deployment) });
+    }
 }
 
 /// Records that a user has applied the files that an automatic rollback restored. That creates no

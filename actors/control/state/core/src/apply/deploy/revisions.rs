@@ -75,6 +75,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         updated_at: tx.now,
         retired,
         former_homes: deployment.as_ref().map(|old| old.former_homes.clone()).unwrap_or_default(),
+        promise: deployment.as_ref().and_then(|old| old.promise.clone()),
         rolled_back_images: deployment
             .map(|old| old.rolled_back_images.clone())
             .unwrap_or_default(),

@@ -1,0 +1,137 @@
+//! Tests of the verdict on the loss of a node, also against that loss itself.
+
+use super::{AUTO, Cluster, MANUAL, revision};
+use crate::world::{World, shop};
+use jaco_model::NodeName;
+use jaco_model::entity::Drain;
+use jaco_model::spec::DeploymentSpec;
+use jaco_queries::interrupted_services;
+use jaco_scheduler::{settled, survey, survival_without};
+use jaco_views::SurvivalView;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Cluster {
+    fn spread(n_nodes: usize, services: &str) -> Cluster {
+        let mut cluster = Cluster { world: World::new(n_nodes), spec: revision(services) };
+        cluster.apply(services);
+        cluster.wait(0);
+        cluster
+    }
+
+    fn verdict(&self) -> SurvivalView {
+        survey(&self.world.state).remove(&shop()).unwrap()
+    }
+
+    fn settled_verdict(&self) -> SurvivalView {
+        survey(&settled(&self.world.state, &[shop()].into())).remove(&shop()).unwrap()
+    }
+}
+
+#[test]
+fn the_line_has_the_time_or_the_cause() {
+    for (services, expected) in [
+        (AUTO, "Survives any host: back in about 130s"),
+        ("web", "Survives any host: back in about 10s"),
+        (
+            "db volume=data recreate=600",
+            "Survives any host: back in about 10m, but without the data of db",
+        ),
+        (MANUAL, "Does not survive a: the standby of db on b waits for `jaco promote shop/db`"),
+        ("db volume=data standby=auto; web volume=up", "Does not survive a: web has no standby"),
+        ("web; sum volume=out job=nightly", "Survives any host: back in about 10s"),
+    ] {
+        assert_eq!(Cluster::protected(services).verdict().summary, expected, "{services}");
+    }
+    let verdict = Cluster::spread(3, "web replicas=2").verdict();
+    assert_eq!(verdict.summary, "Survives any host: no service stops");
+}
+
+#[test]
+fn the_verdict_is_what_the_loss_then_does() {
+    let troubles: [fn(&mut Cluster); 5] = [
+        |_| {},
+        |cluster| cluster.set_schedulable(false),
+        |cluster| cluster.world.change_node("b", |node| node.schedulable = false),
+        |cluster| cluster.world.change_node("b", |node| node.drain = Some(Drain::Move)),
+        |cluster| cluster.world.change_node("b", |node| node.facts.capacity.memory = 1 << 20),
+    ];
+    for services in [
+        MANUAL,
+        "db volume=data memory=500 standby=auto; web after=db:healthy",
+        "db volume=data standby=auto; side joins=db",
+        "db volume=data standby=auto; web bind=/srv/up",
+        "db volume=data recreate=60",
+        "web memory=500",
+        "web hosts=a",
+        "web stays",
+    ] {
+        for (number, trouble) in troubles.iter().enumerate() {
+            let mut cluster = Cluster::protected(services);
+            trouble(&mut cluster);
+            let verdict = cluster.verdict();
+            let absent = BTreeSet::from([NodeName::new("a")]);
+            let planned = survival_without(&cluster.world.state, &shop(), &absent).unwrap();
+            assert_eq!(planned.survives, verdict.survives);
+            cluster.lose("a");
+            cluster.wait(verdict.back_in_seconds.unwrap_or(600));
+            let is_back = interrupted_services(&cluster.world.state, &shop()).is_empty();
+            assert_eq!(is_back, verdict.survives, "{services}, trouble {number}: {verdict:?}");
+        }
+    }
+}
+
+#[test]
+fn one_node_has_no_verdict_and_two_need_a_third() {
+    assert!(survey(&Cluster::spread(1, "web").world.state).is_empty());
+    assert_eq!(Cluster::spread(2, AUTO).verdict().hint.unwrap(), "add a third node");
+    let mut cluster = Cluster::protected(AUTO);
+    cluster.lose("c");
+    assert_eq!(cluster.verdict().hint.unwrap(), "bring c back");
+}
+
+#[test]
+fn deployments_compete_for_the_room_that_is_left() {
+    let mut cluster = Cluster::started("web memory=1000");
+    cluster.set_schedulable(false);
+    let blog = DeploymentSpec { name: "blog".into(), ..cluster.spec.clone() };
+    cluster.world.apply(blog).unwrap();
+    cluster.world.converge();
+    cluster.world.change_node("b", |node| {
+        node.schedulable = true;
+        node.facts.capacity.memory = 1_900 << 20;
+    });
+    let verdicts = survey(&cluster.world.state);
+    assert_eq!(verdicts.values().filter(|verdict| verdict.survives).count(), 1, "{verdicts:#?}");
+}
+
+#[test]
+fn an_image_that_only_its_node_has_does_not_survive_it() {
+    let mut cluster = Cluster::started("web");
+    let state = &mut cluster.world.state;
+    let key = (shop(), state.deployments[&shop()].revision);
+    let record = Arc::make_mut(state.revisions.get_mut(&key).unwrap());
+    record.images.values_mut().for_each(|pin| pin.local = true);
+    assert!(cluster.verdict().summary.contains("the image of web is in no registry"));
+}
+
+#[test]
+fn a_command_is_judged_by_its_end() {
+    let cluster = Cluster::started(AUTO);
+    assert!(!cluster.verdict().survives && cluster.settled_verdict().survives);
+
+    for (command, survives) in
+        [("db to b", true), ("db to c", true), ("drain a db:b", true), ("remove c", false)]
+    {
+        let mut cluster = Cluster::protected(AUTO);
+        assert_eq!(cluster.moves(command), "");
+        let verdict = cluster.settled_verdict();
+        assert_eq!(verdict.survives, survives, "{command}: {verdict:?}");
+    }
+
+    let mut cluster = Cluster::protected(AUTO);
+    cluster.world.change_node("c", |node| node.schedulable = false);
+    cluster.moves("drain a db:b");
+    let verdict = cluster.settled_verdict();
+    assert_eq!(verdict.summary, "Does not survive b: the standby of db is on a, which is drained");
+}

@@ -1,0 +1,206 @@
+//! The forecast with which the alert about a lost host begins, and the problem `recovery_late`,
+//! which corrects it. The scheduler has reacted to the loss by then, so the state has the answer.
+//!
+//! Tested by the scheduler's `tests/scheduler/standbys/forecasts.rs`.
+
+use super::lost_host::{announced, down_node, is_interrupted_by};
+use super::{Search, publishable};
+use jaco_model::entity::{Forecast, Incident, IncidentCause, Node};
+use jaco_model::prose::list;
+use jaco_model::view::{Problem, ProblemKind};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
+use jaco_queries::{interrupted_services, rescheduling_delay};
+use jaco_state::{DataGroup, State, host_of};
+use std::collections::BTreeMap;
+
+/// The usual time from the decision of the leader until a service is ready.
+const START: Millis = Millis::secs(15);
+/// A forecast has failed once it is overdue by this time.
+const TOLERANCE: Millis = Millis::secs(60);
+/// The deployments that a message names at most.
+const NAMES_MAX: usize = 5;
+
+/// Returns the reason why the services of a group do not fit on a node.
+pub type RoomCheck = fn(&State, &DataGroup, &Node) -> Option<String>;
+
+/// The time at which a deployment is back, or else a clause that tells the user what to do.
+type Outlook = Result<WallMs, String>;
+
+/// Returns the forecast for a host that is down, whose incident has begun at `since`.
+pub fn forecast(state: &State, host: &str, since: WallMs, room: RoomCheck) -> Option<Forecast> {
+    let node = down_node(state, host)?;
+    let mut stuck = BTreeMap::new();
+    let mut returning = Vec::new();
+    let mut back_at = since.after(START);
+    for name in state.deployments.keys().filter(|name| is_interrupted_by(state, name, node)) {
+        match outlook(state, name, node, room) {
+            Ok(time) => {
+                back_at = back_at.max(time);
+                returning.push(name);
+            }
+            Err(action) => _ = stuck.insert(name.clone(), action),
+        }
+    }
+    let mut text = if stuck.is_empty() {
+        "Nothing is needed now.".to_owned()
+    } else {
+        format!("To do: {}.", actions(&stuck))
+    };
+    let back_after = Millis::secs(back_at.0.saturating_sub(since.0) / 1_000);
+    if !returning.is_empty() {
+        let names = list(shortened(returning.iter().map(ToString::to_string).collect()));
+        text += &format!(" Expect {names} back at {back_at}, about {back_after} after the loss.");
+    } else if stuck.is_empty() {
+        text += " No service waits for this host.";
+    }
+    if state.placed_standbys().any(|(_, place)| place.source == node.id) {
+        text += &format!(" Keep the disk of {host}: it may have writes that no standby has.");
+    }
+    text += &format!(" Until {host} is back or replaced, another loss may not be survived.");
+    Some(Forecast { text: publishable(&text), stuck: stuck.into_keys().collect(), back_after })
+}
+
+fn actions(stuck: &BTreeMap<DeploymentName, String>) -> String {
+    let clauses = stuck.iter().map(|(name, action)| format!("for {name}, {action}"));
+    shortened(clauses.collect()).join("; ")
+}
+
+fn shortened(mut items: Vec<String>) -> Vec<String> {
+    if items.len() > NAMES_MAX {
+        let more = items.split_off(NAMES_MAX).len();
+        items.push(format!("{more} more, which `jaco status` lists"));
+    }
+    items
+}
+
+fn outlook(state: &State, name: &DeploymentName, node: &Node, room: RoomCheck) -> Outlook {
+    let lost_at = node.down_since().unwrap_or(state.cluster_time());
+    let Some(record) = state.current(name) else { return Ok(lost_at) };
+    let mut services = interrupted_services(state, name);
+    let mut start_at = lost_at;
+    for group in state.groups_of(name) {
+        let is_needed = services.iter().any(|service| group.services.contains(&service.name));
+        if is_needed && group.node.as_ref() == Some(&node.id) && group.standby.is_some() {
+            start_at = start_at.max(promotion(state, &group, node, room)?);
+            services.retain(|service| !group.services.contains(&service.name));
+        }
+    }
+    let awaits_promotion = start_at > lost_at;
+    for service in services {
+        let spec = &record.spec;
+        let mut volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
+        let is_recreated = volumes.any(|volume| volume.recreate_after.is_some());
+        let follows_owner = awaits_promotion && !service.namespace_owners().is_empty();
+        let replicas = state.replicas_of(&(name.clone(), service.name.clone()));
+        let lasting: Option<Vec<&Fault>> = replicas
+            .map(|replica| replica.waiting.as_ref().filter(|fault| is_lasting(fault, is_recreated)))
+            .collect();
+        if !follows_owner && let Some(fault) = lasting.unwrap_or_default().first() {
+            let host = &node.name;
+            return Err(format!("bring {host} back ({} waits: {})", service.name, fault.message));
+        }
+        start_at = start_at.max(lost_at.after(rescheduling_delay(spec, service)));
+    }
+    Ok(start_at.after(START))
+}
+
+/// Returns true for a reason to wait that time alone does not end.
+fn is_lasting(fault: &Fault, is_recreated: bool) -> bool {
+    match fault.code {
+        ErrorCode::DependsOnUnmet => false,
+        ErrorCode::VolumeWaiting => !is_recreated,
+        _ => !fault.is_timed_wait(),
+    }
+}
+
+fn promotion(state: &State, group: &DataGroup, lost: &Node, room: RoomCheck) -> Outlook {
+    if state.open_operation(&group.key).is_some_and(|open| open.as_promotion().is_some()) {
+        return Ok(state.cluster_time());
+    }
+    let host = &lost.name;
+    let Some(place) = state.whole_standby(&group.key) else {
+        return Err(format!("bring {host} back (there is no complete standby)"));
+    };
+    let standby_host = host_of(state, &place.node);
+    let Some(node) = state.nodes.get(&place.node).filter(|node| state.can_act(&node.id)) else {
+        return Err(format!("bring {host} back, or {standby_host} with the standby"));
+    };
+    let command = format!("run {} or bring {host} back", state.promotion_advice(group));
+    if let Some(obstacle) = state.auto_obstacle(group) {
+        return Err(format!("{command} ({obstacle})"));
+    }
+    let refusal = state.check_standby_promotion(group).err().map(|fault| fault.message);
+    if let Some(reason) = refusal.or_else(|| room(state, group, node)) {
+        return Err(format!("bring {host} back, or let {standby_host} take over ({reason})"));
+    }
+    state.auto_promotion_at(group).ok_or(command)
+}
+
+/// Returns the deployments for which the forecast of `loss` has failed, each with what to do.
+fn late(
+    state: &State,
+    loss: &Incident,
+    node: &Node,
+    now: WallMs,
+) -> BTreeMap<DeploymentName, String> {
+    let mut late = BTreeMap::new();
+    let Some(forecast) = loss.forecast() else { return late };
+    let is_overdue = loss.since.after(forecast.back_after).after(TOLERANCE) <= now;
+    for name in state.deployments.keys().filter(|name| !forecast.stuck.contains(*name)) {
+        if !is_interrupted_by(state, name, node) && !is_still_down(state, name, node) {
+            continue;
+        }
+        // The scheduler records a lack of room once the promotion is due.
+        let action = match outlook(state, name, node, |_, _, _| None) {
+            Err(action) => action,
+            Ok(_) if !is_overdue => continue,
+            Ok(time) if time > now => format!("wait until {time}"),
+            Ok(_) => format!("run `jaco why {name}` (it is not back yet)"),
+        };
+        late.insert(name.clone(), action);
+    }
+    late
+}
+
+/// Returns true if a service that the loss has stopped does not serve on its new node either.
+fn is_still_down(state: &State, name: &DeploymentName, node: &Node) -> bool {
+    let has_incident = state.incidents.values().any(|incident| {
+        incident.end.is_none()
+            && incident.problem.kind == ProblemKind::ServiceDown
+            && incident.problem.deployment.as_deref() == Some(name.as_str())
+            && incident.lost_host() == Some(&node.name)
+    });
+    has_incident && !interrupted_services(state, name).is_empty()
+}
+
+/// Returns the causes of the problem `recovery_late` of a host.
+pub(super) fn causes(state: &State, host: &str, now: WallMs) -> Vec<IncidentCause> {
+    let own = announced(state).filter(|(_, node)| node.name.as_str() == host);
+    let names = own.flat_map(|(loss, node)| late(state, loss, node, now).into_keys());
+    names.map(IncidentCause::LateDeployment).collect()
+}
+
+impl Search<'_> {
+    pub(super) fn failed_forecasts(&mut self) {
+        let state = self.cx.state;
+        for (loss, node) in announced(state) {
+            let late = late(state, loss, node, self.cx.observed.now);
+            if late.is_empty() {
+                continue;
+            }
+            let host = node.name.to_string();
+            let summary =
+                format!("To do: {}. This corrects the alert about {host}.", actions(&late));
+            let kind = ProblemKind::RecoveryLate;
+            let problem = Problem {
+                kind,
+                subject: host.clone(),
+                deployment: None,
+                summary: publishable(&summary),
+                hint: None,
+                command: format!("jaco why node {host}"),
+            };
+            self.found.insert((kind, host), problem);
+        }
+    }
+}
