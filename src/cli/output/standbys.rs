@@ -5,6 +5,9 @@ use jaco_endpoints::view::{
 };
 use jaco_model::Millis;
 
+/// The log is ahead of the other files between any two looks, by less than this.
+const USUAL_LEAD_MS: u64 = 15_000;
+
 /// Returns the section with its title, or nothing if no service asks for a standby.
 pub(crate) fn section(rows: &[DeploymentRow]) -> String {
     let lines = String::from_iter(rows.iter().flat_map(|row| &row.standbys).map(line));
@@ -35,6 +38,7 @@ pub(crate) fn promotion_line(promotion: &PlannedPromotion) -> String {
 fn line(standby: &StandbyView) -> String {
     let mut clauses = vec![summary(standby)];
     clauses.extend(standby.reason.clone());
+    clauses.extend(standby.held_back.clone());
     if let Some(reason) = &standby.log_off {
         clauses.push(format!("the log is not followed: {reason}"));
     }
@@ -55,14 +59,23 @@ fn summary(standby: &StandbyView) -> String {
     }
     words.extend(standby.filled_percent.map(|percent| format!("{percent} %")));
     if standby.is_whole() {
-        let log = if standby.follows_log { " (log)" } else { "" };
-        let age = standby.age_ms.map(|age| format!("as of {}{log}", ago(age)));
-        words.push(age.unwrap_or_else(|| "age unknown".to_owned()));
+        words.push(age(standby));
         if standby.failover != FailoverMode::Auto || standby.auto_off.is_none() {
             words.push(standby.failover.to_string());
         }
     }
     words.join(", ")
+}
+
+fn age(standby: &StandbyView) -> String {
+    let Some(age_ms) = standby.age_ms else { return "age unknown".to_owned() };
+    if let Some(log_age_ms) = standby.log_age_ms
+        && age_ms.saturating_sub(log_age_ms) > USUAL_LEAD_MS
+    {
+        return format!("files as of {}, database as of {}", ago(age_ms), ago(log_age_ms));
+    }
+    let log = if standby.follows_log { " (log)" } else { "" };
+    format!("as of {}{log}", ago(age_ms))
 }
 
 #[cfg(test)]
@@ -97,6 +110,23 @@ mod tests {
         assert_eq!(promotion_line(&promotion), "> shop/db is promoted on b after 2m");
         promotion.rejection = Some("insufficient_memory".to_owned());
         assert!(promotion_line(&promotion).starts_with("! shop/db could not start on b"));
+    }
+
+    #[test]
+    fn files_that_are_far_behind_the_log_have_their_own_time_and_a_cause() {
+        let behind = |age_ms| StandbyView {
+            age_ms: Some(age_ms),
+            log_age_ms: Some(900),
+            follows_log: true,
+            held_back: Some("a file keeps changing".to_owned()),
+            ..standby("db", StandbyState::Current)
+        };
+        assert_eq!(age(&behind(5_000)), "as of 5s ago (log)");
+        assert_eq!(
+            line(&behind(40_000)),
+            "shop/db: standby on b, files as of 40s ago, database as of 1s ago, auto; a file keeps \
+             changing\n"
+        );
     }
 
     #[test]

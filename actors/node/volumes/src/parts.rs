@@ -165,8 +165,11 @@ async fn locate(
 fn is_expected(state: &State, group: &DataGroup, part: &Part) -> bool {
     let was_saved =
         last_parts(state, group).iter().any(|last| last.directory() == part.directory());
-    was_saved
-        || state.group_instances(group).into_iter().any(|instance| uses(state, instance, part))
+    let mut instances = state.group_instances(group);
+    if part.kind == PartKind::Anonymous && group.key.is_project() {
+        instances.retain(|instance| instance.slot == part.slot_in(&group.key));
+    }
+    was_saved || instances.into_iter().any(|instance| uses(state, instance, part))
 }
 
 /// Returns true if the state says that this node has had data of that name.
@@ -207,19 +210,24 @@ async fn undeclared(
     me: &NodeId,
     service: &ServiceSpec,
 ) -> Result<Vec<(Part, DataSource)>, Fault> {
-    let deployment = &group.key.deployment;
-    let replica = match &group.key.slot {
-        Slot::Index(index) => name::replica_id(deployment, &service.name, *index),
-        Slot::Node(host) => name::global_replica_id(deployment, &service.name, host),
-    };
-    let mut targets = image_targets(engine, state, group, me, service).await?;
-    for copy in state.restored_anonymous(&replica, me) {
-        targets.insert(copy.part.target.clone());
+    let key = &group.key;
+    let of_image = image_targets(engine, state, group, me, service).await?;
+    let mut parts = Vec::new();
+    for replica in state.anonymous_replicas(key, &service.name) {
+        let slot = if key.is_project() { Slot::Index(replica) } else { key.slot.clone() };
+        let owner = name::replica_in(&key.deployment, &service.name, &slot);
+        let mut targets = of_image.clone();
+        for copy in state.restored_anonymous(&owner, me) {
+            targets.insert(copy.part.target.clone());
+        }
+        targets.retain(|target| !is_declared(service, Path::new(target)));
+        for target in targets {
+            let part =
+                Part { kind: PartKind::Anonymous, service: service.name.clone(), target, replica };
+            parts.push((part, DataSource::Anonymous(owner.clone())));
+        }
     }
-    targets.retain(|target| !is_declared(service, Path::new(target)));
-    let part = |target| Part { kind: PartKind::Anonymous, service: service.name.clone(), target };
-    let with_source = |target| (part(target), DataSource::Anonymous(replica.clone()));
-    Ok(targets.into_iter().map(with_source).collect())
+    Ok(parts)
 }
 
 /// Returns the paths at which the image of a service has volumes.
@@ -267,7 +275,7 @@ mod tests {
     }
 
     fn part(kind: PartKind) -> Part {
-        Part { kind, service: "web".into(), target: "/data".to_owned() }
+        Part { kind, service: "web".into(), target: "/data".to_owned(), replica: 0 }
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod calls;
 mod copies;
 mod feed;
 mod halt;
+mod held_back;
 pub(crate) mod history;
 mod looks;
 mod maintenance;
@@ -25,6 +26,7 @@ mod monitor;
 mod wal;
 pub(crate) mod work;
 
+pub(crate) use age::keep_ages;
 pub use calls::StandbyStatus;
 pub(crate) use copies::settle_for_promotion;
 pub(crate) use halt::report_halts;
@@ -37,7 +39,7 @@ use calls::{FeedStandby, FeedStatus, GetFeed, GetStandby, ListStandbyParts};
 use jaco_kit::Clock;
 use jaco_kit_core::Mono;
 use jaco_model::entity::GroupKey;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_peers::rpc::Handlers;
 use jaco_state::State;
 use jaco_volumes_core::{Cadence, Tracker, standby_at};
@@ -70,6 +72,10 @@ struct Held {
     tracker: Tracker,
     progress: Option<MoveProgress>,
     log_obstacle: Option<String>,
+    /// The time that the log of its point has reached.
+    log_time: Option<WallMs>,
+    /// As in [`StandbyStatus::held_back`].
+    held_back: Option<String>,
 }
 
 /// A group on this node that has a standby.
@@ -86,7 +92,13 @@ impl Standbys {
     fn held(&self, id: u64) -> Arc<Mutex<Held>> {
         let new = || {
             let tracker = Tracker::new(id, now());
-            Arc::new(Mutex::new(Held { tracker, progress: None, log_obstacle: None }))
+            Arc::new(Mutex::new(Held {
+                tracker,
+                progress: None,
+                log_obstacle: None,
+                log_time: None,
+                held_back: None,
+            }))
         };
         lock(&self.held).entry(id).or_insert_with(new).clone()
     }

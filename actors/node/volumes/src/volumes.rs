@@ -151,10 +151,14 @@ pub(crate) async fn id_shift(
     state: &State,
     key: &GroupKey,
 ) -> Result<IdShift, Fault> {
-    let service = state
-        .current(&key.deployment)
-        .and_then(|revision| revision.spec.services.get(&key.service));
-    if service.is_some_and(|service| service.container.security.userns_host) {
+    let services = if key.is_project() {
+        state.project_members(&key.deployment)
+    } else {
+        let revision = state.current(&key.deployment);
+        Vec::from_iter(revision.and_then(|revision| revision.spec.services.get(&key.service)))
+    };
+    if !services.is_empty() && services.iter().all(|service| service.container.security.userns_host)
+    {
         return Ok(IdShift::default());
     }
     engine.remapped_root().await.map_err(engine_fault)

@@ -25,6 +25,16 @@ pub struct StandbyView {
     /// The time since `data_as_of`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
+    /// The later time that PostgreSQL would have after a promotion, by its log. RFC 3339. Omitted if
+    /// the log would be cut at `data_as_of`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_as_of: Option<String>,
+    /// The time since `log_as_of`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_age_ms: Option<u64>,
+    /// The service and the file whose changes keep it old, with the remedy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_back: Option<String>,
     /// From 0 to 100, while it is `filling` and its node responds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filled_percent: Option<u8>,

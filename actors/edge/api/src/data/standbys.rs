@@ -10,6 +10,9 @@ use jaco_state::{State, host_of};
 /// A watched status is sent again for the age of a standby only in steps of this size.
 const AGE_STEP_MS: u64 = 10_000;
 
+/// A busy file is not worth naming while the standby is younger.
+const HELD_BACK_MS: u64 = 10_000;
+
 /// Asks the node of a standby, unless no answer can be expected.
 pub(crate) async fn read(cluster: &Cluster, standby: &Standby) -> Option<StandbyReading> {
     let node = &standby.place.as_ref()?.node;
@@ -42,9 +45,17 @@ fn complete(shown: &mut StandbyView, reading: StandbyReading) {
         shown.data_as_of = reading.as_of.map(|time| time.to_string());
         shown.age_ms = reading.age.map(|age| age.0);
         shown.follows_log = reading.follows_log;
+        if let (Some(as_of), Some(log_as_of)) = (reading.as_of, reading.log_as_of) {
+            let lead_ms = log_as_of.0.saturating_sub(as_of.0);
+            shown.log_as_of = Some(log_as_of.to_string());
+            shown.log_age_ms = shown.age_ms.map(|age_ms| age_ms.saturating_sub(lead_ms));
+        }
     } else if let Some(progress) = reading.progress {
         let percent = progress.done_bytes.saturating_mul(100).checked_div(progress.total_bytes);
         shown.filled_percent = percent.and_then(|percent| u8::try_from(percent.min(100)).ok());
+    }
+    if reading.fault.is_some() || shown.age_ms >= Some(HELD_BACK_MS) {
+        shown.held_back = reading.held_back;
     }
     shown.log_off = reading.log_obstacle;
     if shown.reason.is_none() {
@@ -75,6 +86,9 @@ pub(crate) fn with_coarse_ages(status: &StatusView) -> StatusView {
     let mut coarse = status.clone();
     for standby in coarse.deployments.iter_mut().flat_map(|row| &mut row.standbys) {
         standby.data_as_of = None;
+        standby.log_as_of = None;
+        standby.log_age_ms = None;
+        standby.held_back = None;
         standby.age_ms = standby.age_ms.map(|age| age / AGE_STEP_MS);
     }
     // The sentence of a problem may have an age too.

@@ -1,12 +1,12 @@
 //! Creates the copies that a restore, a move or a standby fills, and mounts them for its agent.
 
-use super::{HostDirectory, exists, has_volume, note_as_own, whole};
+use super::{HostDirectory, change, exists, has_volume, marked_role, marks, note_as_own, whole};
 use crate::agent::Mounts;
 use crate::purpose::Purpose;
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
 use jaco_model::Fault;
-use jaco_model::entity::{CopyKey, VolumeCopy, numbered_copy};
+use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::State;
 use std::path::PathBuf;
@@ -25,6 +25,37 @@ pub(crate) async fn uncreated<'a>(
         }
     }
     Ok(new)
+}
+
+/// Marks those of the filling copies as such that were whole in an earlier standby. They keep their
+/// files, so that only the differences are sent.
+pub(crate) async fn reopen(
+    volumes: &Volumes,
+    engine: &Engine,
+    copies: &[&VolumeCopy],
+) -> Result<(), Fault> {
+    let mut kept = Vec::new();
+    for copy in copies {
+        if whole::is_known_standby(volumes, &copy.key).await?
+            && exists(engine, copy).await?
+            && matches!(
+                marked_role(volumes, engine, copy).await?,
+                Some(Role::Standby | Role::Filling)
+            )
+        {
+            kept.push(*copy);
+        }
+    }
+    for copy in &kept {
+        note_as_own(volumes, &copy.key).await?;
+    }
+    let mut mounts = Mounts::default();
+    let actions = marks(engine, &kept, &mut mounts).await?;
+    change(volumes, mounts, actions).await?;
+    for copy in &kept {
+        whole::forget(volumes, &copy.key).await?;
+    }
+    Ok(())
 }
 
 /// Fails if a volume has the name of a new copy, and tells the next operation which number is free.

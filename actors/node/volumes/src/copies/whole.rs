@@ -77,6 +77,14 @@ pub(super) async fn marker(volumes: &Volumes, key: &CopyKey) -> Result<Option<Ma
     Ok(find(volumes, key).await?.map(|note| note.copy.marker))
 }
 
+/// Returns true for a copy of a standby that the present state has had a record of. The copy of
+/// another cluster, or one from after the backup that this cluster is from, can have the same name.
+pub(super) async fn is_known_standby(volumes: &Volumes, key: &CopyKey) -> Result<bool, Fault> {
+    let Some(note) = find(volumes, key).await? else { return Ok(false) };
+    let membership = Membership::of(volumes, &volumes.state());
+    Ok(note.copy.marker.role == Role::Standby && membership == Some(note.confirmed_in))
+}
+
 async fn find(volumes: &Volumes, key: &CopyKey) -> Result<Option<Note>, Fault> {
     volumes.whole_copies.read(&key.numbered()).await
 }

@@ -75,6 +75,7 @@ mod tests {
                 kind: PartKind::Directory,
                 service: "db".into(),
                 target: "/data".to_owned(),
+                replica: 0,
             };
             let source = if is_volume { "data".to_owned() } else { data.display().to_string() };
             let layout = is_volume.then(|| VolumeLayout::Below(above.path().display().to_string()));

@@ -1,12 +1,13 @@
 //! The calls about standbys, and the methods by which the API and the daemon make them.
 
-use super::{interrupted, lock, now};
+use super::{held_back, interrupted, lock, now};
 use crate::moves::MoveProgress;
 use crate::volumes::Volumes;
 use jaco_model::entity::{GroupKey, Part};
 use jaco_model::spec::IdShift;
 use jaco_model::{Fault, Millis, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Method, Raw, StreamCall};
+use jaco_volumes_core::cut_log_within;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -26,6 +27,12 @@ pub struct StandbyStatus {
     pub follows_log: bool,
     /// The reason why the log of a PostgreSQL in the group is not shipped.
     pub log_obstacle: Option<String>,
+    /// The later time of the log, if a promotion would use all of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_as_of: Option<WallMs>,
+    /// The service and the file whose changes keep it old, with the remedy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_back: Option<String>,
     /// The pass that runs while the copies are filled.
     pub progress: Option<MoveProgress>,
     /// The error that keeps the copies from being refreshed.
@@ -58,12 +65,20 @@ impl Volumes {
         let as_of = held.tracker.as_of;
         // Before this daemon's first refresh, only the cluster's clock tells the age.
         let by_wall = as_of.map(|as_of| Millis(self.cluster.now().0.saturating_sub(as_of.0)));
+        let spec = state.standby_spec_of(&group.deployment, &group.service);
+        let cut = spec.and_then(|spec| cut_log_within(group, spec)).unwrap_or(Millis(0));
+        let is_used = |log_time: &WallMs| {
+            as_of.is_some_and(|as_of| log_time.0.saturating_sub(as_of.0) > cut.0)
+        };
+        let by_limit = held.tracker.fault().and_then(|fault| held_back::by_limit(group, fault));
         Some(StandbyStatus {
             as_of,
             age: held.tracker.freshness.age(now()).map(Millis::from).or(by_wall),
             // The last point keeps the log that it has, also once no further pages arrive.
             follows_log: held.tracker.is_log_shipped && held.log_obstacle.is_none(),
             log_obstacle: held.log_obstacle.clone(),
+            log_as_of: held.log_time.filter(is_used),
+            held_back: by_limit.or_else(|| held.held_back.clone()),
             progress: held.progress,
             fault: held.tracker.fault().cloned(),
         })
@@ -124,6 +139,9 @@ pub(super) struct FeedStatus {
     pub(super) fault: Option<Fault>,
     /// As in [`StandbyStatus::log_obstacle`].
     pub(super) log_obstacle: Option<String>,
+    /// As in [`StandbyStatus::held_back`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) held_back: Option<String>,
 }
 
 /// Asks the source of the standby with this id for its parts.

@@ -75,6 +75,9 @@ impl<'a> Copies<'a> {
         if place.phase.is_whole() {
             return Ok(());
         }
+        if StandbyWork::of(place, &self.copies).close_earlier(volumes).await? {
+            filling::reopen(volumes, engine, &self.copies).await?;
+        }
         let new = filling::uncreated(volumes, engine, &self.copies).await?;
         if new.is_empty() {
             return Ok(());

@@ -12,11 +12,11 @@ use crate::moves::{prefetch, survey};
 use crate::parts::{self, Found, subpath_of};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId, Revision};
 use jaco_peers::rpc::{Items, Raw};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{Permission, may_feed, standby_at};
+use jaco_volumes_core::{FeedTerms, Permission, may_feed, standby_at};
 use jaco_wire::agent::{FeedTask, Place, Task};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -57,25 +57,23 @@ pub(super) async fn send(
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let group = fed_group(&state, id)?;
+    let terms = FeedTerms::of(&state, id).ok_or_else(changed)?;
     let containers = containers_of(&state, id);
     let found = all_parts(&engine, &state, &group, &me).await?;
     let mounted = MountedDirectories::of(&found).await;
-    let (mounts, task) = task(&engine, &state, &group, &found, call).await?;
-    let revision = state.current(&group.key.deployment).map(|record| record.number);
+    let (mounts, task) = task(&engine, &state, &group, &terms, &found, call).await?;
+    let shape = shape_of(&state, id);
     drop(state);
     let agent = Agent::start(volumes, mounts, task).await?;
     if found.iter().any(|found| !matches!(found.layout, Some(VolumeLayout::Below(_)))) {
         volumes.standbys.shares_histories.notify_one();
     }
-    let key = group.key.clone();
     let session = &Looks::new(volumes, group, found, mounted, agent.weight());
-    // A new revision may have other parts, which only a new stream finds.
     let has_changed = volumes.until(|state| {
         may_feed(state, &me, caller, id) != Permission::Granted
-            || standby_at(state, id).is_none_or(|(standby, _)| standby.group != key)
-            || state.current(&key.deployment).map(|record| record.number) != revision
+            || FeedTerms::of(state, id).as_ref() != Some(&terms)
     });
-    let has_other_parts = until_other_parts(volumes, &me, call, containers);
+    let has_other_parts = until_other_parts(volumes, &me, call, shape, containers);
     let is_replaced = turn.changed();
     let is_closing = async { drop(closing.wait_for(|is_closing| *is_closing).await) };
     let serve = |socket| async move {
@@ -102,28 +100,47 @@ async fn until_other_parts(
     volumes: &Volumes,
     me: &NodeId,
     call: &FeedStandby,
+    mut shape: Option<Shape>,
     mut seen: BTreeSet<String>,
 ) {
     let id = call.standby;
     loop {
-        volumes.until(|state| !containers_of(state, id).is_subset(&seen)).await;
+        let may_differ = |state: &State| {
+            shape_of(state, id) != shape || !containers_of(state, id).is_subset(&seen)
+        };
+        volumes.until(may_differ).await;
         let state = volumes.state();
+        shape = shape_of(&state, id);
         seen = containers_of(&state, id);
         // After an error, the next stream finds out.
-        if count_parts(volumes, &state, me, id).await != Ok(call.parts.len()) {
+        if has_same_parts(volumes, &state, me, call).await != Ok(true) {
             return;
         }
     }
 }
 
-async fn count_parts(
+async fn has_same_parts(
     volumes: &Volumes,
     state: &State,
     me: &NodeId,
-    id: u64,
-) -> Result<usize, Fault> {
-    let group = fed_group(state, id)?;
-    Ok(all_parts(&volumes.engine().await?, state, &group, me).await?.len())
+    call: &FeedStandby,
+) -> Result<bool, Fault> {
+    let group = fed_group(state, call.standby)?;
+    let has_images = prefetch::images_with_volumes(volumes, state, &group, me).await.is_ok();
+    let found = all_parts(&volumes.engine().await?, state, &group, me).await?;
+    let present = BTreeSet::from_iter(found.iter().map(|found| &found.name));
+    let sent = BTreeSet::from_iter(call.parts.iter().map(|(name, _)| name));
+    // An image that cannot be pulled hides its volumes, and the earlier container still has them.
+    Ok(if has_images { present == sent } else { present.is_subset(&sent) })
+}
+
+/// The revision of a group, and for each service the replicas whose anonymous volumes it has.
+type Shape = (Revision, Vec<Vec<u32>>);
+
+fn shape_of(state: &State, id: u64) -> Option<Shape> {
+    let DataGroup { key, services, .. } = fed_group(state, id).ok()?;
+    let replicas = services.iter().map(|service| state.anonymous_replicas(&key, service));
+    Some((state.current(&key.deployment)?.number, replicas.collect()))
 }
 
 fn containers_of(state: &State, id: u64) -> BTreeSet<String> {
@@ -156,7 +173,7 @@ async fn all_parts(
     for (part, source) in &group.parts {
         let name = source.copy_name(part);
         if !found.iter().any(|found| found.name == name) {
-            return Err(not_created(&name));
+            return Err(not_created(&format!("{name} of the service {}", part.service)));
         }
     }
     if found.is_empty() {
@@ -174,6 +191,7 @@ async fn task(
     engine: &Engine,
     state: &State,
     group: &DataGroup,
+    terms: &FeedTerms,
     found: &[Found],
     call: &FeedStandby,
 ) -> Result<(Mounts, Task), Fault> {
@@ -199,8 +217,13 @@ async fn task(
         places.push(Place { part: part.clone(), directory, subpath, work });
         histories.push(history);
     }
-    Ok((
-        mounts,
-        Task::Feed(FeedTask { places, histories, log_prohibition: wal::prohibition(group) }),
-    ))
+    let task = FeedTask {
+        places,
+        histories,
+        log_prohibition: wal::prohibition(group),
+        exclude: terms.exclude.clone(),
+        has_file_points: terms.has_file_points,
+        cut_log_within: terms.cut_log_within,
+    };
+    Ok((mounts, Task::Feed(task)))
 }

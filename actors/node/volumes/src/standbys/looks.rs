@@ -1,11 +1,11 @@
 //! Answers the agent of a standby's source: the time of each look, and the hold or `tar` of a capture.
 
 use super::wal::Server;
-use super::{Feed, lock, now};
+use super::{Feed, held_back, lock, now};
 use crate::agent::{Session, unexpected};
 use crate::capture::{self, HeldWriters};
 use crate::moves::mounted_directories::MountedDirectories;
-use crate::parts::Found;
+use crate::parts::{Found, subpath_of};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use jaco_agents::engine_fault;
@@ -18,6 +18,7 @@ use jaco_runtime::{AgentWeight, CommandOutput};
 use jaco_state::DataGroup;
 use jaco_volumes_core::{Circumstances, Round};
 use jaco_wire::agent::{Answer, Finding, LogState, Look, Looked, Request, Source};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -29,7 +30,7 @@ const RECHECK: Duration = Duration::from_secs(1);
 /// The daemon's side of one agent of a source. Dropping it releases the writers.
 pub(super) struct Looks<'a> {
     volumes: &'a Volumes,
-    /// The stream ends when the revision changes.
+    /// The stream ends when its [`FeedTerms`](jaco_volumes_core::FeedTerms) change.
     group: DataGroup,
     parts: Vec<Found>,
     mounted: MountedDirectories,
@@ -38,6 +39,10 @@ pub(super) struct Looks<'a> {
     running: Mutex<Option<RunningLook>>,
     /// The end of the latest job for which a point was demanded.
     last_job: Mutex<Option<WallMs>>,
+    /// True after a pause that has not waited for a health check, until all checks have decided.
+    has_skipped_check: AtomicBool,
+    /// As in the last [`LogState`].
+    is_point_due: AtomicBool,
     hold: tokio::sync::Mutex<Option<HeldWriters>>,
     tar: tokio::sync::Mutex<Option<CommandOutput>>,
     server: Server,
@@ -64,6 +69,7 @@ impl<'a> Looks<'a> {
         let feed = volumes.standbys.feed(&group.key);
         lock(&feed.cadence).connected();
         lock(&feed.status).log_obstacle = None;
+        lock(&feed.status).held_back = None;
         let looks = Looks {
             volumes,
             group,
@@ -73,6 +79,8 @@ impl<'a> Looks<'a> {
             feed,
             running: Mutex::default(),
             last_job: Mutex::default(),
+            has_skipped_check: AtomicBool::new(false),
+            is_point_due: AtomicBool::new(false),
             hold: tokio::sync::Mutex::default(),
             tar: tokio::sync::Mutex::default(),
             server: Server::default(),
@@ -119,10 +127,11 @@ impl<'a> Looks<'a> {
             .get(&self.group.key)
             .is_some_and(|standby| standby.whole().is_some());
         let every = self.group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std);
-        let around = Circumstances { every, is_whole, may_capture: true };
+        let is_pause = matches!(self.group.capture, Capture::Pause { .. });
+        let around = Circumstances { every, is_whole, is_pause, may_capture: true };
         let round = lock(&self.feed.cadence).next(around, now());
         // Only a capture that is due is worth the requests to the engine.
-        if !matches!(round, Round::Capture { .. }) || self.may_capture().await? {
+        if !matches!(round, Round::Capture { .. }) || self.may_capture(round).await? {
             return Ok(round);
         }
         Ok(lock(&self.feed.cadence).next(Circumstances { may_capture: false, ..around }, now()))
@@ -141,9 +150,9 @@ impl<'a> Looks<'a> {
         last_job_success(&self.volumes.state(), &self.group)
     }
 
-    async fn may_capture(&self) -> Result<bool, Fault> {
+    async fn may_capture(&self, round: Round) -> Result<bool, Fault> {
         match self.group.capture {
-            Capture::Pause { .. } => Ok(!self.awaits_health_check().await?),
+            Capture::Pause { .. } => self.may_pause(round).await,
             // A stop would cut the dump of a backup short.
             Capture::Stop { .. } => {
                 let state = self.volumes.state();
@@ -152,6 +161,20 @@ impl<'a> Looks<'a> {
             }
             Capture::Live | Capture::Tar { .. } => Ok(true),
         }
+    }
+
+    /// No commit reaches the standby before the point that a new log needs. So that pause waits for
+    /// no health check, unless the one before it has not waited either.
+    async fn may_pause(&self, round: Round) -> Result<bool, Fault> {
+        if !self.awaits_health_check().await? {
+            self.has_skipped_check.store(false, Ordering::Relaxed);
+            return Ok(true);
+        }
+        let lacks_log = lock(&self.feed.status).log_obstacle.is_some();
+        if !lacks_log || round != (Round::Capture { is_forced: true }) {
+            return Ok(false);
+        }
+        Ok(!self.has_skipped_check.swap(true, Ordering::Relaxed))
     }
 
     /// Each pause restarts the timer of Docker's health check, so frequent ones would switch it off.
@@ -187,6 +210,11 @@ impl<'a> Looks<'a> {
             return;
         };
         lock(&self.feed.cadence).looked(round, &looked, began, now());
+        let held_back = looked.held_back_by.as_ref().map(|file| {
+            let subpath = subpath_of(&self.volumes.state(), &self.group.key, &file.part);
+            held_back::by_file(&self.group.key, file, &subpath)
+        });
+        lock(&self.feed.status).held_back = held_back;
         let outcome = match looked.finding {
             Finding::Unchanged | Finding::Quiet | Finding::Captured { .. } => {
                 lock(&self.feed.status).fault = None;
@@ -200,6 +228,11 @@ impl<'a> Looks<'a> {
                 }
                 Err(fault)
             }
+            // The files have rested after all, so the pause that has failed is not needed.
+            Finding::Logged if !self.is_point_due.load(Ordering::Relaxed) => {
+                lock(&self.feed.status).fault = None;
+                Err(no_point())
+            }
             Finding::Logged | Finding::Busy | Finding::Filled => Err(no_point()),
         };
         for request in requests {
@@ -210,8 +243,10 @@ impl<'a> Looks<'a> {
 
     fn note_log(&self, log: LogState) {
         lock(&self.feed.status).log_obstacle = log.obstacle;
+        self.is_point_due.store(log.is_point_due, Ordering::Relaxed);
         if log.is_point_due {
             lock(&self.feed.cadence).force_point(now());
+            self.feed.is_requested.notify_one();
         }
     }
 

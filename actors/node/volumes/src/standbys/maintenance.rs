@@ -144,7 +144,8 @@ impl Maintenance<'_> {
             return Ok(None);
         }
         match copies.settle().await? {
-            whole @ StandbyState::Whole { time, .. } => {
+            whole @ StandbyState::Whole { time, log_time, .. } => {
+                lock(&self.held).log_time = log_time;
                 age::recall(self.volumes, self.id, &self.held, time).await;
                 lock(&self.held).tracker.record(&StandbyNews { state: whole, age: None }, now());
                 Ok(None)
@@ -232,6 +233,10 @@ impl News<'_> {
     fn record(&self, news: &StandbyNews) {
         let mut held = lock(&self.maintenance.held);
         held.tracker.record(news, now());
+        held.log_time = match news.state {
+            StandbyState::Whole { log_time, .. } => log_time,
+            _ => None,
+        };
         if held.tracker.as_of.is_some() {
             held.progress = None;
         }
@@ -243,7 +248,9 @@ impl Session for News<'_> {
         match request {
             Request::Progress(progress) => self.show(progress),
             Request::LogReached(time) => {
-                lock(&self.maintenance.held).tracker.log_reached(time, now());
+                let mut held = lock(&self.maintenance.held);
+                held.tracker.log_reached(time, now());
+                held.log_time = Some(time);
             }
             Request::StandbyNews(news) => {
                 self.record(&news);

@@ -17,6 +17,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The wait after a report that the leader has refused.
 const REFUSAL_DELAY: Duration = Duration::from_secs(30);
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
+/// Replaces it while a log that has ended is expected back.
+const LOG_ASK_INTERVAL: Duration = Duration::from_secs(2);
 /// The time after which an image is pulled again that `docker image prune` has taken.
 const IMAGE_INTERVAL: Duration = Duration::from_secs(30);
 /// The wait after a pull that has failed, because a registry limits its requests.
@@ -25,7 +27,6 @@ const PULL_RETRY_DELAY: Duration = Duration::from_secs(300);
 pub(super) async fn run(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
     tokio::select! {
         never = age::watch_primary(volumes, id, held) => never,
-        never = age::keep_note(volumes, id, held) => never,
         never = report_transitions(volumes, id, held) => never,
         never = ask_source(volumes, id, held) => never,
         never = keep_images(volumes, id) => never,
@@ -51,7 +52,8 @@ fn next_report(state: &State, id: u64, held: &Mutex<Held>) -> Option<StandbyRepo
 
 async fn ask_source(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
     loop {
-        sleep(ASK_INTERVAL).await;
+        let awaits_log = awaits_log(&lock(held));
+        sleep(if awaits_log { LOG_ASK_INTERVAL } else { ASK_INTERVAL }).await;
         let target = standby_at(&volumes.state(), id)
             .map(|(standby, place)| (place.source.clone(), standby.group.clone()));
         let Some((source, feed)) = target else { continue };
@@ -60,8 +62,13 @@ async fn ask_source(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallibl
             let mut held = lock(held);
             held.tracker.source_fault = status.fault;
             held.log_obstacle = status.log_obstacle;
+            held.held_back = status.held_back;
         }
     }
+}
+
+fn awaits_log(held: &Held) -> bool {
+    held.tracker.is_log_shipped && held.log_obstacle.is_some()
 }
 
 /// The registry may be out of reach when the primary is lost, and a pull would prolong the outage.

@@ -10,6 +10,7 @@ use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::DataGroup;
 use jaco_wire::agent::ControlQuery;
+use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -48,7 +49,9 @@ impl Server {
         let _turn = volumes.hold_locks.lock(&group.key).await;
         let mut replicas = capture::writers(volumes, group, parts);
         replicas.retain(|instance| instance.run.is_none() && !instance.status.state.has_ended());
-        replicas.sort_by_key(|instance| instance.service != group.key.service);
+        replicas.sort_by_key(|instance| {
+            (!has_directory(instance, parts, query), instance.service != group.key.service)
+        });
         let mut first_fault = None;
         for instance in replicas {
             for program in &query.programs {
@@ -72,6 +75,13 @@ impl Server {
         let (container, time) = start.ok_or_else(not_running)?;
         Ok(Bytes::from(format!("{container} {time}")))
     }
+}
+
+/// Returns true if a part has the data directory under the name of the instance's service.
+fn has_directory(instance: &Instance, parts: &[Found], query: &ControlQuery) -> bool {
+    parts.iter().any(|Found { part, .. }| {
+        part.service == instance.service && Path::new(&query.directory).starts_with(&part.target)
+    })
 }
 
 async fn output(

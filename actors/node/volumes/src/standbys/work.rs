@@ -119,12 +119,35 @@ impl StandbyWork {
         standby_at(state, self.id).is_some_and(|(_, place)| place.copies.iter().eq(keys))
     }
 
-    /// Returns true if the copies may yet be promoted as they are.
+    /// Closes the work of earlier standbys that have had one of the copies, so that no journal or log
+    /// of theirs reaches it later. Returns false if this standby or a later one has begun, which the
+    /// state of a daemon that has just started may not show yet.
+    pub(super) async fn close_earlier(&self, volumes: &Volumes) -> Result<bool, Fault> {
+        let _alone = volumes.standbys.tidying.lock().await;
+        // A note that cannot be read is never settled either.
+        let mut sharing = volumes.standby_work.list::<StandbyWork>().await.readable;
+        sharing.retain(|work| self.copies.iter().any(|copy| work.has_copy(&copy.key)));
+        if sharing.iter().any(|work| work.id >= self.id) {
+            return Ok(false);
+        }
+        for work in sharing {
+            drop(volumes.standbys.maintainers.take(work.id).await);
+            work.close(volumes).await?;
+        }
+        Ok(true)
+    }
+
+    /// Returns true if copies may yet be promoted as they are. A later standby may have taken over
+    /// the others, and writes to them only after [`StandbyWork::close_earlier`].
     async fn is_kept(&self, volumes: &Volumes, engine: &Engine) -> Result<bool, Fault> {
         let state = volumes.state();
+        let role = |copy: &VolumeCopy| state.volume_copies.get(&copy.key).map(|record| record.role);
+        if self.copies.iter().all(|copy| role(copy) == Some(Role::Filling)) {
+            return Ok(false);
+        }
         for copy in &self.copies {
-            let record = state.volume_copies.get(&copy.key);
-            let is_kept = record.is_none_or(|record| record.role.is_set_aside())
+            let is_kept = role(copy)
+                .is_none_or(|role| role.is_set_aside() || role == Role::Filling)
                 && copies::marked_role(volumes, engine, copy).await? != Some(Role::Primary)
                 && copies::exists(engine, copy).await?;
             if !is_kept {
@@ -292,5 +315,19 @@ mod tests {
         close_ended(&volumes).await.unwrap();
         close_before_promotion(&volumes, &[&key]).await.unwrap_err();
         work.noted_shifts(&volumes).await.unwrap_err();
+    }
+
+    #[tokio::test]
+    async fn a_state_that_is_behind_refills_no_copy_of_a_standby_that_has_begun() {
+        let directory = tempfile::tempdir().unwrap();
+        let volumes = samples::volumes(directory.path());
+        let work = |id, path| {
+            let copies = vec![directory_copy(&"a".into(), path, 1, Role::Filling)];
+            StandbyWork { id, copies, id_shifts: IdShifts::default() }
+        };
+        work(2, "/srv/db").write_note(&volumes).await.unwrap();
+        assert_eq!(work(1, "/srv/db").close_earlier(&volumes).await, Ok(false));
+        assert_eq!(work(2, "/srv/db").close_earlier(&volumes).await, Ok(false));
+        assert_eq!(work(1, "/srv/other").close_earlier(&volumes).await, Ok(true));
     }
 }

@@ -15,12 +15,12 @@ use crate::standbys::{Milestone, Site, count, disk_of};
 use crate::world::World;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{GroupKey, Role};
-use jaco_model::{ErrorCode, Fault, NodeId, Revision};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_refresh::memory::Messages;
 use jaco_refresh::{History, Ledger, SourceSide};
 use jaco_runtime_core::volume_location;
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{Cadence, Permission, may_feed, standby_at};
+use jaco_volumes_core::{Cadence, FeedTerms, Permission, may_feed, standby_at};
 use std::collections::VecDeque;
 
 const HALT_CHECK_INTERVAL: Micros = 2 * SECOND;
@@ -39,7 +39,7 @@ pub(super) struct Feed {
 struct Stream {
     number: u64,
     standby: u64,
-    revision: Option<Revision>,
+    terms: Option<FeedTerms>,
     engine_start: u64,
     agent: SourceAgent,
 }
@@ -94,11 +94,11 @@ pub(super) fn start_source_agent(
     let link =
         Link { to_standby: pipe.take().into(), to_source: VecDeque::new(), heard_at: world.now };
     let agent = SourceAgent::new(group, (source.clone(), copy.clone()), side, link);
-    let revision = revision_of(&peer.state, &standby.group);
+    let terms = FeedTerms::of(&peer.state, id);
     let memory = memory_mut(world, peer.host).ok_or_else(changed)?;
     let feed = memory.feeds.entry(standby.group.clone()).or_default();
     feed.cadence.connected();
-    let stream = Stream { number, standby: id, revision, engine_start, agent };
+    let stream = Stream { number, standby: id, terms, engine_start, agent };
     if let Some(hold) = feed.stream.replace(stream).and_then(|earlier| earlier.agent.hold) {
         backups::release_hold(world, peer.host, hold);
     }
@@ -167,9 +167,9 @@ fn drive_stream(
     feed: &mut Feed,
     stream: &mut Stream,
 ) -> Result<(), Fault> {
-    let (standby, place) = standby_at(state, stream.standby).ok_or_else(changed)?;
+    let (_, place) = standby_at(state, stream.standby).ok_or_else(changed)?;
     if may_feed(state, me, &place.node, place.id) != Permission::Granted
-        || revision_of(state, &standby.group) != stream.revision
+        || FeedTerms::of(state, place.id) != stream.terms
     {
         return Err(changed());
     }
@@ -233,8 +233,4 @@ fn is_halted(
 pub(crate) fn location_of(state: &State, group: &DataGroup, node: &NodeId) -> Option<String> {
     let (part, source) = group.parts.first()?;
     volume_location(state, &source.copy_name(part), node)
-}
-
-fn revision_of(state: &State, group: &GroupKey) -> Option<Revision> {
-    state.current(&group.deployment).map(|record| record.number)
 }

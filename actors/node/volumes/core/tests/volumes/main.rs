@@ -1,6 +1,8 @@
 //! Tests of the decisions of a node about its volumes.
 
+mod age_record;
 mod cadence;
+mod feed_terms;
 mod freshness;
 mod mover;
 mod plan;
