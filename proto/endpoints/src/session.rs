@@ -17,6 +17,13 @@ pub struct SessionQuery {
     /// Take only a replica that is ready.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub ready: bool,
+    /// Use the service's retired or diverged copy with this number instead of a replica. A command
+    /// then runs in a new container without a network, on a clone of that copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<u32>,
+    /// The node of `copy`, if several have that number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
 }
 
 /// The instance with which a session is open.
@@ -50,6 +57,9 @@ pub struct ExecRequest {
     /// Runs the command in a container of this image, which shares the processes and the network
     /// of the target.
     pub image: Option<String>,
+    /// With `copy`, replaces the entrypoint of the service, and drops its command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entrypoint: Option<Vec<String>>,
 }
 
 /// The options of forwarding ports. Each connection names its port.

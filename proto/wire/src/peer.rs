@@ -162,6 +162,8 @@ numbers! {
         FollowPolls = 43,
         /// Have the peer connect to the caller at another address.
         ConnectBack = 48,
+        /// Read a retired or diverged copy, or run a command on a clone of it (a stream).
+        OpenCopy = 49,
     }
 }
 

@@ -211,6 +211,10 @@ impl DriverHandle {
         pulled.map_err(|error| PullFault::new(PullReason::Network, error.to_string()))?
     }
 
+    pub(crate) fn files(&self) -> &Files {
+        &self.inner.files
+    }
+
     /// The pulls in progress.
     pub fn pulls(&self) -> &PullTable {
         &self.inner.pulls

@@ -90,6 +90,6 @@ pub use shortages::scarce_memory;
 pub use terminal::TerminalSize;
 pub use usage::{Cgroup, Counters};
 pub use volume_agent::{
-    AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, AgentWeight, KEEPER_VERB,
-    VolumeLayout,
+    AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, AgentWeight, CopyContainer,
+    CopyMount, KEEPER_VERB, VolumeLayout,
 };

@@ -2,12 +2,14 @@
 //!
 //! It lacks the cluster's label, so the runtime core neither sees nor adopts it.
 
+mod copy_container;
 mod image;
 mod keeper;
 mod request;
 mod storage;
 mod weight;
 
+pub use copy_container::{CopyContainer, CopyMount};
 pub use keeper::KEEPER_VERB;
 pub(crate) use keeper::is_keeper;
 pub use request::{AgentMount, AgentPlan, AgentSource};
@@ -127,7 +129,8 @@ impl Engine {
     }
 
     async fn remove_agent(&self, container: &str) -> Result<(), EngineFault> {
-        let options = RemoveContainerOptionsBuilder::new().force(true).build();
+        // Only anonymous volumes go with it, which are clones.
+        let options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
         let removed = self.command_client().remove_container(container, Some(options)).await;
         ignore_not_found("remove the volume agent", removed)
     }

@@ -1,6 +1,7 @@
 //! The streams between the node that admits a session and the node of its container.
 
 use crate::attach::{self, Progress};
+use crate::kept_copy::{self, OpenCopy};
 use crate::list::ListSessions;
 use crate::session::{Daemon, ExplainStop, Sessions};
 use crate::{copy, exec, forward};
@@ -118,6 +119,12 @@ impl Sessions {
         handlers.stream(context.clone(), |(all, daemon, _), _, call: Call<CopyRequest>, input| {
             all.start(daemon, call.container, Some(SessionKind::Copy), input, |session, input| {
                 copy::run(session, input, call.request)
+            })
+        });
+        handlers.stream(context.clone(), |(all, daemon, _), _, call: OpenCopy, input| {
+            let container = call.container();
+            all.start(daemon, container, None, input, |session, input| {
+                kept_copy::run(session, input, call)
             })
         });
         handlers.stream(context, |(all, daemon, _), _, call: Call<forward::Ports>, input| {

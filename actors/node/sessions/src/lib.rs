@@ -10,10 +10,13 @@ mod calls;
 mod copy;
 mod exec;
 mod forward;
+mod kept_copy;
 mod list;
 mod session;
 
 pub use attach::Progress;
 pub use calls::{Work, open};
+pub use jaco_runtime::CopyMount;
+pub use kept_copy::{KeptCopy, open_copy};
 pub use list::list;
 pub use session::{ExplainStop, Sessions};

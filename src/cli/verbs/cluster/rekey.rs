@@ -57,7 +57,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Rekey) -> Outcome {
         plan.warnings.iter().for_each(|warning| print_warning(globals, warning));
         return Ok(());
     }
-    confirm(globals, &plan)?;
+    confirm(globals, client, &plan)?;
 
     let waiter = Waiter::new(PACE, limit);
     for removal in &plan.removed {
@@ -123,7 +123,7 @@ fn fetch_plan(client: &Client, body: &RekeyRequest) -> Result<RekeyPlanView, Fai
     }
 }
 
-fn confirm(globals: &Globals, plan: &RekeyPlanView) -> Outcome {
+fn confirm(globals: &Globals, client: &Client, plan: &RekeyPlanView) -> Outcome {
     if !globals.quiet || !globals.yes {
         eprint_line(text::plan(plan).trim_end());
     }
@@ -133,6 +133,12 @@ fn confirm(globals: &Globals, plan: &RekeyPlanView) -> Outcome {
     }
     if !has_terminal() {
         return Err(Failure::usage("cluster rekey needs --yes without a terminal"));
+    }
+    for removal in &plan.removed {
+        let volumes = client.call(jaco_endpoints::ListVolumes {})?;
+        if let Some(warning) = super::node::remove::diverged_warning(&removal.host, &volumes) {
+            eprint_line(&format!("{warning}They are given up with {}.", removal.host));
+        }
     }
     require_yes("Replace the keys? This cannot be undone.")
         .inspect_err(|_| eprint_line("Nothing was changed."))

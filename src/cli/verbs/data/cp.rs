@@ -33,6 +33,12 @@ pub(crate) struct Cp {
     /// copy into every replica
     #[argh(switch)]
     all: bool,
+    /// read from the retired or diverged copy with this number, as `jaco volume ls` shows it
+    #[argh(option, arg_name = "N")]
+    copy: Option<u32>,
+    /// with --copy, the node of the copy, if several nodes have that number
+    #[argh(option, arg_name = "NODE")]
+    node: Option<String>,
     /// what to copy: SERVICE:PATH, a local path, or - for a tar archive; DIR/. means the contents
     /// of DIR
     #[argh(positional, arg_name = "SRC")]
@@ -59,9 +65,21 @@ pub(crate) fn run(globals: &Globals, verb: &Cp) -> Outcome {
     if verb.all && (!is_upload || verb.source == STREAM || verb.index.is_some()) {
         return Err(Failure::usage("--all needs a local file or directory as SRC, and no --index"));
     }
+    if verb.copy.is_some() && is_upload {
+        return Err(Failure::usage("--copy only reads; SRC must be SERVICE:PATH"));
+    }
+    if verb.copy.is_none() && verb.node.is_some() {
+        return Err(Failure::usage("--node needs --copy"));
+    }
     let client = Client::new(globals)?;
     let target = project::target(globals, &client, Some(target))?;
-    let query = SessionQuery { target, index: verb.index, ..SessionQuery::default() };
+    let query = SessionQuery {
+        target,
+        index: verb.index,
+        copy: verb.copy,
+        node: verb.node.clone(),
+        ready: false,
+    };
     let run = if is_upload { upload::run } else { download::run };
     run(globals, &client, verb, query, path)
 }

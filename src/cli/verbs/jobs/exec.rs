@@ -71,8 +71,9 @@ macro_rules! verb {
                     environment: environment(self.env)?,
                     privileged: self.privileged,
                     image: None,
+                    entrypoint: None,
                 };
-                let query = SessionQuery { target, index: self.index, ready: false };
+                let query = SessionQuery { target, index: self.index, ..SessionQuery::default() };
                 Ok(jaco_endpoints::Exec { query, body })
             }
         }

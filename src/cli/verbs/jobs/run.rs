@@ -16,7 +16,8 @@ use argh::{ArgsInfo, FromArgs};
 use futures_util::future::maybe_done;
 use jaco_endpoints::view::{RunRequest, RunView};
 use jaco_endpoints::{
-    AttachQuery, AttachRequest, AttachRun, CancelRun, GetRun, ListDeployments, StartRun,
+    AttachQuery, AttachRequest, AttachRun, CancelRun, Exec, ExecRequest, GetRun, ListDeployments,
+    SessionQuery, StartRun,
 };
 use jaco_model::exit::Exit;
 use jaco_model::{ErrorCode, Fault};
@@ -53,6 +54,12 @@ pub(crate) struct Run {
     /// run this image instead of the service's
     #[argh(option, arg_name = "IMAGE")]
     image: Option<String>,
+    /// run on a clone of the retired or diverged copy with this number, without a network
+    #[argh(option, arg_name = "N")]
+    copy: Option<u32>,
+    /// with --copy, use the copy of the replica with this number, counted from 0
+    #[argh(option, arg_name = "N")]
+    index: Option<u32>,
     /// run on this node
     #[argh(option, arg_name = "NODE")]
     node: Option<String>,
@@ -117,6 +124,12 @@ impl Run {
 pub(crate) fn run(globals: &Globals, verb: Run) -> Outcome {
     conclude(globals, |client| {
         let input = Input::choose(verb.no_input);
+        if verb.copy.is_some() {
+            return run_on_copy(globals, client, verb, input);
+        }
+        if verb.index.is_some() {
+            return Err(Failure::usage("--index needs --copy"));
+        }
         let mut body = verb.request(input.terminal_size().is_some())?;
         let name;
         (name, body.service) = resolve(globals, client, &body.service)?;
@@ -129,6 +142,31 @@ pub(crate) fn run(globals: &Globals, verb: Run) -> Outcome {
             None => client.block_on(detached(globals, client, run)),
         }
     })
+}
+
+/// The command is a session and no run: it has no record or log, and ends with its client.
+fn run_on_copy(globals: &Globals, client: &Client, verb: Run, input: Input) -> Result<u8, Failure> {
+    if verb.detach || verb.image.is_some() || verb.timeout.is_some() {
+        return Err(Failure::usage("--copy does not work with --detach, --image or --timeout"));
+    }
+    let (deployment, service) = resolve(globals, client, &verb.service)?;
+    let query = SessionQuery {
+        target: format!("{deployment}/{service}"),
+        index: verb.index,
+        copy: verb.copy,
+        node: verb.node,
+        ready: false,
+    };
+    let body = ExecRequest {
+        command: verb.command,
+        entrypoint: verb.entrypoint.as_deref().map(split_entrypoint).transpose()?,
+        terminal: if verb.no_tty { None } else { input.terminal_size() },
+        user: verb.user,
+        working_dir: verb.workdir,
+        environment: environment(verb.env)?,
+        ..ExecRequest::default()
+    };
+    super::exec::attached::run(globals, client, Exec { query, body }, input)
 }
 
 fn split_entrypoint(line: &str) -> Result<Vec<String>, Failure> {

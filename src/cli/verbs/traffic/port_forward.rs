@@ -54,7 +54,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &PortForward) -> Out
         return Err(Failure::usage("name a port, as in `jaco port-forward db 5432`"));
     }
     let target = project::target(globals, client, Some(&verb.target))?;
-    let query = SessionQuery { target, index: verb.index, ready: false };
+    let query = SessionQuery { target, index: verb.index, ..SessionQuery::default() };
     client.until_interrupted(forward(globals, client, verb, query)).unwrap_or(Ok(()))
 }
 

@@ -9,7 +9,7 @@ use jaco_cli::exports::cluster_view::own_node;
 use jaco_cli::exports::wait::{Pace, Waiter};
 use jaco_cli::{Failure, Globals};
 use jaco_daemon::config::Config;
-use jaco_endpoints::view::{ClusterView, NodeCondition, NodeState, NodeView, VolumeView};
+use jaco_endpoints::view::{ClusterView, CopyRole, NodeCondition, NodeState, NodeView, VolumeView};
 use jaco_endpoints::{GetCluster, ListDeployments, ListVolumes};
 use jaco_model::{ErrorCode, Fault, Millis};
 
@@ -183,6 +183,10 @@ impl PurgePlan {
         };
         if !self.volumes.is_empty() {
             let volumes = self.volumes.iter().map(|volume| match volume.in_use_by.as_slice() {
+                [] if volume.role == CopyRole::Diverged => format!(
+                    "diverged copy {} of {} (it may have writes that no other copy has)",
+                    volume.copy, volume.name
+                ),
                 [] => volume.name.clone(),
                 users => format!("{} (used by {})", volume.name, users.join(", ")),
             });

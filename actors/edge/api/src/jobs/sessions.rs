@@ -2,6 +2,7 @@
 
 mod attach;
 mod choice;
+mod kept_copy;
 mod privilege;
 mod relay;
 
@@ -16,7 +17,7 @@ use jaco_model::command::{Command, SessionKind};
 use jaco_model::entity::Instance;
 use jaco_model::spec::MountKind;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, RunId};
-use jaco_sessions::Work;
+use jaco_sessions::{KeptCopy, Work};
 use jaco_state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,8 @@ enum Subject {
     Instance(Arc<Instance>),
     /// A run, which may still wait for a node.
     Run(RunId),
+    /// A container that the node makes for a retired or diverged copy.
+    Copy(Box<KeptCopy>),
 }
 
 impl Handle for Exec {
@@ -75,6 +78,10 @@ async fn admit(
     kind: SessionKind,
     work: Work,
 ) -> ApiResult<Admitted> {
+    if let Some(number) = query.copy {
+        return kept_copy::admit(api, request, query, number, kind, work).await;
+    }
+    kept_copy::check_no_option_of_copy(query, &work)?;
     let state = api.state()?;
     let instance = choice::choose(&state, query, &api.backend.peer_reachability().suspects)?;
     if !request.caller.rights.privileged {

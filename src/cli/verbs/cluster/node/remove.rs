@@ -49,7 +49,8 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
         work::warn_before_question(&plan.work);
         printed = plan.warnings;
         let volumes = client.call_once(ListVolumes {}).unwrap_or_default();
-        ask_to_remove(&question(host, &volumes))?;
+        let diverged = diverged_warning(host, &volumes).unwrap_or_default();
+        ask_to_remove(&(diverged + &question(host, &volumes)))?;
     } else if !globals.yes && has_terminal() {
         let volumes = client.call(ListVolumes {})?;
         if let Some(question) = diverged_question(host, &volumes) {
@@ -98,6 +99,11 @@ fn question(host: &str, volumes: &[VolumeView]) -> String {
 
 /// Returns the question before a plain removal, if the host has diverged copies.
 fn diverged_question(host: &str, volumes: &[VolumeView]) -> Option<String> {
+    Some(format!("{}Remove {host}, and give them up?", diverged_warning(host, volumes)?))
+}
+
+/// Lists the diverged copies that the cluster gives up with a host, if there are any.
+pub(crate) fn diverged_warning(host: &str, volumes: &[VolumeView]) -> Option<String> {
     let held =
         volumes.iter().filter(|volume| volume.host == host && volume.role == CopyRole::Diverged);
     let names =
@@ -105,8 +111,7 @@ fn diverged_question(host: &str, volumes: &[VolumeView]) -> Option<String> {
     if names.is_empty() {
         return None;
     }
-    let warning = list("These diverged copies may have writes that no other copy has", names);
-    Some(format!("{warning}Remove {host}, and give them up?"))
+    Some(list("These diverged copies may have writes that no other copy has", names))
 }
 
 pub(crate) fn await_removal(

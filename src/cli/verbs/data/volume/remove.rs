@@ -1,5 +1,7 @@
 //! `jaco volume rm`: removes a volume or a copy, and waits until its node has deleted it.
 
+mod diverged;
+
 use crate::cluster_view::cannot_remove;
 use crate::connect::client::Client;
 use crate::output::prompt::{confirm_removal, has_terminal};
@@ -18,7 +20,7 @@ const PACE: Pace = Pace::every_ms(100);
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rm")]
 pub(super) struct Rm {
-    /// the name of the volume, as `jaco volume ls` shows it
+    /// the name of the volume, as `jaco volume ls` shows it; with --diverged, of a deployment
     #[argh(positional, arg_name = "VOLUME")]
     name: String,
     /// the node to remove it from, if several nodes have this volume
@@ -27,6 +29,9 @@ pub(super) struct Rm {
     /// delete only the retired or diverged copy with this number
     #[argh(option, arg_name = "N")]
     copy: Option<u32>,
+    /// delete all diverged copies of a deployment
+    #[argh(switch)]
+    diverged: bool,
     /// do not wait for the node to delete the data
     #[argh(switch, short = 'd')]
     detach: bool,
@@ -46,6 +51,9 @@ enum Removal {
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Rm) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
+    if verb.diverged {
+        return diverged::run(globals, client, verb, limit);
+    }
     let copy = verb.copy.map(|number| format!("copy {number} of ")).unwrap_or_default();
     let is_asked = !globals.yes && has_terminal();
     let volumes = if is_asked { client.call(ListVolumes {})? } else { Vec::new() };
@@ -55,17 +63,26 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Rm) -> Outcome {
     let removed = client.call(RemoveVolume { name: verb.name.clone(), query })?;
     let removal =
         if verb.detach { look(client, &removed)? } else { await_node(client, &removed, limit)? };
-    let RemovedVolumeView { name, host, data_kept, .. } = &removed;
-    let word = if removal == Removal::Done { "Removed" } else { "Removing" };
-    let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
-    show(globals, &removed, || format!("{word} {copy}volume {name} of {host}{note}\n"));
+    show(globals, &removed, || result_line(&copy, &removed, &removal));
     if removal == Removal::Postponed {
-        notice(
-            globals,
-            &format!("warning: {host} or its Docker is down; the data stays until it is back"),
-        );
+        warn_of_postponement(globals, &removed.host);
     }
     Ok(())
+}
+
+/// `copy` is empty, or as in `copy 2 of `.
+fn result_line(copy: &str, removed: &RemovedVolumeView, removal: &Removal) -> String {
+    let RemovedVolumeView { name, host, data_kept, .. } = removed;
+    let word = if *removal == Removal::Done { "Removed" } else { "Removing" };
+    let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
+    format!("{word} {copy}volume {name} of {host}{note}\n")
+}
+
+fn warn_of_postponement(globals: &Globals, host: &str) {
+    notice(
+        globals,
+        &format!("warning: {host} or its Docker is down; the data stays until it is back"),
+    );
 }
 
 /// Describes the data for the question, so that a wrong number or node stands out. The text is empty

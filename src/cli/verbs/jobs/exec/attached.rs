@@ -48,13 +48,18 @@ pub(crate) enum Terminal {
 }
 
 /// Runs the command and returns its exit code.
-pub(super) fn run(
+pub(crate) fn run(
     globals: &Globals,
     client: &Client,
     call: Exec,
     input: Input,
 ) -> Result<u8, Failure> {
-    let terminal = if call.body.terminal.is_some() { Terminal::Raw } else { Terminal::Unused };
+    let terminal = match (call.body.terminal, call.query.copy) {
+        (None, _) => Terminal::Unused,
+        (Some(_), None) => Terminal::Raw,
+        // Ctrl-C must end the wait for a large clone.
+        (Some(_), Some(_)) => Terminal::RawOnceStarted,
+    };
     client.block_on(async {
         let session = client.duplex(call).await?;
         let mut signals = Signals::catch()?;

@@ -59,7 +59,7 @@ pub(super) fn is_leaving(instance: &Instance) -> bool {
         || !matches!(instance.status.state, Starting | Running | Degraded)
 }
 
-fn only_service(state: &State, deployment: DeploymentName) -> Result<Target, Fault> {
+pub(super) fn only_service(state: &State, deployment: DeploymentName) -> Result<Target, Fault> {
     let spec = state.current(&deployment).map(|record| &record.spec);
     let services: Vec<_> = spec.iter().flat_map(|spec| spec.services.keys()).collect();
     if let [service] = services[..] {

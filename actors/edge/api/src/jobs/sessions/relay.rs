@@ -99,17 +99,8 @@ async fn relay(
     // A client that has seen no response sends its request again, so nothing may run before that.
     let first = unless_silent(CLIENT_SILENCE_MAX, input.next()).await.flatten();
     let first = first.ok_or_else(|| bad_request("body", &"no frame follows the first line"))?;
-    let is_attached = matches!(subject, Subject::Run(_));
-    let instance = match subject {
-        Subject::Instance(instance) => instance,
-        Subject::Run(id) => until_placed(api.states.clone(), &id, output)
-            .await
-            .map_err(|fault| fault.before_start())?,
-    };
-    let host = jaco_state::host_of(&api.states.unfiltered(), &instance.node);
-    let is_forward = matches!(work, Work::ForwardPorts);
-    let (to_node, pieces) = channel(QUEUED);
-    let frames = api.backend.session(&instance, work, received(pieces).map(Ok).boxed());
+    let (to_node, pieces) = channel::<Vec<u8>>(QUEUED);
+    let pieces = received(pieces).map(Ok).boxed();
     let upstream = async move {
         let mut input = stream::iter([first]).chain(input);
         while let Some(piece) = input.next().await
@@ -118,6 +109,24 @@ async fn relay(
         drop(to_node);
         pending().await
     };
+    let is_attached = matches!(subject, Subject::Run(_));
+    let instance = match subject {
+        Subject::Instance(instance) => instance,
+        Subject::Copy(copy) => {
+            let host = jaco_state::host_of(&api.states.unfiltered(), &copy.node);
+            let frames = api.backend.copy_session(*copy, work, pieces);
+            return tokio::select! {
+                ended = downstream(frames, output, &host) => ended,
+                never = upstream => never,
+            };
+        }
+        Subject::Run(id) => until_placed(api.states.clone(), &id, output)
+            .await
+            .map_err(|fault| fault.before_start())?,
+    };
+    let host = jaco_state::host_of(&api.states.unfiltered(), &instance.node);
+    let is_forward = matches!(work, Work::ForwardPorts);
+    let frames = api.backend.session(&instance, work, pieces);
     let announce = async {
         // An attached run has no container yet, and no successor.
         if !is_attached {

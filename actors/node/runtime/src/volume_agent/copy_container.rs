@@ -1,0 +1,297 @@
+//! The containers through which a user looks at a retired or diverged copy.
+//!
+//! | container | mounts | is started |
+//! |---|---|---|
+//! | the reader | the copy, read-only | never |
+//! | the clone | anonymous volumes, filled from the reader | never |
+//! | the command | the volumes of the clone, and the service's uploaded files, read-only | without a network |
+//!
+//! They have the label of agents, so the next daemon removes those that a killed one has left.
+
+use super::{AGENT_LABEL, Removal};
+use crate::archives::PathEntry;
+use crate::create::CreateRequest;
+use crate::driver::DriverHandle;
+use crate::engine::Engine;
+use crate::error::fault;
+use crate::process::{Process, pid_of};
+use crate::terminal::{TerminalSize, console_size};
+use bollard::models::{
+    ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, Mount, MountType,
+    MountVolumeOptions,
+};
+use futures_util::{StreamExt as _, stream};
+use jaco_kit::task;
+use jaco_model::DeploymentName;
+use jaco_model::data::DataSource;
+use jaco_model::spec::{ContainerSpec, FileMount, IdShift};
+use jaco_runtime_core::EngineFault;
+use serde::{Deserialize, Serialize};
+use std::future::pending;
+use std::path::Path;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+const OP: &str = "open the copy";
+/// A clone shares its disk with running services, and leaves them this many bytes.
+const FREE_BYTES_MIN: u64 = 512 << 20;
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A host that runs out of memory kills the command before a service.
+const OOM_SCORE_ADJUSTMENT: i64 = 800;
+/// Pieces of an archive that wait for the engine. With more, the reading waits.
+const QUEUED_PIECES: usize = 4;
+
+/// One part of a copy, where a service would see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyMount {
+    /// The engine's name of a volume, or an absolute path on the host.
+    pub location: String,
+    pub subpath: Option<String>,
+    pub target: String,
+}
+
+/// A container that is removed with its anonymous volumes when this value is dropped.
+#[derive(Debug)]
+pub struct CopyContainer {
+    engine: Engine,
+    id: String,
+    /// The settings that all three containers share.
+    base: ContainerCreateBody,
+    _removal: Removal,
+}
+
+impl CopyContainer {
+    /// Creates the reader of a copy from the image of its service.
+    pub async fn reader(
+        engine: &Engine,
+        image: String,
+        service: &ContainerSpec,
+        mounts: &[CopyMount],
+    ) -> Result<CopyContainer, EngineFault> {
+        for CopyMount { location, .. } in mounts {
+            // The engine would create it empty.
+            if !is_directory(location) && engine.volume_layout(location).await?.is_none() {
+                return Err(refusal(format!("the volume {location} no longer exists")));
+            }
+        }
+        let base = confined(image, service.security.userns_host);
+        let body = unstarted(&base, mounts.iter().map(read_only).collect());
+        create(engine, base, body).await
+    }
+
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Copies the directories that this reader mounts into the volumes of a new container.
+    pub async fn into_clone(self, mounts: &[CopyMount]) -> Result<CopyContainer, EngineFault> {
+        let mut targets = Vec::new();
+        for mount in mounts {
+            match self.engine.path_entry(&self.id, &mount.target).await? {
+                PathEntry::Directory => targets.push(mount.target.clone()),
+                PathEntry::Link(end) => targets.push(end),
+                PathEntry::File | PathEntry::Missing => {}
+            }
+        }
+        let volumes = targets.iter().map(|target| empty_volume(target)).collect();
+        let clone = create(&self.engine, self.base.clone(), unstarted(&self.base, volumes)).await?;
+        let directory = self.engine.volumes_directory().await?;
+        for target in &targets {
+            // The archive of a directory has the mounts below it.
+            if targets.iter().any(|other| other != target && Path::new(target).starts_with(other)) {
+                continue;
+            }
+            tokio::select! {
+                copied = self.copy_directory(target, &clone) => copied?,
+                fault = until_nearly_full(&directory) => return Err(fault),
+            }
+        }
+        Ok(clone)
+    }
+
+    async fn copy_directory(&self, path: &str, clone: &CopyContainer) -> Result<(), EngineFault> {
+        // Only an archive that names the directory itself carries its owner and mode.
+        let parent = Path::new(path).parent().and_then(Path::to_str).unwrap_or("/");
+        let (sender, mut pieces) = mpsc::channel(QUEUED_PIECES);
+        let read = async move {
+            let mut archive = pin!(self.engine.download(&self.id, path));
+            while let Some(piece) = archive.next().await {
+                if sender.send(Ok(piece?)).await.is_err() {
+                    break;
+                }
+            }
+            Ok::<_, EngineFault>(())
+        };
+        let archive = stream::poll_fn(move |context| pieces.poll_recv(context));
+        tokio::try_join!(read, self.engine.upload(&clone.id, parent, archive)).map(drop)
+    }
+
+    /// Starts the command of `service` on the volumes of this clone.
+    pub async fn start_command(
+        &self,
+        driver: &DriverHandle,
+        deployment: &DeploymentName,
+        service: &ContainerSpec,
+        terminal: Option<TerminalSize>,
+    ) -> Result<(CopyContainer, Process), EngineFault> {
+        let engine = &self.engine;
+        let mut request = self.command_request(service, terminal);
+        let shift = if service.security.userns_host {
+            IdShift::default()
+        } else {
+            engine.remapped_root().await?
+        };
+        for file in &service.files {
+            let file = FileMount { read_only: true, ..file.clone() };
+            let source = driver.files().unpack(deployment, &file, shift).await?;
+            request.bind(source, &file.target, true, true);
+        }
+        let container = create(engine, self.base.clone(), request.body).await?;
+        let mut process = engine.attach_run(&container.id, terminal.is_some()).await?;
+        engine.request_start(&container.id).await?;
+        if let Some((columns, rows)) = terminal {
+            process.resize(columns, rows).await;
+        }
+        let found =
+            engine.inspect_container(&container.id).await.map_err(|error| fault(OP, &error))?;
+        process.pid = pid_of(found.state.and_then(|state| state.pid));
+        Ok((container, process))
+    }
+
+    /// Takes from the service only what cannot reach outside the container.
+    fn command_request(
+        &self,
+        service: &ContainerSpec,
+        terminal: Option<TerminalSize>,
+    ) -> CreateRequest {
+        let variables = service.environment.iter().map(|(name, value)| format!("{name}={value}"));
+        let host = HostConfig {
+            volumes_from: Some(vec![self.id.clone()]),
+            group_add: Some(service.group_add.clone()),
+            init: service.init,
+            console_size: terminal.map(console_size),
+            ..self.base.host_config.clone().unwrap_or_default()
+        };
+        let body = ContainerCreateBody {
+            entrypoint: service.entrypoint.clone(),
+            cmd: service.command.clone().filter(|command| !command.is_empty()),
+            env: Some(variables.collect()),
+            user: service.user.clone(),
+            working_dir: service.working_dir.clone(),
+            tty: Some(terminal.is_some()),
+            open_stdin: Some(true),
+            stdin_once: Some(true),
+            host_config: Some(host),
+            ..self.base.clone()
+        };
+        CreateRequest {
+            name: String::new(),
+            platform: None,
+            body,
+            mac_address: None,
+            connect: Vec::new(),
+            warnings: Vec::new(),
+            anonymous_volumes: Vec::new(),
+        }
+    }
+}
+
+async fn create(
+    engine: &Engine,
+    base: ContainerCreateBody,
+    body: ContainerCreateBody,
+) -> Result<CopyContainer, EngineFault> {
+    let engine = engine.clone();
+    // Only a container whose id is known can be removed, so this outlasts its caller.
+    let creation = tokio::spawn(task::awaited("copy-container", async move {
+        let created = engine.command_client().create_container(None, body).await;
+        let id = created.map_err(|error| fault(OP, &error))?.id;
+        let removal = Removal(Some((engine.clone(), id.clone())));
+        Ok::<_, EngineFault>(CopyContainer { engine, id, base, _removal: removal })
+    }));
+    creation.await.map_err(|error| refusal(error.to_string()))?
+}
+
+fn confined(image: String, has_host_users: bool) -> ContainerCreateBody {
+    let host = HostConfig {
+        network_mode: Some("none".to_owned()),
+        log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
+        // The owners of the files are those of the service's user namespace.
+        userns_mode: if has_host_users { Some("host".to_owned()) } else { None },
+        oom_score_adj: Some(OOM_SCORE_ADJUSTMENT),
+        ..HostConfig::default()
+    };
+    let no_check = HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() };
+    ContainerCreateBody {
+        image: Some(image),
+        healthcheck: Some(no_check),
+        labels: Some([(AGENT_LABEL.to_owned(), "copy".to_owned())].into()),
+        host_config: Some(host),
+        ..ContainerCreateBody::default()
+    }
+}
+
+fn unstarted(base: &ContainerCreateBody, mounts: Vec<Mount>) -> ContainerCreateBody {
+    // The engine demands a program, and the image may name none.
+    let mut body =
+        ContainerCreateBody { entrypoint: Some(vec!["true".to_owned()]), ..base.clone() };
+    body.host_config.get_or_insert_default().mounts = Some(mounts);
+    body
+}
+
+fn read_only(CopyMount { location, subpath, target }: &CopyMount) -> Mount {
+    let mut mount =
+        Mount { source: Some(location.clone()), read_only: Some(true), ..empty_volume(target) };
+    if is_directory(location) {
+        let path = subpath
+            .as_ref()
+            .map_or_else(|| location.clone(), |subpath| format!("{location}/{subpath}"));
+        return Mount {
+            typ: Some(MountType::BIND),
+            source: Some(path),
+            volume_options: None,
+            ..mount
+        };
+    }
+    mount.volume_options.get_or_insert_default().subpath.clone_from(subpath);
+    mount
+}
+
+fn empty_volume(target: &str) -> Mount {
+    Mount {
+        typ: Some(MountType::VOLUME),
+        target: Some(target.to_owned()),
+        volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
+        ..Mount::default()
+    }
+}
+
+fn is_directory(location: &str) -> bool {
+    DataSource::parse(location).is_directory()
+}
+
+async fn until_nearly_full(directory: &str) -> EngineFault {
+    loop {
+        let path = directory.to_owned();
+        // A daemon without root may reach only the engine's own directory.
+        let measure = move || {
+            Path::new(&path).ancestors().take(2).find_map(|path| rustix::fs::statvfs(path).ok())
+        };
+        let Some(room) = task::blocking(measure).await else {
+            tracing::warn!(directory, "cannot measure the room for the clone of a copy");
+            return pending().await;
+        };
+        if room.f_bavail.saturating_mul(room.f_frsize) < FREE_BYTES_MIN {
+            return refusal(format!(
+                "{directory} has no room for a clone; `jaco cp --copy` needs none"
+            ));
+        }
+        sleep(ROOM_CHECK_INTERVAL).await;
+    }
+}
+
+fn refusal(reason: String) -> EngineFault {
+    EngineFault { op: OP, reason, retry: false }
+}
