@@ -174,6 +174,8 @@ fn preview(fill: Fill) -> PreviewView {
         objections: fill.make(),
         work: fill.make(),
         entry: fill.make(),
+        project_data: fill.make(),
+        survival: fill.make(),
     }
 }
 
@@ -266,6 +268,9 @@ fn list_volume_backups(list: &mut List) {
     list.read("POST /v1/deployments/{name}/promotions body", Fill::make::<PromoteRequest>);
     list.read("POST /v1/deployments/{name}/promotions/plan", Fill::make::<PromotionPlanView>);
     list.read("move", Fill::make::<OperationView>);
+    list.read("promote DEPLOYMENT", Fill::make::<Vec<OperationView>>);
+    list.read("move DEPLOYMENT", Fill::make::<Vec<OperationView>>);
+    list.read("move DEPLOYMENT --dry-run", Fill::make::<Vec<MovePlanView>>);
     list.read("move --dry-run", Fill::make::<MovePlanView>);
     list.read("node drain --dry-run", Fill::make::<DrainPlanView>);
     list.read("POST /v1/deployments/{name}/moves body", Fill::make::<MoveRequest>);

@@ -1,6 +1,7 @@
 //! Runs each verb that waits against a daemon that restarts during the wait.
 
 mod daemon;
+mod deployments;
 mod home;
 mod parts;
 mod table;

@@ -1,8 +1,8 @@
 //! Requests and responses for changing deployments: apply, plan, rollback, scale, restart, delete.
 
 use super::{
-    DeploymentState, Exemption, OperationView, OverrideView, PlanView, PlannedEntry, ProjectFiles,
-    RevisionView, VolumeView, Warning, WorkView,
+    DeploymentState, Exemption, FailoverMode, OperationView, OverrideView, PlanView, PlannedEntry,
+    ProjectFiles, RevisionView, VolumeView, Warning, WorkView,
 };
 use jaco_model::Fault;
 use jaco_model::entity::Origin;
@@ -117,6 +117,25 @@ pub struct PreviewView {
     /// Omitted unless the cluster has an entry and the request has `without_nodes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<PlannedEntry>,
+    /// The verdict for `without_nodes`, once the documents are applied and their standbys are filled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survival: Option<jaco_views::SurvivalView>,
+    /// Omitted unless the files have a top-level `standby` or `backup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project_data: Option<PlannedProjectData>,
+}
+
+/// The data that a project would keep on one node, with one standby and one backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedProjectData {
+    /// The services that have it. One with only the volumes of its image is listed once it has run.
+    pub services: Vec<String>,
+    /// Omitted without a standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<FailoverMode>,
+    /// Omitted without a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_target: Option<String>,
 }
 
 /// Response to `rollback --dry-run`.

@@ -9,11 +9,12 @@ use crate::output::{list, notice, show};
 use crate::project::input_flags::with_input_flags;
 use crate::project::manifest::{Checked, load_valid, warn_from_server};
 use crate::project::upload;
+use crate::verbs::observe::survival;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    ChangeView, PlanRequest, PlanView, PlannedEntry, PreviewView, ReplicaAction, RouteAction,
-    RouteChange, ScheduleView,
+    ChangeView, PlanRequest, PlanView, PlannedEntry, PlannedProjectData, PreviewView,
+    ReplicaAction, RouteAction, RouteChange, ScheduleView,
 };
 use jaco_model::{ErrorCode, Fault};
 
@@ -192,12 +193,23 @@ pub(crate) fn text(preview: &PreviewView) -> String {
     let PreviewView { plan, objections, .. } = preview;
     list("Schedules", plan.schedules.iter().map(next_times))
         + &list("Routes", plan.routes.iter().map(route_line))
+        + &preview.project_data.as_ref().map(project_data_line).unwrap_or_default()
         + &without_backup(&plan.without_backup)
         + &list("Standbys", plan.promotions.iter().map(standbys::promotion_line))
         + &list("Entry", preview.entry.iter().map(entry_line))
         + &replica_changes(plan)
+        + &preview.survival.as_ref().map(survival::planned).unwrap_or_default()
         + &work::preview(&preview.work)
         + &objections.iter().map(objection_line).collect::<String>()
+}
+
+fn project_data_line(data: &PlannedProjectData) -> String {
+    let services =
+        if data.services.is_empty() { "none yet".to_owned() } else { data.services.join(", ") };
+    let standby = data.standby.iter().map(|failover| format!("standby: {failover}"));
+    let backup = data.backup_target.iter().map(|target| format!("backup to {target}"));
+    let keys = Vec::from_iter(standby.chain(backup)).join(", ");
+    format!("Data of the project, on one node: {services} ({keys})\n")
 }
 
 fn entry_line(entry: &PlannedEntry) -> String {

@@ -191,11 +191,11 @@ where
     with::<E>(&<Reply<E>>::default())
 }
 
-fn with<E: Endpoint>(reply: &impl Serialize) -> Answer {
+pub(super) fn with<E: Endpoint>(reply: &impl Serialize) -> Answer {
     (E::ROUTE, (200, serde_json::to_string(reply).unwrap()))
 }
 
-fn conflict<E: Endpoint>(fault: &Fault) -> Answer {
+pub(super) fn conflict<E: Endpoint>(fault: &Fault) -> Answer {
     (E::ROUTE, (409, json!({ "error": fault }).to_string()))
 }
 

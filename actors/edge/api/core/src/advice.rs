@@ -14,7 +14,7 @@ mod voters;
 
 use jaco_endpoints::view::{Advice, AdviceResult, AdviceTopic, BackupRow};
 use jaco_model::{NodeId, WallMs};
-use jaco_state::State;
+use jaco_state::{DataGroup, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name that the remedies give to a new backup target.
@@ -95,4 +95,17 @@ fn with_target_step(advice: Advice, state: &State) -> Advice {
         format!("jaco volume target add {NEW_TARGET} sftp://USER@HOST/PATH --identity KEY_FILE");
     advice
         .step("Add a place for backups outside the cluster, on an SFTP server or in S3", [command])
+}
+
+/// Returns true if a group should get its `standby` or `backup` from the top-level `x-jaco`. That
+/// would be refused while other services have keys of their own.
+fn suits_project_keys(state: &State, group: &DataGroup) -> bool {
+    let Some(record) = state.current(&group.key.deployment) else { return false };
+    if record.spec.project_data.is_some() {
+        return group.key.is_project();
+    }
+    let mut services = record.spec.services.values();
+    state.feature_level() >= jaco_model::level::PROJECT_DATA
+        && services
+            .all(|own| own.backup.is_none() && own.standby.is_none() && own.capture.is_none())
 }

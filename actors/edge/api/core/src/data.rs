@@ -7,6 +7,7 @@
 //! | `existing_data` | keeps each service off the nodes that lack its data |
 //! | `project_paths` | finds project paths whose data is gone or elsewhere |
 //! | `moved_paths` | refuses to lead a service back to a path that was moved away |
+//! | `project_node` | refuses a project's group that would have no single node |
 //! | `left_data` | finds the data of a new service under another name |
 //! | `changes` | makes the list of changes to data, from the next five rows |
 //! | `lost_paths`, `layouts` | find the paths in containers that lose their data, also by their images |
@@ -31,6 +32,7 @@ mod left_nodes;
 mod lost_data;
 mod lost_paths;
 mod moved_paths;
+mod project_node;
 mod project_paths;
 mod protection;
 mod separate_volumes;
@@ -51,6 +53,7 @@ pub use changes::{restart_warnings, scale_warnings};
 pub(crate) use existing_data::settle_constraints;
 pub(crate) use left_data::has_data;
 pub(crate) use lost_data::{given_up, loss_warnings};
+pub(crate) use project_node::check as check_project_node;
 
 /// Adjusts the volumes and placement in `spec` to the data on the hosts. Returns a warning for each
 /// node that was not searched.
@@ -142,6 +145,7 @@ pub(crate) fn inspect(
     let project = &*request.project;
     let home = facts.home.as_ref();
     moved_paths::check(state, spec, project)?;
+    project_node::check(state, spec, project.rebinds())?;
     let new_mounts = NewMounts::of(state, spec, project);
 
     let mut wanted = data_owner::request(state, spec);

@@ -113,7 +113,9 @@ fn compare_routes(
 /// Returns none for a command that the state machine rejects, because its fault follows.
 fn standby_warnings(facts: &Facts, command: &ApplyDeployment) -> Vec<Warning> {
     let had_standby = facts.state.standbys_of(&command.spec.name).next().is_some();
-    if !had_standby && command.spec.services.values().all(|service| service.standby.is_none()) {
+    let has_standby = command.spec.project_data.iter().any(|project| project.standby.is_some())
+        || command.spec.services.values().any(|service| service.standby.is_some());
+    if !had_standby && !has_standby {
         return Vec::new();
     }
     let Ok(after) = backups::state_after(facts, command) else { return Vec::new() };

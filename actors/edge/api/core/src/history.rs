@@ -1,7 +1,7 @@
 //! Describes what a revision has changed. It names fields, and never their values.
 
 use jaco_model::entity::RevisionRecord;
-use jaco_model::spec::ServiceSpec;
+use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_scheduler::changed_container_fields;
 
 /// The number of fields that are named for one service.
@@ -37,7 +37,37 @@ pub fn describe_changes(before: &RevisionRecord, after: &RevisionRecord) -> Vec<
     if before.spec.routes != after.spec.routes {
         changes.push("change routes".to_owned());
     }
+    changes.extend(project_changes(&before.spec, &after.spec));
     changes
+}
+
+/// Names the changes to the top-level `standby` and `backup`, and to the services that they cover.
+fn project_changes(before: &DeploymentSpec, after: &DeploymentSpec) -> Vec<String> {
+    let old = before.project_data.clone().unwrap_or_default();
+    let new = after.project_data.clone().unwrap_or_default();
+    let mut changes = Vec::new();
+    changes.extend(key_change("standby", old.standby.as_ref(), new.standby.as_ref()));
+    changes.extend(key_change("backup", old.backup.as_ref(), new.backup.as_ref()));
+    if before.project_data.is_none() || after.project_data.is_none() {
+        return changes;
+    }
+    for name in old.separate.symmetric_difference(&new.separate) {
+        if before.services.contains_key(name) && after.services.contains_key(name) {
+            let verb = if new.separate.contains(name) { "separate" } else { "include" };
+            changes.push(format!("{verb} the data of {name}"));
+        }
+    }
+    changes
+}
+
+fn key_change<T: PartialEq>(key: &str, old: Option<&T>, new: Option<&T>) -> Option<String> {
+    let verb = match (old, new) {
+        (None, Some(_)) => "add",
+        (Some(_), None) => "remove",
+        _ if old == new => return None,
+        _ => "change",
+    };
+    Some(format!("{verb} the project's {key}"))
 }
 
 /// Names the changed settings outside the container, as a compose file does.

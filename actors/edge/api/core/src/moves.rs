@@ -21,6 +21,7 @@ use jaco_model::command::NewMove;
 use jaco_model::entity::{DataOperation, GroupKey, MoveOptions, Node, Slot};
 use jaco_model::level::{self, Feature};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName};
+use jaco_state::location::Location;
 use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
 
@@ -63,24 +64,23 @@ pub fn intent<'a>(state: &'a State, group: &DataGroup, to: Option<&'a Node>) -> 
     }
 }
 
-/// Returns the groups whose data a drain takes along, also those of stopped services. The replica of
-/// a global service belongs to its node.
+/// Returns the groups whose data a drain takes along, also those of stopped services.
 pub fn groups_on(state: &State, node: &NodeId) -> Vec<DataGroup> {
-    let has_files = |group: &DataGroup| {
-        let record = state.current(&group.key.deployment);
-        let has_anonymous = |service: &ServiceName| {
-            record.is_some_and(|record| record.with_anonymous_volumes.contains(service))
-        };
-        !group.parts.is_empty() || group.services.iter().any(has_anonymous)
-    };
     let mut groups =
         Vec::from_iter(state.deployments.keys().flat_map(|name| state.groups_of(name)));
-    groups.retain(|group| {
-        group.node.as_ref() == Some(node)
-            && matches!(group.key.slot, Slot::Index(_))
-            && has_files(group)
-    });
+    groups.retain(|group| group.node.as_ref() == Some(node) && is_taken_along(state, group));
     groups
+}
+
+/// Returns true if a drain, or a move of its whole deployment, is meant for a group. The replica of
+/// a global service belongs to its node.
+pub fn is_taken_along(state: &State, group: &DataGroup) -> bool {
+    let record = state.current(&group.key.deployment);
+    let has_anonymous = |service: &ServiceName| {
+        record.is_some_and(|record| record.with_anonymous_volumes.contains(service))
+    };
+    let has_files = !group.parts.is_empty() || group.services.iter().any(has_anonymous);
+    has_files && group.location != Location::Nowhere && matches!(group.key.slot, Slot::Index(_))
 }
 
 /// Returns the node to which a group moves unless the request names one, or that node does not fit.

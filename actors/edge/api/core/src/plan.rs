@@ -2,9 +2,11 @@
 
 use crate::decision::Decision;
 use crate::{backups, files, move_hints, planned_entry};
-use jaco_endpoints::view::{ChangeView, PlanView, PreviewView, ReplicaAction};
+use jaco_endpoints::view::{
+    ChangeView, FailoverMode, PlanView, PlannedProjectData, PreviewView, ReplicaAction,
+};
 use jaco_model::command::{Command, RestartTarget};
-use jaco_model::spec::DeploymentSpec;
+use jaco_model::spec::{DeploymentSpec, StandbySpec};
 use jaco_model::{DeploymentName, Fault, NodeName, ServiceName};
 use jaco_scheduler::preview_commands;
 use jaco_state::State;
@@ -36,7 +38,25 @@ pub fn plan(state: &State, decision: &Decision, scenario: &Scenario) -> Result<P
     plan.warnings.extend(decision.pins.availability_warnings(state, spec));
     plan.warnings.extend(backups::renamed_volume_warnings(state, spec));
     let entry = planned_entry::without(state, &scenario.without_nodes);
-    Ok(PreviewView { plan, objections: decision.objections.to_vec(), work: Vec::new(), entry })
+    let objections = decision.objections.to_vec();
+    let project_data = project_data(state, spec);
+    Ok(PreviewView { plan, objections, entry, project_data, ..PreviewView::default() })
+}
+
+/// Describes the project's data group of `spec`, if it has the keys for one.
+pub(crate) fn project_data(state: &State, spec: &DeploymentSpec) -> Option<PlannedProjectData> {
+    let keys = spec.project_data.as_ref()?;
+    let members = state.project_members_of(spec);
+    let mut services = Vec::from_iter(members.iter().map(|member| member.name.to_string()));
+    services.sort();
+    let failover = |standby: &StandbySpec| {
+        if standby.is_auto() { FailoverMode::Auto } else { FailoverMode::Manual }
+    };
+    Some(PlannedProjectData {
+        services,
+        standby: keys.standby.as_ref().map(failover),
+        backup_target: keys.backup.as_ref().map(|backup| backup.to.clone()),
+    })
 }
 
 /// Returns the changes that follow from `commands`, which make `spec` the current one.

@@ -2,7 +2,7 @@
 
 use jaco_endpoints::view::{PathKind, ProjectFiles, Warning};
 use jaco_manifest::ClusterContext;
-use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::entity::{GroupKey, Node, NodeStatus};
 use jaco_model::spec::{BoundPath, DeploymentSpec, ServiceSpec};
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision, level};
 use jaco_state::State;
@@ -55,7 +55,11 @@ pub(crate) fn site<'a>(
     let volumes = state.volumes.values();
     let existing = volumes.filter(|volume| volume.deployment == *name && !volume.removing);
     let declared = current.iter().flat_map(|spec| spec.volumes.keys());
+    let group = state.group(&GroupKey::of_project(name.clone()));
+    let group_node = group.as_ref().and_then(|group| state.nodes.get(group.node.as_ref()?));
     ClusterContext {
+        project_node: group_node.map(|node| node.name.clone()),
+        project_members: group.into_iter().flat_map(|group| group.services).collect(),
         level: state.feature_level(),
         directory: home.map(|_| project.directory.as_str()),
         node: home.map(|home| home.node.name.clone()),
@@ -180,11 +184,13 @@ pub(crate) fn warnings(
     spec: &DeploymentSpec,
     site: &ClusterContext<'_>,
 ) -> Vec<Warning> {
-    spec.services.values().filter_map(|service| binding_warning(state, service, site)).collect()
+    let services = spec.services.values();
+    services.filter_map(|service| binding_warning(state, spec, service, site)).collect()
 }
 
 fn binding_warning(
     state: &State,
+    spec: &DeploymentSpec,
     service: &ServiceSpec,
     site: &ClusterContext<'_>,
 ) -> Option<Warning> {
@@ -195,16 +201,21 @@ fn binding_warning(
     let is_here = site.node.as_ref() == Some(node) && site.directory == Some(directory.as_str());
     // Otherwise the path is the device of a volume, which `:ro` would not copy.
     let is_bind_mount = service.container.mounts.iter().any(|mount| mount.bind_source().is_some());
+    // The file itself asks to keep the data of a member on one node.
+    let is_member = spec.project_data.iter().any(|project| !project.separate.contains(name))
+        && service.placement.has_hostname(node, true);
     let message = if site.node.is_none() {
         format!("{name} keeps {paths} of {node}:{directory}, not those here")
     } else if !is_here && bound.values().any(|at| !at.moved_from.is_empty()) {
         format!("{name} keeps {paths} of {node}:{directory}, where it was moved, not those here")
+    } else if is_member && site.node.as_ref() != Some(node) {
+        format!("{name} keeps {paths} of {node}:{directory}, beside the other data, not those here")
     } else if !is_here {
         format!(
             "{name} keeps {paths} of {node}:{directory}, not those here; --rebind switches, \
              without the data"
         )
-    } else if !is_bind_mount || state.nodes.len() <= 1 {
+    } else if !is_bind_mount || is_member || state.nodes.len() <= 1 {
         return None;
     } else if service.placement.has_hostname(node, true) {
         format!(

@@ -57,6 +57,8 @@ pub fn decide(
         return Ok(decision);
     };
 
+    let rebinds = false;
+    data::check_project_node(state, &restored.spec, rebinds)?;
     if !request.drop_guards {
         let guard_warnings = jaco_queries::guard_warnings(state, &current.spec, &restored.spec);
         decision.objections.extend(jaco_queries::check_guards_kept(&guard_warnings).err());
@@ -96,7 +98,9 @@ pub fn plan(
     plan.started.clear();
     plan.warnings.extend(decision.warnings.iter().cloned());
     let objections = decision.objections.to_vec();
-    Ok((restored.clone(), PreviewView { plan, objections, work: Vec::new(), entry: None }))
+    let project_data = crate::plan::project_data(state, &restored.spec);
+    let preview = PreviewView { plan, objections, project_data, ..PreviewView::default() };
+    Ok((restored.clone(), preview))
 }
 
 /// Warns of each external secret and config that the current revision has taken back to an earlier

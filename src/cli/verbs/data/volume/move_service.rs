@@ -1,6 +1,12 @@
 //! `jaco move`: moves the services that share data to another node, with that data.
 
-use super::group::{Group, show_canceled};
+mod failures;
+mod several;
+
+pub(super) use failures::Failures;
+pub(super) use several::Moves;
+
+use super::group::{Group, Subject, cancel_each};
 use super::switch::require_terminal_or_yes;
 use crate::connect::client::Client;
 use crate::connect::reconnect::or_too_old;
@@ -13,16 +19,17 @@ use crate::wait::operations;
 use crate::wait::progress::parse_timeout;
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{MovePlanView, MoveRequest, OperationView};
+use jaco_endpoints::view::{DataGroupView, MovePlanView, MoveRequest, OperationView, Warning};
 use jaco_endpoints::{CancelMove, PlanMove};
 use jaco_model::entity::MoveOptions;
-use jaco_model::{ByteSize, ErrorCode, Millis, prose};
+use jaco_model::{ByteSize, ErrorCode, Fault, Millis, prose};
 
 /// move a service to another node, with its data
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "move")]
 pub(crate) struct MoveService {
-    /// a service such as db or shop/db; services that share its data are included
+    /// a service such as db or shop/db, with those that share its data, or a deployment such as
+    /// shop/
     #[argh(positional, arg_name = "SERVICE")]
     service: String,
     /// the new node; without it, that of the standby, or else the one with the most free disk space
@@ -52,25 +59,51 @@ pub(crate) struct MoveService {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &MoveService) -> Outcome {
-    let group = Group::parse(globals, &verb.service, verb.replica.as_deref())?;
-    let outcome = if verb.cancel {
-        cancel(globals, client, verb, group)
-    } else if verb.dry_run {
-        dry_run(globals, client, verb, &group)
-    } else {
-        start_and_watch(globals, client, verb, &group)
+    // `--dry-run --cancel` must not cancel anything. The other flags stay on a recalled line.
+    if verb.cancel && verb.dry_run {
+        return Err(Failure::usage("--cancel cannot be combined with --dry-run"));
+    }
+    let outcome = match Subject::resolve(globals, client, &verb.service, verb.replica.as_deref())? {
+        subject if verb.cancel => cancel_each(globals, subject, |group: Group| {
+            let (name, body) = group.into_request();
+            client.call(CancelMove { name, body })
+        }),
+        Subject::Service(group) if verb.dry_run => dry_run(globals, client, verb, &group),
+        Subject::Service(group) => start_and_watch(globals, client, verb, &group),
+        Subject::Deployment { name, groups } => move_all(globals, client, verb, &name, &groups),
     };
     outcome.map_err(|failure| or_too_old(client, "move a service", failure))
 }
 
-fn cancel(globals: &Globals, client: &Client, verb: &MoveService, group: Group) -> Outcome {
-    // `--dry-run --cancel` must not cancel anything. The other flags stay on a recalled line.
-    if verb.dry_run {
-        return Err(Failure::usage("--cancel cannot be combined with --dry-run"));
+fn move_all(
+    globals: &Globals,
+    client: &Client,
+    verb: &MoveService,
+    name: &str,
+    groups: &[DataGroupView],
+) -> Outcome {
+    let limit = parse_timeout(&verb.timeout)?;
+    let mut requests = Vec::new();
+    for view in groups.iter().filter(|view| view.moves_with_deployment) {
+        let group = Group::of(name, view);
+        let request = request(verb, &group)?;
+        requests.push((group, request));
     }
-    let (name, body) = group.into_request();
-    show_canceled(globals, &client.call(CancelMove { name, body })?);
-    Ok(())
+    if requests.is_empty() {
+        return Err(nothing_to_move(name).into());
+    }
+    let moves = Moves::plan(globals, client, requests)?;
+    if verb.dry_run {
+        moves.preview(globals);
+        return Ok(());
+    }
+    moves.run(globals, client, verb.detach, limit)
+}
+
+fn nothing_to_move(name: &str) -> Fault {
+    let hint = "a service has data once it has started, and that of a global one stays on its node";
+    Fault::new(ErrorCode::NotFound, format!("{name} has no data that could move"))
+        .with("hint", hint)
 }
 
 fn dry_run(globals: &Globals, client: &Client, verb: &MoveService, group: &Group) -> Outcome {
@@ -151,6 +184,17 @@ pub(super) fn start(
         body.to = Some(plan.to);
         printed = plan.warnings;
     }
+    send(globals, client, group, body, &printed)
+}
+
+/// Starts a move or gets the one in progress, and prints its warnings except those in `printed`.
+fn send(
+    globals: &Globals,
+    client: &Client,
+    group: &Group,
+    body: MoveRequest,
+    printed: &[Warning],
+) -> Result<OperationView, Failure> {
     let name = group.deployment.clone();
     let starting = client.request_promptly(jaco_endpoints::MoveService { name, body });
     let Some(operation) = client.until_interrupted(starting).transpose()? else {

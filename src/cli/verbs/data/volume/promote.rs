@@ -1,8 +1,10 @@
 //! `jaco promote`: replaces the data of a service by its standby, or by another copy.
 
+mod deployment;
 mod lost_node;
+mod several;
 
-use super::group::Group;
+use super::group::{self, Group};
 use super::move_service;
 use super::switch::{OldData, Switch, require_terminal_or_yes};
 use crate::connect::client::Client;
@@ -22,7 +24,8 @@ use jaco_model::Millis;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "promote")]
 pub(crate) struct Promote {
-    /// a service such as db or shop/db; services that share its data are included
+    /// a service such as db or shop/db, with those that share its data, or a deployment such as
+    /// shop/
     #[argh(positional, arg_name = "SERVICE")]
     service: Option<String>,
     /// take the copy with this number as it is; `jaco volume ls` shows the numbers
@@ -115,20 +118,34 @@ impl Promote {
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Promote) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     let outcome = match verb.subject()? {
-        Subject::Service(service) => promote_service(globals, client, verb, service, limit),
+        Subject::Service(service) => promote_named(globals, client, verb, service, limit),
         Subject::LostNode(node) => lost_node::promote(globals, client, verb, node, limit),
     };
     outcome.map_err(|failure| or_too_old(client, "promote a copy", failure))
 }
 
-fn promote_service(
+fn promote_named(
     globals: &Globals,
     client: &Client,
     verb: &Promote,
-    service: &str,
+    word: &str,
     limit: Millis,
 ) -> Outcome {
-    let group = Group::parse(globals, service, verb.replica.as_deref())?;
+    match group::Subject::resolve(globals, client, word, verb.replica.as_deref())? {
+        group::Subject::Service(group) => promote_group(globals, client, verb, group, limit),
+        group::Subject::Deployment { name, groups } => {
+            deployment::promote(globals, client, verb, &name, &groups, limit)
+        }
+    }
+}
+
+fn promote_group(
+    globals: &Globals,
+    client: &Client,
+    verb: &Promote,
+    group: Group,
+    limit: Millis,
+) -> Outcome {
     let max_downtime_ms = parse_max_downtime(verb.max_downtime.as_deref())?;
     require_terminal_or_yes(globals, "promote")?;
     let promotion = Promotion::plan(client, verb, group)?;
@@ -137,13 +154,7 @@ fn promote_service(
         let text =
             format!("The node of {} is up, so this is a move and loses nothing.", plan.group);
         notice(globals, &text);
-        let request = MoveRequest {
-            service: group.service.clone(),
-            replica: group.replica.clone(),
-            to: Some(plan.node.clone()),
-            max_downtime_ms,
-            discard_writes: verb.discard_writes,
-        };
+        let request = promotion.move_request(verb, max_downtime_ms);
         let operation =
             move_service::start(globals, client, group, request).map_err(naming_move)?;
         return move_service::watch_started(globals, client, group, operation, verb.detach, limit);
@@ -188,6 +199,17 @@ impl Promotion {
         let name = group.deployment.clone();
         let plan = client.call_promptly(PlanPromotion { name, body: request.clone() })?;
         Ok(Promotion { group, request, plan })
+    }
+
+    /// Returns the request for the move to the node of the standby.
+    fn move_request(&self, verb: &Promote, max_downtime_ms: Option<u64>) -> MoveRequest {
+        MoveRequest {
+            service: self.group.service.clone(),
+            replica: self.group.replica.clone(),
+            to: Some(self.plan.node.clone()),
+            max_downtime_ms,
+            discard_writes: verb.discard_writes,
+        }
     }
 
     fn switch(&self, verb: &Promote, limit: Millis) -> Switch<'_> {

@@ -87,16 +87,21 @@ fn summary(state: &State, groups: &[DataGroup]) -> Advice {
     let mut waiting = Vec::new();
     for group in groups {
         if group.standby.is_none() && is_single(group) && !is_scratch_space(state, group) {
-            waiting.push(&group.key);
+            waiting.push(group);
         }
     }
     if waiting.is_empty() || state.nodes.len() < 2 || state.feature_level() < level::STANDBYS {
         return Advice::fine(Standbys, lead);
     }
+    let remedy = if waiting.iter().any(|group| super::suits_project_keys(state, group)) {
+        "at the top of the compose file keeps a copy of all its data"
+    } else {
+        "in a service keeps a copy of its data"
+    };
     let message = format!(
-        "{lead} If a node fails, {} would wait for it. `x-jaco: {{standby: auto}}` keeps a copy on \
+        "{lead} If a node fails, {} would wait for it. `x-jaco: {{standby: auto}}` {remedy} on \
          another node.",
-        list(waiting)
+        list(waiting.iter().map(|group| &group.key))
     );
     Advice::notice(Standbys, message)
 }

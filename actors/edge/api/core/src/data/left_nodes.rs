@@ -7,7 +7,7 @@ use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Node, PartKind, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, ReplicaId, level};
+use jaco_model::{ErrorCode, Fault, ReplicaId, data, level};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
@@ -25,6 +25,9 @@ pub(super) fn check(
         let Some(node) = group.node.as_ref().and_then(|id| state.nodes.get(id)) else { continue };
         let versions = |name| current.services.get(name).zip(spec.services.get(name));
         let members = Vec::from_iter(group.services.iter().filter_map(versions));
+        if group.key.is_project() && !is_start_meant && !is_scaled_away(&group, &members) {
+            findings.warn(WarningKind::UnusedData, unused_by_members(current, &members, node));
+        }
         let excluded = members.iter().find(|member| is_newly_excluded(member, node));
         if let Some((_, service)) = excluded
             && waits_for_node(&group, service)
@@ -67,6 +70,28 @@ fn is_scaled_away(group: &DataGroup, members: &[Member<'_>]) -> bool {
     (has_named_data || index == 0)
         && members.iter().any(|(old, _)| has_slot(old))
         && !members.iter().any(|(_, new)| has_slot(new))
+}
+
+/// Names the members of a project's group that lose their last replica, while the others run on.
+fn unused_by_members(
+    current: &DeploymentSpec,
+    members: &[Member<'_>],
+    node: &Node,
+) -> Vec<Warning> {
+    let runs = |service: &ServiceSpec| service.mode != ServiceMode::Replicated { replicas: 0 };
+    let mut warnings = Vec::new();
+    for linked in data::groups(current) {
+        let is_linked = |(old, _): &&Member<'_>| linked.iter().any(|own| own.name == old.name);
+        let own = Vec::from_iter(members.iter().filter(is_linked));
+        if own.iter().any(|(old, _)| runs(old)) && !own.iter().any(|(_, new)| runs(new)) {
+            let message = format!(
+                "with fewer replicas, the data of {}/{} on {} is unused",
+                current.name, linked[0].name, node.name
+            );
+            warnings.push(Fault::new(ErrorCode::AlreadyExists, message).with_host(&node.name));
+        }
+    }
+    warnings
 }
 
 fn is_newly_excluded((old, new): &Member<'_>, node: &Node) -> bool {

@@ -5,7 +5,9 @@
 
 use crate::backups::forecast::is_lower;
 use jaco_endpoints::view::Warning;
-use jaco_model::data::{DataSource, DataUse, declared_data, declared_parts, groups};
+use jaco_model::data::{
+    DataSource, DataUse, declared_data, declared_parts, groups, project_members,
+};
 use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec, StandbySpec};
 use jaco_model::timetable::Timetable;
@@ -15,25 +17,43 @@ use std::collections::BTreeSet;
 /// The times of a schedule that are compared: a week of hourly ones.
 const TIMES_COMPARED: usize = 7 * 24;
 
-/// The settings that the services of one group have for their data.
-#[derive(Clone, Copy, Default)]
+/// The settings that hold for the data of some linked services.
+#[derive(Clone, Default)]
 struct Protection<'a> {
-    /// The service that names the group.
+    /// The service that names the group. A project's group has none.
     owner: Option<&'a ServiceName>,
-    backup: Option<&'a BackupSpec>,
+    backup: Option<BackupSpec>,
     standby: Option<&'a StandbySpec>,
     is_live: bool,
 }
 
 impl<'a> Protection<'a> {
-    fn of(group: &[&'a ServiceSpec]) -> Protection<'a> {
+    fn of(spec: &'a DeploymentSpec, group: &[&'a ServiceSpec]) -> Protection<'a> {
+        let mut own_backups = group.iter().filter_map(|service| service.backup.as_deref());
+        if let Some(project) = &spec.project_data
+            && group.iter().all(|service| !project.separate.contains(&service.name))
+        {
+            return Protection {
+                backup: project.backup.clone().map(|backup| own_backups.fold(backup, with_member)),
+                standby: project.standby.as_ref(),
+                ..Protection::default()
+            };
+        }
         Protection {
             owner: group.first().map(|service| &service.name),
-            backup: group.iter().find_map(|service| service.backup.as_deref()),
+            backup: own_backups.next().cloned(),
             standby: group.iter().find_map(|service| service.standby.as_ref()),
             is_live: group.iter().any(|service| service.capture == Some(Capture::Live)),
         }
     }
+}
+
+/// Adds the keys of a member to the backup of its project.
+fn with_member(mut backup: BackupSpec, own: &BackupSpec) -> BackupSpec {
+    backup.dump = backup.dump.or_else(|| own.dump.clone());
+    backup.before = backup.before.or_else(|| own.before.clone());
+    backup.exclude.extend(own.exclude.iter().cloned());
+    backup
 }
 
 pub(super) fn warnings(
@@ -41,18 +61,25 @@ pub(super) fn warnings(
     spec: &DeploymentSpec,
     now: WallMs,
 ) -> Vec<Warning> {
+    let members = project_members(&current.spec, &current.with_anonymous_volumes);
     let mut warnings = Vec::new();
     for group in groups(&current.spec) {
-        let old = Protection::of(&group);
-        if old.backup.is_none() && old.standby.is_none() {
+        let service = &group[0].name;
+        let is_member = members.iter().any(|member| member.name == *service);
+        let has_keys = group.iter().any(|own| own.backup.is_some() || own.standby.is_some());
+        if !is_member && !has_keys {
             continue;
         }
+        let old = Protection::of(&current.spec, &group);
         let mut losses = BTreeSet::new();
         for new in successors(current, &group, spec) {
-            losses.extend(backup_losses(old, new, now));
-            losses.extend(standby_losses(old, new));
+            losses.extend(backup_losses(&old, &new, now));
+            losses.extend(standby_losses(&old, &new));
+            let leaves_others = is_member && new.owner.is_some() && members.len() > group.len();
+            if leaves_others && (new.backup.is_some() || new.standby.is_some()) {
+                losses.insert("copies the project's other data at another instant than that");
+            }
         }
-        let service = &group[0].name;
         for loss in losses {
             let message = format!("this revision {loss} of {}/{service}", spec.name);
             warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with_service(service));
@@ -72,16 +99,17 @@ fn successors<'a>(
     for member in group {
         let own_group =
             new_groups.iter().find(|new| new.iter().any(|other| other.name == member.name));
-        let own = own_group.map(|new| Protection::of(new)).unwrap_or_default();
+        let own = own_group.map(|new| Protection::of(spec, new)).unwrap_or_default();
         let parts = declared_parts(&current.spec, member);
         // A backup without parts has a dump.
         let has_unlisted_data = current.with_anonymous_volumes.contains(&member.name)
             || (parts.is_empty() && group.len() == 1);
         if has_unlisted_data {
-            successors.push(own);
+            successors.push(own.clone());
         }
         for (_, source) in &parts {
-            successors.push(protection_of(source, spec, &new_groups).unwrap_or(own));
+            successors
+                .push(protection_of(source, spec, &new_groups).unwrap_or_else(|| own.clone()));
         }
     }
     successors
@@ -98,7 +126,7 @@ fn protection_of<'a>(
         let uses = group.iter().flat_map(|service| declared_data(spec, service));
         let reaching = Vec::from_iter(uses.filter(|used| used.reaches(source)));
         if reaching.iter().any(DataUse::is_part) {
-            return Some(Protection::of(group));
+            return Some(Protection::of(spec, group));
         }
         if !reaching.is_empty() {
             found = Some(Protection::default());
@@ -108,9 +136,13 @@ fn protection_of<'a>(
 }
 
 /// Each loss completes "this revision … of GROUP".
-fn backup_losses(before: Protection<'_>, after: Protection<'_>, now: WallMs) -> Vec<&'static str> {
-    let Some(old) = before.backup else { return Vec::new() };
-    let Some(new) = after.backup else { return vec!["ends the backups"] };
+fn backup_losses(
+    before: &Protection<'_>,
+    after: &Protection<'_>,
+    now: WallMs,
+) -> Vec<&'static str> {
+    let Some(old) = &before.backup else { return Vec::new() };
+    let Some(new) = &after.backup else { return vec!["ends the backups"] };
     let excludes_more = new.exclude.iter().any(|pattern| !old.exclude.contains(pattern));
     those_that_apply([
         (new.to != old.to, "leaves behind the target that has the backups"),
@@ -124,14 +156,16 @@ fn backup_losses(before: Protection<'_>, after: Protection<'_>, now: WallMs) -> 
     ])
 }
 
-fn standby_losses(before: Protection<'_>, after: Protection<'_>) -> Vec<&'static str> {
+fn standby_losses(before: &Protection<'_>, after: &Protection<'_>) -> Vec<&'static str> {
     let Some(old) = before.standby else { return Vec::new() };
     let Some(new) = after.standby else { return vec!["gives up the standby"] };
     let every = |standby: &StandbySpec| standby.every.unwrap_or(StandbySpec::EVERY);
     let lags_more = every(new) > every(old) || new.max_age > old.max_age || (old.log && !new.log);
+    let excludes_more = new.exclude.iter().any(|pattern| !old.exclude.contains(pattern));
     those_that_apply([
         (old.is_auto() && !new.is_auto(), "ends the automatic failover"),
         (lags_more, "allows older data in the standby"),
+        (excludes_more, "excludes more files from the standby"),
     ])
 }
 

@@ -3,11 +3,14 @@
 use super::members;
 use crate::backups::is_scratch_space;
 use jaco_endpoints::view::Warning;
-use jaco_model::entity::Node;
-use jaco_model::spec::{Capture, DeploymentSpec, HealthcheckTest, StandbySpec};
-use jaco_model::{ErrorCode, Fault, prose};
+use jaco_model::entity::{GroupKey, Node, PartKind};
+use jaco_model::spec::{Capture, DeploymentSpec, HealthcheckTest, ServiceMode, StandbySpec};
+use jaco_model::{ErrorCode, Fault, level, prose};
 use jaco_scheduler::standby_node;
 use jaco_state::{DataGroup, NoLease, State, host_of};
+
+const ONE_FOR_ALL: &str = "move `standby: auto` to the top-level `x-jaco`, and all data of the \
+                           project gets one standby";
 
 /// Returns the warnings for `spec`. `after` is the state in which it is the current revision.
 pub(crate) fn revision_warnings(
@@ -21,6 +24,7 @@ pub(crate) fn revision_warnings(
     for group in after.groups_of(&spec.name) {
         if group.standby.is_some() {
             warnings.extend(without_node(before, after, &group));
+            warnings.extend(uncreated_volumes(after, spec, &group));
             if is_changed(before, &group) {
                 warnings.extend(without_volumes(&group));
                 warnings.extend(unhealthy_in_pauses(after, &group));
@@ -33,9 +37,10 @@ pub(crate) fn revision_warnings(
             others.push(group.key.to_string());
         }
     }
+    warnings.extend(separate_instants(before, after, &automatic));
     if !automatic.is_empty() {
         warnings.extend(too_few_voters(after, &automatic));
-        warnings.extend(without_auto(&others));
+        warnings.extend(without_auto(after, spec, &others));
     }
     warnings
 }
@@ -47,7 +52,7 @@ fn replaced(before: &State, after: &State, spec: &DeploymentSpec) -> Vec<Warning
         let Some(place) = standby.whole() else { continue };
         let group = &standby.group;
         let is_kept = after.placed_standbys().any(|(_, kept)| kept.id == place.id);
-        if is_kept || !after.standbys.contains_key(group) {
+        if is_kept || !has_successor(before, after, group) {
             continue;
         }
         let host = host_of(before, &place.node);
@@ -56,6 +61,17 @@ fn replaced(before: &State, after: &State, spec: &DeploymentSpec) -> Vec<Warning
         warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint));
     }
     warnings
+}
+
+/// Returns true if a group keeps a standby, also by joining or leaving the project's group.
+fn has_successor(before: &State, after: &State, key: &GroupKey) -> bool {
+    let name = &key.deployment;
+    let mut services = before.group(key).into_iter().flat_map(|group| group.services);
+    after.standbys.contains_key(key)
+        || services.any(|service| {
+            let is_of_project = key.is_project() || after.is_project_member(name, &service);
+            is_of_project && after.standby_spec_of(name, &service).is_some()
+        })
 }
 
 /// Returns true if the revision adds or changes the group's standby. The consequences of a key that
@@ -93,6 +109,36 @@ fn without_node(before: &State, after: &State, group: &DataGroup) -> Option<Warn
     let refusal = refusal?;
     let message = format!("{} gets no new standby for now: {}", group.key, refusal.message);
     Some(Fault { message, ..refusal })
+}
+
+/// Names the volumes that hold up a project's standby, because no replica is going to create them.
+fn uncreated_volumes(state: &State, spec: &DeploymentSpec, group: &DataGroup) -> Option<Warning> {
+    if !group.key.is_project() {
+        return None;
+    }
+    let services = members(state, group);
+    let mut uncreated = Vec::new();
+    for (part, _) in &group.parts {
+        let PartKind::Volume(key) = &part.kind else { continue };
+        let name = spec.volumes.get(key)?.name_for(&group.key.slot);
+        let has_replica = services.iter().any(|service| {
+            service.mode != ServiceMode::Replicated { replicas: 0 }
+                && service.mounted_volumes().any(|mounted| mounted == key)
+        });
+        if !has_replica && state.volumes_named(&name).next().is_none() {
+            uncreated.push(format!("{key} of {}", part.service));
+        }
+    }
+    if uncreated.is_empty() {
+        return None;
+    }
+    let message = format!(
+        "the standby of {} waits for volumes that only a first run creates: {}",
+        group.key,
+        prose::list(uncreated)
+    );
+    let hint = "run each of these services once with `jaco run`, or give it `data: separate`";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }
 
 fn without_volumes(group: &DataGroup) -> Option<Warning> {
@@ -155,7 +201,26 @@ fn too_few_voters(state: &State, automatic: &[DataGroup]) -> Option<Warning> {
     Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }
 
-fn without_auto(groups: &[String]) -> Option<Warning> {
+/// Tells once that the standbys of several services do not fit together.
+fn separate_instants(before: &State, after: &State, automatic: &[DataGroup]) -> Option<Warning> {
+    let spec = &after.current(&automatic.first()?.key.deployment)?.spec;
+    let is_new = automatic.iter().any(|group| is_changed(before, group));
+    if automatic.len() < 2 || !is_new || !could_add_project_keys(after, spec) {
+        return None;
+    }
+    let message = format!(
+        "the standbys of {} are of different instants, so after a loss a database may name files \
+         that are gone",
+        prose::list(automatic.iter().map(|group| &group.key))
+    );
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", ONE_FOR_ALL))
+}
+
+fn could_add_project_keys(state: &State, spec: &DeploymentSpec) -> bool {
+    spec.project_data.is_none() && state.feature_level() >= level::PROJECT_DATA
+}
+
+fn without_auto(state: &State, spec: &DeploymentSpec, groups: &[String]) -> Option<Warning> {
     if groups.is_empty() {
         return None;
     }
@@ -163,6 +228,10 @@ fn without_auto(groups: &[String]) -> Option<Warning> {
         "the data of {} has no `standby: auto`, so its services wait if its node is lost",
         prose::list(groups)
     );
-    let hint = "give them `standby: auto` too if the other services need them";
+    let hint = if could_add_project_keys(state, spec) {
+        ONE_FOR_ALL
+    } else {
+        "give them `standby: auto` too if the other services need them"
+    };
     Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }

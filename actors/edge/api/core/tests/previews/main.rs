@@ -9,6 +9,7 @@ mod histories;
 mod images;
 mod kept_data;
 mod outcome;
+mod project_data;
 mod retired_services;
 mod world;
 

@@ -66,8 +66,14 @@ impl World {
     /// Compiles these services, in the flow style of YAML. They can mount the volumes `data`, `other`
     /// and `each`, of which each replica has one.
     pub(crate) fn compile(&self, services: &str) -> DeploymentSpec {
+        self.compile_with("", services)
+    }
+
+    /// Like [`World::compile`], with these keys in the top-level `x-jaco`.
+    pub(crate) fn compile_with(&self, keys: &str, services: &str) -> DeploymentSpec {
         let volumes = "{data: {}, other: {}, each: {x-jaco: {per_replica: true}}}";
-        let compose = format!("{{services: {{{services}}}, volumes: {volumes}}}");
+        let compose =
+            format!("{{services: {{{services}}}, volumes: {volumes}, x-jaco: {{{keys}}}}}");
         let documents = DocumentsRequest { name: "shop".to_owned(), compose, ..Default::default() };
         let compiled =
             compile(&self.state, None, AdmissionRules::default(), &Rights::local(), documents);

@@ -2,53 +2,16 @@
 //!
 //! A data group that is refused, or whose promotion fails, does not hold up the others.
 
-use super::{Promote, Promotion, loss};
+use super::{Promote, Promotion, several};
 use crate::connect::client::Client;
-use crate::output::prompt::require_yes;
-use crate::output::work;
-use crate::output::{eprint_line, list, notice, show};
+use crate::output::{eprint_line, list};
 use crate::verbs::data::volume::group::Group;
+use crate::verbs::data::volume::move_service::Failures;
 use crate::verbs::data::volume::switch::require_terminal_or_yes;
-use crate::verbs::deploy::apply::print_warning;
-use crate::wait::operations;
 use crate::{Failure, Globals, Outcome};
-use jaco_endpoints::view::{CopyRole, OperationView, StatusView, VolumeView};
+use jaco_endpoints::view::{CopyRole, StatusView, VolumeView};
 use jaco_endpoints::{GetStatus, ListVolumes, StatusQuery};
 use jaco_model::{ErrorCode, Fault, Millis};
-
-/// The failures of single data groups. Each is printed at once, and the first gives the exit code.
-#[derive(Default)]
-struct Failures {
-    printed: Vec<Fault>,
-    exit_code: Option<u8>,
-}
-
-impl Failures {
-    /// Prints a failure, unless another group had the same one.
-    ///
-    /// # Errors
-    /// Returns the failure if it is an interrupt, which ends the whole command.
-    fn add(&mut self, globals: &Globals, failure: Failure) -> Outcome {
-        let is_interrupt = match &failure {
-            Failure::Silent(code) => *code == ErrorCode::Canceled.exit_code(),
-            Failure::Fault(body) => body.error.code == ErrorCode::Canceled,
-        };
-        if is_interrupt {
-            return Err(failure);
-        }
-        if failure.fault().is_some_and(|fault| self.printed.contains(fault)) {
-            return Ok(());
-        }
-        self.printed.extend(failure.fault().cloned());
-        let exit_code = failure.print(globals.output);
-        self.exit_code.get_or_insert(exit_code);
-        Ok(())
-    }
-
-    fn into_outcome(self) -> Outcome {
-        self.exit_code.map_or(Ok(()), |code| Err(Failure::Silent(code)))
-    }
-}
 
 pub(super) fn promote(
     globals: &Globals,
@@ -60,56 +23,7 @@ pub(super) fn promote(
     require_terminal_or_yes(globals, "promote")?;
     let mut failures = Failures::default();
     let promotions = plan_all(globals, client, verb, host, &mut failures)?;
-    if promotions.is_empty() {
-        return failures.into_outcome();
-    }
-    confirm(globals, verb, &promotions, limit)?;
-
-    let mut started = Vec::new();
-    for promotion in &promotions {
-        match promotion.start(client) {
-            Ok(operation) => started.push((promotion, operation)),
-            Err(failure) => failures.add(globals, failure)?,
-        }
-    }
-    let lines: Vec<String> = if verb.detach {
-        started.iter().map(|(_, operation)| operations::headline(operation)).collect()
-    } else {
-        watch_switches(globals, client, &mut started, &mut failures)?
-    };
-    // A service may depend on those of another group, so all switches come first.
-    for (promotion, operation) in &started {
-        if operation.ended
-            && operation.error.is_none()
-            && let Err(failure) = promotion.switch(verb, limit).await_starts(globals, client)
-        {
-            failures.add(globals, failure)?;
-        }
-    }
-    let shown = Vec::from_iter(started.into_iter().map(|(_, operation)| operation));
-    show(globals, &shown, || lines.into_iter().map(|line| line + "\n").collect());
-    failures.into_outcome()
-}
-
-/// Waits for the end of each operation, and returns a line for each that has succeeded.
-fn watch_switches(
-    globals: &Globals,
-    client: &Client,
-    started: &mut [(&Promotion, OperationView)],
-    failures: &mut Failures,
-) -> Result<Vec<String>, Failure> {
-    let mut lines = Vec::new();
-    for (promotion, operation) in started {
-        notice(globals, &operations::headline(operation));
-        if let Err(failure) = operations::watch(globals, client, operation) {
-            failures.add(globals, failure)?;
-        } else if let Some(fault) = operations::fault(operation) {
-            failures.add(globals, fault.into())?;
-        } else {
-            lines.push(promotion.result());
-        }
-    }
-    Ok(lines)
+    several::promote(globals, client, verb, &promotions, failures, limit)
 }
 
 /// Returns the promotions that the daemon would accept.
@@ -159,26 +73,6 @@ fn without_standby(volumes: &[VolumeView], host: &str) -> Vec<String> {
         volume.host == host && volume.role == CopyRole::Primary && !has_standby(&volume.name)
     });
     left.map(|volume| format!("{} of {}", volume.name, volume.deployment)).collect()
-}
-
-fn confirm(globals: &Globals, verb: &Promote, promotions: &[Promotion], limit: Millis) -> Outcome {
-    for promotion in promotions {
-        let plan = &promotion.plan;
-        plan.warnings.iter().for_each(|warning| print_warning(globals, warning));
-        let text = format!("{} {}", loss(plan), promotion.switch(verb, limit).consequences());
-        if globals.yes {
-            notice(globals, &text);
-            work::announce(globals, &plan.restart.work);
-        } else {
-            eprint_line(&text);
-            work::warn_before_question(&plan.restart.work);
-        }
-    }
-    if globals.yes {
-        return Ok(());
-    }
-    let question = if promotions.len() == 1 { "Promote it?" } else { "Promote them?" };
-    require_yes(question).inspect_err(|_| eprint_line("Nothing was changed."))
 }
 
 fn no_standby(host: &str) -> Fault {
