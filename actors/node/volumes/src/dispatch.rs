@@ -36,6 +36,7 @@ impl Volumes {
             never = moves::remove_leftovers(&self) => match never {},
             never = standbys::work::remove_leftovers(&self) => match never {},
             never = standbys::history::remove_unneeded(&self) => match never {},
+            never = standbys::keep_ages(&self) => match never {},
             never = standbys::report_halts(&self) => match never {},
             never = copies::report_misjudged(&self) => match never {},
         }

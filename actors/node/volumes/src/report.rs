@@ -134,6 +134,11 @@ fn is_step_shown(state: &State, id: u64, step: &StandbyReport) -> bool {
         StandbyReport::Stale { .. } => place.phase != StandbyPhase::Current,
         StandbyReport::Current => place.phase != StandbyPhase::Stale,
         StandbyReport::Hindered { cause } => standby.fault == *cause,
+        StandbyReport::Booted { boot_id, .. } => {
+            standby.boot.as_ref().is_some_and(|boot| boot.boot_id == *boot_id)
+        }
+        StandbyReport::Resumed => standby.boot.is_none(),
+        StandbyReport::Judged { age_fault } => standby.age_fault == *age_fault,
         // Each of them ends the place.
         StandbyReport::Diverged { .. } | StandbyReport::Gone | StandbyReport::Unfit => false,
     }

@@ -16,6 +16,8 @@ pub enum StandbyStep {
     Promote,
     /// Records that `auto` waits, because the services do not fit on the standby's node.
     Withhold { fault: Fault },
+    /// Starts a move to the standby's node, because the primary's node is flapping.
+    Evade,
 }
 
 /// A transition of a standby, from its node.
@@ -44,6 +46,12 @@ pub enum StandbyReport {
     Unfit,
     /// A lasting `cause` hinders the refreshes, such as a full disk, or with `None` no longer does.
     Hindered { cause: Option<Fault> },
+    /// Its host has booted since the last refresh. See [`crate::entity::StandbyBoot`].
+    Booted { boot_id: String, leased_at_index: u64 },
+    /// It has had its first refresh after a boot.
+    Resumed,
+    /// Its age at the loss of the primary rules `auto` out, or with `None` no longer does.
+    Judged { age_fault: Option<Fault> },
 }
 
 /// A whole copy on a node, as its marker and its note describe it.

@@ -176,6 +176,9 @@ pub struct Node {
     /// Set by `node drain` and cleared by `node uncordon`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
+    /// The latest drain had `--with-data`. False below feature level 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drains_data: bool,
     /// Set by `node remove`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<Leaving>,
@@ -288,6 +291,7 @@ impl Node {
             directories: Vec::new(),
             steadiness: FlapDamping::default(),
             drain: None,
+            drains_data: false,
             leaving: None,
             mesh_address: None,
             failing_routes: FailingRoutes::new(),
@@ -308,6 +312,11 @@ impl Node {
     /// Returns the time at which the node went down, if it is down and the time was recorded.
     pub fn down_since(&self) -> Option<WallMs> {
         if self.status == NodeStatus::Down { self.liveness_since } else { None }
+    }
+
+    /// Returns true if the node's drain also sends its standbys elsewhere.
+    pub fn is_drained_with_data(&self) -> bool {
+        self.drain.is_some() && self.drains_data
     }
 
     pub fn has_condition(&self, condition: &str) -> bool {

@@ -3,7 +3,7 @@
 //! The state has only its transitions. Its age is known to its node alone.
 
 use super::{CopyKey, GroupKey};
-use crate::{Fault, NodeId, WallMs};
+use crate::{Fault, Millis, NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// The record of a data group that wants a standby.
@@ -25,9 +25,32 @@ pub struct Standby {
     pub was_unleased: bool,
     /// The reason why `auto` does not act on the present loss of the primary.
     pub auto_fault: Option<Fault>,
+    /// Set from a boot of the standby's host until the next refresh. `None` below feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub boot: Option<StandbyBoot>,
+    /// The finding of the standby's node that it was too old for `auto` at the present loss. `None`
+    /// below feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_fault: Option<Fault>,
+    /// The start of the leader's last move away from a flapping node. `None` below feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evaded_at: Option<WallMs>,
+}
+
+/// A boot of a standby's host, after which its node has only a note of the age.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbyBoot {
+    pub boot_id: String,
+    /// The index of the last entry before that note. The primary held its lease then.
+    pub leased_at_index: u64,
+    pub reported_at: WallMs,
 }
 
 impl Standby {
+    /// The shortest wait of `auto` after a boot of the standby's host. After a power cut, the
+    /// primary's host may only be slower to start.
+    pub const AFTER_BOOT: Millis = Millis::secs(600);
+
     /// Returns the record of a group that has yet to get a standby.
     pub const fn absent(group: GroupKey, now: WallMs) -> Standby {
         Standby {
@@ -39,6 +62,9 @@ impl Standby {
             is_shut_down: false,
             was_unleased: false,
             auto_fault: None,
+            boot: None,
+            age_fault: None,
+            evaded_at: None,
         }
     }
 

@@ -126,7 +126,7 @@ pub(super) const fn drain(kind: WorkKind) -> Rule {
         Backup => {
             Awaited.rule(Named, "It runs to its end. Later backups still start at their times.")
         }
-        Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed."),
+        Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed. With `--with-data` it goes to another node, if one fits."),
         Entry => AWAITED_ENTRY,
         GitFollow | ImageFollow => LEADERS_FOLLOW,
     }
@@ -144,7 +144,7 @@ pub(super) const fn forced_drain(kind: WorkKind) -> Rule {
             .rule(Named, "It runs to its end, but a dump or `tar` fails when its container stops."),
         Restore => Awaited.rule(Named, "It runs to its end."),
         Move => Awaited.rule(Named, "It runs to its end, but fails if its new node is drained."),
-        Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed."),
+        Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed. With `--with-data` it goes to another node, if one fits."),
         Entry => FORCED_ENTRY,
         GitFollow | ImageFollow => LEADERS_FOLLOW,
     }

@@ -3,8 +3,10 @@
 
 #![expect(clippy::print_stdout, reason = "the tests show what each fault has cost")]
 
+mod bad_days;
 mod cut;
 mod daemon;
+mod kept_copies;
 mod majority;
 mod returns;
 mod silent_client;

@@ -55,6 +55,8 @@ pub(crate) enum Duty {
     Attempts(u64),
     /// The watch over its age.
     Monitor(u64),
+    /// The reports about its age after a boot or a loss.
+    Age(u64),
     Halts,
     FoundCopies,
 }
@@ -80,6 +82,7 @@ impl Memory {
 pub(crate) fn drive_standby_duties(world: &mut World, host: HostId, state: &State, me: &NodeId) {
     feed::drive_feeds(world, host, state, me);
     feed::report_halts(world, host, state, me);
+    maintenance::keep_ages(world, host, state, me);
     notes::close_ended_work(world, host, state, me);
     if let Some(memory) = memory_mut(world, host) {
         memory

@@ -182,5 +182,4 @@ fn cut_power(world: &mut World, host: HostId) {
     this.port.addresses.clear();
     this.kill_list.clear();
     this.hold_notes.clear();
-    this.engine.notes.ages.clear();
 }

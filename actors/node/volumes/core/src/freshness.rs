@@ -2,13 +2,18 @@
 //!
 //! Only the monotonic clock of that node counts, so a clock that is set makes no old standby look
 //! young. That clock outlasts a daemon, so the next one goes on from an [`AgeNote`]. After a boot, the
-//! age is unknown until the first refresh, and is never guessed.
+//! age is unknown until the first refresh. Only `auto` then goes on from the note, without the time in
+//! which the cluster did not work (ADR 0096).
 
 use jaco_kit_core::Mono;
 use jaco_model::spec::StandbySpec;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+
+/// The time for which a leased primary may write after the last note: until the next note was due,
+/// and until its lease has ended.
+const UNNOTED: Duration = Duration::from_secs(60);
 
 /// The memory of a standby's node about the time of its copies.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +33,9 @@ struct Refresh {
     follows_log: bool,
     /// The time by which the log is younger than the other files.
     log_lead: Millis,
+    /// The age lacks the time for which the host was off.
+    #[serde(default)]
+    precedes_boot: bool,
 }
 
 /// One loss of the primary.
@@ -43,14 +51,57 @@ struct Loss {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgeNote {
     /// The standby's time after that refresh.
-    as_of: WallMs,
+    pub(crate) as_of: WallMs,
     last: Refresh,
     loss: Option<Loss>,
+}
+
+impl AgeNote {
+    pub(crate) fn precedes_boot(&self) -> bool {
+        self.last.precedes_boot
+    }
+
+    /// Returns the note for the clock of a new boot, on which the cluster works again from `now`.
+    /// `written_at` is by the old clock, and `lost_since` is the present loss.
+    pub(crate) fn after_boot(
+        &self,
+        written_at: Mono,
+        lost_since: Option<WallMs>,
+        now: Mono,
+    ) -> AgeNote {
+        let (until, unnoted) = match (self.loss, lost_since) {
+            (Some(noted), Some(since)) if since <= noted.since => {
+                (Mono(noted.seen_at_ms), Duration::ZERO)
+            }
+            _ => (written_at, UNNOTED),
+        };
+        let last = Refresh {
+            arrived_at_ms: now.0,
+            age: (self.last.age_at(until) + unnoted).into(),
+            // The limit of the log is no longer than that time, and so holds for the noted age.
+            log_lead: (self.last.log_lead.std() + unnoted).into(),
+            precedes_boot: true,
+            ..self.last
+        };
+        let loss = lost_since.map(|since| Loss { since, seen_at_ms: now.0 });
+        AgeNote { as_of: self.as_of, last, loss }
+    }
+}
+
+impl Refresh {
+    fn age_at(self, time: Mono) -> Duration {
+        self.age.std() + time.since(Mono(self.arrived_at_ms))
+    }
 }
 
 impl Freshness {
     pub fn new(now: Mono) -> Freshness {
         Freshness { since: now, last: None, loss: None }
+    }
+
+    /// Records that no refresh could be expected until now.
+    pub(crate) fn expect_from(&mut self, now: Mono) {
+        self.since = now;
     }
 
     /// Records that the copies are synced, and have all writes up to `age` ago.
@@ -60,6 +111,7 @@ impl Freshness {
             age: age.into(),
             follows_log,
             log_lead: Millis(0),
+            precedes_boot: false,
         });
     }
 
@@ -110,10 +162,10 @@ impl Freshness {
         }
     }
 
-    /// Returns `None` before the first refresh that this daemon knows of.
+    /// Returns `None` before the first refresh of this boot that this daemon knows of.
     pub fn age(&self, now: Mono) -> Option<Duration> {
         let last = self.last?;
-        Some(last.age.std() + now.since(Mono(last.arrived_at_ms)))
+        if last.precedes_boot { None } else { Some(last.age_at(now)) }
     }
 
     /// Returns the time until which the primary may have taken writes.
@@ -140,7 +192,7 @@ impl Freshness {
     /// # Errors
     /// Fails if the standby was too old then, or if this daemon cannot tell.
     pub fn check_age_at_loss(&self, max_age: Duration, now: Mono) -> Result<(), Fault> {
-        let age = self.age(self.written_until(now)).ok_or_else(unknown_age)?;
+        let age = self.last.ok_or_else(unknown_age)?.age_at(self.written_until(now));
         if let Some(Refresh { follows_log: true, log_lead, .. }) = self.last {
             let log_age = age.saturating_sub(log_lead.std());
             let limit = max_age.min(StandbySpec::MAX_LOG_AGE.std());

@@ -8,15 +8,19 @@
 //! room         the room for the parts on the new node
 //! source       the answers of the old node
 //! standby      the duties of a standby's nodes
+//! feed_terms   the changes that end a stream to a standby
 //! tracker      the reports and retries of a standby's node
 //! cadence      the next round of a standby's source
 //! freshness    the age of a standby on its node
+//! age_record   that age on the disk, and the reports about it
 //! ```
 
 #![forbid(unsafe_code)]
 
+mod age_record;
 mod cadence;
 mod convergence;
+mod feed_terms;
 mod freshness;
 mod mover;
 mod plan;
@@ -26,7 +30,9 @@ mod source;
 mod standby;
 mod tracker;
 
+pub use age_record::{AgeDuties, AgeRecord};
 pub use cadence::{Cadence, Circumstances, Round};
+pub use feed_terms::{FeedTerms, cut_log_within};
 pub use freshness::{AgeNote, Freshness};
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};

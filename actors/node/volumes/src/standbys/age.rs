@@ -1,28 +1,22 @@
-//! Notes of the ages of this node's standbys, by which `auto` can act after a restart of the daemon.
+//! Notes of the ages of this node's standbys, by which `auto` can act after a restart or a boot.
 
 use super::{Held, lock, now};
 use crate::volumes::Volumes;
+use futures_util::future::join_all;
 use jaco_kit::task;
+use jaco_model::command::DataReport;
 use jaco_model::{Fault, WallMs};
 use jaco_state::State;
-use jaco_volumes_core::{AgeNote, primary_lost_since, standby_at};
-use serde::{Deserialize, Serialize};
+use jaco_volumes_core::{AgeDuties, AgeRecord, primary_lost_since, standby_at};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-/// The next daemon takes a standby for older than it is by at most this time.
-const WRITE_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The age of one standby.
-#[derive(Serialize, Deserialize)]
-struct Note {
-    standby: u64,
-    /// The monotonic clock begins anew with each boot.
-    boot_id: String,
-    age: AgeNote,
-}
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The notes must go on without a leader. A report that is still due is sent again.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Tells the memory of a standby about each loss and return of its primary.
 pub(super) async fn watch_primary(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
@@ -42,45 +36,90 @@ fn lost_since(state: &State, id: u64) -> Option<WallMs> {
     primary_lost_since(state, standby_at(state, id)?.0)
 }
 
-/// Writes the note of a standby whenever it has changed.
-pub(super) async fn keep_note(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
+/// Runs for the life of the daemon, because a standby also ages while nothing maintains it.
+pub(crate) async fn keep_ages(volumes: &Volumes) -> Infallible {
     let Some(boot_id) = task::blocking(jaco_kit::boot_id).await else {
         return std::future::pending().await;
     };
-    let mut written = None;
+    let mut records = BTreeMap::new();
     loop {
-        sleep(WRITE_INTERVAL).await;
-        let Some(age) = present_age(held) else { continue };
-        if written == Some(age) {
-            continue;
+        // This node may become a member without a new state.
+        let may_have_one = |state: &State| match volumes.cluster.me() {
+            Some(_) => !own_standbys(volumes, state).is_empty(),
+            None => !state.standbys.is_empty(),
+        };
+        volumes.until(may_have_one).await;
+        let ids = own_standbys(volumes, &volumes.state());
+        let mut known = std::mem::take(&mut records);
+        for id in ids {
+            let record = match known.remove(&id) {
+                Some(record) => record,
+                None => read(volumes, id).await,
+            };
+            records.insert(id, record);
         }
-        let note = Note { standby: id, boot_id: boot_id.clone(), age };
-        let content = serde_json::to_vec(&note).expect("records always serialise");
-        match volumes.standby_ages.write(&id.to_string(), content).await {
-            Ok(()) => written = Some(age),
-            // An earlier note only makes the standby look older.
-            Err(fault) => tracing::debug!(id, %fault, "cannot note the age of a standby"),
+        let mut rounds = Vec::new();
+        for (id, record) in &mut records {
+            rounds.push(keep_age(volumes, *id, &boot_id, record));
+        }
+        join_all(rounds).await;
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn own_standbys(volumes: &Volumes, state: &State) -> Vec<u64> {
+    let me = volumes.cluster.me();
+    let whole = state.standbys.values().filter_map(|standby| standby.whole());
+    whole.filter(|place| Some(&place.node) == me.as_ref()).map(|place| place.id).collect()
+}
+
+async fn keep_age(volumes: &Volumes, id: u64, boot_id: &str, stored: &mut Option<AgeRecord>) {
+    let state = volumes.state();
+    let Some((standby, _)) = standby_at(&state, id) else { return };
+    let duties = AgeDuties::of(&state, standby, boot_id, now());
+    let held = volumes.standbys.held(id);
+    let (record, report) = duties.next(&mut lock(&held).tracker, stored.as_ref());
+    if let Some(record) = record {
+        write(volumes, &record).await;
+        *stored = Some(record);
+    }
+    let Some(step) = report else { return };
+    let reported = timeout(REPORT_TIMEOUT, volumes.report(DataReport::Standby { id, step })).await;
+    if let Ok(Err(fault)) = reported {
+        tracing::warn!(id, %fault, "cannot report the age of a standby");
+    }
+}
+
+async fn write(volumes: &Volumes, record: &AgeRecord) {
+    let id = record.standby;
+    let content = serde_json::to_vec(record).expect("records always serialise");
+    if let Err(fault) = volumes.standby_ages.write(&id.to_string(), content).await {
+        // After a boot, an earlier note would pass for the last moment before it.
+        let is_removed = forget(volumes, id).await.is_ok();
+        tracing::debug!(id, is_removed, %fault, "cannot note the age of a standby");
+    }
+}
+
+/// Without its note a standby has no known age, so `auto` leaves it to the user.
+async fn read(volumes: &Volumes, id: u64) -> Option<AgeRecord> {
+    match volumes.standby_ages.read::<AgeRecord>(&id.to_string()).await {
+        Ok(record) => record.filter(|record| record.standby == id),
+        Err(fault) => {
+            tracing::warn!(id, %fault, "cannot read the age of a standby");
+            None
         }
     }
 }
 
-fn present_age(held: &Mutex<Held>) -> Option<AgeNote> {
-    let held = lock(held);
-    held.tracker.freshness.note(held.tracker.as_of?)
-}
-
 /// Learns the age from an earlier daemon of this boot. An agent has found the time `as_of`.
 pub(super) async fn recall(volumes: &Volumes, id: u64, held: &Mutex<Held>, as_of: WallMs) {
-    let noted = volumes.standby_ages.read::<Note>(&id.to_string()).await;
+    let noted = read(volumes, id).await;
     let boot_id = task::blocking(jaco_kit::boot_id).await;
     observe_primary(volumes, id, held);
-    match noted {
-        Ok(Some(note)) if note.standby == id && Some(&note.boot_id) == boot_id.as_ref() => {
-            lock(held).tracker.freshness.recall(&note.age, as_of);
-        }
-        Ok(_) => {}
-        // Without its note, the standby only looks older.
-        Err(fault) => tracing::warn!(id, %fault, "cannot read the age of a standby"),
+    if let Some(record) = noted
+        && Some(&record.boot_id) == boot_id.as_ref()
+    {
+        lock(held).tracker.freshness.recall(&record.age, as_of);
     }
 }
 

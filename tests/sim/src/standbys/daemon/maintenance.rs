@@ -20,11 +20,10 @@ use jaco_refresh::Step;
 use jaco_refresh::memory::Messages;
 use jaco_runtime_core::copy_plan;
 use jaco_state::State;
-use jaco_volumes_core::{Tracker, may_feed, primary_lost_since, should_maintain, standby_at};
+use jaco_volumes_core::{
+    AgeDuties, Tracker, may_feed, primary_lost_since, should_maintain, standby_at,
+};
 use jaco_wire::agent::{StandbyNews, StandbyState};
-
-/// The interval at which the age of a standby is written down for the next daemon.
-const NOTE_INTERVAL: Micros = 5 * SECOND;
 
 /// A standby, in the daemon of its node.
 #[derive(Debug)]
@@ -105,11 +104,6 @@ fn monitor(world: &mut World, view: View<'_>, tracker: &mut Tracker) {
     let View { host, state, standby, place } = view;
     let now = since_boot(world);
     tracker.freshness.observe_primary(primary_lost_since(state, standby), now);
-    if world.now.is_multiple_of(NOTE_INTERVAL)
-        && let Some(age) = tracker.as_of.and_then(|as_of| tracker.freshness.note(as_of))
-    {
-        world.host_mut(host).engine.notes.ages.insert(place.id, age);
-    }
     let duty = Duty::Monitor(place.id);
     if !world.now.is_multiple_of(SECOND) || is_reporting(world, host, duty) {
         return;
@@ -123,6 +117,39 @@ fn monitor(world: &mut World, view: View<'_>, tracker: &mut Tracker) {
         }
         report_for(world, host, duty, DataReport::Standby { id: place.id, step });
     }
+}
+
+/// Stores and reports the ages of the whole standbys on `host`.
+pub(super) fn keep_ages(world: &mut World, host: HostId, state: &State, me: &NodeId) {
+    if !world.now.is_multiple_of(SECOND) {
+        return;
+    }
+    let now = since_boot(world);
+    for (standby, place) in state.placed_standbys() {
+        if place.node != *me || !place.phase.is_whole() {
+            continue;
+        }
+        let id = place.id;
+        let boot_id = boot_id(world, host);
+        let stored = world.host(host).engine.notes.ages.get(&id).cloned();
+        let Some(memory) = memory_mut(world, host) else { return };
+        let new = || Held { tracker: Tracker::new(id, now), stream: None, retry_at: 0 };
+        let tracker = &mut memory.held.entry(id).or_insert_with(new).tracker;
+        let duties = AgeDuties::of(state, standby, &boot_id, now);
+        let (record, report) = duties.next(tracker, stored.as_ref());
+        if let Some(record) = record {
+            world.host_mut(host).engine.notes.ages.insert(id, record);
+        }
+        if let Some(step) = report
+            && !is_reporting(world, host, Duty::Age(id))
+        {
+            report_for(world, host, Duty::Age(id), DataReport::Standby { id, step });
+        }
+    }
+}
+
+fn boot_id(world: &World, host: HostId) -> String {
+    world.host(host).engine.booted_at_ms.to_string()
 }
 
 fn keep_trying(world: &mut World, view: View<'_>, held: &mut Held) {
@@ -218,8 +245,10 @@ fn examine(world: &mut World, view: View<'_>, tracker: &mut Tracker) -> Progress
 fn recall_age(world: &World, view: View<'_>, tracker: &mut Tracker, as_of: WallMs) {
     let lost_since = primary_lost_since(view.state, view.standby);
     tracker.freshness.observe_primary(lost_since, since_boot(world));
-    if let Some(note) = world.host(view.host).engine.notes.ages.get(&view.place.id) {
-        tracker.freshness.recall(note, as_of);
+    if let Some(record) = world.host(view.host).engine.notes.ages.get(&view.place.id)
+        && record.boot_id == boot_id(world, view.host)
+    {
+        tracker.freshness.recall(&record.age, as_of);
     }
 }
 

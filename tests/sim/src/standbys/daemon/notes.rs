@@ -14,7 +14,7 @@ use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_refresh::{Destination, History, Inheritance, Ledger, WorkFile};
 use jaco_runtime_core::copy_at;
 use jaco_state::State;
-use jaco_volumes_core::{AgeNote, is_misjudged};
+use jaco_volumes_core::{AgeRecord, is_misjudged};
 use jaco_wire::agent::StandbyState;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +29,8 @@ pub(crate) struct Notes {
     /// The id of the standby whose work files a copy has.
     work: BTreeMap<String, u64>,
     whole: BTreeMap<String, WholeCopy>,
-    /// By the id of the standby. They are void after a boot.
-    pub(crate) ages: BTreeMap<u64, AgeNote>,
+    /// By the id of the standby.
+    pub(crate) ages: BTreeMap<u64, AgeRecord>,
 }
 
 /// A copy as its node has last marked it.

@@ -3,18 +3,22 @@
 //! A standby is replaced only if another node fits, and if
 //!
 //! - its node has been down or without its engine for [`REPLACE_AFTER`], or is being removed,
+//! - its node is drained with its data,
 //! - its node has been unable to fill it for as long,
 //! - the path from its primary has been broken for [`CUT_OFF_MAX`], or
 //! - the manifest wants it elsewhere.
 //!
-//! A cordon or a drain leaves it where it is.
+//! A cordon or a plain drain leaves it where it is.
 //!
 //! Tested by `tests/scheduler/standbys.rs`.
+
+mod evasion;
 
 use crate::data::{move_room, standby_place};
 use crate::pass::decisions::Decisions;
 use crate::pass::revisit::{Revisit, SILENCE_CHECK_INTERVAL};
 use crate::pass::snapshot::Snapshot;
+use crate::pass::timers::VisitTimers;
 use crate::placement::capacity::ClusterCapacity;
 use jaco_model::command::{DataStep, StandbyStep, Step};
 use jaco_model::entity::{Node, Standby, StandbyPlace};
@@ -32,15 +36,21 @@ pub(crate) fn reconcile(
     snapshot: Snapshot<'_>,
     name: &DeploymentName,
     decisions: &mut Decisions<'_>,
+    timers: &mut VisitTimers,
     revisit: &mut Revisit,
 ) {
     let state = snapshot.state;
     for standby in state.standbys_of(name) {
         let Some(group) = state.group(&standby.group) else { continue };
+        if let Some(change) = evasion::step_to_give_up(state, &group, revisit) {
+            decisions.push(Step::Data { change });
+            continue;
+        }
         let next = if state.lost_primary(&group).is_some() {
-            step_after_loss(snapshot, &group, standby, revisit)
+            step_after_loss(snapshot, &group, standby, timers, revisit)
         } else {
             step_to_place(snapshot, &group, standby, revisit)
+                .or_else(|| evasion::step_to_start(snapshot, &group, revisit))
         };
         if let Some(step) = next {
             decisions.push(Step::Data { change: DataStep::Standby { group: group.key, step } });
@@ -92,6 +102,7 @@ fn must_leave(
 ) -> bool {
     let Some(node) = state.nodes.get(&place.node) else { return true };
     if node.leaving.is_some()
+        || node.is_drained_with_data()
         || standby_place::named_node(group, source).is_some_and(|name| *name != node.name)
     {
         return true;
@@ -119,13 +130,15 @@ fn step_after_loss(
     snapshot: Snapshot<'_>,
     group: &DataGroup,
     standby: &Standby,
+    timers: &mut VisitTimers,
     revisit: &mut Revisit,
 ) -> Option<StandbyStep> {
     let state = snapshot.state;
+    let awaits_boot = await_boot_of_primary(state, standby, timers, revisit);
     let due = state.auto_promotion_at(group)?;
     let open = state.open_operation(&group.key);
     let is_answered = open.is_some_and(|open| open.replaces_data() && open.as_move().is_none());
-    if is_answered || revisit.wait_until_cluster_time(due) {
+    if is_answered || awaits_boot || revisit.wait_until_cluster_time(due) {
         return None;
     }
     revisit.mark_contending();
@@ -136,6 +149,24 @@ fn step_after_loss(
         return None;
     }
     Some(StandbyStep::Withhold { fault })
+}
+
+/// Returns true while the primary's host may still be starting after a power cut. Clocks are often
+/// set after a boot, so the leader's monotonic one counts beside cluster time.
+fn await_boot_of_primary(
+    state: &State,
+    standby: &Standby,
+    timers: &mut VisitTimers,
+    revisit: &mut Revisit,
+) -> bool {
+    let Some(source) = standby.whole().and_then(|place| state.nodes.get(&place.source)) else {
+        return false;
+    };
+    if standby.boot.is_none() || state.is_alive(&source.id) {
+        return false;
+    }
+    let down_since = timers.down_since(&source.id, Some(source.liveness_epoch));
+    revisit.wait_until(down_since.plus(Standby::AFTER_BOOT.std()))
 }
 
 /// Checks that the state machine would promote the standby, and that the services fit on its node.

@@ -79,7 +79,7 @@ impl<'p, 'a> Visit<'p, 'a> {
         restores::reconcile(state, record, decisions, timers, revisit);
         moves::reconcile(self.snapshot, &deployment.name, decisions, revisit);
         if self.snapshot.settings.manages_standbys {
-            standbys::reconcile(self.snapshot, &deployment.name, decisions, revisit);
+            standbys::reconcile(self.snapshot, &deployment.name, decisions, timers, revisit);
         }
         revision_jobs::cancel_drained(state, &deployment.name, decisions);
         runs::reconcile(self.snapshot, deployment, placer, decisions, revisit);

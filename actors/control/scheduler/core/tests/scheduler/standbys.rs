@@ -1,5 +1,6 @@
 //! Tests of standbys: their place, their fate among other changes, and their promotion.
 
+mod bad_days;
 mod kept;
 mod losses;
 mod places;

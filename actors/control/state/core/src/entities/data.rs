@@ -66,6 +66,10 @@ impl Entity for VolumeCopy {
 impl Entity for Standby {
     fn visit_times(&mut self, visit: Visit<'_>) {
         self.place.iter_mut().for_each(|place| visit(&mut place.changed_at));
+        self.boot.iter_mut().for_each(|boot| visit(&mut boot.reported_at));
+        if let Some(evaded_at) = &mut self.evaded_at {
+            visit(evaded_at);
+        }
         self.absent_since.iter_mut().chain(&mut self.halted_since).for_each(visit);
     }
     fn digest(&self, level: u32) -> DigestSum {
@@ -74,6 +78,7 @@ impl Entity for Standby {
                 .fault
                 .iter_mut()
                 .chain(&mut standby.auto_fault)
+                .chain(&mut standby.age_fault)
                 .for_each(keep_facts(Facts::Copies, level));
         })
     }

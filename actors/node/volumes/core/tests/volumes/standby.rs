@@ -23,7 +23,7 @@ const ID: u64 = 7;
 const MAX_AGE: Duration = Duration::from_secs(900);
 
 /// Returns the standby on `me` of the group `db` on `old`.
-fn standby(phase: StandbyPhase) -> Standby {
+pub(crate) fn standby(phase: StandbyPhase) -> Standby {
     let place = StandbyPlace {
         id: ID,
         node: "me".into(),

@@ -31,16 +31,19 @@ pub(in crate::apply) fn manage(
         }
         NodeAction::Uncordon => {
             (node.schedulable, node.drain) = (true, None);
+            node.drains_data = false;
             AuditType::NodeUncordon
         }
         NodeAction::Drain { drain } => {
             if *drain == Drain::Move {
                 pinned::check_drain(tx.state, &member)?;
             }
+            node.drains_data = member.is_drained_with_data();
             begin_drain(tx, &mut node, *drain, &mut facts)
         }
         NodeAction::DrainWithData { drain, moves } => {
             start_moves(tx, &member, *drain, moves)?;
+            node.drains_data = tx.state.feature_level() >= jaco_model::level::EVASIONS;
             facts.push(("with_data", "true".to_owned()));
             begin_drain(tx, &mut node, *drain, &mut facts)
         }

@@ -109,6 +109,19 @@ pub(super) fn on_node_return(tx: &mut Tx<'_>, group: &DataGroup) {
     }
 }
 
+/// Ends an automatic promotion that has begun before the boot of its node was known, and has yet to
+/// check the age. The code lets `auto` begin another under the conditions for a boot.
+pub(super) fn on_boot(tx: &mut Tx<'_>, key: &GroupKey) {
+    if let Some(operation) = tx.state.open_operation(key).cloned()
+        && is_auto(&operation)
+        && operation.phase < DataPhase::Stopping
+    {
+        let host = host_of(tx.state, &operation.node);
+        let fault = Fault::new(ErrorCode::NodeLost, format!("{host} has booted meanwhile"));
+        fail(tx, &operation, fault.with_host(host));
+    }
+}
+
 /// Rejects a promotion whose primary may serve again. A switch would drop its newer writes.
 pub(super) fn check_still_lost(
     state: &State,

@@ -9,6 +9,8 @@
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
+mod evasion;
+
 use super::destinations::{self, Destination};
 use super::{audit, copies, find, move_checks, standby_promotions};
 use crate::apply::deploy::schedule::{not_found, stale};
@@ -18,8 +20,8 @@ use crate::rules::data::location::Location;
 use crate::{State, host_of};
 use jaco_model::command::{StandbyReport, StandbyStep};
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, Divergence, GroupKey, Part, Role, Standby, StandbyPhase,
-    StandbyPlace, Unsaved, VolumeCopy,
+    AuditType, CopyKey, DataOperation, Divergence, GroupKey, Part, Role, Standby, StandbyBoot,
+    StandbyPhase, StandbyPlace, Unsaved, VolumeCopy,
 };
 use jaco_model::{Fault, NodeId, WallMs};
 
@@ -29,6 +31,7 @@ pub(super) fn step(tx: &mut Tx<'_>, key: &GroupKey, step: &StandbyStep) -> Resul
     match step {
         StandbyStep::Place { node } => place(tx, &group, &standby, node)?,
         StandbyStep::Promote => standby_promotions::start_for_auto(tx, &group)?,
+        StandbyStep::Evade => evasion::start(tx, &group)?,
         StandbyStep::Explain { fault } if standby.place.is_none() => {
             store(tx, Standby { fault: Some(fault.clone()), ..standby });
         }
@@ -70,7 +73,13 @@ fn place(tx: &mut Tx<'_>, group: &DataGroup, old: &Standby, node: &NodeId) -> Re
         return Err(refused());
     }
     tx.state.check_standby_possible(group)?;
-    let standby = release(tx, old, "another node takes it");
+    let old_node = old.place.as_ref().and_then(|place| tx.state.nodes.get(&place.node));
+    let standby = if old_node.is_some_and(|node| node.is_drained_with_data()) {
+        // It is the only other copy until the new one is whole.
+        give_up(tx, old, Role::Retired, "its node is drained")
+    } else {
+        release(tx, old, "another node takes it")
+    };
     let place = StandbyPlace {
         id: new_id(tx),
         node: node.clone(),
@@ -149,9 +158,26 @@ pub(super) fn on_report(
         (StandbyReport::Hindered { cause }, _) => {
             record_hindrance(tx, standby, place, cause.clone())
         }
+        (StandbyReport::Booted { boot_id, leased_at_index }, Current | Stale) => {
+            record_boot(tx, standby, boot_id, *leased_at_index);
+        }
+        (StandbyReport::Resumed, _) => store(tx, Standby { boot: None, ..standby }),
+        (StandbyReport::Judged { age_fault }, _) => {
+            store(tx, Standby { age_fault: age_fault.clone(), ..standby });
+        }
         _ => {}
     }
     Ok(())
+}
+
+fn record_boot(tx: &mut Tx<'_>, standby: Standby, boot_id: &str, leased_at_index: u64) {
+    if standby.boot.as_ref().is_some_and(|known| known.boot_id == boot_id) {
+        return;
+    }
+    let key = standby.group.clone();
+    let boot = StandbyBoot { boot_id: boot_id.to_owned(), leased_at_index, reported_at: tx.now };
+    store(tx, Standby { boot: Some(boot), ..standby });
+    standby_promotions::on_boot(tx, &key);
 }
 
 /// Stores a hindrance or its end. The patience with a filling counts from the start of the hindrance.
@@ -182,7 +208,7 @@ fn on_parts_listed(
     let parts = destinations::listed(tx.state, &group, listed);
     if place.phase != StandbyPhase::Waiting {
         if !has_parts(place, &parts) && tx.state.source_has_data(standby) {
-            release(tx, standby, "the volumes of its services have changed");
+            super::standby_parts::change(tx, &group, standby, parts);
         }
         return Ok(());
     }
@@ -276,8 +302,15 @@ pub(super) fn give_up(tx: &mut Tx<'_>, standby: &Standby, role: Role, reason: &s
     events::standby_given_up(tx, &standby.group, place, reason);
     let absent_since = standby.absent_since.or(Some(tx.now));
     // The primary's node reports a halt, and its end, only for a standby that has a place.
-    let left =
-        Standby { place: None, fault: None, absent_since, halted_since: None, ..standby.clone() };
+    let left = Standby {
+        place: None,
+        fault: None,
+        absent_since,
+        halted_since: None,
+        boot: None,
+        age_fault: None,
+        ..standby.clone()
+    };
     store(tx, left.clone());
     left
 }

@@ -28,6 +28,10 @@ pub enum AutoObstacle {
     MayStillRun,
     /// A switch was under way at the loss, so a retired copy may be newer than the standby.
     Switching,
+    /// The standby's host has booted, and the primary may have gone on while that host was off.
+    Unproven,
+    /// The standby's node has found that it was too old at the loss, or cannot tell its age.
+    TooOld(Fault),
     /// The services do not fit on the standby's node, or a promotion has failed since the loss.
     Failed(Fault),
 }
@@ -43,7 +47,10 @@ impl fmt::Display for AutoObstacle {
             AutoObstacle::Rescued => "its node was lost before the cluster was rescued",
             AutoObstacle::MayStillRun => "its node is up, and its containers may still run",
             AutoObstacle::Switching => "its node was lost while it took over the data",
-            AutoObstacle::Failed(fault) => fault.message.as_str(),
+            AutoObstacle::Unproven => {
+                "it may have taken writes while the host of its standby was off"
+            }
+            AutoObstacle::TooOld(fault) | AutoObstacle::Failed(fault) => fault.message.as_str(),
         })
     }
 }
@@ -66,10 +73,23 @@ impl State {
         }
         let Some(lost) = self.lost_primary(group) else {
             let missing = self.why_no_lease_is_needed(group);
-            return missing.or(self.check_data_lease(group).err()).map(AutoObstacle::Unleased);
+            let unleased = missing.or(self.check_data_lease(group).err());
+            return unleased
+                .map(AutoObstacle::Unleased)
+                .or_else(|| self.obstacle_after_boot(group, standby));
         };
         self.obstacle_after_loss(group, standby, &lost)
+            .or_else(|| self.obstacle_after_boot(group, standby))
+            .or_else(|| standby.age_fault.clone().map(AutoObstacle::TooOld))
             .or_else(|| standby.auto_fault.clone().map(AutoObstacle::Failed))
+    }
+
+    fn obstacle_after_boot(&self, group: &DataGroup, standby: &Standby) -> Option<AutoObstacle> {
+        let boot = standby.boot.as_ref()?;
+        if self.has_held_lease_since(group, boot.leased_at_index) {
+            return None;
+        }
+        Some(AutoObstacle::Unproven)
     }
 
     fn obstacle_after_loss(
@@ -127,9 +147,24 @@ impl State {
         let Some(down_since) = self.nodes.get(&lost.node)?.down_since() else {
             return Some(standby.halted_since?.after(after));
         };
+        if let Some(boot) = &standby.boot {
+            return Some(down_since.max(boot.reported_at).after(after.max(Standby::AFTER_BOOT)));
+        }
         let wait =
             if standby.is_shut_down { after.max(StandbySpec::AFTER_SHUTDOWN) } else { after };
         Some(down_since.after(wait))
+    }
+
+    /// Returns the commands that start a group with a lost primary on its standby, each in backticks.
+    pub fn promotion_advice(&self, group: &DataGroup) -> String {
+        let command = group.promote_command();
+        let holder = self.whole_standby(&group.key).and_then(|place| self.nodes.get(&place.node));
+        match holder {
+            Some(node) if node.drain.is_some() => {
+                format!("`jaco node uncordon {}`, then `{command}`", node.name)
+            }
+            Some(_) | None => format!("`{command}`"),
+        }
     }
 
     /// Adds the standby to the reason why a replica of a group with a lost primary waits. Returns `None`
@@ -144,22 +179,22 @@ impl State {
             let hint = format!("`jaco why {}` shows the progress", group.key.deployment);
             return Some(Fault { message, ..fault.clone() }.with("hint", hint));
         }
-        let command = group.promote_command();
+        let command = self.promotion_advice(group);
         let outlook = match self.auto_obstacle(group) {
             None => {
                 format!("its standby on {host} takes over at {}", self.auto_promotion_at(group)?)
             }
             Some(AutoObstacle::Unleased(NoLease::Manual)) => {
-                format!("`{command}` starts it from its standby on {host}")
+                format!("{command} starts it from its standby on {host}")
             }
             Some(obstacle) => format!(
                 "its standby on {host} does not take over by itself, because {obstacle}; \
-                 `{command}` starts it there"
+                 {command} starts it there"
             ),
         };
         let hint = format!(
             "bring the node back, which has the newest data; or go on from the standby with \
-             `{command}`"
+             {command}"
         );
         let message = format!("{}; {outlook}", fault.message);
         Some(Fault { message, ..fault.clone() }.with("hint", hint))

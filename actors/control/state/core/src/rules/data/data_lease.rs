@@ -56,6 +56,21 @@ impl State {
         Err(self.why_no_lease_is_needed(group).unwrap_or(NoLease::NotHeld))
     }
 
+    /// Returns true if the group's node has held a lease without a break since the entry `index`.
+    ///
+    /// It withdraws the lease once the standby's node is down, and stops without a majority. So the
+    /// group has not gone on without the standby's node since then.
+    pub fn has_held_lease_since(&self, group: &DataGroup, index: u64) -> bool {
+        let has_held = |instance: &Instance| {
+            Some(&instance.node) == group.node.as_ref()
+                && instance.run.is_none()
+                && !self.is_finished(instance)
+                && instance.status.data_lease.is_some_and(|lease| lease.number <= index)
+        };
+        self.check_data_lease(group).is_ok()
+            && self.group_instances(group).into_iter().any(has_held)
+    }
+
     /// Returns false also for a group without an instance, as in the gap of a stop-first rollout. Its
     /// node has reported the end of each container, and starts none without a new instance.
     pub(crate) fn has_unleased_instance(&self, group: &DataGroup) -> bool {
