@@ -121,11 +121,17 @@ fn fix(cx: Context<'_>, first: &VolumeCopy, copies: &[&VolumeCopy]) -> String {
              {host} --force` gives them up"
         );
     }
-    let removals = copies.iter().map(|copy| {
-        let name = shell_quote(&copy.key.name);
-        format!("`jaco volume rm {name} --copy {} --node {host}`", copy.key.number)
-    });
-    let give_up = format!("save what you need from it, and then run {}", list(removals));
+    let deployment = &first.group.deployment;
+    let number = first.key.number;
+    let removed = match copies {
+        [only] => shell_quote(&only.key.name),
+        _ => format!("--diverged {deployment}"),
+    };
+    let give_up = format!(
+        "save what you need with `jaco cp --copy {number} {deployment}/{}:PATH .`, and then run \
+         `jaco volume rm {removed} --copy {number} --node {host}`",
+        first.part.service
+    );
     let Some(group) = cx.state.group(&first.group) else { return give_up };
     format!(
         "{give_up}; or go back to that data with `{} --copy {} --node {host}`",
