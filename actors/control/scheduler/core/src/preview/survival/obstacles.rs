@@ -130,7 +130,7 @@ pub(super) fn check_services(
     let mut stuck = Vec::new();
     for service in interrupted {
         if is_serving(after, name, &service.name) {
-            check_image(after, name, &service.name)?;
+            check_image(after, name, service)?;
         } else {
             let mut replicas = after.replicas_of(&(name.clone(), service.name.clone()));
             stuck.push((&service.name, replicas.find_map(|replica| replica.waiting.as_ref())));
@@ -147,15 +147,17 @@ pub(super) fn check_services(
     Err(obstacle(format!("{service} would not start elsewhere{cause}"), remedy))
 }
 
-/// An image without a registry reaches a node only from the cluster's store.
-fn check_image(
-    after: &State,
-    name: &DeploymentName,
-    service: &ServiceName,
-) -> Result<(), Obstacle> {
-    let pin = after.current(name).and_then(|record| record.images.get(service));
-    let Some(pin) = pin.filter(|pin| pin.local) else { return Ok(()) };
+/// An image without a registry reaches a node from the cluster's store, or from another engine.
+fn check_image(after: &State, name: &DeploymentName, spec: &ServiceSpec) -> Result<(), Obstacle> {
+    let service = &spec.name;
+    let Some(record) = after.current(name) else { return Ok(()) };
+    let Some(pin) = record.images.get(service).filter(|pin| pin.local) else { return Ok(()) };
     let Some(stored) = after.images.get(&pin.digest) else {
+        // An apply stores the image unless each node that could run it has it.
+        let mut up = after.nodes.values().filter(|node| after.can_act(&node.id));
+        if up.any(|node| node.joined_at <= record.applied_at && spec.placement.admits(node)) {
+            return Ok(());
+        }
         let reason = format!("the image of {service} is in no registry, and not in the cluster");
         return Err(obstacle(reason, format!("run `jaco image push {}`", pin.reference)));
     };

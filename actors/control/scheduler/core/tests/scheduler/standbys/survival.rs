@@ -2,9 +2,9 @@
 
 use super::{AUTO, Cluster, MANUAL, revision};
 use crate::world::{World, shop};
-use jaco_model::NodeName;
 use jaco_model::entity::Drain;
 use jaco_model::spec::DeploymentSpec;
+use jaco_model::{Millis, NodeName};
 use jaco_queries::interrupted_services;
 use jaco_scheduler::{settled, survey, survival_without};
 use jaco_views::SurvivalView;
@@ -112,6 +112,11 @@ fn an_image_that_only_its_node_has_does_not_survive_it() {
     let key = (shop(), state.deployments[&shop()].revision);
     let record = Arc::make_mut(state.revisions.get_mut(&key).unwrap());
     record.images.values_mut().for_each(|pin| pin.local = true);
+    let later = record.applied_at.after(Millis(1));
+    assert!(cluster.verdict().survives, "the apply has found it on each node");
+    for host in ["b", "c"] {
+        cluster.world.change_node(host, |node| node.joined_at = later);
+    }
     assert!(cluster.verdict().summary.contains("the image of web is in no registry"));
 }
 
