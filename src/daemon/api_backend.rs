@@ -104,6 +104,7 @@ pub(crate) fn cluster(
         content: store,
         images: images.clone(),
         uploads: Arc::default(),
+        surveys: channels.surveys.clone(),
         clock,
         config: Arc::new(NodeConfig {
             version,
@@ -394,6 +395,15 @@ impl Backend for DaemonBackend {
 
     fn session(&self, instance: &Instance, work: Work, input: ByteStream) -> ByteStream {
         jaco_sessions::open(&self.channels.rpc, instance, work, input)
+    }
+
+    fn copy_session(
+        &self,
+        copy: jaco_sessions::KeptCopy,
+        work: Work,
+        input: ByteStream,
+    ) -> ByteStream {
+        jaco_sessions::open_copy(&self.channels.rpc, copy, work, input)
     }
 
     fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>> {

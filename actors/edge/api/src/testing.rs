@@ -149,6 +149,7 @@ impl TestDaemon {
             images: Arc::new(Images::new(link.clone(), content.clone(), Arc::default(), directory)),
             content,
             uploads: Arc::default(),
+            surveys: Arc::default(),
             clock: Clock::new(),
             config: Arc::new(NodeConfig::default()),
         }
@@ -452,6 +453,15 @@ impl Backend for TestDaemon {
     }
 
     fn session(&self, _: &Instance, _: jaco_sessions::Work, input: ByteStream) -> ByteStream {
+        input
+    }
+
+    fn copy_session(
+        &self,
+        _: jaco_sessions::KeptCopy,
+        _: jaco_sessions::Work,
+        input: ByteStream,
+    ) -> ByteStream {
         input
     }
 

@@ -32,6 +32,7 @@ mod schedules;
 mod sessions;
 mod standbys;
 mod stop;
+mod survival;
 mod tokens;
 mod unused_backups;
 mod uploads;

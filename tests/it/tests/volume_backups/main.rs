@@ -2,6 +2,7 @@
 
 mod bad_days;
 mod database;
+mod members;
 mod neighbours;
 mod pauses;
 mod prunes;

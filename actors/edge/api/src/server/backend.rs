@@ -285,6 +285,14 @@ pub trait Backend: Send + Sync + 'static {
     /// Opens a session with an instance. Takes pieces of frames, and returns whole ones.
     fn session(&self, instance: &Instance, work: Work, input: ByteStream) -> ByteStream;
 
+    /// Like [`Backend::session`], with a retired or diverged copy.
+    fn copy_session(
+        &self,
+        copy: jaco_sessions::KeptCopy,
+        work: Work,
+        input: ByteStream,
+    ) -> ByteStream;
+
     /// Lists the sessions in the containers of `node`, or none if it cannot answer.
     fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>>;
 

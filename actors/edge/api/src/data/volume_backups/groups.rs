@@ -30,7 +30,7 @@ impl Handle for ListDataGroups {
 
 fn view(state: &State, group: &DataGroup) -> DataGroupView {
     let replica = match &group.key.slot {
-        Slot::Index(0) if group.key.is_project() || !state.has_sibling_groups(&group.key) => None,
+        Slot::Index(0) if !state.has_sibling_groups(&group.key) => None,
         Slot::Index(index) => Some(index.to_string()),
         Slot::Node(host) => Some(host.to_string()),
     };
