@@ -227,6 +227,8 @@ impl<'a> SourceAgent<'a> {
         if !look.is_prepared {
             self.prepare(order.now)?;
         }
+        let has_control_file =
+            listing.as_ref().is_none_or(|listing| listing.has_name("pg_control"));
         let may_leave_log = self.task.has_file_points && !order.is_forced;
         let logged: &[EntryPath] = if may_leave_log { &look.logged } else { &[] };
         let mut quiet =
@@ -239,12 +241,19 @@ impl<'a> SourceAgent<'a> {
                 Err(fault) => return self.side.abort(self.peer).map(|()| Finding::Failed(fault)),
             }
         }
-        let has_server = !look.logged.is_empty() || self.log.state().is_point_due;
+        let log = self.log.state();
+        let has_server = !look.logged.is_empty() || log.is_point_due;
         if has_server && is_unlikely {
             return Ok(Finding::Busy);
         }
         look.has_asked_server = has_server;
-        self.whole_point(quiet, look)
+        let finding = self.whole_point(quiet, look)?;
+        // The log answers a point with a listing of its own, which only PostgreSQL is worth.
+        let concerns_log = has_control_file || has_server || log.obstacle.is_some();
+        if concerns_log && matches!(finding, Finding::Quiet | Finding::Captured { .. }) {
+            self.log.point_arrived();
+        }
+        Ok(finding)
     }
 
     /// Returns true if it has sealed a point of the files outside the directories of the log.
@@ -283,11 +292,7 @@ impl<'a> SourceAgent<'a> {
             Err(fault) => Err(fault),
         };
         match sealed {
-            Ok(finding) => {
-                self.await_answer()?;
-                self.log.point_arrived();
-                Ok(finding)
-            }
+            Ok(finding) => self.await_answer().map(|()| finding),
             Err(fault) => self.side.abort(self.peer).map(|()| Finding::Failed(fault)),
         }
     }
@@ -336,7 +341,7 @@ impl<'a> SourceAgent<'a> {
         let largest = largest_entry(&self.source).and_then(|path| self.busy_file(&path));
         let Some(BusyFile { part, path }) = largest else { return fault };
         let message = format!(
-            "{}; the largest share has {path:?} in {} of the service {}",
+            "{}; the largest share is {path:?} in {} of the service {}",
             fault.message, part.target, part.service
         );
         Fault { message, ..fault }

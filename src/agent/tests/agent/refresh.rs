@@ -3,6 +3,7 @@
 mod agents;
 mod failures;
 mod postgres;
+mod short_points;
 mod standbys;
 mod trees;
 mod writers;

@@ -2,6 +2,7 @@
 
 import mmap
 import os
+import random
 import sqlite3
 import sys
 import time
@@ -9,6 +10,7 @@ import time
 PAGE = 4096
 PAGES = 256
 ACCOUNTS = 2000
+JOURNAL_MODES = ("wal", "delete")
 
 
 def mapped(directory: str) -> mmap.mmap:
@@ -60,4 +62,39 @@ def quiet(directory: str) -> None:
         print(os.stat(path).st_ctime_ns != before, flush=True)
 
 
-{"busy": busy, "check": check, "quiet": quiet}[sys.argv[1]](sys.argv[2])
+def shop(directory: str) -> None:
+    """Stores an upload, and then its row in a database of each journal mode, at random times."""
+    databases = [sqlite3.connect(os.path.join(directory, mode)) for mode in JOURNAL_MODES]
+    for position, database in enumerate(databases):
+        database.execute(f"pragma journal_mode = {JOURNAL_MODES[position]}")
+        database.execute("pragma wal_autocheckpoint = 20")
+        database.execute("create table uploads (id integer primary key, token unique)")
+    os.mkdir(os.path.join(directory, "uploads"))
+    print(flush=True)
+    parent, count = os.getppid(), 0
+    while os.getppid() == parent:
+        count += 1
+        with open(os.path.join(directory, "uploads", str(count)), "w") as upload:
+            upload.write(str(count))
+        for database in databases:
+            database.execute("insert into uploads values (?, randomblob(900))", (count,))
+            database.commit()
+        time.sleep(random.expovariate(10))
+
+
+def check_shop(directory: str) -> None:
+    """Prints the number of rows, and fails unless the files are those of `shop` at one instant."""
+    counts = [len(os.listdir(os.path.join(directory, "uploads")))]
+    for mode in JOURNAL_MODES:
+        database = sqlite3.connect(os.path.join(directory, mode))
+        assert database.execute("pragma integrity_check").fetchall() == [("ok",)]
+        counts.append(database.execute("select count(*) from uploads").fetchone()[0])
+    assert counts == sorted(counts, reverse=True) and counts[0] - counts[-1] <= 1, counts
+    for count in range(1, counts[1] + 1):
+        with open(os.path.join(directory, "uploads", str(count))) as upload:
+            assert upload.read() == str(count)
+    print(counts[-1])
+
+
+VERBS = {"busy": busy, "check": check, "quiet": quiet, "shop": shop, "check_shop": check_shop}
+VERBS[sys.argv[1]](sys.argv[2])

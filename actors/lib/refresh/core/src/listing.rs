@@ -94,6 +94,10 @@ impl Listing {
         Ok(Listing { entries, data_bytes })
     }
 
+    pub fn has_name(&self, name: &str) -> bool {
+        self.entries.iter().any(|listed| listed.path.name() == Some(name.as_bytes()))
+    }
+
     pub(crate) fn get(&self, path: &EntryPath) -> Option<&Listed> {
         let position = self.entries.binary_search_by(|listed| listed.path.cmp(path)).ok()?;
         Some(&self.entries[position])

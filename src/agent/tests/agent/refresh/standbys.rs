@@ -50,16 +50,24 @@ impl Nodes {
     }
 
     fn start_standby(&self) -> Agents {
-        self.start_feeding(Some(PROHIBITION.to_owned()))
+        self.start_feeding(|task| task.log_prohibition = Some(PROHIBITION.to_owned()))
     }
 
     pub(super) fn start_with_log(&self) -> Agents {
-        self.start_feeding(None)
+        self.start_feeding(|_| {})
     }
 
-    fn start_feeding(&self, log_prohibition: Option<String>) -> Agents {
+    pub(super) fn start_feeding(&self, adjust: impl FnOnce(&mut FeedTask)) -> Agents {
         let histories = KEYS.map(|key| self.path("old").join(format!("{key}.history"))).into();
-        let feeding = FeedTask { places: self.sent_places(), histories, log_prohibition };
+        let mut feeding = FeedTask {
+            places: self.sent_places(),
+            histories,
+            log_prohibition: None,
+            exclude: Vec::new(),
+            has_file_points: false,
+            cut_log_within: None,
+        };
+        adjust(&mut feeding);
         let maintaining =
             MaintainTask { marks: Vec::new(), copies: self.standby_copies(), is_whole: false };
         Agents::start(Task::Feed(feeding), Task::Maintain(maintaining))
