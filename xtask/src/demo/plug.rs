@@ -55,8 +55,7 @@ fn deploy(site: &Site) -> Result<usize> {
     first.show(&["apply", &example(shop::EXAMPLE)?])?;
     let (primary, database) = shop::database(lab)?;
     database.fill(shop::MEGABYTES).context("the database")?;
-    // The checkpoint of the filling can reuse log that the standby lacks.
-    shop::await_standby_since(lab, &first.api(), now())?;
+    shop::await_standby(lab, &first.api())?;
     first.show(&["status", DEPLOYMENT])?;
 
     println!("\n==> one address for all nodes; for the worst case, it begins beside the database");

@@ -53,20 +53,14 @@ pub(crate) fn database(lab: &Lab) -> Result<(usize, Ledger)> {
 
 /// Waits until the standby has caught up and would take over by itself. Returns its host's index.
 pub(crate) fn await_standby(lab: &Lab, api: &Engine) -> Result<usize> {
-    await_standby_since(lab, api, SystemTime::UNIX_EPOCH)
-}
-
-/// Like [`await_standby`], for a standby that has all writes before `time`.
-pub(crate) fn await_standby_since(lab: &Lab, api: &Engine, time: SystemTime) -> Result<usize> {
     let mut standby = Value::Null;
     until_every("a current standby", TIMEOUT, POLL_INTERVAL, || {
-        let age_max_ms = CAUGHT_UP_MS.min(time.elapsed()?.as_millis().try_into()?);
         let status = api.get("/v1/status").unwrap_or_default();
         standby = status["deployments"][0]["standbys"][0].clone();
         let is_ready = standby["state"] == "current"
             && standby["auto_off"].is_null()
             && standby["follows_log"] == true
-            && standby["age_ms"].as_u64().is_some_and(|age_ms| age_ms <= age_max_ms);
+            && standby["age_ms"].as_u64().is_some_and(|age_ms| age_ms <= CAUGHT_UP_MS);
         Ok(lab.hosts().iter().position(|host| is_ready && standby["node"] == host.name()))
     })
     .with_context(|| standby.to_string())
