@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Result;
 use rustix::process::Signal;
@@ -12,7 +13,12 @@ use crate::engine;
 use crate::engine_api::Engine;
 use crate::engine_release::{self, EngineRelease};
 use crate::layout::HostLayout;
+use crate::run::output;
 use crate::tar;
+use crate::wait::until;
+
+/// Timeout for the pause of a container to end.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Network, mount and UTS namespaces with a Docker Engine in them.
 #[derive(Debug, Clone)]
@@ -142,6 +148,17 @@ impl Host {
     /// Runs `docker`, which must succeed.
     pub fn run_docker(&self, args: &[&str]) -> Result<()> {
         crate::run::run(&mut self.docker(args))
+    }
+
+    /// Returns the output of a command in a container. Docker starts none while the container is
+    /// paused for a standby, so this waits for the end of the pause.
+    pub fn exec_between_pauses(&self, container: &str, command: &[&str]) -> Result<String> {
+        until("the end of a pause", PAUSE_TIMEOUT, || {
+            match output(self.docker(["exec", container]).args(command)) {
+                Err(error) if error.to_string().contains("paused") => Ok(None),
+                result => result.map(Some),
+            }
+        })
     }
 
     /// Builds an image that is `base` with one more layer, which has the file `name`.

@@ -277,12 +277,8 @@ impl Ledger {
         self.run_between_pauses(&["/ledger", "chore", name]).map(drop)
     }
 
-    /// Docker starts no command in a container that is paused for a standby.
     fn run_between_pauses(&self, command: &[&str]) -> Result<String> {
-        until("the end of a pause", START_TIMEOUT, || match output(&mut self.exec(command)) {
-            Err(error) if error.to_string().contains("paused") => Ok(None),
-            result => result.map(Some),
-        })
+        self.host.exec_between_pauses(&self.container, command)
     }
 
     /// Sends a statement as soon as the server in this container accepts it.

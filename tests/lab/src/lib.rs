@@ -38,6 +38,7 @@ mod network;
 mod teardown;
 
 // Programs that run in a lab.
+pub mod applications;
 mod apt;
 mod artifacts;
 mod browser;

@@ -44,6 +44,12 @@ impl Entries {
     }
 }
 
+impl FromIterator<u64> for Entries {
+    fn from_iter<Numbers: IntoIterator<Item = u64>>(numbers: Numbers) -> Entries {
+        Entries(BTreeSet::from_iter(numbers))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -32,7 +32,7 @@ pub struct Commit {
 }
 
 impl Writer {
-    pub(super) fn start(mut command: Command) -> Result<Writer> {
+    pub(crate) fn start(mut command: Command) -> Result<Writer> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut process = command.spawn().context("cannot start the writer")?;
         let output = process.stdout.take().context("no stdout")?;

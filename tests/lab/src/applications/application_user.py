@@ -1,0 +1,248 @@
+"""`application_user.py wordpress|gitea HOST:PORT PASSWORD VERB` is the user `ann` of a site.
+
+Each write has a number, from which its kind and its content follow. The verbs are:
+
+- `ping` succeeds if the application answers and reaches its database.
+- `prepare` creates what the writes need.
+- `write` writes once a second until its input is closed, and prints as `ledger_writer.py` does.
+- `list` prints the number of each write that has a row, and after it what is wrong with its files.
+- `create NUMBER` creates that repository again, and pushes to it. `delete NUMBER` deletes it.
+"""
+
+import base64
+import http.client
+import itertools
+import json
+import os
+import random
+import select
+import signal
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+import zlib
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+from urllib.parse import urlsplit
+
+# A short timeout keeps the measured outage close to the real one.
+CONNECT_TIMEOUT_S = 2
+REPLY_TIMEOUT_S = 30
+# WordPress makes a thumbnail of a picture with more than 150 pixels a side.
+SIDE_PIXELS = 160
+
+PRODUCT, SERVER, PASSWORD, VERB = sys.argv[1:5]
+LOGIN = "Basic " + base64.b64encode(f"ann:{PASSWORD}".encode()).decode()
+
+# The number of a write, and a check of its files.
+Row = tuple[int, Callable[[], None]]
+
+
+class Refused(Exception):
+    """The application has answered, but not as it should."""
+
+
+def request(method: str, path: str, body: bytes = b"", kind: str = "application/json") -> bytes:
+    connection = http.client.HTTPConnection(SERVER, timeout=CONNECT_TIMEOUT_S)
+    try:
+        connection.connect()
+        connection.sock.settimeout(REPLY_TIMEOUT_S)
+        login = {} if VERB == "ping" else {"Authorization": LOGIN}
+        connection.request(method, path, body, {"Content-Type": kind, **login})
+        response = connection.getresponse()
+        content = response.read()
+    finally:
+        connection.close()
+    if response.status >= 300:
+        raise Refused(f"{method} {path}: {response.status} {content[:120]!r}")
+    return content
+
+
+def get(path: str) -> Any:
+    return json.loads(request("GET", path))
+
+
+def post(path: str, **fields: object) -> None:
+    request("POST", path, json.dumps(fields).encode())
+
+
+def picture(number: int) -> bytes:
+    """Returns a grey PNG of noise."""
+    noise = random.Random(number)
+    lines = b"".join(b"\0" + noise.randbytes(SIDE_PIXELS) for _ in range(SIDE_PIXELS))
+    header = struct.pack(">IIB4x", SIDE_PIXELS, SIDE_PIXELS, 8)
+    content = b"\x89PNG\r\n\x1a\n"
+    for chunk in [b"IHDR" + header, b"IDAT" + zlib.compress(lines), b"IEND"]:
+        content += struct.pack(">I", len(chunk) - 4) + chunk + struct.pack(">I", zlib.crc32(chunk))
+    return content
+
+
+def upload(path: str, field: str, number: int) -> None:
+    head = (
+        f'--boundary\r\nContent-Disposition: form-data; name="{field}"; filename="{number}.png"\r\n'
+        "Content-Type: image/png\r\n\r\n"
+    )
+    body = head.encode() + picture(number) + b"\r\n--boundary--\r\n"
+    request("POST", path, body, "multipart/form-data; boundary=boundary")
+
+
+def check_upload(number: int, url: str, *thumbnails: str) -> None:
+    if request("GET", urlsplit(url).path) != picture(number):
+        raise Refused(f"{url} has other content")
+    for thumbnail in thumbnails:
+        if b"IEND" not in request("GET", urlsplit(thumbnail).path)[-8:]:
+            raise Refused(f"{thumbnail} is cut short")
+
+
+class WordPress:
+    """Each write is an upload to the media library."""
+
+    PING = "/wp-admin/install.php"
+    MEDIA = "/?rest_route=/wp/v2/media"
+
+    def prepare(self) -> None:
+        get("/?rest_route=/wp/v2/users/me")
+
+    def write(self, number: int) -> None:
+        upload(self.MEDIA, "file", number)
+
+    def rows(self) -> Iterator[Row]:
+        for offset in itertools.count(step=100):
+            page = get(f"{self.MEDIA}&orderby=id&per_page=100&offset={offset}")
+            if not page:
+                return
+            for row in page:
+                number = int(row["title"]["rendered"])
+                sizes = row["media_details"].get("sizes") or {}
+                thumbnails = [size["source_url"] for name, size in sizes.items() if name != "full"]
+                yield number, partial(check_upload, number, row["source_url"], *thumbnails)
+
+
+class Gitea:
+    """Of ten writes, one creates a repository, five attach a file, and four push a branch."""
+
+    PING = "/api/healthz"
+    REPOSITORIES = "/api/v1/repos/ann"
+    ATTACHMENTS = f"{REPOSITORIES}/work/issues/1/assets"
+
+    def __init__(self, directory: str) -> None:
+        self.directory = directory
+        self.git("init", "--bare", "--template=")
+
+    def prepare(self) -> None:
+        self.create("work")
+        post(f"{self.REPOSITORIES}/work/issues", title="Pictures")
+
+    def write(self, number: int) -> None:
+        if number % 10 == 0:
+            self.create(str(number))
+        elif number % 2 == 1:
+            upload(self.ATTACHMENTS, "attachment", number)
+        else:
+            self.push("work", number)
+
+    def create(self, name: str) -> None:
+        post("/api/v1/user/repos", name=name, auto_init=True, readme="Default")
+
+    def push(self, repository: str, number: int) -> None:
+        blob = self.git("hash-object", "-w", "--stdin", given=picture(number)).decode().strip()
+        tree = self.git("mktree", given=f"100644 blob {blob}\tpicture.png\n".encode())
+        commit = self.git("commit-tree", "-m", "Add a picture", tree.decode().strip())
+        branch = f"{commit.decode().strip()}:refs/heads/push-{number}"
+        self.git("push", f"http://{SERVER}/ann/{repository}.git", branch)
+
+    def rows(self) -> Iterator[Row]:
+        for row in get(self.ATTACHMENTS):
+            number = int(row["name"].removesuffix(".png"))
+            yield number, partial(check_upload, number, row["browser_download_url"])
+        for page in itertools.count(1):
+            names = [row["name"] for row in get(f"/api/v1/user/repos?limit=50&page={page}")]
+            if not names:
+                break
+            for name in filter(str.isdigit, names):
+                yield int(name), partial(self.check_repository, name)
+        self.git("fetch", f"http://{SERVER}/ann/work.git", "refs/heads/*:refs/heads/*")
+        # The list of the API hides the rows whose branch git lacks. That of the web page does not.
+        for name in get("/ann/work/branches/list")["results"]:
+            if name.startswith("push-"):
+                number = int(name.removeprefix("push-"))
+                yield number, partial(self.check_branch, number)
+
+    def check_repository(self, name: str) -> None:
+        if name.encode() not in request("GET", f"{self.REPOSITORIES}/{name}/raw/README.md"):
+            raise Refused(f"the repository {name} has another README")
+
+    def check_branch(self, number: int) -> None:
+        if self.git("cat-file", "blob", f"push-{number}:picture.png") != picture(number):
+            raise Refused(f"the branch push-{number} has other content")
+
+    def git(self, *words: str, given: bytes = b"") -> bytes:
+        command = ["git", "-c", "user.name=Ann", "-c", "user.email=ann@site.test"]
+        command += ["-c", "maintenance.auto=false"]
+        command += ["-c", f"http.extraHeader=Authorization: {LOGIN}", *words]
+        variables = {"PATH": os.environ["PATH"], "GIT_CONFIG_NOSYSTEM": "1"}
+        variables |= {"GIT_DIR": self.directory, "GIT_TERMINAL_PROMPT": "0"}
+        pipe = subprocess.PIPE
+        with subprocess.Popen(
+            command, stdin=pipe, stdout=pipe, stderr=pipe, env=variables, process_group=0
+        ) as git:
+            try:
+                output, errors = git.communicate(given, REPLY_TIMEOUT_S)
+            except subprocess.TimeoutExpired as error:
+                # Its children would go on with the push.
+                os.killpg(git.pid, signal.SIGKILL)
+                raise TimeoutError(f"git {words[0]}") from error
+        if git.returncode != 0:
+            raise Refused(f"git {words[0]}: {errors!r}")
+        return output
+
+
+def write_each_second(site: WordPress | Gitea) -> None:
+    started = due = time.monotonic()
+    # The writes of an earlier user have lower numbers.
+    number = int(time.time() * 10) * 10 + 1
+    while not select.select([sys.stdin], [], [], max(0, due - time.monotonic()))[0]:
+        due = time.monotonic() + 1
+        try:
+            site.write(number)
+        except (OSError, http.client.HTTPException, Refused):
+            # An odd number is an upload, which is what ends an outage.
+            number = (number + 1) | 1
+            continue
+        print(number, round((time.monotonic() - started) * 1000), time.time_ns(), flush=True)
+        number += 1
+
+
+def list_rows(site: WordPress | Gitea) -> None:
+    for number, check in site.rows():
+        try:
+            check()
+            print(number)
+        except Refused as refusal:
+            print(number, refusal)
+
+
+def main(directory: str) -> None:
+    site = WordPress() if PRODUCT == "wordpress" else Gitea(directory)
+    if VERB == "ping":
+        request("GET", site.PING)
+    elif VERB == "prepare":
+        site.prepare()
+    elif VERB == "write":
+        write_each_second(site)
+    elif VERB == "list":
+        list_rows(site)
+    elif VERB == "create" and isinstance(site, Gitea):
+        site.create(sys.argv[5])
+        site.push(sys.argv[5], 0)
+    elif VERB == "delete" and isinstance(site, Gitea):
+        request("DELETE", f"{site.REPOSITORIES}/{sys.argv[5]}")
+    else:
+        sys.exit(f"{PRODUCT} has no verb {VERB}")
+
+
+with tempfile.TemporaryDirectory() as scratch:
+    main(scratch)

@@ -1,0 +1,79 @@
+//! Builds an application's image by its recipe, and keeps the archive in `target/images`.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use super::{read, source};
+use crate::artifacts::WORKSPACE;
+use crate::debian::Program;
+use crate::debian_suite::{cache_key, once, unpack_packages};
+use crate::lab::Lab;
+use crate::run::run;
+
+const BUILD_SCRIPT: &str = "images/build.sh";
+
+/// The packages of Debian 12 from which the recipes take their files.
+const PACKAGES: &str = "images/packages.txt";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Image {
+    /// The directory below `images`.
+    recipe: &'static str,
+    tag: &'static str,
+}
+
+impl Image {
+    pub(super) const WORDPRESS: Image = Image { recipe: "wordpress", tag: "wordpress:6" };
+    pub(super) const MARIADB: Image = Image { recipe: "mariadb", tag: "mariadb:10.11" };
+    pub(super) const GITEA: Image = Image { recipe: "gitea", tag: "gitea/gitea:1" };
+    pub(super) const POSTGRES: Image = Image { recipe: "postgres", tag: "postgres:15" };
+
+    pub(super) fn import(self, lab: &Lab) -> Result<()> {
+        let archive = self.archive()?;
+        for host in lab.hosts() {
+            let loaded = host.docker(["load"]).stdin(File::open(&archive)?).output()?;
+            let errors = String::from_utf8_lossy(&loaded.stderr);
+            ensure!(loaded.status.success(), "cannot load {}: {errors}", archive.display());
+        }
+        Ok(())
+    }
+
+    fn archive(self) -> Result<PathBuf> {
+        let name = format!("target/images/{}-{}", self.recipe, cache_key(&self.inputs()?));
+        let directory = Path::new(WORKSPACE).canonicalize()?.join(name);
+        let archive = directory.join("image.tar");
+        let what = format!("the image {}", self.tag);
+        once(&directory, &what, || archive.is_file(), |staging| self.build(staging))?;
+        Ok(archive)
+    }
+
+    /// Returns all text that decides the content of the image.
+    fn inputs(self) -> Result<String> {
+        let mut paths = BTreeSet::from([source(BUILD_SCRIPT), source(PACKAGES)]);
+        for entry in fs::read_dir(source("images").join(self.recipe))? {
+            paths.insert(entry?.path());
+        }
+        let mut text = self.tag.to_owned();
+        for path in paths {
+            text.push_str(&read(&path)?);
+        }
+        Ok(text)
+    }
+
+    fn build(self, directory: &Path) -> Result<()> {
+        let mut script = Command::new("bash");
+        if self == Image::GITEA {
+            let gitea = Program::of_conda_forge("gitea=1", "gitea")?;
+            script.env("GITEA", gitea.context("Gitea needs micromamba")?.path());
+        }
+        let packages = read(&source(PACKAGES))?;
+        let name = format!("applications-{}", cache_key(&packages));
+        let unpacked = unpack_packages(&name, "bookworm", &Vec::from_iter(packages.lines()))?;
+        script.arg(source(BUILD_SCRIPT)).args([self.recipe, self.tag]);
+        run(script.arg(unpacked).arg(directory))
+    }
+}

@@ -1,0 +1,14 @@
+# Gitea with all its files in /data, and without sshd. GITEA is the path of its binary.
+user git 1000 /data/git
+programs usr/bin/{git,sqlite3} usr/lib/git-core/git 'lib/*/lib'{dl,pthread,resolv}'.so.*'
+files usr/{bin,lib/git-core}/git-{receive,upload}-pack usr/share/git-core/templates
+install -D "$GITEA" usr/local/bin/gitea
+mkdir data
+
+CONFIG='{
+    "Entrypoint": ["/lab/entrypoint.sh"],
+    "Cmd": ["gitea", "web"],
+    "Env": ["PATH=/usr/local/bin:/usr/bin:/bin", "USER=git", "GITEA_CUSTOM=/data/gitea", "GITEA_WORK_DIR=/data/gitea"],
+    "ExposedPorts": {"22/tcp": {}, "3000/tcp": {}},
+    "Volumes": {"/data": {}}
+}'

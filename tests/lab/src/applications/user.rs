@@ -1,0 +1,85 @@
+//! The user of an application, who reaches it only by its published port.
+
+use std::net::{IpAddr, SocketAddr};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::{Application, Rows, source};
+use crate::host::Host;
+use crate::ledger::Writer;
+use crate::python::PYTHON;
+use crate::run::{output, run};
+use crate::wait::until_every;
+
+/// Timeout for an application and its database to start.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Runs `application_user.py` on a host.
+#[derive(Debug)]
+pub struct User {
+    application: Application,
+    host: Host,
+    address: IpAddr,
+    /// Empty before the installation.
+    password: String,
+}
+
+impl User {
+    /// Returns a user on `host` of the application at `address`.
+    #[must_use]
+    pub fn new(application: Application, host: Host, address: IpAddr) -> User {
+        User { application, host, address, password: String::new() }
+    }
+
+    /// Waits until the application answers, and reaches its database.
+    pub fn await_answer(&self) -> Result<()> {
+        let mut refusal = String::new();
+        until_every("the application", START_TIMEOUT, Duration::from_secs(1), || {
+            match run(&mut self.command("ping")) {
+                Ok(()) => return Ok(Some(())),
+                Err(error) => refusal = error.to_string(),
+            }
+            Ok(None)
+        })
+        .context(refusal)
+    }
+
+    /// Sets up the new application in this container, and logs in.
+    pub fn install(&mut self, server: &Host, container: &str) -> Result<()> {
+        let password = server.exec_between_pauses(container, &["/lab/install.sh"])?;
+        self.password = password.trim().to_owned();
+        run(&mut self.command("prepare"))
+    }
+
+    /// Starts to upload or push once a second. Dropping the writer waits for its last write.
+    pub fn write(&self) -> Result<Writer> {
+        Writer::start(self.command("write"))
+    }
+
+    /// Lists the writes that the application has, and fetches their files. No writer may run.
+    pub fn rows(&self) -> Result<Rows> {
+        Rows::parse(self.application, &output(&mut self.command("list"))?)
+    }
+
+    /// Creates the repository of a write again, and pushes to it.
+    pub fn create_repository(&self, number: u64) -> Result<()> {
+        run(self.command("create").arg(number.to_string()))
+    }
+
+    pub fn delete_repository(&self, number: u64) -> Result<()> {
+        run(self.command("delete").arg(number.to_string()))
+    }
+
+    fn command(&self, verb: &str) -> Command {
+        let (product, port) = match self.application {
+            Application::WordPress => ("wordpress", 8080),
+            Application::GiteaWithPostgres | Application::GiteaWithSqlite => ("gitea", 3000),
+        };
+        let server = SocketAddr::new(self.address, port).to_string();
+        let mut python = self.host.command(PYTHON);
+        python.arg(source("application_user.py")).args([product, &server, &self.password, verb]);
+        python
+    }
+}
