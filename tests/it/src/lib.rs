@@ -37,6 +37,7 @@ mod runbook;
 mod runs;
 pub mod shop;
 pub mod site;
+pub mod sites;
 mod stack;
 pub mod standbys;
 pub mod startup_watch;

@@ -1,10 +1,14 @@
 //! The hosts and containers of the deployment `shop`, whose databases are moved or lost.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use anyhow::{Context, Result, bail};
 use jaco_lab::ledger::{Database, Ledger};
+use jaco_lab::site::output;
 use jaco_lab::{Host, Lab};
 use serde_json::{Value, json};
 
+use crate::measure::now;
 use crate::raft::jaco::Jaco;
 
 /// The three hosts of a lab. The databases alternate between the first two.
@@ -47,4 +51,28 @@ pub(super) fn container_of(host: &Host, service: &str) -> Result<Value> {
     let mut running = running.as_array().into_iter().flatten();
     let found = running.find(|container| container["Labels"]["jaco.service"] == service);
     found.cloned().with_context(|| format!("{service} does not run on {}", host.name()))
+}
+
+/// Returns the length of each pause of a service since `since`, from Docker's events.
+pub(super) fn pauses_of(host: &Host, service: &str, since: SystemTime) -> Result<Vec<Duration>> {
+    let container = container_of(host, service)?;
+    let id = container["Id"].as_str().context("no id")?;
+    let mut events = host.docker(["events", "--format={{.Action}} {{.TimeNano}}"]);
+    events.arg(format!("--filter=container={id}"));
+    for (flag, time) in [("--since", since), ("--until", now())] {
+        let time = time.duration_since(UNIX_EPOCH)?;
+        events.arg(format!("{flag}={}.{:09}", time.as_secs(), time.subsec_nanos()));
+    }
+    let (mut pauses, mut paused_at) = (Vec::new(), None);
+    for event in output(&mut events)?.lines() {
+        match event.split_once(' ') {
+            Some(("pause", time)) => paused_at = Some(Duration::from_nanos(time.parse()?)),
+            Some(("unpause", time)) => {
+                let time = Duration::from_nanos(time.parse()?);
+                pauses.extend(paused_at.take().map(|start| time.saturating_sub(start)));
+            }
+            _ => {}
+        }
+    }
+    Ok(pauses)
 }

@@ -15,13 +15,16 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
+use jaco_it::sites::Keys;
 use jaco_lab::Host;
+use jaco_lab::applications::Application::{GiteaWithPostgres, GiteaWithSqlite, WordPress};
 use serde_json::Value;
 
 use crate::measure::ms;
 use crate::{Figure, Goal, PartSpec, Reporter, given_or_release, on_lab, parse_part};
 use restic::Restic;
 use standbys::Scale;
+use standbys::sites::{self, Case};
 use testbed::{Testbed, mount_xfs};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,9 +34,14 @@ enum Part {
     Move,
     Failover,
     StandbyCost,
+    Site(Case),
 }
 
-const PARTS: [PartSpec<Part>; 5] = [
+/// The parts that one `--part` names.
+#[derive(Debug)]
+struct Parts(Vec<Part>);
+
+const PARTS: [PartSpec<Part>; 12] = [
     (
         "ext4",
         Part::Ext4,
@@ -66,6 +74,13 @@ const PARTS: [PartSpec<Part>; 5] = [
     ),
     ("failover", Part::Failover, standbys::failover::METHOD),
     ("standby-cost", Part::StandbyCost, standbys::cost::METHOD),
+    ("sites-wordpress", Part::Site(Case::Application(WordPress)), sites::METHOD),
+    ("sites-gitea-postgres", Part::Site(Case::Application(GiteaWithPostgres)), sites::METHOD),
+    ("sites-gitea-sqlite", Part::Site(Case::Application(GiteaWithSqlite)), sites::METHOD),
+    ("sites-files", Part::Site(Case::ManyFiles), sites::files::MANY_METHOD),
+    ("sites-apply", Part::Site(Case::Apply), sites::databases::APPLY_METHOD),
+    ("sites-idle", Part::Site(Case::Idle), sites::files::IDLE_METHOD),
+    ("sites-mariadb", Part::Site(Case::LargeMariaDb), sites::databases::MARIADB_METHOD),
 ];
 
 /// Measure backups, restores, moves and standbys of a volume, and the pause of its service.
@@ -75,7 +90,8 @@ const PARTS: [PartSpec<Part>; 5] = [
     name = "volumes",
     note = "Backs up and restores 1 GB beside restic, measures the pause on ext4 and XFS,",
     note = "moves a PostgreSQL beside rsync, and loses hosts with standbys beside a",
-    note = "streaming replica."
+    note = "streaming replica. The part sites has projects with one standby for all data;",
+    note = "it needs micromamba and 20 GB of disk, and CUTS=N sets its power cuts."
 )]
 pub(crate) struct Volumes {
     /// use 10 GB instead of 1 GB; needs 35 GB of disk, and leaves out the standbys
@@ -84,9 +100,11 @@ pub(crate) struct Volumes {
     /// try the parts of standbys with little data and two rounds
     #[argh(switch)]
     quick: bool,
-    /// run only this part: ext4, xfs, move, failover or standby-cost
+    /// run only this part: ext4, xfs, move, failover, standby-cost or sites; or one of
+    /// sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-files, sites-apply,
+    /// sites-idle and sites-mariadb
     #[argh(option, from_str_fn(part))]
-    part: Vec<Part>,
+    part: Vec<Parts>,
     /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
@@ -95,8 +113,12 @@ pub(crate) struct Volumes {
     jaco: Option<PathBuf>,
 }
 
-fn part(text: &str) -> Result<Part, String> {
-    parse_part(&PARTS, text)
+fn part(text: &str) -> Result<Parts, String> {
+    if text == "sites" {
+        let all = PARTS.iter().map(|(_, part, _)| *part);
+        return Ok(Parts(all.filter(|part| matches!(part, Part::Site(_))).collect()));
+    }
+    Ok(Parts(vec![parse_part(&PARTS, text)?]))
 }
 
 impl Volumes {
@@ -104,9 +126,12 @@ impl Volumes {
         let (suite, gigabytes) =
             if self.large { ("volumes, 10 GB", 10) } else { ("volumes, 1 GB", 1) };
         ensure!(!(self.quick && write), "the figures of --quick cannot be recorded");
+        let has_other_keys = Keys::from_environment()? != Keys::Project;
+        ensure!(!(has_other_keys && write), "the figures of KEYS=services cannot be recorded");
+        let selected = Vec::from_iter(self.part.into_iter().flat_map(|parts| parts.0));
         let scale = if self.quick { Scale::QUICK } else { Scale::FULL };
         let jaco = given_or_release(self.jaco)?;
-        Reporter::new(suite, self.json, write)?.measure(&PARTS, &self.part, |part, reporter| {
+        Reporter::new(suite, self.json, write)?.measure(&PARTS, &selected, |part, reporter| {
             match part {
                 Part::Ext4 => on_one_host(&jaco, |host| {
                     on_ext4(&Testbed::start(&jaco, host, gigabytes)?, reporter)
@@ -119,12 +144,13 @@ impl Volumes {
                     on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
                 }),
                 Part::Move => moves::measure(&jaco, self.large, reporter),
-                Part::Failover | Part::StandbyCost if self.large => {
+                Part::Failover | Part::StandbyCost | Part::Site(_) if self.large => {
                     eprintln!("standbys: left out, because they are measured with 1 GB");
                     Ok(())
                 }
                 Part::Failover => standbys::failover::measure(&jaco, scale, reporter),
                 Part::StandbyCost => standbys::cost::measure(&jaco, scale, reporter),
+                Part::Site(case) => sites::measure(&jaco, case, scale, reporter),
             }
         })?;
         Ok(ExitCode::SUCCESS)

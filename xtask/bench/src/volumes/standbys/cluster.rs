@@ -2,17 +2,15 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use jaco_lab::ledger::{Database, PORT};
-use jaco_lab::site::output;
 use jaco_lab::{Daemon, Host, Lab, LabOptions, ensure_tools, until_every};
 use serde_json::{Value, json};
 
-use crate::measure::now;
 use crate::raft::jaco::Jaco;
-use crate::volumes::ledgers::{Hosts, container_of};
+use crate::volumes::ledgers::{Hosts, pauses_of};
 
 /// The name of PostgreSQL's service and of its volume.
 pub(super) const POSTGRES: &str = "postgres";
@@ -87,28 +85,9 @@ impl<'a> Cluster<'a> {
         Ok(status["deployments"][0]["standbys"].as_array().cloned().unwrap_or_default())
     }
 
-    /// Returns the length of each pause of a service since `since`, from Docker's events.
+    /// Returns the length of each pause of a service since `since`.
     pub(super) fn pauses(&self, service: &str, since: SystemTime) -> Result<Vec<Duration>> {
-        let container = container_of(self.primary(), service)?;
-        let id = container["Id"].as_str().context("no id")?;
-        let mut events = self.primary().docker(["events", "--format={{.Action}} {{.TimeNano}}"]);
-        events.arg(format!("--filter=container={id}"));
-        for (flag, time) in [("--since", since), ("--until", now())] {
-            let time = time.duration_since(UNIX_EPOCH)?;
-            events.arg(format!("{flag}={}.{:09}", time.as_secs(), time.subsec_nanos()));
-        }
-        let (mut pauses, mut paused_at) = (Vec::new(), None);
-        for event in output(&mut events)?.lines() {
-            match event.split_once(' ') {
-                Some(("pause", time)) => paused_at = Some(Duration::from_nanos(time.parse()?)),
-                Some(("unpause", time)) => {
-                    let time = Duration::from_nanos(time.parse()?);
-                    pauses.extend(paused_at.take().map(|start| time.saturating_sub(start)));
-                }
-                _ => {}
-            }
-        }
-        Ok(pauses)
+        pauses_of(self.primary(), service, since)
     }
 
     /// Cuts the power of the primary's host, whose link is already down.

@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use jaco_lab::ledger::{Database, Ledger};
-use jaco_lab::{ContainerProcess, Host, until};
+use jaco_lab::until;
 use serde_json::json;
 
 use super::cluster::{Cluster, POSTGRES, on_cluster};
 use super::replica::Replica;
+use super::usage::{Usage, agents_on};
 use super::{Scale, median_of};
-use crate::measure::{anonymous_mb, cpu_seconds, now, rss_mb, sleep};
-use crate::volumes::agents;
+use crate::measure::now;
 use crate::volumes::ledgers::ledger_of;
 use crate::{Figure, Goal, Reporter};
 
@@ -28,15 +28,6 @@ pub(in crate::volumes) const METHOD: &str = "A PostgreSQL of 1 GB, with the defa
 
 /// Timeout for the agents to end.
 const END_LIMIT: Duration = Duration::from_secs(60);
-
-/// The resources of JACO's processes on one host.
-#[derive(Clone, Copy, Debug)]
-struct Usage {
-    /// In percent of a core.
-    cpu: f64,
-    memory_mb: f64,
-    anonymous_mb: f64,
-}
 
 pub(in crate::volumes) fn measure(
     binary: &Path,
@@ -58,7 +49,9 @@ pub(in crate::volumes) fn measure(
         cluster.await_standbys()?;
         let has_agents = cluster.hosts.servers.iter().all(|host| !agents_on(host).is_empty());
         ensure!(has_agents, "no agent was seen");
-        record_increase(before, idle_usage(&cluster, scale)?, reporter)?;
+        let after = idle_usage(&cluster, scale)?;
+        after[0].record(before[0], "the database's node", reporter)?;
+        after[1].record(before[1], "the standby's node", reporter)?;
         let ours = rate_with_standby(&cluster, &server, scale)?;
 
         cluster.jaco.apply_compose("shop", plain, true)?;
@@ -81,61 +74,11 @@ pub(in crate::volumes) fn measure(
 }
 
 /// Returns the median usage of the primary's host and of the standby's.
-fn idle_usage(cluster: &Cluster<'_>, scale: Scale) -> Result<[Usage; 2]> {
+fn idle_usage(cluster: &Cluster<'_>, scale: Scale) -> Result<Vec<Usage>> {
     cluster.sync()?;
     cluster.jaco.settle()?;
-    let mut samples = Vec::new();
-    for _ in 0..scale.rounds {
-        let (primary, standby) = (processes(cluster, 0)?, processes(cluster, 1)?);
-        let cpu_before = [total(&primary, cpu_seconds)?, total(&standby, cpu_seconds)?];
-        sleep(scale.rest);
-        let usage = |pids: &[u32], cpu_before: f64| -> Result<Usage> {
-            let cpu = (total(pids, cpu_seconds)? - cpu_before) / scale.rest.as_secs_f64() * 100.0;
-            Ok(Usage {
-                cpu,
-                memory_mb: total(pids, rss_mb)?,
-                anonymous_mb: total(pids, anonymous_mb)?,
-            })
-        };
-        let sample = [usage(&primary, cpu_before[0])?, usage(&standby, cpu_before[1])?];
-        eprintln!("at rest: {sample:.1?}");
-        samples.push(sample);
-    }
-    Ok([0, 1].map(|host: usize| Usage {
-        cpu: median_of(&samples, |sample| sample[host].cpu),
-        memory_mb: median_of(&samples, |sample| sample[host].memory_mb),
-        anonymous_mb: median_of(&samples, |sample| sample[host].anonymous_mb),
-    }))
-}
-
-/// Returns the process IDs of the daemon and the agents of a host.
-fn processes(cluster: &Cluster<'_>, host: usize) -> Result<Vec<u32>> {
-    let mut pids = agents_on(cluster.hosts.servers[host]);
-    pids.push(*cluster.jaco.pids().get(host).context("no daemon")?);
-    Ok(pids)
-}
-
-fn agents_on(host: &Host) -> Vec<u32> {
-    host.container_processes(agents::VERB).iter().map(ContainerProcess::pid).collect()
-}
-
-fn total(pids: &[u32], value: fn(u32) -> Result<f64>) -> Result<f64> {
-    pids.iter().copied().map(value).sum()
-}
-
-fn record_increase(before: [Usage; 2], after: [Usage; 2], reporter: &mut Reporter) -> Result<()> {
-    for (host, node) in ["the database's node", "the standby's node"].into_iter().enumerate() {
-        let cpu = after[host].cpu - before[host].cpu;
-        let name = format!("idle cpu, {node}");
-        reporter.record(&Figure::new(name, cpu, "% of a core", Goal::AtMost(1.0)))?;
-        let memory_mb = after[host].memory_mb - before[host].memory_mb;
-        let name = format!("idle memory, {node}");
-        reporter.record(&Figure::new(name, memory_mb, "MB", Goal::AtMost(32.0)))?;
-        let anonymous_mb = after[host].anonymous_mb - before[host].anonymous_mb;
-        let name = format!("idle memory without the program's file, {node}");
-        reporter.record(&Figure::new(name, anonymous_mb, "MB", Goal::None))?;
-    }
-    Ok(())
+    let hosts = Vec::from_iter(cluster.hosts.servers.into_iter().zip(cluster.jaco.pids()));
+    Usage::at_rest(&hosts, scale)
 }
 
 fn rate_with_standby(cluster: &Cluster<'_>, server: &Ledger, scale: Scale) -> Result<f64> {

@@ -1,0 +1,112 @@
+//! A project whose only data is files: many of them beside a log, and five idle volumes.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::sites::{container_of, standby_keys};
+use jaco_it::{Cluster, probe};
+use jaco_lab::ledger::Database;
+use serde_json::json;
+
+use super::{Figures, manual_keys, project_of};
+use crate::volumes::standbys::Scale;
+use crate::volumes::standbys::usage::{Usage, agents_on};
+use crate::{Goal, Reporter};
+
+pub(in crate::volumes) const MANY_METHOD: &str = "A project with a top-level `standby` has a volume \
+    with 50,000 files of 2 kB in 500 directories, and a log to which its service appends the time \
+    each second. After 35 to 70 s of a current standby, the host loses its link and its power, and \
+    `jaco promote` follows. The lost time is the age of the last surviving line at the cut. All \
+    files are compared each time.";
+
+pub(in crate::volumes) const IDLE_METHOD: &str = "Five idle services on one of three hosts have an \
+    empty volume each, and the project has a top-level `standby` with `failover: auto`. The CPU time \
+    and the resident memory of a node are those of its agents and its daemon, less those of the \
+    daemon before the standby. They are medians of five times 10 s, and leave out Docker's share.";
+
+/// The shortest time before a cut. It exceeds the goal, so a standby that stands still misses that.
+const DELAY: Duration = Duration::from_secs(35);
+
+const SCRIPT: &str = include_str!("many_files.py");
+
+const IDLE_SERVICES: [&str; 5] = ["one", "two", "three", "four", "five"];
+
+pub(super) fn lose_many(
+    c: &mut Cluster,
+    scale: Scale,
+    cuts: u32,
+    reporter: &mut Reporter,
+) -> Result<()> {
+    // The image is used only for its Python.
+    Database::Sqlite.import(c.lab())?;
+    let mut service = Database::Sqlite.server("files");
+    service["command"] = json!(["python3", "-c", SCRIPT, "log"]);
+    service["stop_signal"] = json!("SIGKILL");
+    let project = project_of(&json!({ "files": service }), &["files"])?;
+    project.apply_plain(c)?;
+    run_script(c, "fill", scale)?;
+    project.apply(c, &manual_keys())?;
+
+    let mut lost_times = Vec::new();
+    for _ in 0..cuts {
+        project.await_standbys(c)?;
+        let loss = project.cut_power(c, DELAY)?;
+        loss.promote(c)?;
+        let mut last_line = UNIX_EPOCH;
+        for line in run_script(c, "check", scale)?.lines() {
+            let time = UNIX_EPOCH + Duration::from_nanos(line.parse().context("a damaged log")?);
+            if time <= loss.time {
+                last_line = time;
+            }
+        }
+        let lost_time = loss.time.duration_since(last_line)?;
+        eprintln!("lost {lost_time:.2?}");
+        lost_times.push(lost_time);
+        loss.bring_back(c)?;
+    }
+    let mut figures = Figures { subject: "many files", reporter };
+    figures.count("power cuts", lost_times.len(), Goal::None)?;
+    figures.times("lost time", &lost_times, Goal::None, Goal::AtMost(30.0))
+}
+
+fn run_script(c: &Cluster, verb: &str, scale: Scale) -> Result<String> {
+    let (node, container) = container_of(c, "files")?;
+    let count = scale.files.to_string();
+    c.node(node).host().exec_between_pauses(&container, &["python3", "-c", SCRIPT, verb, &count])
+}
+
+pub(super) fn rest(c: &Cluster, scale: Scale, reporter: &mut Reporter) -> Result<()> {
+    // The data begins on the first node, and the standby can only be on the second.
+    let placement = json!({ "constraints": [format!("node.hostname != {}", c.node(2).name())] });
+    let mut services = json!({});
+    for name in IDLE_SERVICES {
+        let volumes = [format!("{name}:/data")];
+        services[name] = probe(json!({ "volumes": volumes, "deploy": { "placement": placement } }));
+    }
+    let project = project_of(&services, &IDLE_SERVICES)?;
+    c.node(0).ok(&["node", "cordon", c.node(1).name()])?;
+    project.apply_plain(c)?;
+    c.node(0).ok(&["node", "uncordon", c.node(1).name()])?;
+
+    let before = idle_usage(c, scale)?;
+    project.apply(c, &standby_keys())?;
+    project.await_standbys(c)?;
+    let after = idle_usage(c, scale)?;
+    for (index, node) in ["the project's node", "the standby's node"].into_iter().enumerate() {
+        let agents = agents_on(c.node(index).host()).len();
+        ensure!(agents > 0, "no agent was seen on {node}");
+        Figures { subject: "agents", reporter }.count(node, agents, Goal::AtMost(1.0))?;
+        after[index].record(before[index], node, reporter)?;
+    }
+    Ok(())
+}
+
+/// Returns the median usage of the first two hosts.
+fn idle_usage(c: &Cluster, scale: Scale) -> Result<Vec<Usage>> {
+    c.node(0).settled_index()?;
+    let mut hosts = Vec::new();
+    for node in &c.nodes()[..2] {
+        hosts.push((node.host(), node.process().pid().context("no daemon")?));
+    }
+    Usage::at_rest(&hosts, scale)
+}
