@@ -53,7 +53,7 @@ pub(super) const RELEASES: Suite = Suite {
 };
 
 /// In the order in which `--all` runs them.
-pub(super) static SUITES: [Suite; 15] = [
+pub(super) static SUITES: [Suite; 16] = [
     DEFAULT,
     Suite {
         name: "slow",
@@ -118,6 +118,11 @@ pub(super) static SUITES: [Suite; 15] = [
             Part::Tests(Scope::Targets(&["hard_standbys", "standby_databases"])),
             Part::Guest(Guest::PowerCut),
         ],
+    },
+    Suite {
+        name: "sites",
+        about: "WordPress and Gitea lose their host and are restored; needs micromamba",
+        parts: &[Part::Tests(Scope::Targets(&["sites"]))],
     },
     Suite {
         name: "kernel",
