@@ -5,10 +5,10 @@ mod refusals;
 
 use crate::world::{World, data, moves, shop, specs, standbys};
 use jaco_fixtures::data as fixtures;
-use jaco_model::Millis;
-use jaco_model::command::{DataReport, StandbyReport};
-use jaco_model::entity::{Desired, GroupKey, Part, PartKind};
+use jaco_model::command::{Command, DataReport, InstanceReport, StandbyReport};
+use jaco_model::entity::{Desired, GroupKey, InstanceState, Part, PartKind};
 use jaco_model::spec::{Capture, DeploymentSpec, ProjectData};
+use jaco_model::{Millis, WallMs};
 use jaco_state::{DataGroup, host_of};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -261,8 +261,17 @@ fn a_start_first_update_that_never_gets_ready_is_rolled_back() {
     site.world.apply(revision(2)).unwrap();
     site.world.pass();
     assert_eq!(site.hosts_of(&["web"]), [site.host().as_str(); 2]);
-    let new = site.world.state.instances.keys().next_back().unwrap().clone();
-    site.world.report(&new, jaco_model::entity::InstanceState::Starting, None, 0);
+    let new = site.world.state.instances.values().next_back().unwrap().clone();
+    let now = WallMs(site.world.clock().wall.0);
+    let started = InstanceReport {
+        container_id: Some("new".to_owned()),
+        started_at: Some(now),
+        ..jaco_fixtures::instance_report(new.id.clone(), InstanceState::Starting, now)
+    };
+    let node = new.node.clone();
+    site.world
+        .send(Command::Report { node, instances: vec![started], volumes: Vec::new() })
+        .unwrap();
     for _ in 0..4 {
         site.world.pass();
         site.world.advance(Duration::from_secs(3_600));

@@ -1,7 +1,7 @@
 //! The copies of a project's standby while its parts change.
 
 use super::{SITE, Site, key, plain, project};
-use crate::world::data;
+use crate::world::{data, standbys};
 
 /// Returns the copies outside the primary's node, as `volumes/data.1 standby`.
 fn copies(site: &Site, primary: &str) -> Vec<String> {
@@ -19,6 +19,7 @@ fn the_standby_keeps_the_others_when_a_part_joins_or_leaves() {
     let host = site.host();
     let first = site.world.state.whole_standby(&key()).unwrap().id;
     site.world.apply(project(SITE)).unwrap();
+    site.world.converge();
     assert_eq!(copies(&site, &host), ["volumes/data.1 filling", "volumes/uploads.1 filling"]);
     site.wait(60);
     assert_ne!(site.world.state.whole_standby(&key()).unwrap().id, first);
@@ -28,11 +29,21 @@ fn the_standby_keeps_the_others_when_a_part_joins_or_leaves() {
 }
 
 #[test]
+fn the_volume_of_a_job_that_has_never_run_holds_no_standby_back() {
+    let mut site = Site::started(project("db volume=data; report volume=reports job=nightly"));
+    let host = site.host();
+    assert_eq!(copies(&site, &host), ["volumes/data.1 standby"]);
+    site.world.set_alive(&host, false);
+    site.wait(0);
+    assert_eq!(site.run(standbys::run, "promote @project"), "");
+}
+
+#[test]
 fn the_last_copy_is_not_filled_again() {
     let mut site = Site::started(project("db volume=data"));
     let host = site.host();
     site.world.set_alive(&host, false);
-    site.roll_out(project(SITE));
+    site.roll_out(project("db volume=data; web bind=/srv/web"));
     assert_eq!(copies(&site, &host), ["volumes/data.1 standby"]);
 }
 

@@ -141,7 +141,7 @@ fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place:
         release_damaged(tx, standby, "a part of it is gone");
     } else if group.node.as_ref() == Some(&place.node) {
         diverge(tx, standby, "its services have started on its node without it");
-    } else if has_other_parts(group, &own) && state.lost_primary(group).is_none() {
+    } else if has_other_parts(&state, group, &own) && state.lost_primary(group).is_none() {
         standby_parts::change(tx, group, standby, standby_parts::known_parts(&state, group, place));
     } else if let Location::On(source) = &group.location
         && *source != place.source
@@ -151,9 +151,11 @@ fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place:
     }
 }
 
-fn has_other_parts(group: &DataGroup, own: &[&VolumeCopy]) -> bool {
+fn has_other_parts(state: &State, group: &DataGroup, own: &[&VolumeCopy]) -> bool {
     let has_copy = |name: String| own.iter().any(|copy| copy.key.name == name);
-    let has_all = group.parts.iter().all(|(part, source)| has_copy(source.copy_name(part)));
+    let has_all = group.parts.iter().all(|(part, source)| {
+        has_copy(source.copy_name(part)) || !state.standby_needs(&group.key, part, source)
+    });
     !own.is_empty() && (!has_all || own.iter().any(|copy| group.part_of(copy).is_none()))
 }
 

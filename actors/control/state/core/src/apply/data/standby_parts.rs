@@ -11,7 +11,9 @@ use super::standbys::{give_up, new_id, release, store};
 use crate::State;
 use crate::apply::{Tx, events};
 use crate::rules::data::data_group::DataGroup;
-use jaco_model::entity::{DataOperation, Role, Standby, StandbyPhase, StandbyPlace, VolumeCopy};
+use jaco_model::entity::{
+    DataOperation, Part, Role, Standby, StandbyPhase, StandbyPlace, VolumeCopy,
+};
 
 /// Gives a standby these parts. That of another group than a project's is released.
 pub(super) fn change(
@@ -55,7 +57,16 @@ pub(super) fn known_parts(
     place: &StandbyPlace,
 ) -> Vec<Destination> {
     let own = state.standby_copies(place).into_iter().filter_map(|copy| group.part_of(copy));
-    destinations::listed(state, group, &Vec::from_iter(own.map(|(part, _)| part)))
+    listed(state, group, &Vec::from_iter(own.map(|(part, _)| part)))
+}
+
+/// Returns the parts that the source of a standby has `found`, and those that it must have.
+pub(super) fn listed(state: &State, group: &DataGroup, found: &[Part]) -> Vec<Destination> {
+    let mut parts = destinations::listed(state, group, found);
+    parts.retain(|to| {
+        found.contains(&to.part) || state.standby_needs(&group.key, &to.part, &to.source)
+    });
+    parts
 }
 
 /// Returns false while the copies may be the last ones, the way back from a move, or in other use.

@@ -126,18 +126,26 @@ impl State {
 
     /// Returns the command line of a verb of `jaco volume` for a group.
     pub fn command_for_group(&self, verb: &str, key: &GroupKey) -> String {
-        command_for(verb, key, self.has_sibling_groups(key))
+        command_for(verb, key, self.needs_exact_name(key))
     }
 
     /// Returns the command line of `jaco move` for a group.
     pub fn move_command(&self, key: &GroupKey) -> String {
-        format!("jaco move {}", distinct_arguments_for(key, self.has_sibling_groups(key)))
+        format!("jaco move {}", distinct_arguments_for(key, self.needs_exact_name(key)))
     }
 
     /// Like [`State::command_for_group`], for an error that the state machine stores.
     pub fn stored_command_for_group(&self, verb: &str, key: &GroupKey) -> String {
         let names_first_replica = self.feature_level() >= jaco_model::level::PLAIN_WORDS;
-        command_for(verb, key, names_first_replica && self.has_sibling_groups(key))
+        command_for(verb, key, names_first_replica && self.needs_exact_name(key))
+    }
+
+    /// Returns true if the short name of a group stands for further groups too.
+    fn needs_exact_name(&self, key: &GroupKey) -> bool {
+        if key.is_project() {
+            return self.groups_of(&key.deployment).len() > 1;
+        }
+        self.has_sibling_groups(key)
     }
 
     /// Returns true if other replicas of the group's service have data of their own.
@@ -269,6 +277,10 @@ pub fn command_for(verb: &str, group: &GroupKey, has_siblings: bool) -> String {
 
 /// Like [`arguments_for`], and names the first replica too if the group has siblings.
 fn distinct_arguments_for(group: &GroupKey, has_siblings: bool) -> String {
+    // `shop/` would restore or move the separate services too.
+    if has_siblings && group.is_project() {
+        return group.to_string();
+    }
     let arguments = arguments_for(group);
     if has_siblings && group.slot == Slot::Index(0) {
         return format!("{arguments} --replica 0");

@@ -11,7 +11,7 @@ use crate::State;
 use jaco_model::data::{
     self, DataSource, declared_parts, keeps_anonymous_volumes, parts_of, project_members,
 };
-use jaco_model::entity::{Desired, GroupKey, Instance, Part, Replica, Slot};
+use jaco_model::entity::{Desired, GroupKey, Instance, Part, Replica, Role, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec, StandbySpec};
 use jaco_model::template::Task;
@@ -109,6 +109,22 @@ impl State {
             Some(service) if keeps_anonymous_volumes(spec, service) => self.indexes(spec, service),
             _ => Vec::new(),
         }
+    }
+
+    /// Returns false for a volume of a project's group that nothing has created yet, such as that of
+    /// a job that has never run. It must not keep the other parts from their standby.
+    pub fn standby_needs(&self, key: &GroupKey, part: &Part, source: &DataSource) -> bool {
+        if !key.is_project() || source.is_directory() {
+            return true;
+        }
+        let is_created = match source {
+            DataSource::Anonymous(id) => {
+                self.instances_of(id).any(|instance| instance.status.container_id.is_some())
+            }
+            _ => !self.records_of(source).is_empty(),
+        };
+        let mut copies = self.copies_named(&source.copy_name(part));
+        is_created || copies.any(|copy| copy.role == Role::Standby)
     }
 
     fn indexes(&self, spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<u32> {
