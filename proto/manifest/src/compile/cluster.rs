@@ -38,6 +38,8 @@ pub struct ClusterContext<'a> {
     pub nodes: Vec<&'a Node>,
     /// The keys of the volumes that the deployment has or had.
     pub volumes: BTreeSet<String>,
+    /// Those of `volumes` that exist on several nodes.
+    pub scattered_volumes: BTreeSet<String>,
     /// The services that are in the project's data group now.
     pub project_members: BTreeSet<ServiceName>,
     /// The node that has the data of that group.
@@ -71,6 +73,7 @@ impl Default for ClusterContext<'_> {
             written_by_others: BTreeMap::new(),
             nodes: Vec::new(),
             volumes: BTreeSet::new(),
+            scattered_volumes: BTreeSet::new(),
             project_members: BTreeSet::new(),
             project_node: None,
             rebinds: false,

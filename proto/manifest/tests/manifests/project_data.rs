@@ -213,6 +213,15 @@ fn replicas_that_have_their_own_volumes_keep_them() {
 }
 
 #[test]
+fn a_deleted_project_shares_its_volume_again_unless_several_nodes_have_one() {
+    let files = BTreeSet::from(["files".to_owned()]);
+    let kept = ClusterContext { volumes: files.clone(), ..ClusterContext::default() };
+    let scattered = ClusterContext { scattered_volumes: files, ..kept.clone() };
+    assert!(valid(compile_in(BOTH, THREE, kept)).volumes["files"].shared);
+    assert_eq!(separate(&valid(compile_in(BOTH, THREE, scattered))), ["web"]);
+}
+
+#[test]
 fn start_first_needs_volumes_that_the_file_itself_shares() {
     let order = |mounts: &str, level: u32, keys: &str| {
         let deploy = "deploy: {replicas: 2, update_config: {order: start-first}}";

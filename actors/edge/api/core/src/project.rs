@@ -59,6 +59,7 @@ pub(crate) fn site<'a>(
     let group_node = group.as_ref().and_then(|group| state.nodes.get(group.node.as_ref()?));
     ClusterContext {
         project_node: group_node.map(|node| node.name.clone()),
+        scattered_volumes: scattered_volumes(state, name),
         project_members: group.into_iter().flat_map(|group| group.services).collect(),
         level: state.feature_level(),
         directory: home.map(|_| project.directory.as_str()),
@@ -80,6 +81,15 @@ pub(crate) fn site<'a>(
         freed_ports: jaco_queries::freed_ports(state),
         rebinds: project.rebinds(),
     }
+}
+
+/// Returns the keys of the deployment's volumes that exist on several nodes.
+fn scattered_volumes(state: &State, name: &DeploymentName) -> BTreeSet<String> {
+    let own = state.volumes.values().filter(|volume| volume.deployment == *name);
+    let scattered = own.filter(|volume| {
+        state.volumes_named(&volume.name).filter(|record| !record.removing).count() > 1
+    });
+    scattered.map(|volume| volume.key.clone()).collect()
 }
 
 /// Returns the paths that each revision binds in place, newest first. Earlier revisions count,

@@ -4,7 +4,7 @@
 //! replica could start on an empty volume of another node.
 
 use super::obstacle::replicas_of;
-use crate::compile::Input;
+use crate::compile::{ClusterContext, Input};
 use jaco_model::data::{Declaration, declared_data};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use std::collections::BTreeSet;
@@ -32,13 +32,20 @@ pub(super) fn candidates(
     for service in linked.iter().filter(|service| replicas_of(service) > 1) {
         for used in declared_data(spec, service) {
             let Declaration::Volume(key, volume) = used.declaration else { continue };
-            let is_new = !input.cluster.volumes.contains(key);
-            if is_new && used.is_part() && is_unspecified(input, key, volume) {
+            if is_new(&input.cluster, key) && used.is_part() && is_unspecified(input, key, volume) {
                 keys.insert(key.to_owned());
             }
         }
     }
     keys
+}
+
+/// Returns true if no deployed service mounts a volume, and at most one node has it. So a project that
+/// was deleted shares its volumes again.
+fn is_new(cluster: &ClusterContext<'_>, key: &str) -> bool {
+    let deployed = cluster.current.iter().flat_map(|spec| spec.services.values());
+    let mut mounted = deployed.flat_map(ServiceSpec::mounted_volumes);
+    mounted.all(|other| other != key) && !cluster.scattered_volumes.contains(key)
 }
 
 pub(super) fn share(spec: &mut DeploymentSpec, keys: &BTreeSet<String>) {
