@@ -1,11 +1,13 @@
 //! Tests of standbys: their place, their fate among other changes, and their promotion.
 
 mod bad_days;
+mod forecasts;
 mod kept;
 mod losses;
 mod places;
 mod plans;
 mod services;
+mod survival;
 
 use crate::world::{World, data, moves, shop, specs, standbys};
 use jaco_fixtures::data::{self as fixtures, group_key};

@@ -11,7 +11,7 @@
 
 mod evasion;
 
-use super::destinations::{self, Destination};
+use super::destinations::Destination;
 use super::{audit, copies, find, move_checks, standby_promotions};
 use crate::apply::deploy::schedule::{not_found, stale};
 use crate::apply::{Tx, events};
@@ -205,7 +205,7 @@ fn on_parts_listed(
     listed: &[Part],
 ) -> Result<(), Fault> {
     let group = find(tx, &standby.group)?;
-    let parts = destinations::listed(tx.state, &group, listed);
+    let parts = super::standby_parts::listed(tx.state, &group, listed);
     if place.phase != StandbyPhase::Waiting {
         if !has_parts(place, &parts) && tx.state.source_has_data(standby) {
             super::standby_parts::change(tx, &group, standby, parts);
