@@ -169,7 +169,8 @@ impl World {
 
     fn backup(&self, size: u64) -> Backup {
         let kind = PartKind::Volume("data".to_owned());
-        let parts = vec![Part { kind, service: "db".into(), target: "/data".to_owned() }];
+        let parts =
+            vec![Part { kind, service: "db".into(), target: "/data".to_owned(), replica: 0 }];
         Backup {
             id: "ab".repeat(32),
             time: self.state.cluster_time(),
