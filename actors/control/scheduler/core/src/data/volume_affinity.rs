@@ -146,6 +146,10 @@ impl<'a> Search<'_, 'a> {
         let whole = "the project's data";
         let (name, demand) = match self.selector.project.as_ref()? {
             ProjectPlace::Open(_) => return None,
+            ProjectPlace::On(node) if !self.may_run(*node) => {
+                let advice = "let the service run there, or give it `x-jaco: {data: separate}`";
+                (whole, Demand::Undecided(BTreeSet::from([*node]), advice))
+            }
             ProjectPlace::On(node) => (whole, Demand::AnyOf(BTreeSet::from([*node]))),
             ProjectPlace::Undecided(nodes) => {
                 (whole, Demand::Undecided(nodes.clone(), CHOOSE_HOST))

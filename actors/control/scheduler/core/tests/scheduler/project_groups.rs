@@ -158,6 +158,14 @@ fn services_with_only_volumes_of_images_gather_at_their_first_start() {
 }
 
 #[test]
+fn a_member_whose_placement_excludes_the_node_waits_with_the_remedy() {
+    let site = Site::started(project("cache image=volume hosts=b; db volume=data hosts=a"));
+    assert!(site.hosts_of(&["cache"]).is_empty());
+    let cache = site.world.state.replicas.values().next().unwrap();
+    assert!(format!("{:?}", cache.waiting).contains("data: separate"), "{:?}", cache.waiting);
+}
+
+#[test]
 fn volumes_that_end_with_their_container_or_cannot_move_make_no_member() {
     for other in ["order=start-first anonymous=/tmp/x", "global", "job", "bind=/tmp"] {
         let site = Site::started(project(&format!("db volume=data; other image=volume {other}")));
