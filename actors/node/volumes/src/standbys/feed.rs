@@ -162,7 +162,7 @@ fn fed_group(state: &State, id: u64) -> Result<DataGroup, Fault> {
     standby_at(state, id).and_then(|(standby, _)| state.group(&standby.group)).ok_or_else(changed)
 }
 
-/// Fails unless every part exists. An empty stand-in could never become the real part.
+/// Fails unless every needed part exists. An empty stand-in could never become the real part.
 async fn all_parts(
     engine: &Engine,
     state: &State,
@@ -172,7 +172,9 @@ async fn all_parts(
     let found = parts::find(engine, state, group, me, Purpose::Standby).await?;
     for (part, source) in &group.parts {
         let name = source.copy_name(part);
-        if !found.iter().any(|found| found.name == name) {
+        if state.standby_needs(&group.key, part, source)
+            && !found.iter().any(|found| found.name == name)
+        {
             return Err(not_created(&format!("{name} of the service {}", part.service)));
         }
     }

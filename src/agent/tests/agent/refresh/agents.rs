@@ -3,7 +3,7 @@
 use crate::daemon::{HELD, TestDaemon, receive, send};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{
-    Answer, Finding, LogState, Look, PassKind, PassResult, Reply, Request, StandbyNews,
+    Answer, BusyFile, Finding, LogState, Look, PassKind, PassResult, Reply, Request, StandbyNews,
     StandbyState, Task,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -76,6 +76,7 @@ pub(super) struct Agents {
     standby_time: Cell<Option<WallMs>>,
     log_time: Cell<Option<WallMs>>,
     log_state: RefCell<LogState>,
+    held_back_by: RefCell<Option<BusyFile>>,
     /// The requests by which the source has changed its weight.
     weight_requests: RefCell<Vec<Request>>,
 }
@@ -105,6 +106,7 @@ impl Agents {
             standby_time: Cell::default(),
             log_time: Cell::default(),
             log_state: RefCell::default(),
+            held_back_by: RefCell::default(),
             weight_requests: RefCell::default(),
         }
     }
@@ -179,7 +181,10 @@ impl Agents {
             let is_read = matches!(request, Request::Read(_));
             send(&stream, &reply, if is_read { std::mem::take(&mut tar) } else { &[] });
             match request {
-                Request::Looked(looked) => return Ok(looked.finding),
+                Request::Looked(looked) => {
+                    *self.held_back_by.borrow_mut() = looked.held_back_by;
+                    return Ok(looked.finding);
+                }
                 Request::RaiseWeight | Request::LowerWeight => {
                     self.weight_requests.borrow_mut().push(request);
                 }
@@ -212,6 +217,10 @@ impl Agents {
 
     pub(super) fn standby_time(&self) -> Option<WallMs> {
         self.standby_time.get()
+    }
+
+    pub(super) fn held_back_by(&self) -> Option<BusyFile> {
+        self.held_back_by.borrow().clone()
     }
 
     pub(super) fn log_time(&self) -> Option<WallMs> {
