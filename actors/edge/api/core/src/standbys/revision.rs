@@ -3,8 +3,8 @@
 use super::members;
 use crate::backups::is_scratch_space;
 use jaco_endpoints::view::Warning;
-use jaco_model::entity::{GroupKey, Node, PartKind};
-use jaco_model::spec::{Capture, DeploymentSpec, HealthcheckTest, ServiceMode, StandbySpec};
+use jaco_model::entity::{GroupKey, Node};
+use jaco_model::spec::{Capture, DeploymentSpec, HealthcheckTest, StandbySpec};
 use jaco_model::{ErrorCode, Fault, level, prose};
 use jaco_scheduler::standby_node;
 use jaco_state::{DataGroup, NoLease, State, host_of};
@@ -24,7 +24,6 @@ pub(crate) fn revision_warnings(
     for group in after.groups_of(&spec.name) {
         if group.standby.is_some() {
             warnings.extend(without_node(before, after, &group));
-            warnings.extend(uncreated_volumes(after, spec, &group));
             if is_changed(before, &group) {
                 warnings.extend(without_volumes(&group));
                 warnings.extend(unhealthy_in_pauses(after, &group));
@@ -109,36 +108,6 @@ fn without_node(before: &State, after: &State, group: &DataGroup) -> Option<Warn
     let refusal = refusal?;
     let message = format!("{} gets no new standby for now: {}", group.key, refusal.message);
     Some(Fault { message, ..refusal })
-}
-
-/// Names the volumes that hold up a project's standby, because no replica is going to create them.
-fn uncreated_volumes(state: &State, spec: &DeploymentSpec, group: &DataGroup) -> Option<Warning> {
-    if !group.key.is_project() {
-        return None;
-    }
-    let services = members(state, group);
-    let mut uncreated = Vec::new();
-    for (part, _) in &group.parts {
-        let PartKind::Volume(key) = &part.kind else { continue };
-        let name = spec.volumes.get(key)?.name_for(&group.key.slot);
-        let has_replica = services.iter().any(|service| {
-            service.mode != ServiceMode::Replicated { replicas: 0 }
-                && service.mounted_volumes().any(|mounted| mounted == key)
-        });
-        if !has_replica && state.volumes_named(&name).next().is_none() {
-            uncreated.push(format!("{key} of {}", part.service));
-        }
-    }
-    if uncreated.is_empty() {
-        return None;
-    }
-    let message = format!(
-        "the standby of {} waits for volumes that only a first run creates: {}",
-        group.key,
-        prose::list(uncreated)
-    );
-    let hint = "run each of these services once with `jaco run`, or give it `data: separate`";
-    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }
 
 fn without_volumes(group: &DataGroup) -> Option<Warning> {

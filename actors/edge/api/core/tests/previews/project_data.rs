@@ -125,7 +125,7 @@ fn a_member_may_exclude_the_node_of_the_data_only_while_that_is_lost() {
 }
 
 #[test]
-fn a_standby_that_would_disappoint_draws_a_warning() {
+fn standbys_of_different_instants_draw_a_warning() {
     let world = World::new();
     let warns = |keys: &str, services: &str, text: &str| {
         let decision = world.decide(&world.compile_with(keys, services), Options::default());
@@ -133,8 +133,7 @@ fn a_standby_that_would_disappoint_draws_a_warning() {
     };
     let auto = "standby: auto";
     assert!(warns("", &site(auto, auto), "are of different instants"));
-    assert!(warns(auto, &site("", "schedule: '@daily'"), "first run creates: other of web"));
-    assert!(!warns(auto, &site("", ""), "first run creates"));
+    assert!(!warns(auto, &site("", ""), "are of different instants"));
 }
 
 #[test]
