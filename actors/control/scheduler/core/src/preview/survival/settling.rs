@@ -57,7 +57,7 @@ fn take_leases(state: &mut State, name: &DeploymentName) {
     for instance in before.instances_in(name).filter(|instance| before.is_alive(&instance.node)) {
         let mut leased = Instance::clone(instance);
         leased.status.leased |= before.needs_lease(instance);
-        if before.needs_data_lease(instance) {
+        if !instance.status.holds_data_lease() && before.needs_data_lease(instance) {
             let lease = DataLease { number: before.applied_index, is_held: true };
             leased.status.data_lease = Some(lease);
         }
