@@ -4,8 +4,10 @@ use super::moves::{cluster, of_db};
 use super::volume_backups::start;
 use super::{Server, runs};
 use crate::observe::survival::Surveys;
+use crate::server::backend::StandbyReading;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
+use jaco_model::Millis;
 use std::sync::Arc;
 
 const SHOP: &str = "
@@ -68,6 +70,18 @@ async fn the_removal_of_the_third_node_warns_and_a_move_does_not() {
     super::moves::set_size(&server, "shop/db", Ok(1));
     let plan = server.call(PlanMove { name: "shop".into(), body: of_db(Some("c")) }).await.unwrap();
     assert!(!ends_promise(&plan.warnings), "{:?}", plan.warnings);
+}
+
+#[actix_web::test]
+async fn a_log_that_is_too_old_for_auto_ends_the_survival() {
+    let server = protected().await;
+    for (seconds, follows_log, survives) in [(60, true, true), (61, true, false), (61, false, true)]
+    {
+        let age = Some(Millis::secs(seconds));
+        let reading = StandbyReading { age, follows_log, ..Default::default() };
+        server.daemon.disks.lock().unwrap().standby = Some(reading);
+        assert_eq!(shown(&server).await.survives, survives, "{seconds}");
+    }
 }
 
 #[actix_web::test]

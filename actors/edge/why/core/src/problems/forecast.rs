@@ -50,6 +50,9 @@ pub fn forecast(state: &State, host: &str, since: WallMs, room: RoomCheck) -> Op
     if !returning.is_empty() {
         let names = list(shortened(returning.iter().map(ToString::to_string).collect()));
         text += &format!(" Expect {names} back at {back_at}, about {back_after} after the loss.");
+        if returning.iter().any(|name| awaits_cluster_grace(state, name)) {
+            text += " The wait for the node (`reschedule_grace`) comes on top.";
+        }
     } else if stuck.is_empty() {
         text += " No service waits for this host.";
     }
@@ -104,6 +107,17 @@ fn outlook(state: &State, name: &DeploymentName, node: &Node, room: RoomCheck) -
     Ok(start_at.after(START))
 }
 
+/// Returns true if a service waits for a time that only the leader's settings have.
+fn awaits_cluster_grace(state: &State, name: &DeploymentName) -> bool {
+    interrupted_services(state, name).iter().any(|service| {
+        let replicas = state.replicas_of(&(name.clone(), service.name.clone()));
+        let mut reasons = replicas.filter_map(|replica| replica.waiting.as_ref());
+        !service.singleton
+            && service.on_node_loss.grace.is_none()
+            && reasons.any(Fault::is_timed_wait)
+    })
+}
+
 /// Returns true for a reason to wait that time alone does not end.
 fn is_lasting(fault: &Fault, is_recreated: bool) -> bool {
     match fault.code {
@@ -153,7 +167,7 @@ fn late(
         // The scheduler records a lack of room once the promotion is due.
         let action = match outlook(state, name, node, |_, _, _| None) {
             Err(action) => action,
-            Ok(_) if !is_overdue => continue,
+            Ok(_) if !is_overdue || awaits_cluster_grace(state, name) => continue,
             Ok(time) if time > now => format!("wait until {time}"),
             Ok(_) => format!("run `jaco why {name}` (it is not back yet)"),
         };

@@ -1,9 +1,9 @@
 //! Tests of the verdict on the loss of a node, also against that loss itself.
 
 use super::{AUTO, Cluster, MANUAL, revision};
-use crate::world::{World, shop};
+use crate::world::{World, shop, specs};
 use jaco_model::entity::Drain;
-use jaco_model::spec::DeploymentSpec;
+use jaco_model::spec::{DeploymentSpec, Failover, ProjectData, StandbySpec, TlsMode};
 use jaco_model::{Millis, NodeName};
 use jaco_queries::interrupted_services;
 use jaco_scheduler::{settled, survey, survival_without};
@@ -79,6 +79,46 @@ fn the_verdict_is_what_the_loss_then_does() {
             assert_eq!(is_back, verdict.survives, "{services}, trouble {number}: {verdict:?}");
         }
     }
+}
+
+fn project(name: &str, services: &str) -> DeploymentSpec {
+    let keys =
+        ProjectData { standby: Some(StandbySpec::new(Failover::Auto)), ..Default::default() };
+    let mut spec = specs::deployment(name);
+    services.split("; ").for_each(|service| specs::add(&mut spec, service));
+    DeploymentSpec { project_data: Some(Box::new(keys)), ..spec }
+}
+
+#[test]
+fn a_hundred_projects_on_fifty_nodes_survive_each_node() {
+    let mut world = World::new(50);
+    for number in 0..100 {
+        let services = "db volume=data; web volume=up after=db:healthy; api replicas=8";
+        world.apply(project(&format!("p{number}"), services)).unwrap();
+    }
+    let state = settled(&world.state, &world.state.deployments.keys().cloned().collect());
+    let verdicts = survey(&state);
+    assert_eq!(verdicts.len(), 100);
+    for verdict in verdicts.values() {
+        assert_eq!(verdict.summary, "Survives any host: back in about 130s");
+    }
+}
+
+#[test]
+fn a_route_needs_its_guard_in_another_deployment() {
+    let mut cluster = Cluster::started("auth volume=data");
+    let mut blog = DeploymentSpec { name: "blog".into(), ..revision("web replicas=3") };
+    cluster.world.apply(blog.clone()).unwrap();
+    cluster.world.converge();
+    let state = &mut cluster.world.state;
+    assert!(survey(state)["blog"].survives);
+    let mut route = jaco_fixtures::route("blog.test", "", TlsMode::Off);
+    route.options.forward_auth = Some(jaco_fixtures::forward_auth("shop", "auth"));
+    blog.routes.push(route);
+    let key = (blog.name.clone(), state.deployments["blog"].revision);
+    Arc::make_mut(state.revisions.get_mut(&key).unwrap()).spec = Arc::new(blog);
+    let expected = "Does not survive a: its routes need shop/auth, which would not run";
+    assert_eq!(survey(state)["blog"].summary, expected);
 }
 
 #[test]
