@@ -69,8 +69,14 @@ pub(crate) fn compile_documents(
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = resolve_mounts::volumes(cx, &name, volumes, &services);
-    let level = input.cluster.level;
-    let declarations = Declarations { name: &name, networks: &declared, volumes: &volumes, level };
+    let keys = std::mem::take(&mut overlay.data).or(std::mem::take(&mut extension.data));
+    let declarations = Declarations {
+        name: &name,
+        networks: &declared,
+        volumes: &volumes,
+        cluster: &input.cluster,
+        has_project_keys: keys.location().is_some(),
+    };
     let mut specs = resolve_services(cx, &services, &declarations);
     templates::mark_mounts(cx, &input.cluster, &drafts, &volumes, &mut specs);
     dependency_graph::check_cycles(cx, &services);
@@ -96,7 +102,7 @@ pub(crate) fn compile_documents(
         project_data: None,
         name,
     };
-    project_data::resolve(cx, input, &overlay.data.or(extension.data), &mut spec, &services);
+    project_data::resolve(cx, input, &keys, &mut spec, &services);
     pins.apply(cx, input, &drafts, &mut spec);
     follow_image::check(cx, input, &spec, &services);
     let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;

@@ -50,7 +50,7 @@ impl ProjectKeys {
         }
     }
 
-    fn location(&self) -> Option<&Location> {
+    pub(crate) fn location(&self) -> Option<&Location> {
         let standby = self.standby.as_ref().map(|standby| &standby.location);
         standby.or(self.backup.as_ref().map(|backup| &backup.location))
     }

@@ -7,7 +7,7 @@
 use crate::backups::is_scratch_space;
 use crate::moves::is_taken_along;
 use jaco_model::data::declared_parts;
-use jaco_model::entity::{MoveOptions, Node, NodeStatus};
+use jaco_model::entity::{MoveOptions, Node, NodeStatus, Part};
 use jaco_model::spec::{Constraint, DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, prose};
 use jaco_state::{DataGroup, State, host_of};
@@ -158,6 +158,12 @@ impl<'a> Project<'a> {
         groups.retain(|group| {
             is_taken_along(self.state, group) && !is_scratch_space(self.state, group)
         });
+        if let Some(Part { service, target, .. }) = self.repeated_part(&groups) {
+            return format!(
+                "the replicas of {service} each have their own {target}, which no move can merge, \
+                 so first apply it with one replica"
+            );
+        }
         let Some(target) = self.choose_target(&groups) else {
             return "allow the node that has the data".to_owned();
         };
@@ -184,6 +190,19 @@ impl<'a> Project<'a> {
             return format!("run `{command}`, and apply again");
         }
         format!("first apply a placement that also allows {host}, and then run `{command}`")
+    }
+
+    /// Finds a part of which several nodes each have their own.
+    fn repeated_part<'g>(&self, groups: &'g [DataGroup]) -> Option<&'g Part> {
+        let joining = groups.iter().filter(|group| self.joins(group));
+        let mut seen = Vec::new();
+        for (part, source) in joining.flat_map(|group| &group.parts) {
+            if !source.is_anonymous() && seen.contains(&source) {
+                return Some(part);
+            }
+            seen.push(source);
+        }
+        None
     }
 
     /// Prefers the node that needs no other step, then that of the group, then the fewest moves.

@@ -104,6 +104,21 @@ fn the_command_leaves_separate_data_where_it_is() {
 }
 
 #[test]
+fn replicas_with_a_directory_on_each_node_are_not_told_to_move() {
+    let services = "web: {image: app, volumes: ['/srv/files:/files'], scale: 2}";
+    assert_refused(&World::running(services), services, "which no move can merge");
+}
+
+#[test]
+fn start_first_ends_anonymous_volumes_only_with_the_keys_and_a_warning() {
+    let web = "image: app, volumes: ['common:/files', /cache]";
+    let world = World::running(&format!("web: {{{web}}}"));
+    let services = format!("web: {{{web}, deploy: {{update_config: {{order: start-first}}}}}}");
+    assert!(!world.compile(&services).services["web"].has_explicit_start_first());
+    assert!(changes(&world, BOTH, &services).concat().contains("/cache"));
+}
+
+#[test]
 fn the_advice_heeds_the_deployed_placement() {
     let world = World::running(&site(&on("a"), &on("b")));
     assert_refused(&world, &site("", ""), "first apply a placement that also allows a");

@@ -63,15 +63,16 @@ impl World {
         self.try_decide(spec, options).unwrap()
     }
 
-    /// Compiles these services, in the flow style of YAML. They can mount the volumes `data`, `other`
-    /// and `each`, of which each replica has one.
+    /// Compiles these services, in the flow style of YAML. They can mount the volumes `data`, `other`,
+    /// the shared `common`, and `each`, of which each replica has one.
     pub(crate) fn compile(&self, services: &str) -> DeploymentSpec {
         self.compile_with("", services)
     }
 
     /// Like [`World::compile`], with these keys in the top-level `x-jaco`.
     pub(crate) fn compile_with(&self, keys: &str, services: &str) -> DeploymentSpec {
-        let volumes = "{data: {}, other: {}, each: {x-jaco: {per_replica: true}}}";
+        let volumes = "{data: {}, other: {}, common: {x-jaco: {shared: true}}, \
+                       each: {x-jaco: {per_replica: true}}}";
         let compose =
             format!("{{services: {{{services}}}, volumes: {volumes}, x-jaco: {{{keys}}}}}");
         let documents = DocumentsRequest { name: "shop".to_owned(), compose, ..Default::default() };
