@@ -69,6 +69,8 @@ pub(crate) struct TestDaemon {
     pub(crate) backup_notes: Mutex<BTreeMap<String, Notes>>,
     /// The ids of the damaged snapshots in every repository.
     pub(crate) unreadable_snapshots: Mutex<Vec<String>>,
+    /// The failure of each list of a repository.
+    pub(crate) repository_faults: Mutex<BTreeMap<String, Fault>>,
     pub(crate) rings: Mutex<BTreeMap<NodeId, UsageRing>>,
     pub(crate) disks: Mutex<Disks>,
     /// The number of consistent reads.
@@ -116,6 +118,7 @@ impl TestDaemon {
             backups: Mutex::default(),
             backup_notes: Mutex::default(),
             unreadable_snapshots: Mutex::default(),
+            repository_faults: Mutex::default(),
             rings: Mutex::default(),
             disks: Mutex::default(),
             reads: AtomicUsize::default(),
@@ -268,6 +271,9 @@ impl Backend for TestDaemon {
     }
 
     fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
+        if let Some(fault) = self.repository_faults.lock().unwrap().get(&group.to_string()) {
+            return Box::pin(ready(Err(fault.clone())));
+        }
         let backups = self.backups.lock().unwrap().get(&group.to_string()).cloned();
         let notes = self.backup_notes.lock().unwrap().clone();
         if group.is_project() && backups.is_none() {

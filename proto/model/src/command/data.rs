@@ -65,6 +65,7 @@ impl DataChange {
 /// A promotion to start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewPromotion {
+    /// The name of a member stands for the project's group, and selects among copies of one number.
     pub group: GroupKey,
     /// The number of one of the standby, retired or diverged copies.
     pub number: u32,

@@ -27,10 +27,13 @@ pub struct DataOperation {
 }
 
 impl DataOperation {
-    /// Returns the service to which a restore in a project's group is confined.
+    /// Returns the service to which a restore or promotion in a project's group is confined.
     pub fn restored_member(&self) -> Option<&ServiceName> {
-        let DataWork::Restore(restore) = &self.work else { return None };
-        restore.member.as_ref()
+        match &self.work {
+            DataWork::Restore(restore) => restore.member.as_ref(),
+            DataWork::Promote(promotion) => promotion.member.as_ref(),
+            DataWork::Backup(_) | DataWork::Move(_) => None,
+        }
     }
 
     /// Returns the name under which a command repeats it: that of its member, or else of its group.
@@ -202,6 +205,9 @@ pub struct PromoteWork {
     /// Set if the promotion answers a loss. It fails if that primary returns before the switch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<LostPrimary>,
+    /// As in [`RestoreWork::member`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<ServiceName>,
 }
 
 /// The origin of a promotion.

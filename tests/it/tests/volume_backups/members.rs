@@ -49,17 +49,26 @@ fn members_keep_their_commands_and_their_backups() -> Result<()> {
 
         shop.write("new")?;
         let web = shop.cluster.node(0).container("shop", "web")?.id;
-        shop.run("jaco volume restore shop/db --yes")?;
+        let restored = shop.run("jaco volume restore shop/db --yes")?;
+        ensure!(restored.contains("To undo it: jaco promote shop/db --copy 0"), "{restored}");
         shop.has("db-old web-new")?;
         ensure!(shop.cluster.node(0).container("shop", "web")?.id == web, "web was replaced");
+        // This leaves a second copy 0.
+        shop.run("jaco volume restore shop/web --yes")?;
+        shop.run("jaco promote shop/db --copy 0 --yes")?;
+        shop.has("db-new web-old")?;
         shop.write("new")?;
         shop.run("jaco volume restore shop/ --yes")?;
         shop.has("db-old web-old")?;
 
+        shop.run("jaco stop shop/db --yes && jaco volume backup shop/ && jaco start shop/db")?;
+        let last = backups(shop.cluster.node(0), "shop/")?.pop().unwrap_or_default();
+        ensure!(last["dump"] == "web/value", "{last:#}");
+
         shop.apply(&SERVICES.replace("backup:", "backup:\n        to: offsite"))?;
         shop.write("alone")?;
         shop.run("jaco volume backup shop/db")?;
-        ensure!(backups(shop.cluster.node(0), "shop/db")?.len() == 2, "a backup is not listed");
+        ensure!(backups(shop.cluster.node(0), "shop/db")?.len() == 3, "a backup is not listed");
         shop.write("new")?;
         shop.run("jaco volume restore shop/ --yes")?;
         shop.has("db-alone web-old")

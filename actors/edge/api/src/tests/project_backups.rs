@@ -218,3 +218,14 @@ async fn no_member_starts_empty_beside_the_restore_of_another() {
     assert_eq!(plan(&server, of("db")).await.unwrap_err().code, ErrorCode::InUse);
     plan(&server, of(WHOLE)).await.unwrap();
 }
+
+#[actix_web::test]
+async fn an_unreadable_earlier_repository_neither_blocks_a_restore_nor_passes_for_empty() {
+    let server = project().await;
+    let fault = Fault::new(ErrorCode::BackupInvalid, "no key");
+    server.daemon.repository_faults.lock().unwrap().insert("shop/db".into(), fault);
+    let view = server.call(PlanRestore { name: "shop".into(), body: of("db") }).await.unwrap();
+    assert_eq!(view.warnings[0].message, "the backups of shop/db were not read: no key");
+    server.daemon.backups.lock().unwrap().clear();
+    assert_eq!(plan(&server, of("db")).await.unwrap_err().code, ErrorCode::BackupInvalid);
+}

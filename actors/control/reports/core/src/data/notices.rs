@@ -98,8 +98,8 @@ fn renamed(old: &str, new: &GroupKey, restore: &str, other_target: Option<&str>)
 /// Returns the command that promotes the data which an operation has replaced.
 pub fn undo_command(state: &State, operation: &DataOperation) -> Option<String> {
     let replaced = replaced_set(state, operation)?;
-    let group = state.group(&operation.group)?;
-    let arguments = arguments_for(&group.key);
+    let group = state.group_affected_by(operation)?;
+    let arguments = arguments_for(&operation.subject());
     let number = replaced.number();
     let mut command = format!("jaco promote {arguments} --copy {number}");
     let found = state.find_retired_set(&group, number, None);

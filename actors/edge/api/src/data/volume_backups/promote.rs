@@ -114,8 +114,11 @@ impl<'a> Wanted<'a> {
             self.check_lost(host)?;
         }
         let skips_jobs = request.skip_jobs;
-        let key = group.key.clone();
+        let mut key = group.key.clone();
         if let Some(number) = request.copy {
+            if key.is_project() {
+                key.service = request.service.as_str().into();
+            }
             let promotion = NewPromotion { group: key, number, node: node.clone(), skips_jobs };
             return Ok(Way::Switch(Box::new(DataChange::Promote(promotion))));
         }
@@ -160,6 +163,7 @@ impl<'a> Wanted<'a> {
         let started = switch::preview(api, &promotion, group)?;
         let operation = started.open_operation(&group.key).ok_or_else(unexpected_reply)?;
         let work = operation.as_promotion().ok_or_else(unexpected_reply)?;
+        let group = &state.stopped_by_restore(group, work.member.as_ref(), &operation.node);
         let copies = work.copies.iter().filter_map(|key| started.volume_copies.get(key));
 
         let data_as_of = self.data_time(api, work).await;
@@ -175,7 +179,7 @@ impl<'a> Wanted<'a> {
             warnings.extend(lost_node_warning(state, group));
         }
         let view = PromotionPlanView {
-            group: group.key.to_string(),
+            group: operation.subject().to_string(),
             services: group.services.iter().map(ToString::to_string).collect(),
             node: host_of(state, &operation.node),
             copies: copies.map(|copy| copy.location()).collect(),

@@ -19,16 +19,47 @@ use jaco_model::{ErrorCode, Fault, NodeId};
 
 pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
     let state = tx.state.clone();
-    let key = &new.group;
-    let group = find(tx, key)?;
-    if !tx.rights().privileged {
-        state.check_unprivileged_restore(&group)?;
+    let GroupKey { deployment, service, .. } = &new.group;
+    if state.is_project_member(deployment, service) {
+        let group = find(tx, &GroupKey::of_project(deployment.clone()))?;
+        return start_for_member(tx, new, &group);
     }
+    let group = find(tx, &new.group)?;
+    check_right(tx, &group)?;
     check_free(&state, &group)?;
     let set = state.find_retired_set(&group, new.number, new.node.as_ref())?;
     let work = checked_work(&state, &group, &set)?;
     let work = PromoteWork { number: new.number, skips_jobs: new.skips_jobs, ..work };
-    Ok(begin_checked(tx, key, set.node, work))
+    Ok(begin_checked(tx, &group.key, set.node, work))
+}
+
+/// Promotes the set that has a member's copy. The restores of two members each leave a copy 0, and
+/// each is undone by itself. A set with the data of further members is never divided.
+fn start_for_member(tx: &mut Tx<'_>, new: &NewPromotion, group: &DataGroup) -> Result<u64, Fault> {
+    let state = tx.state.clone();
+    let subgroup = state.subgroup(group, &new.group.service);
+    let own = state.find_retired_set(&subgroup, new.number, new.node.as_ref())?;
+    let has_own = |set: &RetiredSet<'_>| own.copies.iter().all(|copy| set.copies.contains(copy));
+    let set = state.retired_sets(group).into_iter().find(has_own).unwrap_or_else(|| own.clone());
+    let is_alone = set.copies == own.copies
+        && set.has_role(Role::Retired)
+        && group.node.as_ref() == Some(set.node);
+    let stopped = if is_alone { &subgroup } else { group };
+    check_right(tx, stopped)?;
+    let work = PromoteWork {
+        number: new.number,
+        skips_jobs: new.skips_jobs,
+        member: is_alone.then(|| new.group.service.clone()),
+        ..checked_work(&state, stopped, &set)?
+    };
+    Ok(begin_checked(tx, &group.key, set.node, work))
+}
+
+fn check_right(tx: &Tx<'_>, group: &DataGroup) -> Result<(), Fault> {
+    if tx.rights().privileged {
+        return Ok(());
+    }
+    tx.state.check_unprivileged_restore(group)
 }
 
 /// Returns a user's promotion of a set, if that may begin.
@@ -51,6 +82,7 @@ pub(super) fn checked_work(
         cause: PromotionCause::User,
         takes_standby,
         lost: None,
+        member: None,
     };
     if takes_standby {
         work.lost = state.lost_primary(group);

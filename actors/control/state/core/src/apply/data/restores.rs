@@ -186,7 +186,8 @@ pub(super) fn check_again(state: &State, operation: &DataOperation) -> Result<()
         }
         DataWork::Promote(work) => {
             standby_promotions::check_still_lost(state, &group, operation)?;
-            promotions::check_switch(state, &group, work, &operation.node)
+            let stopped = state.stopped_by_restore(&group, work.member.as_ref(), &operation.node);
+            promotions::check_switch(state, &stopped, work, &operation.node)
         }
         _ => Err(changed(operation)),
     }
