@@ -4,9 +4,12 @@
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::{Bank, GROUP, Storage};
 use jaco_it::moves::with_one_server;
-use jaco_it::{Cluster, list, now, prune_volumes, standbys, with_cluster};
-use jaco_lab::ledger::Database;
-use serde_json::json;
+use jaco_it::{Cluster, Node, list, now, prune_volumes, standbys, with_cluster};
+use jaco_lab::ledger::{Chore, Database};
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 
 const FIRST: usize = 0;
 const SECOND: usize = 1;
@@ -89,4 +92,87 @@ fn moves_to_its_standby(c: &Cluster, bank: &Bank) -> Result<()> {
     let diverged = standbys::copies(c.node(THIRD), bank, "diverged")?;
     ensure!(diverged.len() == 1 && diverged[0]["host"] == c.node(FIRST).name(), "{diverged:#?}");
     Ok(())
+}
+
+#[test]
+fn a_project_keeps_its_log_and_its_copies_through_changes() -> Result<()> {
+    with_cluster("project-log", 3, 3, |c| {
+        let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
+        bank.compose["x-jaco"] = json!({ "standby": { "node": c.node(SECOND).name() } });
+        bank.apply(c)?;
+        await_log(c, &bank)?;
+        parts_join(c, &mut bank).context("new parts")?;
+        applies_keep_the_stream(c, &mut bank).context("an apply of web")?;
+
+        c.node(THIRD).ok(&["restart", "--in-place", GROUP])?;
+        await_log(c, &bank).context("a restart")?;
+        bank.ledger(c.node(FIRST), "db")?.perform(Chore::BulkLoad)?;
+        c.node(THIRD).jaco(&["exec", "bank/web", "sh", "-c", "echo new > /uploads/a"])?.exits(0)?;
+        await_log(c, &bank).context("a bulk load")?;
+
+        c.lose(FIRST)?;
+        c.await_down(FIRST, THIRD)?;
+        bank.accept_loss(standbys::time(c.node(THIRD), &bank)?..now());
+        c.node(THIRD).ok(&["--yes", "promote", "bank/"])?;
+        standbys::await_start(c.node(SECOND), &bank)?;
+        let upload = files_of(c.node(SECOND), &bank, "primary", "uploads")?.join("a");
+        ensure!(fs::read_to_string(upload)? == "new\n", "the upload is lost");
+        bank.has_commits_on(c.node(SECOND))
+    })
+}
+
+fn await_log(c: &Cluster, bank: &Bank) -> Result<()> {
+    let node = c.node(THIRD);
+    standbys::await_refresh(node, bank)?;
+    standbys::await_view(node, bank, "the log", |standby| standby["follows_log"] == true).map(drop)
+}
+
+/// Two replicas bring a shared volume, and each an anonymous one. One of them then leaves.
+fn parts_join(c: &Cluster, bank: &mut Bank) -> Result<()> {
+    let holder = c.node(SECOND);
+    let files = files_of(holder, bank, "standby", "data")?;
+    let inode = fs::metadata(&files)?.ino();
+    let mut web = Database::Postgres.client("");
+    web["volumes"] = json!(["uploads:/uploads", "/cache"]);
+    bank.compose["volumes"]["uploads"] = json!({});
+    for replicas in [2, 1] {
+        web["deploy"] = json!({ "replicas": replicas, "update_config": { "monitor": "500ms" } });
+        bank.compose["services"]["web"] = web.clone();
+        bank.apply(c)?;
+        standbys::await_view(holder, bank, "a copy of each part", |_| {
+            standbys::copies(holder, bank, "standby").is_ok_and(|all| all.len() == 2 + replicas)
+        })?;
+        await_log(c, bank)?;
+        let is_kept = files_of(holder, bank, "standby", "data")? == files
+            && fs::metadata(&files)?.ino() == inode;
+        ensure!(is_kept, "the database was copied anew for {replicas} replicas");
+    }
+    Ok(())
+}
+
+fn applies_keep_the_stream(c: &Cluster, bank: &mut Bank) -> Result<()> {
+    let before = agents(c.node(FIRST))?;
+    bank.compose["services"]["web"]["environment"] = json!({ "VERSION": "2" });
+    bank.apply(c)?;
+    await_log(c, bank)?;
+    let after = agents(c.node(FIRST))?;
+    ensure!(before.lines().count() == 1 && after == before, "the agents {before} are now {after}");
+    Ok(())
+}
+
+/// Returns the ids of the node's agents, one on each line.
+fn agents(node: &Node) -> Result<String> {
+    let mut listing = node.host().docker(&["ps", "--quiet", "--filter", "name=jaco-agent-"]);
+    Ok(jaco_it::Run::of(&mut listing)?.exits(0)?.stdout)
+}
+
+/// Returns the directory of the node's copy of a named volume.
+fn files_of(node: &Node, bank: &Bank, role: &str, key: &str) -> Result<PathBuf> {
+    let copies = standbys::copies(node, bank, role)?;
+    let is_wanted = |copy: &&Value| {
+        copy["host"] == node.name() && copy["name"].as_str().is_some_and(|name| name.contains(key))
+    };
+    let volume = copies.iter().find(is_wanted).and_then(|copy| copy["location"].as_str());
+    let volume = volume.with_context(|| format!("no {key} in {copies:#?}"))?;
+    Ok(node.host().data_dir().join("docker/volumes").join(volume).join("_data"))
 }

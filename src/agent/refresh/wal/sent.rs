@@ -28,8 +28,6 @@ pub(in crate::refresh) struct SentLog {
     shared: Arc<Shared>,
     /// As in [`FeedTask::log_prohibition`]. With it, no server is ever asked.
     prohibition: Option<String>,
-    /// As in [`LogMark::cut_within`].
-    cut_within: Option<Millis>,
     /// True if there is a prohibition, and the last listing had the files of a server.
     has_prohibited_log: bool,
     /// A group without PostgreSQL is listed for the log only after it has changed.
@@ -50,6 +48,8 @@ struct Shared {
     replica: Replica,
     peer: Arc<Peer>,
     started: Stopwatch,
+    /// As in [`LogMark::cut_within`].
+    cut_within: Option<Millis>,
     /// It is held from the making of a message until its sending, which keeps their order.
     state: Mutex<State>,
 }
@@ -75,6 +75,7 @@ impl SentLog {
             replica: Replica::open(daemon, &task.places)?,
             peer: Arc::clone(peer),
             started: Stopwatch::start(),
+            cut_within: task.cut_log_within,
             state: Mutex::new(State { sender, histories, look: None, active_until: Mono(0) }),
         });
         let (running, dropped) = mpsc::channel();
@@ -86,7 +87,6 @@ impl SentLog {
         Ok(SentLog {
             shared,
             prohibition: task.log_prohibition.clone(),
-            cut_within: task.cut_log_within,
             has_prohibited_log: false,
             may_have_changed: true,
             point: PointLog::Unchecked,
@@ -128,28 +128,17 @@ impl SentLog {
     pub(in crate::refresh) fn mark(&self) -> Option<LogMark> {
         let Shared { replica, state, .. } = &*self.shared;
         let address = locked(state).sender.mark(replica, self.shared.now())?;
-        Some(LogMark { address, cut_within: self.cut_within() })
+        Some(LogMark { address, cut_within: self.shared.cut_within() })
     }
 
     /// Returns the mark of a point that has the data directory too.
     pub(in crate::refresh) fn whole_mark(&self) -> Option<LogMark> {
-        Some(LogMark { address: 0, cut_within: Some(self.cut_within()?) })
+        Some(LogMark { address: 0, cut_within: Some(self.shared.cut_within()?) })
     }
 
     /// Returns true if the server writes, and its commits count only with the next mark.
     pub(in crate::refresh) fn is_cut_behind(&self) -> bool {
-        let active_until = locked(&self.shared.state).active_until;
-        self.shared.now() < active_until && self.cut_within().is_some()
-    }
-
-    /// A database that has all parts to itself is one instant with all its log.
-    fn cut_within(&self) -> Option<Millis> {
-        let state = locked(&self.shared.state);
-        let files = self.shared.replica.files();
-        if state.sender.layout().is_some_and(|layout| layout.covers_all_parts(files)) {
-            return None;
-        }
-        self.cut_within
+        self.shared.is_cut_behind()
     }
 
     /// Sends the log up to a mark. Returns false if the log has ended before that.
@@ -218,10 +207,15 @@ impl Shared {
         let mut wait = ROUND_INTERVAL;
         while dropped.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
             let since = Stopwatch::start();
+            let was_cut_behind = self.is_cut_behind();
             // The looks fail on the same closed pipe.
             let Ok(has_more) = self.send_round() else { return };
-            // The next look may be many seconds away, and no commit is sent before the next point.
-            if self.reopen() && daemon.call(&Request::Log(self.log_state()), &[]).is_err() {
+            // The next look may be many seconds away. A new log needs a point before that, and the
+            // first commit after a rest needs a mark.
+            let needs_mark =
+                !was_cut_behind && self.is_cut_behind() && !self.log_state().is_point_due;
+            let needs_look = self.reopen() || needs_mark;
+            if needs_look && daemon.call(&Request::Log(self.log_state()), &[]).is_err() {
                 return;
             }
             let rest =
@@ -265,6 +259,21 @@ impl Shared {
             sender.examine(&self.replica, self.replica.layout(), self.now());
         }
         is_ready
+    }
+
+    fn is_cut_behind(&self) -> bool {
+        let active_until = locked(&self.state).active_until;
+        self.now() < active_until && self.cut_within().is_some()
+    }
+
+    /// A database that has all parts to itself is one instant with all its log.
+    fn cut_within(&self) -> Option<Millis> {
+        let state = locked(&self.state);
+        let files = self.replica.files();
+        if state.sender.layout().is_some_and(|layout| layout.covers_all_parts(files)) {
+            return None;
+        }
+        self.cut_within
     }
 
     fn log_state(&self) -> LogState {

@@ -43,6 +43,8 @@ pub(super) struct Looks<'a> {
     has_skipped_check: AtomicBool,
     /// As in the last [`LogState`].
     is_point_due: AtomicBool,
+    /// Set by news of the log between two looks, which ends the rest.
+    is_woken: AtomicBool,
     hold: tokio::sync::Mutex<Option<HeldWriters>>,
     tar: tokio::sync::Mutex<Option<CommandOutput>>,
     server: Server,
@@ -81,6 +83,7 @@ impl<'a> Looks<'a> {
             last_job: Mutex::default(),
             has_skipped_check: AtomicBool::new(false),
             is_point_due: AtomicBool::new(false),
+            is_woken: AtomicBool::new(false),
             hold: tokio::sync::Mutex::default(),
             tar: tokio::sync::Mutex::default(),
             server: Server::default(),
@@ -96,7 +99,9 @@ impl<'a> Looks<'a> {
             if !requests.is_empty() {
                 break (Round::Capture { is_forced: false }, requests);
             }
+            let is_woken = self.is_woken.swap(false, Ordering::Relaxed);
             match self.next_round().await? {
+                Round::Wait(_) if is_woken => break (Round::Look, requests),
                 Round::Wait(until) => {
                     let rest = until.since(now()).min(RECHECK);
                     // Either a request or the time leads to the next decision.
@@ -246,6 +251,9 @@ impl<'a> Looks<'a> {
         self.is_point_due.store(log.is_point_due, Ordering::Relaxed);
         if log.is_point_due {
             lock(&self.feed.cadence).force_point(now());
+        }
+        if lock(&self.running).is_none() {
+            self.is_woken.store(true, Ordering::Relaxed);
             self.feed.is_requested.notify_one();
         }
     }
