@@ -2,6 +2,8 @@
 
 #[path = "alerts/cluster_settings.rs"]
 mod cluster_settings;
+#[path = "alerts/lost_host.rs"]
+mod lost_host;
 
 use std::fs;
 use std::path::PathBuf;

@@ -9,12 +9,21 @@ const withStandby = (standby) => ({
   deployments: [{ status: { status: "active", standbys: [{ state: "current", ...standby }] } }],
 });
 
+/** @param {string} failover */
+const unprotected = (failover) => {
+  const standbys = [{ state: "current", failover }];
+  const status = { status: "active", standbys, survival: { survives: false } };
+  return { deployments: [{ status }] };
+};
+
 /** @type {[parts: object, title: string][]} */
 const CASES = [
   [withStandby({}), "All is well"],
   [withStandby({ state: "absent" }), "A standby is not ready"],
   [withStandby({ reason: "the path between a and b is broken" }), "A standby is not ready"],
   [withStandby({ auto_off: "too few voters are up" }), "A standby is not ready"],
+  [unprotected("auto"), "A deployment would not survive a host"],
+  [unprotected("manual"), "All is well"],
   [{ nodes: [{ status: "ready", conditions: ["cordoned"] }] }, "All is well"],
   [{ nodes: [{ status: "ready", conditions: ["suspect"] }] }, "A node needs attention"],
   [{ entry: { warning: "no other node can take it" } }, "The entry needs attention"],
@@ -36,5 +45,6 @@ export async function checkVerdicts(page) {
     return box.textContent;
   })()`);
   assert.match(String(text), /node-2 eth0/);
+  await page.locator(".survival", { hasText: /Does not survive|Survives any/ }).waitFor();
   assert.match(await page.locator("body").innerText(), /Cluster backup/i);
 }

@@ -113,7 +113,7 @@ fn a_route_needs_its_guard_in_another_deployment() {
     let state = &mut cluster.world.state;
     assert!(survey(state)["blog"].survives);
     let mut route = jaco_fixtures::route("blog.test", "", TlsMode::Off);
-    route.options.forward_auth = Some(jaco_fixtures::forward_auth("shop", "auth"));
+    route.options.forward_auth = Some(Box::new(jaco_fixtures::forward_auth("shop", "auth")));
     blog.routes.push(route);
     let key = (blog.name.clone(), state.deployments["blog"].revision);
     Arc::make_mut(state.revisions.get_mut(&key).unwrap()).spec = Arc::new(blog);
