@@ -5,6 +5,7 @@ mod database;
 mod drain;
 mod notes;
 mod project_path;
+mod whole_project;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::{Bank, Storage};
