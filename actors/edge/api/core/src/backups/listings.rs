@@ -5,8 +5,10 @@
 
 use super::listing::{Listing, ambiguous};
 use jaco_endpoints::not_found;
-use jaco_model::Fault;
-use jaco_model::entity::Backup;
+use jaco_model::catalog::Selection;
+use jaco_model::entity::{Backup, GroupKey, Part, PartKind, Slot};
+use jaco_model::{Fault, ServiceName};
+use jaco_state::DataGroup;
 
 /// The backups of a data group in a target, and those that its services had in other groups.
 #[derive(Debug)]
@@ -95,5 +97,35 @@ impl Listings {
                 Listing { rivals: self.own.rivals, ..self.earlier.swap_remove(position - 1) }
             }
         }
+    }
+}
+
+/// Returns the groups in which the services of the group `key` may have been backed up earlier.
+pub fn earlier_keys(key: &GroupKey, services: &[ServiceName]) -> Vec<GroupKey> {
+    if key.is_project() {
+        let members = services.iter().filter(|service| **service != key.service);
+        members.map(|service| GroupKey { service: service.clone(), ..key.clone() }).collect()
+    } else if replica_of(key).is_some() && !services.is_empty() {
+        vec![GroupKey::of_project(key.deployment.clone())]
+    } else {
+        Vec::new()
+    }
+}
+
+/// Selects the data of a group or subgroup in the backups of a project.
+pub fn selection_of(group: &DataGroup) -> Selection {
+    let key_of = |part: &Part| match &part.kind {
+        PartKind::Volume(key) => Some(key.clone()),
+        PartKind::Anonymous | PartKind::Directory => None,
+    };
+    let volumes = group.parts.iter().filter_map(|(part, _)| key_of(part)).collect();
+    Selection { services: group.services.clone(), volumes, replica: replica_of(&group.key) }
+}
+
+/// Returns `None` for a project's group, which has all replicas, and for a global service.
+pub fn replica_of(key: &GroupKey) -> Option<u32> {
+    match key.slot {
+        Slot::Index(index) if !key.is_project() => Some(index),
+        Slot::Index(_) | Slot::Node(_) => None,
     }
 }

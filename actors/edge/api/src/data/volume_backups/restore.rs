@@ -1,13 +1,15 @@
 //! Plans and starts a restore: selects the backup and the node, and says what differs.
 
-use super::source::{Source, backup_view, selection_of};
+use super::source::{Source, backup_view};
 use super::{command, groups, switch};
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
-use jaco_api_core::backups::{Listing, check_access, image_warnings, omissions, restore_node};
+use jaco_api_core::backups::{
+    Listing, check_access, image_warnings, omissions, restore_node, selection_of,
+};
 use jaco_endpoints::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;

@@ -4,10 +4,12 @@ use super::groups;
 use crate::access::caller::Caller;
 use crate::server::cluster_handle::Cluster;
 use crate::server::response::{ApiResult, rfc3339};
-use jaco_api_core::backups::{Listing, Listings, find_target};
+use jaco_api_core::backups::{
+    Listing, Listings, earlier_keys, find_target, replica_of, selection_of,
+};
 use jaco_endpoints::view::VolumeBackupView;
 use jaco_model::catalog::{Catalog, Selection};
-use jaco_model::entity::{Backup, GroupKey, Part, PartKind, Slot};
+use jaco_model::entity::{Backup, GroupKey};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_queries::repositories_of;
 use jaco_state::{DataGroup, State};
@@ -45,18 +47,14 @@ impl Source {
             target: target.to_owned(),
             key: key.clone(),
             other_keys: Vec::new(),
-            earlier_keys: Vec::new(),
+            earlier_keys: earlier_keys(key, services),
             selection: None,
         };
         if key.is_project() {
-            source.earlier_keys.extend(others);
             return source;
         }
         source.other_keys.extend(others);
         let replica = replica_of(key);
-        if replica.is_some() && !services.is_empty() {
-            source.earlier_keys.push(GroupKey::of_project(key.deployment.clone()));
-        }
         source.selection =
             Some(Selection { services: services.to_vec(), volumes: Vec::new(), replica });
         source
@@ -202,24 +200,6 @@ impl Source {
     async fn read_one(&self, cluster: &Cluster, key: &GroupKey) -> Result<Listing, Fault> {
         let catalog = cluster.backend.list_backups(&self.target, key).await?;
         Ok(listing(cluster, self.target.clone(), key.clone(), catalog))
-    }
-}
-
-/// Selects the data of a group or subgroup in the backups of a project.
-pub(super) fn selection_of(group: &DataGroup) -> Selection {
-    let key_of = |part: &Part| match &part.kind {
-        PartKind::Volume(key) => Some(key.clone()),
-        PartKind::Anonymous | PartKind::Directory => None,
-    };
-    let volumes = group.parts.iter().filter_map(|(part, _)| key_of(part)).collect();
-    Selection { services: group.services.clone(), volumes, replica: replica_of(&group.key) }
-}
-
-/// Returns `None` for a project's group, which has all replicas, and for a global service.
-fn replica_of(key: &GroupKey) -> Option<u32> {
-    match key.slot {
-        Slot::Index(index) if !key.is_project() => Some(index),
-        Slot::Index(_) | Slot::Node(_) => None,
     }
 }
 
