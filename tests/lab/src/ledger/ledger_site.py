@@ -1,19 +1,24 @@
-"""`ledger_site.py HOST` serves `POST /NUMBER` on port 8000, and commits an entry for each.
+"""`ledger_site.py HOST [DIRECTORY]` serves `POST /NUMBER` on port 8000, and commits that entry.
+
+With a directory, every 50th entry has an upload there, which is stored before its row.
 
 Like most applications, it has a pool of connections and sets no timeout. It replaces a connection
 only after that has failed.
 """
 
 import contextlib
+import os
 import random
 import subprocess
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from queue import SimpleQueue
 
 POOL_SIZE = 4
 # The smallest ledger has this many.
 ACCOUNTS = 1000
+UPLOAD_EVERY = 50
 
 Session = subprocess.Popen[bytes]
 POOL: SimpleQueue[Session | None] = SimpleQueue()
@@ -32,7 +37,16 @@ def insert(session: Session, number: int) -> bool:
     return bool(session.stdout.readline() == f"{number}\n".encode())
 
 
+def upload(path: Path) -> None:
+    with path.open("w") as file:
+        file.write(path.name)
+        file.flush()
+        os.fsync(file.fileno())
+
+
 def commit(number: int) -> bool:
+    if sys.argv[2:] and number % UPLOAD_EVERY == 0:
+        upload(Path(sys.argv[2], str(number)))
     session = POOL.get() or connect()
     if insert(session, number):
         POOL.put(session)
