@@ -40,8 +40,6 @@ pub struct ClusterContext<'a> {
     pub volumes: BTreeSet<String>,
     /// Those of `volumes` that exist on several nodes.
     pub scattered_volumes: BTreeSet<String>,
-    /// The deployed services whose anonymous volumes outlast their containers.
-    pub with_anonymous_volumes: BTreeSet<ServiceName>,
     /// The services that are in the project's data group now.
     pub project_members: BTreeSet<ServiceName>,
     /// The node that has the data of that group.
@@ -76,7 +74,6 @@ impl Default for ClusterContext<'_> {
             nodes: Vec::new(),
             volumes: BTreeSet::new(),
             scattered_volumes: BTreeSet::new(),
-            with_anonymous_volumes: BTreeSet::new(),
             project_members: BTreeSet::new(),
             project_node: None,
             rebinds: false,

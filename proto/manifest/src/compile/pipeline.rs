@@ -74,7 +74,6 @@ pub(crate) fn compile_documents(
         name: &name,
         networks: &declared,
         volumes: &volumes,
-        cluster: &input.cluster,
         has_project_keys: keys.location().is_some(),
     };
     let mut specs = resolve_services(cx, &services, &declarations);

@@ -223,16 +223,14 @@ fn a_deleted_project_shares_its_volume_again_unless_several_nodes_have_one() {
 
 #[test]
 fn start_first_needs_volumes_that_the_file_itself_shares() {
-    let order = |mounts: &str, level: u32, keys: &str| {
+    let order = |mounts: &str, keys: &str| {
         let deploy = "deploy: {replicas: 2, update_config: {order: start-first}}";
-        let cluster = ClusterContext { level, ..ClusterContext::default() };
-        let spec = valid(compile_in(keys, &format!("volumes: [{mounts}], {deploy}"), cluster));
-        spec.services["web"].update.order
+        valid(compile(keys, &format!("volumes: [{mounts}], {deploy}"))).services["web"].update.order
     };
-    assert_eq!(order("'common:/a'", level::NEWEST, BOTH), UpdateOrder::StartFirst);
-    assert_eq!(order("'common:/a'", level::PROJECT_DATA - 1, ""), UpdateOrder::StopFirst);
+    assert_eq!(order("'common:/a'", BOTH), UpdateOrder::StartFirst);
+    assert_eq!(order("'common:/a'", ""), UpdateOrder::StopFirst);
     for mounts in ["'files:/a'", "'common:/a', 'files:/b'", "'common:/a', '/project/b:/b'"] {
-        assert_eq!(order(mounts, level::NEWEST, BOTH), UpdateOrder::StopFirst, "{mounts}");
+        assert_eq!(order(mounts, BOTH), UpdateOrder::StopFirst, "{mounts}");
     }
 }
 

@@ -60,9 +60,6 @@ pub(crate) fn site<'a>(
     ClusterContext {
         project_node: group_node.map(|node| node.name.clone()),
         scattered_volumes: scattered_volumes(state, name),
-        with_anonymous_volumes: record
-            .map(|record| record.with_anonymous_volumes.clone())
-            .unwrap_or_default(),
         project_members: group.into_iter().flat_map(|group| group.services).collect(),
         level: state.feature_level(),
         directory: home.map(|_| project.directory.as_str()),

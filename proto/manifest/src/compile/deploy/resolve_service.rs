@@ -4,7 +4,6 @@
 use super::deploy_section::{Policy, default_restart};
 use super::service::Draft;
 use crate::Reason;
-use crate::compile::ClusterContext;
 use crate::compile::decode::context::{Context, Spanned};
 use crate::compile::follow_image;
 use crate::compile::jobs::job;
@@ -15,28 +14,18 @@ use jaco_model::spec::{
     RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy, VolumeSpec,
     default_start_limit,
 };
-use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
 use std::collections::BTreeMap;
 
 const DRAIN_TIMEOUT: Millis = Millis::secs(30);
 
-/// The deployment's name, its top-level keys, and its cluster.
+/// The deployment's name and its top-level keys.
 pub(crate) struct Declarations<'a> {
     pub(crate) name: &'a DeploymentName,
     pub(crate) networks: &'a BTreeMap<String, Spanned<NetworkSpec>>,
     pub(crate) volumes: &'a BTreeMap<String, VolumeSpec>,
-    pub(crate) cluster: &'a ClusterContext<'a>,
     /// True with a top-level `standby` or `backup`.
     pub(crate) has_project_keys: bool,
-}
-
-impl Declarations<'_> {
-    /// Before level 8, `start-first` was ignored beside any local volume. It ends anonymous volumes,
-    /// which an unchanged file must not lose by an upgrade.
-    fn allows_overlap(&self, service: &ServiceName) -> bool {
-        self.cluster.level >= level::PROJECT_DATA
-            && (self.has_project_keys || !self.cluster.with_anonymous_volumes.contains(service))
-    }
 }
 
 /// Properties of a service from which several defaults are derived.
@@ -143,7 +132,8 @@ impl ServiceTraits {
             mode,
             local_volume: !local.is_empty(),
             pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
-            shares_data: declarations.allows_overlap(&draft.name)
+            // Other files may rely on the anonymous volumes that `start-first` would end.
+            shares_data: declarations.has_project_keys
                 && local.iter().chain(&shared).all(|volume| volume.shared)
                 && !host_directory
                 && !singleton,
