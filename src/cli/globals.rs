@@ -41,6 +41,8 @@ pub struct Globals {
     /// The hint for a line that means something else in another tool, in case it fails as typed.
     pub(crate) habit_hint: Option<String>,
     pub output: Format,
+    /// Collects the results of a verb that prints them as one list.
+    pub(crate) results: Option<crate::output::Results>,
     /// `None` enables colour if standard output is a terminal.
     color: Option<bool>,
     /// Print only results and errors.

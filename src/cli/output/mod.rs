@@ -26,10 +26,12 @@ pub(crate) use width::wrap_message;
 use super::{Format, Globals};
 use jaco_manifest::node::{Entry, Node, Position, Value};
 use serde::Serialize;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::{ErrorKind, Write};
 use std::os::fd::AsFd;
+use std::rc::Rc;
 
 /// Prints to standard output. If the pipe is closed, the program exits quietly like a Unix filter.
 /// Any other error, such as a full disk, ends it with exit code 1.
@@ -76,11 +78,34 @@ fn wrap_lines(text: &str, columns: Option<usize>) -> String {
 
 /// Prints a value in the selected format. `table` renders the human-readable form.
 pub fn show<T: Serialize>(globals: &Globals, value: &T, table: impl FnOnce() -> String) {
+    if let Some(results) = &globals.results {
+        results.borrow_mut().push(serde_json::to_value(value).unwrap_or_default());
+        return;
+    }
     match globals.output {
         Format::Table => print(&table()),
         Format::Json => print(&format!("{}\n", json(value))),
         Format::Yaml => print(&yaml(value)),
     }
+}
+
+/// The values that [`as_list`] has yet to print.
+pub(crate) type Results = Rc<RefCell<Vec<serde_json::Value>>>;
+
+/// Prints all that `act` shows as one JSON or YAML list, also if it fails after some.
+pub(crate) fn as_list<T>(globals: &Globals, act: impl FnOnce(&Globals) -> T) -> T {
+    if globals.output == Format::Table {
+        return act(globals);
+    }
+    let results = Results::default();
+    let mut collecting = globals.clone();
+    collecting.results = Some(results.clone());
+    let outcome = act(&collecting);
+    let values = results.take();
+    if !values.is_empty() {
+        show(globals, &values, String::new);
+    }
+    outcome
 }
 
 /// Prints one object of a stream.

@@ -39,7 +39,8 @@ fn members_keep_their_commands_and_their_backups() -> Result<()> {
         let mut shop = Shop { cluster: c, manual: Runbook::new()? };
         shop.apply(&format!("{SERVICES}{LINE}"))?;
         shop.write("old")?;
-        shop.run("jaco volume backup shop")?;
+        let made = shop.cluster.node(0).ok(&["volume", "backup", "shop"])?;
+        ensure!(made[0]["group"] == "shop/@project", "{made:#}");
         shop.prints("jaco volume restore web --dump --output -", "web-old")?;
 
         // `web` has its turn before `db` fails, and is owed its `after` hook.
@@ -62,7 +63,7 @@ fn members_keep_their_commands_and_their_backups() -> Result<()> {
         shop.has("db-old web-old")?;
 
         shop.run("jaco stop shop/db --yes && jaco volume backup shop/ && jaco start shop/db")?;
-        let last = backups(shop.cluster.node(0), "shop/")?.pop().unwrap_or_default();
+        let last = backups(shop.cluster.node(0), "shop/@project")?.pop().unwrap_or_default();
         ensure!(last["dump"] == "web/value", "{last:#}");
 
         shop.apply(&SERVICES.replace("backup:", "backup:\n        to: offsite"))?;

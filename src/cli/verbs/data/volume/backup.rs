@@ -73,12 +73,14 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome 
             client.call(CancelVolumeBackup { name, body })
         });
     }
-    for_each(globals, subject.into_backed_up(globals), |group| {
-        if verb.acknowledge {
-            acknowledge(globals, client, group)
-        } else {
-            back_up(globals, client, group, verb.detach)
-        }
+    subject.run(globals, |globals, subject| {
+        for_each(globals, subject.into_backed_up(globals), |group| {
+            if verb.acknowledge {
+                acknowledge(globals, client, group)
+            } else {
+                back_up(globals, client, group, verb.detach)
+            }
+        })
     })
 }
 
@@ -132,10 +134,14 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcom
     let target = verb.target.as_deref();
     let subject =
         Subject::resolve_saved(globals, client, &verb.service, verb.replica.as_deref(), target)?;
-    let groups =
-        if target.is_some() { subject.into_groups() } else { subject.into_backed_up(globals) };
-    let is_one_of_several = groups.len() > 1;
-    for_each(globals, groups, |group| list_group(globals, client, verb, group, is_one_of_several))
+    subject.run(globals, |globals, subject| {
+        let groups =
+            if target.is_some() { subject.into_groups() } else { subject.into_backed_up(globals) };
+        let is_one_of_several = groups.len() > 1;
+        for_each(globals, groups, |group| {
+            list_group(globals, client, verb, group, is_one_of_several)
+        })
+    })
 }
 
 fn list_group(

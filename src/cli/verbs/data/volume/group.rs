@@ -2,7 +2,7 @@
 
 use crate::connect::client::Client;
 use crate::connect::reconnect::or_too_old;
-use crate::output::{notice, print, show};
+use crate::output::{as_list, notice, show};
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::operations;
 use crate::{Failure, Format, Globals, Outcome, project};
@@ -91,10 +91,24 @@ impl Subject {
         let is_gone =
             resolved.as_ref().is_err_and(|failure| failure.is(ErrorCode::DeploymentNotFound));
         if is_gone && target.is_some() {
-            let project = format!("{word}{}", GroupKey::PROJECT);
-            return Group::parse(globals, &project, None).map(Subject::Service);
+            let project =
+                DataGroupView { service: GroupKey::PROJECT.to_owned(), ..DataGroupView::default() };
+            let name = word.trim_end_matches('/').to_owned();
+            return Ok(Subject::Deployment { name, groups: vec![project] });
         }
         resolved
+    }
+
+    /// Runs a verb. The results for a deployment are a list, however many groups it has.
+    pub(super) fn run(
+        self,
+        globals: &Globals,
+        verb: impl FnOnce(&Globals, Subject) -> Outcome,
+    ) -> Outcome {
+        if matches!(self, Subject::Service(_)) {
+            return verb(globals, self);
+        }
+        as_list(globals, |globals| verb(globals, self))
     }
 
     pub(super) fn into_groups(self) -> Vec<Group> {
@@ -137,12 +151,8 @@ pub(super) fn for_each<T>(
     items: Vec<T>,
     mut act: impl FnMut(T) -> Outcome,
 ) -> Outcome {
-    let is_stream = items.len() > 1 && globals.output == Format::Yaml;
     let mut last: Option<Failure> = None;
     for item in items {
-        if is_stream {
-            print("---\n");
-        }
         let Err(failure) = act(item) else { continue };
         let is_interrupted = failure.fault().is_none() || failure.is(ErrorCode::Canceled);
         if let Some(earlier) = last.replace(failure) {
@@ -161,14 +171,18 @@ pub(super) fn cancel_each(
     subject: Subject,
     cancel: impl FnMut(Group) -> Result<OperationView, Failure>,
 ) -> Outcome {
-    let (idle, mut results): (Vec<_>, Vec<_>) =
-        subject.into_groups().into_iter().map(cancel).partition(|result| {
-            result.as_ref().is_err_and(|failure| failure.is(ErrorCode::NotFound))
-        });
-    if results.is_empty() {
-        results.extend(idle.into_iter().take(1));
-    }
-    for_each(globals, results, |result| result.map(|operation| show_canceled(globals, &operation)))
+    subject.run(globals, |globals, subject| {
+        let (idle, mut results): (Vec<_>, Vec<_>) =
+            subject.into_groups().into_iter().map(cancel).partition(|result| {
+                result.as_ref().is_err_and(|failure| failure.is(ErrorCode::NotFound))
+            });
+        if results.is_empty() {
+            results.extend(idle.into_iter().take(1));
+        }
+        for_each(globals, results, |result| {
+            result.map(|operation| show_canceled(globals, &operation))
+        })
+    })
 }
 
 /// A data group as the user has named it.

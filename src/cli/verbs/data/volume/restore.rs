@@ -80,7 +80,9 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Restore) -> Outcome
     let target = verb.target.as_deref();
     let subject = Subject::resolve_saved(globals, client, &verb.service, replica, target)?;
     match action {
-        Action::Replace(flags) => replace::run(globals, client, subject, &flags),
+        Action::Replace(flags) => {
+            subject.run(globals, |globals, subject| replace::run(globals, client, subject, &flags))
+        }
         Action::Export(flags) => export::run(globals, client, subject, &flags),
         Action::Cancel => cancel_each(globals, subject, |group| {
             let (name, body) = group.into_request();
