@@ -268,6 +268,9 @@ fn list_volume_backups(list: &mut List) {
     list.read("POST /v1/deployments/{name}/promotions body", Fill::make::<PromoteRequest>);
     list.read("POST /v1/deployments/{name}/promotions/plan", Fill::make::<PromotionPlanView>);
     list.read("move", Fill::make::<OperationView>);
+    list.read("volume backup DEPLOYMENT", Fill::make::<Vec<OperationView>>);
+    list.read("volume backups DEPLOYMENT", Fill::make::<Vec<VolumeBackupsView>>);
+    list.read("volume restore DEPLOYMENT", Fill::make::<Vec<OperationView>>);
     list.read("promote DEPLOYMENT", Fill::make::<Vec<OperationView>>);
     list.read("move DEPLOYMENT", Fill::make::<Vec<OperationView>>);
     list.read("move DEPLOYMENT --dry-run", Fill::make::<Vec<MovePlanView>>);

@@ -5,7 +5,7 @@
 
 use super::{Promote, Promotion, naming_move, promote_group, several};
 use crate::connect::client::Client;
-use crate::output::{list, notice};
+use crate::output::{as_list, list, notice};
 use crate::verbs::data::volume::group::Group;
 use crate::verbs::data::volume::move_service::{self, Failures};
 use crate::verbs::data::volume::switch::require_terminal_or_yes;
@@ -24,13 +24,8 @@ pub(super) fn promote(
     limit: Millis,
 ) -> Outcome {
     if verb.copy.is_some() {
-        return promote_group(
-            globals,
-            client,
-            verb,
-            Group::of(name, owner_of_copy(groups)?),
-            limit,
-        );
+        let group = Group::of(name, owner_of_copy(groups)?);
+        return as_list(globals, |globals| promote_group(globals, client, verb, group, limit));
     }
     let max_downtime_ms = parse_max_downtime(verb.max_downtime.as_deref())?;
     require_terminal_or_yes(globals, "promote")?;
