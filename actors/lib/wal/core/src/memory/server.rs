@@ -45,7 +45,37 @@ pub struct Server {
 impl Server {
     /// Creates a database in the first part of the disk.
     pub fn new(disk: Disk) -> Result<Server, Fault> {
-        let mut server = Server {
+        let mut server = Server::on(disk);
+        for name in ["global", "pg_wal", "pg_tblspc"] {
+            server.disk.change(&path(name), &Change::Create(Kind::Directory))?;
+        }
+        server.disk.write(&path("base"), 0, &[])?;
+        server.checkpoint()?;
+        server.switch()?;
+        server.restart()?;
+        Ok(server)
+    }
+
+    /// Performs a crash recovery, and starts the run after `runs`. Returns `None` if the data is corrupt.
+    pub fn reopen(disk: Disk, runs: u64) -> Option<Server> {
+        let (writes, end) = replay(&disk)?;
+        let first = end - end % PAGE_BYTES;
+        let mut server = Server { writes, runs, insert: first, ..Server::on(disk) };
+        if end > first + HEADER_BYTES {
+            let segment = server.disk.read(&segment_path(first))?;
+            let page = &segment[GEOMETRY.offset(first) as usize..][..PAGE_BYTES as usize];
+            server.page = page.to_vec();
+            server.insert = end;
+        }
+        let base = Vec::from_iter(server.writes.iter().flat_map(|value| value.to_ne_bytes()));
+        server.disk.write(&path("base"), 0, &base).ok()?;
+        server.checkpoint().ok()?;
+        server.restart().ok()?;
+        Some(server)
+    }
+
+    fn on(disk: Disk) -> Server {
+        Server {
             disk,
             writes: Vec::new(),
             state: "in production",
@@ -56,15 +86,7 @@ impl Server {
             insert: GEOMETRY.segment_bytes,
             page: Vec::new(),
             redo: GEOMETRY.segment_bytes,
-        };
-        for name in ["global", "pg_wal", "pg_tblspc"] {
-            server.disk.change(&path(name), &Change::Create(Kind::Directory))?;
         }
-        server.disk.write(&path("base"), 0, &[])?;
-        server.checkpoint()?;
-        server.switch()?;
-        server.restart()?;
-        Ok(server)
     }
 
     /// Commits a write.
@@ -212,6 +234,11 @@ impl Source for Server {
 /// Returns the writes that a crash recovery finds on a copy. Returns `None` if the copy is corrupt,
 /// because its data file has a write that its log lacks.
 pub fn recover(copy: &Disk) -> Option<Vec<u64>> {
+    replay(copy).map(|(writes, _)| writes)
+}
+
+/// Like [`recover`], and returns the address of the next record too.
+fn replay(copy: &Disk) -> Option<(Vec<u64>, u64)> {
     let base = numbers(copy.read(&path("base"))?);
     let control = numbers(copy.read(&path("global/pg_control"))?);
     let mut address = *control.first()?;
@@ -233,7 +260,7 @@ pub fn recover(copy: &Disk) -> Option<Vec<u64>> {
             }
         }
     }
-    writes.starts_with(&base).then_some(writes)
+    writes.starts_with(&base).then_some((writes, address))
 }
 
 fn numbers(bytes: &[u8]) -> Vec<u64> {
