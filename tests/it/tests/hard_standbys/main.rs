@@ -8,6 +8,7 @@ mod cut;
 mod daemon;
 mod kept_copies;
 mod majority;
+mod project_members;
 mod returns;
 mod silent_client;
 
