@@ -71,7 +71,9 @@ impl Backup {
         let began = now();
         let mut ids = Vec::new();
         for group in site.project.groups() {
-            let operation = jaco(c, &["volume", "backup", &group])?.exits(0)?.json()?;
+            let printed = jaco(c, &["volume", "backup", &group])?.exits(0)?.json()?;
+            // The command prints a list for a deployment.
+            let operation = printed.get(0).unwrap_or(&printed);
             let id = operation["backup"]["id"].as_str();
             ids.push((group, id.with_context(|| format!("no id in {operation:#}"))?.to_owned()));
         }
