@@ -75,11 +75,20 @@ pub(super) fn data_reports(state: &State) -> Vec<Command> {
     }
     for (standby, place) in state.placed_standbys() {
         let step = match place.phase {
-            StandbyPhase::Waiting => StandbyReport::Listed { parts: parts(state, &standby.group) },
-            StandbyPhase::Filling => StandbyReport::Whole { data_as_of: state.cluster_time() },
-            StandbyPhase::Current | StandbyPhase::Stale => continue,
+            StandbyPhase::Waiting => {
+                let parts = parts(state, &standby.group);
+                // An empty list would be recorded as a hindrance.
+                if parts.is_empty() {
+                    continue;
+                }
+                StandbyReport::Listed { parts }
+            }
+            StandbyPhase::Filling if standby.fault.is_none() => {
+                StandbyReport::Whole { data_as_of: state.cluster_time() }
+            }
+            StandbyPhase::Filling | StandbyPhase::Current | StandbyPhase::Stale => continue,
         };
-        if standby.fault.is_none() && may_refresh(state, standby) {
+        if may_refresh(state, standby) {
             reports.push((&place.node, DataReport::Standby { id: place.id, step }));
         }
     }

@@ -39,7 +39,6 @@ fn the_line_has_the_time_or_the_cause() {
         ),
         (MANUAL, "Does not survive a: the standby of db on b waits for `jaco promote shop/db`"),
         ("db volume=data standby=auto; web volume=up", "Does not survive a: web has no standby"),
-        ("web; sum volume=out job=nightly", "Survives any host: back in about 10s"),
     ] {
         assert_eq!(Cluster::protected(services).verdict().summary, expected, "{services}");
     }
@@ -119,6 +118,13 @@ fn a_route_needs_its_guard_in_another_deployment() {
     Arc::make_mut(state.revisions.get_mut(&key).unwrap()).spec = Arc::new(blog);
     let expected = "Does not survive a: its routes need shop/auth, which would not run";
     assert_eq!(survey(state)["blog"].summary, expected);
+}
+
+#[test]
+fn a_scheduled_job_needs_its_data() {
+    let mut cluster = Cluster::started("web; sum volume=out");
+    cluster.apply("web; sum volume=out job=nightly");
+    assert_eq!(cluster.settled_verdict().summary, "Does not survive a: sum has no standby");
 }
 
 #[test]
