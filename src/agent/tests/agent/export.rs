@@ -64,9 +64,9 @@ fn project_task(daemon: &TestDaemon) -> BackUpTask {
     let mut task = backup_task(daemon, &["db", "web"]);
     for (place, service) in task.places.iter_mut().zip(["db", "web"]) {
         place.part.service = service.into();
-        fs::create_dir_all(&place.directory).unwrap();
+        fs::create_dir_all(&place.directory).expect("the directory is writable");
         for name in ["a.log", "b.tmp", "c"] {
-            fs::write(place.directory.join(name), service).unwrap();
+            fs::write(place.directory.join(name), service).expect("the directory is writable");
         }
         let member = Member { dump: Some("dump".to_owned()), ..Member::default() };
         task.contents.members.insert(service.into(), member);

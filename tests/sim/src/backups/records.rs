@@ -12,7 +12,7 @@ use jaco_model::{DeploymentName, Millis, NodeId, WallMs};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
-pub(super) const TARGET: &str = "offsite";
+pub(crate) const TARGET: &str = "offsite";
 
 pub(crate) fn change(change: DataChange) -> Command {
     Command::ChangeData { change: Box::new(change) }
@@ -105,7 +105,7 @@ pub(crate) fn restore(state: &State, group: &DataGroup, node: NodeId) -> Command
 }
 
 /// Builds a backup of the group as it is now.
-pub(super) fn backup_of(state: &State, group: &DataGroup) -> Backup {
+pub(crate) fn backup_of(state: &State, group: &DataGroup) -> Backup {
     let (time, parts) = (state.cluster_time(), group.parts.iter().map(|(part, _)| part.clone()));
     Backup {
         id: format!("{:064x}", time.0),
