@@ -61,6 +61,9 @@ pub(crate) struct Sim {
     /// run the scenario of a site whose hosts lose addresses, and whose paths break
     #[argh(switch)]
     networks: bool,
+    /// run the scenario of a project whose database and files fail over as one group
+    #[argh(switch)]
+    sites: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -99,6 +102,7 @@ impl Sim {
             ("--entry", self.entry),
             ("--rekey", self.rekey),
             ("--networks", self.networks),
+            ("--sites", self.sites),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -129,6 +133,7 @@ mod tests {
             entry: false,
             rekey: false,
             networks: false,
+            sites: false,
             trace: true,
             twice: false,
             keep_going: false,

@@ -16,7 +16,7 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 11] = [
+const SCENARIOS: [&[&str]; 12] = [
     &[],
     &["--rescue"],
     &["--schedules"],
@@ -28,6 +28,7 @@ const SCENARIOS: [&[&str]; 11] = [
     &["--entry"],
     &["--rekey"],
     &["--networks"],
+    &["--sites"],
 ];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.

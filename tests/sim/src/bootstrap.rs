@@ -12,6 +12,7 @@ use crate::plan::Plan;
 use crate::random::Random;
 use crate::requests;
 use crate::schedules::Schedules;
+use crate::sites::Sites;
 use crate::standbys::Standbys;
 use crate::work::Workload;
 use crate::world::World;
@@ -83,10 +84,11 @@ pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
     let backups = world.backups.as_ref().map(Backups::commands);
     let moves = world.moves.as_ref().map(Moves::commands);
     let standbys = world.standbys.as_ref().map(Standbys::commands);
+    let sites = world.sites.as_ref().map(Sites::commands);
     let work = world.work.as_ref().map(Workload::first_commands);
     let entry = world.entry.as_ref().map(EntryScenario::first_command);
     let setting = entry.or(world.backups.as_ref().map(Backups::cluster_schedule));
-    let pair = jobs.or(backups).or(moves).or(standbys);
+    let pair = jobs.or(backups).or(moves).or(standbys).or(sites);
     for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(setting) {
         apply_directly(world, &mut state, command)?;
     }
@@ -117,7 +119,11 @@ pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-fn apply_directly(world: &mut World, state: &mut State, command: Command) -> Result<(), String> {
+pub(crate) fn apply_directly(
+    world: &mut World,
+    state: &mut State,
+    command: Command,
+) -> Result<(), String> {
     let envelope = Envelope {
         request_id: RequestId(world.random.id()),
         at: WallMs(if world.plan.runs_ahead { START + YEAR } else { world.true_time() }),

@@ -85,9 +85,15 @@ pub enum Bug {
     UnprovenAddress,
     /// Each port of a route counts as open.
     UntriedPorts,
+    /// The promotion of a project's group uses all log of its database.
+    UncutLog,
+    /// A standby that waits for `jaco promote` counts as a survival.
+    ManualSurvival,
+    /// A restore looks only into the repository that its group has now.
+    ForgottenRepositories,
 }
 
-const ALL: [(Bug, &str); 38] = [
+const ALL: [(Bug, &str); 41] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -126,6 +132,9 @@ const ALL: [(Bug, &str); 38] = [
     (Bug::UnreportedRoutes, "unreported-routes"),
     (Bug::UnprovenAddress, "unproven-address"),
     (Bug::UntriedPorts, "untried-ports"),
+    (Bug::UncutLog, "uncut-log"),
+    (Bug::ManualSurvival, "manual-survival"),
+    (Bug::ForgottenRepositories, "forgotten-repositories"),
 ];
 
 impl Bug {
@@ -218,6 +227,9 @@ impl Bug {
             | Bug::UnreportedRoutes
             | Bug::UnprovenAddress
             | Bug::UntriedPorts
+            | Bug::UncutLog
+            | Bug::ManualSurvival
+            | Bug::ForgottenRepositories
             | Bug::LostInstancesKept => {}
         }
         plan
@@ -257,7 +269,10 @@ impl Bug {
             | Bug::BlindRecords
             | Bug::UnreportedRoutes
             | Bug::UnprovenAddress
-            | Bug::UntriedPorts => &[],
+            | Bug::UntriedPorts
+            | Bug::UncutLog
+            | Bug::ManualSurvival
+            | Bug::ForgottenRepositories => &[],
         }
     }
 

@@ -1,6 +1,10 @@
 //! An in-memory Docker Engine with containers, networks and volumes. It belongs to the host and
 //! survives a killed daemon.
 
+mod directories;
+
+pub(crate) use directories::plan_of_copy;
+
 use crate::clock::START;
 use crate::commands::Execs;
 use crate::data_moves::data_mount;
@@ -35,6 +39,8 @@ struct Container {
     /// Network names, each with the requested address.
     networks: Vec<(String, Option<Ipv4Addr>)>,
     mounts: Vec<DataMount>,
+    /// The host directories of its last start. Only the scenario of sites binds any.
+    directories: Vec<String>,
     has_healthcheck: bool,
     origin: Origin,
 }
@@ -57,7 +63,7 @@ pub(crate) struct Engine {
     containers: BTreeMap<String, Container>,
     networks: BTreeMap<String, ObservedNetwork>,
     volumes: BTreeMap<String, BTreeMap<String, String>>,
-    /// The files of each volume. Only the scenarios of moves and standbys write any.
+    /// The files of each volume or directory. Only the scenarios of moves, standbys and sites write any.
     pub(crate) files: BTreeMap<String, Disk>,
     /// The markers of the volumes that a restore or move has made or replaced.
     pub(crate) markers: BTreeMap<String, Marker>,
@@ -179,7 +185,8 @@ impl Engine {
         let mounts = plan.mounts.iter().filter_map(data_mount).collect();
         let has_healthcheck = plan.spec.services[&plan.service].container.healthcheck.is_some();
         let origin = Origin { spec: plan.spec.clone(), service: plan.service.clone() };
-        let container = Container { facts, networks, mounts, has_healthcheck, origin };
+        let container =
+            Container { facts, networks, mounts, directories: Vec::new(), has_healthcheck, origin };
         self.containers.insert(id.clone(), container);
         Ok((id, Vec::new()))
     }
@@ -265,7 +272,9 @@ impl Engine {
     pub(crate) fn ensure_volume(&mut self, name: String, labels: BTreeMap<String, String>) {
         self.last_device += 1;
         self.files.entry(name.clone()).or_insert_with(|| empty_volume(self.last_device));
-        self.volumes.insert(name, labels);
+        if !directories::is_directory(&name) {
+            self.volumes.insert(name, labels);
+        }
     }
 
     /// Creates the volume of a copy that is to be filled, unless it exists.
@@ -321,7 +330,7 @@ impl Engine {
     }
 
     pub(crate) fn has_volume(&self, name: &str) -> bool {
-        self.volumes.contains_key(name)
+        self.files.contains_key(name)
     }
 
     /// The container of an instance.

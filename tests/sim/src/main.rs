@@ -10,8 +10,8 @@
 use argh::FromArgs;
 use jaco_sim::{
     BACKUP_SEEDS, Bug, Detail, ENTRY_SEEDS, MOVE_SEEDS, Milestone, NETWORK_SEEDS, Outcome,
-    REKEY_SEEDS, RESCUE_SEEDS, SCHEDULE_SEEDS, STANDBY_SEEDS, Sweep, UNFIT_SEEDS, WORK_SEEDS,
-    replay, run, sweep,
+    REKEY_SEEDS, RESCUE_SEEDS, SCHEDULE_SEEDS, SITE_SEEDS, STANDBY_SEEDS, Sweep, UNFIT_SEEDS,
+    WORK_SEEDS, replay, run, sweep,
 };
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -63,6 +63,9 @@ struct Args {
     /// run the scenario of lost addresses and broken paths, from seed 12000000000 on
     #[argh(switch)]
     networks: bool,
+    /// run the scenario of a project whose data is one group, from seed 13000000000 on
+    #[argh(switch)]
+    sites: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -168,6 +171,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         Args { entry: true, .. } => ENTRY_SEEDS.start,
         Args { rekey: true, .. } => REKEY_SEEDS.start,
         Args { networks: true, .. } => NETWORK_SEEDS.start,
+        Args { sites: true, .. } => SITE_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

@@ -17,6 +17,7 @@ use crate::rekeys::advance_rekeys;
 use crate::requests::{Owner, RequestKind, start_request};
 use crate::rescue::{advance_rescue, check_rescue};
 use crate::schedules::advance_schedules;
+use crate::sites::{self, advance_sites};
 use crate::standbys::{self, advance_standbys};
 use crate::unfit::advance_unfit;
 use crate::work::advance_work;
@@ -117,10 +118,11 @@ pub(crate) fn tick(world: &mut World) {
     advance_moves(world);
     advance_rekeys(world);
     advance_standbys(world);
+    advance_sites(world);
     advance_entry(world);
     advance_networks(world);
     check_words(world);
-    let has_writers = world.moves.is_some() || world.standbys.is_some();
+    let has_writers = world.moves.is_some() || world.standbys.is_some() || world.sites.is_some();
     let has_own_work = world.schedules.is_some()
         || world.work.is_some()
         || world.entry.is_some()
@@ -212,6 +214,7 @@ fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
             world.require(writes);
             moves::check_copies_at_end(world);
             standbys::check_writes_listed(world);
+            sites::check_nothing_lost(world);
             world.phase = Phase::Over;
         }
         Err(what) if is_overdue(time, unsettled_for, heal_max(world)) => {

@@ -10,6 +10,7 @@ use crate::random::Random;
 use crate::rekeys::{REKEY_SEEDS, RekeyTally, Rekeys};
 use crate::rescue::{RESCUE_SEEDS, Rescue};
 use crate::schedules::{SCHEDULE_SEEDS, Schedules};
+use crate::sites::Sites;
 use crate::standbys::{Milestone, STANDBY_SEEDS, Standbys};
 use crate::trace::Detail;
 use crate::unfit::{UNFIT_SEEDS, Unfit};
@@ -52,7 +53,7 @@ pub struct Outcome {
     pub moves: MoveTally,
     pub entry: EntryTally,
     pub networks: NetworkTally,
-    /// The events of the scenario of standbys, each with its number.
+    /// The events of the scenarios of standbys and sites, each with its number.
     pub milestones: BTreeMap<Milestone, u64>,
     /// The drains, stops and deletions that were asked for while work of a kind went on.
     pub met: BTreeSet<(Disruption, WorkKind)>,
@@ -99,6 +100,8 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     let n_data_operations = backups + restores + moves.succeeded.len();
     let (hash, events) = (trace.hash(), trace.count());
     let lines = trace.into_lines();
+    let of_sites = world.sites.map(|scenario| scenario.milestones);
+    let milestones = world.standbys.map(|scenario| scenario.milestones).or(of_sites);
     Outcome {
         seed,
         hash,
@@ -117,7 +120,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         rekeys: world.rekeys.map(|scenario| scenario.finish(&ledger.newest)).unwrap_or_default(),
         entry: world.entry.map(|scenario| scenario.tally).unwrap_or_default(),
         networks: world.networks.map(|scenario| scenario.tally).unwrap_or_default(),
-        milestones: world.standbys.map(|scenario| scenario.milestones).unwrap_or_default(),
+        milestones: milestones.unwrap_or_default(),
         met: world.work.map(|workload| workload.met).unwrap_or_default(),
         failure: violation.map(|what| Failure { what, lines }),
     }
@@ -197,8 +200,10 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let has_networks = NETWORK_SEEDS.contains(&seed) || bug.is_some_and(Bug::is_of_networks);
     let networks = has_networks.then(|| Networks::draw(seed, bug, &mut random));
     let plan = plan.with_networks(networks.as_ref());
+    let sites = Sites::draw(seed, bug, &mut random);
+    let plan = plan.with_sites(sites.as_ref(), &mut random);
     // These scenarios use commands of the newest level.
-    let has_data = has_backups || has_work || has_moves || has_standbys;
+    let has_data = has_backups || has_work || has_moves || has_standbys || sites.is_some();
     let is_newest = has_data || has_entry || has_rekeys || has_networks || unfit.is_some();
     let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
@@ -214,6 +219,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         work,
         moves,
         standbys,
+        sites,
         entry,
         rekeys,
         networks,
@@ -228,6 +234,9 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
 fn trace_scenario(world: &mut World, seed: u64) {
     world.trace.note(0, &[seed], || format!("{:?}", world.plan));
     if let Some(scenario) = &world.standbys {
+        world.trace.note(0, &[], || scenario.describe());
+    }
+    if let Some(scenario) = &world.sites {
         world.trace.note(0, &[], || scenario.describe());
     }
     if let Some(scenario) = &world.entry {

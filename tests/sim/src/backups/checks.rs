@@ -12,7 +12,10 @@ use jaco_state::{DataGroup, State};
 
 /// Returns true in the scenarios whose operator moves or replaces data.
 pub(crate) fn switches_copies(world: &World) -> bool {
-    world.backups.is_some() || world.moves.is_some() || world.standbys.is_some()
+    world.backups.is_some()
+        || world.moves.is_some()
+        || world.standbys.is_some()
+        || world.sites.is_some()
 }
 
 /// Invariant 244, checked when a hold begins. The hold of a failed backup ends only once its node

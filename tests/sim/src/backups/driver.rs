@@ -1,5 +1,5 @@
 //! A daemon's work on volumes, in the steps of `actors/node/volumes`. Only a move and a standby
-//! have files.
+//! have files, and in the scenario of sites also a backup.
 //!
 //! | work | steps |
 //! |---|---|
@@ -12,7 +12,7 @@
 
 use super::holds::{begin_hold, release_hold, request_hold, reserve_hold, take_hold_notice};
 use super::records::backup_of;
-use crate::engine::Mode;
+use crate::engine::{Mode, plan_of_copy};
 use crate::event::HostId;
 use crate::moves::{self, Transfer};
 use crate::phase::Phase;
@@ -20,12 +20,12 @@ use crate::queue::{Micros, SECOND};
 use crate::requests::{Owner, RequestKind, start_request};
 use crate::standbys::{drive_standby_duties, maintain_standby};
 use crate::world::World;
-use crate::{standbys, work};
+use crate::{sites, standbys, work};
 use jaco_model::command::{Command, DataReport, Maintenance};
 use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role};
 use jaco_model::work::WorkKind;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
-use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest, copy_plan};
+use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest};
 use jaco_state::State;
 use jaco_volumes_core::{Work, is_backup, is_performed, next_work};
 use std::collections::BTreeMap;
@@ -237,12 +237,14 @@ fn back_up(
         }
         (Step::Stop, Some(HoldNotice::Stopped)) => (Step::Hold, None),
         (Step::Hold, None) => {
+            sites::capture_backup(world, host, state, id, &group)?;
             release_hold(world, host, id);
             (Step::Resume, None)
         }
         (Step::Resume, Some(HoldNotice::Ended)) => (Step::Transfer, phase(DataPhase::Uploading)),
         (Step::Transfer, _) => {
-            let (backup, maintenance) = (backup_of(state, &group), Maintenance::default());
+            let backup = sites::store_backup(world, id).unwrap_or_else(|| backup_of(state, &group));
+            let maintenance = Maintenance::default();
             (Step::Done, Some(DataReport::BackedUp { operation: id, backup, maintenance }))
         }
         (_, Some(_)) => return Err("the hold was broken"),
@@ -275,11 +277,12 @@ fn fill(
         (Step::Prepare, DataWork::Restore(restore)) => {
             let engine = &mut world.host_mut(host).engine;
             for (_, key) in &restore.copies {
-                let plan = state.volume_copies.get(key).and_then(|copy| copy_plan(state, copy));
+                let plan = state.volume_copies.get(key).and_then(|copy| plan_of_copy(state, copy));
                 let plan = plan.filter(|plan| !engine.has_volume(&plan.name));
                 let plan = plan.ok_or("the copy cannot be created")?;
                 engine.create_copy(plan);
             }
+            sites::restore_files(world, host, restore);
             (Step::Transfer, None)
         }
         _ => (Step::Done, Some(DataReport::Filled { operation: id, anonymous: Vec::new() })),
@@ -303,8 +306,8 @@ fn confirm_promotion(
             anonymous,
         });
     }
-    for copy in operation.incoming().into_iter().filter_map(|key| state.volume_copies.get(key)) {
-        world.host_mut(host).engine.close_work(copy)?;
+    for key in operation.incoming() {
+        world.host_mut(host).engine.close_work(state, key)?;
     }
     Ok(DataReport::Filled { operation: operation.id, anonymous })
 }
@@ -326,6 +329,9 @@ fn mark_copy(
     let engine = &mut world.host_mut(host).engine;
     if engine.notes.contradict(state, copy) {
         return None;
+    }
+    if copy.is_directory() {
+        engine.rename_copies(state, name, me);
     }
     let mut role = copy.role;
     if engine.has_volume(&copy.location()) {

@@ -1,24 +1,23 @@
 //! Both agents of a move, as in `src/agent`, and the pipe between them.
 //!
-//! Each volume is a disk in memory of its own, so each has its own pair of sender and receiver. A pass
-//! goes on one message at a time, and anything can happen between two of them.
+//! A pass goes on one message at a time, and anything can happen between two of them.
 
 use crate::engine::Engine;
 use crate::random::Random;
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_refresh::memory::{Disk, Messages};
+use jaco_refresh::memory::Messages;
 use jaco_refresh::{Demand, History, Passed, Receiver, Sender};
 use jaco_volumes_core::Permission;
 use jaco_wire::agent::PassKind;
 use std::collections::VecDeque;
 
-/// The refresh of one volume.
+/// The refresh of some parts.
 #[derive(Debug)]
 pub(super) struct Refresh {
-    /// The volume on the old node.
-    pub(super) source: String,
-    /// The volume on the new node.
-    pub(super) copy: String,
+    /// The parts on the old node.
+    pub(super) source: Vec<String>,
+    /// The parts on the new node.
+    pub(super) copy: Vec<String>,
     pub(super) purpose: Purpose,
     sender: Sender,
     receiver: Receiver,
@@ -56,16 +55,16 @@ pub(super) struct Source<'a> {
 
 impl Refresh {
     pub(super) fn open(
-        source: String,
-        copy: String,
+        source: Vec<String>,
+        copy: Vec<String>,
         purpose: Purpose,
         engine: &mut Engine,
         random: &mut Random,
     ) -> Result<Refresh, Fault> {
         let key = [random.next().to_le_bytes()[0]; 32];
-        let receiver = write_to_copy(engine, &copy, |disk| match purpose {
-            Purpose::ToStandby => Receiver::open_standby(disk, key),
-            Purpose::Plain | Purpose::BesideStandby => Receiver::open(disk, key),
+        let receiver = engine.write_parts(&copy, |parts| match purpose {
+            Purpose::ToStandby => Receiver::open_standby(parts, key),
+            Purpose::Plain | Purpose::BesideStandby => Receiver::open(parts, key),
         })?;
         Ok(Refresh {
             source,
@@ -83,7 +82,7 @@ impl Refresh {
 
     pub(super) fn begin(&mut self, kind: PassKind, engine: &mut Engine) -> Result<(), Fault> {
         let pipe = Messages::default();
-        write_to_copy(engine, &self.copy, |disk| self.receiver.begin(kind, disk, &pipe))?;
+        engine.write_parts(&self.copy, |parts| self.receiver.begin(kind, parts, &pipe))?;
         self.requests.extend(pipe.take());
         self.passed = None;
         Ok(())
@@ -97,7 +96,7 @@ impl Refresh {
             self.demand = self.sender.receive(&request)?;
         }
         let Some(demand) = self.demand else { return Ok(()) };
-        let disk = source.engine.files.get(&self.source).ok_or_else(|| gone(&self.source))?;
+        let parts = &source.engine.parts(&self.source)?;
         if demand == Demand::List(PassKind::Point) {
             self.paused_at_ms = source.now_ms;
         }
@@ -109,10 +108,10 @@ impl Refresh {
         }
         self.demand = None;
         match demand {
-            Demand::List(kind) => self.sender.list(kind, disk),
+            Demand::List(kind) => self.sender.list(kind, parts),
             Demand::Send(kind) => {
                 let pipe = Messages::default();
-                let end = self.sender.send(disk, &pipe)?;
+                let end = self.sender.send(parts, &pipe)?;
                 self.answers.extend(pipe.take());
                 if kind == PassKind::Point && self.purpose != Purpose::Plain {
                     let seal = self.seal(source)?;
@@ -127,15 +126,17 @@ impl Refresh {
     fn seal(&self, source: &mut Source<'_>) -> Result<Vec<u8>, Fault> {
         let time = WallMs(self.paused_at_ms);
         let seed = source.now_ms;
-        write_to_copy(source.engine, &self.source, |disk| self.sender.seal(time, disk, seed))
+        source.engine.write_parts(&self.source, |parts| self.sender.seal(time, parts, seed))
     }
 
-    /// Fails if a container has run on the volume since the pause, as the audit of the runtime does.
+    /// Fails if a container has run on a part since the pause, as the audit of the runtime does.
     fn check_unused(&self, engine: &Engine) -> Result<(), Fault> {
-        let mut users = engine.containers().filter(|facts| facts.volumes.contains(&self.source));
+        let mut users = engine.containers().filter(|facts| {
+            engine.data_of(&facts.id).iter().any(|name| self.source.contains(name))
+        });
         match users.find(|facts| facts.running || facts.started_at_ms > Some(self.paused_at_ms)) {
             Some(writer) => {
-                let message = format!("container {} may write to {}", writer.id, self.source);
+                let message = format!("container {} may write to {:?}", writer.id, self.source);
                 Err(Fault::new(ErrorCode::ForeignWriter, message))
             }
             None => Ok(()),
@@ -146,25 +147,15 @@ impl Refresh {
     pub(super) fn step_receiver(&mut self, engine: &mut Engine) -> Result<(), Fault> {
         let Some(answer) = self.answers.pop_front() else { return Ok(()) };
         self.passed =
-            write_to_copy(engine, &self.copy, |disk| self.receiver.receive(&answer, disk))?;
+            engine.write_parts(&self.copy, |parts| self.receiver.receive(&answer, parts))?;
         if self.passed.is_some() {
             if let Some(seal) = self.receiver.seal() {
-                write_to_copy(engine, &self.copy, |disk| History::adopt(disk, &seal.histories))?;
+                engine.write_parts(&self.copy, |parts| History::adopt(parts, &seal.histories))?;
             }
-            write_to_copy(engine, &self.copy, |disk| self.receiver.store_index(disk))?;
+            engine.write_parts(&self.copy, |parts| self.receiver.store_index(parts))?;
         }
         Ok(())
     }
-}
-
-/// Runs a step of an agent. A disk that stops in the middle of it stands for the agent's death.
-pub(crate) fn write_to_copy<T>(
-    engine: &mut Engine,
-    copy: &str,
-    step: impl FnOnce(&mut Disk) -> Result<T, Fault>,
-) -> Result<T, Fault> {
-    let disk = engine.files.get_mut(copy).ok_or_else(|| gone(copy))?;
-    step(disk).map_err(|fault| if disk.steps_left == Some(0) { killed() } else { fault })
 }
 
 /// Returns false while the request must wait, and fails with a refusal.

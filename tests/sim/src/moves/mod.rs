@@ -18,7 +18,7 @@ mod shop;
 mod transfer;
 mod writers;
 
-pub(crate) use agents::{gone, is_granted, killed, write_to_copy};
+pub(crate) use agents::{gone, is_granted, killed};
 pub(crate) use ambush::{end_some_partitions, end_torn_writes, tear_writes};
 pub(crate) use promises::{check_copies_at_end, check_data_at_start, note_removal, track_switches};
 pub(crate) use transfer::{Peer, Transfer, drive_transfer, limit_room, reach};

@@ -5,7 +5,7 @@
 
 use super::agents::{self, Purpose, Refresh, Source, is_granted};
 use crate::bug::Bug;
-use crate::engine::Mode;
+use crate::engine::{Mode, plan_of_copy};
 use crate::event::{HostId, Incarnation};
 use crate::queue::{Micros, SECOND};
 use crate::standbys::{self, Site};
@@ -16,7 +16,7 @@ use jaco_model::command::{DataReport, MoveReport};
 use jaco_model::entity::{CopyKey, DataOperation, GroupKey, Marker, Role};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId};
 use jaco_refresh::Passed;
-use jaco_runtime_core::{copy_plan, volume_location};
+use jaco_runtime_core::volume_location;
 use jaco_state::State;
 use jaco_volumes_core::{MoveStep, Mover, may_list, may_pause, may_send};
 use jaco_wire::agent::{PassKind, PassResult};
@@ -227,13 +227,19 @@ fn begin_attempt(
         Purpose::Plain
     };
     let mut refreshes = Vec::new();
-    for key in operation.incoming() {
-        let source = volume_location(&peer.state, &key.name, &peer.node);
-        let source = source.ok_or_else(|| agents::gone(&key.name))?;
+    let incoming = operation.incoming();
+    // A standby's ledger and histories span all parts. Other parts go at their own pace.
+    let n_together = if purpose == Purpose::Plain { 1 } else { incoming.len().max(1) };
+    for keys in incoming.chunks(n_together) {
+        let locate = |key: &&CopyKey| {
+            volume_location(&peer.state, &key.name, &peer.node)
+                .ok_or_else(|| agents::gone(&key.name))
+        };
+        let source = keys.iter().map(locate).collect::<Result<_, _>>()?;
         let copy = if purpose == Purpose::ToStandby {
-            take_standby(world, host, state, key)?
+            take_standby(world, host, state, &operation.group)?
         } else {
-            create_copy(world, host, state, key)?
+            keys.iter().map(|key| create_copy(world, host, state, key)).collect::<Result<_, _>>()?
         };
         let engine = &mut world.hosts[host.0].engine;
         refreshes.push(Refresh::open(source, copy, purpose, engine, &mut world.random)?);
@@ -256,7 +262,7 @@ fn create_copy(
     state: &State,
     key: &CopyKey,
 ) -> Result<String, Fault> {
-    let plan = state.volume_copies.get(key).and_then(|copy| copy_plan(state, copy));
+    let plan = state.volume_copies.get(key).and_then(|copy| plan_of_copy(state, copy));
     let plan = plan.ok_or_else(|| agents::gone(&key.name))?;
     let engine = &mut world.host_mut(host).engine;
     let marker = Marker { role: Role::Filling, epoch: 0 };
@@ -269,20 +275,20 @@ fn create_copy(
     Ok(volume)
 }
 
-/// Opens the work files of the standby that a move takes. Returns the name of its volume.
+/// Opens the work files of the standby that a move takes. Returns the names of its parts.
 fn take_standby(
     world: &mut World,
     host: HostId,
     state: &State,
-    key: &CopyKey,
-) -> Result<String, Fault> {
-    let copy = state.volume_copies.get(key).ok_or_else(|| agents::gone(&key.name))?;
-    let place = state.whole_standby(&copy.group).ok_or_else(|| agents::gone(&key.name))?;
-    if !copy.is_marked {
+    group: &GroupKey,
+) -> Result<Vec<String>, Fault> {
+    let place = state.whole_standby(group).ok_or_else(|| agents::gone("of the standby"))?;
+    let copies = state.standby_copies(place);
+    if copies.iter().any(|copy| !copy.is_marked) {
         return Err(Fault::new(ErrorCode::Conflict, "the standby is still being marked"));
     }
-    world.host_mut(host).engine.open_work_for_move(copy, place.id)?;
-    Ok(copy.location())
+    world.host_mut(host).engine.open_work_for_move(&copies, place.id)?;
+    Ok(standbys::locations(&copies))
 }
 
 fn reach_source(world: &World, host: HostId, operation: &DataOperation) -> Option<Peer> {
@@ -360,8 +366,8 @@ fn step_receiver(
     if refresh.purpose != Purpose::ToStandby {
         return refresh.step_receiver(&mut world.host_mut(host).engine);
     }
-    let source = Site { host: peer.host, volume: refresh.source.clone() };
-    let copy = Site { host, volume: refresh.copy.clone() };
+    let source = Site { host: peer.host, volume: refresh.source[0].clone() };
+    let copy = Site { host, volume: refresh.copy[0].clone() };
     standbys::checking_refresh(world, &source, &copy, |world| {
         refresh.step_receiver(&mut world.host_mut(host).engine)
     })

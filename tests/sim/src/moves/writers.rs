@@ -5,8 +5,8 @@ use crate::activity::{self, finish_activity};
 use crate::event::HostId;
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
-use crate::standbys;
 use crate::world::World;
+use crate::{sites, standbys};
 use jaco_model::Fault;
 use jaco_model::work::WorkKind;
 use jaco_refresh::memory::Disk;
@@ -79,6 +79,7 @@ pub(super) fn end_some_runs(world: &mut World) {
 
 /// Lets a program flush its buffers before it exits.
 pub(crate) fn write_at_shutdown(world: &mut World, host: HostId, container: &str) {
+    sites::write_row(world, host, container);
     if write_rate(world).is_some() {
         write_as(world, host, container, 500);
     }
@@ -116,13 +117,14 @@ fn write_to(world: &mut World, host: HostId, volume: &str) {
 
 /// Cuts the power of a host.
 pub(crate) fn lose_unsynced_files(world: &mut World, host: HostId) {
-    if write_rate(world).is_none() {
+    if write_rate(world).is_none() && world.sites.is_none() {
         return;
     }
     let World { hosts, random, .. } = world;
     for disk in hosts[host.0].engine.files.values_mut() {
         disk.crash(random.next());
     }
+    world.hosts[host.0].engine.notes.lose_unsynced_log(world.now);
 }
 
 /// Makes a change of a random kind, whose row is `number`.

@@ -1,20 +1,25 @@
-//! A daemon's part in standbys, as in `actors/node/volumes/src/standbys`. Each group has one volume.
+//! A daemon's part in standbys, as in `actors/node/volumes/src/standbys`.
 //!
 //! ```text
 //! maintenance   the standby's node and its agent
 //! feed          the source's daemon, and its report of a halt
 //! source_agent  the source's agent
+//! sent_log      PostgreSQL's log in that agent
+//! kept_log      the same log beside the standby
 //! notes         the work files, and the notes of copies that outlast a daemon
 //! ```
 
 mod feed;
+mod kept_log;
 mod maintenance;
 mod notes;
+mod sent_log;
 mod source_agent;
 
 pub(crate) use feed::{location_of, request_point};
+pub(crate) use kept_log::settle_and_lay;
 pub(crate) use maintenance::{maintain_standby, settle_for_promotion};
-pub(crate) use notes::{Notes, report_found_copies};
+pub(crate) use notes::{Notes, locations, report_found_copies};
 
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
@@ -83,7 +88,7 @@ pub(crate) fn drive_standby_duties(world: &mut World, host: HostId, state: &Stat
     feed::drive_feeds(world, host, state, me);
     feed::report_halts(world, host, state, me);
     maintenance::keep_ages(world, host, state, me);
-    notes::close_ended_work(world, host, state, me);
+    notes::close_ended_work(world, host, state);
     if let Some(memory) = memory_mut(world, host) {
         memory
             .held

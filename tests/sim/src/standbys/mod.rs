@@ -21,12 +21,15 @@ mod switches;
 mod versions;
 
 pub(crate) use daemon::{
-    Duty, Memory, Notes, drive_standby_duties, maintain_standby, settle_for_promotion,
+    Duty, Memory, Notes, drive_standby_duties, locations, maintain_standby, settle_and_lay,
+    settle_for_promotion,
 };
 pub(crate) use data::{
     check_writes_listed, checking_refresh, forgive_loss, note_copy_removal, write_version,
 };
-pub(crate) use switches::{check_left_copies, track_primaries};
+pub(crate) use operator::{move_to, promotion_of};
+pub(crate) use play::power_on;
+pub(crate) use switches::{check_left_copies, milestone_of, track_primaries};
 
 use crate::backups::{self, records};
 use crate::bug::Bug;
@@ -39,10 +42,10 @@ use crate::world::{FOREVER, World};
 use crate::{faults, moves};
 use bank::Bank;
 use data::Writes;
-use jaco_model::WallMs;
 use jaco_model::command::Command;
 use jaco_model::entity::{DataPhase, GroupKey, StandbyPhase};
 use jaco_model::spec::Failover;
+use jaco_model::{DeploymentName, WallMs};
 use jaco_refresh::memory::Disk;
 use operator::Habits;
 use play::Play;
@@ -123,10 +126,28 @@ pub enum Milestone {
     UnbrokenService,
     /// Refreshes have gone on without an entry in the log.
     SilentLog,
+    /// The files beside a database have had a point of their own.
+    MarkedPoint,
+    /// Groups have become a project's group.
+    Join,
+    /// A project's group has been divided.
+    Division,
+    MemberRestore,
+    /// A restore has read the repository of another group.
+    EarlierRestore,
+    /// A deployment has survived the loss that it was said to survive.
+    Survival,
+    /// `auto` has acted after a power cut of all hosts.
+    PromotionAfterBoot,
+    /// It has not, because the primary had gone on alone.
+    RefusalAfterBoot,
+    Evasion,
+    /// A drain has left neither a primary nor a standby on its node.
+    Evacuation,
 }
 
 impl Milestone {
-    pub const ALL: [Milestone; 20] = [
+    pub const OF_STANDBYS: [Milestone; 20] = [
         Milestone::QuietPoint,
         Milestone::PausedPoint,
         Milestone::RefreshWithoutLeader,
@@ -147,6 +168,23 @@ impl Milestone {
         Milestone::LastPoint,
         Milestone::UnbrokenService,
         Milestone::SilentLog,
+    ];
+
+    pub const OF_SITES: [Milestone; 14] = [
+        Milestone::PausedPoint,
+        Milestone::AutoPromotion,
+        Milestone::MoveToStandby,
+        Milestone::Restore,
+        Milestone::MarkedPoint,
+        Milestone::Join,
+        Milestone::Division,
+        Milestone::MemberRestore,
+        Milestone::EarlierRestore,
+        Milestone::Survival,
+        Milestone::PromotionAfterBoot,
+        Milestone::RefusalAfterBoot,
+        Milestone::Evasion,
+        Milestone::Evacuation,
     ];
 }
 
@@ -225,27 +263,32 @@ impl Standbys {
 }
 
 impl Plan {
-    /// Leaves out the clients, and leaves it to the story to end the faults.
     pub(crate) fn with_standbys(self, scenario: &Standbys, random: &mut Random) -> Plan {
+        let plan = self.with_story(scenario.n_nodes, scenario.is_quiet, random);
+        if scenario.has_rescue() { plan.until_rescue() } else { plan }
+    }
+
+    /// Leaves out the clients, and leaves it to a story to end the faults.
+    pub(crate) fn with_story(self, n_nodes: usize, is_quiet: bool, random: &mut Random) -> Plan {
         let mut plan = Plan {
             chaos: FOREVER,
             first_fault: random.between(2, 20) * SECOND,
             fault_every: random.between(6, 25) * SECOND,
             clients: 0,
             tick: RAFT_TICK,
-            ..self.with_plain_cluster(scenario.n_nodes)
+            ..self.with_plain_cluster(n_nodes)
         };
         for (weight, (fault, _)) in plan.faults.iter_mut().zip(FAULTS) {
             if OMITTED_FAULTS.contains(&fault) {
                 *weight = 0;
             }
         }
-        if scenario.is_quiet {
+        if is_quiet {
             plan.first_fault = FOREVER;
             plan.network = NetworkConditions::healthy();
             plan.engine_faults = 0;
         }
-        if scenario.has_rescue() { plan.until_rescue() } else { plan }
+        plan
     }
 }
 
@@ -273,6 +316,8 @@ pub(crate) fn advance_standbys(world: &mut World) {
 pub(crate) fn count(world: &mut World, milestone: Milestone) {
     if let Some(scenario) = &mut world.standbys {
         *scenario.milestones.entry(milestone).or_default() += 1;
+    } else if let Some(scenario) = &mut world.sites {
+        *scenario.milestones.entry(milestone).or_default() += 1;
     }
 }
 
@@ -295,11 +340,7 @@ fn aim_faults(world: &mut World) {
         return;
     }
     moves::end_some_partitions(world);
-    let host = HostId(world.random.below(world.hosts.len() as u64) as usize);
-    if world.random.chance(TEAR_RATE * world.hosts.len() as u64) {
-        let volumes = world.host(host).engine.notes.standby_volumes().cloned().collect();
-        moves::tear_writes(world, host, volumes);
-    }
+    tear_some_refreshes(world);
     let state = world.ledger.newest.clone();
     for operation in state.open_operations() {
         let Some(scenario) = &mut world.standbys else { return };
@@ -315,6 +356,14 @@ fn aim_faults(world: &mut World) {
             faults::inject(world, fault, victim);
             faults::cut_off_outage(world);
         }
+    }
+}
+
+pub(crate) fn tear_some_refreshes(world: &mut World) {
+    let host = HostId(world.random.below(world.hosts.len() as u64) as usize);
+    if world.random.chance(TEAR_RATE * world.hosts.len() as u64) {
+        let volumes = world.host(host).engine.notes.standby_volumes().cloned().collect();
+        moves::tear_writes(world, host, volumes);
     }
 }
 
@@ -335,15 +384,22 @@ fn check_no_needless_lease(world: &World) -> Result<(), String> {
 /// after the last fault, if a node fits.
 pub(crate) fn check_standbys_current(world: &World) -> Result<(), String> {
     let Some(scenario) = &world.standbys else { return Ok(()) };
-    let Phase::Heal { since, .. } = world.phase else { return Ok(()) };
-    let healed_at = world.true_time() - (world.now - since) / MILLI;
     backups::check_operations_ended(world)?;
     backups::check_groups_run(world, &bank::name(), scenario.bank.n_groups())?;
+    check_refreshed_since_faults(world, &bank::name())
+}
+
+pub(crate) fn check_refreshed_since_faults(
+    world: &World,
+    name: &DeploymentName,
+) -> Result<(), String> {
+    let Phase::Heal { since, .. } = world.phase else { return Ok(()) };
+    let healed_at = world.true_time() - (world.now - since) / MILLI;
     let state = &world.ledger.newest;
     if state.nodes.values().filter(|node| node.leaving.is_none()).count() < 2 {
         return Ok(());
     }
-    for group in state.groups_of(&bank::name()) {
+    for group in state.groups_of(name) {
         let standby = state.standbys.get(&group.key);
         let place = standby.and_then(|standby| standby.place.as_ref());
         let is_current = place.is_some_and(|place| place.phase == StandbyPhase::Current);

@@ -164,12 +164,12 @@ fn repair(world: &mut World, state: &State, healed_for: Micros) -> Option<Comman
     backups::restore_lost_data(world, state, &bank::name())
 }
 
-pub(super) fn move_to(group: GroupKey, node: NodeId) -> Command {
+pub(crate) fn move_to(group: GroupKey, node: NodeId) -> Command {
     records::change(DataChange::Move(NewMove { group, node, options: MoveOptions::default() }))
 }
 
 /// Returns `jaco promote` for a group whose primary is lost.
-fn promotion_of(state: &State, group: &DataGroup) -> Option<Command> {
+pub(crate) fn promotion_of(state: &State, group: &DataGroup) -> Option<Command> {
     state.check_standby_promotion(group).ok()?;
     let change = DataChange::PromoteStandby { group: group.key.clone(), skips_jobs: false };
     Some(records::change(change))

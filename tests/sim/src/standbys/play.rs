@@ -315,7 +315,7 @@ fn check_expected_run(world: &mut World, cast: &Cast, play: &Play) {
     }
 }
 
-fn power_on(world: &mut World, host: HostId) {
+pub(crate) fn power_on(world: &mut World, host: HostId) {
     if world.host(host).engine.mode != Mode::Up {
         world.schedule_transition(host, 0, EngineTransition::Up);
     }

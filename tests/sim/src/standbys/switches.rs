@@ -213,7 +213,7 @@ pub(crate) fn check_left_copies(world: &mut World) {
     world.require(violation.map_or(Ok(()), Err));
 }
 
-fn milestone_of(operation: &DataOperation) -> Milestone {
+pub(crate) fn milestone_of(operation: &DataOperation) -> Milestone {
     match &operation.work {
         DataWork::Promote(work) if work.cause == PromotionCause::Auto => Milestone::AutoPromotion,
         DataWork::Promote(work) if work.lost.is_some() => Milestone::ManualPromotion,

@@ -264,6 +264,9 @@ fn inject_bug(world: &World, config: &mut Config) {
             | Bug::BlindRecords
             | Bug::UnreportedRoutes
             | Bug::UnprovenAddress
+            | Bug::UncutLog
+            | Bug::ManualSurvival
+            | Bug::ForgottenRepositories
             | Bug::UntriedPorts
             | Bug::NoWatchdog,
         )

@@ -50,6 +50,7 @@ use crate::rekeys::Rekeys;
 use crate::requests::{self, Requests, request_arrives, request_expires};
 use crate::rescue::Rescue;
 use crate::schedules::Schedules;
+use crate::sites::Sites;
 use crate::standbys::Standbys;
 use crate::trace::{Detail, Trace};
 use crate::unfit::Unfit;
@@ -93,6 +94,8 @@ pub(crate) struct World {
     pub(crate) moves: Option<Moves>,
     /// Set in the scenario of standbys.
     pub(crate) standbys: Option<Standbys>,
+    /// Set in the scenario of sites.
+    pub(crate) sites: Option<Sites>,
     /// Set in the scenario of the entry, and for its cells of the table of work.
     pub(crate) entry: Option<EntryScenario>,
     /// Set in the scenario of networks.
@@ -150,6 +153,7 @@ impl World {
             rekeys: None,
             moves: None,
             standbys: None,
+            sites: None,
             entry: None,
             networks: None,
             link: Link::default(),

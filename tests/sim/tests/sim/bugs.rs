@@ -24,7 +24,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 24] = [
+const INVARIANTS: [(Bug, &str); 27] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -49,6 +49,9 @@ const INVARIANTS: [(Bug, &str); 24] = [
     (Bug::UnreportedRoutes, "invariant 320"),
     (Bug::UnprovenAddress, "invariant 321"),
     (Bug::UntriedPorts, "invariant 321"),
+    (Bug::UncutLog, "invariant 324"),
+    (Bug::ManualSurvival, "invariant 325"),
+    (Bug::ForgottenRepositories, "invariant 326"),
 ];
 
 #[test]

@@ -4,7 +4,7 @@ use jaco_model::entity::DataPhase;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_sim::{
     BACKUP_SEEDS, Detail, FollowStory, MOVE_SEEDS, Milestone, NETWORK_SEEDS, NetworkTally, Outcome,
-    REKEY_SEEDS, RESCUE_SEEDS, RekeyTally, SCHEDULE_SEEDS, STANDBY_SEEDS, WORK_SEEDS,
+    REKEY_SEEDS, RESCUE_SEEDS, RekeyTally, SCHEDULE_SEEDS, SITE_SEEDS, STANDBY_SEEDS, WORK_SEEDS,
     play_follow_story, replay, run, run_twice,
 };
 use std::fs;
@@ -181,7 +181,17 @@ fn standbys_meet_each_loss_and_keep_their_promises() {
     let numbers = RARE.into_iter().chain((1..=SEEDS_MAX).filter(|number| !RARE.contains(number)));
     let seeds = Vec::from_iter(numbers.map(|number| STANDBY_SEEDS.start + number));
     let shards = seeds.chunks(SHARD as usize);
-    let missed = missed_events(shards, &Milestone::ALL, |outcome, milestone| {
+    let missed = missed_events(shards, &Milestone::OF_STANDBYS, |outcome, milestone| {
+        outcome.milestones.contains_key(milestone)
+    });
+    assert!(missed.is_empty(), "no seed has reached {missed:?}");
+}
+
+/// The same holds for invariants 324 to 327.
+#[test]
+fn a_site_meets_each_bad_day_and_stays_at_one_instant() {
+    let seeds = Vec::from_iter(SITE_SEEDS.take(96));
+    let missed = missed_events(seeds.chunks(2), &Milestone::OF_SITES, |outcome, milestone| {
         outcome.milestones.contains_key(milestone)
     });
     assert!(missed.is_empty(), "no seed has reached {missed:?}");

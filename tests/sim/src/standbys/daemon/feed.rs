@@ -1,5 +1,6 @@
 //! The daemon of a standby's source. It starts and ends the source's agents, and reports halts.
 
+use super::sent_log::SentLog;
 use super::source_agent::{SourceAgent, step_source_agent};
 use super::{
     Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, interrupted, is_reporting, memory_mut,
@@ -9,12 +10,13 @@ use crate::backups;
 use crate::bug::Bug;
 use crate::engine::Mode;
 use crate::event::HostId;
-use crate::moves::{Peer, write_to_copy};
+use crate::moves::Peer;
+use crate::parts::PartSet;
 use crate::queue::{Micros, SECOND};
-use crate::standbys::{Milestone, Site, count, disk_of};
+use crate::standbys::{Milestone, count, disk_of};
 use crate::world::World;
 use jaco_model::command::DataReport;
-use jaco_model::entity::{GroupKey, Role};
+use jaco_model::entity::{GroupKey, Part, Role};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_refresh::memory::Messages;
 use jaco_refresh::{History, Ledger, SourceSide};
@@ -47,10 +49,25 @@ struct Stream {
 /// The messages that are on their way between two agents.
 #[derive(Debug)]
 pub(super) struct Link {
-    pub(super) to_standby: VecDeque<Vec<u8>>,
+    pub(super) to_standby: VecDeque<Frame>,
     pub(super) to_source: VecDeque<Vec<u8>>,
     /// The last time at which the standby's node had the stream.
     pub(super) heard_at: Micros,
+}
+
+/// A message to a standby. Both lanes share one queue, so no mark arrives before its log.
+#[derive(Debug)]
+pub(super) enum Frame {
+    Refresh(Vec<u8>),
+    Log(Vec<u8>),
+}
+
+/// A part that a source has.
+pub(super) struct FoundPart {
+    pub(super) part: Part,
+    /// The name under which its copies are recorded.
+    pub(super) name: String,
+    pub(super) volume: String,
 }
 
 impl Feed {
@@ -59,18 +76,28 @@ impl Feed {
     }
 }
 
-/// Returns the volume of a group on its source. Fails unless it exists, and is the primary.
-pub(super) fn find_source(world: &World, peer: &Peer, group: &DataGroup) -> Result<Site, Fault> {
+/// Returns the parts of a group on its source. Fails unless each needed one is there as the primary.
+pub(super) fn find_source(
+    world: &World,
+    peer: &Peer,
+    group: &DataGroup,
+) -> Result<Vec<FoundPart>, Fault> {
     let engine = &world.host(peer.host).engine;
     let is_primary = |volume: &String| {
         engine.has_volume(volume)
             && engine.marked_role(volume).is_none_or(|role| role == Role::Primary)
     };
-    let Some(volume) = location_of(&peer.state, group, &peer.node).filter(is_primary) else {
-        let message = format!("the data of {} does not exist", group.key);
-        return Err(Fault::new(ErrorCode::VolumeWaiting, message));
-    };
-    Ok(Site { host: peer.host, volume })
+    let mut found = Vec::new();
+    for (part, source) in &group.parts {
+        let name = source.copy_name(part);
+        if let Some(volume) = volume_location(&peer.state, &name, &peer.node).filter(is_primary) {
+            found.push(FoundPart { part: part.clone(), name, volume });
+        } else if peer.state.standby_needs(&group.key, part, source) {
+            let message = format!("the data of {} does not exist", group.key);
+            return Err(Fault::new(ErrorCode::VolumeWaiting, message));
+        }
+    }
+    Ok(found)
 }
 
 /// Starts the agent of a stream, in place of an earlier one.
@@ -79,7 +106,7 @@ pub(super) fn start_source_agent(
     peer: &Peer,
     id: u64,
     number: u64,
-    (source, copy): (&Site, &Site),
+    (source, copy): (&PartSet, &PartSet),
 ) -> Result<(), Fault> {
     let (standby, _) = standby_at(&peer.state, id).ok_or_else(changed)?;
     let group = peer.state.group(&standby.group).ok_or_else(changed)?;
@@ -90,11 +117,16 @@ pub(super) fn start_source_agent(
     let engine = &mut world.host_mut(peer.host).engine;
     let engine_start = engine.started_at_ms;
     let side =
-        write_to_copy(engine, &source.volume, |disk| SourceSide::greet(disk, number, &pipe))?;
-    let link =
-        Link { to_standby: pipe.take().into(), to_source: VecDeque::new(), heard_at: world.now };
-    let agent = SourceAgent::new(group, (source.clone(), copy.clone()), side, link);
+        engine.write_parts(&source.volumes, |parts| SourceSide::greet(parts, number, &pipe))?;
+    let to_standby = pipe.take().into_iter().map(Frame::Refresh).collect();
+    let link = Link { to_standby, to_source: VecDeque::new(), heard_at: world.now };
     let terms = FeedTerms::of(&peer.state, id);
+    let cut_within = match &terms {
+        Some(terms) if world.plan.bug != Some(Bug::UncutLog) => terms.cut_log_within,
+        _ => None,
+    };
+    let log = SentLog::new(number, source.clone(), cut_within);
+    let agent = SourceAgent::new(group, (source.clone(), copy.first()), side, link, log);
     let memory = memory_mut(world, peer.host).ok_or_else(changed)?;
     let feed = memory.feeds.entry(standby.group.clone()).or_default();
     feed.cadence.connected();
@@ -106,12 +138,12 @@ pub(super) fn start_source_agent(
 }
 
 /// Gives the source the history that its standby expects, whatever its data is.
-fn forge_history(world: &mut World, source: &Site, copy: &Site) -> Result<(), Fault> {
-    let Some(mut disk) = disk_of(world, copy).cloned() else { return Ok(()) };
+fn forge_history(world: &mut World, source: &PartSet, copy: &PartSet) -> Result<(), Fault> {
+    let Some(mut disk) = disk_of(world, &copy.first()).cloned() else { return Ok(()) };
     let ledger = Ledger::settle(&mut disk, None)?;
     let Some(point) = ledger.point() else { return Ok(()) };
     let engine = &mut world.host_mut(source.host).engine;
-    write_to_copy(engine, &source.volume, |disk| History::adopt(disk, &point.histories))
+    engine.write_parts(&source.volumes, |parts| History::adopt(parts, &point.histories))
 }
 
 /// Returns the link of a stream. Fails if the source has ended that stream.
@@ -177,6 +209,9 @@ fn drive_stream(
     if world.now > stream.agent.link.heard_at + SILENCE_MAX {
         return Err(interrupted("the standby's node does not answer"));
     }
+    if world.now.is_multiple_of(SECOND) {
+        stream.agent.send_round(world, feed)?;
+    }
     for _ in 0..world.random.between(1, STEPS_MAX) {
         step_source_agent(world, state, feed, &mut stream.agent)?;
     }
@@ -220,7 +255,11 @@ fn is_halted(
     } else if instances.iter().any(|instance| instance.status.state.has_process()) {
         false
     } else if this.engine.mode == Mode::Up {
-        location_of(state, &group, me).is_none_or(|volume| !this.engine.has_volume(&volume))
+        let mut copies = state.standbys.get(key)?.place.as_ref()?.copies.iter();
+        let is_missing =
+            |volume: Option<String>| volume.is_none_or(|volume| !this.engine.has_volume(&volume));
+        is_missing(location_of(state, &group, me))
+            || copies.any(|copy| is_missing(volume_location(state, &copy.name, me)))
     } else {
         return None;
     };
@@ -229,7 +268,7 @@ fn is_halted(
     Some(is_gone && !ids.any(|id| running.contains(id)))
 }
 
-/// Returns the engine's name of a group's volume on a node.
+/// Returns the engine's name of a group's first part on a node.
 pub(crate) fn location_of(state: &State, group: &DataGroup, node: &NodeId) -> Option<String> {
     let (part, source) = group.parts.first()?;
     volume_location(state, &source.copy_name(part), node)

@@ -1,14 +1,18 @@
 //! The node of a standby: attempts without end, each with one stream and one agent.
 
+use super::feed::Frame;
+use super::kept_log::{log_name, state_with_log};
 use super::{
-    Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, feed, interrupted, is_reporting,
+    Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, feed, interrupted, is_reporting, locations,
     memory_mut, report_for, since_boot,
 };
-use crate::engine::{Engine, Mode};
+use crate::engine::{Engine, Mode, plan_of_copy};
 use crate::event::HostId;
-use crate::moves::{self, Peer, gone, is_granted, write_to_copy};
+use crate::moves::{self, Peer, gone, is_granted};
+use crate::parts::PartSet;
 use crate::queue::{MILLI, Micros, SECOND};
-use crate::standbys::{Milestone, Site, count, data};
+use crate::sites;
+use crate::standbys::{Milestone, count, data};
 use crate::world::World;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::entity::{
@@ -18,11 +22,11 @@ use jaco_model::spec::StandbySpec;
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use jaco_refresh::Step;
 use jaco_refresh::memory::Messages;
-use jaco_runtime_core::copy_plan;
 use jaco_state::State;
 use jaco_volumes_core::{
     AgeDuties, Tracker, may_feed, primary_lost_since, should_maintain, standby_at,
 };
+use jaco_wal::Store;
 use jaco_wire::agent::{StandbyNews, StandbyState};
 
 /// A standby, in the daemon of its node.
@@ -41,10 +45,11 @@ struct Stream {
     number: u64,
     group: GroupKey,
     source_node: NodeId,
-    source: Site,
-    copy: Site,
+    source: PartSet,
+    copy: PartSet,
     engine_start: u64,
     agent: jaco_refresh::StandbySide,
+    log: Store,
     /// The last time at which the source was reachable.
     heard_at: Micros,
     answered_at: Micros,
@@ -68,9 +73,15 @@ impl Held {
     }
 }
 
+impl Stream {
+    fn log_time(&self) -> Option<WallMs> {
+        self.log.time(log_name(self.agent.ledger())?)
+    }
+}
+
 impl<'a> View<'a> {
-    fn copy(self) -> Option<&'a VolumeCopy> {
-        self.state.standby_copies(self.place).first().copied()
+    fn copies(self) -> Vec<&'a VolumeCopy> {
+        self.state.standby_copies(self.place)
     }
 }
 
@@ -187,7 +198,7 @@ fn keep_trying(world: &mut World, view: View<'_>, held: &mut Held) {
     held.retry_at = world.now + delay.as_micros() as u64;
 }
 
-/// Lists the parts, or else creates the copy and starts both agents. All wait for the engines.
+/// Lists the parts, or else creates the copies and starts both agents. All wait for the engines.
 fn open_stream(world: &mut World, view: View<'_>, held: &mut Held) -> Progress {
     let View { host, state, standby, place } = view;
     if world.host(host).engine.mode != Mode::Up {
@@ -205,33 +216,44 @@ fn open_stream(world: &mut World, view: View<'_>, held: &mut Held) -> Progress {
         return Ok(None);
     }
     let group = peer.state.group(&standby.group).ok_or_else(changed)?;
-    let source = feed::find_source(world, &peer, &group)?;
-    let Some(copy) = view.copy() else {
-        let parts = group.parts.into_iter().map(|(part, _)| part).collect();
+    let found = feed::find_source(world, &peer, &group)?;
+    let copies = view.copies();
+    let sources =
+        copies.iter().filter_map(|copy| found.iter().find(|part| part.name == copy.key.name));
+    let volumes = Vec::from_iter(sources.map(|part| part.volume.clone()));
+    if volumes.len() < found.len().max(copies.len()) {
+        let parts = found.into_iter().map(|found| found.part).collect();
         return Ok(Some(StandbyReport::Listed { parts }));
-    };
-    if !place.phase.is_whole()
-        && let Some(taken) = create(&mut world.host_mut(host).engine, state, copy)?
-    {
-        return Ok(Some(StandbyReport::Hindered { cause: Some(taken) }));
     }
-    start_agents(world, view, copy, (&peer, source), held)
+    if !place.phase.is_whole() {
+        let engine = &mut world.hosts[host.0].engine;
+        // The parts of a group change in no other scenario.
+        if world.sites.is_some() {
+            engine.reopen_copies(state, &copies, place.id)?;
+        }
+        for copy in &copies {
+            if let Some(taken) = create(engine, state, copy)? {
+                return Ok(Some(StandbyReport::Hindered { cause: Some(taken) }));
+            }
+        }
+    }
+    start_agents(world, view, (&peer, PartSet { host: peer.host, volumes }), held)
 }
 
-/// Checks a whole copy without the source, and finds its time after a start of the daemon.
+/// Checks whole copies without the source, and finds their time after a start of the daemon.
 fn examine(world: &mut World, view: View<'_>, tracker: &mut Tracker) -> Progress {
-    let copy = view.copy().ok_or_else(changed)?;
-    if !copy.is_marked {
+    let copies = view.copies();
+    if copies.iter().any(|copy| !copy.is_marked) {
         return Err(interrupted("the copy is being marked"));
     }
     let engine = &mut world.host_mut(view.host).engine;
-    if !engine.has_volume(&copy.location()) {
+    if copies.iter().any(|copy| !engine.has_volume(&copy.location())) {
         return Ok(Some(StandbyReport::Gone));
     }
     if tracker.as_of.is_some() {
         return Ok(None);
     }
-    match engine.settle(copy, view.place.id)? {
+    match engine.settle(&copies, view.place.id)? {
         state @ StandbyState::Whole { time, .. } => {
             recall_age(world, view, tracker, time);
             tracker.record(&StandbyNews { state, age: None }, since_boot(world));
@@ -255,30 +277,33 @@ fn recall_age(world: &World, view: View<'_>, tracker: &mut Tracker, as_of: WallM
 fn start_agents(
     world: &mut World,
     view: View<'_>,
-    copy: &VolumeCopy,
-    (peer, source): (&Peer, Site),
+    (peer, source): (&Peer, PartSet),
     held: &mut Held,
 ) -> Progress {
     let View { host, standby, place, .. } = view;
     let number = world.random.next();
-    let volume = copy.location();
+    let copies = view.copies();
+    let volumes = locations(&copies);
     let engine = &mut world.host_mut(host).engine;
-    engine.open_work(&volume, place.id)?;
-    let is_whole = place.phase.is_whole() || engine.marked_role(&volume) == Some(Role::Standby);
-    let inheritance = engine.inheritance(copy);
+    engine.open_work(&copies, place.id)?;
+    let is_marked = |volume: &String| engine.marked_role(volume) == Some(Role::Standby);
+    let is_whole = place.phase.is_whole() || volumes.iter().any(is_marked);
+    let inheritance = engine.inheritance(&copies);
     let key = [number.to_le_bytes()[0]; 32];
     let engine_start = engine.started_at_ms;
-    let agent = write_to_copy(engine, &volume, |disk| {
-        jaco_refresh::StandbySide::open(disk, key, inheritance)
-    })?;
-    let state = agent.state();
+    let mut agent = engine
+        .write_parts(&volumes, |parts| jaco_refresh::StandbySide::open(parts, key, inheritance))?;
+    let log = Store::open(engine.notes.pieces(&volumes)?)?;
+    let name = log_name(agent.ledger()).unwrap_or_default().to_owned();
+    agent.require(log.histories(&name));
+    let state = state_with_log(agent.ledger(), log.time(&name));
     let takes_refreshes = matches!(state, StandbyState::Whole { .. })
         || (state == StandbyState::Filling && !is_whole);
     if !takes_refreshes {
         return ending(world, state);
     }
     held.tracker.record(&StandbyNews { state, age: None }, since_boot(world));
-    let copy = Site { host, volume };
+    let copy = PartSet { host, volumes };
     feed::start_source_agent(world, peer, place.id, number, (&source, &copy))?;
     held.stream = Some(Stream {
         number,
@@ -288,6 +313,7 @@ fn start_agents(
         copy,
         engine_start,
         agent,
+        log,
         heard_at: world.now,
         answered_at: world.now,
     });
@@ -300,8 +326,7 @@ fn take_messages(
     stream: &mut Stream,
     tracker: &mut Tracker,
 ) -> Progress {
-    let has_same_copy = view.copy().is_some_and(|copy| copy.location() == stream.copy.volume);
-    if view.place.source != stream.source_node || !has_same_copy {
+    if view.place.source != stream.source_node || locations(&view.copies()) != stream.copy.volumes {
         return Err(changed());
     }
     check_agent(&world.host(view.host).engine, stream.engine_start)?;
@@ -313,9 +338,21 @@ fn take_messages(
     for _ in 0..world.random.between(1, STEPS_MAX) {
         let link = feed::link_mut(world, stream.source.host, &stream.group, stream.number)?;
         link.heard_at = stream.heard_at;
-        let Some(message) = link.to_standby.pop_front() else { break };
-        if take_message(world, &message, stream, tracker)? == Step::Diverged {
-            return ending(world, stream.agent.state());
+        match link.to_standby.pop_front() {
+            Some(Frame::Refresh(message)) => {
+                let step = take_message(world, &message, stream, tracker)?;
+                if step == Step::Diverged {
+                    return ending(world, stream.agent.state());
+                }
+            }
+            Some(Frame::Log(message)) => {
+                let notes = &mut world.host_mut(view.host).engine.notes;
+                stream.log.receive(&message, notes.pieces(&stream.copy.volumes)?)?;
+            }
+            None => break,
+        }
+        if let Some(time) = stream.log_time() {
+            tracker.log_reached(time, since_boot(world));
         }
     }
     Ok(None)
@@ -330,18 +367,22 @@ fn take_message(
     let Stream { source, copy, agent, .. } = stream;
     let answers = Messages::default();
     moves::limit_room(world, copy.host);
-    let step = data::checking_refresh(world, source, copy, |world| {
+    let step = data::checking_refresh(world, &source.first(), &copy.first(), |world| {
         let engine = &mut world.host_mut(copy.host).engine;
-        write_to_copy(engine, &copy.volume, |disk| agent.receive(message, disk, &answers))
+        engine.write_parts(&copy.volumes, |parts| agent.receive(message, parts, &answers))
     })?;
     if let Step::Advanced(_, timing) = step {
         let age = timing.age_after(Millis((world.now - stream.answered_at) / MILLI));
-        let news = StandbyNews { state: stream.agent.state(), age: Some(age) };
+        let state = state_with_log(stream.agent.ledger(), stream.log_time());
+        let news = StandbyNews { state, age: Some(age) };
         tracker.record(&news, since_boot(world));
-        world.host_mut(stream.copy.host).engine.notes.own.insert(stream.copy.volume.clone());
+        world.host_mut(stream.copy.host).engine.notes.own.extend(stream.copy.volumes.clone());
+        sites::check_standby(world, &stream.source, &stream.copy);
     }
     if step != Step::Taken {
         stream.answered_at = world.now;
+        let pieces = world.host_mut(stream.copy.host).engine.notes.pieces(&stream.copy.volumes)?;
+        stream.log.trim(log_name(stream.agent.ledger()), pieces)?;
     }
     let link = feed::link_mut(world, stream.source.host, &stream.group, stream.number)?;
     link.to_source.extend(answers.take());
@@ -374,8 +415,7 @@ pub(crate) fn settle_for_promotion(
     let standby = state.standbys.get(&operation.group).ok_or_else(no_standby)?;
     let place = standby.whole().ok_or_else(no_standby)?;
     let view = View { host, state, standby, place };
-    let copy = view.copy().ok_or_else(no_standby)?;
-    let as_of = match world.host_mut(host).engine.settle(copy, place.id)? {
+    let as_of = match world.host_mut(host).engine.settle(&view.copies(), place.id)? {
         StandbyState::Whole { time, .. } | StandbyState::Diverged { time, .. } => time,
         StandbyState::Filling => return Err(no_standby()),
         StandbyState::Damaged(reason) => return Err(reason),
@@ -398,7 +438,7 @@ pub(crate) fn settle_for_promotion(
 fn create(engine: &mut Engine, state: &State, copy: &VolumeCopy) -> Result<Option<Fault>, Fault> {
     let volume = copy.location();
     if !engine.has_volume(&volume) {
-        let plan = copy_plan(state, copy).ok_or_else(|| gone(&volume))?;
+        let plan = plan_of_copy(state, copy).ok_or_else(|| gone(&volume))?;
         engine.notes.forget(&volume);
         engine.create_copy(plan);
         return Ok(None);

@@ -1,20 +1,19 @@
 //! The work files of standbys, and a node's notes of its copies.
 //!
-//! The work files are on the disk in memory of their copy, so a copy has those of one standby at most.
+//! The work files are on the disk in memory of the first copy, which has those of one standby at most.
 
-use super::{Duty, report_for};
+use super::{Duty, changed, report_for, settle_and_lay};
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
-use crate::moves::write_to_copy;
 use crate::standbys::{Milestone, count};
 use crate::world::World;
 use jaco_model::command::{DataReport, FoundCopy};
-use jaco_model::entity::{Marker, Role, VolumeCopy};
-use jaco_model::{ErrorCode, Fault, NodeId};
-use jaco_refresh::{Destination, History, Inheritance, Ledger, WorkFile};
-use jaco_runtime_core::copy_at;
+use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
+use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::{Destination, History, Inheritance, WorkFile};
 use jaco_state::State;
 use jaco_volumes_core::{AgeRecord, is_misjudged};
+use jaco_wal::memory::MemoryPieces;
 use jaco_wire::agent::StandbyState;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,11 +25,24 @@ const WORK_FILES: [WorkFile; 4] =
 pub(crate) struct Notes {
     /// The copies that were created or refreshed here, and have not been the primary since.
     pub(crate) own: BTreeSet<String>,
-    /// The id of the standby whose work files a copy has.
-    work: BTreeMap<String, u64>,
+    /// By the first copy.
+    work: BTreeMap<String, StandbyWork>,
     whole: BTreeMap<String, WholeCopy>,
     /// By the id of the standby.
     pub(crate) ages: BTreeMap<u64, AgeRecord>,
+}
+
+/// The standby whose work files a copy has.
+#[derive(Debug)]
+struct StandbyWork {
+    id: u64,
+    keys: Vec<CopyKey>,
+    volumes: Vec<String>,
+    pieces: MemoryPieces,
+}
+
+pub(crate) fn locations(copies: &[&VolumeCopy]) -> Vec<String> {
+    copies.iter().map(|copy| copy.location()).collect()
 }
 
 /// A copy as its node has last marked it.
@@ -44,7 +56,16 @@ struct WholeCopy {
 impl Notes {
     /// Returns the copies that have the work files of a standby.
     pub(crate) fn standby_volumes(&self) -> impl Iterator<Item = &String> {
-        self.work.keys()
+        self.work.values().flat_map(|work| &work.volumes)
+    }
+
+    /// Returns the files of the log beside the copies of a standby.
+    pub(crate) fn pieces(&mut self, volumes: &[String]) -> Result<&mut MemoryPieces, Fault> {
+        Ok(&mut self.work.get_mut(&volumes[0]).ok_or_else(changed)?.pieces)
+    }
+
+    pub(crate) fn lose_unsynced_log(&mut self, seed: u64) {
+        self.work.values_mut().for_each(|work| work.pieces.crash(seed));
     }
 
     /// Returns true while a state that was set back misjudges a copy.
@@ -86,95 +107,151 @@ impl Engine {
         self.markers.get(volume).map(|marker| marker.role)
     }
 
-    /// Gives a copy the work files of this standby. Fails if its marker forbids a refresh.
-    pub(super) fn open_work(&mut self, volume: &str, id: u64) -> Result<(), Fault> {
-        if let Some(role @ (Role::Primary | Role::Retired | Role::Diverged)) =
-            self.marked_role(volume)
-        {
-            let message = format!("{volume} is marked as a {} copy", role.as_str());
-            return Err(Fault::new(ErrorCode::Conflict, message));
-        }
-        if self.notes.work.get(volume) != Some(&id) {
-            self.remove_work(volume)?;
-            self.notes.work.insert(volume.to_owned(), id);
-        }
-        Ok(())
-    }
-
-    fn remove_work(&mut self, volume: &str) -> Result<(), Fault> {
-        if self.has_volume(volume) {
-            for file in WORK_FILES {
-                write_to_copy(self, volume, |disk| disk.remove_work(file))?;
+    /// Gives copies the work files of this standby. Fails if a marker forbids a refresh.
+    pub(super) fn open_work(&mut self, copies: &[&VolumeCopy], id: u64) -> Result<(), Fault> {
+        let volumes = locations(copies);
+        for volume in &volumes {
+            if let Some(role @ (Role::Primary | Role::Retired | Role::Diverged)) =
+                self.marked_role(volume)
+            {
+                let message = format!("{volume} is marked as a {} copy", role.as_str());
+                return Err(Fault::new(ErrorCode::Conflict, message));
             }
         }
-        self.notes.work.remove(volume);
+        let first = volumes.first().ok_or_else(changed)?.clone();
+        if self.notes.work.get(&first).is_none_or(|work| work.id != id) {
+            self.remove_work(&first)?;
+            let keys = copies.iter().map(|copy| copy.key.clone()).collect();
+            let pieces = MemoryPieces::default();
+            self.notes.work.insert(first, StandbyWork { id, keys, volumes, pieces });
+        }
         Ok(())
     }
 
-    /// Describes a copy that a move has left, and that no agent has maintained yet.
-    pub(super) fn inheritance(&self, copy: &VolumeCopy) -> Option<Inheritance> {
-        let volume = copy.location();
-        if self.notes.own.contains(&volume) {
-            return None;
+    fn remove_work(&mut self, first: &str) -> Result<(), Fault> {
+        if self.has_volume(first) {
+            for file in WORK_FILES {
+                self.write_parts(&[first.to_owned()], |parts| parts.remove_work(file))?;
+            }
         }
-        let histories = History::stored(self.files.get(&volume)?).ok()?;
-        Some(Inheritance { time: copy.data_as_of, histories })
+        self.notes.work.remove(first);
+        Ok(())
     }
 
-    /// Applies or drops the journal of a standby.
-    pub(super) fn settle(&mut self, copy: &VolumeCopy, id: u64) -> Result<StandbyState, Fault> {
-        let volume = copy.location();
-        self.open_work(&volume, id)?;
-        let inheritance = self.inheritance(copy);
-        Ok(write_to_copy(self, &volume, |disk| Ledger::settle(disk, inheritance))?.state())
-    }
-
-    /// Opens the work files for a move. A copy that another move has left gets its histories first.
-    pub(crate) fn open_work_for_move(&mut self, copy: &VolumeCopy, id: u64) -> Result<(), Fault> {
-        if self.inheritance(copy).is_some() {
-            return self.settle(copy, id).map(drop);
-        }
-        self.open_work(&copy.location(), id)
-    }
-
-    /// Removes the work files of a former standby. A copy that was set aside is settled first.
-    pub(crate) fn close_work(&mut self, copy: &VolumeCopy) -> Result<(), Fault> {
-        let volume = copy.location();
-        if !self.notes.work.contains_key(&volume) {
+    /// Lets the standby `id` fill the copies again that it keeps of earlier ones.
+    pub(super) fn reopen_copies(
+        &mut self,
+        state: &State,
+        copies: &[&VolumeCopy],
+        id: u64,
+    ) -> Result<(), Fault> {
+        let mut later = self.notes.work.values().filter(|work| work.id >= id);
+        if later.any(|work| copies.iter().any(|copy| work.keys.contains(&copy.key))) {
             return Ok(());
         }
-        let is_kept = copy.role.is_set_aside()
-            && self.marked_role(&volume) != Some(Role::Primary)
-            && self.has_volume(&volume);
-        if is_kept {
-            let ledger = write_to_copy(self, &volume, |disk| Ledger::settle(disk, None))?;
-            if let StandbyState::Damaged(reason) = ledger.state() {
-                return Err(reason);
+        for copy in copies {
+            self.close_work(state, &copy.key)?;
+            if let Some(marker) = self.markers.get_mut(&copy.location())
+                && marker.role == Role::Standby
+            {
+                marker.role = Role::Filling;
+                self.notes.own.insert(copy.location());
             }
         }
-        self.remove_work(&volume)
+        Ok(())
+    }
+
+    /// Describes copies that a move has left, and that no agent has maintained yet.
+    pub(super) fn inheritance(&self, copies: &[&VolumeCopy]) -> Option<Inheritance> {
+        let mut histories = Vec::new();
+        for volume in locations(copies) {
+            if self.notes.own.contains(&volume) {
+                return None;
+            }
+            histories.extend(History::stored(self.files.get(&volume)?).ok()?);
+        }
+        Some(Inheritance { time: copies.iter().map(|copy| copy.data_as_of).min()?, histories })
+    }
+
+    /// Applies or drops the journal of a standby, and lays its log in.
+    pub(super) fn settle(
+        &mut self,
+        copies: &[&VolumeCopy],
+        id: u64,
+    ) -> Result<StandbyState, Fault> {
+        self.open_work(copies, id)?;
+        self.settle_work(&locations(copies), self.inheritance(copies))
+    }
+
+    fn settle_work(
+        &mut self,
+        volumes: &[String],
+        inheritance: Option<Inheritance>,
+    ) -> Result<StandbyState, Fault> {
+        let pieces = self.notes.pieces(volumes)?.clone();
+        self.write_parts(volumes, |parts| settle_and_lay(parts, pieces, inheritance))
+    }
+
+    /// Opens the work files for a move. Copies that another move has left get their histories first.
+    pub(crate) fn open_work_for_move(
+        &mut self,
+        copies: &[&VolumeCopy],
+        id: u64,
+    ) -> Result<(), Fault> {
+        if self.inheritance(copies).is_some() {
+            return self.settle(copies, id).map(drop);
+        }
+        self.open_work(copies, id)
+    }
+
+    /// Removes the work files of the former standby that had a copy. Kept copies are settled first.
+    pub(crate) fn close_work(&mut self, state: &State, key: &CopyKey) -> Result<(), Fault> {
+        let Some(work) = self.notes.work.values().find(|work| work.keys.contains(key)) else {
+            return Ok(());
+        };
+        let volumes = work.volumes.clone();
+        if self.has_kept_copies(state, work)
+            && let StandbyState::Damaged(reason) = self.settle_work(&volumes, None)?
+        {
+            return Err(reason);
+        }
+        self.remove_work(&volumes[0])
+    }
+
+    /// Returns true if some copies may yet be promoted as they are.
+    fn has_kept_copies(&self, state: &State, work: &StandbyWork) -> bool {
+        let mut roles =
+            work.keys.iter().map(|key| state.volume_copies.get(key).map(|copy| copy.role));
+        let is_intact = |volume: &String| {
+            self.has_volume(volume) && self.marked_role(volume) != Some(Role::Primary)
+        };
+        roles.clone().any(|role| role != Some(Role::Filling))
+            && roles
+                .all(|role| role.is_none_or(|role| role.is_set_aside() || role == Role::Filling))
+            && work.volumes.iter().all(is_intact)
     }
 }
 
 /// Closes the work files of the copies that are no standby any more, and that no agent has.
-pub(super) fn close_ended_work(world: &mut World, host: HostId, state: &State, me: &NodeId) {
+pub(super) fn close_ended_work(world: &mut World, host: HostId, state: &State) {
     let this = world.host(host);
     let Some(process) = this.running() else { return };
     if this.engine.mode != Mode::Up {
         return;
     }
     let mut ended = Vec::new();
-    for (volume, id) in &this.engine.notes.work {
-        let Some(copy) = copy_at(state, volume, me) else { continue };
-        let is_maintained = process.volumes.standbys.maintained().any(|(other, _)| other == *id);
-        let is_moved = process.volumes.is_moving(&copy.group);
-        if !matches!(copy.role, Role::Filling | Role::Standby) && !is_maintained && !is_moved {
-            ended.push(copy);
+    for work in this.engine.notes.work.values() {
+        let mut records = work.keys.iter().filter_map(|key| state.volume_copies.get(key));
+        let left = records.find(|copy| !matches!(copy.role, Role::Filling | Role::Standby));
+        let Some(copy) = left else { continue };
+        let is_maintained = process.volumes.standbys.maintained().any(|(id, _)| id == work.id);
+        if !is_maintained && !process.volumes.is_moving(&copy.group) {
+            ended.push(&copy.key);
         }
     }
-    for copy in ended {
+    for key in ended {
         // The next tick tries again.
-        _ = world.host_mut(host).engine.close_work(copy);
+        _ = world.host_mut(host).engine.close_work(state, key);
     }
 }
 

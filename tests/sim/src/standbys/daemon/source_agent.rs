@@ -2,21 +2,25 @@
 //!
 //! A look goes on one [`Stage`] at a time, and anything can happen between two of them.
 
-use super::feed::{Feed, Link};
+use super::feed::{Feed, Frame, Link};
+use super::sent_log::SentLog;
 use super::since_boot;
 use crate::backups;
 use crate::bug::Bug;
-use crate::moves::{gone, write_to_copy};
-use crate::standbys::{Milestone, Site, count, data, disk_of};
+use crate::parts::PartSet;
+use crate::standbys::{Milestone, Site, count, data};
 use crate::world::World;
 use jaco_kit_core::Mono;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
-use jaco_refresh::memory::{Disk, Messages};
-use jaco_refresh::{Comparison, Effort, Pace, Scope, SourceSide, Timing, rest_after};
+use jaco_refresh::memory::Messages;
+use jaco_refresh::{
+    Attempt, Comparison, Effort, Files, Listing, Pace, QuietPoint, Scope, SourceSide, Timing,
+    rest_after,
+};
 use jaco_runtime_core::HoldNotice;
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{Circumstances, Round};
-use jaco_wire::agent::{Finding, Looked};
+use jaco_wire::agent::{Finding, LogMark, Looked};
 use std::time::Duration;
 
 /// The longest wait for the runtime's core to reserve a hold.
@@ -35,9 +39,10 @@ pub(super) struct SourceAgent {
     /// The id of the hold of a capture.
     pub(super) hold: Option<u64>,
     group: DataGroup,
-    source: Site,
+    source: PartSet,
     copy: Site,
     side: SourceSide,
+    log: SentLog,
     /// The messages of the present step.
     pipe: Messages,
     answered_at: Mono,
@@ -53,6 +58,12 @@ struct Look {
     is_requested: bool,
 }
 
+impl Look {
+    fn is_forced(self) -> bool {
+        self.round == Round::Capture { is_forced: true }
+    }
+}
+
 /// One instant by both clocks.
 #[derive(Clone, Copy, Debug)]
 struct Moment {
@@ -65,6 +76,12 @@ struct Moment {
 enum Stage {
     Compare,
     Fill,
+    /// Sends the log up to the mark of files that have not changed.
+    ConfirmFiles(LogMark),
+    /// Begins a point of the files outside the data directory.
+    ListFiles,
+    TryFiles(QuietPoint),
+    SealFiles(Option<LogMark>),
     TryQuiet,
     Rehearse,
     /// Waits for the hold that was asked for at this time.
@@ -78,9 +95,10 @@ enum Stage {
 impl SourceAgent {
     pub(super) fn new(
         group: DataGroup,
-        (source, copy): (Site, Site),
+        (source, copy): (PartSet, Site),
         side: SourceSide,
         link: Link,
+        log: SentLog,
     ) -> SourceAgent {
         SourceAgent {
             link,
@@ -89,6 +107,7 @@ impl SourceAgent {
             source,
             copy,
             side,
+            log,
             pipe: Messages::default(),
             answered_at: Mono(0),
             has_filled: false,
@@ -96,14 +115,31 @@ impl SourceAgent {
         }
     }
 
-    fn compare(&mut self, look: Look, disk: &Disk, now: Mono) -> Result<Stage, Fault> {
-        let comparison = self.side.compare(disk, &[])?;
+    /// Sends the new log, whatever the look is doing.
+    pub(super) fn send_round(&mut self, world: &mut World, feed: &mut Feed) -> Result<(), Fault> {
+        self.log.send_up_to(world, u64::MAX, &mut self.link)?;
+        if self.log.reopen(world) {
+            feed.cadence.force_point(since_boot(world));
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, world: &World, look: Look, parts: &dyn Files) -> Result<Stage, Fault> {
+        self.log.look(world);
+        let mark = if look.is_forced() { None } else { self.log.mark(world) };
+        let comparison = self.side.compare(parts, &self.log.logged())?;
         let is_stuck = comparison == Comparison::Restless && look.round == Round::Look;
         if !self.side.is_whole() && (is_stuck || !self.has_filled) {
             self.side.prepare(look.start.time, &self.pipe)?;
             Ok(Stage::Fill)
-        } else if comparison == Comparison::Equal {
-            self.confirm(look, now)
+        } else if comparison == Comparison::Equal && !look.is_forced() {
+            self.confirm(look, since_boot(world))
+        } else if let Some(mark) = mark {
+            if comparison == Comparison::Logged {
+                return Ok(Stage::ConfirmFiles(mark));
+            }
+            self.side.prepare(look.start.time, &self.pipe)?;
+            Ok(Stage::ListFiles)
         } else if is_stuck {
             Ok(Stage::End(Finding::Busy))
         } else {
@@ -112,8 +148,85 @@ impl SourceAgent {
         }
     }
 
-    fn try_quiet(&mut self, look: Look, disk: &Disk) -> Result<Stage, Fault> {
-        if self.side.send_quiet(disk, &self.pipe)? {
+    fn confirm_files(
+        &mut self,
+        world: &mut World,
+        look: Look,
+        mark: LogMark,
+    ) -> Result<Stage, Fault> {
+        if !self.log.send_up_to(world, mark.address, &mut self.link)? {
+            return Ok(Stage::End(Finding::Busy));
+        }
+        let timing = self.timing(look.start, since_boot(world));
+        self.side.confirm_marked(mark, timing, &self.pipe)?;
+        Ok(Stage::End(Finding::Logged))
+    }
+
+    fn begin_files(&self, listing: Listing) -> Result<Stage, Fault> {
+        let point = self.side.begin_quiet(listing, &self.log.logged())?;
+        Ok(if point.is_files_only() { Stage::TryFiles(point) } else { Stage::TryQuiet })
+    }
+
+    fn try_files(
+        &mut self,
+        world: &World,
+        look: Look,
+        point: QuietPoint,
+        parts: &dyn Files,
+    ) -> Result<Stage, Fault> {
+        let mut mark = None;
+        let mut take_mark = || mark = self.log.mark(world);
+        let attempt = self.side.attempt(&point, parts, &mut take_mark, &self.pipe)?;
+        let elapsed = since_boot(world).since(look.start.mono);
+        let may_go_on = Effort { elapsed, ..Effort::default() }.allows_attempt(Duration::ZERO);
+        Ok(match attempt {
+            Attempt::Sent => Stage::SealFiles(mark),
+            Attempt::Disturbed(_) if may_go_on => Stage::TryFiles(point),
+            Attempt::Outdated(_, listing) if may_go_on => self.begin_files(listing)?,
+            _ if look.round == Round::Look => Stage::End(Finding::Busy),
+            _ => Stage::TryQuiet,
+        })
+    }
+
+    fn seal_files(
+        &mut self,
+        world: &mut World,
+        look: Look,
+        mark: Option<LogMark>,
+    ) -> Result<Stage, Fault> {
+        let has_log = match mark {
+            Some(mark) => self.log.send_up_to(world, mark.address, &mut self.link)?,
+            None => false,
+        };
+        if !has_log {
+            self.side.abort(&self.pipe)?;
+            return Ok(Stage::End(Finding::Busy));
+        }
+        self.seal(world, look.start, None, mark)?;
+        count(world, Milestone::MarkedPoint);
+        Ok(Stage::End(Finding::Logged))
+    }
+
+    fn seal(
+        &mut self,
+        world: &mut World,
+        moment: Moment,
+        log_name: Option<String>,
+        mark: Option<LogMark>,
+    ) -> Result<(), Fault> {
+        let now = current_moment(world);
+        let moment = if world.plan.bug == Some(Bug::LatePointTime) { now } else { moment };
+        let timing = self.timing(moment, now.mono);
+        let SourceAgent { side, pipe, source, .. } = self;
+        let engine = &mut world.host_mut(source.host).engine;
+        engine.write_parts(&source.volumes, |parts| {
+            side.seal_marked(timing, log_name, mark, parts, pipe)
+        })
+    }
+
+    fn try_quiet(&mut self, world: &World, look: Look, parts: &dyn Files) -> Result<Stage, Fault> {
+        self.log.before_point(world, &mut self.link);
+        if self.side.send_quiet(parts, &self.pipe)? {
             return Ok(Stage::Seal(look.start, Finding::Quiet));
         }
         if look.round == Round::Look {
@@ -164,7 +277,7 @@ pub(super) fn step_source_agent(
             take_stage(world, state, feed, agent, (look, stage))?.map(|next| (look, next))
         }
     };
-    agent.link.to_standby.extend(agent.pipe.take());
+    agent.link.to_standby.extend(agent.pipe.take().into_iter().map(Frame::Refresh));
     Ok(())
 }
 
@@ -200,17 +313,21 @@ fn take_stage(
     (look, stage): (Look, Stage),
 ) -> Result<Option<Stage>, Fault> {
     let now = since_boot(world);
-    let disk = disk_of(world, &agent.source).ok_or_else(|| gone(&agent.source.volume))?;
+    let parts = &world.host(agent.source.host).engine.parts(&agent.source.volumes)?;
     let next = match stage {
-        Stage::Compare => agent.compare(look, disk, now)?,
+        Stage::Compare => agent.compare(world, look, parts)?,
         Stage::Fill => {
-            agent.side.fill(disk, &agent.pipe)?;
+            agent.side.fill(parts, &agent.pipe)?;
             agent.has_filled = true;
             Stage::End(Finding::Filled)
         }
-        Stage::TryQuiet => agent.try_quiet(look, disk)?,
+        Stage::ConfirmFiles(mark) => agent.confirm_files(world, look, mark)?,
+        Stage::ListFiles => agent.begin_files(Listing::of(parts)?)?,
+        Stage::TryFiles(point) => agent.try_files(world, look, point, parts)?,
+        Stage::SealFiles(mark) => agent.seal_files(world, look, mark)?,
+        Stage::TryQuiet => agent.try_quiet(world, look, parts)?,
         Stage::Rehearse => {
-            if agent.side.rehearse(disk, false)?.is_equal {
+            if agent.side.rehearse(parts, false)?.is_equal && !look.is_forced() {
                 return agent.confirm(look, now).map(Some);
             }
             feed.cadence.capturing(now.since(look.start.mono), now);
@@ -221,8 +338,8 @@ fn take_stage(
         // The simulated engine keeps the order of two events only if they are apart.
         Stage::Read(paused_at) if paused_at.mono == now => Stage::Read(paused_at),
         Stage::Read(paused_at) => {
-            agent.side.read_held(disk, false, &agent.pipe)?;
-            agent.side.send_deferred(disk, &agent.pipe)?;
+            agent.side.read_held(parts, false, &agent.pipe)?;
+            agent.side.send_deferred(parts, &agent.pipe)?;
             resume_writers(world, agent);
             feed.cadence.capturing(now.since(look.start.mono), now);
             let held = Millis::from(now.since(paused_at.mono));
@@ -232,7 +349,8 @@ fn take_stage(
             if world.random.chance(SENDING_RATE) {
                 return Ok(Some(Stage::Seal(moment, finding)));
             }
-            seal_point(world, agent, moment)?;
+            let log_name = agent.log.after_point(world);
+            agent.seal(world, moment, log_name, agent.log.whole_mark())?;
             Stage::End(finding)
         }
         Stage::End(finding) => {
@@ -244,8 +362,9 @@ fn take_stage(
 }
 
 fn ask_for_pause(world: &mut World, state: &State, agent: &mut SourceAgent) {
-    if agent.side.is_whole() {
-        data::check_pause_is_needed(world, &agent.source, &agent.copy);
+    // A new log needs its point even of files that have not changed.
+    if agent.side.is_whole() && world.sites.is_none() {
+        data::check_pause_is_needed(world, &agent.source.first(), &agent.copy);
     }
     let hold = world.random.next() | HOLD_FLAG;
     agent.hold = Some(hold);
@@ -280,16 +399,13 @@ fn resume_writers(world: &mut World, agent: &mut SourceAgent) {
     }
 }
 
-fn seal_point(world: &mut World, agent: &mut SourceAgent, moment: Moment) -> Result<(), Fault> {
-    let now = current_moment(world);
-    let moment = if world.plan.bug == Some(Bug::LatePointTime) { now } else { moment };
-    let timing = agent.timing(moment, now.mono);
-    let SourceAgent { side, pipe, source, .. } = agent;
-    let engine = &mut world.host_mut(source.host).engine;
-    write_to_copy(engine, &source.volume, |disk| side.seal(timing, None, disk, pipe))
-}
-
-fn end_look(world: &mut World, feed: &mut Feed, agent: &SourceAgent, look: Look, finding: Finding) {
+fn end_look(
+    world: &mut World,
+    feed: &mut Feed,
+    agent: &mut SourceAgent,
+    look: Look,
+    finding: Finding,
+) {
     let host = agent.source.host;
     world.trace.note(world.now, &[25, host.number()], || {
         format!("{host}   standbys: {:?} at {} ends as {finding:?}", look.round, agent.group.key)
@@ -301,15 +417,21 @@ fn end_look(world: &mut World, feed: &mut Feed, agent: &SourceAgent, look: Look,
     };
     if let Some(point) = point {
         count(world, point);
+        agent.log.sender.point_arrived();
+    } else {
+        agent.log.sender.point_failed(since_boot(world));
     }
-    let is_current = point.is_some() || finding == Finding::Unchanged;
+    if agent.log.sender.is_point_due(since_boot(world)) {
+        feed.cadence.force_point(since_boot(world));
+    }
+    let is_current = point.is_some() || matches!(finding, Finding::Unchanged | Finding::Logged);
     if is_current && world.leader().is_none() {
         count(world, Milestone::RefreshWithoutLeader);
     }
     if is_current && look.is_requested {
         feed.is_requested = false;
     }
-    let rest = if point.is_some() || finding == Finding::Busy {
+    let rest = if point.is_some() || matches!(finding, Finding::Busy | Finding::Logged) {
         Pace::default().rest_after(Effort::default())
     } else {
         rest_after(&finding, Duration::ZERO)
