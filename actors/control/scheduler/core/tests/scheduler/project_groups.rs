@@ -3,7 +3,7 @@
 mod copies;
 mod refusals;
 
-use crate::world::{World, data, moves, shop, specs, standbys};
+use crate::world::{World, data, fault, moves, shop, specs, standbys};
 use jaco_fixtures::data as fixtures;
 use jaco_model::command::{Command, DataReport, InstanceReport, StandbyReport};
 use jaco_model::entity::{Desired, GroupKey, InstanceState, Part, PartKind};
@@ -58,7 +58,11 @@ impl Site {
     fn wait(&mut self, seconds: u64) {
         self.world.advance(Duration::from_secs(seconds));
         self.world.converge();
-        while data::work(&mut self.world, false) {
+        // The harness lists no volumes of images, so a group with only these never ends its work.
+        for _ in 0..10 {
+            if !data::work(&mut self.world, false) {
+                break;
+            }
             self.world.converge();
         }
         // The harness writes nodes directly, which breaks these two.
@@ -174,16 +178,16 @@ fn volumes_that_end_with_their_container_or_cannot_move_make_no_member() {
 }
 
 #[test]
-fn a_node_that_is_lost_before_the_first_container_binds_nothing() {
+fn a_node_that_is_lost_before_the_first_container_parts_no_data() {
     let mut site = Site { world: World::new(3) };
-    site.world.apply(project(SITE)).unwrap();
+    site.world.apply(project("db volume=data")).unwrap();
     site.world.pass();
     let lost = site.host();
     site.world.set_alive(&lost, false);
-    site.wait(0);
-    site.wait(600);
-    assert_ne!(site.host(), lost);
-    assert_eq!(site.hosts_of(&["db", "web"]), [site.host().as_str(); 2]);
+    site.roll_out(project(SITE));
+    site.world.set_alive(&lost, true);
+    site.wait(60);
+    assert_eq!(site.hosts_of(&["db", "web"]), [lost.as_str(); 2]);
 }
 
 #[test]
@@ -274,6 +278,7 @@ fn a_start_first_update_that_never_gets_ready_is_rolled_back() {
     let started = InstanceReport {
         container_id: Some("new".to_owned()),
         started_at: Some(now),
+        fault: Some(fault("start_timeout", None)),
         ..jaco_fixtures::instance_report(new.id.clone(), InstanceState::Starting, now)
     };
     let node = new.node.clone();

@@ -29,8 +29,8 @@ fn the_standby_keeps_the_others_when_a_part_joins_or_leaves() {
 }
 
 #[test]
-fn the_volume_of_a_job_that_has_never_run_holds_no_standby_back() {
-    let mut site = Site::started(project("db volume=data; report volume=reports job=nightly"));
+fn the_volume_of_a_service_that_has_never_run_holds_no_standby_back() {
+    let mut site = Site::started(project("db volume=data; report volume=reports replicas=0"));
     let host = site.host();
     assert_eq!(copies(&site, &host), ["volumes/data.1 standby"]);
     site.world.set_alive(&host, false);

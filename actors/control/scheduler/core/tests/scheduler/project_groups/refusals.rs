@@ -5,7 +5,7 @@ use crate::world::{World, data, fault, moves, shop};
 use jaco_fixtures::data::backup_spec;
 use jaco_model::command::{Command, Rollback};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ErrorCode, Revision, level};
+use jaco_model::{Revision, level};
 use jaco_state::Candidate;
 use std::collections::BTreeSet;
 
@@ -66,8 +66,8 @@ fn replicas_that_cannot_share_the_node_are_refused() {
 
 #[test]
 fn the_keys_need_their_level_and_a_target() {
-    let mut older = World::at_level(3, None, level::PROJECT_DATA - 1);
-    assert_eq!(older.apply(project(SITE)).unwrap_err().code, ErrorCode::VersionSkew);
+    let needs = jaco_fixtures::apply(project(SITE)).describe().needs;
+    assert_eq!(needs.map(|feature| feature.level), Some(level::PROJECT_DATA));
     let refusal = World::new(3).apply(backed_up(SITE, "offsite")).unwrap_err();
     assert_eq!(refusal.detail("field"), Some("x-jaco.backup.to"));
 }

@@ -165,7 +165,7 @@ impl State {
         let mut homes = Vec::new();
         for member in members {
             let replicas = self.replicas_of(&(spec.name.clone(), member.name.clone()));
-            homes.extend(replicas.filter_map(|replica| self.data_home(member, replica)));
+            homes.extend(replicas.filter_map(|replica| self.data_home(replica)));
         }
         homes.dedup();
         let is_on = |source: &DataSource, node: &NodeId| {
@@ -193,15 +193,13 @@ impl State {
 
     /// Returns the node on which a slot has data, or is about to write some. A node on which it has
     /// only run without data does not count.
-    fn data_home<'a>(&'a self, service: &ServiceSpec, replica: &'a Replica) -> Option<&'a NodeId> {
+    fn data_home<'a>(&'a self, replica: &'a Replica) -> Option<&'a NodeId> {
         if let Some(restored) = &replica.restored_on {
             return Some(restored);
         }
         let may_have_data = |instance: &&Instance| {
-            let node = self.nodes.get(&instance.node);
-            let may_start = instance.desired == Desired::Run
-                && self.is_alive(&instance.node)
-                && node.is_some_and(|node| service.placement.admits(node));
+            // On a node that is down, it starts when the node returns.
+            let may_start = instance.desired == Desired::Run;
             let has_started = instance.status.container_id.is_some()
                 || instance.status.history.iter().any(|step| step.to.has_process());
             (may_start || has_started) && self.mounts_kept_data(instance)
@@ -251,7 +249,7 @@ impl State {
     ) -> Vec<NodeId> {
         let id = replica_in(&spec.name, &service.name, slot);
         let home = match self.replicas.get(&id) {
-            Some(replica) => self.data_home(service, replica),
+            Some(replica) => self.data_home(replica),
             None => {
                 self.retired_service(&spec.name, &service.name).and_then(|old| old.homes.get(&id))
             }
