@@ -259,7 +259,13 @@ impl<'a> Project<'a> {
         let deployed = self.deployed(&service.name);
         let follows_data = |constraint: &Constraint| {
             let mut old = deployed.iter().flat_map(|old| &old.placement.constraints);
-            !constraint.data.is_empty() && old.any(|old| old.data == constraint.data)
+            // A pin names the paths of all services on its node, so a new path changes its `data`.
+            let is_same = |old: &Constraint| {
+                !old.data.is_empty()
+                    && old.equal == constraint.equal
+                    && old.value == constraint.value
+            };
+            !constraint.data.is_empty() && old.any(is_same)
         };
         let mut placement = service.placement.clone();
         placement.constraints.retain(|constraint| !follows_data(constraint));
