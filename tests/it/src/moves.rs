@@ -173,7 +173,8 @@ fn leftovers(c: &Cluster) -> Result<Vec<String>> {
     Ok(left)
 }
 
-fn agent_containers(node: &Node) -> Result<Vec<String>> {
+/// Returns the names of the containers of the node's volume agents.
+pub fn agent_containers(node: &Node) -> Result<Vec<String>> {
     let containers = node.engine().containers()?;
     let names = containers.iter().filter_map(|container| container["Names"][0].as_str());
     Ok(names.filter(|name| name.starts_with("/jaco-agent-")).map(str::to_owned).collect())

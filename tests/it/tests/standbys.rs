@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::{Bank, GROUP, Storage};
-use jaco_it::moves::with_one_server;
+use jaco_it::moves::{agent_containers, with_one_server};
 use jaco_it::{Cluster, Node, list, now, prune_volumes, standbys, with_cluster};
 use jaco_lab::ledger::{Chore, Database};
 use serde_json::{Value, json};
@@ -151,19 +151,13 @@ fn parts_join(c: &Cluster, bank: &mut Bank) -> Result<()> {
 }
 
 fn applies_keep_the_stream(c: &Cluster, bank: &mut Bank) -> Result<()> {
-    let before = agents(c.node(FIRST))?;
+    let before = agent_containers(c.node(FIRST))?;
     bank.compose["services"]["web"]["environment"] = json!({ "VERSION": "2" });
     bank.apply(c)?;
     await_log(c, bank)?;
-    let after = agents(c.node(FIRST))?;
-    ensure!(before.lines().count() == 1 && after == before, "the agents {before} are now {after}");
+    let after = agent_containers(c.node(FIRST))?;
+    ensure!(before.len() == 1 && after == before, "the agents {before:?} are now {after:?}");
     Ok(())
-}
-
-/// Returns the ids of the node's agents, one on each line.
-fn agents(node: &Node) -> Result<String> {
-    let mut listing = node.host().docker(&["ps", "--quiet", "--filter", "name=jaco-agent-"]);
-    Ok(jaco_it::Run::of(&mut listing)?.exits(0)?.stdout)
 }
 
 /// Returns the directory of the node's copy of a named volume.
