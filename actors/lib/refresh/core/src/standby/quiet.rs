@@ -6,11 +6,12 @@
 //!
 //! | step | it fails if |
 //! |---|---|
+//! | flush the backlog, once for all attempts | a file has another stamp |
 //! | list the active entries | one is not still |
 //! | flush the files that are due; the instant follows | one has another stamp |
 //! | read them, and list the active entries again | the listing differs |
 //! | list all entries | an idle one has another stamp |
-//! | read the settled files, if they were too large for the third step | one has another stamp |
+//! | read the backlog, and settled files that were too large to read earlier | one has another stamp |
 
 use super::comparison::{differing, is_within_any};
 use crate::index::Index;
@@ -20,6 +21,7 @@ use crate::sender::{Deferred, Outgoing, is_due};
 use crate::{EntryPath, Files, Kind, Listed, Pipe, Stamp};
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::PassKind;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -29,16 +31,23 @@ const WITHHELD_BYTES_MAX: usize = 8 << 20;
 /// Settled files are read last if they have more bytes than this together.
 const EARLY_BYTES_MAX: u64 = 4 << 20;
 
+/// With this many, the changed files that are settled become the backlog.
+const BACKLOG_MIN: usize = 32;
+
 /// The entries of a full listing, divided for attempts at a point.
 #[derive(Debug)]
 pub struct QuietPoint {
     /// The entries that may differ from the standby, and the directories above them.
     active: BTreeSet<EntryPath>,
-    /// The topmost of all other entries.
+    /// Active files that are checked like idle ones. Each failed look would otherwise lengthen the
+    /// rest that the next one needs.
+    backlog: BTreeMap<EntryPath, Listed>,
+    is_backlog_flushed: Cell<bool>,
+    /// The backlog, and the topmost of the entries that are not active.
     skipped: BTreeSet<EntryPath>,
     /// The identity of each directory that has a skipped entry.
     parents: BTreeMap<EntryPath, (u64, u64)>,
-    /// The entries that are neither active nor left to a log.
+    /// The backlog, and the entries that are neither active nor left to a log.
     idle: Vec<(EntryPath, Stamp)>,
     is_files_only: bool,
     pub(super) data_bytes: u64,
@@ -59,10 +68,14 @@ impl QuietPoint {
     /// The point leaves the directories `logged` as they are in the copies.
     pub(super) fn new(index: &Index, listing: &Listing, logged: &[EntryPath]) -> QuietPoint {
         let active = active_paths(index, listing, logged);
+        let backlog = backlog(listing, &active);
         let mut skipped = BTreeSet::new();
         let mut parents = BTreeMap::new();
         let mut idle = Vec::new();
-        for listed in listing.entries.iter().filter(|listed| !active.contains(&listed.path)) {
+        for listed in &listing.entries {
+            if active.contains(&listed.path) && !backlog.contains_key(&listed.path) {
+                continue;
+            }
             if !is_within_any(&listed.path, logged) {
                 idle.push((listed.path.clone(), listed.stamp));
             }
@@ -75,7 +88,16 @@ impl QuietPoint {
             }
         }
         let is_files_only = !logged.is_empty();
-        QuietPoint { active, skipped, parents, idle, is_files_only, data_bytes: listing.data_bytes }
+        QuietPoint {
+            active,
+            backlog,
+            is_backlog_flushed: Cell::new(false),
+            skipped,
+            parents,
+            idle,
+            is_files_only,
+            data_bytes: listing.data_bytes,
+        }
     }
 
     /// Returns true if the point leaves the directories of a database to its log.
@@ -91,13 +113,23 @@ impl QuietPoint {
         at_instant: &mut dyn FnMut(),
         pipe: &dyn Pipe,
     ) -> Result<Attempt, Fault> {
-        let first = Listing::except(source, &self.skipped)?;
+        if !self.is_backlog_flushed.get() {
+            for listed in self.backlog.values() {
+                if !flush(listed, source)? {
+                    return Ok(Attempt::Outdated(listed.path.clone(), Listing::of(source)?));
+                }
+            }
+            self.is_backlog_flushed.set(true);
+        }
+        let mut first = Listing::except(source, &self.skipped)?;
         if let Some(path) = largest(first.entries.iter().filter(|listed| !listed.is_still)) {
             return Ok(Attempt::Disturbed(path));
         }
         if let Some(path) = self.replaced_parent(&first) {
             return Ok(Attempt::Outdated(path, Listing::of(source)?));
         }
+        first.entries.extend(self.backlog.values().cloned());
+        first.entries.sort_by(|one, other| one.path.cmp(&other.path));
         let mut draft = Index::new(index.key, index.parts.clone());
         let known = self.active.iter().filter_map(|path| index.entries.get_key_value(path));
         draft.entries.extend(known.map(|(path, entry)| (path.clone(), entry.clone())));
@@ -134,7 +166,7 @@ impl QuietPoint {
         for (listed, _) in
             entries.filter(|(listed, entry)| listed.size > 0 && is_due(listed, entry))
         {
-            if !flush(listed, source)? {
+            if !self.backlog.contains_key(&listed.path) && !flush(listed, source)? {
                 return Ok(Attempt::Disturbed(listed.path.clone()));
             }
             if listed.is_settled {
@@ -144,7 +176,8 @@ impl QuietPoint {
         }
         at_instant();
         let none = Deferred::new();
-        let deferred = if settled_bytes > EARLY_BYTES_MAX { &settled } else { &none };
+        let defers = settled_bytes > EARLY_BYTES_MAX || !self.backlog.is_empty();
+        let deferred = if defers { &settled } else { &none };
         outgoing.read(draft, PassKind::Point, deferred, source, pipe)?;
         if let Some(path) = self.changed_active(&outgoing.listing, source)? {
             return Ok(Attempt::Disturbed(path));
@@ -176,8 +209,10 @@ impl QuietPoint {
         source: &dyn Files,
     ) -> Result<Option<EntryPath>, Fault> {
         let second = Listing::except(source, &self.skipped)?;
-        let changed =
-            first.entries.iter().filter(|listed| !has_stamp(&second, &listed.path, listed.stamp));
+        let changed = first.entries.iter().filter(|listed| {
+            !self.backlog.contains_key(&listed.path)
+                && !has_stamp(&second, &listed.path, listed.stamp)
+        });
         let added = second.entries.iter().filter(|listed| first.get(&listed.path).is_none());
         Ok(largest(changed.chain(added)))
     }
@@ -209,6 +244,16 @@ fn active_paths(index: &Index, listing: &Listing, logged: &[EntryPath]) -> BTree
         active.extend(path.ancestors());
     }
     active
+}
+
+fn backlog(listing: &Listing, active: &BTreeSet<EntryPath>) -> BTreeMap<EntryPath, Listed> {
+    let mut backlog = BTreeMap::new();
+    for listed in active.iter().filter_map(|path| listing.get(path)) {
+        if listed.kind == Kind::File && listed.is_settled && !listed.has_several_names {
+            backlog.insert(listed.path.clone(), listed.clone());
+        }
+    }
+    if backlog.len() < BACKLOG_MIN { BTreeMap::new() } else { backlog }
 }
 
 /// Returns true if the file is as listed, and each later write changes its stamp.

@@ -172,6 +172,24 @@ fn a_large_settled_file_is_read_last_and_must_keep_its_stamp() {
 }
 
 #[test]
+fn a_backlog_of_uploads_needs_no_longer_rest_but_must_keep_its_stamps() {
+    for name in ["log", "7"] {
+        let mut site = Site::new();
+        for upload in 0..40 {
+            write(&mut site.source, &upload.to_string(), b"new");
+        }
+        site.source.tick();
+        // The full listing, and the flushes of the uploads.
+        let mut states = Vec::from_iter((0..41).map(|count| site.after("log", &[count])));
+        states.extend(vec![site.after("log", b"two"); 5]);
+        states.push(site.after(name, b"end"));
+        let is_sent = matches!(site.attempt(&states, &[]), Ok(Attempt::Sent));
+        assert_eq!(is_sent, name == "log");
+        assert_eq!(site.copy.contents() == states[41].contents(), is_sent);
+    }
+}
+
+#[test]
 fn whatever_changes_during_an_attempt_its_point_is_one_state_of_the_source() {
     let mut n_sent = 0;
     let mut n_failed = 0;
