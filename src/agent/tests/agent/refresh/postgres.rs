@@ -375,7 +375,7 @@ fn a_checkpoint_after_a_bulk_load_does_not_end_the_log() {
     trial.server.sql(&["SELECT pg_switch_wal()", "CHECKPOINT"]);
     trial.server.insert(50_001, 50_001);
     trial.agents.signal(Side::Sender, Signal::CONT);
-    assert!(!trial.server.data.join("pg_wal").join(unread).exists());
+    assert!(!trial.server.data.join("pg_wal").join(unread).try_exists().unwrap());
     trial.await_log();
     assert_eq!(trial.promote().1, "50001|50001");
 }
