@@ -187,7 +187,12 @@ fn standbys_meet_each_loss_and_keep_their_promises() {
     assert!(missed.is_empty(), "no seed has reached {missed:?}");
 }
 
-/// The same holds for invariants 324 to 327.
+#[test]
+fn a_site_is_regrouped_and_leaves_a_drained_node() {
+    assert_eq!(passing(SITE_SEEDS.take(2)).len(), 2);
+}
+
+/// Invariants 324 to 327 need their events too. The first six seeds have one story each.
 #[test]
 fn a_site_meets_each_bad_day_and_stays_at_one_instant() {
     let seeds = Vec::from_iter(SITE_SEEDS.take(96));

@@ -348,6 +348,9 @@ fn take_messages(
             Some(Frame::Log(message)) => {
                 let notes = &mut world.host_mut(view.host).engine.notes;
                 stream.log.receive(&message, notes.pieces(&stream.copy.volumes)?)?;
+                if stream.log_time().is_some() {
+                    sites::check_standby(world, &stream.source, &stream.copy);
+                }
             }
             None => break,
         }
