@@ -255,7 +255,11 @@ fn is_halted(
     } else if instances.iter().any(|instance| instance.status.state.has_process()) {
         false
     } else if this.engine.mode == Mode::Up {
-        let mut copies = state.standbys.get(key)?.place.as_ref()?.copies.iter();
+        let awaits_rename = |name: &str| {
+            state.primary_copy(name, me).is_some_and(|copy| copy.is_directory() && !copy.is_marked)
+        };
+        let place = state.standbys.get(key)?.place.as_ref()?;
+        let mut copies = place.copies.iter().filter(|copy| !awaits_rename(&copy.name));
         let is_missing =
             |volume: Option<String>| volume.is_none_or(|volume| !this.engine.has_volume(&volume));
         is_missing(location_of(state, &group, me))
