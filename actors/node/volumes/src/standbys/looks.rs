@@ -219,7 +219,10 @@ impl<'a> Looks<'a> {
             let subpath = subpath_of(&self.volumes.state(), &self.group.key, &file.part);
             held_back::by_file(&self.group.key, file, &subpath)
         });
-        lock(&self.feed.status).held_back = held_back;
+        // The files that have disturbed the point for a log are covered by that log from now on.
+        let has_begun_log = round == (Round::Capture { is_forced: true })
+            && matches!(looked.finding, Finding::Captured { .. });
+        lock(&self.feed.status).held_back = if has_begun_log { None } else { held_back };
         let outcome = match looked.finding {
             Finding::Unchanged | Finding::Quiet | Finding::Captured { .. } => {
                 lock(&self.feed.status).fault = None;
