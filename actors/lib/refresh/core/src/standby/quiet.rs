@@ -21,8 +21,8 @@ use crate::sender::{Deferred, Outgoing, is_due};
 use crate::{EntryPath, Files, Kind, Listed, Pipe, Stamp};
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::PassKind;
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// An attempt keeps this many bytes of its messages in memory.
@@ -42,7 +42,7 @@ pub struct QuietPoint {
     /// Active files that are checked like idle ones. Each failed look would otherwise lengthen the
     /// rest that the next one needs.
     backlog: BTreeMap<EntryPath, Listed>,
-    is_backlog_flushed: Cell<bool>,
+    is_backlog_flushed: AtomicBool,
     /// The backlog, and the topmost of the entries that are not active.
     skipped: BTreeSet<EntryPath>,
     /// The identity of each directory that has a skipped entry.
@@ -91,7 +91,7 @@ impl QuietPoint {
         QuietPoint {
             active,
             backlog,
-            is_backlog_flushed: Cell::new(false),
+            is_backlog_flushed: AtomicBool::new(false),
             skipped,
             parents,
             idle,
@@ -113,13 +113,13 @@ impl QuietPoint {
         at_instant: &mut dyn FnMut(),
         pipe: &dyn Pipe,
     ) -> Result<Attempt, Fault> {
-        if !self.is_backlog_flushed.get() {
+        if !self.is_backlog_flushed.load(Ordering::Relaxed) {
             for listed in self.backlog.values() {
                 if !flush(listed, source)? {
                     return Ok(Attempt::Outdated(listed.path.clone(), Listing::of(source)?));
                 }
             }
-            self.is_backlog_flushed.set(true);
+            self.is_backlog_flushed.store(true, Ordering::Relaxed);
         }
         let mut first = Listing::except(source, &self.skipped)?;
         if let Some(path) = largest(first.entries.iter().filter(|listed| !listed.is_still)) {
