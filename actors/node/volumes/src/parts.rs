@@ -81,7 +81,11 @@ pub(crate) async fn lacks_any(
     me: &NodeId,
 ) -> Result<bool, Fault> {
     for (part, source) in &group.parts {
-        if has_standby(state, &source.copy_name(part))
+        let name = source.copy_name(part);
+        // After a switch, a directory has its path only once this node has renamed it.
+        let awaits_rename = state.primary_copy(&name, me).is_some_and(|copy| !copy.is_marked);
+        if has_standby(state, &name)
+            && !(source.is_directory() && awaits_rename)
             && locate(engine, state, me, part, source).await?.is_none()
         {
             return Ok(true);
