@@ -229,3 +229,12 @@ async fn an_unreadable_earlier_repository_neither_blocks_a_restore_nor_passes_fo
     server.daemon.backups.lock().unwrap().clear();
     assert_eq!(plan(&server, of("db")).await.unwrap_err().code, ErrorCode::BackupInvalid);
 }
+
+#[actix_web::test]
+async fn a_member_takes_from_the_project_no_earlier_backup_of_another() {
+    let server = project().await;
+    server.daemon.backups.lock().unwrap().remove("shop/@project");
+    let of_project = |service| RestoreRequest { from: Some("shop/@project".into()), ..of(service) };
+    assert_eq!(plan(&server, of_project("db")).await.unwrap(), "db from bb of shop/db");
+    assert_eq!(plan(&server, of_project("web")).await.unwrap_err().code, ErrorCode::NotFound);
+}

@@ -47,7 +47,7 @@ async fn plan(
     let subgroup = state.subgroup(&group, &request.service.as_str().into());
     let mut source = source(api, caller, &group, request)?;
     if request.service != GroupKey::PROJECT {
-        source.selection.get_or_insert_with(|| selection_of(&subgroup));
+        source.confine_to(selection_of(&subgroup));
     } else if source.selection.is_some() {
         return Err(needs_member(&group).into());
     }

@@ -126,6 +126,15 @@ impl Source {
         self.read_all(cluster).await
     }
 
+    /// Limits a source that is a whole project to some services. The earlier repositories of the
+    /// others must not count, because their backups may have the same paths.
+    pub(super) fn confine_to(&mut self, selection: Selection) {
+        if self.selection.is_none() {
+            self.earlier_keys.retain(|key| selection.services.contains(&key.service));
+            self.selection = Some(selection);
+        }
+    }
+
     pub(super) fn key(&self) -> &GroupKey {
         &self.key
     }
