@@ -7,6 +7,7 @@ mod dump;
 mod items;
 mod maintenance;
 mod repair;
+mod sizes;
 mod source;
 
 pub(crate) use dump::output as command_output;
@@ -27,6 +28,7 @@ use rustic_core::jiff::Timestamp;
 use rustic_core::jiff::tz::TimeZone;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+use sizes::{Sizes, has_shrunk};
 use std::path::Path;
 
 /// rustic starts several threads for each processor, and each keeps chunks.
@@ -44,15 +46,22 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     let noted = damage::noted(&target.backend.files)?;
     let mut archive = Archive::open(&target, &noted, task.search_limit)?;
     let boot_id = jaco_kit::boot_id();
-    let parent = parent(&target.snapshots()?.readable, boot_id.as_deref());
+    let snapshots = target.snapshots()?.readable;
+    let parent = parent(&snapshots, boot_id.as_deref());
     let earlier = catalog::read(&target, None)?;
     let point = capture::capture(daemon, &task, &mut archive, parts, parent)?;
 
     daemon.call(&Request::Phase(DataPhase::Verifying), &[])?;
     let history = earlier.next_history(point.pass.size(), point.time, task.accepted.as_deref());
-    let history = History { is_requested: task.is_requested, ..history };
+    let mut history = History { is_requested: task.is_requested, ..history };
+    let sizes = if contents.members.is_empty() { Sizes::new() } else { point.pass.sizes.clone() };
+    if let Some(before) = earlier.latest(point.time, |_| true)
+        && has_shrunk(&sizes, before, &snapshots)
+    {
+        history.shrank_from = history.shrank_from.max(Some(before.size));
+    }
     let description =
-        Description { contents, paused: point.paused, boot_id, history: Some(history) };
+        Description { contents, paused: point.paused, boot_id, history: Some(history), sizes };
     let snapshot = archive.publish(&point.pass, snapshot(&task, &point, &description))?;
     let damage = Damage { noted, found: std::mem::take(&mut archive.lost_files) };
     // The maintenance needs their memory.
@@ -126,8 +135,13 @@ mod tests {
         let id = |byte| SnapshotId::from(Id::new([byte; 32]));
         let snapshot = |(byte, boot_id): (u8, Option<&str>)| {
             let boot_id = boot_id.map(str::to_owned);
-            let own =
-                Description { contents: Contents::default(), paused: None, boot_id, history: None };
+            let own = Description {
+                contents: Contents::default(),
+                paused: None,
+                boot_id,
+                history: None,
+                sizes: Sizes::new(),
+            };
             let description = serde_json::to_string(&own).ok();
             SnapshotFile { id: id(byte), description, ..SnapshotFile::default() }
         };

@@ -13,6 +13,7 @@ use rustic_core::{
     RepositoryBackends, RepositoryOptions, RusticError, RusticResult, WriteBackend,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 
@@ -174,6 +175,9 @@ pub(crate) struct Description {
     pub(crate) boot_id: Option<String>,
     #[serde(default)]
     pub(crate) history: Option<History>,
+    /// In the backup of a project, the bytes of each part and dump by its directory.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) sizes: BTreeMap<String, u64>,
 }
 
 impl Description {

@@ -2,6 +2,7 @@
 
 use super::digest::Digest;
 use super::repair;
+use super::sizes::{self, Sizes};
 use super::source::{Items, Source};
 use crate::point::Entry;
 use crate::repository::Opened;
@@ -34,6 +35,7 @@ pub(super) struct Pass {
     pub(super) snapshot: SnapshotFile,
     pub(super) files: Arc<StoredFiles>,
     pub(super) stored: Digest,
+    pub(super) sizes: Sizes,
     listed: Digest,
 }
 
@@ -57,8 +59,8 @@ impl<'a> Archive<'a> {
     pub(super) fn add(&mut self, items: Items, parents: &[SnapshotId]) -> Result<Pass, Fault> {
         let source = Source::new(items, self.target.backend.failure.clone());
         let snapshot = self.archive(&source, parents)?;
-        let (stored, files) = self.read(&snapshot)?;
-        Ok(Pass { snapshot, files: Arc::new(files), stored, listed: source.listed() })
+        let (stored, files, sizes) = self.read(&snapshot)?;
+        Ok(Pass { snapshot, files: Arc::new(files), stored, sizes, listed: source.listed() })
     }
 
     /// Like [`Archive::add`] with an earlier backup as a further parent, which may be damaged.
@@ -134,11 +136,13 @@ impl<'a> Archive<'a> {
     }
 
     /// Reads a tree back. A file whose blobs do not add up to its size counts as absent.
-    fn read(&self, snapshot: &SnapshotFile) -> Result<(Digest, StoredFiles), Fault> {
+    fn read(&self, snapshot: &SnapshotFile) -> Result<(Digest, StoredFiles, Sizes), Fault> {
         let mut all = Digest::default();
         let mut files = Vec::new();
+        let mut part_sizes = Sizes::new();
         let mut directories = vec![(PathBuf::new(), snapshot.tree)];
         while let Some((directory, tree)) = directories.pop() {
+            let mut bytes: u64 = 0;
             for node in self.target.checked(self.indexed.get_tree(&tree))?.nodes {
                 let path = directory.join(node.name());
                 if self.target.checked(self.stored_size(&node))? == node.meta.size {
@@ -146,15 +150,17 @@ impl<'a> Archive<'a> {
                     all.include(digest);
                     if node.is_file() {
                         files.push(digest);
+                        bytes += node.meta.size;
                     }
                 }
                 if let Some(subtree) = node.subtree {
                     directories.push((path, subtree));
                 }
             }
+            sizes::add(&mut part_sizes, &directory, bytes);
         }
         files.sort_unstable();
-        Ok((all, StoredFiles(files)))
+        Ok((all, StoredFiles(files), part_sizes))
     }
 
     /// Returns the bytes of a node's blobs. Fails if the index lacks one.

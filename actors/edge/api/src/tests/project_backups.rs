@@ -5,7 +5,7 @@ use super::{Server, runs};
 use actix_web::test::read_body;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
-use jaco_model::catalog::Member;
+use jaco_model::catalog::{History, Member, Notes};
 use jaco_model::command::DataReport;
 use jaco_model::entity::{Contents, DataPhase, GroupKey, Part, PartKind};
 use jaco_model::{ErrorCode, Fault};
@@ -237,4 +237,16 @@ async fn a_member_takes_from_the_project_no_earlier_backup_of_another() {
     let of_project = |service| RestoreRequest { from: Some("shop/@project".into()), ..of(service) };
     assert_eq!(plan(&server, of_project("db")).await.unwrap(), "db from bb of shop/db");
     assert_eq!(plan(&server, of_project("web")).await.unwrap_err().code, ErrorCode::NotFound);
+}
+
+#[actix_web::test]
+async fn a_restore_warns_of_a_shrunken_part_whatever_the_total_is() {
+    let server = project().await;
+    stock(&server, "shop/@project");
+    let history = Some(History { sequence: 3, is_requested: false, shrank_from: Some(110) });
+    let notes = Notes { history, ..Notes::default() };
+    server.daemon.backup_notes.lock().unwrap().insert(backup("bb33", 0).id, notes);
+    server.daemon.backups.lock().unwrap().remove("shop/db");
+    let view = server.call(PlanRestore { name: "shop".into(), body: of("db") }).await.unwrap();
+    assert!(format!("{:?}", view.warnings).contains("restore --at aa220000"), "{view:?}");
 }

@@ -102,10 +102,15 @@ fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<Broken
     let key = &record.key;
     let before = record.shrank_from?;
     let last = record.last_backup.as_ref()?.size;
-    let detail = format!(
-        "the backups of {key} have shrunk from {before} bytes to less than half, and the last has \
-         {last}; no backup is forgotten meanwhile"
-    );
+    let finding = if key.is_project() {
+        format!("a volume or dump in the backups of {key} has shrunk to less than half")
+    } else {
+        format!(
+            "the backups of {key} have shrunk from {before} bytes to less than half, and the last \
+             has {last}"
+        )
+    };
+    let detail = format!("{finding}; no backup is forgotten meanwhile");
     let fix = format!(
         "if data was lost, choose a backup with `{}` and restore it; otherwise run `{back_up} \
          --acknowledge`",

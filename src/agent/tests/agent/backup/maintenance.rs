@@ -2,6 +2,7 @@
 
 use super::{NOW, Site, noise, target};
 use jaco_lab::Program;
+use jaco_model::catalog::Member;
 use jaco_model::spec::Retention;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{BackUpTask, Request, StoreRequest, Task};
@@ -93,6 +94,26 @@ fn a_shrunken_backup_stops_the_forgetting_without_any_record() {
     let accepting = BackUpTask { accepted: Some(last.id), ..on_day(&site, 3, NONE) };
     let maintenance = site.run(accepting).unwrap().1;
     assert_eq!((maintenance.shrank_from, maintenance.forgotten.len()), (None, 3));
+}
+
+#[test]
+fn large_uploads_do_not_hide_the_emptied_database_of_a_project() {
+    let site = Site::new();
+    site.write("tables/rows", noise(0, 300_000));
+    let uploads = site.place("uploads").directory;
+    fs::create_dir(&uploads).unwrap();
+    fs::write(uploads.join("video"), noise(1, 900_000)).unwrap();
+    let back_up = |day: u64, accepted: Option<String>| {
+        let mut task = BackUpTask { accepted, ..on_day(&site, day, NONE) };
+        task.places.push(site.place("uploads"));
+        task.contents.members.insert("db".into(), Member::default());
+        site.run(task).unwrap()
+    };
+    let (good, _) = back_up(0, None);
+    fs::remove_dir_all(site.data.join("tables")).unwrap();
+    let (emptied, maintenance) = back_up(1, Some(good.id.clone()));
+    assert_eq!((maintenance.shrank_from, exists(&site, &good.id)), (Some(good.size), true));
+    assert_eq!(back_up(2, Some(emptied.id)).1.shrank_from, None);
 }
 
 #[test]

@@ -145,6 +145,9 @@ impl Listing {
 
     pub fn shrunk(&self, backup: &Backup) -> Option<Warning> {
         let before = self.catalog.shrank_from(backup, self.accepted.as_deref())?;
+        if self.group.is_project() {
+            return Some(self.partly_shrunk(backup));
+        }
         shrinkage(before, backup.size)?;
         let whole = self.catalog.latest(self.now, |other| shrinkage(before, other.size).is_none());
         let message = format!(
@@ -155,6 +158,21 @@ impl Listing {
             alternative("the last of that size", whole)
         );
         Some(Fault::new(ErrorCode::BackupIncomplete, message))
+    }
+
+    /// The size of a project's backup does not tell whether each of its parts is whole.
+    fn partly_shrunk(&self, backup: &Backup) -> Warning {
+        let whole = self.catalog.latest(self.now, |other| {
+            other.time < backup.time
+                && self.catalog.shrank_from(other, self.accepted.as_deref()).is_none()
+        });
+        let message = format!(
+            "a volume or dump of {} has shrunk to less than half, in or before backup {:.8}{}",
+            self.group,
+            backup.id,
+            alternative("the last backup before that", whole)
+        );
+        Fault::new(ErrorCode::BackupIncomplete, message)
     }
 
     fn damaged(&self, backup: &Backup) -> Option<Warning> {

@@ -201,11 +201,12 @@ fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> 
 }
 
 fn shrink_warning(group: &GroupKey, size_before: u64, backup: &Backup) -> Warning {
-    let message = format!(
-        "the backups of {group} have shrunk from {size_before} to {} bytes; no old one is \
-         forgotten until that is accepted",
-        backup.size
-    );
+    let finding = if group.is_project() {
+        format!("a volume or dump in the backups of {group} has shrunk to less than half")
+    } else {
+        format!("the backups of {group} have shrunk from {size_before} to {} bytes", backup.size)
+    };
+    let message = format!("{finding}; no old one is forgotten until that is accepted");
     let hint = format!("jaco volume backup {group} --acknowledge");
     Fault::new(ErrorCode::BackupIncomplete, message).with("hint", hint)
 }
