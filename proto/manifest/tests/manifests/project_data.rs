@@ -258,3 +258,29 @@ fn the_new_keys_need_their_level() {
     let spec = valid(compile("", excluding));
     assert_eq!(spec.services["web"].standby.as_ref().unwrap().exclude, ["*.log"]);
 }
+
+#[test]
+fn the_patterns_of_each_member_hold_for_a_shared_volume_and_for_no_other() {
+    let sharing = |second_path: &str| {
+        let compose = format!(
+            "name: shop
+x-jaco: {{{BOTH}}}
+services:
+  app:
+    image: x
+    volumes: ['files:/files', 'data:{second_path}']
+    x-jaco: {{backup: {{exclude: thumbs}}}}
+  worker:
+    image: x
+    volumes: ['files:/work', 'common:/own']
+    x-jaco: {{backup: {{exclude: [thumbs, '*.log', /work/tmp, /own/tmp]}}}}{VOLUMES}"
+        );
+        compile_text(&compose, ClusterContext::default())
+    };
+    let of_app = |outcome: Outcome| valid(outcome).services["app"].backup.clone().unwrap().exclude;
+    assert_eq!(of_app(sharing("/data")), ["thumbs", "/files/**/*.log", "/files/tmp"]);
+
+    let nested = sharing("/files/data");
+    assert!(messages(&nested.problems.warnings).contains("ignored for /work"));
+    assert_eq!(of_app(nested), ["thumbs"]);
+}

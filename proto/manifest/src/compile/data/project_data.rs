@@ -12,6 +12,7 @@
 
 mod member_checks;
 mod obstacle;
+mod shared_patterns;
 mod shared_volumes;
 
 use super::backup::{self, Backup};
@@ -91,6 +92,7 @@ pub(crate) fn resolve(
     let standby = keys.standby.as_ref().map(|standby| standby.value.clone());
     spec.project_data =
         Some(Box::new(ProjectData { standby, backup, separate: division.separate }));
+    shared_patterns::hand_over(cx, spec, &members);
 }
 
 /// The effect of the project's keys on its services.
