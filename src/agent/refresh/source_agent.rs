@@ -248,6 +248,10 @@ impl<'a> SourceAgent<'a> {
         }
         look.has_asked_server = has_server;
         let finding = self.whole_point(quiet, look)?;
+        if log.is_point_due && matches!(finding, Finding::Busy) {
+            // A new log ends with its failed point. Only another one makes the daemon order a pause.
+            self.log.look(look.start);
+        }
         // The log answers a point with a listing of its own, which only PostgreSQL is worth.
         let concerns_log = has_control_file || has_server || log.obstacle.is_some();
         if concerns_log && matches!(finding, Finding::Quiet | Finding::Captured { .. }) {
