@@ -8,6 +8,7 @@ use jaco_model::{Millis, WallMs};
 use jaco_wire::agent::{ControlQuery, Finding, IdShifts, Look, StandbyState};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use std::fs::{self, Permissions};
+use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -435,4 +436,25 @@ fn a_point_of_the_data_directory_replaces_an_earlier_mark() {
     trial.server.insert(21, 30);
     trial.await_log_alone();
     assert_eq!(trial.promote().1, "20|20");
+}
+
+#[test]
+fn a_new_log_still_asks_for_its_point_after_a_quiet_one_was_disturbed() {
+    let mut trial = restarted_trial();
+    let upload = trial.nodes.source("upload");
+    // The agent begins to send so many bytes before it has read them all.
+    let mut bytes = vec![0; 32 << 20];
+    fs::File::open("/dev/urandom").unwrap().read_exact(&mut bytes).unwrap();
+    fs::write(&upload, bytes).unwrap();
+    trial.server.signal(Signal::STOP);
+    rest();
+    trial.agents.stall_after(1 << 20);
+    let order = trial.order();
+    let finding = trial.agents.look_with(&order, &[], |_| {
+        fs::write(&upload, "new").unwrap();
+        Ok(())
+    });
+    trial.server.signal(Signal::CONT);
+    assert_eq!(finding, Ok(Finding::Busy));
+    assert!(trial.agents.log_state().is_point_due);
 }
