@@ -90,10 +90,12 @@ pub fn is_mounted(spec: &DeploymentSpec, source: &DataSource) -> bool {
 }
 
 /// Returns true if a new version of the service may change its data so that the old one cannot read
-/// it. An explicit `start-first` on shared volumes declares that both can use the data at once.
+/// it. With the project's keys, an explicit `start-first` on shared volumes declares that both can
+/// use the data at once.
 pub fn may_migrate(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
     let is_shared = |key: &str| spec.volumes.get(key).is_some_and(|volume| volume.shared);
-    let overlaps = service.has_explicit_start_first()
+    let overlaps = spec.project_data.is_some()
+        && service.has_explicit_start_first()
         && service.container.mounts.iter().all(|mount| mount.host_directory().is_none())
         && service.mounted_volumes().all(is_shared);
     service.writes_data() && !overlaps

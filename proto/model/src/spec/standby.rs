@@ -9,8 +9,7 @@ pub struct StandbySpec {
     pub failover: Failover,
     /// The node of the standby while the primary is elsewhere. With `None` the leader chooses.
     pub node: Option<NodeName>,
-    /// The time between pauses. `None` is [`StandbySpec::EVERY`], or 100 times the last pause if
-    /// that is longer.
+    /// The time between pauses. With `None` it follows from the length of the last one.
     pub every: Option<Millis>,
     /// An older standby is stale.
     pub max_age: Millis,
@@ -24,7 +23,7 @@ pub struct StandbySpec {
 }
 
 impl StandbySpec {
-    /// The default of `every`.
+    /// The default of `every` for a capture that is no pause, and after a failed one.
     pub const EVERY: Millis = Millis::secs(60);
 
     /// The lowest `every`.

@@ -259,9 +259,11 @@ fn only_start_first_on_shared_volumes_rules_a_migration_out() {
         ("web volume=uploads volume=data order=start-first", true),
         ("web volume=uploads bind=/srv/web order=start-first", true),
     ] {
-        let spec = plain(service);
-        let web = spec.services.values().next().unwrap();
-        assert_eq!(jaco_model::data::may_migrate(&spec, web), may_migrate, "{service}");
+        let mut spec = plain(service);
+        let web = spec.services.values().next().unwrap().clone();
+        assert!(jaco_model::data::may_migrate(&spec, &web), "without the keys: {service}");
+        spec.project_data = Some(Box::default());
+        assert_eq!(jaco_model::data::may_migrate(&spec, &web), may_migrate, "{service}");
     }
 }
 
