@@ -15,6 +15,27 @@ use jaco_runtime_core::ContainerPlan;
 /// The engine rejects smaller soft limits.
 const SMALLEST_RESERVATION: u64 = 6 * 1024 * 1024;
 
+/// The capabilities that Docker gives to each container.
+const DEFAULT_CAPABILITIES: [&str; 14] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "MKNOD",
+    "NET_BIND_SERVICE",
+    "NET_RAW",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+];
+
+const NO_NEW_PRIVILEGES: [&str; 3] =
+    ["no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"];
+
 pub(super) fn host_config(
     translation: &mut Translation,
     plan: &ContainerPlan,
@@ -65,6 +86,29 @@ pub(super) fn host_config(
         host.sysctls.get_or_insert_default().entry(loose.0).or_insert(loose.1);
     }
     Ok(host)
+}
+
+/// Adds the limits and restrictions of a service, but no privilege beyond Docker's defaults.
+pub(crate) fn with_restrictions(host: HostConfig, spec: &ContainerSpec) -> HostConfig {
+    let ContainerSpec { resources, security, .. } = spec;
+    let mut added = security.cap_add.clone();
+    added.retain(|name| DEFAULT_CAPABILITIES.contains(&name.as_str()));
+    let mut options = security.security_opt.clone();
+    options.retain(|option| NO_NEW_PRIVILEGES.contains(&option.as_str()));
+    HostConfig {
+        memory: resources.memory,
+        memory_swap: resources.memory_swap,
+        nano_cpus: resources.nano_cpus,
+        cpu_period: resources.cpu_period,
+        cpu_quota: resources.cpu_quota,
+        cpuset_cpus: resources.cpuset.clone(),
+        pids_limit: resources.pids,
+        shm_size: resources.shm_size,
+        cap_add: unless_empty(&added),
+        cap_drop: unless_empty(&dropped_capabilities(security)),
+        security_opt: unless_empty(&options),
+        ..host
+    }
 }
 
 fn set_resources(host: &mut HostConfig, resources: &Resources) {

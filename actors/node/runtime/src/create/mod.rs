@@ -14,6 +14,8 @@ use jaco_model::spec::{ContainerSpec, Healthcheck, HealthcheckTest};
 use jaco_runtime_core::{ContainerPlan, Label};
 use std::collections::{BTreeMap, HashMap};
 
+pub(crate) use host::with_restrictions;
+
 /// The engine cannot create this container.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsupported {

@@ -1,6 +1,7 @@
 //! Golden requests: `UPDATE_GOLDEN=1` rewrites `testdata/create/*.json`.
 
 use super::*;
+use bollard::models::HostConfig;
 use jaco_fixtures as fixtures;
 use jaco_model::spec::ContainerSpec;
 use jaco_model::spec::{
@@ -9,6 +10,38 @@ use jaco_model::spec::{
 };
 use jaco_runtime_core::{Endpoint, PlannedMount};
 use std::sync::Arc;
+
+#[test]
+fn restrictions_keep_the_limits_and_grant_no_privilege() {
+    let security = Security {
+        privileged: true,
+        cap_add: texts(&["ALL", "SETUID", "SYS_ADMIN", "IPC_LOCK"]),
+        cap_drop: texts(&["ALL"]),
+        security_opt: texts(&["seccomp=unconfined", "no-new-privileges:true"]),
+        ..Security::default()
+    };
+    let resources = Resources {
+        memory: Some(1),
+        nano_cpus: Some(2),
+        pids: Some(3),
+        shm_size: Some(4),
+        oom_kill_disable: Some(true),
+        ..Resources::default()
+    };
+    let spec = ContainerSpec { security, resources, ..ContainerSpec::default() };
+    let base = HostConfig { network_mode: Some("none".to_owned()), ..HostConfig::default() };
+    let expected = HostConfig {
+        memory: Some(1),
+        nano_cpus: Some(2),
+        pids_limit: Some(3),
+        shm_size: Some(4),
+        cap_add: Some(texts(&["SETUID"])),
+        cap_drop: Some(texts(&["ALL"])),
+        security_opt: Some(texts(&["no-new-privileges:true"])),
+        ..base.clone()
+    };
+    assert_eq!(with_restrictions(base, &spec), expected);
+}
 
 #[test]
 fn net_raw_is_dropped_unless_requested() {

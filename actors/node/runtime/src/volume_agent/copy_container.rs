@@ -10,7 +10,7 @@
 
 use super::{AGENT_LABEL, Removal};
 use crate::archives::PathEntry;
-use crate::create::CreateRequest;
+use crate::create::{CreateRequest, with_restrictions};
 use crate::driver::DriverHandle;
 use crate::engine::Engine;
 use crate::error::fault;
@@ -183,7 +183,7 @@ impl CopyContainer {
             tty: Some(terminal.is_some()),
             open_stdin: Some(true),
             stdin_once: Some(true),
-            host_config: Some(host),
+            host_config: Some(with_restrictions(host, service)),
             ..self.base.clone()
         };
         CreateRequest {
