@@ -6,7 +6,7 @@ use crate::repository::Opened;
 use crate::{catalog, damage};
 use jaco_model::catalog::{Catalog, Policy};
 use jaco_model::command::Maintenance;
-use jaco_model::entity::{Backup, ForgottenBackup};
+use jaco_model::entity::{Backup, Contents, ForgottenBackup};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{BackUpTask, Request};
 use rustic_core::repofile::Chunker;
@@ -81,7 +81,9 @@ impl Maintainer<'_> {
 
     /// Removes backups one by one, so that a failure leaves none unreported.
     fn forget(&mut self, catalog: &mut Catalog, policy: &Policy, now: WallMs) -> Result<(), Fault> {
-        let verdicts = policy.judge(catalog, now);
+        let last_dumps = last_dumps(catalog, &self.task.contents, now);
+        let mut verdicts = policy.judge(catalog, now);
+        verdicts.retain(|verdict| !last_dumps.contains(&verdict.backup.id));
         let expired = verdicts.iter().filter(|verdict| verdict.reasons.is_empty());
         for Backup { id, time, .. } in expired.map(|verdict| verdict.backup) {
             let file = id.parse().expect("it was formatted from an id");
@@ -110,6 +112,28 @@ impl Maintainer<'_> {
         packs.append(&mut target.backend.take_damaged());
         ensure_none_lost(repair::if_needed(target, &packs, self.task.search_limit)?.len())
     }
+}
+
+/// Returns the ids of the newest sound backups with the dumps of the members that have no data in
+/// `latest`. With `files: false`, a stopped member would otherwise lose all its backups.
+fn last_dumps(catalog: &Catalog, latest: &Contents, now: WallMs) -> BTreeSet<String> {
+    let mut ids = BTreeSet::new();
+    for (service, member) in &latest.members {
+        let has_files = latest
+            .parts
+            .iter()
+            .any(|part| part.service == *service || member.linked.contains(&part.service));
+        if has_files || member.dump.is_some() {
+            continue;
+        }
+        let newest = catalog.backups.iter().rfind(|backup| {
+            backup.time <= now
+                && backup.contents.dump_of(service).is_some()
+                && !catalog.notes_of(backup).is_damaged
+        });
+        ids.extend(newest.map(|backup| backup.id.clone()));
+    }
+    ids
 }
 
 /// Marks unused packs, and deletes those that were marked 23 h ago. A restore that has begun before

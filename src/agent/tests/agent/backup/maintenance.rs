@@ -5,7 +5,7 @@ use jaco_lab::Program;
 use jaco_model::catalog::Member;
 use jaco_model::spec::Retention;
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_wire::agent::{BackUpTask, Request, StoreRequest, Task};
+use jaco_wire::agent::{Answer, BackUpTask, Request, Source, StoreRequest, Task};
 use std::process::Command;
 use std::{env, fs};
 use tempfile::NamedTempFile;
@@ -132,6 +132,28 @@ fn a_requested_backup_displaces_none_and_stays_for_a_week() {
     assert_eq!(forgotten, [nightly]);
     assert_eq!(back_up(7, true).1, [first]);
     assert!(exists(&site, &second) && exists(&site, &later));
+}
+
+#[test]
+fn the_last_dump_of_a_stopped_member_stays_until_it_has_a_new_one() {
+    let site = Site::new();
+    let back_up = |day: u64, is_db_running: bool| {
+        let mut task = BackUpTask { places: Vec::new(), ..on_day(&site, day, NONE) };
+        let running = Member { dump: Some("dump".to_owned()), ..Member::default() };
+        let db = if is_db_running { running.clone() } else { Member::default() };
+        task.contents.members.insert("api".into(), running);
+        task.contents.members.insert("db".into(), db);
+        let mut dumps = [noise(0, 5_000), noise(1, 100)];
+        let print = |request: &Request, _: &[u8]| {
+            let Request::Read(Source::Dump(position)) = request else { return None };
+            Some(Ok((Answer::Done, std::mem::take(&mut dumps[*position]))))
+        };
+        site.run_with(task, print).unwrap().0.id
+    };
+    let ids = [back_up(0, true), back_up(1, true), back_up(2, false), back_up(3, false)];
+    assert_eq!(ids.each_ref().map(|id| exists(&site, id)), [false, true, false, true]);
+    back_up(4, true);
+    assert_eq!(site.stored("snapshots").len(), 1);
 }
 
 #[test]
