@@ -60,8 +60,14 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     {
         history.shrank_from = history.shrank_from.max(Some(before.size));
     }
-    let description =
-        Description { contents, paused: point.paused, boot_id, history: Some(history), sizes };
+    let description = Description {
+        contents,
+        paused: point.paused,
+        boot_id,
+        history: Some(history),
+        sizes,
+        spares_postgres: true,
+    };
     let snapshot = archive.publish(&point.pass, snapshot(&task, &point, &description))?;
     let damage = Damage { noted, found: std::mem::take(&mut archive.lost_files) };
     // The maintenance needs their memory.
@@ -141,6 +147,7 @@ mod tests {
                 boot_id,
                 history: None,
                 sizes: Sizes::new(),
+                spares_postgres: true,
             };
             let description = serde_json::to_string(&own).ok();
             SnapshotFile { id: id(byte), description, ..SnapshotFile::default() }

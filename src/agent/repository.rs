@@ -178,6 +178,9 @@ pub(crate) struct Description {
     /// In the backup of a project, the bytes of each part and dump by its directory.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) sizes: BTreeMap<String, u64>,
+    /// False up to version 0.7, whose relative patterns also omit files that PostgreSQL needs.
+    #[serde(default)]
+    pub(crate) spares_postgres: bool,
 }
 
 impl Description {

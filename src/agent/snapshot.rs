@@ -40,6 +40,8 @@ pub(crate) struct Snapshot {
     pub(crate) root: Node,
     /// False if another program has rewritten the snapshot.
     pub(crate) is_described: bool,
+    /// As in [`Description::spares_postgres`].
+    pub(crate) spares_postgres: bool,
     /// The results of the tests for zeros.
     holes: Mutex<BTreeMap<DataId, bool>>,
 }
@@ -77,6 +79,7 @@ impl Snapshot {
         let root = Node { node_type: NodeType::Dir, subtree: Some(file.tree), ..Node::default() };
         Ok(Snapshot {
             is_described: Description::of(&file).is_some(),
+            spares_postgres: Description::of(&file).is_some_and(|own| own.spares_postgres),
             repository,
             unindexed: OnceLock::new(),
             packs,

@@ -9,7 +9,7 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(super) const CONTROL_FILE: &str = "global/pg_control";
+pub(crate) const CONTROL_FILE: &str = "global/pg_control";
 
 /// The first bytes of the control file, which each `initdb` chooses anew.
 pub(super) type SystemId = [u8; 8];

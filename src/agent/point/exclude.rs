@@ -39,8 +39,10 @@ impl Excludes {
     }
 
     /// Returns true if a pattern matches this path below the part's root, or a directory above it.
-    pub(crate) fn matches(&self, path: &Path) -> bool {
-        if matches_any(&self.anywhere, path) {
+    /// A relative pattern does not match an entry that `is_needed`.
+    pub(crate) fn matches(&self, path: &Path, is_needed: impl Fn(&Path) -> bool) -> bool {
+        let is_omitted = |entry: &Path| matches_any(&self.anywhere, entry) && !is_needed(entry);
+        if !self.anywhere.is_empty() && path.ancestors().any(is_omitted) {
             return true;
         }
         if self.absolute.is_empty() {
@@ -48,7 +50,8 @@ impl Excludes {
         }
         // The container sees only the files below the subpath.
         let Ok(mounted) = path.strip_prefix(&self.subpath) else { return false };
-        matches_any(&self.absolute, &PathBuf::from_iter(self.target.iter().chain(mounted)))
+        let in_container = PathBuf::from_iter(self.target.iter().chain(mounted));
+        in_container.ancestors().any(|entry| matches_any(&self.absolute, entry))
     }
 }
 
@@ -60,9 +63,7 @@ fn parse(prefix: &str, text: &str) -> Result<Pattern, Fault> {
 }
 
 fn matches_any(patterns: &[Pattern], path: &Path) -> bool {
-    patterns.iter().any(|pattern| {
-        path.ancestors().any(|above| pattern.matches_with(&above.to_string_lossy(), OPTIONS))
-    })
+    patterns.iter().any(|pattern| pattern.matches_with(&path.to_string_lossy(), OPTIONS))
 }
 
 #[cfg(test)]
@@ -74,10 +75,12 @@ mod tests {
         let patterns = ["*.log", "tmp/cache/", "/data/a/*.pid", "/other", "data"].map(String::from);
         let excludes = Excludes::new(&patterns, "/data", Path::new("")).unwrap();
         for path in ["x.log", "a/b/.x.log", "a/tmp/cache", "tmp/cache/x", "a/x.pid"] {
-            assert!(excludes.matches(Path::new(path)), "{path}");
+            assert!(excludes.matches(Path::new(path), |_| false), "{path}");
         }
+        assert!(excludes.matches(Path::new("a/x.pid"), |_| true));
+        assert!(!excludes.matches(Path::new("x.log"), |_| true));
         for path in ["x.logs", "cache", "atmp/cache", "a/b/x.pid", "b/a/x.pid", "other"] {
-            assert!(!excludes.matches(Path::new(path)), "{path}");
+            assert!(!excludes.matches(Path::new(path), |_| false), "{path}");
         }
     }
 }

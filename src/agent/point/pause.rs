@@ -48,8 +48,7 @@ impl Part {
         let mut parts = Vec::new();
         for place in &task.places {
             let directory = Directory::create(&place.work, &task.group)?;
-            let tree =
-                Arc::new(Tree::open(place, &task.exclude_of(&place.part), directory.path())?);
+            let tree = Arc::new(Tree::open(place, task, directory.path())?);
             parts.push(Part::of_tree(tree, directory)?);
         }
         parts.sort_by(|one, other| one.tree.path.cmp(&other.tree.path));

@@ -3,10 +3,10 @@
 use super::exclude::Excludes;
 use super::trust::Trust;
 use super::walk::Walk;
-use super::{Entry, Stat, unreadable};
+use super::{CONTROL_FILE, Entry, Stat, is_needed_by_postgres, unreadable};
 use jaco_model::Fault;
 use jaco_model::entity::{Part, PartKind};
-use jaco_wire::agent::Place;
+use jaco_wire::agent::{BackUpTask, Place};
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 use std::ffi::{OsStr, OsString};
@@ -24,12 +24,14 @@ pub(crate) struct Tree {
     /// The name of a host path that is no directory. `root` is then the directory above it.
     pub(super) single: Option<OsString>,
     excludes: Excludes,
+    /// A relative pattern may omit a whole data directory, as a service with a dump does on purpose.
+    may_omit_database: bool,
     trust: Trust,
 }
 
 impl Tree {
     /// `work` is an existing directory for the test of the file system.
-    pub(super) fn open(place: &Place, exclude: &[String], work: &Path) -> Result<Tree, Fault> {
+    pub(super) fn open(place: &Place, task: &BackUpTask, work: &Path) -> Result<Tree, Fault> {
         let path = PathBuf::from(place.part.directory());
         let mut root = open_directory(CWD, place.directory.as_os_str());
         let mut single = None;
@@ -43,8 +45,10 @@ impl Tree {
         }
         let root = root.map_err(|error| unreadable(&path, error))?;
         let trust = Trust::of(&root, Some(work)).map_err(|error| unreadable(&path, error))?;
-        let excludes = Excludes::new(exclude, &place.part.target, &place.subpath)?;
-        Ok(Tree { path, root, single, excludes, trust })
+        let exclude = task.exclude_of(&place.part);
+        let excludes = Excludes::new(&exclude, &place.part.target, &place.subpath)?;
+        let may_omit_database = task.contents.members.is_empty();
+        Ok(Tree { path, root, single, excludes, may_omit_database, trust })
     }
 
     /// Opens a whole directory. `work` is as in [`Tree::open`], if there is such a directory.
@@ -57,7 +61,14 @@ impl Tree {
         let root =
             open_directory(CWD, directory.as_os_str()).map_err(|error| unreadable(&path, error))?;
         let trust = Trust::of(&root, work).map_err(|error| unreadable(&path, error))?;
-        Ok(Tree { path, root, single: None, excludes: Excludes::default(), trust })
+        Ok(Tree {
+            path,
+            root,
+            single: None,
+            excludes: Excludes::default(),
+            may_omit_database: false,
+            trust,
+        })
     }
 
     pub(crate) fn without(self, excludes: Excludes) -> Tree {
@@ -83,7 +94,18 @@ impl Tree {
     }
 
     pub(super) fn is_excluded(&self, path: &Path) -> bool {
-        self.excludes.matches(self.below_root(path))
+        self.excludes.matches(self.below_root(path), |entry| {
+            is_needed_by_postgres(entry, |directory| {
+                let is_meant = self.may_omit_database && directory == entry;
+                !is_meant && self.may_be_data_directory(directory)
+            })
+        })
+    }
+
+    fn may_be_data_directory(&self, directory: &Path) -> bool {
+        let opened = self.open_entry(&self.path.join(directory).join(CONTROL_FILE));
+        // A pattern must still omit a directory that the agent may not read.
+        !matches!(opened, Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::ACCESS))
     }
 
     /// Opens the regular file that is at this path now, if any.

@@ -7,7 +7,7 @@
 use super::{Destination, Nesting, failed, fill, metadata, open_directory, room};
 use crate::change;
 use crate::daemon::Daemon;
-use crate::point::Excludes;
+use crate::point::{CONTROL_FILE, Excludes, is_needed_by_postgres};
 use crate::present::{Found, visit_below};
 use crate::snapshot::{Snapshot, Step, Walk};
 use jaco_model::entity::{Marker, Role};
@@ -27,6 +27,8 @@ const PIECES_MAX: usize = 4096;
 struct Place<'a> {
     destination: Destination,
     excludes: Excludes,
+    /// The control files of PostgreSQL in the backup, or `None` if no pattern has spared its files.
+    control_files: Option<BTreeSet<PathBuf>>,
     foreign: &'a [PathBuf],
 }
 
@@ -69,15 +71,29 @@ impl<'a> Place<'a> {
         let root = std::fs::create_dir_all(&place.directory)
             .and_then(|()| open_directory(fs::CWD, place.directory.as_os_str()))
             .map_err(failed("open", Path::new(&name)))?;
+        let destination = Destination { name, node, nesting, root, kept: None };
+        let control_files = if snapshot.spares_postgres && !place.exclude.is_empty() {
+            Some(find_control_files(snapshot, &destination)?)
+        } else {
+            None
+        };
         Ok(Place {
-            destination: Destination { name, node, nesting, root, kept: None },
+            destination,
+            control_files,
             excludes: Excludes::new(&place.exclude, &place.target, &place.subpath)?,
             foreign: &place.foreign,
         })
     }
 
     fn stays(&self, path: &Path) -> bool {
-        self.foreign.iter().any(|foreign| foreign == path) || self.excludes.matches(path)
+        self.foreign.iter().any(|foreign| foreign == path)
+            || self.excludes.matches(path, |entry| self.is_of_saved_database(entry))
+    }
+
+    /// A newer file must not stay among those of a restored database.
+    fn is_of_saved_database(&self, entry: &Path) -> bool {
+        let Some(saved) = &self.control_files else { return false };
+        is_needed_by_postgres(entry, |directory| saved.contains(&directory.join(CONTROL_FILE)))
     }
 
     /// Returns the bytes on the disk that [`Place::empty`] would free.
@@ -120,6 +136,21 @@ impl<'a> Place<'a> {
         self.destination.kept = Some(kept);
         metadata::reset(&self.destination.root)
     }
+}
+
+fn find_control_files(
+    snapshot: &Snapshot,
+    destination: &Destination,
+) -> Result<BTreeSet<PathBuf>, Fault> {
+    let mut found = BTreeSet::new();
+    for step in Walk::below(snapshot, &destination.node)? {
+        if let Step::Leaf(path, _) = step?
+            && path.ends_with(CONTROL_FILE)
+        {
+            found.insert(path);
+        }
+    }
+    Ok(found)
 }
 
 /// The bytes that the parts on one file system need, and those that their present files take.

@@ -3,7 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 use crate::daemon::{TestDaemon, repository};
-use crate::trees::{Mount, back_up, create_varied, describe, noise, part};
+use crate::trees::{Mount, back_up, backup_task, create_varied, describe, id_of, noise, part};
+use jaco_model::catalog::Member;
 use jaco_model::entity::{Marker, Role};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{
@@ -83,6 +84,34 @@ fn excluded_files_foreign_directories_and_mount_points_stay() {
     let read = |path| fs::read_to_string(daemon.path(path)).unwrap_or("gone".to_owned());
     assert_eq!(saved.map(read), ["saved", "later", "saved"]);
     assert_eq!(added.map(read), ["later", "later", "gone", "gone"]);
+}
+
+#[test]
+fn a_relative_pattern_omits_no_part_of_a_database_and_all_of_it_only_for_a_service() {
+    for (is_project, whole_database) in [(true, "saved"), (false, "later")] {
+        let daemon = TestDaemon::new();
+        let saved = [
+            "data/db/global/pg_control",
+            "data/db/base/5/a.cache",
+            "data/db/log/a.cache",
+            "data/web/base/5/a.cache",
+            "data/db.cache/global/pg_control",
+        ];
+        saved.iter().for_each(|path| write(&daemon, path, "saved"));
+        let mut request = backup_task(&daemon, &["data"]);
+        request.exclude.push("*.cache".to_owned());
+        if is_project {
+            request.contents.members.insert("db".into(), Member::default());
+        }
+        let backup = id_of(daemon.run(Task::BackUp(request)));
+        saved.iter().for_each(|path| write(&daemon, path, "later"));
+        write(&daemon, "data/db/base/5/new.cache", "later");
+
+        daemon.run(task(&daemon, &backup, "data", false)).unwrap();
+        let read = |path| fs::read_to_string(daemon.path(path)).unwrap_or("gone".to_owned());
+        assert_eq!(saved.map(read), ["saved", "saved", "later", "later", whole_database]);
+        assert_eq!(read("data/db/base/5/new.cache"), "gone");
+    }
 }
 
 #[test]
