@@ -148,13 +148,16 @@ fn backup_seeds_9_to_16_pass() {
 /// Invariants 290 to 294 say little unless their commands meet work.
 #[test]
 fn drains_stops_and_deletions_meet_runs_and_backups() {
-    let outcomes = passing((1..=6).map(|seed| WORK_SEEDS.start + seed));
+    let mut meetings = Vec::new();
     for disruption in [Disruption::Drain, Disruption::Stop, Disruption::Delete] {
         for kind in [WorkKind::ScheduledRun, WorkKind::ReplicaCommand, WorkKind::Backup] {
-            let has_met = outcomes.iter().any(|outcome| outcome.met.contains(&(disruption, kind)));
-            assert!(has_met, "no {} has met a {}", disruption.title(), kind.title());
+            meetings.push((disruption, kind));
         }
     }
+    let seeds = Vec::from_iter(WORK_SEEDS.skip(1).take(24));
+    let missed =
+        missed_events(seeds.chunks(6), &meetings, |outcome, meeting| outcome.met.contains(meeting));
+    assert!(missed.is_empty(), "no seed has met {missed:?}");
 }
 
 /// Invariants 250 and 254 say little unless moves succeed, fail, and meet faults in each phase.
