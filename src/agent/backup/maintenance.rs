@@ -7,7 +7,7 @@ use crate::{catalog, damage};
 use jaco_model::catalog::{Catalog, Policy};
 use jaco_model::command::Maintenance;
 use jaco_model::entity::{Backup, Contents, ForgottenBackup};
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_wire::agent::{BackUpTask, Request};
 use rustic_core::repofile::Chunker;
 use rustic_core::{CheckOptions, FileType, Id, PruneOptions, ReadBackend};
@@ -61,7 +61,9 @@ impl Maintainer<'_> {
             ensure_none_lost(damage.found.len())?;
         }
         if let Some(keep) = self.task.keep {
-            self.forget(&mut catalog, &Policy::new(keep, &self.task.timezone)?, now)?;
+            let policy = Policy::new(keep, &self.task.timezone)?
+                .keeping_dumps_of(unsaved_members(&self.task.contents));
+            self.forget(&mut catalog, &policy, now)?;
         }
         let checked = if self.task.is_check_due { self.prune_and_check() } else { Ok(()) };
         ensure_whole(&catalog).and(checked)
@@ -81,9 +83,7 @@ impl Maintainer<'_> {
 
     /// Removes backups one by one, so that a failure leaves none unreported.
     fn forget(&mut self, catalog: &mut Catalog, policy: &Policy, now: WallMs) -> Result<(), Fault> {
-        let last_dumps = last_dumps(catalog, &self.task.contents, now);
-        let mut verdicts = policy.judge(catalog, now);
-        verdicts.retain(|verdict| !last_dumps.contains(&verdict.backup.id));
+        let verdicts = policy.judge(catalog, now);
         let expired = verdicts.iter().filter(|verdict| verdict.reasons.is_empty());
         for Backup { id, time, .. } in expired.map(|verdict| verdict.backup) {
             let file = id.parse().expect("it was formatted from an id");
@@ -114,26 +114,11 @@ impl Maintainer<'_> {
     }
 }
 
-/// Returns the ids of the newest sound backups with the dumps of the members that have no data in
-/// `latest`. With `files: false`, a stopped member would otherwise lose all its backups.
-fn last_dumps(catalog: &Catalog, latest: &Contents, now: WallMs) -> BTreeSet<String> {
-    let mut ids = BTreeSet::new();
-    for (service, member) in &latest.members {
-        let has_files = latest
-            .parts
-            .iter()
-            .any(|part| part.service == *service || member.linked.contains(&part.service));
-        if has_files || member.dump.is_some() {
-            continue;
-        }
-        let newest = catalog.backups.iter().rfind(|backup| {
-            backup.time <= now
-                && backup.contents.dump_of(service).is_some()
-                && !catalog.notes_of(backup).is_damaged
-        });
-        ids.extend(newest.map(|backup| backup.id.clone()));
-    }
-    ids
+fn unsaved_members(contents: &Contents) -> Vec<ServiceName> {
+    let is_unsaved = |member: &&ServiceName| {
+        !contents.has_files_of(member) && contents.dump_of(member).is_none()
+    };
+    contents.members.keys().filter(is_unsaved).cloned().collect()
 }
 
 /// Marks unused packs, and deletes those that were marked 23 h ago. A restore that has begun before

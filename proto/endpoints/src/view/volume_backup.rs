@@ -217,8 +217,9 @@ pub struct VolumeBackupView {
     #[serde(default, skip_serializing_if = "Not::not")]
     pub damaged: bool,
     /// In a list: the reasons for which it outlasts the next scheduled backup, which forgets it if
-    /// there is none. They are rules of `keep`, `requested`, `foreign`, `future`, `shrunk` or
-    /// `no-prune`. Omitted unless this cluster backs the group up to the target.
+    /// there is none. They are rules of `keep`, `requested`, `foreign`, `future`, `shrunk`,
+    /// `no-prune`, `last-dump` or `earlier`. Except for the last, they are omitted unless this
+    /// cluster backs the group up to the target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<Vec<String>>,
     /// In a list: the data group that has made it, if that is not the group of the list.

@@ -53,6 +53,14 @@ impl Contents {
         Some(format!("{service}/{name}"))
     }
 
+    /// Returns true if a part belongs to a member, or to a service that shares its data.
+    pub fn has_files_of(&self, service: &ServiceName) -> bool {
+        let Some(member) = self.members.get(service) else { return false };
+        self.parts
+            .iter()
+            .any(|part| part.service == *service || member.linked.contains(&part.service))
+    }
+
     /// Leaves what the selected services would have in a backup of their own.
     pub fn narrow(&mut self, selection: &Selection) {
         let named = || selection.services.iter().filter_map(|name| self.members.get(name));

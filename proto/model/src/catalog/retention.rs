@@ -5,7 +5,7 @@
 use super::{Catalog, Notes};
 use crate::entity::{Backup, Contents};
 use crate::spec::Retention;
-use crate::{ErrorCode, Fault, Millis, WallMs};
+use crate::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -19,13 +19,14 @@ pub const REQUESTED_KEPT: Millis = Millis::secs(7 * 86_400);
 pub struct Policy {
     keep: Retention,
     zone: TimeZone,
+    unsaved_members: Vec<ServiceName>,
 }
 
 /// A backup, and the reasons for which it stays. Without one it is forgotten.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict<'a> {
     pub backup: &'a Backup,
-    /// Rules of `keep`, or one of `requested`, `foreign` and `future`.
+    /// Rules of `keep` and `last-dump`; or one of `requested`, `foreign` and `future`.
     pub reasons: BTreeSet<&'static str>,
 }
 
@@ -39,7 +40,14 @@ impl Policy {
         let zone = TimeZoneDatabase::bundled().get(zone).map_err(|_| {
             Fault::new(ErrorCode::ValidationFailed, format!("the time zone {zone:?} is unknown"))
         })?;
-        Ok(Policy { keep, zone })
+        Ok(Policy { keep, zone, unsaved_members: Vec::new() })
+    }
+
+    /// Also keeps the newest sound dump of each member of a project that has no data in the new
+    /// backup. With `files: false`, a stopped member would otherwise lose all its backups.
+    #[must_use]
+    pub fn keeping_dumps_of(self, unsaved_members: Vec<ServiceName>) -> Policy {
+        Policy { unsaved_members, ..self }
     }
 
     /// Returns a verdict for each backup, after one that was made at `now`.
@@ -57,6 +65,11 @@ impl Policy {
         sound.retain(|backup| !catalog.notes_of(backup).is_damaged);
         for (backup, rule) in self.kept(&counted).into_iter().chain(self.kept(&sound)) {
             reasons.entry(&backup.id).or_default().insert(rule);
+        }
+        for member in &self.unsaved_members {
+            if let Some(backup) = last_dump(catalog, member, now) {
+                reasons.entry(&backup.id).or_default().insert("last-dump");
+            }
         }
         let verdict = |backup: &'a Backup| Verdict {
             backup,
@@ -127,4 +140,12 @@ fn protection(backup: &Backup, notes: Notes, now: WallMs) -> Option<&'static str
     } else {
         None
     }
+}
+
+fn last_dump<'a>(catalog: &'a Catalog, member: &ServiceName, now: WallMs) -> Option<&'a Backup> {
+    catalog.backups.iter().rfind(|backup| {
+        backup.time <= now
+            && backup.contents.dump_of(member).is_some()
+            && !catalog.notes_of(backup).is_damaged
+    })
 }

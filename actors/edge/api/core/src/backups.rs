@@ -33,8 +33,8 @@ use jaco_state::{DataGroup, State, host_of};
 pub use listing::Listing;
 pub use listings::{Listings, earlier_keys, replica_of, selection_of};
 pub use restore::{check_access, image_warnings, in_start_order, omissions};
-pub(crate) use targets::target_warnings;
 pub use targets::{find_target, read_only_warning, same_node_warning};
+pub(crate) use targets::{left_repositories, target_warnings};
 
 /// Compares the data groups that `command` adds with their backups. Returns the restores to start.
 pub(crate) fn decide_new_groups(

@@ -66,6 +66,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     findings.warn(WarningKind::Routes, compile::client_address_warnings(state, &spec));
     findings.warn(WarningKind::Routes, jaco_state::budget_warnings(state, &spec, facts.now));
     findings.warn(WarningKind::DataAdvice, backups::target_warnings(state, &spec));
+    findings.warn(WarningKind::DataAdvice, backups::left_repositories(state, &spec));
     findings.warn(WarningKind::LessProtection, backups::forecast::of_revision(facts, &spec)?);
     let waiting = writers.report(options.share_data, &mut findings);
     findings.stop_if_opposed(options)?;

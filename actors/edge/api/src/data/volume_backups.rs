@@ -37,8 +37,9 @@ use jaco_endpoints::{
 use jaco_model::catalog::ExportForm;
 use jaco_model::command::{Command, DataChange};
 use jaco_model::entity::{Backup, GroupKey};
-use jaco_model::{ErrorCode, Fault};
-use jaco_queries::lacks_backup_container;
+use jaco_model::{ErrorCode, Fault, prose};
+use jaco_queries::{lacks_backup_container, repositories_of};
+use jaco_state::State;
 use source::{Source, backup_view};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -136,7 +137,13 @@ fn list_view(api: &Api, source: &Source, found: Listings) -> ApiResult<VolumeBac
     let mut reasons = BTreeMap::new();
     for listing in found.iter() {
         let ids = listing.catalog.backups.iter().map(|backup| backup.id.clone());
-        reasons.extend(ids.zip(forecast::reasons(&state, listing).into_iter().flatten()));
+        let is_owned =
+            state.find_target(&listing.target).is_ok_and(|target| state.owns_target(target));
+        if let Some(forecast) = forecast::reasons(&state, listing) {
+            reasons.extend(ids.zip(forecast));
+        } else if is_owned && listing.group != found.own.group {
+            reasons.extend(ids.map(|id| (id, vec!["earlier".to_owned()])));
+        }
     }
     let found = source.narrow(found);
     if found.earlier.is_empty() {
@@ -152,14 +159,10 @@ fn list_view(api: &Api, source: &Source, found: Listings) -> ApiResult<VolumeBac
             from: (listing.group != *group).then(|| listing.group.to_string()),
             ..backup_view(backup)
         }));
-        if let Some(mut cause) = listing.catalog.damage() {
-            if listing.group != *group {
-                cause = format!("in {}, {cause}", listing.group);
-            }
-            let hint =
-                format!("`jaco volume backup {group}` stores again what the volumes still have");
-            warnings.push(Fault::new(ErrorCode::BackupInvalid, cause).with("hint", hint));
-        }
+        warnings.extend(damage_warning(listing, group));
+    }
+    if source.selection.is_none() {
+        warnings.extend(unlisted_warning(&state, &found.own));
     }
     if let Some(latest) = found.own.latest() {
         warnings.extend(found.own.shrunk(latest));
@@ -167,6 +170,33 @@ fn list_view(api: &Api, source: &Source, found: Listings) -> ApiResult<VolumeBac
     }
     backups.sort_by(|one, other| one.time.cmp(&other.time));
     Ok(VolumeBackupsView { group: group.to_string(), target: target.clone(), backups, warnings })
+}
+
+/// A new backup mends only the repository of the group `own`.
+fn damage_warning(listing: &Listing, own: &GroupKey) -> Option<Fault> {
+    let cause = listing.catalog.damage()?;
+    if listing.group != *own {
+        let message = format!("among the earlier backups of {}, {cause}", listing.group);
+        let hint = "check the target's storage; `restic forget` removes the damaged backups";
+        return Some(Fault::new(ErrorCode::BackupInvalid, message).with("hint", hint));
+    }
+    let hint = format!("`jaco volume backup {own}` stores again what the volumes still have");
+    Some(Fault::new(ErrorCode::BackupInvalid, cause).with("hint", hint))
+}
+
+/// Names the other repositories of a deleted deployment, whose services are no longer known.
+fn unlisted_warning(state: &State, project: &Listing) -> Option<Fault> {
+    let Listing { target, group, .. } = project;
+    if state.current(&group.deployment).is_some() {
+        return None;
+    }
+    let mut others = repositories_of(state, target, &group.deployment);
+    others.retain(|(_, service)| *service != GroupKey::PROJECT);
+    let (first, _) = others.first()?;
+    let names = prose::list(others.iter().map(|(path, _)| path));
+    let message = format!("target {target} also has backups of {names}");
+    let hint = format!("jaco volume backups {first} --target {target}");
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }
 
 impl Handle for ExportVolumeBackup {

@@ -1,12 +1,12 @@
 //! The backups of a project's group, beside those that its services had before and after.
 
-use super::volume_backups::{backup, cluster, group, report, start, stock};
+use super::volume_backups::{backup, cluster, group, own_repository, report, start, stock};
 use super::{Server, runs};
 use actix_web::test::read_body;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_model::catalog::{History, Member, Notes};
-use jaco_model::command::DataReport;
+use jaco_model::command::{Command, DataReport};
 use jaco_model::entity::{Contents, DataPhase, GroupKey, Part, PartKind};
 use jaco_model::{ErrorCode, Fault};
 
@@ -60,11 +60,20 @@ async fn plan(server: &Server, body: RestoreRequest) -> Result<String, Fault> {
     Ok(format!("{} from {:.2} of {from}", services.join(" "), backup.id))
 }
 
-async fn listed(server: &Server, service: &str) -> String {
+async fn list(server: &Server, service: &str) -> VolumeBackupsView {
     let query =
         BackupsQuery { service: service.into(), replica: None, target: Some("offsite".into()) };
-    let view = server.call(ListVolumeBackups { name: "shop".into(), query }).await.unwrap();
+    server.call(ListVolumeBackups { name: "shop".into(), query }).await.unwrap()
+}
+
+async fn listed(server: &Server, service: &str) -> String {
+    let view = list(server, service).await;
     Vec::from_iter(view.backups.iter().map(|backup| &backup.id[..2])).join(" ")
+}
+
+/// Returns the reasons for which the oldest backup stays.
+async fn oldest_kept(server: &Server) -> String {
+    list(server, WHOLE).await.backups[0].kept.as_ref().unwrap().join(" ")
 }
 
 async fn apply_restoring(server: &Server, line: &str) -> Result<AppliedView, Fault> {
@@ -226,6 +235,8 @@ async fn an_unreadable_earlier_repository_neither_blocks_a_restore_nor_passes_fo
     server.daemon.repository_faults.lock().unwrap().insert("shop/db".into(), fault);
     let view = server.call(PlanRestore { name: "shop".into(), body: of("db") }).await.unwrap();
     assert_eq!(view.warnings[0].message, "the backups of shop/db were not read: no key");
+    let earlier = RestoreRequest { backup: Some("bb".into()), ..of("db") };
+    assert_eq!(plan(&server, earlier).await.unwrap_err().code, ErrorCode::BackupInvalid);
     server.daemon.backups.lock().unwrap().clear();
     assert_eq!(plan(&server, of("db")).await.unwrap_err().code, ErrorCode::BackupInvalid);
 }
@@ -249,4 +260,48 @@ async fn a_restore_warns_of_a_shrunken_part_whatever_the_total_is() {
     server.daemon.backups.lock().unwrap().remove("shop/db");
     let view = server.call(PlanRestore { name: "shop".into(), body: of("db") }).await.unwrap();
     assert!(format!("{:?}", view.warnings).contains("restore --at aa220000"), "{view:?}");
+}
+
+#[actix_web::test]
+async fn the_apply_and_the_list_say_that_earlier_backups_do_not_expire() {
+    let server = cluster().await;
+    runs::apply(&server, &SERVICES.replace("'db:1',", &format!("'db:1', {LINE},"))).await;
+    start(&server, "shop", "db", "shopdata");
+    stock(&server, "shop/db");
+    own_repository(&server, "shop/db");
+    let warnings = async |line: &str| {
+        format!("{:?}", runs::apply(&server, &format!("{SERVICES}{line}")).await.warnings)
+    };
+    assert!(warnings(LINE).await.contains("earlier backups of shop/db in offsite stay"));
+    assert_eq!(oldest_kept(&server).await, "earlier");
+
+    own_repository(&server, "shop/@project");
+    assert!(!warnings(LINE).await.contains("earlier backups"));
+    assert!(warnings("").await.contains("earlier backups of shop/@project in offsite stay"));
+}
+
+#[actix_web::test]
+async fn the_last_dump_of_a_member_is_shown_as_kept_once_it_is_stopped() {
+    let server = cluster().await;
+    let dumping =
+        SERVICES.replace("'db:1',", "'db:1', x-jaco: {backup: {dump: {command: [dump]}}},");
+    let line = "x-jaco: {backup: {to: offsite, files: false, keep: {last: 1}}}";
+    runs::apply(&server, &format!("{dumping}{line}")).await;
+    stock_project(&server, "shop", |contents| {
+        contents.parts.clear();
+        contents.members.retain(|name, _| name.as_str() == "db");
+    });
+    assert_eq!(oldest_kept(&server).await, "");
+    let stop = Command::Stop { deployment: "shop".into(), services: ["db".into()].into() };
+    server.daemon.commit(stop).unwrap();
+    assert_eq!(oldest_kept(&server).await, "last-dump");
+}
+
+#[actix_web::test]
+async fn the_list_of_a_deleted_deployment_names_its_other_repositories() {
+    let server = cluster().await;
+    stock_project(&server, "shop", |_| {});
+    own_repository(&server, "shop/search");
+    let warnings = list(&server, WHOLE).await.warnings;
+    assert_eq!(warnings[0].message, "target offsite also has backups of shop/search");
 }

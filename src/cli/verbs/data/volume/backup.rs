@@ -163,13 +163,14 @@ fn list_group(
         }
         table(globals, &view, is_one_of_several)
     });
-    let (damage, warnings): (Vec<_>, Vec<_>) = view
+    let (mut damage, warnings): (Vec<_>, Vec<_>) = view
         .warnings
         .iter()
         .partition(|warning| verb.check && warning.code == ErrorCode::BackupInvalid);
-    warnings.into_iter().for_each(|warning| print_warning(globals, warning));
-    if let Some(&damage) = damage.first() {
-        return Err(damage.clone().into());
+    let last_damage = damage.pop();
+    warnings.into_iter().chain(damage).for_each(|warning| print_warning(globals, warning));
+    if let Some(fault) = last_damage {
+        return Err(fault.clone().into());
     }
     if verb.check && !view.backups.is_empty() {
         notice(

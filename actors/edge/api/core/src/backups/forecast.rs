@@ -3,10 +3,10 @@
 use super::listing::Listing;
 use crate::facts::{BackupQuery, Facts, ListPurpose, Need, Undecided};
 use jaco_endpoints::view::Warning;
-use jaco_model::catalog::{Catalog, Policy, Verdict, enumerate};
+use jaco_model::catalog::{Policy, Verdict, enumerate};
 use jaco_model::spec::{BackupSpec, DeploymentSpec, Retention};
 use jaco_model::timetable::Timetable;
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_state::{DataGroup, State};
 
 /// Returns for each backup of a list the reasons for which it stays, or `None` unless this cluster
@@ -34,7 +34,7 @@ pub fn reasons(state: &State, listing: &Listing) -> Option<Vec<Vec<String>>> {
         }
         reasons.into_iter().map(str::to_owned).collect()
     };
-    Some(verdicts(catalog, &spec, listing.now).into_iter().map(reasons).collect())
+    Some(verdicts(state, listing, &spec, listing.now).into_iter().map(reasons).collect())
 }
 
 /// Warns about the backups that a new revision's `keep` gives up.
@@ -60,7 +60,7 @@ pub(crate) fn of_revision(facts: &Facts, spec: &DeploymentSpec) -> Result<Vec<Wa
     let mut warnings = Vec::new();
     for ((key, backup, changes), answer) in lowered.into_iter().zip(answers) {
         let consequence = match answer {
-            Ok(listing) => forgetting(&listing.catalog, backup, facts.cluster_time)
+            Ok(listing) => forgetting(state, listing, backup, facts.cluster_time)
                 .unwrap_or_else(|| "older backups are forgotten sooner".to_owned()),
             Err(_) => "its next scheduled backup may forget older ones".to_owned(),
         };
@@ -84,7 +84,7 @@ pub fn of_group(facts: &Facts, group: &DataGroup) -> Result<Option<Warning>, Und
         let message = format!("by the `backup.keep` of {}, {consequence}", group.key);
         Fault::new(ErrorCode::ValidationFailed, message)
     };
-    Ok(forgetting(&listing.catalog, spec, facts.cluster_time).map(warning))
+    Ok(forgetting(&facts.state, listing, spec, facts.cluster_time).map(warning))
 }
 
 /// A backup forgets only in the repository that it writes to.
@@ -113,16 +113,37 @@ fn may_forget(state: &State, spec: &BackupSpec) -> bool {
     state.find_target(&spec.to).is_ok_and(|target| target.prune && state.owns_target(target))
 }
 
-fn verdicts<'a>(catalog: &'a Catalog, spec: &BackupSpec, now: WallMs) -> Vec<Verdict<'a>> {
+fn verdicts<'a>(
+    state: &State,
+    listing: &'a Listing,
+    spec: &BackupSpec,
+    now: WallMs,
+) -> Vec<Verdict<'a>> {
     let timetable = Timetable::parse(&spec.schedule, &spec.timezone).ok();
     let next = timetable.and_then(|timetable| timetable.next_after(now)).unwrap_or(now);
-    let policy = Policy::new(spec.keep, &spec.timezone);
-    policy.map(|policy| policy.forecast(catalog, next)).unwrap_or_default()
+    let Ok(policy) = Policy::new(spec.keep, &spec.timezone) else { return Vec::new() };
+    policy.keeping_dumps_of(unsaved_members(state, listing, spec)).forecast(&listing.catalog, next)
+}
+
+/// Returns the members of a project of which its next backup will have neither files nor a dump.
+fn unsaved_members(state: &State, listing: &Listing, spec: &BackupSpec) -> Vec<ServiceName> {
+    let Some(group) = state.group(&listing.group) else { return Vec::new() };
+    let latest = listing.latest();
+    let is_unsaved = |member: &&ServiceName| {
+        // Only a backup lists the volumes that an image declares.
+        let has_files = latest.is_some_and(|backup| backup.contents.has_files_of(member))
+            || !state.subgroup(&group, member).parts.is_empty();
+        let saves_files = spec.files && has_files;
+        let saves_dump = group.member_backups.get(*member).is_some_and(|own| own.dump.is_some())
+            && !state.is_stopped(&group.key.deployment, member);
+        !saves_files && !saves_dump
+    };
+    group.services.iter().filter(is_unsaved).cloned().collect()
 }
 
 /// Names the backups that the next one forgets, if there are any.
-fn forgetting(catalog: &Catalog, spec: &BackupSpec, now: WallMs) -> Option<String> {
-    let mut expiring = verdicts(catalog, spec, now);
+fn forgetting(state: &State, listing: &Listing, spec: &BackupSpec, now: WallMs) -> Option<String> {
+    let mut expiring = verdicts(state, listing, spec, now);
     expiring.retain(|verdict| verdict.reasons.is_empty());
     if expiring.is_empty() {
         return None;

@@ -100,6 +100,10 @@ impl Listing {
     }
 
     fn missing(&self, which: &str) -> Fault {
+        // A repository that was not read may have the backup.
+        if let Some(unread) = self.rivals.first() {
+            return unread.clone();
+        }
         let Listing { target, group, others, .. } = self;
         let message = format!("target {target} has no backup of {group}{which}{}", instead(others));
         let listed = others.first().cloned().unwrap_or_else(|| group.to_string());

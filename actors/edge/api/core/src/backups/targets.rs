@@ -3,7 +3,7 @@
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::{BackupTarget, GroupKey};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
+use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, prose};
 use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
 
@@ -41,6 +41,41 @@ pub(crate) fn target_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warni
         }
     }
     warnings
+}
+
+/// Names the repositories that get no further backup, because a revision joins their groups to the
+/// project's or divides that.
+pub(crate) fn left_repositories(state: &State, spec: &DeploymentSpec) -> Option<Warning> {
+    let members = state.project_members_of(spec);
+    let mut left = Vec::new();
+    for group in state.groups_of(&spec.name) {
+        let Some(backup) = &group.backup else { continue };
+        let is_regrouped = if group.key.is_project() {
+            members.is_empty()
+        } else {
+            members.iter().any(|member| member.name == group.key.service)
+        };
+        if is_regrouped && has_seen(state, &backup.to, &group.key) {
+            left.push(format!("{} in {}", group.key, backup.to));
+        }
+    }
+    if left.is_empty() {
+        return None;
+    }
+    let message = format!(
+        "the earlier backups of {} stay and can be restored, but `keep` and the weekly check no \
+         longer apply to them",
+        prose::list(left)
+    );
+    let hint = "`jaco volume backups` lists them, and with --check reads them; once you need them \
+                no more, `restic forget --prune` removes them";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
+}
+
+/// Returns true if this cluster has backed up the group to the target.
+pub(super) fn has_seen(state: &State, target: &str, group: &GroupKey) -> bool {
+    let record = state.backup_targets.get(target);
+    record.is_some_and(|record| record.repositories.contains(&group.to_string()))
 }
 
 /// Returns the nodes that have the data of a service, or are certain to get it.

@@ -7,6 +7,7 @@
 //! | only a part of its data, or its backups have only a dump | any | a warning |
 
 use super::listing::Listing;
+use super::targets::has_seen;
 use super::{query, state_after};
 use crate::data::has_data;
 use crate::decision::Findings;
@@ -177,12 +178,6 @@ fn judge(
         let choices = [DataChoice::RestoreFrom(target.clone()), DataChoice::NewVolumes];
         findings.object(DataChoice::offer(fault(message).with("hint", hint), &choices));
     }
-}
-
-/// Returns true if this cluster has backed up the group to the target.
-fn has_seen(state: &State, target: &str, group: &GroupKey) -> bool {
-    let record = state.backup_targets.get(target);
-    record.is_some_and(|record| record.repositories.contains(&group.to_string()))
 }
 
 fn is_among(part: &Part, saved: &[Part]) -> bool {
