@@ -347,6 +347,9 @@ endpoints! {
     /// Previews a move: checks it, and measures the data.
     PlanMove { path: name, body: MoveRequest } -> Json<MovePlanView>
         = post("/v1/deployments/{name}/moves/plan", Documents).slow(), on Deployment(name);
+    /// Previews several moves, and fails unless the nodes have room for all of them together.
+    PlanMoves { path: name, body: MovesRequest } -> Json<Vec<MovePlanView>>
+        = post("/v1/deployments/{name}/moves/plans", Documents).slow(), on Deployment(name);
     /// Starts moving the services that share data to another node, with that data. Returns the move
     /// in progress if there is one, and an ended one with the id 0 if the data is on that node.
     MoveService { path: name, body: MoveRequest } -> Json<OperationView>

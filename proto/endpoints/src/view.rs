@@ -49,7 +49,7 @@ pub use cluster::{
     JoinTokenRequest, JoinTokenView, JoinView, QuorumView, RaisedView, SupervisorName, VersionView,
 };
 pub use data_move::{
-    MovePlanView, MoveProgressView, MoveRequest, MoveView, MovedPartView, OldCopyView,
+    MovePlanView, MoveProgressView, MoveRequest, MoveView, MovedPartView, MovesRequest, OldCopyView,
 };
 pub use deploy::{
     AppliedView, ApplyRequest, DeletedView, DirectoryView, DocumentsRequest, PlanRequest,

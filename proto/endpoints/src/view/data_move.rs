@@ -26,6 +26,14 @@ pub struct MoveRequest {
     pub discard_writes: bool,
 }
 
+/// Body of `POST /v1/deployments/{name}/moves/plans`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MovesRequest {
+    /// At most one for each data group.
+    pub moves: Vec<MoveRequest>,
+}
+
 /// The effect that a move would have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MovePlanView {

@@ -2,6 +2,7 @@
 
 mod backup;
 pub(crate) mod export;
+mod failures;
 mod group;
 pub(crate) mod login;
 pub(crate) mod move_service;

@@ -26,8 +26,8 @@ fn run(line: &str, answers: &[Answer]) -> Outcome {
     outcome
 }
 
-fn move_plan() -> Answer {
-    with::<api::PlanMove>(&MovePlanView::default())
+fn move_plans() -> Answer {
+    with::<api::PlanMoves>(&[MovePlanView::default(), MovePlanView::default()])
 }
 
 fn promotion_plan(is_move: bool) -> Answer {
@@ -41,13 +41,13 @@ fn begun<E: Endpoint>() -> Answer {
 #[test]
 fn each_group_is_checked_before_the_first_moves() {
     let line = "move shop/ --to b --detach";
-    let refusal = conflict::<api::PlanMove>(&Fault::new(ErrorCode::InUse, "a restore runs"));
-    assert!(run(line, &[move_plan(), refusal]).unwrap_err().is(ErrorCode::InUse));
+    let refusal = conflict::<api::PlanMoves>(&Fault::new(ErrorCode::InUse, "a restore runs"));
+    assert!(run(line, &[refusal]).unwrap_err().is(ErrorCode::InUse));
 
     let started = begun::<api::MoveService>;
-    run(line, &[move_plan(), move_plan(), started(), started()]).unwrap();
-    assert!(run(line, &[move_plan(), move_plan(), started()]).is_err());
-    run("move shop/ --dry-run", &[move_plan(), move_plan()]).unwrap();
+    run(line, &[move_plans(), started(), started()]).unwrap();
+    assert!(run(line, &[move_plans(), started()]).is_err());
+    run("move shop/ --dry-run", &[move_plans()]).unwrap();
 }
 
 #[test]
@@ -55,6 +55,6 @@ fn a_promotion_moves_groups_only_if_none_is_lost() {
     let line = "promote shop/ --detach";
     run(line, &[promotion_plan(false), promotion_plan(true), begun::<api::Promote>()]).unwrap();
 
-    let each = [promotion_plan(true), move_plan(), begun::<api::MoveService>()];
-    run(line, &[each.clone(), each].concat()).unwrap();
+    let each = [promotion_plan(true), begun::<api::MoveService>()];
+    run(line, &[each.as_slice(), &[move_plans()], &each].concat()).unwrap();
 }

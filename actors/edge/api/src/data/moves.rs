@@ -15,32 +15,62 @@ use crate::deploy::files::collect_writes;
 use crate::server::backend::DataSizes;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
-use crate::server::response::ApiResult;
+use crate::server::response::{ApiResult, invalid_field};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_api_core::moves::{self, Intent, Measurement, Request};
 use jaco_api_core::work::Impact;
 use jaco_endpoints::view::{MovePlanView, MoveRequest, OperationView};
-use jaco_endpoints::{MoveService, PlanMove};
-use jaco_model::command::{Command, DataChange};
+use jaco_endpoints::{MoveService, PlanMove, PlanMoves};
+use jaco_model::command::{Command, DataChange, NewMove};
 use jaco_model::entity::{DataOperation, MoveOptions, Node};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, State};
-use std::slice;
 use std::sync::Arc;
+
+/// The number of groups that are measured at a time.
+const MEASURED_AT_ONCE: usize = 4;
 
 impl Handle for PlanMove {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<MovePlanView> {
         let wanted = Wanted::find(&api, &self.name, &self.body).await?;
-        let Wanted { state, group, .. } = &wanted;
-        match wanted.intent() {
-            Intent::Stay(node) => Ok(moves::outline(state, group, &node.id, &node.id)),
-            Intent::Follow(open) => {
-                let warning = moves::kept_options_warning(state, open, &self.body);
-                let plan = plan_in_progress(state, group, open);
-                Ok(MovePlanView { warnings: Vec::from_iter(warning), ..plan })
-            }
-            Intent::Start => Ok(wanted.plan(&api, &request.caller).await?.1),
+        match wanted.plan_without_start(&self.body) {
+            Some(plan) => Ok(plan),
+            None => Ok(wanted.plan(&api, &request.caller).await?.1),
         }
     }
+}
+
+impl Handle for PlanMoves {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<MovePlanView>> {
+        let mut all: Vec<Wanted> = Vec::new();
+        let mut known_plans = Vec::new();
+        for body in &self.body.moves {
+            let wanted = Wanted::find(&api, &self.name, body).await?;
+            if all.iter().any(|other| other.group.key == wanted.group.key) {
+                let message = format!("{} is named twice", wanted.group.key);
+                return Err(invalid_field("moves", "conflict", message).into());
+            }
+            known_plans.push(wanted.plan_without_start(body));
+            all.push(wanted);
+        }
+        all.retain(|wanted| matches!(wanted.intent(), Intent::Start));
+        let mut new_plans = Box::pin(plan_together(&api, &request.caller, &all)).await?.into_iter();
+        Ok(known_plans.into_iter().filter_map(|known| known.or_else(|| new_plans.next())).collect())
+    }
+}
+
+/// Checks, measures and describes new moves, each of which must fit beside the others.
+async fn plan_together(api: &Api, caller: &Caller, all: &[Wanted]) -> ApiResult<Vec<MovePlanView>> {
+    let calls = Vec::from_iter(all.iter().map(|wanted| wanted.measure(api, caller)));
+    let measured: Vec<Measurement> =
+        stream::iter(calls).buffered(MEASURED_AT_ONCE).try_collect().await?;
+    let chosen = Request::choose(&Vec::from_iter(all.iter().map(Wanted::request).zip(&measured)));
+    let mut plans = Vec::new();
+    for ((wanted, measurement), new) in all.iter().zip(&measured).zip(chosen) {
+        let (_, plan) = wanted.describe(api, caller, measurement, new?).await?;
+        plans.push(plan);
+    }
+    Ok(plans)
 }
 
 impl Handle for MoveService {
@@ -113,6 +143,23 @@ impl Wanted {
         moves::intent(&self.state, &self.group, self.to.as_ref())
     }
 
+    fn request(&self) -> Request<'_> {
+        Request { state: &self.state, to: self.to.as_ref(), options: self.options }
+    }
+
+    /// Returns the preview of a request that has nothing to start.
+    fn plan_without_start(&self, request: &MoveRequest) -> Option<MovePlanView> {
+        let Wanted { state, group, .. } = self;
+        match self.intent() {
+            Intent::Stay(node) => Some(moves::outline(state, group, &node.id, &node.id)),
+            Intent::Follow(open) => {
+                let warnings = Vec::from_iter(moves::kept_options_warning(state, open, request));
+                Some(MovePlanView { warnings, ..plan_in_progress(state, group, open) })
+            }
+            Intent::Start => None,
+        }
+    }
+
     /// Returns the response to a request that has nothing to start.
     fn answer_without_start(&self, request: &MoveRequest) -> Option<OperationView> {
         match self.intent() {
@@ -128,17 +175,30 @@ impl Wanted {
 
     /// Checks and measures a new move, and returns its command and its description.
     async fn plan(&self, api: &Api, caller: &Caller) -> ApiResult<(Command, MovePlanView)> {
-        let Wanted { state, group, .. } = self;
+        let measured = self.measure(api, caller).await?;
+        let chosen = Request::choose(&[(self.request(), &measured)]).pop();
+        let new = chosen.expect("there is a result for each group")?;
+        self.describe(api, caller, &measured, new).await
+    }
+
+    async fn measure(&self, api: &Api, caller: &Caller) -> Result<Measurement, Fault> {
         // The preview of the command cannot check this, because it has all rights.
         if !caller.rights.privileged {
-            state.check_unprivileged_move(group)?;
+            self.state.check_unprivileged_move(&self.group)?;
         }
-        let request = Request { state, to: self.to.as_ref(), options: self.options };
-        let measured =
-            measure(api, request, group.clone()).await.map_err(moves::with_advice_without_data)?;
-        let chosen = request.choose(slice::from_ref(&measured)).pop();
-        let new = chosen.expect("there is a result for each group")?;
-        let mut view = moves::describe(state, &measured, &new);
+        let measured = measure(api, self.request(), self.group.clone()).await;
+        measured.map_err(moves::with_advice_without_data)
+    }
+
+    async fn describe(
+        &self,
+        api: &Api,
+        caller: &Caller,
+        measured: &Measurement,
+        new: NewMove,
+    ) -> ApiResult<(Command, MovePlanView)> {
+        let Wanted { state, group, .. } = self;
+        let mut view = moves::describe(state, measured, &new);
         let start = command(DataChange::Move(new));
         api.checked_preview(&start)?;
         view.warnings.extend(api.ended_promises(&start, &caller.rights).await);

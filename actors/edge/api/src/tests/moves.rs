@@ -389,3 +389,31 @@ async fn a_move_names_the_work_that_it_meets_and_is_named_by_other_requests() {
     assert_eq!(moving.description, "move of shop/db");
     assert_eq!(moving.cancel.as_deref(), Some("jaco move shop/db --cancel"));
 }
+
+#[actix_web::test]
+async fn the_moves_of_a_deployment_must_fit_together() {
+    let compose = "
+services:
+  db: {image: db, volumes: ['db:/data']}
+  files: {image: files, volumes: ['files:/data']}
+volumes: {db: {}, files: {}}
+";
+    let server = cluster(compose).await;
+    set_room(&server, "c", 11 * GB);
+    for service in ["db", "files"] {
+        start_with_volume(&server, service);
+        set_size(&server, &format!("shop/{service}"), Ok(6 * GB));
+    }
+    let of_files = |to| MoveRequest { service: "files".into(), ..of_db(to) };
+    let nodes = async |moves: [MoveRequest; 2]| {
+        let body = MovesRequest { moves: moves.into() };
+        let plans = server.call(PlanMoves { name: "shop".into(), body }).await;
+        plans.map(|plans| Vec::from_iter(plans.into_iter().map(|plan| plan.to)))
+    };
+    let fault = nodes([of_db(Some("b")), of_files(Some("b"))]).await.unwrap_err();
+    assert!(fault.message.contains("beside the other data that moves there"), "{fault:?}");
+    assert_eq!(nodes([of_db(None), of_files(None)]).await.unwrap(), ["c", "b"]);
+    assert_eq!(nodes([of_db(Some("a")), of_files(Some("b"))]).await.unwrap(), ["a", "b"]);
+    let twice = nodes([of_db(None), of_db(None)]).await.unwrap_err();
+    assert_eq!(twice.message, "shop/db is named twice");
+}

@@ -1,6 +1,7 @@
 //! `jaco volume backup` and `jaco volume backups`.
 
-use super::group::{Group, Subject, await_success, cancel_each, for_each, is_failed_hook};
+use super::failures::for_each;
+use super::group::{Group, Subject, await_success, cancel_each, is_failed_hook};
 use crate::connect::client::Client;
 use crate::output::{Table, notice, short_id, show};
 use crate::verbs::deploy::apply::print_warning;

@@ -1,5 +1,6 @@
 //! The data groups that the verbs for backups, restores and moves act on.
 
+use super::failures::for_each;
 use crate::connect::client::Client;
 use crate::connect::reconnect::or_too_old;
 use crate::output::{as_list, notice, show};
@@ -143,26 +144,6 @@ fn if_known(listed: Result<DataGroupsView, Failure>) -> Result<Option<DataGroups
         Err(failure) if unknown.iter().any(|code| failure.is(*code)) => Ok(None),
         listed => listed.map(Some),
     }
-}
-
-/// Acts on each item, also after a fault. The last fault is returned, and the others are printed.
-pub(super) fn for_each<T>(
-    globals: &Globals,
-    items: Vec<T>,
-    mut act: impl FnMut(T) -> Outcome,
-) -> Outcome {
-    let mut last: Option<Failure> = None;
-    for item in items {
-        let Err(failure) = act(item) else { continue };
-        let is_interrupted = failure.fault().is_none() || failure.is(ErrorCode::Canceled);
-        if let Some(earlier) = last.replace(failure) {
-            earlier.print(globals.output);
-        }
-        if is_interrupted {
-            break;
-        }
-    }
-    last.map_or(Ok(()), Err)
 }
 
 /// Cancels the operation of each group that has one, and fails if none has.

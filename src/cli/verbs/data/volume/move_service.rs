@@ -1,9 +1,7 @@
 //! `jaco move`: moves the services that share data to another node, with that data.
 
-mod failures;
 mod several;
 
-pub(super) use failures::Failures;
 pub(super) use several::Moves;
 
 use super::group::{Group, Subject, cancel_each};
@@ -92,7 +90,7 @@ fn move_all(
     if requests.is_empty() {
         return Err(nothing_to_move(name).into());
     }
-    let moves = Moves::plan(globals, client, requests)?;
+    let moves = Moves::plan(globals, client, name, requests)?;
     if verb.dry_run {
         moves.preview(globals);
         return Ok(());

@@ -68,18 +68,18 @@ impl<'a> Request<'a> {
 
     /// Returns a move or a refusal for each group, in their order. The groups with the fewest
     /// candidates choose first, and among those the largest, so that others do not take their room.
-    pub fn choose(&self, all: &[Measurement]) -> Vec<Result<NewMove, Fault>> {
+    pub fn choose(all: &[(Request<'_>, &Measurement)]) -> Vec<Result<NewMove, Fault>> {
         let mut turns = Vec::from_iter(all.iter().enumerate());
-        turns.sort_by_key(|(_, measured)| {
+        turns.sort_by_key(|(_, (_, measured))| {
             let n_candidates = measured.rooms.values().filter(|room| room.is_ok()).count();
             (n_candidates, Reverse(measured.size()))
         });
         let mut chosen = Chosen::default();
         let mut results = BTreeMap::new();
-        for (position, measured) in turns {
-            let result = self.choose_one(measured, &chosen);
+        for (position, (request, measured)) in turns {
+            let result = request.choose_one(measured, &chosen);
             if let Ok(new) = &result {
-                if !self.has_whole_standby(&measured.group, &new.node) {
+                if !request.has_whole_standby(&measured.group, &new.node) {
                     let arriving = chosen.arriving.entry(new.node.clone()).or_default();
                     *arriving = arriving.saturating_add(measured.size());
                 }

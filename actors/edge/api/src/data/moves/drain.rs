@@ -1,6 +1,6 @@
 //! Plans the moves of a drain with data, and names the data that prevents a drain without them.
 
-use super::{measure, plan_in_progress};
+use super::{MEASURED_AT_ONCE, measure, plan_in_progress};
 use crate::data::volume_backups::operations;
 use crate::server::context::Api;
 use crate::server::request::RequestContext;
@@ -14,9 +14,6 @@ use jaco_model::{ByteSize, ErrorCode, Fault};
 use jaco_state::DataGroup;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
-
-/// The number of groups that a node measures at a time.
-const MEASURED_AT_ONCE: usize = 4;
 
 /// The time that a refusal waits for the sizes that it names.
 const SIZES_MAX: Duration = Duration::from_secs(5);
@@ -44,7 +41,8 @@ pub(crate) async fn plan(
     let request = Request { state: &state, to: None, options };
     let (measured, mut obstacles) = measure_all(api, request, unmoved).await;
     let mut new_moves = Vec::new();
-    for (measured, chosen) in measured.iter().zip(request.choose(&measured)) {
+    let all = Vec::from_iter(measured.iter().map(|measurement| (request, measurement)));
+    for (measured, chosen) in measured.iter().zip(Request::choose(&all)) {
         match chosen {
             Ok(new) => {
                 view.moves.push(moves::describe(&state, measured, &new));

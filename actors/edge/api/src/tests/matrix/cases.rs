@@ -147,6 +147,7 @@ pub(super) const CASES: &[Case] = &[
     ("Promote", Deploy, "$", "", GROUP),
     ("CancelRestore", Deploy, "$", "", GROUP),
     ("PlanMove", Deploy, "$", "", MOVE),
+    ("PlanMoves", Deploy, "$", "", r#"{"moves": [{"service": "web", "to": "a"}]}"#),
     ("MoveService", Deploy, "$", "", MOVE),
     ("CancelMove", Deploy, "$", "", GROUP),
     ("GetOperation", Observe, "1", "", ""),

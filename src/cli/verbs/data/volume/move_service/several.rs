@@ -1,18 +1,21 @@
 //! [`Moves`]: the moves of the data groups of one deployment.
 //!
-//! All are checked before the first begins, and there is one question. Once they have begun, a move
-//! that fails does not hold up the others.
+//! All are checked together before the first begins, and there is one question. Once they have
+//! begun, a move that fails does not hold up the others.
 
-use super::{Failures, plan, question, send, ways_on};
+use super::{question, send, ways_on};
 use crate::connect::client::Client;
 use crate::output::prompt::require_yes;
 use crate::output::{eprint_line, notice, show, work};
+use crate::verbs::data::volume::failures::Failures;
 use crate::verbs::data::volume::group::Group;
 use crate::verbs::data::volume::switch::require_terminal_or_yes;
+use crate::verbs::deploy::apply::print_warning;
 use crate::wait::moves::{self, Move};
 use crate::wait::operations;
 use crate::{Failure, Format, Globals, Outcome};
-use jaco_endpoints::view::{MovePlanView, MoveRequest, OperationView};
+use jaco_endpoints::PlanMoves;
+use jaco_endpoints::view::{MovePlanView, MoveRequest, MovesRequest, OperationView};
 use jaco_model::{ErrorCode, Millis};
 
 /// Moves that the daemon has checked.
@@ -28,16 +31,19 @@ impl Moves {
     pub(in crate::verbs::data::volume) fn plan(
         globals: &Globals,
         client: &Client,
+        name: &str,
         requests: Vec<(Group, MoveRequest)>,
     ) -> Result<Moves, Failure> {
-        let has_others = requests.len() > 1;
+        let body =
+            MovesRequest { moves: requests.iter().map(|(_, request)| request.clone()).collect() };
+        let plans = match client.call_promptly(PlanMoves { name: name.to_owned(), body }) {
+            Ok(plans) => plans,
+            Err(failure) if requests.len() > 1 => return Err(naming_single_move(failure, name)),
+            Err(failure) => return Err(failure),
+        };
         let mut all = Vec::new();
-        for (group, mut request) in requests {
-            let plan = match plan(globals, client, &group, request.clone()) {
-                Ok(plan) => plan,
-                Err(failure) if has_others => return Err(naming_single_move(failure, &group)),
-                Err(failure) => return Err(failure),
-            };
+        for ((group, mut request), plan) in requests.into_iter().zip(plans) {
+            plan.warnings.iter().for_each(|warning| print_warning(globals, warning));
             // The free space may change during the question, but not the node that was shown.
             request.to = Some(plan.to.clone());
             all.push(Planned { group, request, plan });
@@ -123,9 +129,8 @@ impl Moves {
     }
 }
 
-fn naming_single_move(mut failure: Failure, group: &Group) -> Failure {
+fn naming_single_move(mut failure: Failure, name: &str) -> Failure {
     if let Failure::Fault(body) = &mut failure {
-        let name = &group.deployment;
         let now = format!("no move has begun; `jaco move {name}/SERVICE` moves one service");
         body.error.details.insert("now".to_owned(), now);
     }

@@ -6,8 +6,9 @@
 use super::{Promote, Promotion, naming_move, promote_group, several};
 use crate::connect::client::Client;
 use crate::output::{as_list, list, notice};
+use crate::verbs::data::volume::failures::Failures;
 use crate::verbs::data::volume::group::Group;
-use crate::verbs::data::volume::move_service::{self, Failures};
+use crate::verbs::data::volume::move_service::Moves;
 use crate::verbs::data::volume::switch::require_terminal_or_yes;
 use crate::wait::moves::parse_max_downtime;
 use crate::{Failure, Globals, Outcome};
@@ -55,8 +56,7 @@ pub(super) fn promote(
     let requests = running
         .iter()
         .map(|promotion| (promotion.group.clone(), promotion.move_request(verb, max_downtime_ms)));
-    let moves =
-        move_service::Moves::plan(globals, client, requests.collect()).map_err(naming_move)?;
+    let moves = Moves::plan(globals, client, name, requests.collect()).map_err(naming_move)?;
     moves.run(globals, client, verb.detach, limit)
 }
 

@@ -5,8 +5,8 @@
 use super::{Promote, Promotion, several};
 use crate::connect::client::Client;
 use crate::output::{eprint_line, list};
+use crate::verbs::data::volume::failures::Failures;
 use crate::verbs::data::volume::group::Group;
-use crate::verbs::data::volume::move_service::Failures;
 use crate::verbs::data::volume::switch::require_terminal_or_yes;
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{CopyRole, StatusView, VolumeView};

@@ -6,7 +6,7 @@ use super::{Promote, Promotion, loss};
 use crate::connect::client::Client;
 use crate::output::prompt::require_yes;
 use crate::output::{eprint_line, notice, show, work};
-use crate::verbs::data::volume::move_service::Failures;
+use crate::verbs::data::volume::failures::Failures;
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::operations;
 use crate::{Failure, Globals, Outcome};

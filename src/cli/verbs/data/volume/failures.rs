@@ -1,4 +1,4 @@
-//! [`Failures`]: the errors of a move or promotion of several data groups.
+//! [`Failures`]: the errors of a verb that acts on several data groups.
 
 use crate::{Failure, Globals, Outcome};
 use jaco_model::{ErrorCode, Fault};
@@ -35,4 +35,22 @@ impl Failures {
     pub(crate) fn into_outcome(self) -> Outcome {
         self.exit_code.map_or(Ok(()), |code| Err(Failure::Silent(code)))
     }
+}
+
+/// Acts on each item, also after a failure.
+pub(super) fn for_each<T>(
+    globals: &Globals,
+    items: Vec<T>,
+    mut act: impl FnMut(T) -> Outcome,
+) -> Outcome {
+    if items.len() == 1 {
+        return items.into_iter().try_for_each(act);
+    }
+    let mut failures = Failures::default();
+    for item in items {
+        if let Err(failure) = act(item) {
+            failures.add(globals, failure)?;
+        }
+    }
+    failures.into_outcome()
 }
