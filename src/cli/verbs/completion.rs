@@ -74,6 +74,9 @@ pub(crate) fn run(globals: &Globals, verb: &Completion) -> Outcome {
     Ok(())
 }
 
+/// The verbs that take `shop/` in place of a service.
+const TAKE_DEPLOYMENT: [&str; 5] = ["backup", "backups", "move", "promote", "restore"];
+
 /// Returns the candidates for the last of `words`. With none, the shell completes file names.
 fn next(
     info: &CommandInfoWithArgs,
@@ -123,6 +126,12 @@ fn next(
             Some("SUBJECT") => {
                 found = names(Names::Targets);
                 found.extend(super::observe::why::KINDS.map(str::to_owned));
+            }
+            Some("SERVICE") if TAKE_DEPLOYMENT.contains(&command.name) => {
+                found = names(Names::Services);
+                let deployments = found.iter().filter_map(|name| name.split_once('/'));
+                let whole = Vec::from_iter(deployments.map(|(name, _)| format!("{name}/")));
+                found.extend(whole);
             }
             Some("SERVICE") => found = names(Names::Services),
             Some("SCHEDULE") => found = names(Names::Schedules),
@@ -277,10 +286,10 @@ mod tests {
             ("run --rm -u app ", &["shop/web"]),
             ("cron run sh", &["shop/web/clean"]),
             ("job cancel ", &["shop-web.run7"]),
-            ("volume backup ", &["shop/web"]),
+            ("volume backup ", &["shop/", "shop/web"]),
             ("volume backups shop/web --target ", &["offsite"]),
             ("volume target rm o", &["offsite"]),
-            ("move sh", &["shop/web"]),
+            ("move sh", &["shop/", "shop/web"]),
             ("move shop/web --to ", &["node-3"]),
             ("node drain --with-data n", &["node-3"]),
             ("completion z", &["zsh"]),
