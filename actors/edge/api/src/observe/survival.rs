@@ -6,12 +6,11 @@
 use crate::deploy::apply::compute;
 use crate::server::cluster_handle::Cluster;
 use jaco_api_core::survival::{self, Stakes, Survey, is_small};
-use jaco_endpoints::view::{DeploymentRow, StandbyView, SurvivalView, Warning};
+use jaco_endpoints::view::{DeploymentRow, SurvivalView, Warning};
 use jaco_kit::{Stopwatch, task};
 use jaco_model::NodeName;
 use jaco_model::access::Rights;
 use jaco_model::command::Command;
-use jaco_model::spec::StandbySpec;
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -99,9 +98,7 @@ impl fmt::Debug for Surveys {
     }
 }
 
-/// Adds the verdicts to rows that have the ages of their standbys.
-///
-/// A node without a leader has an outdated state, and promises nothing.
+/// Adds the verdicts to the rows. A node without a leader has an outdated state, and adds none.
 pub(crate) async fn complete_rows<'a>(
     cluster: &Cluster,
     rows: impl Iterator<Item = &'a mut DeploymentRow>,
@@ -112,31 +109,7 @@ pub(crate) async fn complete_rows<'a>(
     let survey = cluster.surveys.clone().recent(cluster.states.unfiltered()).await;
     for row in rows {
         row.survival = survey.get(row.name.as_str()).cloned();
-        if row.survival.as_ref().is_some_and(|verdict| verdict.survives)
-            && let Some(verdict) = row.standbys.iter().find_map(with_outdated_log)
-        {
-            row.survival = Some(verdict);
-        }
     }
-}
-
-/// `auto` has a stricter limit for a log than `max_age`, and the state does not have that age.
-fn with_outdated_log(standby: &StandbyView) -> Option<SurvivalView> {
-    let limit = StandbySpec::MAX_LOG_AGE;
-    if !standby.follows_log || standby.log_age_ms.or(standby.age_ms)? <= limit.0 {
-        return None;
-    }
-    let host = standby.primary.clone()?;
-    let group = &standby.group;
-    Some(SurvivalView {
-        survives: false,
-        summary: format!(
-            "Does not survive {host}: the standby of {group} lacks over {limit} of log"
-        ),
-        hint: Some(format!("check the network and the disk of {}", standby.node.as_ref()?)),
-        back_in_seconds: None,
-        needed_nodes: vec![host],
-    })
 }
 
 /// Returns the verdict for the loss of the `absent` nodes after an apply.

@@ -4,10 +4,9 @@ use super::moves::{cluster, of_db};
 use super::volume_backups::start;
 use super::{Server, runs};
 use crate::observe::survival::Surveys;
-use crate::server::backend::StandbyReading;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
-use jaco_model::Millis;
+use jaco_model::{ErrorCode, Fault};
 use std::sync::Arc;
 
 const SHOP: &str = "
@@ -73,15 +72,16 @@ async fn the_removal_of_the_third_node_warns_and_a_move_does_not() {
 }
 
 #[actix_web::test]
-async fn a_log_that_is_too_old_for_auto_ends_the_survival() {
+async fn a_standby_that_is_too_old_has_one_verdict_for_status_metric_and_alert() {
     let server = protected().await;
-    for (seconds, follows_log, survives) in [(60, true, true), (61, true, false), (61, false, true)]
-    {
-        let age = Some(Millis::secs(seconds));
-        let reading = StandbyReading { age, follows_log, ..Default::default() };
-        server.daemon.disks.lock().unwrap().standby = Some(reading);
-        assert_eq!(shown(&server).await.survives, survives, "{seconds}");
-    }
+    server.daemon.change(|state| {
+        let key = state.standbys.keys().next().unwrap().clone();
+        let standby = Arc::make_mut(state.standbys.get_mut(&key).unwrap());
+        standby.age_fault = Some(Fault::new(ErrorCode::RestoreFailed, "its log is old"));
+    });
+    let verdict = shown(&server).await;
+    assert!(!verdict.survives && verdict.summary.ends_with("its log is old"), "{verdict:?}");
+    assert_eq!(Surveys::default().compute(&server.daemon.state()).get("shop"), Some(&verdict));
 }
 
 #[actix_web::test]

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | no refresh since the boot, and a record that was written under the lease | `Booted` |
 //! | a refresh, while the state has a boot | `Resumed` |
-//! | a lost primary, and an age that `auto` does not allow; or the end of that | `Judged` |
+//! | an age that `auto` does not allow, also before a loss; or the end of that | `Judged` |
 //!
 //! Tested by `tests/volumes/age_record.rs`.
 
@@ -147,13 +147,10 @@ impl<'a> AgeDuties<'a> {
         if self.standby.boot.is_some() && freshness.age(self.now).is_some() {
             return Some(StandbyReport::Resumed);
         }
-        let age_fault = match self.auto_max_age {
-            Some(max_age) if self.lost_since.is_some() => {
-                freshness.check_age_at_loss(max_age, self.now).err()
-            }
-            Some(_) | None => None,
-        };
-        if age_fault.is_some() == self.standby.age_fault.is_some() {
+        let age_fault = self
+            .auto_max_age
+            .and_then(|max_age| freshness.check_age_at_loss(max_age, self.now).err());
+        if age_fault == self.standby.age_fault {
             return None;
         }
         Some(StandbyReport::Judged { age_fault })

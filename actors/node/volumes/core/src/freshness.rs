@@ -186,8 +186,8 @@ impl Freshness {
         }
     }
 
-    /// Checks the age at the loss for an automatic promotion. A shipped log has a shorter limit than
-    /// the other files, whose time stands still during a point.
+    /// Checks the age for an automatic promotion, at the loss or as if that were now. A shipped log has
+    /// a shorter limit than the other files, whose time stands still during a point.
     ///
     /// # Errors
     /// Fails if the standby was too old then, or if this daemon cannot tell.
@@ -197,11 +197,11 @@ impl Freshness {
             let log_age = age.saturating_sub(log_lead.std());
             let limit = max_age.min(StandbySpec::MAX_LOG_AGE.std());
             if log_age > limit {
-                return Err(too_old(log_age, limit));
+                return Err(too_old("PostgreSQL's log", limit));
             }
         }
         if age > max_age {
-            return Err(too_old(age, max_age));
+            return Err(too_old("writes", max_age));
         }
         Ok(())
     }
@@ -215,11 +215,8 @@ fn unknown_age() -> Fault {
     Fault::new(ErrorCode::RestoreFailed, message).with("hint", BY_HAND)
 }
 
-fn too_old(age: Duration, limit: Duration) -> Fault {
-    let age = Millis::secs(age.as_secs());
-    let limit = Millis::from(limit);
-    let message = format!(
-        "the standby was {age} old when its primary was lost, and `auto` allows only {limit}"
-    );
+/// Leaves the age out, so that the message stays true while the state has it.
+fn too_old(missing: &str, limit: Duration) -> Fault {
+    let message = format!("the standby may lack more than {} of {missing}", Millis::from(limit));
     Fault::new(ErrorCode::RestoreFailed, message).with("hint", BY_HAND)
 }

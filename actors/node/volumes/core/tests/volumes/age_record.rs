@@ -176,3 +176,24 @@ fn no_age_is_shown_from_a_boot_until_a_refresh() {
     host.run(1);
     assert_eq!(host.standby.boot, None);
 }
+
+#[test]
+fn an_age_that_rules_auto_out_is_reported_before_a_loss() {
+    let mut host = Host::refreshed(true);
+    host.run(60);
+    assert_eq!(host.standby.age_fault, None);
+    host.run(1);
+    let fault = host.standby.age_fault.clone().unwrap();
+    assert!(fault.message.ends_with("of PostgreSQL's log"), "{fault}");
+    host.run(60);
+    assert_eq!(host.standby.age_fault, Some(fault), "one report is enough");
+
+    host.stored = None;
+    host.boot();
+    host.run(1);
+    assert!(host.standby.age_fault.as_ref().unwrap().message.contains("is not known"));
+
+    host.tracker.freshness.refreshed(Duration::ZERO, false, host.now);
+    host.run(120);
+    assert_eq!(host.standby.age_fault, None);
+}
