@@ -4,7 +4,7 @@
 //! Tested by the scheduler's `tests/scheduler/standbys/forecasts.rs`.
 
 use super::lost_host::{announced, down_node, is_interrupted_by};
-use super::{Search, publishable};
+use super::{SUMMARY_MAX, Search, publishable};
 use jaco_model::entity::{Forecast, Incident, IncidentCause, Node};
 use jaco_model::prose::list;
 use jaco_model::view::{Problem, ProblemKind};
@@ -31,46 +31,58 @@ pub fn forecast(state: &State, host: &str, since: WallMs, room: RoomCheck) -> Op
     let node = down_node(state, host)?;
     let mut stuck = BTreeMap::new();
     let mut returning = Vec::new();
+    let mut awaits_grace = false;
     let mut back_at = since.after(START);
     for name in state.deployments.keys().filter(|name| is_interrupted_by(state, name, node)) {
         match outlook(state, name, node, room) {
             Ok(time) => {
                 back_at = back_at.max(time);
-                returning.push(name);
+                returning.push(name.to_string());
+                awaits_grace |= awaits_cluster_grace(state, name);
             }
             Err(action) => _ = stuck.insert(name.clone(), action),
         }
     }
-    let mut text = if stuck.is_empty() {
-        "Nothing is needed now.".to_owned()
-    } else {
-        format!("To do: {}.", actions(&stuck))
-    };
     let back_after = Millis::secs(back_at.0.saturating_sub(since.0) / 1_000);
-    if !returning.is_empty() {
-        let names = list(shortened(returning.iter().map(ToString::to_string).collect()));
-        text += &format!(" Expect {names} back at {back_at}, about {back_after} after the loss.");
-        if returning.iter().any(|name| awaits_cluster_grace(state, name)) {
+    let had_primary = state.placed_standbys().any(|(_, place)| place.source == node.id);
+    let text = fitted(|names_max| {
+        let mut text = if stuck.is_empty() {
+            "Nothing is needed now.".to_owned()
+        } else {
+            to_do(&stuck, names_max)
+        };
+        if !returning.is_empty() {
+            let names = list(shortened(returning.clone(), names_max));
+            text +=
+                &format!(" Expect {names} back at {back_at}, about {back_after} after the loss.");
+        } else if stuck.is_empty() {
+            text += " No service waits for this host.";
+        }
+        if awaits_grace {
             text += " The wait for the node (`reschedule_grace`) comes on top.";
         }
-    } else if stuck.is_empty() {
-        text += " No service waits for this host.";
-    }
-    if state.placed_standbys().any(|(_, place)| place.source == node.id) {
-        text += &format!(" Keep the disk of {host}: it may have writes that no standby has.");
-    }
-    text += &format!(" Until {host} is back or replaced, another loss may not be survived.");
-    Some(Forecast { text: publishable(&text), stuck: stuck.into_keys().collect(), back_after })
+        if had_primary {
+            text += &format!(" Keep the disk of {host}: it may have writes that no standby has.");
+        }
+        format!("{text} Until {host} is back or replaced, another loss may not be survived.")
+    });
+    Some(Forecast { text, stuck: stuck.into_keys().collect(), back_after })
 }
 
-fn actions(stuck: &BTreeMap<DeploymentName, String>) -> String {
+/// Words a text with as many names as leave room for its last sentences.
+fn fitted(text_with: impl Fn(usize) -> String) -> String {
+    let fitting = (1..=NAMES_MAX).rfind(|names_max| text_with(*names_max).len() <= SUMMARY_MAX);
+    publishable(&text_with(fitting.unwrap_or(1)))
+}
+
+fn to_do(stuck: &BTreeMap<DeploymentName, String>, names_max: usize) -> String {
     let clauses = stuck.iter().map(|(name, action)| format!("for {name}, {action}"));
-    shortened(clauses.collect()).join("; ")
+    format!("To do: {}.", shortened(clauses.collect(), names_max).join("; "))
 }
 
-fn shortened(mut items: Vec<String>) -> Vec<String> {
-    if items.len() > NAMES_MAX {
-        let more = items.split_off(NAMES_MAX).len();
+fn shortened(mut items: Vec<String>, names_max: usize) -> Vec<String> {
+    if items.len() > names_max {
+        let more = items.split_off(names_max).len();
         items.push(format!("{more} more, which `jaco status` lists"));
     }
     items
@@ -203,14 +215,15 @@ impl Search<'_> {
                 continue;
             }
             let host = node.name.to_string();
-            let summary =
-                format!("To do: {}. This corrects the alert about {host}.", actions(&late));
+            let summary = fitted(|names_max| {
+                format!("{} This corrects the alert about {host}.", to_do(&late, names_max))
+            });
             let kind = ProblemKind::RecoveryLate;
             let problem = Problem {
                 kind,
                 subject: host.clone(),
                 deployment: None,
-                summary: publishable(&summary),
+                summary,
                 hint: None,
                 command: format!("jaco why node {host}"),
             };

@@ -52,12 +52,27 @@ fn follows_from(state: &State, name: &DeploymentName, problem: &Problem, node: &
         ProblemKind::DataDiverged => diverged::copies_of(state, name)
             .iter()
             .any(|copy| copy.key.node == node.id && copy.group.to_string() == problem.subject),
-        ProblemKind::ProtectionLost => {
-            let promise = state.deployments.get(name).and_then(|own| own.promise.as_ref());
-            matches!(promise, Some(Promise::Broken { since, .. }) if Some(*since) >= node.down_since())
-        }
+        ProblemKind::ProtectionLost => is_unprotected_by(state, name, node),
         _ => false,
     }
+}
+
+/// Returns true if the promise held until the loss, and cannot hold for lack of the node: of its vote,
+/// of a service, or of a copy of the data.
+fn is_unprotected_by(state: &State, name: &DeploymentName, node: &Node) -> bool {
+    let promise = state.deployments.get(name).and_then(|deployment| deployment.promise.as_ref());
+    let Some(Promise::Broken { since, .. }) = promise else { return false };
+    if Some(*since) < node.down_since() {
+        return false;
+    }
+    let lacks_vote = node.voter && !state.can_spare_voter(None);
+    let diverged = diverged::copies_of(state, name);
+    let lacks_copy = state.standbys_of(name).any(|standby| match standby.whole() {
+        Some(place) => place.node == node.id || place.source == node.id,
+        // The promotion has used the standby up.
+        None => diverged.iter().any(|copy| copy.key.node == node.id && copy.group == standby.group),
+    });
+    lacks_vote || lacks_copy || is_interrupted_by(state, name, node)
 }
 
 /// Returns true if a service of the deployment does not serve, and has its data or a replica that
