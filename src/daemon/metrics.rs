@@ -88,7 +88,10 @@ pub(crate) fn text(channels: &StatusChannels) -> Option<String> {
         }
         if let Some(me) = channels.me() {
             cluster::record(&state, node::cluster_time(channels).unwrap_or(state.cluster_time()));
-            cluster::record_survival(&channels.surveys.compute(&state));
+            // As in `status`, an outdated state gives no verdict.
+            if node::has_leader(channels) {
+                cluster::record_survival(&channels.surveys.compute(&state));
+            }
             replicas::record(&state, &me);
         }
         if let Some(volumes) = &volumes {

@@ -48,9 +48,7 @@ impl Readings {
 
 pub(super) fn record(channels: &StatusChannels, state: &State, data_dir: &Path) {
     let readings = channels.readings.borrow().clone();
-    let membership = channels.membership.borrow().clone();
-    let has_leader = membership.has_leader(&channels.suspects.borrow());
-    gauge!("jaco_raft_has_leader").set(u8::from(has_leader));
+    gauge!("jaco_raft_has_leader").set(u8::from(has_leader(channels)));
     gauge!("jaco_raft_applied_index").set(state.applied_index as f64);
     if let (Some(supervisor), Some(time)) = (&channels.supervisor, cluster_time(channels)) {
         let offset_ms = supervisor.clock().wall().0 as f64 - time.0 as f64;
@@ -73,6 +71,11 @@ pub(super) fn record(channels: &StatusChannels, state: &State, data_dir: &Path) 
     if let Some(dns) = &readings.dns {
         record_dns(dns.counts());
     }
+}
+
+pub(super) fn has_leader(channels: &StatusChannels) -> bool {
+    let membership = channels.membership.borrow().clone();
+    membership.has_leader(&channels.suspects.borrow())
 }
 
 pub(super) fn cluster_time(channels: &StatusChannels) -> Option<WallMs> {
