@@ -78,6 +78,8 @@ fn roll_out(c: &Cluster, browser: &mut Browser) -> Result<()> {
     browser.call("showsRollout", json!(["shop"]))?;
     browser.call("showsProblem", json!(["service_down", "137"]))?;
     browser.call("showsLastLines", json!(["mail", "mail-relay-0", "cannot allocate memory"]))?;
+    let verdict = "Survives any host: back in about 130s, loses about";
+    browser.call("showsSurvival", json!(["git", verdict]))?;
     browser.call("sitsForThePicture", json!([]))?;
     apply(c, "shop", &stacks::shop("2.5.1", "0s"), &[])?;
     browser.call("showsNoRollout", json!(["shop"]))?;

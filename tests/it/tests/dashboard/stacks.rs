@@ -44,17 +44,20 @@ pub(crate) fn shop(version: &str, delay: &str) -> Value {
 }
 
 /// Healthy deployments, by name.
-pub(crate) fn neighbours() -> [(&'static str, Value); 4] {
+pub(crate) fn neighbours() -> [(&'static str, Value); 5] {
     let agent = probe(json!({ "image": "vector:0.44", "deploy": { "mode": "global" } }));
     let api = served("api/gateway:5.1.2", 4, "api.example.com");
     let auth = served("keycloak:26.1", 2, "login.example.com");
     let accounts = probe(json!({ "image": "postgres:17", "volumes": ["/data"] }));
     let standby = json!({ "standby": "manual" });
     let cache = probe(json!({ "image": "valkey:8.0", "volumes": ["/data"], "x-jaco": standby }));
+    let auto = json!({ "standby": "auto" });
+    let gitea = probe(json!({ "image": "gitea:1.23", "volumes": ["/data"], "x-jaco": auto }));
     [
         ("api", json!({ "gateway": api, "cache": cache })),
         ("auth", json!({ "server": auth, "db": accounts })),
         ("blog", json!({ "web": served("ghost:5.109", 2, "blog.example.com") })),
+        ("git", json!({ "gitea": gitea })),
         ("logging", json!({ "agent": agent })),
     ]
 }

@@ -131,6 +131,14 @@ export async function showsEntry(address) {
   await tab.keepScreenshot("entry");
 }
 
+/**
+ * @param {string} deployment
+ * @param {string} verdict A part of its line.
+ */
+export function showsSurvival(deployment, verdict) {
+  return tab.shows(`[data-deployment=${deployment}] .survival`, verdict);
+}
+
 /** For pictures, `CHART_MINUTES` lets the charts fill first. */
 export async function sitsForThePicture() {
   await sleep(Number(process.env.CHART_MINUTES ?? 0) * 60_000);

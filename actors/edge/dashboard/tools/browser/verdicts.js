@@ -45,6 +45,5 @@ export async function checkVerdicts(page) {
     return box.textContent;
   })()`);
   assert.match(String(text), /node-2 eth0/);
-  await page.locator(".survival", { hasText: /Does not survive|Survives any/ }).waitFor();
   assert.match(await page.locator("body").innerText(), /Cluster backup/i);
 }
