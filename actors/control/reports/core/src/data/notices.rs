@@ -41,12 +41,12 @@ pub fn backup_overdue_at(state: &State, group: &DataGroup) -> Option<WallMs> {
 
 /// Warns about data with backups that `spec` would back up under another name.
 pub fn renamed_group_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Fault> {
-    // The backups of a project's group and those of its members are listed together.
     let before = state.groups_of(&spec.name);
     let linked = linked_services(spec);
     let mut warnings = Vec::new();
     for services in &linked {
         let Some(backup) = &services[0].backup else { continue };
+        // The backups of a project's group and those of its members are listed together.
         let project = spec.project_data.as_ref();
         if project.is_some_and(|project| !project.separate.contains(&services[0].name)) {
             continue;
