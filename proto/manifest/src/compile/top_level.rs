@@ -15,7 +15,11 @@ use jaco_model::{DeploymentName, ErrorCode, name};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Top-level keys of a compose file.
-pub(crate) const COMPOSE: Schema = Schema { uncloud: extension_keys::OF_FILE, ..compose(KEYS) };
+pub(crate) const COMPOSE: Schema = Schema {
+    synonyms: &[("backup", "x-jaco.backup"), ("standby", "x-jaco.standby")],
+    uncloud: extension_keys::OF_FILE,
+    ..compose(KEYS)
+};
 
 const KEYS: &[Key] = &[
     honoured("configs"),
@@ -30,9 +34,12 @@ const KEYS: &[Key] = &[
     honoured("x-jaco"),
 ];
 
+const MISPLACED: &[(&str, &str)] =
+    &[("after", "standby.after"), ("data", "services.NAME.x-jaco.data")];
+
 macro_rules! top_level_keys {
     ($($own:expr),*) => {
-        closed(&[
+        Schema { synonyms: MISPLACED, ..closed(&[
             $($own,)*
             honoured("acme"),
             honoured("acme_dns"),
@@ -49,7 +56,7 @@ macro_rules! top_level_keys {
             honoured("routes_from"),
             honoured("services"),
             honoured("standby"),
-        ])
+        ]) }
     };
 }
 

@@ -284,3 +284,16 @@ services:
     assert!(messages(&nested.problems.warnings).contains("ignored for /work"));
     assert_eq!(of_app(nested), ["thumbs"]);
 }
+
+#[test]
+fn a_misplaced_key_is_told_its_place() {
+    for (line, place) in [
+        ("standby: auto", "x-jaco.standby"),
+        ("x-jaco: {standby: auto, after: 1m}", "standby.after"),
+        ("x-jaco: {data: separate}", "services.NAME.x-jaco.data"),
+    ] {
+        let compose = format!("name: shop\n{line}\nservices: {{{DB}}}{VOLUMES}");
+        let outcome = compile_text(&compose, ClusterContext::default());
+        assert_eq!(outcome.problems.errors[0].suggestion.as_deref(), Some(place), "{line}");
+    }
+}
