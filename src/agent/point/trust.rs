@@ -24,6 +24,12 @@ const STILL_NANOS: i128 = 20_000_000;
 /// A time that is no multiple of this shows that its file system stores finer ones.
 const FINE_NANOS: i128 = 1_000_000;
 
+/// A direct write has landed after this time, which is twice Linux's timeout for a disk.
+const STALL_NANOS: i128 = 60_000_000_000;
+
+/// Direct writes consist of whole sectors, and so do the files of the programs that make them.
+const SECTOR_BYTES: u64 = 512;
+
 /// After this many files, the whole file system is flushed. Even for a clean file, `fdatasync`
 /// waits for the disk.
 const SINGLE_FLUSHES: u32 = 64;
@@ -121,6 +127,12 @@ impl Trust {
     }
 }
 
+/// Returns true if a direct write that has set the stamp may not have landed yet.
+pub(crate) fn may_have_stalled_write(stat: &Stat) -> bool {
+    let has_whole_sectors = stat.size > 0 && stat.size.is_multiple_of(SECTOR_BYTES);
+    stat.is_file() && has_whole_sectors && now() < stat.ctime + STALL_NANOS
+}
+
 fn now() -> i128 {
     Clock::wall_nanos().into()
 }
@@ -174,6 +186,15 @@ mod tests {
                 "{stat:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_file_of_whole_sectors_may_have_a_stalled_write_for_a_minute() {
+        let empty = Stat::of(tempfile::tempfile().unwrap()).unwrap();
+        let table = Stat { size: 16 << 10, ctime: now() - AGE_NANOS, ..empty };
+        assert!(may_have_stalled_write(&table));
+        assert!(!may_have_stalled_write(&Stat { size: 1_000, ..table }));
+        assert!(!may_have_stalled_write(&Stat { ctime: now() - STALL_NANOS, ..table }));
     }
 
     #[test]

@@ -2,7 +2,9 @@
 
 use super::random;
 use crate::parallel::{in_parallel, processors};
-use crate::point::{Entry, Excludes, ScratchDirectory, Stat, Tree, is_hole, open_directory};
+use crate::point::{
+    Entry, Excludes, ScratchDirectory, Stat, Tree, is_hole, may_have_stalled_write, open_directory,
+};
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault};
 use jaco_refresh::{EntryPath, Files, Kind, Listed, Metadata, OpenFile, Stamp};
@@ -125,6 +127,7 @@ impl Directories {
             stamp: self.stamp(&stat),
             is_still: tree.is_still(&entry),
             is_settled: tree.is_settled(&entry),
+            may_have_stalled_write: may_have_stalled_write(&stat),
             metadata: Metadata {
                 mode: stat.mode & 0o7777,
                 uid: stat.uid,
@@ -228,8 +231,8 @@ impl OpenFile for Opened<'_> {
         if !self.tree.is_still(&self.entry) {
             return Ok(false);
         }
-        // A write sets the stamp before it copies its bytes. On ext4 and btrfs this call waits for the
-        // lock of such a write, as a read does on XFS. Its result is of no interest.
+        // A buffered write sets the stamp before it copies its bytes. On ext4 and btrfs this call waits
+        // for the lock of such a write, as a read does on XFS. Its result is of no interest.
         let _ = seek(&self.file, SeekFrom::Data(0));
         if self.tree.is_settled(&self.entry) {
             self.tree.flush(&self.file, &self.entry).map_err(unreadable)?;

@@ -28,6 +28,7 @@ pub(super) fn attempt(
 ) -> Result<Attempted, Fault> {
     let SourceAgent { side, source, log, peer, listing_time, .. } = agent;
     let meter = Meter::start();
+    let mut first_failure: Option<Stopwatch> = None;
     let is_files_only = point.is_files_only();
     loop {
         let mut mark = None;
@@ -41,11 +42,11 @@ pub(super) fn attempt(
             Attempt::Disturbed(path) => (path, None),
             Attempt::Outdated(path, listing) => (path, Some(listing)),
         };
+        // On a slow disk, the flush of the backlog would leave no time for a second attempt.
+        let elapsed = first_failure.get_or_insert_with(Stopwatch::start).elapsed();
+        let effort = Effort { elapsed, ..meter.effort() };
         // A log that waits for its point protects nothing meanwhile.
-        if look.is_forced
-            || side.is_unprepared(look.now)
-            || !meter.effort().allows_attempt(*listing_time)
-        {
+        if look.is_forced || side.is_unprepared(look.now) || !effort.allows_attempt(*listing_time) {
             return Ok(Attempted::Busy(busy));
         }
         match listing {

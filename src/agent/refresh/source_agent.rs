@@ -60,6 +60,8 @@ struct RunningLook<'a> {
     logged: Vec<EntryPath>,
     /// The standby has examined its copies in this look.
     is_prepared: bool,
+    /// The time for which the standby has read the files of an aborted point again.
+    rereading: Duration,
     has_attempted: bool,
     /// A point of all files has asked a server, which costs more than the meter shows.
     has_asked_server: bool,
@@ -117,17 +119,20 @@ impl<'a> SourceAgent<'a> {
     fn look(&mut self, order: &Look) -> Result<Looked, Fault> {
         let start = Moment { time: order.now, since: Stopwatch::start() };
         let meter = Meter::start();
+        let follows_abort = self.side.has_aborted();
         // After the listing, the idle files would have to rest during this wait too.
         let is_prepared = self.expects_point || self.side.is_unprepared(order.now);
         if is_prepared {
             self.prepare(order.now)?;
         }
+        let rereading = if follows_abort { start.since.elapsed() } else { Duration::ZERO };
         let mut look = RunningLook {
             order,
             start,
             meter,
             logged: self.log.look(start),
             is_prepared,
+            rereading,
             has_attempted: false,
             has_asked_server: false,
             effort_before_capture: None,
@@ -151,7 +156,7 @@ impl<'a> SourceAgent<'a> {
             return unpaced;
         }
         let effort = look.effort_before_capture.unwrap_or_else(|| look.meter.effort());
-        let paced = self.pace.rest_after(effort);
+        let paced = self.pace.rest_after(effort.with_rereading(look.rereading, finding));
         let is_costly =
             (look.has_asked_server && !is_cut_behind) || matches!(finding, Finding::Failed(_));
         if is_costly { paced.max(unpaced) } else { paced }
@@ -164,7 +169,10 @@ impl<'a> SourceAgent<'a> {
         let since = Stopwatch::start();
         let listing = order.is_quiet_allowed.then(|| Listing::of(&self.source)).transpose()?;
         let comparison = match &listing {
-            Some(listing) => self.side.compare_listed(listing, &look.logged)?,
+            Some(listing) => {
+                self.side.review_stamps(listing);
+                self.side.compare_listed(listing, &look.logged)?
+            }
             None => Comparison::Restless,
         };
         self.listing_time = self.listing_cost.after(since.elapsed());

@@ -17,8 +17,7 @@ use std::sync::{Arc, Mutex, mpsc};
 /// The log beside the copies. Drop it before the lock of the work directory.
 pub(in crate::refresh) struct KeptLog {
     shared: Arc<Mutex<Shared>>,
-    /// It has one item for each message that the thread has handled since the last look, and
-    /// disconnects when the thread has ended.
+    /// It gets one item for each message that the thread has handled, and disconnects at its end.
     receiving: Option<mpsc::Receiver<()>>,
     /// The number of items that were taken from it.
     n_awaited: Cell<u64>,

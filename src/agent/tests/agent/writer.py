@@ -1,16 +1,23 @@
 """Programs that write to a directory while an agent reads it, and the check of their files."""
 
+import ctypes
+import fcntl
 import mmap
 import os
 import random
 import sqlite3
+import struct
 import sys
+import threading
 import time
 
 PAGE = 4096
 PAGES = 256
 ACCOUNTS = 2000
 JOURNAL_MODES = ("wal", "delete")
+USERFAULTFD = {"x86_64": 323, "aarch64": 282}
+UFFDIO_API = 0xC018AA3F
+UFFDIO_REGISTER = 0xC020AA00
 
 
 def mapped(directory: str) -> mmap.mmap:
@@ -96,5 +103,21 @@ def check_shop(directory: str) -> None:
     print(counts[-1])
 
 
-VERBS = {"busy": busy, "check": check, "quiet": quiet, "shop": shop, "check_shop": check_shop}
+def stall(directory: str) -> None:
+    """Writes a page of zeros to `table`. The write sets the stamp, and waits 2 s for its buffer."""
+    faults = ctypes.CDLL(None).syscall(USERFAULTFD[os.uname().machine], 0)
+    assert faults >= 0, "userfaultfd needs root"
+    fcntl.ioctl(faults, UFFDIO_API, struct.pack("3Q", 0xAA, 0, 0))
+    buffer = mmap.mmap(-1, PAGE, mmap.MAP_PRIVATE)
+    address = ctypes.addressof(ctypes.c_char.from_buffer(buffer))
+    fcntl.ioctl(faults, UFFDIO_REGISTER, struct.pack("4Q", address, mmap.PAGESIZE, 1, 0))
+    table = os.open(os.path.join(directory, "table"), os.O_WRONLY)
+    threading.Thread(target=os.write, args=(table, buffer)).start()
+    os.read(faults, 32)
+    print(flush=True)
+    time.sleep(2)
+    os.close(faults)
+
+
+VERBS = {verb.__name__: verb for verb in (busy, check, quiet, shop, check_shop, stall)}
 VERBS[sys.argv[1]](sys.argv[2])

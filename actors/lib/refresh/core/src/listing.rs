@@ -44,8 +44,10 @@ pub struct Listed {
     pub stamp: Stamp,
     /// True if its last change is so old that a further one cannot get the same times.
     pub is_still: bool,
-    /// True if it is also so old that its write has landed, so that the stamp can become trusted.
+    /// True if it is also so old that the stamp can become trusted.
     pub is_settled: bool,
+    /// True if a direct write that has set the stamp may not have landed yet.
+    pub may_have_stalled_write: bool,
 }
 
 /// All entries in the order of their paths. Only the first name of an entry has its real kind.

@@ -9,9 +9,11 @@ use jaco_wire::agent::{
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -315,9 +317,7 @@ impl Process {
     fn start(side: Side, task: Task, report: &mpsc::Sender<Event>) -> Process {
         let daemon = TestDaemon::new();
         let (socket, listener) = daemon.listen();
-        let mut command = Command::new(std::env::current_exe().expect("the test has a path"));
-        command.args(["--exact", AGENT_TEST]).env(SOCKET, socket).stdout(Stdio::null());
-        let child = command.spawn().expect("the test starts again");
+        let child = agent_command(socket).stdout(Stdio::null()).spawn().expect("the agent starts");
         let (first, _) = listener.accept().expect("the agent connects");
         assert!(matches!(receive(&first), Some((Request::Task, _))));
         send(&first, &Reply::Ok(Answer::Task(Box::new(task))), &[]);
@@ -338,6 +338,18 @@ impl Process {
         });
         Process { child, first, pipe, _daemon: daemon }
     }
+}
+
+/// The agent is this test, unless `JACO_TEST_AGENT` has the path of a `jaco`, such as a release build.
+fn agent_command(socket: impl AsRef<OsStr>) -> Command {
+    if let Some(program) = std::env::var_os("JACO_TEST_AGENT") {
+        let mut command = Command::new(program);
+        command.arg0("jacod").arg("volume-agent").arg(socket);
+        return command;
+    }
+    let mut command = Command::new(std::env::current_exe().expect("the test has a path"));
+    command.args(["--exact", AGENT_TEST]).env(SOCKET, socket);
+    command
 }
 
 impl Drop for Process {

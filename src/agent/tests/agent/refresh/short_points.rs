@@ -143,6 +143,23 @@ fn short_points_of_mariadb_under_load_are_whole() {
 }
 
 #[test]
+fn a_point_waits_for_a_write_that_has_set_its_stamp_and_stalls() {
+    // Only root can make the kernel wait for a page.
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let nodes = Nodes::new();
+    fs::write(nodes.source("table"), [1_u8; 4096]).unwrap();
+    let agents = nodes.start_with_log();
+    rest();
+    assert_eq!(agents.look(&look(1)), Ok(Finding::Filled));
+    assert_eq!(agents.look(&look(2)), Ok(Finding::Quiet));
+    let _writer = Writer::start("stall", &nodes.path("old/data"));
+    assert_eq!(agents.look(&look(3)), Ok(Finding::Quiet));
+    assert_eq!(fs::read(nodes.copy("table")).unwrap(), [0_u8; 4096]);
+}
+
+#[test]
 fn excluded_files_disturb_no_point_and_a_move_takes_them_along() {
     let nodes = Nodes::new();
     fs::create_dir(nodes.source("cache")).unwrap();

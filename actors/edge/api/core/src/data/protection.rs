@@ -25,6 +25,8 @@ struct Protection<'a> {
     backup: Option<BackupSpec>,
     standby: Option<&'a StandbySpec>,
     is_live: bool,
+    /// True if a capture is no pause.
+    has_other_capture: bool,
 }
 
 impl<'a> Protection<'a> {
@@ -44,6 +46,9 @@ impl<'a> Protection<'a> {
             backup: own_backups.next().cloned(),
             standby: group.iter().find_map(|service| service.standby.as_ref()),
             is_live: group.iter().any(|service| service.capture == Some(Capture::Live)),
+            has_other_capture: group
+                .iter()
+                .any(|service| !matches!(service.capture, None | Some(Capture::Pause { .. }))),
         }
     }
 }
@@ -159,7 +164,9 @@ fn backup_losses(
 fn standby_losses(before: &Protection<'_>, after: &Protection<'_>) -> Vec<&'static str> {
     let Some(old) = before.standby else { return Vec::new() };
     let Some(new) = after.standby else { return vec!["gives up the standby"] };
-    let every = |standby: &StandbySpec| standby.every.unwrap_or(StandbySpec::EVERY);
+    // The default also depends on the length of a capture, which no manifest shows.
+    let least = if after.has_other_capture { StandbySpec::EVERY } else { StandbySpec::MIN_EVERY };
+    let every = |standby: &StandbySpec| standby.every.unwrap_or(least);
     let lags_more = every(new) > every(old) || new.max_age > old.max_age || (old.log && !new.log);
     let excludes_more = new.exclude.iter().any(|pattern| !old.exclude.contains(pattern));
     those_that_apply([

@@ -185,6 +185,7 @@ impl Files for Disk {
                 stamp: self.stamp_of(*number, inode),
                 is_still: inode.ctime < self.now,
                 is_settled: inode.ctime < self.settled_at,
+                may_have_stalled_write: false,
             })?;
         }
         Ok(())

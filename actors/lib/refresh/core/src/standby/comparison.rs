@@ -42,7 +42,10 @@ pub(super) fn is_left_to_log(index: &Index, listing: &Listing, logged: &[EntryPa
     let indexed = index.entries.iter().map(|(path, entry)| (path, &entry.kind));
     let listed = listing.entries.iter().map(|listed| (&listed.path, &listed.kind));
     // A write to the outer name of such a link would change the database's file in the copy.
-    let is_link_across = |(path, kind): (&EntryPath, &Kind)| matches!(kind, Kind::HardLink(first) if is_inside(first) != is_inside(path));
+    let is_link_across = |(path, kind): (&EntryPath, &Kind)| match kind {
+        Kind::HardLink(first) => is_inside(first) != is_inside(path),
+        _ => false,
+    };
     !logged.is_empty()
         && logged.iter().all(is_on_both_sides)
         && !indexed.chain(listed).any(is_link_across)

@@ -6,7 +6,7 @@
 //!
 //! | step | it fails if |
 //! |---|---|
-//! | flush the backlog, once for all attempts | a file has another stamp |
+//! | flush the backlog | a file has another stamp |
 //! | list the active entries | one is not still |
 //! | flush the files that are due; the instant follows | one has another stamp |
 //! | read them, and list the active entries again | the listing differs |
@@ -21,8 +21,8 @@ use crate::sender::{Deferred, Outgoing, is_due};
 use crate::{EntryPath, Files, Kind, Listed, Pipe, Stamp};
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::PassKind;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// An attempt keeps this many bytes of its messages in memory.
@@ -42,7 +42,8 @@ pub struct QuietPoint {
     /// Active files that are checked like idle ones. Each failed look would otherwise lengthen the
     /// rest that the next one needs.
     backlog: BTreeMap<EntryPath, Listed>,
-    is_backlog_flushed: AtomicBool,
+    /// The stamp with which an attempt has flushed a file, and whether that was settled.
+    flushed: RefCell<BTreeMap<EntryPath, (Stamp, bool)>>,
     /// The backlog, and the topmost of the entries that are not active.
     skipped: BTreeSet<EntryPath>,
     /// The identity of each directory that has a skipped entry.
@@ -91,7 +92,7 @@ impl QuietPoint {
         QuietPoint {
             active,
             backlog,
-            is_backlog_flushed: AtomicBool::new(false),
+            flushed: RefCell::default(),
             skipped,
             parents,
             idle,
@@ -113,13 +114,10 @@ impl QuietPoint {
         at_instant: &mut dyn FnMut(),
         pipe: &dyn Pipe,
     ) -> Result<Attempt, Fault> {
-        if !self.is_backlog_flushed.load(Ordering::Relaxed) {
-            for listed in self.backlog.values() {
-                if !flush(listed, source)? {
-                    return Ok(Attempt::Outdated(listed.path.clone(), Listing::of(source)?));
-                }
+        for listed in self.backlog.values() {
+            if !self.flush(listed, source)? {
+                return Ok(Attempt::Outdated(listed.path.clone(), Listing::of(source)?));
             }
-            self.is_backlog_flushed.store(true, Ordering::Relaxed);
         }
         let mut first = Listing::except(source, &self.skipped)?;
         if let Some(path) = largest(first.entries.iter().filter(|listed| !listed.is_still)) {
@@ -166,7 +164,7 @@ impl QuietPoint {
         for (listed, _) in
             entries.filter(|(listed, entry)| listed.size > 0 && is_due(listed, entry))
         {
-            if !self.backlog.contains_key(&listed.path) && !flush(listed, source)? {
+            if !self.flush(listed, source)? {
                 return Ok(Attempt::Disturbed(listed.path.clone()));
             }
             if listed.is_settled {
@@ -191,6 +189,22 @@ impl QuietPoint {
             draft.entry(&path)?.origin.stamp = Some(stamp);
         }
         Ok(Attempt::Sent)
+    }
+
+    /// Returns true if the file was flushed as it is listed, so that each later write changes its stamp.
+    ///
+    /// A flush waits for the disk. If each attempt repeated them all, no rest might be long enough.
+    fn flush(&self, listed: &Listed, source: &dyn Files) -> Result<bool, Fault> {
+        let state = (listed.stamp, listed.is_settled);
+        if self.flushed.borrow().get(&listed.path) == Some(&state) {
+            return Ok(true);
+        }
+        let Some(file) = source.open(&listed.path)? else { return Ok(false) };
+        let is_flushed = file.stamp()? == listed.stamp && file.flush()?;
+        if is_flushed {
+            self.flushed.borrow_mut().insert(listed.path.clone(), state);
+        }
+        Ok(is_flushed)
     }
 
     fn replaced_parent(&self, active: &Listing) -> Option<EntryPath> {
@@ -254,12 +268,6 @@ fn backlog(listing: &Listing, active: &BTreeSet<EntryPath>) -> BTreeMap<EntryPat
         }
     }
     if backlog.len() < BACKLOG_MIN { BTreeMap::new() } else { backlog }
-}
-
-/// Returns true if the file is as listed, and each later write changes its stamp.
-fn flush(listed: &Listed, source: &dyn Files) -> Result<bool, Fault> {
-    let Some(file) = source.open(&listed.path)? else { return Ok(false) };
-    Ok(file.stamp()? == listed.stamp && file.flush()?)
 }
 
 fn has_stamp(listing: &Listing, path: &EntryPath, stamp: Stamp) -> bool {

@@ -60,6 +60,16 @@ impl Effort {
     pub fn allows_attempt(self, listing: Duration) -> bool {
         self.processor < ATTEMPTS_PROCESSOR_MAX + listing && self.elapsed < ATTEMPTS_MAX + listing
     }
+
+    /// Adds the time for which the standby has read the files of an aborted point again, if this look
+    /// has failed too. A large busy table would otherwise keep that disk reading all the time.
+    #[must_use]
+    pub fn with_rereading(self, rereading: Duration, finding: &Finding) -> Effort {
+        if matches!(finding, Finding::Busy) {
+            return Effort { processor: self.processor + rereading, ..self };
+        }
+        self
+    }
 }
 
 /// The rests between the looks at files that keep changing.
@@ -110,6 +120,16 @@ mod tests {
             pace.rest_after(Effort { processor: cost, elapsed: cost }).0
         });
         assert_eq!(rests, [990, 1_800, 2_000, 27_000, 990]);
+    }
+
+    #[test]
+    fn aborted_attempts_keep_the_standby_reading_for_a_tenth_of_the_time() {
+        let mut pace = Pace::default();
+        let effort = Effort { processor: Duration::from_secs(1), elapsed: Duration::from_secs(10) };
+        let rests = [Finding::Busy, Finding::Busy, Finding::Quiet].map(|finding| {
+            pace.rest_after(effort.with_rereading(Duration::from_secs(9), &finding)).0
+        });
+        assert_eq!(rests, [250, 90_000, 250]);
     }
 
     #[test]

@@ -6,6 +6,8 @@
 use super::comparison::{Comparison, compare, digest_of_stamps, is_left_to_log, is_resting};
 use super::note::{Note, Scope, Seal, Timing};
 use super::quiet::{Attempt, QuietPoint, Withheld};
+use super::stalled::StalledWrites;
+use crate::blocks::Hash;
 use crate::index::Index;
 use crate::listing::Listing;
 use crate::message::{Batch, malformed, single, unpack};
@@ -36,6 +38,11 @@ pub struct SourceSide {
     prepared_at: WallMs,
     /// The copies have changed by no point, so that no log makes them current.
     has_foreign_change: bool,
+    /// The digest of the data of the last point that this side has sealed.
+    sealed_digest: Option<Hash>,
+    /// A point was aborted, and the standby has not yet sent its whole index again.
+    has_aborted: bool,
+    stalled_writes: StalledWrites,
     /// The files that the standby lacks, and whose stamps a rehearsal has made trusted.
     resting: Deferred,
     /// The files whose stamps only this side knows to be trusted.
@@ -83,6 +90,9 @@ impl SourceSide {
             is_full: false,
             prepared_at: WallMs(0),
             has_foreign_change: false,
+            sealed_digest: None,
+            has_aborted: false,
+            stalled_writes: StalledWrites::default(),
             resting: Deferred::new(),
             learnt: BTreeSet::new(),
             held: None,
@@ -98,7 +108,10 @@ impl SourceSide {
                 Record::Note(Note::Ready { read_at }) => {
                     self.read_at = read_at;
                     self.is_waiting = false;
+                    self.check_index_after_abort();
                 }
+                // The standby still has the stamp that this side has dropped.
+                Record::Origin(path, _) if self.stalled_writes.due.contains(&path) => {}
                 Record::Failed(fault) => return Err(fault),
                 record => {
                     // The standby replaces an index only if its copies differ from it.
@@ -109,6 +122,22 @@ impl SourceSide {
             }
         }
         Ok(())
+    }
+
+    /// After an abort the standby sends its index in any case, so only its data shows a change.
+    fn check_index_after_abort(&mut self) {
+        if let Some(index) = &self.sender.index
+            && std::mem::take(&mut self.has_aborted)
+            && let Some(sealed) = self.sealed_digest
+        {
+            self.has_foreign_change |= index.digest_of_data() != sealed;
+        }
+    }
+
+    /// Returns true if the next [`SourceSide::prepare`] has the standby read the files of an aborted
+    /// point again.
+    pub fn has_aborted(&self) -> bool {
+        self.has_aborted
     }
 
     pub fn is_waiting(&self) -> bool {
@@ -144,6 +173,14 @@ impl SourceSide {
         self.prepared_at = now;
         self.resting.clear();
         self.ask(Note::Prepare { needs_index: self.sender.index.is_none(), is_full }, pipe)
+    }
+
+    /// Makes the files due in which a stalled write would have landed by this listing. Call it before
+    /// each comparison.
+    pub fn review_stamps(&mut self, listing: &Listing) {
+        if let Some(index) = &mut self.sender.index {
+            self.stalled_writes.review(listing, index);
+        }
     }
 
     /// Lists the source. `logged` are the directories whose changes a shipped log has.
@@ -346,6 +383,8 @@ impl SourceSide {
         let histories = History::advance(files)?;
         let is_full = std::mem::take(&mut self.is_full);
         self.has_foreign_change = false;
+        self.sealed_digest = Some(self.index()?.digest_of_data());
+        self.stalled_writes.due.clear();
         let seal = Seal { timing, histories, run, is_full, log_mark, is_files_only };
         self.ask(Note::Seal(seal), pipe)?;
         pipe.send(end)
@@ -355,6 +394,7 @@ impl SourceSide {
     pub fn abort(&mut self, pipe: &dyn Pipe) -> Result<(), Fault> {
         // The index has changes that the standby will not get.
         self.sender = Sender::default();
+        self.has_aborted = true;
         self.held = None;
         self.end = None;
         self.is_files_only = false;

@@ -4,7 +4,7 @@ use super::crashes::Dice;
 use super::{PARTS, path};
 use crate::memory::{Disk, Standby};
 use crate::{
-    Attempt, Change, EntryPath, Files, Kind, Ledger, Listed, Listing, OpenFile, Timing,
+    Attempt, Change, Comparison, EntryPath, Files, Kind, Ledger, Listed, Listing, OpenFile, Timing,
     largest_entry,
 };
 use jaco_model::{Fault, WallMs};
@@ -65,6 +65,14 @@ impl Site {
         Ok(attempt)
     }
 
+    /// Sends a point of all files and aborts it.
+    fn abort_point(&mut self) {
+        let Standby { source_side, pipe, .. } = &mut self.agents;
+        assert_eq!(source_side.send_quiet(&self.source, pipe), Ok(true));
+        source_side.abort(pipe).expect("the pipe is open");
+        self.agents.exchange(&mut self.copy).expect("the disk works");
+    }
+
     /// Writes a file, and returns the state after a short rest.
     fn after(&mut self, name: &str, bytes: &[u8]) -> Disk {
         write(&mut self.source, name, bytes);
@@ -117,6 +125,63 @@ fn a_write_that_lands_after_a_short_point_is_in_the_next_one() {
     assert_eq!(site.look(), Ok(Finding::Quiet));
     assert_eq!(site.copy.read(&path("log")), Some(&b"new"[..]));
     assert_eq!(site.look(), Ok(Finding::Unchanged));
+}
+
+#[test]
+fn a_direct_write_that_lands_behind_a_trusted_stamp_is_found_also_after_an_abort() {
+    for is_aborted in [false, true] {
+        let mut site = Site::new();
+        let mut listing = Listing::of(&site.source).unwrap();
+        for listed in &mut listing.entries {
+            listed.may_have_stalled_write = listed.path == path("db/table");
+        }
+        site.agents.source_side.review_stamps(&listing);
+        assert_eq!(site.look(), Ok(Finding::Unchanged));
+        site.source.land(&path("db/table"), 0, b"new").unwrap();
+        site.agents.source_side.review_stamps(&Listing::of(&site.source).unwrap());
+        if is_aborted {
+            site.agents.source_side.abort(&site.agents.pipe).unwrap();
+        }
+        assert_eq!(site.look(), Ok(Finding::Quiet));
+        assert_eq!(site.copy.read(&path("db/table")), Some(&b"new"[..]));
+        assert_eq!(site.look(), Ok(Finding::Unchanged));
+    }
+}
+
+#[test]
+fn after_an_abort_only_a_foreign_change_takes_the_database_from_its_log() {
+    for is_changed in [false, true] {
+        let mut site = Site::new();
+        write(&mut site.source, "db/table", b"longer");
+        write(&mut site.source, "db/added", b"new");
+        site.abort_point();
+        if is_changed {
+            write(&mut site.copy, "db/table", b"bad");
+        }
+        site.agents.prepare(&mut site.copy, SECOND).unwrap();
+        let comparison = site.agents.source_side.compare(&site.source, &[path("db")]).unwrap();
+        assert_eq!(comparison == Comparison::Logged, !is_changed);
+        let states = [site.after("upload", b"new")];
+        assert!(matches!(site.attempt(&states, &[path("db")]), Ok(Attempt::Sent)));
+        assert_eq!(site.copy.contents() == site.source.contents(), is_changed);
+    }
+}
+
+#[test]
+fn a_further_attempt_flushes_only_the_files_that_have_changed_again() {
+    let mut site = Site::new();
+    write(&mut site.source, "upload", b"new");
+    // The full listing, a short one, two flushes and two readings.
+    let mut states = vec![site.after("log", b"one"); 6];
+    // The listing that fails the attempt, and then two short ones, one flush and two readings.
+    states.extend(vec![site.after("log", b"two"); 6]);
+    states.push(site.after("log", b"end"));
+    let source = Changing { states: &states, n_calls: AtomicUsize::new(0) };
+    let Standby { source_side, pipe, .. } = &mut site.agents;
+    let point = source_side.begin_quiet(Listing::of(&source).unwrap(), &[]).unwrap();
+    let mut attempt = || source_side.attempt(&point, &source, &mut || {}, pipe);
+    assert!(matches!(attempt(), Ok(Attempt::Disturbed(_))));
+    assert!(matches!(attempt(), Ok(Attempt::Sent)));
 }
 
 #[test]
