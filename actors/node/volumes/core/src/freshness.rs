@@ -6,6 +6,7 @@
 //! which the cluster did not work (ADR 0096).
 
 use jaco_kit_core::Mono;
+use jaco_model::entity::Standby;
 use jaco_model::spec::StandbySpec;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
@@ -192,7 +193,7 @@ impl Freshness {
     /// # Errors
     /// Fails if the standby was too old then, or if this daemon cannot tell.
     pub fn check_age_at_loss(&self, max_age: Duration, now: Mono) -> Result<(), Fault> {
-        let age = self.last.ok_or_else(unknown_age)?.age_at(self.written_until(now));
+        let age = self.last.ok_or_else(Standby::unknown_age)?.age_at(self.written_until(now));
         if let Some(Refresh { follows_log: true, log_lead, .. }) = self.last {
             let log_age = age.saturating_sub(log_lead.std());
             let limit = max_age.min(StandbySpec::MAX_LOG_AGE.std());
@@ -207,16 +208,9 @@ impl Freshness {
     }
 }
 
-const BY_HAND: &str = "`jaco promote` shows the time of its data, and starts the service on it";
-
-fn unknown_age() -> Fault {
-    let message = "the age of the standby is not known, because it has had no refresh since its \
-                   host booted, or since its service was moved";
-    Fault::new(ErrorCode::RestoreFailed, message).with("hint", BY_HAND)
-}
-
 /// Leaves the age out, so that the message stays true while the state has it.
 fn too_old(missing: &str, limit: Duration) -> Fault {
     let message = format!("the standby may lack more than {} of {missing}", Millis::from(limit));
-    Fault::new(ErrorCode::RestoreFailed, message).with("hint", BY_HAND)
+    let hint = "`jaco promote` shows the time of its data, and starts the service on it";
+    Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
 }
