@@ -16,8 +16,8 @@ pub use refresh::{
     DirectoryUse, PassKind, PassProgress, PassResult, ReceiveTask, ReceivedPlace, SendTask,
 };
 pub use standby::{
-    BusyFile, FeedTask, Finding, FormerPrimary, Look, Looked, MaintainTask, StandbyCopies,
-    StandbyNews, StandbyState,
+    BusyFile, FeedTask, Finding, FormerPrimary, KeptParts, Look, Looked, MaintainTask,
+    StandbyCopies, StandbyNews, StandbyState,
 };
 pub use task::{
     BackUpTask, CopyAction, IdShifts, MarkerFile, OverwriteTask, OverwrittenPlace, Place,

@@ -33,6 +33,12 @@ impl Histories {
         Histories::new(places.iter().map(|place| (&place.part, &place.directory)), files)
     }
 
+    /// Returns the numbers by which a refresh calls these parts.
+    pub(super) fn positions_of(&self, parts: &[Part]) -> Vec<usize> {
+        let names = parts.iter().map(|part| PathBuf::from(part.directory()));
+        names.filter_map(|name| self.0.iter().position(|file| file.part == name)).collect()
+    }
+
     fn new<'a>(
         places: impl ExactSizeIterator<Item = (&'a Part, &'a PathBuf)>,
         files: &[PathBuf],

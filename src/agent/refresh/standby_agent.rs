@@ -43,6 +43,10 @@ fn open_and_take(
     let mut side = StandbySide::open(&mut copies, random()?, inheritance(&task.copies)?)?;
     let mut log = KeptLog::open(&task.copies.work)?;
     side.require(&log.histories(side.ledger()));
+    if let Some(kept) = &task.copies.kept {
+        let files = Histories::of_copies(&task.copies.places, &kept.histories)?;
+        side.keep(&files.positions_of(&kept.parts), &files)?;
+    }
     match log.state(side.ledger()) {
         StandbyState::Filling if task.is_whole => {
             return Ok(StandbyState::Damaged(time_gone()));
@@ -123,9 +127,15 @@ fn open_and_lay(standby: &StandbyCopies) -> Result<StandbyState, Fault> {
         return Ok(StandbyState::Damaged(copy_gone()));
     }
     let mut copies = Copies::open(&standby.places, standby.id_shifts, work)?;
-    let ledger = Ledger::settle(&mut copies, inheritance(standby)?)?;
+    let mut ledger = Ledger::settle(&mut copies, inheritance(standby)?)?;
     let log = KeptLog::open(&standby.work)?;
     let state = log.lay(&ledger, &mut copies)?;
+    if let Some(kept) = &standby.kept {
+        let mut files = Histories::of_copies(&standby.places, &kept.histories)?;
+        let parts = files.positions_of(&kept.parts);
+        let logged = log.histories(&ledger);
+        ledger.hand_over(&parts, &logged, &mut files)?;
+    }
     let is_whole = matches!(state, StandbyState::Whole { .. } | StandbyState::Diverged { .. });
     if standby.wants_new_timeline && is_whole {
         copies.set_id_shifts(IdShifts::default());

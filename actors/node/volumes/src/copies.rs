@@ -12,6 +12,7 @@ pub(crate) use neighbours::{Replaced, check_alone, check_name_alone};
 pub(crate) use whole::report_misjudged;
 
 use crate::agent::{Agent, IdleAgent, Mounts};
+use crate::standbys::work;
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
 use jaco_model::command::{DataReport, StandbyReport};
@@ -285,6 +286,7 @@ pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault
     }
     let is_own = !needs_note(&copy) || volumes.own_copies.has(&note).await?;
     if is_own {
+        work::close_before_removal(volumes, key).await?;
         delete(volumes, &engine, &copy).await?;
         whole::forget(volumes, key).await?;
     }

@@ -4,13 +4,14 @@ use crate::copies::look_up;
 use crate::purpose::Purpose;
 use jaco_agents::engine_fault;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Role, Slot};
+use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Slot};
 use jaco_model::spec::{MountKind, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{Fault, NodeId, name};
 use jaco_queries::task_of;
 use jaco_runtime::{Engine, PathContent, VolumeLayout, volume_location};
 use jaco_state::{DataGroup, State, host_of};
+use jaco_volumes_core::must_have_part;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -55,7 +56,7 @@ pub(crate) async fn find(
             let name = source.copy_name(&part);
             let located = locate(engine, state, me, &part, &source).await?;
             // A list without this part would have the standby filled anew, and lose its copy.
-            if located.is_none() && purpose == Purpose::Standby && has_standby(state, &name) {
+            if located.is_none() && purpose == Purpose::Standby && state.is_in_standby(&name) {
                 return Err(missing_data(state, me, &name, purpose));
             }
             found.extend(located);
@@ -69,10 +70,6 @@ pub(crate) async fn find(
     Ok(found)
 }
 
-fn has_standby(state: &State, name: &str) -> bool {
-    state.copies_named(name).any(|copy| copy.role == Role::Standby)
-}
-
 /// Returns true if this node no longer has a declared part that the group's standby has.
 pub(crate) async fn lacks_any(
     engine: &Engine,
@@ -81,11 +78,7 @@ pub(crate) async fn lacks_any(
     me: &NodeId,
 ) -> Result<bool, Fault> {
     for (part, source) in &group.parts {
-        let name = source.copy_name(part);
-        // After a switch, a directory has its path only once this node has renamed it.
-        let awaits_rename = state.primary_copy(&name, me).is_some_and(|copy| !copy.is_marked);
-        if has_standby(state, &name)
-            && !(source.is_directory() && awaits_rename)
+        if must_have_part(state, me, part, source)
             && locate(engine, state, me, part, source).await?.is_none()
         {
             return Ok(true);

@@ -3,7 +3,7 @@
 //! The state has only its transitions. Its age is known to its node alone.
 
 use super::{CopyKey, GroupKey};
-use crate::{Fault, Millis, NodeId, WallMs};
+use crate::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// The record of a data group that wants a standby.
@@ -28,13 +28,17 @@ pub struct Standby {
     /// Set from a boot of the standby's host until the next refresh. `None` below feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot: Option<StandbyBoot>,
-    /// The finding of the standby's node that it was too old for `auto` at the present loss. `None`
-    /// below feature level 8.
+    /// The standby is too old for `auto`, or its age is unknown. Its node reports that, and a move to
+    /// the standby sets it. `None` below feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_fault: Option<Fault>,
     /// The start of the leader's last move away from a flapping node. `None` below feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evaded_at: Option<WallMs>,
+    /// The start of the outage from which the primary's flapping node is held down. It stays after a
+    /// hold whose promotion has failed. `None` below feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_down_at: Option<WallMs>,
 }
 
 /// A boot of a standby's host, after which its node has only a note of the age.
@@ -65,7 +69,16 @@ impl Standby {
             boot: None,
             age_fault: None,
             evaded_at: None,
+            held_down_at: None,
         }
+    }
+
+    /// Returns the `age_fault` that the next refresh ends.
+    pub fn unknown_age() -> Fault {
+        let message = "the age of the standby is not known, because it has had no refresh since \
+                       its host booted, or since its service was moved";
+        let hint = "`jaco promote` shows the time of its data, and starts the service on it";
+        Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
     }
 
     /// Returns the place if its copies are one whole point.
@@ -86,6 +99,10 @@ pub struct StandbyPlace {
     /// One for each part. They are added with the phase `filling`, because only the source can list
     /// the volumes that an image declares.
     pub copies: Vec<CopyKey>,
+    /// Those of the `filling` copies that were whole before the group's parts changed. They stay at
+    /// that point until the first point of all. Empty below feature level 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<CopyKey>,
     pub phase: StandbyPhase,
     /// The time of the last change of `phase`, or at which a hindrance of the filling began.
     pub changed_at: WallMs,
@@ -100,7 +117,7 @@ pub struct StandbyPlace {
 pub enum StandbyPhase {
     /// Its node has yet to report the parts.
     Waiting,
-    /// Its copies are written directly, and are no point yet.
+    /// Its copies are no point yet. All but the kept ones are written directly.
     Filling,
     /// It is whole, and younger than `max_age`.
     Current,

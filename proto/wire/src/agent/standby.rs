@@ -48,6 +48,9 @@ pub struct StandbyCopies {
     pub id_shifts: IdShifts,
     /// It is set if the copies were the source of a move, and counts only while `work` has no time.
     pub former: Option<FormerPrimary>,
+    /// It is set while the copies pass from one standby to the next.
+    #[serde(default)]
+    pub kept: Option<KeptParts>,
     /// True if they are settled to replace a lost source, so that a PostgreSQL that archives must
     /// leave its timeline.
     #[serde(default)]
@@ -60,6 +63,17 @@ pub struct FormerPrimary {
     /// A time at which their services had stopped, and had not started on the new node.
     pub time: WallMs,
     /// As in [`FeedTask::histories`]. They are only read.
+    pub histories: Vec<PathBuf>,
+}
+
+/// The parts that a standby keeps when others join or leave.
+///
+/// Settling the earlier standby stores their histories. The next one guards them by these, and
+/// changes them only with a point.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct KeptParts {
+    pub parts: Vec<Part>,
+    /// As in [`FeedTask::histories`], for all places.
     pub histories: Vec<PathBuf>,
 }
 

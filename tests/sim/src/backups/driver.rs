@@ -358,6 +358,7 @@ fn remove_copy(
     // The record of a copy that was never the primary does not prove that its name was free.
     let needs_note = copy.epoch == 0 && key.number > 0;
     if !needs_note || engine.notes.own.contains(&name) {
+        engine.close_before_removal(state, key).ok()?;
         engine.remove_unused_volume(&name).ok()?;
         engine.notes.forget(&name);
         standbys::note_copy_removal(world, key);

@@ -89,6 +89,16 @@ impl History {
         Ok(())
     }
 
+    /// Returns the history of one part, if it has one.
+    pub(crate) fn of_part(files: &dyn HistoryFiles, part: usize) -> Result<Option<History>, Fault> {
+        load(files, part, files.roots()?[part])
+    }
+
+    pub(crate) fn store_for(self, files: &mut dyn HistoryFiles, part: usize) -> Result<(), Fault> {
+        let root = files.roots()?[part];
+        store(files, part, root, self)
+    }
+
     /// Fails unless the source has all that a standby with the histories `held` has.
     ///
     /// Parts are matched by their ids, because they can be renamed, added and dropped.

@@ -237,7 +237,12 @@ impl Receiver {
             Record::Change(path, change) => {
                 self.index.apply(&path, &change)?;
                 pass.count(&path, &change);
-                if pass.journal.is_none() {
+                // For a kept part, the next survey undoes the change in the index.
+                let is_kept = self
+                    .ledger
+                    .as_ref()
+                    .is_some_and(|ledger| ledger.kept.contains_key(&path.part()));
+                if pass.journal.is_none() && !is_kept {
                     apply(destination, &mut self.index, &path, &change)?;
                 }
             }
@@ -262,7 +267,11 @@ impl Receiver {
             return Err(unequal_digests());
         }
         match pass.journal {
-            None => destination.sync()?,
+            None => {
+                // No pass may begin on an index that has changes which kept parts lack.
+                self.is_shared &= self.ledger.as_ref().is_none_or(|ledger| ledger.kept.is_empty());
+                destination.sync()?;
+            }
             Some(journal) => {
                 if let Some(ledger) = &self.ledger {
                     ledger.check_source(&self.seal.as_ref().ok_or_else(malformed)?.histories)?;

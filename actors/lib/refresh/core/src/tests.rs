@@ -2,6 +2,7 @@
 
 mod crashes;
 mod golden;
+mod kept_parts;
 mod quiet;
 mod refusals;
 mod standbys;

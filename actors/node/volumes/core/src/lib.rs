@@ -39,7 +39,7 @@ pub use plan::{Work, is_backup, is_performed, next_work};
 pub use room::{Need, room_after, unfilled_moves};
 pub use source::{Permission, may_list, may_pause, may_send};
 pub use standby::{
-    is_lent_to_move, is_misjudged, may_feed, needs_histories, primary_lost_since, should_maintain,
-    should_retry_promotion, standby_at,
+    is_lent_to_move, is_misjudged, may_feed, must_have_part, needs_histories, needs_settling,
+    primary_lost_since, should_maintain, should_retry_promotion, standby_at,
 };
 pub use tracker::Tracker;

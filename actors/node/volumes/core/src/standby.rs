@@ -1,8 +1,9 @@
 //! The duties that the state gives the two nodes of a standby, and the copies that it misjudges.
 
 use crate::source::Permission;
+use jaco_model::data::DataSource;
 use jaco_model::entity::{
-    DataOperation, DataPhase, Marker, Role, Standby, StandbyPlace, VolumeCopy,
+    CopyKey, DataOperation, DataPhase, Marker, Part, Role, Standby, StandbyPlace, VolumeCopy,
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_queries::{is_standby_suspended, may_refresh};
@@ -57,6 +58,27 @@ pub fn should_retry_promotion(operation: &DataOperation, fault: &Fault, n_failur
     operation.takes_standby()
         && fault.code == ErrorCode::DockerError
         && n_failures < PROMOTION_RETRIES_MAX
+}
+
+/// Returns true if the copies of a standby that has ended must become one point before its work files
+/// go: none of them is in use, and some may yet be promoted.
+pub fn needs_settling(state: &State, keys: &[CopyKey]) -> bool {
+    let role_of = |key: &CopyKey| state.volume_copies.get(key).map(|copy| copy.role);
+    let is_in_use = |key: &CopyKey| matches!(role_of(key), Some(Role::Primary | Role::Standby));
+    let may_be_promoted = |key: &CopyKey| {
+        role_of(key).is_none_or(Role::is_set_aside)
+            || state.kept_standby_copies().any(|kept| kept == key)
+    };
+    !keys.iter().any(is_in_use) && keys.iter().any(may_be_promoted)
+}
+
+/// Returns true if the primary's node `me` has lost data when it does not find this part.
+pub fn must_have_part(state: &State, me: &NodeId, part: &Part, source: &DataSource) -> bool {
+    let name = source.copy_name(part);
+    // After a switch, a directory has its path only once this node has renamed it.
+    let awaits_rename =
+        source.is_directory() && state.primary_copy(&name, me).is_some_and(|copy| !copy.is_marked);
+    state.is_in_standby(&name) && !awaits_rename
 }
 
 /// Returns false once no history can guard a copy. Copies that were set aside are never refreshed, and

@@ -8,7 +8,7 @@ use jaco_model::command::DataReport;
 use jaco_model::{Fault, WallMs};
 use jaco_state::State;
 use jaco_volumes_core::{AgeDuties, AgeRecord, primary_lost_since, standby_at};
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(crate) async fn keep_ages(volumes: &Volumes) -> Infallible {
     let Some(boot_id) = task::blocking(jaco_kit::boot_id).await else {
         return std::future::pending().await;
     };
-    let mut records = BTreeMap::new();
+    let mut records = BTreeMap::<u64, Option<AgeRecord>>::new();
     loop {
         // This node may become a member without a new state.
         let may_have_one = |state: &State| match volumes.cluster.me() {
@@ -50,13 +50,11 @@ pub(crate) async fn keep_ages(volumes: &Volumes) -> Infallible {
         };
         volumes.until(may_have_one).await;
         let ids = own_standbys(volumes, &volumes.state());
-        let mut known = std::mem::take(&mut records);
+        records.retain(|id, _| ids.contains(id));
         for id in ids {
-            let record = match known.remove(&id) {
-                Some(record) => record,
-                None => read(volumes, id).await,
-            };
-            records.insert(id, record);
+            if let Entry::Vacant(unread) = records.entry(id) {
+                unread.insert(read(volumes, id).await);
+            }
         }
         let mut rounds = Vec::new();
         for (id, record) in &mut records {

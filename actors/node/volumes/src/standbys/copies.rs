@@ -60,13 +60,15 @@ impl<'a> Copies<'a> {
         Ok(())
     }
 
-    pub(super) async fn first_missing(&self) -> Result<Option<&'a VolumeCopy>, Fault> {
+    /// Returns true if a copy is gone that should have a point.
+    pub(super) async fn lack_one(&self) -> Result<bool, Fault> {
         for copy in &self.copies {
-            if !copies::exists(&self.engine, copy).await? {
-                return Ok(Some(*copy));
+            let has_point = self.place.phase.is_whole() || self.place.kept.contains(&copy.key);
+            if has_point && !copies::exists(&self.engine, copy).await? {
+                return Ok(true);
             }
         }
-        Ok(None)
+        Ok(false)
     }
 
     /// Creates the copies that an earlier attempt has not left.
@@ -77,6 +79,9 @@ impl<'a> Copies<'a> {
         }
         if StandbyWork::of(place, &self.copies).close_earlier(volumes).await? {
             filling::reopen(volumes, engine, &self.copies).await?;
+        }
+        if place.kept.iter().any(|key| key.source().is_directory()) {
+            volumes.standbys.shares_histories.notify_one();
         }
         let new = filling::uncreated(volumes, engine, &self.copies).await?;
         if new.is_empty() {

@@ -125,12 +125,7 @@ impl<'a> Looks<'a> {
 
     async fn next_round(&self) -> Result<Round, Fault> {
         self.demand_point_after_job();
-        let is_whole = self
-            .volumes
-            .state()
-            .standbys
-            .get(&self.group.key)
-            .is_some_and(|standby| standby.whole().is_some());
+        let is_whole = self.volumes.state().whole_standby(&self.group.key).is_some();
         let every = self.group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std);
         let is_pause = matches!(self.group.capture, Capture::Pause { .. });
         let around = Circumstances { every, is_whole, is_pause, may_capture: true };

@@ -116,6 +116,9 @@ impl Maintenance<'_> {
         }
         let state = self.volumes.state();
         let copies = Copies::of_standby(self.volumes, &state, self.id).await?;
+        if !place.kept.is_empty() && copies.lack_one().await? {
+            return Ok(Prepared::Transition(StandbyReport::Gone));
+        }
         match copies.create().await {
             // The state answers with copies of another number.
             Err(taken) if taken.free_copy().is_some() => {
@@ -136,7 +139,7 @@ impl Maintenance<'_> {
         let state = self.volumes.state();
         let copies = Copies::of_standby(self.volumes, &state, self.id).await?;
         copies.check_marked().await?;
-        if copies.first_missing().await?.is_some() {
+        if copies.lack_one().await? {
             return Ok(Some(StandbyReport::Gone));
         }
         let has_time = lock(&self.held).tracker.as_of.is_some();

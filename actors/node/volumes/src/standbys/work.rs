@@ -4,7 +4,7 @@
 //! or has diverged go only once its copies are one whole point. A note names them until then.
 
 use super::copies::Copies;
-use super::{OWNER_PREFIX, age, changed};
+use super::{OWNER_PREFIX, age, changed, history};
 use crate::agent::{Agent, Mounts, unexpected};
 use crate::copies::{self, filling};
 use crate::dispatch::repeat;
@@ -16,9 +16,9 @@ use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::Engine;
 use jaco_state::State;
-use jaco_volumes_core::{is_lent_to_move, standby_at};
+use jaco_volumes_core::{is_lent_to_move, needs_settling, standby_at};
 use jaco_wire::agent::{
-    FormerPrimary, IdShifts, Outcome, ReceivedPlace, StandbyCopies, StandbyState, Task,
+    FormerPrimary, IdShifts, KeptParts, Outcome, ReceivedPlace, StandbyCopies, StandbyState, Task,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -71,8 +71,26 @@ impl StandbyWork {
             work,
             id_shifts: self.id_shifts,
             former: None,
+            kept: self.mount_kept(engine, state, mounts).await?,
             wants_new_timeline: false,
         })
+    }
+
+    async fn mount_kept(
+        &self,
+        engine: &Engine,
+        state: &State,
+        mounts: &mut Mounts,
+    ) -> Result<Option<KeptParts>, Fault> {
+        let is_kept = |copy: &&VolumeCopy| state.kept_standby_copies().any(|key| *key == copy.key);
+        let parts =
+            Vec::from_iter(self.copies.iter().filter(is_kept).map(|copy| copy.part.clone()));
+        if parts.is_empty() {
+            return Ok(None);
+        }
+        let copies = Vec::from_iter(&self.copies);
+        let histories = history::mount_of_copies(engine, state, &copies, mounts).await?;
+        Ok(Some(KeptParts { parts, histories }))
     }
 
     async fn mount_files(
@@ -137,20 +155,16 @@ impl StandbyWork {
         Ok(true)
     }
 
-    /// Returns true if copies may yet be promoted as they are. A later standby may have taken over
-    /// the others, and writes to them only after [`StandbyWork::close_earlier`].
-    async fn is_kept(&self, volumes: &Volumes, engine: &Engine) -> Result<bool, Fault> {
-        let state = volumes.state();
-        let role = |copy: &VolumeCopy| state.volume_copies.get(&copy.key).map(|record| record.role);
-        if self.copies.iter().all(|copy| role(copy) == Some(Role::Filling)) {
+    /// Returns true if [`needs_settling`], and if the disk still has the copies for that.
+    async fn should_settle(&self, volumes: &Volumes, engine: &Engine) -> Result<bool, Fault> {
+        let keys = Vec::from_iter(self.copies.iter().map(|copy| copy.key.clone()));
+        if !needs_settling(&volumes.state(), &keys) {
             return Ok(false);
         }
         for copy in &self.copies {
-            let is_kept = role(copy)
-                .is_none_or(|role| role.is_set_aside() || role == Role::Filling)
-                && copies::marked_role(volumes, engine, copy).await? != Some(Role::Primary)
-                && copies::exists(engine, copy).await?;
-            if !is_kept {
+            if copies::marked_role(volumes, engine, copy).await? == Some(Role::Primary)
+                || !copies::exists(engine, copy).await?
+            {
                 return Ok(false);
             }
         }
@@ -161,7 +175,7 @@ impl StandbyWork {
     async fn close(&self, volumes: &Volumes) -> Result<Option<Fault>, Fault> {
         let engine = volumes.engine().await?;
         let is_maintained = volumes.own_copies.has(&self.first_name()).await?;
-        if self.is_kept(volumes, &engine).await? {
+        if self.should_settle(volumes, &engine).await? {
             let found =
                 self.settle(volumes, &volumes.state(), Mounts::default(), None, false).await?;
             // The copies that a move has left are whole without any work files.
@@ -219,6 +233,18 @@ pub(crate) async fn close_before_promotion(
         let is_promoted = keys.iter().any(|key| work.has_copy(key));
         if is_promoted && let Some(reason) = work.close(volumes).await? {
             return Err(damaged(&reason));
+        }
+    }
+    Ok(())
+}
+
+/// Settles the copies that stay of a former standby, whose journal cannot be applied without `key`.
+pub(crate) async fn close_before_removal(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault> {
+    let _alone = volumes.standbys.tidying.lock().await;
+    let engine = volumes.engine().await?;
+    for work in volumes.standby_work.list::<StandbyWork>().await.readable {
+        if work.has_copy(key) && work.should_settle(volumes, &engine).await? {
+            work.close(volumes).await?;
         }
     }
     Ok(())

@@ -7,7 +7,8 @@ use crate::trees::{create_varied, noise};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_wire::agent::{
-    FeedTask, Finding, Look, MaintainTask, Outcome, Request, StandbyCopies, StandbyState, Task,
+    FeedTask, Finding, KeptParts, Look, MaintainTask, Outcome, Request, StandbyCopies,
+    StandbyState, Task,
 };
 use std::fs;
 use std::process::Command;
@@ -45,6 +46,7 @@ impl Nodes {
             work: self.path("new/work"),
             id_shifts: self.id_shifts,
             former: None,
+            kept: None,
             wants_new_timeline: false,
         }
     }
@@ -58,6 +60,10 @@ impl Nodes {
     }
 
     pub(super) fn start_feeding(&self, adjust: impl FnOnce(&mut FeedTask)) -> Agents {
+        self.start_on(self.standby_copies(), adjust)
+    }
+
+    fn start_on(&self, copies: StandbyCopies, adjust: impl FnOnce(&mut FeedTask)) -> Agents {
         let histories = KEYS.map(|key| self.path("old").join(format!("{key}.history"))).into();
         let mut feeding = FeedTask {
             places: self.sent_places(),
@@ -68,8 +74,7 @@ impl Nodes {
             cut_log_within: None,
         };
         adjust(&mut feeding);
-        let maintaining =
-            MaintainTask { marks: Vec::new(), copies: self.standby_copies(), is_whole: false };
+        let maintaining = MaintainTask { marks: Vec::new(), copies, is_whole: false };
         Agents::start(Task::Feed(feeding), Task::Maintain(maintaining))
     }
 
@@ -203,6 +208,26 @@ fn a_volume_that_was_created_anew_overwrites_no_standby() {
     let agents = nodes.start_standby();
     assert!(agents.look(&look(2)).is_err());
     assert!(matches!(nodes.settle(agents), StandbyState::Diverged { time: WallMs(1), .. }));
+    assert_eq!(fs::read(nodes.copy("db")).unwrap(), b"old");
+}
+
+#[test]
+fn the_next_standby_guards_the_part_that_it_keeps() {
+    let nodes = Nodes::new();
+    drop(nodes.fill_standby());
+    let keeping = |work: &str| {
+        let parts = vec![nodes.sent_places()[0].part.clone()];
+        let histories = KEYS.map(|key| nodes.path("new").join(format!("{key}.history"))).into();
+        let kept = Some(KeptParts { parts, histories });
+        StandbyCopies { kept, work: nodes.path(work), ..nodes.standby_copies() }
+    };
+    TestDaemon::new().run(Task::Settle(keeping("new/work"))).unwrap();
+    let fill = || nodes.start_on(keeping("new/next"), |_| {}).look(&look(2));
+    fs::write(nodes.source("db"), "new").unwrap();
+    assert_eq!(fill(), Ok(Finding::Filled));
+    fs::rename(nodes.path("old/data"), nodes.path("old/lost")).unwrap();
+    fs::create_dir(nodes.path("old/data")).unwrap();
+    assert!(fill().is_err());
     assert_eq!(fs::read(nodes.copy("db")).unwrap(), b"old");
 }
 

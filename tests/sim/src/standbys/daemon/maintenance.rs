@@ -2,6 +2,7 @@
 
 use super::feed::Frame;
 use super::kept_log::{log_name, state_with_log};
+use super::notes::kept_parts;
 use super::{
     Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, feed, interrupted, is_reporting, locations,
     memory_mut, report_for, since_boot,
@@ -293,6 +294,8 @@ fn start_agents(
     let engine_start = engine.started_at_ms;
     let mut agent = engine
         .write_parts(&volumes, |parts| jaco_refresh::StandbySide::open(parts, key, inheritance))?;
+    engine
+        .write_parts(&volumes, |parts| agent.keep(&kept_parts(view.state, &place.copies), parts))?;
     let log = Store::open(engine.notes.pieces(&volumes)?)?;
     let name = log_name(agent.ledger()).unwrap_or_default().to_owned();
     agent.require(log.histories(&name));

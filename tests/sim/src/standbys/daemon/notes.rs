@@ -2,6 +2,7 @@
 //!
 //! The work files are on the disk in memory of the first copy, which has those of one standby at most.
 
+use super::kept_log::log_name;
 use super::{Duty, changed, report_for, settle_and_lay};
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
@@ -10,9 +11,10 @@ use crate::world::World;
 use jaco_model::command::{DataReport, FoundCopy};
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault};
-use jaco_refresh::{Destination, History, Inheritance, WorkFile};
+use jaco_refresh::{Destination, History, Inheritance, Ledger, WorkFile};
 use jaco_state::State;
-use jaco_volumes_core::{AgeRecord, is_misjudged};
+use jaco_volumes_core::{AgeRecord, is_misjudged, needs_settling};
+use jaco_wal::Store;
 use jaco_wal::memory::MemoryPieces;
 use jaco_wire::agent::StandbyState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -210,26 +212,53 @@ impl Engine {
             return Ok(());
         };
         let volumes = work.volumes.clone();
-        if self.has_kept_copies(state, work)
-            && let StandbyState::Damaged(reason) = self.settle_work(&volumes, None)?
-        {
-            return Err(reason);
+        let kept = kept_parts(state, &work.keys);
+        if self.should_settle(state, work) {
+            if let StandbyState::Damaged(reason) = self.settle_work(&volumes, None)? {
+                return Err(reason);
+            }
+            if !kept.is_empty() {
+                self.hand_over(&volumes, &kept)?;
+            }
         }
         self.remove_work(&volumes[0])
     }
 
-    /// Returns true if some copies may yet be promoted as they are.
-    fn has_kept_copies(&self, state: &State, work: &StandbyWork) -> bool {
-        let mut roles =
-            work.keys.iter().map(|key| state.volume_copies.get(key).map(|copy| copy.role));
+    /// Settles the copies that stay of a former standby, before `key` is removed.
+    pub(crate) fn close_before_removal(
+        &mut self,
+        state: &State,
+        key: &CopyKey,
+    ) -> Result<(), Fault> {
+        let is_due =
+            |work: &StandbyWork| work.keys.contains(key) && self.should_settle(state, work);
+        if self.notes.work.values().any(is_due) {
+            self.close_work(state, key)?;
+        }
+        Ok(())
+    }
+
+    fn hand_over(&mut self, volumes: &[String], kept: &[usize]) -> Result<(), Fault> {
+        let log = Store::open(self.notes.pieces(volumes)?)?;
+        self.write_parts(volumes, |parts| {
+            let mut ledger = Ledger::settle(parts, None)?;
+            let logged = log.histories(log_name(&ledger).unwrap_or_default()).to_vec();
+            ledger.hand_over(kept, &logged, parts)
+        })
+    }
+
+    fn should_settle(&self, state: &State, work: &StandbyWork) -> bool {
         let is_intact = |volume: &String| {
             self.has_volume(volume) && self.marked_role(volume) != Some(Role::Primary)
         };
-        roles.clone().any(|role| role != Some(Role::Filling))
-            && roles
-                .all(|role| role.is_none_or(|role| role.is_set_aside() || role == Role::Filling))
-            && work.volumes.iter().all(is_intact)
+        needs_settling(state, &work.keys) && work.volumes.iter().all(is_intact)
     }
+}
+
+/// Returns the positions of the copies that a standby keeps of an earlier one.
+pub(super) fn kept_parts(state: &State, keys: &[CopyKey]) -> Vec<usize> {
+    let kept = state.kept_standby_copies();
+    kept.filter_map(|kept| keys.iter().position(|key| key == kept)).collect()
 }
 
 /// Closes the work files of the copies that are no standby any more, and that no agent has.

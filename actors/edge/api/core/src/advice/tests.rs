@@ -172,6 +172,7 @@ impl World {
             phase: phases.into_iter().find(|known| known.as_str() == phase).expect("a phase"),
             changed_at: WallMs(0),
             awaits_ready: false,
+            kept: Vec::new(),
         };
         let key = fixtures::data::group_key("shop", "db", 0);
         let standby = Standby { place: Some(place), ..Standby::absent(key.clone(), WallMs(0)) };

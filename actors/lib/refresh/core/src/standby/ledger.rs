@@ -13,11 +13,11 @@ use crate::message::unpack;
 use crate::receiver::{Apply, replay};
 use crate::record::{Decoder, Record};
 use crate::work::Reader;
-use crate::{Destination, History, WorkFile};
+use crate::{Destination, History, HistoryFiles, WorkFile};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{LogMark, StandbyState};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The file that says which point the copies of a standby are.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -29,6 +29,9 @@ pub struct Ledger {
     /// A complete journal was damaged, and no daemon has been told.
     pub(crate) has_dropped_point: bool,
     pub(crate) divergence: Option<Fault>,
+    /// The parts that have the point of an earlier standby, each with its history.
+    #[serde(skip)]
+    pub(crate) kept: BTreeMap<usize, Option<History>>,
 }
 
 /// The point that a standby has.
@@ -102,17 +105,36 @@ impl Ledger {
         if let Some(damage) = &self.damage {
             return StandbyState::Damaged(damage.clone());
         }
-        let Some(Point { time, .. }) = &self.point else { return StandbyState::Filling };
-        match &self.divergence {
-            Some(reason) => {
-                StandbyState::Diverged { time: *time, log_time: None, reason: reason.clone() }
+        match (&self.divergence, self.point.as_ref().map(|point| point.time)) {
+            // Kept parts can diverge before the first point. Only the cluster has their time.
+            (Some(reason), time) => {
+                let time = time.unwrap_or_default();
+                StandbyState::Diverged { time, log_time: None, reason: reason.clone() }
             }
-            None => StandbyState::Whole { time: *time, is_logged: false, log_time: None },
+            (None, Some(time)) => StandbyState::Whole { time, is_logged: false, log_time: None },
+            (None, None) => StandbyState::Filling,
         }
     }
 
     pub fn point(&self) -> Option<&Point> {
         self.point.as_ref()
+    }
+
+    /// Stores the histories of the parts that the next standby [keeps](crate::StandbySide::keep).
+    /// `logged` are the histories of a log that continues the point.
+    pub fn hand_over(
+        &mut self,
+        parts: &[usize],
+        logged: &[History],
+        files: &mut dyn HistoryFiles,
+    ) -> Result<(), Fault> {
+        self.require(logged);
+        let Some(point) = &self.point else { return Ok(()) };
+        // Only an inherited point can lack some, and its copies have the files already.
+        if point.histories.len() != files.roots()?.len() {
+            return Ok(());
+        }
+        parts.iter().try_for_each(|part| point.histories[*part].store_for(files, *part))
     }
 
     /// Fails if nothing may be written to the copies.
@@ -133,7 +155,10 @@ impl Ledger {
 
     /// Fails unless a source with these histories has all that the copies have.
     pub(crate) fn check_source(&self, source: &[History]) -> Result<(), Fault> {
-        self.point.as_ref().map_or(Ok(()), |point| History::check(&point.histories, source))
+        match &self.point {
+            Some(point) => History::check(&point.histories, source),
+            None => History::check(&Vec::from_iter(self.kept.values().flatten().copied()), source),
+        }
     }
 
     /// Applies the complete journal. Returns false, with no change applied, if there is no sound one.

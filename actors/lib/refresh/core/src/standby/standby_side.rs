@@ -4,7 +4,7 @@ use super::ledger::{Inheritance, Ledger, point_dropped};
 use super::note::{Note, Scope, Timing};
 use crate::message::{Batch, malformed, unpack};
 use crate::record::{Decoder, Record};
-use crate::{Destination, History, Pipe, Receiver, WorkFile};
+use crate::{Destination, History, HistoryFiles, Pipe, Receiver, WorkFile};
 use jaco_model::Fault;
 use jaco_wire::agent::{LogMark, PassKind, PassProgress, StandbyState};
 
@@ -68,6 +68,15 @@ impl StandbySide {
         }
         self.ledger().store(copies)?;
         Err(point_dropped())
+    }
+
+    /// Guards the parts that an earlier standby has [handed over](Ledger::hand_over). No live pass
+    /// writes to them, so they stay at that standby's point until the first point of this one.
+    pub fn keep(&mut self, parts: &[usize], files: &dyn HistoryFiles) -> Result<(), Fault> {
+        for part in parts {
+            self.ledger_mut().kept.insert(*part, History::of_part(files, *part)?);
+        }
+        Ok(())
     }
 
     /// As [`Receiver::require`].

@@ -11,5 +11,6 @@ mod retired_services;
 mod route_ports;
 mod script;
 mod standbys;
+mod start_limit;
 mod trace;
 mod world;

@@ -38,6 +38,7 @@ fn terms_after(change: fn(&mut ServiceSpec, &mut ServiceSpec)) -> FeedTerms {
         phase: StandbyPhase::Current,
         changed_at: WallMs(0),
         awaits_ready: false,
+        kept: Vec::new(),
     };
     let standby = Standby { place: Some(place), ..Standby::absent(group("db"), WallMs(0)) };
     state.standbys.insert(group("db"), Arc::new(standby));

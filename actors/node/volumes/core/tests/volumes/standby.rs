@@ -11,8 +11,8 @@ use jaco_model::entity::{
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_state::State;
 use jaco_volumes_core::{
-    Permission, Tracker, Work, is_lent_to_move, is_misjudged, may_feed, needs_histories, next_work,
-    should_maintain, should_retry_promotion,
+    Permission, Tracker, Work, is_lent_to_move, is_misjudged, may_feed, must_have_part,
+    needs_histories, needs_settling, next_work, should_maintain, should_retry_promotion,
 };
 use jaco_wire::agent::{StandbyNews, StandbyState};
 use std::collections::BTreeSet;
@@ -32,6 +32,7 @@ pub(crate) fn standby(phase: StandbyPhase) -> Standby {
         phase,
         changed_at: WallMs(0),
         awaits_ready: false,
+        kept: Vec::new(),
     };
     Standby { place: Some(place), ..Standby::absent(group("db"), WallMs(0)) }
 }
@@ -286,4 +287,51 @@ fn only_the_taking_of_a_standby_outlasts_five_errors_of_the_engine() {
     assert!(!should_retry_promotion(&taking, &killed, 5));
     assert!(!should_retry_promotion(&taking, &damaged, 0));
     assert!(!should_retry_promotion(&restore(1, "db", DataPhase::Waiting), &killed, 0));
+}
+
+/// Adds a copy on `node` that is not marked yet.
+fn add_copy(state: &mut State, node: &str, name: &str, role: Role) -> VolumeCopy {
+    let added = fixtures::data::directory_copy(&node.into(), name, 1, role);
+    state.volume_copies.insert(added.key.clone(), Arc::new(added.clone()));
+    added
+}
+
+#[test]
+fn a_missing_part_is_lost_only_if_the_standby_has_it_and_no_rename_is_due() {
+    for (name, is_renamed) in [("/srv/db", true), ("shop_data", false)] {
+        let mut state = State::default();
+        let VolumeCopy { key, part, .. } = add_copy(&mut state, "other", name, Role::Filling);
+        let must_have = |state: &State| must_have_part(state, &"me".into(), &part, &key.source());
+        assert!(!must_have(&state), "{name}");
+        add_copy(&mut state, "other", name, Role::Standby);
+        assert!(must_have(&state), "{name}");
+        let primary = add_copy(&mut state, "me", name, Role::Primary);
+        assert_eq!(must_have(&state), !is_renamed, "{name}");
+        let marked = VolumeCopy { is_marked: true, ..primary };
+        state.volume_copies.insert(marked.key.clone(), Arc::new(marked));
+        assert!(must_have(&state), "{name}");
+    }
+}
+
+#[test]
+fn an_ended_standby_is_settled_while_a_copy_may_be_promoted_and_none_is_in_use() {
+    use Role::{Filling, Primary, Removing, Retired};
+    for (first, second, is_first_kept, is_settled) in [
+        (Retired, Removing, false, true),
+        (Filling, Filling, true, true),
+        (Filling, Filling, false, false),
+        (Removing, Removing, false, false),
+        (Retired, Primary, false, false),
+        (Retired, Role::Standby, false, false),
+    ] {
+        let mut state = State::default();
+        let keys = [("/srv/db", first), ("/srv/web", second)]
+            .map(|(name, role)| add_copy(&mut state, "me", name, role).key);
+        if is_first_kept {
+            let mut next = standby(StandbyPhase::Filling);
+            next.place.as_mut().unwrap().kept.push(keys[0].clone());
+            state.standbys.insert(group("db"), Arc::new(next));
+        }
+        assert_eq!(needs_settling(&state, &keys), is_settled, "{first:?}, {second:?}");
+    }
 }

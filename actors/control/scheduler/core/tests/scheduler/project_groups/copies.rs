@@ -29,13 +29,62 @@ fn the_standby_keeps_the_others_when_a_part_joins_or_leaves() {
 }
 
 #[test]
-fn the_volume_of_a_service_that_has_never_run_holds_no_standby_back() {
-    let mut site = Site::started(project("db volume=data; report volume=reports replicas=0"));
-    let host = site.host();
-    assert_eq!(copies(&site, &host), ["volumes/data.1 standby"]);
-    site.world.set_alive(&host, false);
-    site.wait(0);
-    assert_eq!(site.run(standbys::run, "promote @project"), "");
+fn the_data_of_a_service_that_has_never_run_holds_no_standby_back() {
+    for mount in ["volume=reports", "bind=/srv/reports"] {
+        let mut site =
+            Site::started(project(&format!("db volume=data; report {mount} replicas=0")));
+        let host = site.host();
+        assert_eq!(copies(&site, &host), ["volumes/data.1 standby"], "{mount}");
+        site.world.set_alive(&host, false);
+        site.wait(0);
+        assert_eq!(site.run(standbys::run, "promote @project"), "");
+        for seconds in [0, 300, 60] {
+            site.wait(seconds);
+        }
+        assert_ne!(site.host(), host);
+        assert_eq!(site.world.state.whole_standby(&key()).unwrap().copies.len(), 1, "{mount}");
+    }
+}
+
+/// Returns a site whose standby is being filled again, and the host of that standby.
+fn changing(before: &str, after: &str) -> (Site, String) {
+    let mut site = Site::started(project(before));
+    let heir = site.standby_host();
+    site.world.apply(project(after)).unwrap();
+    site.world.converge();
+    (site, heir)
+}
+
+#[test]
+fn a_primary_that_is_lost_while_the_parts_change_leaves_a_copy_and_the_way_to_it() {
+    let alone = "db volume=data";
+    for (before, after) in [(SITE, alone), (alone, SITE)] {
+        let (mut site, heir) = changing(before, after);
+        let host = site.host();
+        site.world.set_alive(&host, false);
+        // The harness marks a node as down without an entry.
+        site.roll_out(project(&format!("{after}; front")));
+        assert_eq!(copies(&site, &host)[0], "volumes/data.1 retired");
+        let refusal = site.world.state.check_standby_promotion(&site.group()).unwrap_err();
+        let hint = refusal.detail("hint").unwrap();
+        assert!(hint.contains(&format!("`jaco promote shop/ --copy 1 --node {heir}`")), "{hint}");
+        assert_eq!(hint.contains("a file without"), after == SITE, "{hint}");
+
+        site.roll_out(project(alone));
+        assert_eq!(site.run(data::run, &format!("promote @project 1 {heir}")), "");
+        for seconds in [0, 300, 60] {
+            site.wait(seconds);
+        }
+        assert_eq!(site.hosts_of(&["db"]), [heir]);
+    }
+}
+
+#[test]
+fn kept_copies_diverge_from_a_primary_with_other_data() {
+    let (mut site, _) = changing("db volume=data", SITE);
+    assert_eq!(site.run(standbys::run, "diverged @project"), "");
+    let expected = ["volumes/data.1 diverged", "volumes/uploads.1 removing"];
+    assert_eq!(copies(&site, &site.host()), expected);
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub(super) fn on_switch(
     let services = pinned.iter().flat_map(|pinned| &pinned.services);
     let switch = Switch {
         before,
-        arriving: sources.iter().collect(),
+        arriving: sources.iter().chain(before.uncreated_directories(group)).collect(),
         left: left.and_then(|old| before.nodes.get(old)).map(AsRef::as_ref),
         to,
         moving: services.map(|service| &service.name).collect(),

@@ -12,8 +12,8 @@ use crate::rules::data::retired_copies::RetiredSet;
 use crate::{State, host_of};
 use jaco_model::command::NewPromotion;
 use jaco_model::entity::{
-    AuditType, DataOperation, DataPhase, DataWork, GroupKey, Node, NodeStatus, PartKind,
-    PromoteWork, PromotionCause, Role, Unsaved, VolumeCopy,
+    AuditType, DataOperation, DataPhase, DataWork, GroupKey, Node, NodeStatus, PromoteWork,
+    PromotionCause, Role, Unsaved,
 };
 use jaco_model::{ErrorCode, Fault, NodeId};
 
@@ -192,30 +192,17 @@ fn check_available(state: &State, key: &GroupKey, set: &RetiredSet<'_>) -> Resul
     Err(Fault::new(code, format!("{copy}, which {obstacle}")).with_host(host).with("hint", hint))
 }
 
-/// Rejects a set that lacks a part, because the services would start on data of two times. A part
-/// that nothing has replaced since stays as it is.
+/// Rejects a set that lacks a part, because the services would start on data of two times.
 fn check_whole(state: &State, group: &DataGroup, set: &RetiredSet<'_>) -> Result<(), Fault> {
-    let is_lacking = |name: &String| set.copies.iter().all(|copy| copy.key.name != *name);
-    let needed: Vec<String> = if group.node.as_ref() == Some(set.node) {
-        let is_replacement = |copy: &&VolumeCopy| {
-            copy.role == Role::Primary
-                && copy.key.node == *set.node
-                && copy.changed_at >= set.retired_at
-        };
-        let replacements = state.copies_of_group(group).filter(is_replacement);
-        replacements.map(|copy| copy.key.name.clone()).collect()
-    } else {
-        // 0.6.0 has left anonymous volumes on the old node without a record.
-        let named = group.parts.iter().filter(|(part, _)| part.kind != PartKind::Anonymous);
-        let existing = named.filter(|(_, source)| !state.records_of(source).is_empty());
-        existing.map(|(part, source)| source.copy_name(part)).collect()
-    };
-    let Some(name) = needed.into_iter().find(is_lacking) else { return Ok(()) };
+    let Some(name) = state.lacking_part(group, set) else { return Ok(()) };
     let message = format!("copy {} of {} lacks {name}", set.number(), group.key);
-    let hint = format!(
+    let mut hint = format!(
         "`{}` brings all parts back from a backup",
         state.command_for_group("restore", &group.key)
     );
+    if group.key.is_project() {
+        hint = format!("{hint}; after an apply of a file without {name}, the copy can be promoted");
+    }
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
     Err(fault.with_name(name).with("hint", hint))
 }

@@ -15,7 +15,7 @@
 //! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 use super::standby_checks::wants_standby;
-use super::standbys::{self, diverge, give_up, record, release, release_damaged, store};
+use super::standbys::{self, diverge, give_up, hold_down, record, release, release_damaged, store};
 use super::{copies, standby_parts, standby_promotions};
 use crate::State;
 use crate::apply::Tx;
@@ -27,7 +27,7 @@ use jaco_model::entity::{
     VolumeCopy,
 };
 use jaco_model::event::Event;
-use jaco_model::{DeploymentName, NodeName, ReplicaId};
+use jaco_model::{DeploymentName, NodeName, ReplicaId, level};
 use std::collections::BTreeSet;
 
 /// Updates the standbys that a command may concern.
@@ -141,6 +141,8 @@ fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place:
         release_damaged(tx, standby, "a part of it is gone");
     } else if group.node.as_ref() == Some(&place.node) {
         diverge(tx, standby, "its services have started on its node without it");
+    } else if !place.kept.is_empty() && has_lost_source(&state, group, place) {
+        give_up(tx, standby, Role::Retired, "its primary was lost before it had the new volumes");
     } else if has_other_parts(&state, group, &own) && state.lost_primary(group).is_none() {
         standby_parts::change(tx, group, standby, standby_parts::known_parts(&state, group, place));
     } else if let Location::On(source) = &group.location
@@ -149,6 +151,11 @@ fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place:
         let place = StandbyPlace { source: source.clone(), ..place.clone() };
         store(tx, Standby { place: Some(place), halted_since: None, ..standby.clone() });
     }
+}
+
+/// A group with only anonymous volumes has no primary to lose once its node is removed.
+fn has_lost_source(state: &State, group: &DataGroup, place: &StandbyPlace) -> bool {
+    state.lost_primary(group).is_some() || !state.nodes.contains_key(&place.source)
 }
 
 fn has_other_parts(state: &State, group: &DataGroup, own: &[&VolumeCopy]) -> bool {
@@ -171,7 +178,8 @@ pub(in crate::apply) fn on_liveness_change(tx: &mut Tx<'_>, node: &Node, evidenc
             continue;
         }
         let was_unleased = is_down && (standby.was_unleased || state.has_unleased_instance(&group));
-        let standby = Standby::clone(standby);
+        let held_down_at = hold_down::after_liveness_change(&state, standby, node);
+        let standby = Standby { held_down_at, ..Standby::clone(standby) };
         store(tx, Standby { is_shut_down, was_unleased, halted_since: None, ..standby });
     }
 }
@@ -180,14 +188,24 @@ pub(in crate::apply) fn on_liveness_change(tx: &mut Tx<'_>, node: &Node, evidenc
 pub(super) fn on_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
     let Some(standby) = record(tx.state, &operation.group) else { return };
     on_new_primary(tx, operation, &standby);
+    if standby.held_down_at.is_some()
+        && let Some(place) = &standby.place
+    {
+        // Its hold-down ends.
+        tx.events.push(Event::NodeChanged(place.source.clone()));
+    }
+    let Some(switched) = record(tx.state, &operation.group) else { return };
     // The loss of the old primary has been answered.
-    let Some(Standby { group, place, fault, absent_since, .. }) =
-        record(tx.state, &operation.group)
-    else {
-        return;
+    let answered = Standby {
+        halted_since: None,
+        is_shut_down: false,
+        was_unleased: false,
+        auto_fault: None,
+        held_down_at: None,
+        evaded_at: standby.evaded_at,
+        ..switched
     };
-    let fresh = Standby::absent(group, tx.now);
-    store(tx, Standby { place, fault, absent_since, evaded_at: standby.evaded_at, ..fresh });
+    store(tx, answered);
 }
 
 fn on_new_primary(tx: &mut Tx<'_>, operation: &DataOperation, standby: &Standby) {
@@ -234,6 +252,12 @@ fn reverse(tx: &mut Tx<'_>, operation: &DataOperation, work: &MoveWork) {
         phase: StandbyPhase::Current,
         changed_at: now,
         awaits_ready: true,
+        kept: Vec::new(),
     };
-    store(tx, Standby { place: Some(place), absent_since: None, ..absent });
+    // Its node can tell the age only from a refresh, and withdraws the fault then.
+    let spec = state.group(&operation.group).and_then(|group| group.standby);
+    let is_age_reported =
+        spec.is_some_and(|spec| spec.is_auto()) && state.feature_level() >= level::STANDBY_AGES;
+    let age_fault = is_age_reported.then(Standby::unknown_age);
+    store(tx, Standby { place: Some(place), absent_since: None, age_fault, ..absent });
 }

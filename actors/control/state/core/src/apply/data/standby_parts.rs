@@ -1,18 +1,19 @@
 //! Keeps the copies of a project's standby when some of its parts join, leave or are replaced.
 //!
-//! The standby is filled again on its node, under a new id. Only differences are sent to the copies
-//! that it keeps. It is no point meanwhile, so this needs a source that is up and has the data.
+//! The standby is filled again on its node, under a new id. The copies that it keeps stay at their
+//! point until one point has all parts. If the primary is lost before that, they are retired with the
+//! time of the others, so that all form one set again.
 //!
 //! Tested by the scheduler's `tests/scheduler/project_groups.rs`.
 
 use super::copies;
 use super::destinations::{self, Destination};
-use super::standbys::{give_up, new_id, release, store};
+use super::standbys::{give_up, new_id, release, set_aside, store};
 use crate::State;
 use crate::apply::{Tx, events};
 use crate::rules::data::data_group::DataGroup;
 use jaco_model::entity::{
-    DataOperation, Part, Role, Standby, StandbyPhase, StandbyPlace, VolumeCopy,
+    CopyKey, DataOperation, Part, Role, Standby, StandbyPhase, StandbyPlace, VolumeCopy,
 };
 
 /// Gives a standby these parts. That of another group than a project's is released.
@@ -93,21 +94,23 @@ fn refill(
     let state = tx.state.clone();
     let now = tx.now;
     let known_time = state.standby_no_older_than(standby);
-    let mut keys = Vec::new();
+    let is_used = |key: &CopyKey| {
+        parts.iter().any(|part| part.name == key.name) && !replaced.contains(&key.name.as_str())
+    };
+    let (mut keys, unused): (Vec<_>, Vec<_>) = place.copies.iter().cloned().partition(is_used);
+    set_aside(tx, standby, &unused, Role::Retired);
+    let mut kept = keys.clone();
+    kept.retain(|key| place.phase.is_whole() || place.kept.contains(key));
     for copy in state.standby_copies(place) {
-        let name = copy.key.name.as_str();
-        if let Some(position) = parts.iter().position(|part| part.name == name)
-            && !replaced.contains(&name)
+        if keys.contains(&copy.key)
+            && let Some(position) = parts.iter().position(|part| part.name == copy.key.name)
         {
             let part = parts.remove(position).part;
-            let kept = VolumeCopy { group: standby.group.clone(), part, ..copy.clone() };
-            tx.state.put(kept.clone());
-            copies::set_role(tx, &kept, Role::Filling);
-            keys.push(kept.key);
-        } else if let Some(data_as_of) = known_time {
-            copies::set_role(tx, &VolumeCopy { data_as_of, ..copy.clone() }, Role::Retired);
-        } else {
-            copies::set_role(tx, copy, Role::Removing);
+            let data_as_of = known_time.unwrap_or(copy.data_as_of);
+            let used =
+                VolumeCopy { group: standby.group.clone(), part, data_as_of, ..copy.clone() };
+            tx.state.put(used.clone());
+            copies::set_role(tx, &used, Role::Filling);
         }
     }
     let added = copies::add_filling(tx, &standby.group, &place.node, parts, now);
@@ -115,11 +118,13 @@ fn refill(
     let place = StandbyPlace {
         id: new_id(tx),
         copies: keys,
+        kept,
         phase: StandbyPhase::Filling,
         changed_at: now,
         ..place.clone()
     };
     events::standby_entered(tx, &standby.group, &place);
     let absent_since = standby.absent_since.or(Some(now));
-    store(tx, Standby { place: Some(place), fault: None, absent_since, ..standby.clone() });
+    let cleared = Standby { fault: None, boot: None, age_fault: None, ..standby.clone() };
+    store(tx, Standby { place: Some(place), absent_since, ..cleared });
 }

@@ -42,11 +42,12 @@ fn no_whole_standby(state: &State, group: &DataGroup) -> Fault {
         }
         None => format!("{key} has no standby"),
     };
-    let hint = format!(
-        "`jaco volume ls` lists the copies that `{} --copy N` can take, and `{}` brings a backup back",
-        group.promote_command(),
-        state.command_for_group("restore", key)
-    );
+    let to_copy = state.way_to_retired_copy(group).unwrap_or_else(|| {
+        let command = group.promote_command();
+        format!("`jaco volume ls` lists the copies that `{command} --copy N` can take")
+    });
+    let restore = state.command_for_group("restore", key);
+    let hint = format!("{to_copy}, and `{restore}` brings a backup back");
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "standby");
     fault.with_name(key).with("hint", hint)
 }

@@ -10,6 +10,7 @@
 //! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
 mod evasion;
+pub(super) mod hold_down;
 
 use super::destinations::Destination;
 use super::{audit, copies, find, move_checks, standby_promotions};
@@ -88,6 +89,7 @@ fn place(tx: &mut Tx<'_>, group: &DataGroup, old: &Standby, node: &NodeId) -> Re
         phase: StandbyPhase::Waiting,
         changed_at: tx.now,
         awaits_ready: false,
+        kept: Vec::new(),
     };
     store(tx, Standby { place: Some(place), ..standby });
     Ok(())
@@ -121,6 +123,7 @@ pub(super) fn on_report(
         (StandbyReport::Whole { data_as_of }, Filling) => {
             set_time(tx, &place.copies, *data_as_of);
             set_roles(tx, &place.copies, Role::Standby);
+            let place = StandbyPlace { kept: Vec::new(), ..place };
             enter(tx, &Standby { fault: None, absent_since: None, ..standby }, place, Current);
         }
         (StandbyReport::Stale { data_as_of }, Current) => {
@@ -136,7 +139,7 @@ pub(super) fn on_report(
             }
         }
         (StandbyReport::Diverged { .. }, Filling) => {
-            release(tx, &standby, "its primary has other or older data");
+            diverge(tx, &standby, "its primary has other or older data");
         }
         (StandbyReport::Gone, _) => release_damaged(tx, &standby, "its node no longer has it"),
         (StandbyReport::Unfit, _) => {
@@ -145,15 +148,7 @@ pub(super) fn on_report(
         (StandbyReport::Hindered { cause: Some(cause) }, Filling)
             if is_name_taken(&place, cause) =>
         {
-            // Its node lists the parts again, whose copies then get the free number.
-            set_roles(tx, &place.copies, Role::Removing);
-            let standby = Standby { fault: Some(cause.clone()), ..standby };
-            enter(
-                tx,
-                &standby,
-                StandbyPlace { copies: Vec::new(), ..place },
-                StandbyPhase::Waiting,
-            );
+            list_again(tx, &Standby { fault: Some(cause.clone()), ..standby }, place);
         }
         (StandbyReport::Hindered { cause }, _) => {
             record_hindrance(tx, standby, place, cause.clone())
@@ -195,6 +190,13 @@ fn record_hindrance(
 
 fn is_name_taken(place: &StandbyPlace, cause: &Fault) -> bool {
     cause.free_copy().is_some_and(|free| place.copies.iter().any(|key| key.number < free))
+}
+
+/// Has the node list the parts again, whose copies then get the free number.
+fn list_again(tx: &mut Tx<'_>, standby: &Standby, place: StandbyPlace) {
+    set_aside(tx, standby, &place.copies, Role::Retired);
+    let place = StandbyPlace { copies: Vec::new(), kept: Vec::new(), ..place };
+    enter(tx, standby, place, StandbyPhase::Waiting);
 }
 
 /// Adds the copies of a new standby, or gives up one that has other parts than its source.
@@ -276,29 +278,19 @@ pub(super) fn release_damaged(tx: &mut Tx<'_>, standby: &Standby, reason: &str) 
 
 /// Keeps a standby that has writes which its primary may lack.
 pub(super) fn diverge(tx: &mut Tx<'_>, standby: &Standby, reason: &str) {
-    if let Some(place) = standby.whole() {
+    if let Some(place) = &standby.place
+        && (place.phase.is_whole() || !place.kept.is_empty())
+    {
         let host = host_of(tx.state, &place.node);
         audit(tx, AuditType::VolumeDiverge, &standby.group, &[("host", host)]);
     }
     give_up(tx, standby, Role::Diverged, reason);
 }
 
-/// Gives a standby's whole copies a new role, and has the others removed. Returns the new record.
+/// Ends a standby, whose whole copies get a new role. Returns the new record.
 pub(super) fn give_up(tx: &mut Tx<'_>, standby: &Standby, role: Role, reason: &str) -> Standby {
     let Some(place) = &standby.place else { return standby.clone() };
-    let known_time = tx.state.standby_no_older_than(standby);
-    let own: Vec<VolumeCopy> = tx.state.standby_copies(place).into_iter().cloned().collect();
-    for copy in own {
-        match copy.role {
-            Role::Filling => copies::set_role(tx, &copy, Role::Removing),
-            Role::Standby if role == Role::Retired => {
-                let data_as_of = known_time.unwrap_or(copy.data_as_of);
-                copies::set_role(tx, &VolumeCopy { data_as_of, ..copy }, role);
-            }
-            Role::Standby => copies::set_role(tx, &copy, role),
-            Role::Primary | Role::Diverged | Role::Retired | Role::Removing => {}
-        }
-    }
+    set_aside(tx, standby, &place.copies, role);
     events::standby_given_up(tx, &standby.group, place, reason);
     let absent_since = standby.absent_since.or(Some(tx.now));
     // The primary's node reports a halt, and its end, only for a standby that has a place.
@@ -313,6 +305,24 @@ pub(super) fn give_up(tx: &mut Tx<'_>, standby: &Standby, role: Role, reason: &s
     };
     store(tx, left.clone());
     left
+}
+
+/// Gives the whole ones of these copies of a standby a new role, and has the others removed.
+pub(super) fn set_aside(tx: &mut Tx<'_>, standby: &Standby, keys: &[CopyKey], role: Role) {
+    let known_time = tx.state.standby_no_older_than(standby);
+    for key in keys {
+        let Some(copy) = tx.state.volume_copies.get(key).cloned() else { continue };
+        let is_kept = standby.place.as_ref().is_some_and(|place| place.kept.contains(key));
+        match copy.role {
+            Role::Filling if !is_kept => copies::set_role(tx, &copy, Role::Removing),
+            Role::Standby if role == Role::Retired => {
+                let data_as_of = known_time.unwrap_or(copy.data_as_of);
+                copies::set_role(tx, &VolumeCopy { data_as_of, ..VolumeCopy::clone(&copy) }, role);
+            }
+            Role::Filling | Role::Standby => copies::set_role(tx, &copy, role),
+            Role::Primary | Role::Diverged | Role::Retired | Role::Removing => {}
+        }
+    }
 }
 
 /// Records the time of the log in those of the copies that have diverged.

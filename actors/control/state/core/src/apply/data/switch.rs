@@ -59,7 +59,7 @@ pub(super) fn replace_data(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'
     swap_roles(tx, group, operation, epoch);
     move_volumes(tx, group, &operation.replaced_names(), node);
     mounted_volumes::on_switch(tx, before, group, &operation.replaced_names(), node);
-    move_slots(tx, before, group, node);
+    move_slots(tx, before, group, &operation.replaced_names(), node);
     moved_paths::on_switch(tx, before, group, &operation.replaced_names(), node);
     diverge_lost_primary(tx, group, operation);
     standby_changes::on_switch(tx, operation);
@@ -319,14 +319,27 @@ fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, replaced: &[&str], node: &No
 }
 
 /// Binds the group's slots and host directories to `node`.
-fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId) {
+fn move_slots(
+    tx: &mut Tx<'_>,
+    before: &State,
+    group: &DataGroup,
+    replaced: &[&str],
+    node: &NodeId,
+) {
     let name = &group.key.deployment;
     let old = group.node.as_ref().unwrap_or(node);
     for (service, slot) in before.moving_slots(group) {
         let last = before.last_instance(name, &service.name, &slot);
         for directory in before.directories_on(node, name, service, &slot, last) {
-            directories::give_up(tx, &directory.path, old);
-            directories::move_to(tx, &directory, node);
+            // With a record, the next standby would wait for a directory that nothing has created.
+            let exists = replaced.contains(&directory.path.as_str())
+                || before
+                    .written_directories()
+                    .any(|(on, written)| on == old && written.path == directory.path);
+            if exists || !group.key.is_project() {
+                directories::give_up(tx, &directory.path, old);
+                directories::move_to(tx, &directory, node);
+            }
             if !moved_paths::settles_alone(before, old, node) {
                 data_constraints::release(tx, &directory.path, old, Some(node));
             }

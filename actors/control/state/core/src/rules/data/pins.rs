@@ -36,10 +36,12 @@ impl State {
     /// Says why the pins of a group cannot move with a switch that brings the data `arriving`.
     pub fn reason_to_stay(&self, group: &DataGroup, arriving: &[&DataSource]) -> Option<String> {
         let pinned = self.pinned_services(group)?;
+        let mut free = self.uncreated_directories(group);
+        free.extend_from_slice(arriving);
         pinned.services.iter().find_map(|service| {
             let name = &service.name;
             let host = pinned.host;
-            if let Some(path) = staying_path(service, arriving) {
+            if let Some(path) = staying_path(service, &free) {
                 return Some(format!("{name} also mounts ./{path}, which stays on {host}"));
             }
             if !group.services.contains(name) && self.has_own_data(group, service) {

@@ -11,7 +11,7 @@ use crate::State;
 use jaco_model::data::{
     self, DataSource, declared_parts, keeps_anonymous_volumes, parts_of, project_members,
 };
-use jaco_model::entity::{Desired, GroupKey, Instance, Part, Replica, Role, Slot};
+use jaco_model::entity::{Desired, GroupKey, Instance, Part, Replica, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec, StandbySpec};
 use jaco_model::template::Task;
@@ -111,20 +111,30 @@ impl State {
         }
     }
 
-    /// Returns false for a volume of a project's group that nothing has created yet, such as that of
+    /// Returns false for a part of a project's group that nothing has created yet, such as that of
     /// a job that has never run. It must not keep the other parts from their standby.
     pub fn standby_needs(&self, key: &GroupKey, part: &Part, source: &DataSource) -> bool {
-        if !key.is_project() || source.is_directory() {
+        if !key.is_project() {
             return true;
         }
         let is_created = match source {
             DataSource::Anonymous(id) => {
                 self.instances_of(id).any(|instance| instance.status.container_id.is_some())
             }
-            _ => !self.records_of(source).is_empty(),
+            DataSource::Directory(path) => self
+                .written_directories()
+                .any(|(_, written)| written.path == *path && written.deployment == key.deployment),
+            DataSource::Volume { .. } | DataSource::File(_) => !self.records_of(source).is_empty(),
         };
-        let mut copies = self.copies_named(&source.copy_name(part));
-        is_created || copies.any(|copy| copy.role == Role::Standby)
+        is_created || self.is_in_standby(&source.copy_name(part))
+    }
+
+    /// Returns the host directories that a project's standby may lack. They hold no service on its node.
+    pub(crate) fn uncreated_directories<'a>(&self, group: &'a DataGroup) -> Vec<&'a DataSource> {
+        let uncreated = group.parts.iter().filter(|(part, source)| {
+            source.is_directory() && !self.standby_needs(&group.key, part, source)
+        });
+        uncreated.map(|(_, source)| source).collect()
     }
 
     fn indexes(&self, spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<u32> {

@@ -138,6 +138,29 @@ impl State {
         fault.with_name(&group.key).with("hint", hint)
     }
 
+    /// Returns the name of a part without which a set cannot be promoted. On the group's own node, a
+    /// part that nothing has replaced since stays as it is.
+    pub(crate) fn lacking_part(&self, group: &DataGroup, set: &RetiredSet<'_>) -> Option<String> {
+        let is_lacking = |name: &String| set.copies.iter().all(|copy| copy.key.name != *name);
+        let needed: Vec<String> = if group.node.as_ref() == Some(set.node) {
+            let is_replacement = |copy: &&VolumeCopy| {
+                copy.role == Role::Primary
+                    && copy.key.node == *set.node
+                    && copy.changed_at >= set.retired_at
+            };
+            let replacements = self.copies_of_group(group).filter(is_replacement);
+            replacements.map(|copy| copy.key.name.clone()).collect()
+        } else {
+            // 0.6.0 has left anonymous volumes on the old node without a record.
+            let named = group.parts.iter().filter(|(part, _)| part.kind != PartKind::Anonymous);
+            let existing = named.filter(|(part, source)| {
+                !self.records_of(source).is_empty() && self.standby_needs(&group.key, part, source)
+            });
+            existing.map(|(part, source)| source.copy_name(part)).collect()
+        };
+        needed.into_iter().find(is_lacking)
+    }
+
     /// Returns the reason why a retired copy never expires. The record of one that was retired below
     /// feature level 7 has none, so the current revision counts too.
     pub fn unsaved_files_of(&self, copy: &VolumeCopy) -> Option<Unsaved> {

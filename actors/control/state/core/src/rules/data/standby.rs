@@ -7,7 +7,8 @@ use super::data_operation::arguments_for;
 use super::location::Location;
 use crate::State;
 use jaco_model::entity::{
-    GroupKey, LostPrimary, PartKind, Role, Slot, Standby, StandbyPhase, StandbyPlace, VolumeCopy,
+    CopyKey, GroupKey, LostPrimary, PartKind, Role, Slot, Standby, StandbyPhase, StandbyPlace,
+    VolumeCopy,
 };
 use jaco_model::{DeploymentName, NodeId, WallMs};
 
@@ -37,6 +38,17 @@ impl State {
     pub fn standby_copies(&self, place: &StandbyPlace) -> Vec<&VolumeCopy> {
         let copies = place.copies.iter().filter_map(|key| self.volume_copies.get(key));
         copies.map(AsRef::as_ref).collect()
+    }
+
+    /// Returns the copies that stay at an earlier point while their standbys are filled again.
+    pub fn kept_standby_copies(&self) -> impl Iterator<Item = &CopyKey> {
+        self.placed_standbys().flat_map(|(_, place)| &place.kept)
+    }
+
+    /// Returns true if a standby has a point of the volume or directory with this name.
+    pub fn is_in_standby(&self, name: &str) -> bool {
+        self.copies_named(name).any(|copy| copy.role == Role::Standby)
+            || self.kept_standby_copies().any(|key| key.name == name)
     }
 
     /// Returns the loss of a group's primary: its node is down or removed, or lacks its engine or the

@@ -9,7 +9,7 @@ use super::data_operation::RestoreLock;
 use super::location::Location;
 use crate::State;
 use crate::rules::deploy::instances::host_of;
-use jaco_model::entity::{Node, NodeStatus, Replica, Slot};
+use jaco_model::entity::{DataOperation, Node, NodeStatus, Replica, Role, Slot, Unsaved};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 
 /// A backup that can take the place of data which is out of reach.
@@ -44,11 +44,42 @@ impl State {
         if let Some(advised) = self.with_way_to_standby(&group, &fault) {
             return advised;
         }
-        match &group.location {
+        let fault = match &group.location {
             Location::On(node) => self.on_down_node(&group, node, fault),
             Location::Lost(node) => self.on_removed_node(&group, node, fault),
             Location::Ambiguous(_) | Location::Missing(_) | Location::Nowhere => fault,
+        };
+        match self.way_to_retired_copy(&group) {
+            Some(way) => Fault { message: format!("{}; {way}", fault.message), ..fault },
+            None => fault,
         }
+    }
+
+    /// Names the newest retired copy on another node, if a project has lost its primary. A standby
+    /// leaves one when that happens while its parts change.
+    pub(crate) fn way_to_retired_copy(&self, group: &DataGroup) -> Option<String> {
+        if !group.key.is_project()
+            || self.open_operation(&group.key).is_some_and(DataOperation::replaces_data)
+        {
+            return None;
+        }
+        let lost = self.lost_primary(group)?;
+        let set = self.retired_sets(group).into_iter().rfind(|set| {
+            *set.node != lost.node
+                && set.has_role(Role::Retired)
+                && set.copies.iter().all(|copy| copy.unsaved != Some(Unsaved::Damaged))
+        })?;
+        let number = set.number();
+        let host = host_of(self, set.node);
+        let copy = format!("copy {number} on {host} has its data of {}", set.retired_at);
+        let command = format!("{} --copy {number} --node {host}", group.promote_command());
+        Some(match self.lacking_part(group, &set) {
+            None => format!("{copy}, and `{command}` starts it there"),
+            Some(name) => format!(
+                "{copy}, but lacks {name}: `jaco cp --copy {number}` reads it, and after an apply \
+                 of a file without {name}, `{command}` starts it there"
+            ),
+        })
     }
 
     /// Returns the node that a fault names, if only a drain keeps replicas from it.

@@ -107,7 +107,7 @@ impl Running {
             Some(fault) => fault.with("limit", limit),
             None => health.checks().start_timeout(limit),
         };
-        if !may_migrate(assignment.data_user().spec, assignment.service()) {
+        if !may_migrate(assignment.spec(), assignment.service()) {
             return Some(attempts.fail(fault, assignment, cx));
         }
         *is_overdue = true;
