@@ -141,6 +141,7 @@ fn contact(api: &Api) -> (Membership, BTreeSet<NodeId>) {
 
 /// Builds the overview from the part of the state that the caller may read.
 async fn overview(api: &Api, caller: &Caller, stored: Arc<State>) -> OverviewView {
+    let unfiltered = api.states.unfiltered();
     let ports = api.known_port_problems(&stored, None).await;
     let (state, stale) = api.shown(stored.clone());
     let problems = crate::observe::problems::list(api, stored, stale.as_ref());
@@ -171,7 +172,7 @@ async fn overview(api: &Api, caller: &Caller, stored: Arc<State>) -> OverviewVie
     let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
     standbys::complete_rows(api, &state, rows).await;
     let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
-    survival::complete_rows(api, rows).await;
+    survival::complete_rows(api, unfiltered, rows).await;
     let entry = jaco_api_core::entry::view(&state, api.backend.cluster_time(), stale.is_some());
     OverviewView {
         cluster: state.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default(),

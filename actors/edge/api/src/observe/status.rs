@@ -38,12 +38,13 @@ impl Handle for GetStatus {
         let state = api.read(query.consistent).await?;
         let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
         if !query.watch {
+            let unfiltered = api.states.unfiltered();
             let ports = check_ports(&api, &state, target.as_ref(), query.consistent).await;
             let mut view =
                 status_view(state.clone(), target.as_ref(), query.all, (&api, &caller), &ports);
             add_progress_of_moves(&api, &state, view.deployments.iter_mut()).await;
             standbys::complete_rows(&api, &state, view.deployments.iter_mut()).await;
-            survival::complete_rows(&api, view.deployments.iter_mut()).await;
+            survival::complete_rows(&api, unfiltered, view.deployments.iter_mut()).await;
             if query.consistent {
                 add_public_addresses(&api, &state, &mut view).await;
             }
@@ -58,12 +59,13 @@ impl Handle for GetStatus {
             async move {
                 loop {
                     let state = states.take_current();
+                    let unfiltered = states.unfiltered();
                     let ports = check_ports(&api, &state, target.as_ref(), false).await;
                     let mut view =
                         status_view(state.clone(), target.as_ref(), all, (&api, &caller), &ports);
                     add_progress_of_moves(&api, &state, view.deployments.iter_mut()).await;
                     standbys::complete_rows(&api, &state, view.deployments.iter_mut()).await;
-                    survival::complete_rows(&api, view.deployments.iter_mut()).await;
+                    survival::complete_rows(&api, unfiltered, view.deployments.iter_mut()).await;
                     let coarse = standbys::with_coarse_ages(&view);
                     if last.as_ref() != Some(&coarse) {
                         return Some((view, (states, Some(coarse))));

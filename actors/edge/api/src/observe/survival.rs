@@ -99,14 +99,17 @@ impl fmt::Debug for Surveys {
 }
 
 /// Adds the verdicts to the rows. A node without a leader has an outdated state, and adds none.
+///
+/// `unfiltered` must be of the same moment as the rows, or a verdict could contradict its row.
 pub(crate) async fn complete_rows<'a>(
     cluster: &Cluster,
+    unfiltered: Arc<State>,
     rows: impl Iterator<Item = &'a mut DeploymentRow>,
 ) {
     if cluster.missing_leader().is_some() {
         return;
     }
-    let survey = cluster.surveys.clone().recent(cluster.states.unfiltered()).await;
+    let survey = cluster.surveys.clone().recent(unfiltered).await;
     for row in rows {
         row.survival = survey.get(row.name.as_str()).cloned();
     }

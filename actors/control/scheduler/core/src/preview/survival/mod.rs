@@ -115,7 +115,7 @@ fn is_running(state: &State, name: &DeploymentName) -> bool {
 struct Findings {
     recovery: Recovery,
     /// With the names of the lost nodes.
-    obstacle: Option<(String, Obstacle)>,
+    obstacle: Option<(BTreeSet<NodeName>, Obstacle)>,
     needed_nodes: Vec<String>,
 }
 
@@ -133,7 +133,7 @@ impl Findings {
                     obstacle.concerns_majority && !first.concerns_majority
                 });
                 if comes_first {
-                    self.obstacle = Some((list(absent), obstacle));
+                    self.obstacle = Some((absent.clone(), obstacle));
                 }
             }
         }
@@ -141,9 +141,15 @@ impl Findings {
 
     fn view(self, state: &State, name: &DeploymentName, loss: &str) -> SurvivalView {
         if let Some((hosts, obstacle)) = self.obstacle {
+            let mut summary = format!("Does not survive {}: {}", list(&hosts), obstacle.reason);
+            let mut others = self.needed_nodes.clone();
+            others.retain(|other| hosts.iter().all(|host| host.as_str() != other.as_str()));
+            if !others.is_empty() && !obstacle.concerns_majority {
+                summary += &format!("; {name} also needs {}", list(others));
+            }
             return SurvivalView {
                 survives: false,
-                summary: format!("Does not survive {hosts}: {}", obstacle.reason),
+                summary,
                 hint: Some(obstacle.remedy),
                 back_in_seconds: None,
                 needed_nodes: self.needed_nodes,

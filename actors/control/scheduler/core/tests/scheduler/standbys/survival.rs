@@ -186,3 +186,9 @@ fn a_command_is_judged_by_its_end() {
     let verdict = cluster.settled_verdict();
     assert_eq!(verdict.summary, "Does not survive b: the standby of db is on a, which is drained");
 }
+
+#[test]
+fn the_line_names_each_host_that_is_needed() {
+    let verdict = Cluster::spread(3, "db volume=data hosts=a; web volume=up hosts=c").verdict();
+    assert_eq!(verdict.summary, "Does not survive a: db has no standby; shop also needs c");
+}
