@@ -51,11 +51,13 @@ impl EffectRouter {
             members: self.state.nodes.values().map(|node| self.roster_member(node)).collect(),
             voter_replace_after: VOTER_REPLACE_AFTER,
         };
+        let held_down = self.state.held_down_nodes();
         let watched = self.state.nodes.values().map(|node| jaco_liveness_core::Peer {
             node: node.id.clone(),
             name: node.name.clone(),
             voter: node.voter,
             is_down: node.status == NodeStatus::Down,
+            is_held_down: held_down.contains(&node.id),
             epoch: node.liveness_epoch,
         });
         vec![

@@ -449,7 +449,9 @@ impl EffectRouter {
             .any(|event| matches!(event, Event::ClusterChanged | Event::NodeChanged(_)));
         // A draining node's status also depends on its remaining instances.
         let drains = self.state.nodes.values().any(|node| node.leaving.is_some());
-        if concerned || drains { self.publish_members() } else { Vec::new() }
+        // A hold-down ends with any obstacle to its promotion.
+        let holds = self.state.standbys.values().any(|standby| standby.held_down_at.is_some());
+        if concerned || drains || holds { self.publish_members() } else { Vec::new() }
     }
 
     fn publish(&mut self, events: Vec<Event>) -> Vec<Step> {

@@ -50,7 +50,7 @@ pub enum StandbyReport {
     Booted { boot_id: String, leased_at_index: u64 },
     /// It has had its first refresh after a boot.
     Resumed,
-    /// Its age at the loss of the primary rules `auto` out, or with `None` no longer does.
+    /// Its age rules `auto` out, or with `None` no longer does.
     Judged { age_fault: Option<Fault> },
 }
 

@@ -16,6 +16,9 @@ pub struct FlapDamping {
 }
 
 impl FlapDamping {
+    /// The time for which a node that is held down must answer every probe to be up again.
+    pub const STEADY_AFTER: Millis = Millis::secs(30);
+
     /// A node is damped if it goes down more than `TOLERATED_DOWNS` times within this window.
     const WINDOW: Millis = Millis::secs(600);
     const TOLERATED_DOWNS: usize = 3;

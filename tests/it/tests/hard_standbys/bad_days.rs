@@ -1,10 +1,10 @@
 //! A drain before a loss, a power cut of all hosts, and a link that keeps failing.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::Bank;
-use jaco_it::{Cluster, now, pause, row_of, standbys, with_cluster};
+use jaco_it::{Cluster, now, pause, standbys, with_cluster};
 use jaco_lab::ledger::{Commit, Database};
 use jaco_lab::{until, until_every};
 use serde_json::json;
@@ -18,7 +18,10 @@ const AFTER_BOOT: Duration = Duration::from_secs(600);
 const NOTE_TIME: Duration = Duration::from_secs(6);
 
 /// The outages within ten minutes from which a node is flapping.
-const N_OUTAGES: usize = 4;
+const N_OUTAGES: u32 = 4;
+
+/// The length of each outage of a flapping link.
+const DOWN_TIME: Duration = Duration::from_secs(12);
 
 #[test]
 fn a_database_survives_its_new_host_after_a_drain_with_data() -> Result<()> {
@@ -83,22 +86,43 @@ fn a_standby_without_its_note_asks_for_the_command_at_once() -> Result<()> {
 fn a_database_leaves_a_flapping_node_and_loses_nothing() -> Result<()> {
     with_cluster("standby-flap", 3, 3, |c| {
         let bank = protected(c)?;
-        let flapping = c.node(PRIMARY).name();
-        for _ in 0..N_OUTAGES {
-            c.lab().isolate(flapping)?;
-            c.await_down(PRIMARY, THIRD)?;
-            c.lab().heal()?;
-            until("the node's return", standbys::TIMEOUT, || {
-                let view = c.node(THIRD).view()?;
-                Ok((row_of(&view, flapping)["status"] == "ready").then_some(()))
-            })?;
-            pause(Duration::from_secs(4));
-        }
-        standbys::await_start(c.node(HOLDER), &bank)?;
+        flap_until_takeover(c, &bank, Duration::from_secs(45))?;
         bank.is_whole_on(c, HOLDER)?;
         ensure!(standbys::copies(c.node(THIRD), &bank, "diverged")?.is_empty());
         Ok(())
     })
+}
+
+#[test]
+fn the_standby_takes_over_from_a_node_that_flaps_too_fast_for_a_move() -> Result<()> {
+    with_cluster("standby-hold", 3, 3, |c| {
+        let mut bank = protected(c)?;
+        let standby_time = flap_until_takeover(c, &bank, Duration::from_secs(4))?;
+        bank.accept_loss(standby_time..now());
+        bank.has_commits_on(c.node(HOLDER))?;
+        standbys::await_copy(c.node(PRIMARY), &bank, "diverged").map(drop)
+    })
+}
+
+/// Cuts the primary's link again and again, until the database runs on the standby's node. Returns
+/// the time of the standby in the outage from which the node is flapping.
+fn flap_until_takeover(c: &Cluster, bank: &Bank, up_time: Duration) -> Result<SystemTime> {
+    let holder = c.node(HOLDER);
+    let mut standby_time = standbys::time(holder, bank)?;
+    let mut n_outages = 0;
+    let limit = (DOWN_TIME + up_time) * N_OUTAGES + standbys::TIMEOUT;
+    until_every("the takeover", limit, up_time, || {
+        c.lab().isolate(c.node(PRIMARY).name())?;
+        pause(DOWN_TIME);
+        n_outages += 1;
+        let has_taken_over = standbys::runs_on(holder, bank)?;
+        if n_outages == N_OUTAGES && !has_taken_over {
+            standby_time = standbys::time(holder, bank)?;
+        }
+        c.lab().heal()?;
+        Ok(has_taken_over.then_some(standby_time))
+    })
+    .with_context(|| format!("{:#?}", standbys::view(holder, bank)))
 }
 
 fn protected(c: &Cluster) -> Result<Bank> {

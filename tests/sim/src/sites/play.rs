@@ -13,7 +13,7 @@ use crate::world::World;
 use jaco_model::NodeId;
 use jaco_model::entity::{Role, Standby};
 use jaco_scheduler::survival_without;
-use jaco_state::{DataGroup, State};
+use jaco_state::DataGroup;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The longest wait for something that is expected soon, and the allowance of an estimate.
@@ -21,6 +21,12 @@ const WAIT_MAX: Micros = 90 * SECOND;
 
 /// The wait of `auto` after a power cut. A drifting clock shortens it by up to a hundredth.
 const AFTER_BOOT: Micros = Standby::AFTER_BOOT.0 * MILLI / 100 * 99;
+
+/// The length of each outage of a flapping link.
+const DOWN_TIME: Micros = 12 * SECOND;
+
+/// The outages from which a node counts as flapping.
+const N_OUTAGES: u64 = 4;
 
 /// The progress of a script.
 #[derive(Debug, Default)]
@@ -104,23 +110,16 @@ impl Play {
                     power_on(world, host);
                 }
             }
-            (Line::Disconnect, _) if has_evaded(&world.ledger.newest) => {}
             (Line::Disconnect, Some((host, node))) => {
                 world.outage = Some(host);
                 faults::cut_off_outage(world);
                 return Ok(elapsed >= WAIT_MAX || !world.ledger.newest.is_alive(&node));
             }
-            (Line::Reconnect, Some((_, node))) => {
-                world.outage = None;
-                world.cuts.clear();
-                return Ok(elapsed >= WAIT_MAX || world.ledger.newest.is_alive(&node));
+            (Line::Flap(up_time), Some((host, node))) => {
+                return has_left_flapping_node(world, host, &node, up_time, elapsed);
             }
             (Line::Drain, Some((_, node))) => return has_drained(world, &node, elapsed),
             (Line::ExpectSurvival, _) => return has_survived(world, self.back_in, elapsed),
-            (Line::ExpectEvasion, Some((_, node))) => {
-                let is_met = has_evaded(&world.ledger.newest) && has_left(world, &node);
-                return expect(world, Milestone::Evasion, is_met, elapsed >= WAIT_MAX);
-            }
             (Line::ExpectPromotionAfterBoot, Some((_, node))) => {
                 return has_promoted_after_boot(world, &node, elapsed);
             }
@@ -209,8 +208,26 @@ fn expect(world: &mut World, milestone: Milestone, is_met: bool, is_late: bool) 
     Ok(is_met)
 }
 
-fn has_evaded(state: &State) -> bool {
-    state.standbys.values().any(|standby| standby.evaded_at.is_some())
+fn has_left_flapping_node(
+    world: &mut World,
+    host: HostId,
+    node: &NodeId,
+    up_time: Micros,
+    elapsed: Micros,
+) -> Progress {
+    let period = DOWN_TIME + up_time;
+    let is_met = has_left(world, node);
+    if !is_met && elapsed % period < DOWN_TIME {
+        world.outage = Some(host);
+        faults::cut_off_outage(world);
+    } else {
+        world.outage = None;
+        world.cuts.clear();
+    }
+    let has_evaded =
+        world.ledger.newest.standbys.values().any(|standby| standby.evaded_at.is_some());
+    let milestone = if has_evaded { Milestone::Evasion } else { Milestone::HoldDown };
+    expect(world, milestone, is_met, elapsed >= N_OUTAGES * period + WAIT_MAX)
 }
 
 /// Returns true if all services run, and the database on another node.

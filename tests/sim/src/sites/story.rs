@@ -13,16 +13,13 @@ const BAD_DAYS: [Story; 6] = [
     Story::Flapping,
     Story::PowerCut,
     Story::LatePowerCut,
-    Story::Drain,
+    Story::FastFlapping,
 ];
 
 /// The other seeds take turns.
 const USUAL: [Story; 3] = [Story::Verdict, Story::Commands, Story::Outage];
 
 const ROUND: u64 = 24;
-
-/// More outages than make a node count as flapping.
-const FLAPS_MAX: usize = 6;
 
 /// The course of one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,8 +34,10 @@ pub(super) enum Story {
     Regrouping,
     /// A node is drained with its data, and then switched off.
     Drain,
-    /// The primary's link comes and goes.
+    /// The primary's link comes and goes, and holds long enough for a move.
     Flapping,
+    /// The same, and it holds for only a few seconds.
+    FastFlapping,
     /// All hosts lose their power, and the primary's stays dead.
     PowerCut,
     /// The same, after the primary has gone on without its standby.
@@ -69,17 +68,16 @@ pub(super) enum Line {
     PowerOff,
     PowerOffAll,
     PowerOnOthers,
-    /// Cuts the victim off, and waits until it is down. It does nothing after an evasion.
+    /// Cuts the victim off, and waits until it is down.
     Disconnect,
-    /// Ends that, and waits until it is up.
-    Reconnect,
+    /// Cuts the victim off again and again, with this time in between, until the site runs elsewhere.
+    Flap(Micros),
     /// Promotes by hand for this long.
     Promote(Micros),
     /// Drains the victim with its data, and waits until all of that is elsewhere.
     Drain,
     /// Waits until all runs again, if the verdict has said so.
     ExpectSurvival,
-    ExpectEvasion,
     ExpectPromotionAfterBoot,
     ExpectRefusalAfterBoot,
 }
@@ -139,15 +137,10 @@ impl Story {
                 lines.extend(loss);
             }
             Story::Flapping => {
-                lines.push(Line::Choose(Actor::Primary));
-                for _ in 0..FLAPS_MAX {
-                    lines.extend([
-                        Line::Disconnect,
-                        Line::Reconnect,
-                        Line::Wait(seconds(random, 2, 6)),
-                    ]);
-                }
-                lines.push(Line::ExpectEvasion);
+                lines.extend([Line::Choose(Actor::Primary), Line::Flap(seconds(random, 36, 45))]);
+            }
+            Story::FastFlapping => {
+                lines.extend([Line::Choose(Actor::Primary), Line::Flap(seconds(random, 3, 8))]);
             }
             Story::PowerCut => {
                 // The standby's node notes the lease within five seconds.

@@ -142,6 +142,8 @@ pub enum Milestone {
     /// It has not, because the primary had gone on alone.
     RefusalAfterBoot,
     Evasion,
+    /// A group has left a node that flaps too fast for an evasion.
+    HoldDown,
     /// A drain has left neither a primary nor a standby on its node.
     Evacuation,
 }
@@ -170,7 +172,7 @@ impl Milestone {
         Milestone::SilentLog,
     ];
 
-    pub const OF_SITES: [Milestone; 14] = [
+    pub const OF_SITES: [Milestone; 15] = [
         Milestone::PausedPoint,
         Milestone::AutoPromotion,
         Milestone::MoveToStandby,
@@ -184,6 +186,7 @@ impl Milestone {
         Milestone::PromotionAfterBoot,
         Milestone::RefusalAfterBoot,
         Milestone::Evasion,
+        Milestone::HoldDown,
         Milestone::Evacuation,
     ];
 }

@@ -8,6 +8,7 @@ use crate::probes::Paths;
 use crate::reports::Reports;
 use crate::witness::Witness;
 use jaco_kit_core::Mono;
+use jaco_model::entity::FlapDamping;
 use jaco_model::{NodeId, NodeName};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -89,7 +90,12 @@ impl<'a> FailureDetector<'a> {
         let node = &member.peer.node;
         let streak = self.paths.get(node)?.streak()?;
         let report = self.reports.get(node)?;
-        let long = self.now.since(streak.since) >= self.settings.recover_after;
+        let recover_after = if member.peer.is_held_down {
+            FlapDamping::STEADY_AFTER.std()
+        } else {
+            self.settings.recover_after
+        };
+        let long = self.now.since(streak.since) >= recover_after;
         let caught_up = report.epoch >= member.peer.epoch && report.applied_index >= streak.applied;
         let pausing = report.is_pausing(self.now, self.settings);
         let back = long && caught_up && !pausing && !report.leaving;

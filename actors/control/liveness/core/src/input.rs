@@ -59,6 +59,8 @@ pub struct Peer {
     pub voter: bool,
     /// The node is declared down.
     pub is_down: bool,
+    /// The node is flapping, and its short returns would keep a standby from taking over.
+    pub is_held_down: bool,
     /// Number of the node's transitions between up and down.
     pub epoch: u64,
 }

@@ -196,6 +196,7 @@ mod tests {
             name: NodeName::new("n"),
             voter: kind == 1,
             is_down: kind == 2,
+            is_held_down: false,
             epoch: 0,
         };
         let mut peers: BTreeMap<usize, Peer> = (0..30).map(|n| (n, peer(n, 0))).collect();
@@ -220,6 +221,7 @@ mod tests {
             name: NodeName::new(format!("node-{n}")),
             voter: n < voters,
             is_down: false,
+            is_held_down: false,
             epoch: 0,
         };
         (0..count).map(peer).collect()

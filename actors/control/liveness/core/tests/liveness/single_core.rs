@@ -16,6 +16,7 @@ pub(crate) fn peers(count: usize, voters: usize) -> Vec<Peer> {
         name: NodeName::new(format!("node-{n}")),
         voter: n < voters,
         is_down: false,
+        is_held_down: false,
         epoch: 0,
     };
     (0..count).map(peer).collect()
@@ -294,4 +295,20 @@ fn a_rebuilt_core_withdraws_the_suspects_of_its_predecessor_once_it_has_probed()
         }
     }
     assert_eq!(reports, [(true, 0)]);
+}
+
+#[test]
+fn a_node_that_is_held_down_returns_only_once_it_is_steady() {
+    let mut core = core(3, 3);
+    let mut members = peers(3, 3);
+    members[2].is_down = true;
+    members[2].is_held_down = true;
+    core.step(at(0), Input::Members(members));
+    core.step(at(0), Input::Leadership(true));
+    for (until, is_reachable) in [(25_000, true), (30_000, false), (55_000, true)] {
+        let reply = |peer: usize| (peer != 2 || is_reachable).then(Heartbeat::default);
+        assert!(run_with_replies(&mut core, until, reply).is_empty(), "{until}");
+    }
+    let commands = run_with_replies(&mut core, 62_000, |_| Some(Heartbeat::default()));
+    assert!(matches!(commands[..], [Command::SetLiveness { up: true, .. }]), "{commands:?}");
 }

@@ -87,6 +87,7 @@ impl World {
             name: NodeName::new(name(n)),
             voter: n < voters(count),
             is_down: false,
+            is_held_down: false,
             epoch: 0,
         };
         let members: Vec<Peer> = ids.iter().enumerate().map(member).collect();

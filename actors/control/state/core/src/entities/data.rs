@@ -67,8 +67,8 @@ impl Entity for Standby {
     fn visit_times(&mut self, visit: Visit<'_>) {
         self.place.iter_mut().for_each(|place| visit(&mut place.changed_at));
         self.boot.iter_mut().for_each(|boot| visit(&mut boot.reported_at));
-        if let Some(evaded_at) = &mut self.evaded_at {
-            visit(evaded_at);
+        for time in self.evaded_at.iter_mut().chain(&mut self.held_down_at) {
+            visit(time);
         }
         self.absent_since.iter_mut().chain(&mut self.halted_since).for_each(visit);
     }

@@ -1,11 +1,12 @@
 //! Tests of standbys after a drain with data, a power cut of all hosts, and on a flapping node.
 
 use super::{AUTO, Cluster, MANUAL};
-use crate::world::World;
+use crate::world::{World, data, shop};
 use jaco_fixtures::data::{self as fixtures, group_key};
-use jaco_model::command::{DataReport, StandbyReport};
+use jaco_model::command::{Command, DataReport, StandbyReport};
 use jaco_model::entity::DataPhase;
 use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_scheduler::survey;
 use jaco_state::DataGroup;
 use std::time::Duration;
 
@@ -32,6 +33,30 @@ fn flap(cluster: &mut Cluster, host: &str, n_outages: usize) {
         (0..n_outages).for_each(|_| node.steadiness.record_down(now));
         node.liveness_since = Some(now);
     });
+}
+
+/// Declares the primary's node up or down after some time.
+fn declare(cluster: &mut Cluster, seconds: u64, up: bool) {
+    cluster.world.advance(Duration::from_secs(seconds));
+    let node = database(cluster).node.unwrap();
+    let epoch = cluster.world.state.nodes[&node].liveness_epoch + 1;
+    cluster.world.send(Command::SetLiveness { node, up, epoch, evidence: Vec::new() }).unwrap();
+}
+
+/// Takes the primary's node into the last of several outages of 12 s.
+fn interrupt(cluster: &mut Cluster, n_outages: usize, up_seconds: u64) {
+    for _ in 0..n_outages {
+        declare(cluster, 12, true);
+        declare(cluster, up_seconds, false);
+    }
+}
+
+fn is_held_down(cluster: &Cluster) -> bool {
+    !cluster.world.state.held_down_nodes().is_empty()
+}
+
+fn verdict(cluster: &Cluster) -> String {
+    survey(&cluster.world.state).remove(&shop()).unwrap().summary
 }
 
 #[test]
@@ -165,4 +190,76 @@ fn an_evasion_that_gets_nowhere_frees_the_standby_and_waits_an_hour() {
         cluster.wait(0);
         cluster.assert_serves_on(expected);
     }
+}
+
+#[test]
+fn only_a_node_that_flaps_too_fast_for_a_move_is_held_down() {
+    for (services, n_outages, up_seconds, standby_outages, expected) in [
+        (AUTO, 4, 4, 0, true),
+        (AUTO, 3, 4, 0, false),
+        (AUTO, 4, 31, 0, false),
+        (AUTO, 4, 4, 6, false),
+        (MANUAL, 4, 4, 0, false),
+    ] {
+        let mut cluster = Cluster::protected(services);
+        flap(&mut cluster, "b", standby_outages);
+        interrupt(&mut cluster, n_outages, up_seconds);
+        assert_eq!(is_held_down(&cluster), expected, "{services} {n_outages} {up_seconds}");
+    }
+}
+
+#[test]
+fn a_hold_down_lasts_only_while_a_promotion_is_to_follow() {
+    let mut cluster = Cluster::protected(AUTO);
+    interrupt(&mut cluster, 4, 4);
+    let age_fault = Some(Fault::new(ErrorCode::RestoreFailed, "it was 2m old"));
+    report(&mut cluster, StandbyReport::Judged { age_fault });
+    assert!(!is_held_down(&cluster));
+    report(&mut cluster, StandbyReport::Judged { age_fault: None });
+    interrupt(&mut cluster, 1, 4);
+    cluster.wait(0);
+    assert!(is_held_down(&cluster));
+    cluster.wait(121);
+    cluster.assert_serves_on("b");
+    assert!(!is_held_down(&cluster));
+}
+
+#[test]
+fn a_hold_down_in_vain_is_not_repeated_for_an_hour() {
+    let mut cluster = Cluster::protected("db volume=data memory=500 standby=auto");
+    cluster.world.change_node("b", |node| node.facts.capacity.memory = 1 << 20);
+    interrupt(&mut cluster, 4, 4);
+    cluster.wait(121);
+    assert!(!is_held_down(&cluster));
+    interrupt(&mut cluster, 4, 4);
+    assert!(!is_held_down(&cluster));
+    cluster.world.advance(Duration::from_secs(3_600));
+    interrupt(&mut cluster, 4, 4);
+    assert!(is_held_down(&cluster));
+}
+
+#[test]
+fn the_data_that_a_move_has_left_protects_only_after_a_refresh() {
+    let mut cluster = Cluster::protected(AUTO);
+    flap(&mut cluster, "a", 4);
+    cluster.world.converge();
+    let key = database(&cluster).key;
+    while cluster.primary() == "a" || cluster.world.state.whole_standby(&key).unwrap().awaits_ready
+    {
+        assert!(data::work(&mut cluster.world, false));
+        cluster.world.converge();
+    }
+    cluster.standby("leases");
+    let line = verdict(&cluster);
+    assert!(line.starts_with("Does not survive b") && line.contains("no refresh"), "{line}");
+    cluster.wait(0);
+    assert_eq!(verdict(&cluster), "Survives any host: back in about 130s");
+}
+
+#[test]
+fn the_verdict_has_the_longer_wait_after_a_boot() {
+    let mut cluster = Cluster::protected(AUTO);
+    let boot = booted(&cluster);
+    report(&mut cluster, boot);
+    assert_eq!(verdict(&cluster), "Survives any host: back in about 10m");
 }

@@ -8,7 +8,7 @@
 use super::data_group::DataGroup;
 use super::data_lease::NoLease;
 use crate::State;
-use jaco_model::entity::{DataPhase, LostPrimary, NodeStatus, Standby};
+use jaco_model::entity::{DataPhase, FlapDamping, LostPrimary, NodeStatus, Standby};
 use jaco_model::spec::StandbySpec;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use std::fmt;
@@ -30,7 +30,7 @@ pub enum AutoObstacle {
     Switching,
     /// The standby's host has booted, and the primary may have gone on while that host was off.
     Unproven,
-    /// The standby's node has found that it was too old at the loss, or cannot tell its age.
+    /// The standby is too old, or its node cannot tell its age.
     TooOld(Fault),
     /// The services do not fit on the standby's node, or a promotion has failed since the loss.
     Failed(Fault),
@@ -76,20 +76,20 @@ impl State {
             let unleased = missing.or(self.check_data_lease(group).err());
             return unleased
                 .map(AutoObstacle::Unleased)
-                .or_else(|| self.obstacle_after_boot(group, standby));
+                .or_else(|| self.obstacle_of_age(group, standby));
         };
         self.obstacle_after_loss(group, standby, &lost)
-            .or_else(|| self.obstacle_after_boot(group, standby))
-            .or_else(|| standby.age_fault.clone().map(AutoObstacle::TooOld))
+            .or_else(|| self.obstacle_of_age(group, standby))
             .or_else(|| standby.auto_fault.clone().map(AutoObstacle::Failed))
     }
 
-    fn obstacle_after_boot(&self, group: &DataGroup, standby: &Standby) -> Option<AutoObstacle> {
-        let boot = standby.boot.as_ref()?;
-        if self.has_held_lease_since(group, boot.leased_at_index) {
-            return None;
+    fn obstacle_of_age(&self, group: &DataGroup, standby: &Standby) -> Option<AutoObstacle> {
+        if let Some(boot) = &standby.boot
+            && !self.has_held_lease_since(group, boot.leased_at_index)
+        {
+            return Some(AutoObstacle::Unproven);
         }
-        Some(AutoObstacle::Unproven)
+        standby.age_fault.clone().map(AutoObstacle::TooOld)
     }
 
     fn obstacle_after_loss(
@@ -181,6 +181,12 @@ impl State {
         }
         let command = self.promotion_advice(group);
         let outlook = match self.auto_obstacle(group) {
+            None if self.is_held_down(group) => format!(
+                "that node keeps going down, so its standby on {host} takes over at {}, unless \
+                 the node answers for {} without a break",
+                self.auto_promotion_at(group)?,
+                FlapDamping::STEADY_AFTER
+            ),
             None => {
                 format!("its standby on {host} takes over at {}", self.auto_promotion_at(group)?)
             }

@@ -134,7 +134,7 @@ impl State {
 
     /// Returns true if the majority outlasts the loss of any one voter. The primary's node counts as
     /// up, because its loss is the one in question.
-    fn can_spare_voter(&self, primary: Option<&NodeId>) -> bool {
+    pub fn can_spare_voter(&self, primary: Option<&NodeId>) -> bool {
         let voters = || self.nodes.values().filter(|node| node.voter);
         let up =
             voters().filter(|node| node.status != NodeStatus::Down || Some(&node.id) == primary);

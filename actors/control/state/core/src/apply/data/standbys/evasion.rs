@@ -4,10 +4,10 @@
 //! Tested by the scheduler's `tests/scheduler/standbys/bad_days.rs`.
 
 use super::{record, store};
-use crate::State;
 use crate::apply::Tx;
 use crate::apply::data::moves::CheckedMove;
 use crate::rules::data::data_group::DataGroup;
+use crate::{AutoObstacle, State};
 use jaco_model::command::NewMove;
 use jaco_model::entity::{DataOperation, MoveOptions, NodeStatus, Standby};
 use jaco_model::{Fault, Millis, WallMs, level};
@@ -28,10 +28,11 @@ impl State {
         }
         let holder = self.nodes.get(&place.node)?;
         let is_holder_steady = holder.steadiness.damped_until(now).is_none();
+        // A move sends all that an old standby lacks.
         let is_possible = source.status == NodeStatus::Ready
             && !place.awaits_ready
             && self.lost_primary(group).is_none()
-            && self.auto_obstacle(group).is_none()
+            && matches!(self.auto_obstacle(group), None | Some(AutoObstacle::TooOld(_)))
             && self.open_operation(&group.key).is_none()
             && self.unswitched_moves().all(|(_, work)| work.source != source.id);
         if !is_holder_steady || !is_possible || self.was_moved_since(group, source.liveness_since?)
