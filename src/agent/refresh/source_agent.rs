@@ -169,10 +169,7 @@ impl<'a> SourceAgent<'a> {
         let since = Stopwatch::start();
         let listing = order.is_quiet_allowed.then(|| Listing::of(&self.source)).transpose()?;
         let comparison = match &listing {
-            Some(listing) => {
-                self.side.review_stamps(listing);
-                self.side.compare_listed(listing, &look.logged)?
-            }
+            Some(listing) => self.side.compare_listed(listing, &look.logged)?,
             None => Comparison::Restless,
         };
         self.listing_time = self.listing_cost.after(since.elapsed());

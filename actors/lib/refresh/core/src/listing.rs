@@ -25,6 +25,13 @@ impl Stamp {
         }
         Stamp(crate::blocks::shortened(hasher.update(boot).finalize()))
     }
+
+    /// Returns the form that an index has if a stalled write could land after the reading (ADR 0093).
+    ///
+    /// It equals the stamp of no file, so each pass reads that file again.
+    pub(crate) fn provisional(self) -> Stamp {
+        Stamp(self.0.map(|byte| !byte))
+    }
 }
 
 /// An entry as it is on a disk.
@@ -48,6 +55,13 @@ pub struct Listed {
     pub is_settled: bool,
     /// True if a direct write that has set the stamp may not have landed yet.
     pub may_have_stalled_write: bool,
+}
+
+impl Listed {
+    /// Returns the stamp for the index, once this settled file has been flushed and read.
+    pub(crate) fn stamp_after_reading(&self) -> Stamp {
+        if self.may_have_stalled_write { self.stamp.provisional() } else { self.stamp }
+    }
 }
 
 /// All entries in the order of their paths. Only the first name of an entry has its real kind.

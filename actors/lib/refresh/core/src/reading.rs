@@ -76,7 +76,7 @@ impl<'a> Reading<'a> {
                 entry.note_write();
             }
             if outcome.is_trusted.load(Ordering::Relaxed) {
-                entry.origin.stamp = Some(listed.stamp);
+                entry.origin.stamp = Some(listed.stamp_after_reading());
             }
         }
         Ok(())

@@ -47,7 +47,13 @@ impl Sender {
             match record? {
                 Record::List(kind) => demand = Some(Demand::List(kind)),
                 Record::Send => {
-                    let (kind, _) = self.listed.as_ref().ok_or_else(malformed)?;
+                    let (kind, listing) = self.listed.as_mut().ok_or_else(malformed)?;
+                    // Provisional stamps would lengthen the stop of each move (ADR 0093).
+                    if self.standby_histories.is_empty() {
+                        for listed in &mut listing.entries {
+                            listed.may_have_stalled_write = false;
+                        }
+                    }
                     demand = Some(Demand::Send(*kind));
                 }
                 Record::Note(Note::Greeting(histories)) => self.standby_histories = histories,

@@ -17,7 +17,6 @@ pub(crate) mod note;
 mod quiet;
 mod rest;
 mod source_side;
-mod stalled;
 mod standby_side;
 
 pub use comparison::Comparison;

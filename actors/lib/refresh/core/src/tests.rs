@@ -5,6 +5,7 @@ mod golden;
 mod kept_parts;
 mod quiet;
 mod refusals;
+mod stalled_writes;
 mod standbys;
 
 use crate::memory::{Disk, Messages};

@@ -4,7 +4,7 @@ use super::tree::{Contents, Inode, Tree, absent};
 use crate::{Change, Destination, EntryPath, Files, Kind, Listed, OpenFile, Stamp, WorkFile};
 use crate::{HistoryFiles, RootId};
 use jaco_model::{ErrorCode, Fault};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The unit in which contents reach the disk.
@@ -31,6 +31,8 @@ pub struct Disk {
     pub steps_left: Option<u64>,
     /// The bytes by which a pass may grow the copies.
     pub room: u64,
+    /// The files that are listed with [`Listed::may_have_stalled_write`].
+    pub stalling: BTreeSet<EntryPath>,
 }
 
 impl Disk {
@@ -54,6 +56,7 @@ impl Disk {
             histories: BTreeMap::new(),
             steps_left: None,
             room: u64::MAX,
+            stalling: BTreeSet::new(),
         }
     }
 
@@ -185,7 +188,7 @@ impl Files for Disk {
                 stamp: self.stamp_of(*number, inode),
                 is_still: inode.ctime < self.now,
                 is_settled: inode.ctime < self.settled_at,
-                may_have_stalled_write: false,
+                may_have_stalled_write: self.stalling.contains(path),
             })?;
         }
         Ok(())

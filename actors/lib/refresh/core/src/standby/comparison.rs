@@ -7,7 +7,7 @@ use crate::{EntryPath, Kind, Listed};
 /// The relation of the source to its standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
-    /// The standby has all files, by their trusted stamps.
+    /// The standby has all files, by their trusted or provisional stamps.
     Equal,
     /// It has all but files whose changes a shipped log has.
     Logged,
@@ -54,14 +54,24 @@ pub(super) fn is_left_to_log(index: &Index, listing: &Listing, logged: &[EntryPa
 }
 
 /// Returns the paths that may have been added, changed or removed.
+///
+/// Files with provisional stamps count only once no write can land in any, so they cause one point.
 pub(super) fn differing<'a>(
     index: &'a Index,
     listing: &'a Listing,
 ) -> impl Iterator<Item = &'a EntryPath> {
+    let mut recent = listing.entries.iter().filter(|listed| listed.may_have_stalled_write);
+    let is_waiting = recent.any(|listed| is_provisional(index, listed));
     let changed = listing.entries.iter().filter(move |listed| {
-        index.entries.get(&listed.path).is_none_or(|entry| !is_equal(listed, entry))
+        index.entries.get(&listed.path).is_none_or(|entry| !is_equal(listed, entry, is_waiting))
     });
     changed.map(|listed| &listed.path).chain(removed(index, listing))
+}
+
+/// Returns true for a file that can differ from its copy only by a stalled write.
+pub(super) fn is_provisional(index: &Index, listed: &Listed) -> bool {
+    let stamp = index.entries.get(&listed.path).and_then(|entry| entry.origin.stamp);
+    stamp == Some(listed.stamp.provisional())
 }
 
 fn removed<'a>(index: &'a Index, listing: &'a Listing) -> impl Iterator<Item = &'a EntryPath> {
@@ -76,13 +86,15 @@ pub(super) fn is_resting(listing: &Listing) -> bool {
     listing.entries.iter().all(|listed| listed.is_still)
 }
 
-fn is_equal(listed: &Listed, entry: &Entry) -> bool {
+fn is_equal(listed: &Listed, entry: &Entry, accepts_provisional: bool) -> bool {
     if listed.kind != entry.kind || listed.size != entry.blocks.size() {
         return false;
     }
     let is_described = matches!(listed.kind, Kind::HardLink(_))
         || entry.metadata.as_ref() == Some(&listed.metadata);
-    is_described && (listed.size == 0 || entry.origin.stamp == Some(listed.stamp))
+    let has_stamp = entry.origin.stamp == Some(listed.stamp)
+        || (accepts_provisional && entry.origin.stamp == Some(listed.stamp.provisional()));
+    is_described && (listed.size == 0 || has_stamp)
 }
 
 /// A log has no change of a server's configuration.

@@ -13,7 +13,7 @@
 //! | list all entries | an idle one has another stamp |
 //! | read the backlog, and settled files that were too large to read earlier | one has another stamp |
 
-use super::comparison::{differing, is_within_any};
+use super::comparison::{differing, is_provisional, is_within_any};
 use crate::index::Index;
 use crate::listing::Listing;
 use crate::memory::Messages;
@@ -42,7 +42,7 @@ pub struct QuietPoint {
     /// Active files that are checked like idle ones. Each failed look would otherwise lengthen the
     /// rest that the next one needs.
     backlog: BTreeMap<EntryPath, Listed>,
-    /// The stamp with which an attempt has flushed a file, and whether that was settled.
+    /// The stamp with which a file was flushed, and whether that was settled.
     flushed: RefCell<BTreeMap<EntryPath, (Stamp, bool)>>,
     /// The backlog, and the topmost of the entries that are not active.
     skipped: BTreeSet<EntryPath>,
@@ -88,11 +88,18 @@ impl QuietPoint {
                 }
             }
         }
+        // A file was flushed before it got its provisional stamp.
+        let flushed = active
+            .iter()
+            .filter_map(|path| listing.get(path))
+            .filter(|listed| is_provisional(index, listed))
+            .map(|listed| (listed.path.clone(), (listed.stamp, true)));
+        let flushed = RefCell::new(BTreeMap::from_iter(flushed));
         let is_files_only = !logged.is_empty();
         QuietPoint {
             active,
             backlog,
-            flushed: RefCell::default(),
+            flushed,
             skipped,
             parents,
             idle,
@@ -185,8 +192,8 @@ impl QuietPoint {
         }
         outgoing.read_deferred(draft, deferred, source, pipe)?;
         // A younger stamp stays untrusted, because its write may still land.
-        for (path, stamp) in settled {
-            draft.entry(&path)?.origin.stamp = Some(stamp);
+        for listed in settled.keys().filter_map(|path| outgoing.listing.get(path)) {
+            draft.entry(&listed.path)?.origin.stamp = Some(listed.stamp_after_reading());
         }
         Ok(Attempt::Sent)
     }
@@ -243,9 +250,10 @@ impl QuietPoint {
 }
 
 fn active_paths(index: &Index, listing: &Listing, logged: &[EntryPath]) -> BTreeSet<EntryPath> {
-    let unsettled = listing.entries.iter().filter(|listed| !listed.is_settled);
+    let in_doubt =
+        listing.entries.iter().filter(|listed| !listed.is_settled || is_provisional(index, listed));
     let mut paths = BTreeSet::from_iter(differing(index, listing));
-    paths.extend(unsettled.map(|listed| &listed.path));
+    paths.extend(in_doubt.map(|listed| &listed.path));
     // A listing finds hard links only among its own entries.
     let linked = listing.entries.iter().filter(|listed| listed.has_several_names);
     let changed = linked.clone().filter(|listed| paths.contains(&listed.path));

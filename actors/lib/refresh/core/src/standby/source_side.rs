@@ -6,7 +6,6 @@
 use super::comparison::{Comparison, compare, digest_of_stamps, is_left_to_log, is_resting};
 use super::note::{Note, Scope, Seal, Timing};
 use super::quiet::{Attempt, QuietPoint, Withheld};
-use super::stalled::StalledWrites;
 use crate::blocks::Hash;
 use crate::index::Index;
 use crate::listing::Listing;
@@ -42,8 +41,7 @@ pub struct SourceSide {
     sealed_digest: Option<Hash>,
     /// A point was aborted, and the standby has not yet sent its whole index again.
     has_aborted: bool,
-    stalled_writes: StalledWrites,
-    /// The files that the standby lacks, and whose stamps a rehearsal has made trusted.
+    /// The files that the standby may lack, and that a rehearsal has found settled and has flushed.
     resting: Deferred,
     /// The files whose stamps only this side knows to be trusted.
     learnt: BTreeSet<EntryPath>,
@@ -92,7 +90,6 @@ impl SourceSide {
             has_foreign_change: false,
             sealed_digest: None,
             has_aborted: false,
-            stalled_writes: StalledWrites::default(),
             resting: Deferred::new(),
             learnt: BTreeSet::new(),
             held: None,
@@ -110,8 +107,6 @@ impl SourceSide {
                     self.is_waiting = false;
                     self.check_index_after_abort();
                 }
-                // The standby still has the stamp that this side has dropped.
-                Record::Origin(path, _) if self.stalled_writes.due.contains(&path) => {}
                 Record::Failed(fault) => return Err(fault),
                 record => {
                     // The standby replaces an index only if its copies differ from it.
@@ -173,14 +168,6 @@ impl SourceSide {
         self.prepared_at = now;
         self.resting.clear();
         self.ask(Note::Prepare { needs_index: self.sender.index.is_none(), is_full }, pipe)
-    }
-
-    /// Makes the files due in which a stalled write would have landed by this listing. Call it before
-    /// each comparison.
-    pub fn review_stamps(&mut self, listing: &Listing) {
-        if let Some(index) = &mut self.sender.index {
-            self.stalled_writes.review(listing, index);
-        }
     }
 
     /// Lists the source. `logged` are the directories whose changes a shipped log has.
@@ -279,8 +266,8 @@ impl SourceSide {
 
     /// Does the work of [`SourceSide::read_held`] while the writers run, and sends nothing.
     ///
-    /// A file that rests and is equal to its copy is not read again. With `defers`, neither are the
-    /// files that an earlier rehearsal has found resting.
+    /// A file that rests and is equal to its copy is not read again, unless its stamp is provisional.
+    /// With `defers`, neither are the files that an earlier rehearsal has found resting.
     pub fn rehearse(&mut self, source: &dyn Files, defers: bool) -> Result<Rehearsal, Fault> {
         let listing = Listing::of(source)?;
         let stamps = digest_of_stamps(&listing);
@@ -290,8 +277,8 @@ impl SourceSide {
         let none = Deferred::new();
         let deferred = if defers { &self.resting } else { &none };
         outgoing.read(&mut trial, PassKind::Live, deferred, source, &counter)?;
+        self.learn_stamps(&trial, &outgoing.listing)?;
         outgoing.end(&mut trial, &counter)?;
-        self.learn_stamps(&trial)?;
         let is_equal = !defers
             && self.may_be_confirmed()
             && trial.digest() == self.index()?.digest()
@@ -300,19 +287,21 @@ impl SourceSide {
     }
 
     /// Keeps the stamps that a rehearsal has made trusted in its duplicate of the index.
-    fn learn_stamps(&mut self, trial: &Index) -> Result<(), Fault> {
+    fn learn_stamps(&mut self, trial: &Index, listing: &Listing) -> Result<(), Fault> {
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
-        for (path, read) in &trial.entries {
-            let Some(stamp) = read.origin.stamp else { continue };
-            match index.entries.get_mut(path) {
-                Some(entry) if entry.blocks == read.blocks => {
-                    if entry.origin.stamp.replace(stamp) != Some(stamp) {
-                        self.learnt.insert(path.clone());
-                    }
-                }
-                _ => {
-                    self.resting.insert(path.clone(), stamp);
-                }
+        for (listed, (path, read)) in listing.entries.iter().zip(&trial.entries) {
+            let stamp = listed.stamp_after_reading();
+            if read.origin.stamp != Some(stamp) {
+                continue;
+            }
+            let equal = index.entries.get_mut(path).filter(|entry| entry.blocks == read.blocks);
+            if equal.is_none() || listed.may_have_stalled_write {
+                self.resting.insert(path.clone(), listed.stamp);
+            }
+            if let Some(entry) = equal
+                && entry.origin.stamp.replace(stamp) != Some(stamp)
+            {
+                self.learnt.insert(path.clone());
             }
         }
         Ok(())
@@ -384,7 +373,6 @@ impl SourceSide {
         let is_full = std::mem::take(&mut self.is_full);
         self.has_foreign_change = false;
         self.sealed_digest = Some(self.index()?.digest_of_data());
-        self.stalled_writes.due.clear();
         let seal = Seal { timing, histories, run, is_full, log_mark, is_files_only };
         self.ask(Note::Seal(seal), pipe)?;
         pipe.send(end)

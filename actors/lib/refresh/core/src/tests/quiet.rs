@@ -128,27 +128,6 @@ fn a_write_that_lands_after_a_short_point_is_in_the_next_one() {
 }
 
 #[test]
-fn a_direct_write_that_lands_behind_a_trusted_stamp_is_found_also_after_an_abort() {
-    for is_aborted in [false, true] {
-        let mut site = Site::new();
-        let mut listing = Listing::of(&site.source).unwrap();
-        for listed in &mut listing.entries {
-            listed.may_have_stalled_write = listed.path == path("db/table");
-        }
-        site.agents.source_side.review_stamps(&listing);
-        assert_eq!(site.look(), Ok(Finding::Unchanged));
-        site.source.land(&path("db/table"), 0, b"new").unwrap();
-        site.agents.source_side.review_stamps(&Listing::of(&site.source).unwrap());
-        if is_aborted {
-            site.agents.source_side.abort(&site.agents.pipe).unwrap();
-        }
-        assert_eq!(site.look(), Ok(Finding::Quiet));
-        assert_eq!(site.copy.read(&path("db/table")), Some(&b"new"[..]));
-        assert_eq!(site.look(), Ok(Finding::Unchanged));
-    }
-}
-
-#[test]
 fn after_an_abort_only_a_foreign_change_takes_the_database_from_its_log() {
     for is_changed in [false, true] {
         let mut site = Site::new();

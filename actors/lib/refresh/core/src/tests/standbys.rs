@@ -21,15 +21,15 @@ fn settled(copy: &mut Disk) -> StandbyState {
     Ledger::settle(copy, None).expect("the disk works").state()
 }
 
-fn write(disk: &mut Disk, name: &str, bytes: &[u8]) {
+pub(super) fn write(disk: &mut Disk, name: &str, bytes: &[u8]) {
     disk.write(&path(name), 0, bytes).expect("its directory exists");
 }
 
 /// Two disks and their agents.
-struct Group {
-    source: Disk,
-    copy: Disk,
-    agents: Standby,
+pub(super) struct Group {
+    pub(super) source: Disk,
+    pub(super) copy: Disk,
+    pub(super) agents: Standby,
 }
 
 impl Group {
@@ -44,20 +44,20 @@ impl Group {
         group
     }
 
-    fn of(mut source: Disk, mut copy: Disk) -> Result<Group, Fault> {
+    pub(super) fn of(mut source: Disk, mut copy: Disk) -> Result<Group, Fault> {
         let agents = Standby::connect(&mut source, &mut copy, 77)?;
         Ok(Group { source, copy, agents })
     }
 
-    fn look(&mut self, now: WallMs) -> Result<Finding, Fault> {
+    pub(super) fn look(&mut self, now: WallMs) -> Result<Finding, Fault> {
         self.agents.look(&mut self.source, &mut self.copy, now)
     }
 
-    fn hold(&mut self, now: WallMs) -> Result<(), Fault> {
+    pub(super) fn hold(&mut self, now: WallMs) -> Result<(), Fault> {
         self.agents.hold(&mut self.source, &mut self.copy, now)
     }
 
-    fn is_equal(&self) -> bool {
+    pub(super) fn is_equal(&self) -> bool {
         self.copy.contents() == self.source.contents()
     }
 }
@@ -374,14 +374,14 @@ fn after_a_week_a_change_that_no_stamp_shows_is_repaired() {
 }
 
 /// Makes the point of a move, and hands the histories to the copies.
-fn finish_move(pair: &mut Pair) -> Result<(), Fault> {
+pub(super) fn finish_move(pair: &mut Pair) -> Result<(), Fault> {
     let mut messages = pair.send(PassKind::Point, |_| {})?;
     messages.insert(messages.len() - 1, pair.sender.seal(SECOND, &mut pair.source, 9_000)?);
     pair.deliver(&messages)?;
     History::adopt(&mut pair.copy, &History::stored(&pair.source)?)
 }
 
-fn move_to_standby(source: Disk, mut copy: Disk) -> Pair {
+pub(super) fn move_to_standby(source: Disk, mut copy: Disk) -> Pair {
     let receiver = Receiver::open_standby(&mut copy, [7; 32]).expect("the standby is whole");
     Pair { source, copy, sender: Sender::default(), receiver }
 }
