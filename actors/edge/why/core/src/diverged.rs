@@ -11,7 +11,8 @@ use jaco_model::prose::list;
 use jaco_model::view::ProblemKind;
 use jaco_model::{DeploymentName, WallMs};
 use jaco_state::{State, host_of};
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of the step.
 pub(crate) const STEP: &str = "copy";
@@ -23,11 +24,15 @@ pub(crate) fn copies_of<'a>(state: &'a State, name: &DeploymentName) -> Vec<&'a 
     copies.filter(is_own).collect()
 }
 
-/// Returns the sets of a group's copies that have diverged together, the oldest first.
+/// Returns the sets of a group's copies that have diverged together, the oldest first. Each begins
+/// with its highest number, which names it in commands.
 fn sets_of<'a>(state: &'a State, name: &DeploymentName) -> Vec<Vec<&'a VolumeCopy>> {
     let mut sets: BTreeMap<_, Vec<&VolumeCopy>> = BTreeMap::new();
     for copy in copies_of(state, name) {
         sets.entry((copy.changed_at, &copy.group, &copy.key.node)).or_default().push(copy);
+    }
+    for copies in sets.values_mut() {
+        copies.sort_by_key(|copy| Reverse(copy.key.number));
     }
     sets.into_values().collect()
 }
@@ -127,9 +132,15 @@ fn fix(cx: Context<'_>, first: &VolumeCopy, copies: &[&VolumeCopy]) -> String {
         [only] => shell_quote(&only.key.name),
         _ => format!("--diverged {deployment}"),
     };
+    let numbers = BTreeSet::from_iter(copies.iter().map(|copy| copy.key.number));
+    let removals = list(
+        numbers
+            .iter()
+            .map(|number| format!("`jaco volume rm {removed} --copy {number} --node {host}`")),
+    );
     let give_up = format!(
-        "save what you need with `jaco cp --copy {number} {deployment}/{}:PATH .`, and then run \
-         `jaco volume rm {removed} --copy {number} --node {host}`",
+        "save what you need with `jaco cp --copy {number} --node {host} {deployment}/{}:PATH .`, \
+         and then run {removals}",
         first.part.service
     );
     let Some(group) = cx.state.group(&first.group) else { return give_up };

@@ -39,10 +39,8 @@ pub(super) async fn admit(
 
     let slot = query.index.map(Slot::Index);
     let group = state.find_group(&deployment, &name, slot.as_ref())?;
-    // Another member may have a copy of the same number.
-    let group = state.subgroup(&group, &name);
     let node = query.node.as_deref().map(|host| find_node(&state, host)).transpose()?;
-    let set = state.find_retired_set(&group, number, node.map(|node| &node.id))?;
+    let set = state.find_copies_of_service(&group, &name, number, node.map(|node| &node.id))?;
     let title = format!("copy {number} of {deployment}/{name}");
     check_readable(&state, &set, &title)?;
     let mounts =

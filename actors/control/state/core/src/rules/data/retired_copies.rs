@@ -12,7 +12,7 @@ use crate::rules::deploy::instances::host_of;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{Part, PartKind, Role, Slot, Unsaved, VolumeCopy};
 use jaco_model::name::replica_in;
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The copies of a group on one node that can be promoted together: a standby, those that one switch
@@ -104,6 +104,38 @@ impl State {
         if sets.iter().any(|set| set.number() == number) {
             sets.retain(|set| set.number() == number);
         }
+        self.check_one_host(group, number, &sets)?;
+        sets.pop().ok_or_else(|| self.no_retired_set(group, number, node))
+    }
+
+    /// Returns the copies that a service mounts, of the set that `number` names. The number of the
+    /// service's own copy names it too.
+    pub fn find_copies_of_service(
+        &self,
+        group: &DataGroup,
+        service: &ServiceName,
+        number: u32,
+        node: Option<&NodeId>,
+    ) -> Result<RetiredSet<'_>, Fault> {
+        let subgroup = self.subgroup(group, service);
+        let mut sets = self.retired_sets(group);
+        sets.retain(|set| node.is_none_or(|node| node == set.node));
+        sets.sort_by_key(|set| set.number() == number);
+        sets.retain_mut(|set| {
+            let is_named = set.number() == number;
+            set.copies.retain(|copy| subgroup.part_of(copy).is_some());
+            !set.copies.is_empty() && (is_named || set.has_number(number))
+        });
+        self.check_one_host(group, number, &sets)?;
+        sets.pop().ok_or_else(|| self.no_retired_set(&subgroup, number, node))
+    }
+
+    fn check_one_host(
+        &self,
+        group: &DataGroup,
+        number: u32,
+        sets: &[RetiredSet<'_>],
+    ) -> Result<(), Fault> {
         let hosts = BTreeSet::from_iter(sets.iter().map(|set| host_of(self, set.node)));
         if hosts.len() > 1 {
             let hosts = Vec::from_iter(hosts).join(" and ");
@@ -113,7 +145,7 @@ impl State {
                 .with("reason", "required")
                 .with("hint", "say which one is meant with --node"));
         }
-        sets.pop().ok_or_else(|| self.no_retired_set(group, number, node))
+        Ok(())
     }
 
     fn no_retired_set(&self, group: &DataGroup, number: u32, node: Option<&NodeId>) -> Fault {
