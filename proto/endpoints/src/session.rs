@@ -35,6 +35,9 @@ pub struct Opened {
     pub host: String,
     /// The other replicas of the service have other data.
     pub has_own_data: bool,
+    /// For a session with a retired or diverged copy: its role, node and time, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<String>,
     /// Explains why the audit log lacks this session.
     pub warning: Option<String>,
 }

@@ -323,6 +323,9 @@ pub const TYPED_FAULTS: u32 = 8;
 /// its copies when the parts of a project's group change.
 pub const PROJECT_DATA: u32 = 8;
 
+/// A retired standby is removed early if it is a duplicate, and its refreshes do not stop its expiry.
+pub const FORMER_STANDBYS: u32 = 8;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 5] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7), ((0, 8, 0), 8)];

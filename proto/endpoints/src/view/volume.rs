@@ -38,6 +38,9 @@ pub struct VolumeView {
     /// time up to which it has all writes; omitted unless its node responds. RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_as_of: Option<String>,
+    /// The copy is a retired standby. Its data may be newer than `data_as_of`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub former_standby: bool,
     /// For a standby: the time since `data_as_of`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,

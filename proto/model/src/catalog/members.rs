@@ -41,6 +41,12 @@ pub enum ExportForm {
 }
 
 impl Contents {
+    /// Returns false for a part that was added after the backup. A dump alone stands for all.
+    pub fn covers(&self, part: &Part) -> bool {
+        self.parts.is_empty()
+            || self.parts.iter().any(|saved| saved.directory() == part.directory())
+    }
+
     /// Returns the paths of all dumps below the directory `dumps`, in the order of the tree.
     pub fn dumps(&self) -> Vec<String> {
         let of_members = self.members.keys().filter_map(|service| self.dump_of(service));

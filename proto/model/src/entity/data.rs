@@ -281,6 +281,12 @@ impl VolumeCopy {
         if is_plain { name.clone() } else { self.key.numbered() }
     }
 
+    /// Returns true for a retired standby, whose `data_as_of` is only a lower bound. A retired
+    /// primary has the time of its retirement.
+    pub fn is_former_standby(&self) -> bool {
+        self.role == Role::Retired && self.data_as_of < self.changed_at
+    }
+
     /// Returns true for a host directory, also if a named volume binds it.
     pub fn is_directory(&self) -> bool {
         self.key.source().is_directory()

@@ -34,6 +34,9 @@ impl Client {
             response.map_err(|failure| or_too_old(self, "enter containers", failure))?;
         let opened: Opened =
             serde_json::from_str(&lease.responses.description).map_err(undecodable)?;
+        if let Some(copy) = &opened.copy {
+            crate::eprint_line(&format!("Reading {copy}"));
+        }
         if let Some(warning) = &opened.warning {
             crate::eprint_line(&format!("warning: {warning}"));
         }

@@ -149,6 +149,9 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
         .optional("DATA_AS_OF", |volume| match volume.age_ms {
             // The standby's node has measured the age, so this machine's clock does not matter.
             Some(age) if globals.width().is_some() => Some(standbys::ago(age)),
+            None if volume.former_standby && globals.width().is_some() => {
+                Some(format!("{} or later", short_time(globals, volume.data_as_of.as_ref()?)))
+            }
             Some(_) | None => Some(short_time(globals, volume.data_as_of.as_ref()?)),
         })
         .optional("LAST_BACKUP", |volume| Some(short_time(globals, volume.last_backup.as_ref()?)))
@@ -171,7 +174,10 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             if volume.adopted {
                 return Some("adopted".to_owned());
             }
-            volume.unsaved.as_ref().map(|files| format!("kept for {files} files"))
+            if let Some(files) = &volume.unsaved {
+                return Some(format!("kept for {files} files"));
+            }
+            volume.former_standby.then(|| "former standby, may be newer".to_owned())
         })
         .spare(spare)
         .whole("VOLUME");

@@ -6,7 +6,7 @@ use crate::data::volumes::{PATH_DRIVER, select};
 use jaco_endpoints::view::{RemovedVolumeView, UnsavedFiles, VolumeView};
 use jaco_model::command::{Command, DataChange};
 use jaco_model::data::DataSource;
-use jaco_model::entity::{CopyKey, Part, Role, VolumeCopy};
+use jaco_model::entity::{CopyKey, GroupKey, PartKind, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::{State, host_of};
 use std::collections::BTreeMap;
@@ -28,6 +28,7 @@ pub(crate) fn listed(
             rows.push(directory);
         }
     }
+    rows.extend(unrecorded_anonymous(state));
     for copy in state.volume_copies.values() {
         let is_listed = copy.role == Role::Primary && has_volume_record(state, &copy.key);
         if !is_listed {
@@ -50,19 +51,50 @@ fn unrecorded_directories(state: &State) -> Vec<VolumeView> {
                 && state.primary_copy(path, node).is_none()
             {
                 rows.push(VolumeView {
-                    name: path.clone(),
-                    deployment: group.key.deployment.to_string(),
-                    host: host_of(state, node),
                     driver: PATH_DRIVER.to_owned(),
-                    lost: !state.nodes.contains_key(node),
-                    role: Role::Primary.into(),
-                    moving_to: moving_to(state, path, node),
-                    ..VolumeView::default()
+                    ..unrecorded_primary(state, &group.key, path, node)
                 });
             }
         }
     }
     rows
+}
+
+/// Like [`unrecorded_directories`], for anonymous volumes. Only their standbys have their names.
+fn unrecorded_anonymous(state: &State) -> Vec<VolumeView> {
+    let mut rows = Vec::new();
+    for (standby, place) in state.placed_standbys() {
+        let node = &place.source;
+        for VolumeCopy { key, part, .. } in state.standby_copies(place) {
+            let original = CopyKey { name: key.name.clone(), node: node.clone(), number: 0 };
+            let is_recorded = state.volume_copies.contains_key(&original)
+                || state.primary_copy(&key.name, node).is_some();
+            if part.kind != PartKind::Anonymous || is_recorded {
+                continue;
+            }
+            let users = state.instances_on(node).filter(|instance| {
+                DataSource::Anonymous(instance.id.replica.clone()).copy_name(part) == key.name
+            });
+            rows.push(VolumeView {
+                driver: "local".to_owned(),
+                in_use_by: users.map(|instance| instance.id.to_string()).collect(),
+                ..unrecorded_primary(state, &standby.group, &key.name, node)
+            });
+        }
+    }
+    rows
+}
+
+fn unrecorded_primary(state: &State, group: &GroupKey, name: &str, node: &NodeId) -> VolumeView {
+    VolumeView {
+        name: name.to_owned(),
+        deployment: group.deployment.to_string(),
+        host: host_of(state, node),
+        lost: !state.nodes.contains_key(node),
+        role: Role::Primary.into(),
+        moving_to: moving_to(state, name, node),
+        ..VolumeView::default()
+    }
 }
 
 /// Returns the new node of a move that is copying the data of this name on `node`.
@@ -98,12 +130,8 @@ fn last_backups(state: &State) -> BTreeMap<(String, NodeId), WallMs> {
         let Some(backup) = &record.last_backup else { continue };
         let Some(group) = state.group(&record.key) else { continue };
         let Some(node) = &group.node else { continue };
-        // A volume that was added since then is not in the backup. A dump stands for all.
-        let parts = &backup.contents.parts;
-        let is_saved =
-            |part: &Part| parts.is_empty() || parts.iter().any(|saved| saved.kind == part.kind);
         for (part, source) in group.parts {
-            if is_saved(&part)
+            if backup.contents.covers(&part)
                 && let DataSource::Volume { name, .. } = source
             {
                 times.insert((name, node.clone()), backup.time);
@@ -118,6 +146,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
     let is_primary = copy.role == Role::Primary;
     let last_backup =
         if is_primary { record.and_then(|record| record.last_backup.as_ref()) } else { None };
+    let last_backup = last_backup.filter(|backup| backup.contents.covers(&copy.part));
     let view = VolumeView {
         moving_to: if is_primary { moving_to(state, &copy.key.name, &copy.key.node) } else { None },
         moving_from: moving_from(state, &copy.key),
@@ -144,6 +173,7 @@ pub(crate) fn with_copy(view: VolumeView, copy: &VolumeCopy) -> VolumeView {
         removing: view.removing || copy.role == Role::Removing,
         location: Some(copy.location()).filter(|location| *location != copy.key.name),
         data_as_of,
+        former_standby: copy.is_former_standby(),
         ..view
     }
 }

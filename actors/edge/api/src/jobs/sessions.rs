@@ -92,6 +92,7 @@ async fn admit(
         instance: instance.id.to_string(),
         host: jaco_state::host_of(&state, &instance.node),
         has_own_data: has_own_data(&state, &instance),
+        copy: None,
         warning: record(&api, request, &instance.deployment, &instance.id, kind).await?,
     };
     Ok(Admitted { api, subject: Subject::Instance(instance), work, opened })

@@ -130,6 +130,23 @@ async fn a_member_does_not_leave_the_node_of_the_others() {
 }
 
 #[actix_web::test]
+async fn after_the_removal_of_the_node_a_member_is_restored_alone_only_without_the_line() {
+    let server = project().await;
+    server.daemon.backups.lock().unwrap().remove("shop/@project");
+    server.daemon.act_as("b");
+    let removal = RemoveNode { name: "a".into(), body: RemoveNodeRequest { force: true } };
+    server.call(removal).await.unwrap();
+    super::moves::change_node(&server, "a", |node| node.voter = false);
+    server.daemon.commit(Command::ForgetNode { node: "a".into() }).unwrap();
+    let fault = plan(&server, of("db")).await.unwrap_err();
+    assert!(fault.message.ends_with("the other services without their data"), "{fault:?}");
+
+    runs::apply(&server, SERVICES).await;
+    let request = RestoreRequest { target: Some("offsite".into()), ..of("db") };
+    assert_eq!(plan(&server, request).await.unwrap(), "db from bb of shop/db");
+}
+
+#[actix_web::test]
 async fn earlier_backups_stay_listed_and_restore_only_their_service() {
     let server = project().await;
     assert_eq!(listed(&server, WHOLE).await, "aa aa bb cc");

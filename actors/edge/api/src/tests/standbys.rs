@@ -3,7 +3,7 @@
 use super::moves::{
     GB, begin, change_node, cluster, finish, list_parts, lower_level, of_db, set_room, set_size,
 };
-use super::volume_backups::{report, start};
+use super::volume_backups::{report, start, stock, target};
 use super::{Server, runs};
 use crate::server::backend::{Membership, StandbyReading};
 use crate::server::stream::POLL_EVERY;
@@ -12,7 +12,7 @@ use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{DataReport, DataStep, StandbyReport, StandbyStep, Step};
-use jaco_model::entity::{GroupKey, NodeStatus};
+use jaco_model::entity::{GroupKey, NodeStatus, Part, PartKind};
 use jaco_model::{ErrorCode, Millis, WallMs};
 use tokio::time::timeout;
 
@@ -118,6 +118,36 @@ async fn a_host_directory_with_a_standby_is_listed_as_the_primary() {
     let volumes = server.call(ListVolumes {}).await.unwrap();
     let directory = volumes.iter().find(|volume| volume.name == "/srv/db").unwrap();
     assert_eq!((directory.host.as_str(), &directory.role), ("a", &CopyRole::Primary));
+}
+
+#[actix_web::test]
+async fn an_anonymous_volume_with_a_standby_is_listed_as_the_primary() {
+    let server = cluster(SHOP).await;
+    start(&server, "shop", "db", "shopdata");
+    let change = DataStep::Standby { group: db(), step: StandbyStep::Place { node: "b".into() } };
+    super::moves::decide(&server, vec![Step::Data { change }]);
+    let part =
+        Part { kind: PartKind::Anonymous, service: "db".into(), target: "/n".into(), replica: 0 };
+    report_standby(&server, StandbyReport::Listed { parts: vec![part] });
+    let volumes = server.call(ListVolumes {}).await.unwrap();
+    let first = volumes.iter().find(|volume| volume.name.starts_with("jaco_shop-db-0_")).unwrap();
+    assert_eq!((first.host.as_str(), &first.role), ("a", &CopyRole::Primary));
+    assert_eq!(first.in_use_by, ["shop-db-0.g1"]);
+}
+
+#[actix_web::test]
+async fn a_retired_standby_is_announced_and_listed_as_one() {
+    let server = whole().await;
+    server.call(target("spare", "s3://spare")).await.unwrap();
+    stock(&server, "shop/db");
+    let body =
+        RestoreRequest { service: "db".into(), target: Some("spare".into()), ..Default::default() };
+    let view = server.call(PlanRestore { name: "shop".into(), body }).await.unwrap();
+    assert!(messages(&view.warnings).contains("stays on b as a retired copy"), "{view:?}");
+
+    report_standby(&server, StandbyReport::Unfit);
+    let volumes = server.call(ListVolumes {}).await.unwrap();
+    assert_eq!(Vec::from_iter(volumes.iter().map(|volume| volume.former_standby)), [false, true]);
 }
 
 #[actix_web::test]

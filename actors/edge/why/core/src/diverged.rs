@@ -76,7 +76,7 @@ fn detail(cx: Context<'_>, copy: &VolumeCopy) -> String {
     match copy.divergence {
         // A lost node may have run on.
         Some(Divergence::Replaced { data_as_of, log_as_of }) => format!(
-            "{lead} was in use until {own_time} or later, and its services went on with {}; later \
+            "{lead} was in use until about {own_time} or later, and its services went on with {}; later \
              writes may be only in that copy",
             data_of(data_as_of, log_as_of)
         ),
@@ -105,7 +105,7 @@ fn detail_with_bounds(cx: Context<'_>, copy: &VolumeCopy) -> String {
         |other: &&VolumeCopy| other.role == Role::Primary && other.changed_at == copy.changed_at;
     match cx.state.copies_named(&copy.key.name).find(has_replaced_it) {
         Some(primary) => format!(
-            "{lead} was in use until {own_time} or later, and its services went on with the data of \
+            "{lead} was in use until about {own_time} or later, and its services went on with the data of \
              {} or later; writes in between may be only in that copy, so compare before you copy \
              any back",
             primary.data_as_of
@@ -138,11 +138,17 @@ fn fix(cx: Context<'_>, first: &VolumeCopy, copies: &[&VolumeCopy]) -> String {
             .iter()
             .map(|number| format!("`jaco volume rm {removed} --copy {number} --node {host}`")),
     );
-    let give_up = format!(
-        "save what you need with `jaco cp --copy {number} --node {host} {deployment}/{}:PATH .`, \
-         and then run {removals}",
-        first.part.service
-    );
+    let options = format!("--copy {number} --node {host}");
+    let service = &first.part.service;
+    let reading = if copies.iter().all(|copy| copy.part.service == *service) {
+        format!("`jaco cp {options} {deployment}/{service}:PATH .`")
+    } else {
+        format!(
+            "`jaco cp {options} {deployment}/SERVICE:PATH .` or, for a database, `jaco run \
+             {options} {deployment}/SERVICE sh`"
+        )
+    };
+    let give_up = format!("save what you need with {reading}, and then run {removals}");
     let Some(group) = cx.state.group(&first.group) else { return give_up };
     format!(
         "{give_up}; or go back to that data with `{} --copy {} --node {host}`",

@@ -70,7 +70,8 @@ impl Volumes {
         let is_used = |log_time: &WallMs| {
             as_of.is_some_and(|as_of| log_time.0.saturating_sub(as_of.0) > cut.0)
         };
-        let by_limit = held.tracker.fault().and_then(|fault| held_back::by_limit(group, fault));
+        let by_limit =
+            held.tracker.fault().and_then(|fault| held_back::by_limit(&state, group, fault));
         Some(StandbyStatus {
             as_of,
             age: held.tracker.freshness.age(now()).map(Millis::from).or(by_wall),

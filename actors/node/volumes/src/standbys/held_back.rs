@@ -2,14 +2,16 @@
 
 use jaco_model::entity::GroupKey;
 use jaco_model::{ErrorCode, Fault};
+use jaco_state::State;
 use jaco_wire::agent::BusyFile;
 use std::path::Path;
 
 /// `standby.exclude` is never advised, because a busy file is often the journal of a database.
 const SEPARATE: &str = "`x-jaco: {data: separate}` takes that service out of the project's standby";
 
-/// `subpath` is the directory of the part that its service mounts.
-pub(super) fn by_file(group: &GroupKey, file: &BusyFile, subpath: &Path) -> String {
+/// `subpath` is the directory of the part that its service mounts. Only a group that
+/// `is_divisible` has other data, whose standby the remedy would help.
+pub(super) fn by_file(file: &BusyFile, subpath: &Path, is_divisible: bool) -> String {
     let BusyFile { part, path } = file;
     let service = &part.service;
     // The service chooses the name, which may have control characters.
@@ -19,30 +21,30 @@ pub(super) fn by_file(group: &GroupKey, file: &BusyFile, subpath: &Path) -> Stri
         }
         Err(_) => format!("{path:?} in a volume of {service} keeps changing"),
     };
-    if group.is_project() { format!("{cause}; {SEPARATE}") } else { cause }
+    if is_divisible { format!("{cause}; {SEPARATE}") } else { cause }
 }
 
 /// Returns the remedy for a fault that names the service whose data is beyond a limit.
-pub(super) fn by_limit(group: &GroupKey, fault: &Fault) -> Option<String> {
-    let is_limit = group.is_project() && fault.code == ErrorCode::LimitExceeded;
-    is_limit.then(|| SEPARATE.to_owned())
+pub(super) fn by_limit(state: &State, key: &GroupKey, fault: &Fault) -> Option<String> {
+    if fault.code != ErrorCode::LimitExceeded {
+        return None;
+    }
+    state.is_divisible(&state.group(key)?).then(|| SEPARATE.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::samples::group;
     use jaco_model::entity::{Part, PartKind};
 
     #[test]
-    fn a_file_has_its_path_in_the_container_and_only_a_project_gets_advice() {
+    fn a_file_has_its_path_in_the_container_and_only_a_divisible_group_gets_advice() {
         let kind = PartKind::Volume("data".to_owned());
         let part = Part { kind, service: "web".into(), target: "/srv".to_owned(), replica: 0 };
         let file = BusyFile { part, path: "site/a\n.log".to_owned() };
         let cause = r#""/srv/a\n.log" of web keeps changing"#;
-        assert_eq!(by_file(&group("web"), &file, Path::new("site")), cause);
-        let project = GroupKey::of_project("shop".into());
-        assert_eq!(by_file(&project, &file, Path::new("site")), format!("{cause}; {SEPARATE}"));
-        assert!(by_file(&project, &file, Path::new("other")).starts_with("\"site/a"));
+        assert_eq!(by_file(&file, Path::new("site"), false), cause);
+        assert_eq!(by_file(&file, Path::new("site"), true), format!("{cause}; {SEPARATE}"));
+        assert!(by_file(&file, Path::new("other"), true).starts_with("\"site/a"));
     }
 }

@@ -211,8 +211,9 @@ impl<'a> Looks<'a> {
         };
         lock(&self.feed.cadence).looked(round, &looked, began, now());
         let held_back = looked.held_back_by.as_ref().map(|file| {
-            let subpath = subpath_of(&self.volumes.state(), &self.group.key, &file.part);
-            held_back::by_file(&self.group.key, file, &subpath)
+            let state = self.volumes.state();
+            let subpath = subpath_of(&state, &self.group.key, &file.part);
+            held_back::by_file(file, &subpath, state.is_divisible(&self.group))
         });
         // The files that have disturbed the point for a log are covered by that log from now on.
         let has_begun_log = round == (Round::Capture { is_forced: true })

@@ -12,6 +12,7 @@
 //! | `standby_checks` | which groups cannot have a standby |
 //! | `standby_changes` | the fate of a standby when its group or its nodes change |
 //! | `standby_promotions` | the start of the promotion of a standby, and its end without a switch |
+//! | `former_standbys` | which retired standbys are removed before they expire |
 //! | `found_copies` | the role of a copy whose marker contradicts the state |
 //! | `move_checks` | which groups cannot move |
 //! | `destinations` | which copy each part of a backup fills |
@@ -33,6 +34,7 @@ pub(super) mod data_placement;
 mod destinations;
 pub(super) mod directories;
 pub(super) mod former_homes;
+mod former_standbys;
 mod found_copies;
 pub(super) mod groups;
 pub(super) mod lost_data;

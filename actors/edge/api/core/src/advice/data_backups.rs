@@ -4,6 +4,7 @@ use super::{NEW_TARGET, with_target_step, writable_target};
 use crate::backups::{is_scratch_space, same_node_warning};
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::DataBackups;
+use jaco_model::entity::Contents;
 use jaco_model::prose::list;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ServiceName, WallMs};
@@ -19,6 +20,8 @@ enum Protection {
     NeverSucceeded,
     /// The last one has failed, the next is overdue, or the target takes no more.
     Lapsed,
+    /// The group has got data that the last one lacks.
+    Incomplete,
     /// The cluster is paused, so no schedule starts one.
     Paused,
     /// The target is a directory on the node that has the data.
@@ -40,6 +43,7 @@ pub(super) fn advise(state: &State, now: WallMs) -> Vec<Advice> {
         unconfigured(state, &having(Protection::Unconfigured)),
         never_succeeded(state, &having(Protection::NeverSucceeded)),
         lapsed(state, &having(Protection::Lapsed)),
+        incomplete(state, &having(Protection::Incomplete)),
         paused(&having(Protection::Paused)),
         beside_data(&having(Protection::BesideData)),
         written_files(state),
@@ -84,12 +88,21 @@ fn protection(state: &State, group: &DataGroup, now: WallMs) -> Protection {
     if state.is_paused() {
         return Protection::Paused;
     }
+    if record.last_backup.as_ref().is_some_and(|last| lacks_part(state, group, &last.contents)) {
+        return Protection::Incomplete;
+    }
     let name = group.key.to_string();
     let is_on_target = |node| same_node_warning(state, &backup.to, &name, node).is_some();
     if group.node.as_ref().is_some_and(is_on_target) {
         return Protection::BesideData;
     }
     Protection::Current
+}
+
+fn lacks_part(state: &State, group: &DataGroup, saved: &Contents) -> bool {
+    let mut lacking = group.parts.iter().filter(|(part, _)| !saved.covers(part));
+    // No backup can have a part that nothing has created yet.
+    lacking.any(|(_, source)| !state.records_of(source).is_empty())
 }
 
 fn unconfigured(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
@@ -133,6 +146,11 @@ fn never_succeeded(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
 
 fn lapsed(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
     let message = format!("The backups of {} are failing or overdue.", keys(groups)?);
+    Some(with_backup_step(Advice::to_do(DataBackups, message), state, groups))
+}
+
+fn incomplete(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
+    let message = format!("The last backup of {} lacks data that was added since.", keys(groups)?);
     Some(with_backup_step(Advice::to_do(DataBackups, message), state, groups))
 }
 

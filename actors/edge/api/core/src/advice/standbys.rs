@@ -49,6 +49,11 @@ fn gap(state: &State, group: &DataGroup) -> Option<Advice> {
     }
     let message =
         format!("The standby of {key} would not take over by itself, because {obstacle}.");
+    if matches!(obstacle, AutoObstacle::Unleased(NoLease::ThinMajority)) {
+        // The loss of the service's node would leave no majority for a promotion.
+        let instruction = "Bring back the voters that are down. See which they are";
+        return Some(Advice::to_do(Standbys, message).step(instruction, ["jaco node ls"]));
+    }
     let instruction = "Until that changes, promote it yourself if the node of the service is lost";
     Some(Advice::to_do(Standbys, message).step(instruction, [group.promote_command()]))
 }

@@ -52,6 +52,26 @@ fn no_failover_is_fine_without_a_leader() {
     }
 }
 
+#[test]
+fn a_backup_that_lacks_a_later_volume_is_not_fine() {
+    let mut world =
+        World { state: cluster(), observed: Observed::default(), rights: Rights::local() };
+    world.change(&["target", "nas"]);
+    world.apply(
+        "{name: shop, volumes: {data: {}, notes: {}}, services: {db: \
+         {image: d, volumes: ['data:/data', 'notes:/notes'], x-jaco: {backup: {to: nas}}}}}",
+    );
+    let group = world.state.group(&fixtures::data::group_key("shop", "db", 0)).expect("a group");
+    let saved = group.parts.into_iter().map(|(part, _)| part).filter(|part| part.target == "/data");
+    let backup = fixtures::data::backup(WallMs(0), saved.collect());
+    world.edit_record("db", |record| record.last_backup = Some(backup));
+    assert!(world.advice("data_backups").starts_with("fine"));
+
+    let notes = Volume { driver: "local".to_owned(), ..written_file("notes") };
+    world.state.volumes.insert((notes.name.clone(), notes.node.clone()), Arc::new(notes));
+    assert!(world.advice("data_backups").contains("lacks data that was added since"));
+}
+
 fn play_block(commands: &[&str]) -> String {
     let mut world =
         World { state: cluster(), observed: Observed::default(), rights: Rights::local() };

@@ -174,6 +174,7 @@ impl<'a> Wanted<'a> {
             warnings.extend(stale_warning(state, group));
         } else {
             warnings.extend(switch::excluded_warnings(&started, group));
+            warnings.extend(switch::standby_warning(&started, group));
         }
         if work.lost.is_none() {
             warnings.extend(lost_node_warning(state, group));

@@ -15,7 +15,7 @@ use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, DataChange, NewRestore};
 use jaco_model::entity::{Backup, GroupKey, RestoreOptions};
-use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
+use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
 
@@ -60,9 +60,6 @@ async fn plan(
     let backup = found.select(wanted, request.at)?.clone();
     check_access(&state, &caller.rights, &found.group, &backup.contents)?;
     let member = member(&group, request, &found);
-    if member.is_some() && found.group.is_project() {
-        check_none_starts_empty(&group, &subgroup, &node)?;
-    }
     let group = state.stopped_by_restore(&group, member.as_ref(), &node);
     let service = member.clone().unwrap_or_else(|| group.key.service.clone());
     let subject = GroupKey { service, ..group.key.clone() };
@@ -96,6 +93,7 @@ async fn plan(
     let started = switch::preview(api, &restore, &group)?;
     view.warnings.extend(omissions(&started, &group));
     view.warnings.extend(switch::excluded_warnings(&started, &group));
+    view.warnings.extend(switch::standby_warning(&started, &group));
     Ok((restore, view))
 }
 
@@ -124,22 +122,6 @@ fn needs_member(group: &DataGroup) -> Fault {
     let message = format!("the backup of one service cannot replace all data of {name}");
     let hint = format!("restore {name}/SERVICE, or give --from a deployment, as in {name}/");
     invalid_field("from", "conflict", message).with("hint", hint)
-}
-
-/// Refuses to take one member from a project's backup to a node that lacks the data of the others.
-fn check_none_starts_empty(
-    group: &DataGroup,
-    subgroup: &DataGroup,
-    node: &NodeId,
-) -> Result<(), Fault> {
-    let stays = group.node.as_ref().is_none_or(|own| own == node);
-    if stays || subgroup.services.len() == group.services.len() {
-        return Ok(());
-    }
-    let name = &group.key.deployment;
-    let message = format!("all data of {name} lies on one node, so one service cannot get another");
-    let hint = format!("`jaco volume restore {name}/ --node NAME` restores all of it there");
-    Err(invalid_field("node", "conflict", message).with("hint", hint))
 }
 
 /// Returns the group's own backups, or those of `from`, which the caller must deploy too.

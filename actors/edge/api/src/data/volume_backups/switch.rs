@@ -1,5 +1,5 @@
 //! The steps that a restore and a promotion share, and the consequences that their plans must name:
-//! the jobs that run again, and the files that no backup has.
+//! the jobs that run again, the standby that is retired, and the files that no backup has.
 //!
 //! `started` is a preview of the state with the group's new operation.
 
@@ -16,7 +16,7 @@ use jaco_model::data::Relation;
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_queries::{PathOwner, foreign_paths};
-use jaco_state::{DataGroup, State};
+use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
 
 /// Proposes the command that is `planned`, and returns its operation with the plan's warnings.
@@ -96,6 +96,17 @@ fn check_nothing_inside(started: &State, group: &DataGroup) -> Result<(), Fault>
         }
     }
     Ok(())
+}
+
+/// Warns that the standby of the replaced data stays on its disk.
+pub(super) fn standby_warning(started: &State, group: &DataGroup) -> Option<Warning> {
+    let host = host_of(started, &started.whole_standby(&group.key)?.node);
+    let message = format!(
+        "the standby of the replaced data stays on {host} as a retired copy, and the new standby \
+         needs room of its own"
+    );
+    let hint = "`jaco volume ls` lists the copies, and `jaco volume rm NAME --copy N` removes one";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }
 
 /// Warns about each part whose excluded files go into the retired copy.

@@ -44,6 +44,7 @@ impl Handle for AttachRun {
                 .map(|instance| jaco_state::host_of(&state, &instance.node))
                 .unwrap_or_default(),
             has_own_data: false,
+            copy: None,
             warning: record(&api, &request, &run.deployment, &instance, SessionKind::Exec).await?,
         };
         let subject = Subject::Run(run.id.clone());

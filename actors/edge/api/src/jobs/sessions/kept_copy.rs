@@ -56,6 +56,7 @@ pub(super) async fn admit(
         instance: instance.to_string(),
         host: host_of(&state, set.node),
         has_own_data: false,
+        copy: Some(describe(&state, &set, &title)),
         warning: record(&api, request, &deployment, &instance, kind).await?,
     };
     let service = service.container.clone();
@@ -82,6 +83,12 @@ fn service_of(state: &State, text: &str) -> Result<(DeploymentName, ServiceName)
         return Err(invalid_field("target", "conflict", message));
     };
     Ok((deployment, service))
+}
+
+fn describe(state: &State, set: &RetiredSet<'_>, title: &str) -> String {
+    let role = if set.has_role(Role::Diverged) { Role::Diverged } else { Role::Retired };
+    let host = host_of(state, set.node);
+    format!("the {} {title} on {host}, of about {}", role.as_str(), set.retired_at)
 }
 
 fn check_readable(state: &State, set: &RetiredSet<'_>, title: &str) -> Result<(), Fault> {

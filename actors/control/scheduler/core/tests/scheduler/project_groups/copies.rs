@@ -2,6 +2,7 @@
 
 use super::{SITE, Site, key, plain, project};
 use crate::world::{data, standbys};
+use std::sync::Arc;
 
 /// Returns the copies outside the primary's node, as `volumes/data.1 standby`.
 fn copies(site: &Site, primary: &str) -> Vec<String> {
@@ -125,4 +126,37 @@ fn a_restore_of_one_part_retires_only_its_copy() {
     let expected =
         ["volumes/data.1 retired", "volumes/data.3 standby", "volumes/uploads.1 standby"];
     assert_eq!(copies(&site, &host), expected);
+}
+
+#[test]
+fn only_a_group_with_unrelated_data_is_divisible() {
+    for (services, expected) in
+        [(SITE, true), ("db volume=data; front", false), ("db volume=data; web volume=data", false)]
+    {
+        let site = Site::started(project(services));
+        assert_eq!(site.world.state.is_divisible(&site.group()), expected, "{services}");
+    }
+}
+
+#[test]
+fn the_highest_number_of_a_set_finds_the_copy_of_each_member() {
+    let site = Site::started(project(SITE));
+    let mut state = jaco_state::State::clone(&site.world.state);
+    let of_database = state.volume_copies.values().find(|copy| copy.part.service.as_str() == "db");
+    let mut earlier = Arc::clone(of_database.unwrap());
+    let mut copy = Arc::clone(&earlier);
+    state.volume_copies.remove(&copy.key);
+    Arc::make_mut(&mut copy).key.number = 2;
+    state.volume_copies.insert(copy.key.clone(), copy);
+    for (service, number, expected) in
+        [("db", 2, Some(2)), ("web", 2, Some(1)), ("web", 1, Some(1)), ("db", 1, None)]
+    {
+        let found = state.find_copies_of_service(&site.group(), &service.into(), number, None);
+        assert_eq!(found.ok().map(|set| set.number()), expected, "{service} {number}");
+    }
+
+    Arc::make_mut(&mut earlier).key.node = site.world.node_id(&site.host());
+    state.volume_copies.insert(earlier.key.clone(), earlier);
+    let fault = state.find_retired_set(&site.group(), 1, None).unwrap_err();
+    assert!(fault.detail("hint").unwrap().contains("--node"), "{fault:?}");
 }

@@ -65,3 +65,58 @@ fn a_standby_diverges_from_other_data_also_after_a_move_elsewhere() {
     cluster.standby("diverged db");
     assert_eq!(cluster.copies(), ["a.0 retired", "b.1 diverged", "c.2 primary"]);
 }
+
+fn switch(cluster: &mut Cluster, command: &str) {
+    cluster.wait(3_600);
+    assert_eq!(cluster.data(command), "");
+    cluster.wait(0);
+}
+
+/// Returns a cluster in which a restore has retired `a.0` and its standby `b.1`.
+fn restored() -> Cluster {
+    let mut cluster = Cluster::protected(MANUAL);
+    cluster.data("target");
+    switch(&mut cluster, "restore db a data");
+    cluster
+}
+
+#[test]
+fn restores_and_their_undoing_leave_one_former_standby() {
+    let mut cluster = restored();
+    for (command, expected) in [
+        ("promote db 0", ["b.3 retired", "b.4 standby"]),
+        ("restore db a data", ["b.4 retired", "b.6 standby"]),
+    ] {
+        switch(&mut cluster, command);
+        let mut copies = cluster.copies();
+        copies.retain(|copy| !copy.starts_with("a."));
+        assert_eq!(copies, expected);
+    }
+}
+
+#[test]
+fn a_former_standby_stays_if_its_source_is_gone_or_may_have_changed() {
+    let mut removed = restored();
+    assert_eq!(removed.data("rm jaco_shop_data a 0"), "");
+    let mut returned = restored();
+    returned.lose("a");
+    returned.world.set_alive("a", true);
+    for mut cluster in [removed, returned] {
+        switch(&mut cluster, "restore db a data");
+        assert!(cluster.copies().contains(&"b.1 retired".to_owned()));
+    }
+}
+
+#[test]
+fn the_expiry_of_a_former_standby_looks_only_for_writes_after_its_retirement() {
+    let mut cluster = restored();
+    let node = cluster.world.node_id("b");
+    let mut copies = cluster.world.state.volume_copies.values();
+    let retired = copies.find(|copy| copy.key.node == node).unwrap().clone();
+    cluster.apply("db volume=data standby=manual backup=offsite");
+    switch(&mut cluster, "backup db");
+    cluster.world.advance(Millis::secs(8 * 86_400).std());
+    cluster.world.converge();
+    let expired = &cluster.world.state.volume_copies[&retired.key];
+    assert_eq!((expired.role, expired.data_as_of), (Role::Removing, retired.changed_at));
+}

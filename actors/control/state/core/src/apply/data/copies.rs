@@ -163,7 +163,7 @@ fn obstacle_to_removal(state: &State, copy: &VolumeCopy) -> Option<String> {
     }
 }
 
-fn obstacle_of_retired(state: &State, copy: &VolumeCopy) -> Option<String> {
+pub(super) fn obstacle_of_retired(state: &State, copy: &VolumeCopy) -> Option<String> {
     if state.is_being_promoted(&copy.key) {
         return Some("is being promoted".to_owned());
     }
@@ -194,7 +194,11 @@ pub(super) fn expire(tx: &mut Tx<'_>, key: &CopyKey) -> Result<(), Fault> {
     if due.is_none_or(|due| due > tx.now) {
         return Err(stays());
     }
-    let expired = VolumeCopy { is_expired: guards_unsaved, ..VolumeCopy::clone(copy) };
+    let mut expired = VolumeCopy { is_expired: guards_unsaved, ..VolumeCopy::clone(copy) };
+    if copy.is_former_standby() && tx.state.feature_level() >= level::FORMER_STANDBYS {
+        // Its node looks for writes after this time, and must not find those of the last refreshes.
+        expired.data_as_of = copy.changed_at;
+    }
     discard(tx, &expired);
     Ok(())
 }
@@ -215,7 +219,7 @@ pub(super) fn keep(tx: &mut Tx<'_>, key: &CopyKey) {
     tx.state.put(kept);
 }
 
-fn discard(tx: &mut Tx<'_>, copy: &VolumeCopy) {
+pub(super) fn discard(tx: &mut Tx<'_>, copy: &VolumeCopy) {
     have_removed(tx, copy);
     let facts = [
         ("deployment", copy.group.deployment.to_string()),

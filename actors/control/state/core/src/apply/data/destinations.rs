@@ -18,7 +18,7 @@ use jaco_model::data::{CopyObstacle, DataSource};
 use jaco_model::entity::{Backup, Part, PartKind, RestoreWork};
 use jaco_model::name::replica_in;
 use jaco_model::spec::VolumeSpec;
-use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
 use std::path::Path;
 
 /// A part of a backup, and the data of the group that it replaces.
@@ -57,18 +57,19 @@ pub(super) fn of(
     Ok(destinations)
 }
 
-/// Rejects the restore of one member away from a node that has the data of others.
+/// Rejects the restore of one member away from a node that has or had the data of others.
 fn check_member_stays(
     state: &State,
     group: &DataGroup,
     member: &ServiceName,
     node: &NodeId,
 ) -> Result<(), Fault> {
-    let Some(own) = group.node.as_ref().and_then(|own| state.nodes.get(own)) else { return Ok(()) };
-    if own.id == *node || state.subgroup(group, member).services.len() == group.services.len() {
+    let Some(own) = &group.node else { return Ok(()) };
+    if own == node || !state.is_divisible(group) {
         return Ok(());
     }
     let name = &group.key.deployment;
+    let Some(own) = state.nodes.get(own) else { return Err(others_would_be_empty(name, member)) };
     let host = &own.name;
     let message = format!("{name}/{member} cannot leave {host} without the other data of {name}");
     let hint = format!(
@@ -76,6 +77,19 @@ fn check_member_stays(
          {host} is lost for good, `jaco node remove --force {host}` gives its data up"
     );
     Err(Fault::new(ErrorCode::InUse, message).with_host(host).with("hint", hint))
+}
+
+fn others_would_be_empty(name: &DeploymentName, member: &ServiceName) -> Fault {
+    let message = format!(
+        "the node with the data of {name} was removed, so a restore of only {name}/{member} would \
+         start the other services without their data"
+    );
+    let hint = format!(
+        "run `jaco volume restore {name}/` first; if the project has no backup yet, apply without \
+         `backup` and `standby` in the top-level x-jaco, restore each service with --target NAME \
+         and the same --node, and add them again"
+    );
+    Fault::new(ErrorCode::Conflict, message).with("hint", hint)
 }
 
 /// Returns a destination for each part that the group's revision declares.

@@ -13,7 +13,7 @@ mod evasion;
 pub(super) mod hold_down;
 
 use super::destinations::Destination;
-use super::{audit, copies, find, move_checks, standby_promotions};
+use super::{audit, copies, find, former_standbys, move_checks, standby_promotions};
 use crate::apply::deploy::schedule::{not_found, stale};
 use crate::apply::{Tx, events};
 use crate::rules::data::data_group::DataGroup;
@@ -123,6 +123,7 @@ pub(super) fn on_report(
         (StandbyReport::Whole { data_as_of }, Filling) => {
             set_time(tx, &place.copies, *data_as_of);
             set_roles(tx, &place.copies, Role::Standby);
+            former_standbys::remove_duplicates(tx, &standby.group);
             let place = StandbyPlace { kept: Vec::new(), ..place };
             enter(tx, &Standby { fault: None, absent_since: None, ..standby }, place, Current);
         }

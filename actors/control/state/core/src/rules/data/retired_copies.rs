@@ -101,11 +101,15 @@ impl State {
     ) -> Result<RetiredSet<'_>, Fault> {
         let mut sets = self.retired_sets(group);
         sets.retain(|set| set.has_number(number) && node.is_none_or(|node| node == set.node));
+        if group.key.is_project() {
+            // The set with that number may be what a member has left before it joined.
+            self.check_one_host(group, number, &sets)?;
+        }
         if sets.iter().any(|set| set.number() == number) {
             sets.retain(|set| set.number() == number);
         }
         self.check_one_host(group, number, &sets)?;
-        sets.pop().ok_or_else(|| self.no_retired_set(group, number, node))
+        sets.pop().ok_or_else(|| self.no_retired_set(group, number, node, "promote"))
     }
 
     /// Returns the copies that a service mounts, of the set that `number` names. The number of the
@@ -127,7 +131,7 @@ impl State {
             !set.copies.is_empty() && (is_named || set.has_number(number))
         });
         self.check_one_host(group, number, &sets)?;
-        sets.pop().ok_or_else(|| self.no_retired_set(&subgroup, number, node))
+        sets.pop().ok_or_else(|| self.no_retired_set(&subgroup, number, node, "read"))
     }
 
     fn check_one_host(
@@ -148,7 +152,13 @@ impl State {
         Ok(())
     }
 
-    fn no_retired_set(&self, group: &DataGroup, number: u32, node: Option<&NodeId>) -> Fault {
+    fn no_retired_set(
+        &self,
+        group: &DataGroup,
+        number: u32,
+        node: Option<&NodeId>,
+        verb: &str,
+    ) -> Fault {
         let place = node.map(|node| format!(" on {}", host_of(self, node))).unwrap_or_default();
         let describe = |set: &RetiredSet<'_>| {
             let copy = format!("{} on {}", set.number(), host_of(self, set.node));
@@ -165,7 +175,7 @@ impl State {
         } else {
             format!("its other copies are {}", others.join("; "))
         };
-        let message = format!("{} has no copy {number}{place} to promote", group.key);
+        let message = format!("{} has no copy {number}{place} to {verb}", group.key);
         let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
         fault.with_name(&group.key).with("hint", hint)
     }

@@ -27,6 +27,12 @@ impl State {
         subgroup
     }
 
+    /// Returns true for a project's group with several subgroups.
+    pub fn is_divisible(&self, group: &DataGroup) -> bool {
+        let Some(member) = group.services.first() else { return false };
+        self.subgroup(group, member).services.len() < group.services.len()
+    }
+
     /// Returns as much of a group as a restore onto `node` stops. All members change their node
     /// together, whichever of them gets data.
     pub fn stopped_by_restore(
