@@ -196,6 +196,16 @@ impl Move {
         text
     }
 
+    /// Like [`Move::result`], for a move off a node that is drained of its standbys too.
+    pub(crate) fn result_of_drain(&self) -> String {
+        let mut text = self.result();
+        if self.operation.moving.as_ref().is_some_and(|moving| moving.leaves_standby) {
+            text += "If another node fits, a new standby is filled there instead; `jaco status` \
+                     shows when it can take over\n";
+        }
+        text
+    }
+
     fn old_node(&self) -> &str {
         self.operation.moving.as_ref().map_or("its node", |moving| &moving.from)
     }
@@ -246,6 +256,8 @@ mod tests {
         moved.operation.moving =
             Some(MoveView { from: "a".into(), leaves_standby: true, ..MoveView::default() });
         assert_eq!(moved.result(), "Moved shop/db from a to b\nThe data on a is now the standby\n");
+        assert!(moved.result_of_drain().contains("a new standby is filled"));
+        assert_eq!(ended().result_of_drain(), ended().result());
     }
 
     #[test]

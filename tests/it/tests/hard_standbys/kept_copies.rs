@@ -31,7 +31,13 @@ fn a_diverged_copy_is_read_cloned_and_removed_from_another_node() -> Result<()> 
 
         let run =
             ["run", "--copy", "0", "-u", "0", "--entrypoint", "python3", "bank/db", "-c", EXAMINE];
-        let seen = client.jaco(&run)?.exits(7)?.stdout;
+        let examined = client.jaco(&run)?.exits(7)?;
+        let copied = shell(client, "$JACO cp --copy 0 bank/db:/data/note - | tar -xO")?.exits(0)?;
+        for notices in [&examined.stderr, &copied.stderr] {
+            let line = "Reading the diverged copy 0 of bank/db on node-1, of about ";
+            ensure!(notices.contains(line), "{notices}");
+        }
+        let seen = examined.stdout;
         ensure!(seen == "old old 70 0o40750 0 False\n", "{seen}");
         ensure!(kept_notes(client)? == "old\nold\n", "the command has changed the copy");
         let live = shell(client, "$JACO cp bank/db:/data/note - | tar -xO")?.exits(0)?.stdout;

@@ -10,7 +10,7 @@ use crate::{Alert, Audience, Effect, Input, Leader};
 use jaco_kit_core::{Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::IncidentChange;
 use jaco_model::entity::Incident;
-use jaco_model::{Millis, NodeId, level};
+use jaco_model::{Millis, NodeId, WallMs, level};
 use jaco_queries::cluster_channels;
 use jaco_state::State;
 use std::sync::Arc;
@@ -222,7 +222,7 @@ impl NotifyCore {
     }
 
     /// Starts the next alert on each channel that is ready for one.
-    fn send(&mut self, now: Now, state: &State, effects: &mut Vec<Effect>) {
+    fn send(&mut self, now: Now, state: &Arc<State>, effects: &mut Vec<Effect>) {
         let may_send = self.decides(state) && self.term.is_current;
         for channel in &mut self.channels {
             self.leaderless.skip_beginnings(&channel.name);
@@ -233,7 +233,10 @@ impl NotifyCore {
             incidents.retain(|incident| !consequences.withholds(now.mono, incident, channel));
             if let Some((incident, phase)) = channel.next(now.mono, &incidents) {
                 let op = self.ops.next_id();
-                let alert = Box::new(Alert::of(incident, phase));
+                let mut alert = Box::new(Alert::of(incident, phase));
+                if alert.ended.is_none() && state.incidents.contains_key(&incident.id) {
+                    alert.update_advice(incident, state, WallMs(now.wall.0));
+                }
                 channel.start(op, (alert.id.clone(), phase));
                 effects.push(Effect::Send { op, channel: channel.name.clone(), alert });
             }

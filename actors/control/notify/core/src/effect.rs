@@ -5,6 +5,9 @@ use jaco_model::WallMs;
 use jaco_model::command::IncidentChange;
 use jaco_model::entity::{Incident, IncidentPhase};
 use jaco_model::view::{Problem, ProblemKind};
+use jaco_scheduler::promotion_rejection;
+use jaco_state::State;
+use std::sync::Arc;
 
 /// An action that [`crate::NotifyCore`] requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,5 +54,27 @@ impl Alert {
         let id = incident.id.clone();
         let since = incident.since;
         Alert { id, kind, subject, deployment, forecast, summary, hint, command, since, ended }
+    }
+
+    /// Replaces advice that no longer holds. A beginning may be sent long after its incident opened.
+    pub(crate) fn update_advice(&mut self, incident: &Incident, state: &Arc<State>, now: WallMs) {
+        let mut problems = jaco_why::problems(state, now).into_iter();
+        let Some(present) = problems.find(|problem| incident.is_open_for(problem)) else {
+            self.hint = None;
+            self.forecast = None;
+            return;
+        };
+        if present.hint != self.hint {
+            self.summary = present.summary;
+            self.hint = present.hint;
+            self.command = present.command;
+        }
+        // Only a forecast with stuck deployments tells the user to act.
+        if let Some(first) = incident.forecast()
+            && !first.stuck.is_empty()
+        {
+            let latest = jaco_why::forecast(state, &self.subject, self.since, promotion_rejection);
+            self.forecast = latest.map(|forecast| forecast.text);
+        }
     }
 }

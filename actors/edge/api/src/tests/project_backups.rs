@@ -5,10 +5,12 @@ use super::{Server, runs};
 use actix_web::test::read_body;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
+use jaco_fixtures::data::directory_copy;
 use jaco_model::catalog::{History, Member, Notes};
 use jaco_model::command::{Command, DataReport};
-use jaco_model::entity::{Contents, DataPhase, GroupKey, Part, PartKind};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::entity::{Contents, DataPhase, GroupKey, GroupRecord, Part, PartKind, Role};
+use jaco_model::{ErrorCode, Fault, WallMs};
+use std::sync::Arc;
 
 const WHOLE: &str = GroupKey::PROJECT;
 const HOUR_MS: u64 = 3_600_000;
@@ -321,4 +323,59 @@ async fn the_list_of_a_deleted_deployment_names_its_other_repositories() {
     own_repository(&server, "shop/search");
     let warnings = list(&server, WHOLE).await.warnings;
     assert_eq!(warnings[0].message, "target offsite also has backups of shop/search");
+}
+
+/// Records a copy of the anonymous volume that a member has at `/data`, and returns its part.
+fn add_copy(server: &Server, service: &str, number: u32, role: Role) -> Part {
+    let mut copy = directory_copy(&"a".into(), service, number, role);
+    copy.group = GroupKey::of_project("shop".into());
+    copy.part.kind = PartKind::Anonymous;
+    copy.part.service = service.into();
+    let part = copy.part.clone();
+    server.daemon.change(|state| {
+        state.volume_copies.insert(copy.key.clone(), Arc::new(copy));
+    });
+    part
+}
+
+#[actix_web::test]
+async fn the_hint_for_a_diverged_project_covers_each_service_and_number() {
+    let server = project().await;
+    add_copy(&server, "db", 1, Role::Diverged);
+    add_copy(&server, "web", 0, Role::Diverged);
+    let status = server.call(GetStatus { query: StatusQuery::default() }).await.unwrap();
+    let hint = status.diverged_copies[0].hint.as_deref().unwrap();
+    for command in [
+        "`jaco cp --copy 1 --node a shop/SERVICE:PATH .`",
+        "`jaco run --copy 1 --node a shop/SERVICE sh`",
+        "`jaco volume rm --diverged shop --copy 0 --node a`",
+        "`jaco volume rm --diverged shop --copy 1 --node a`",
+    ] {
+        assert!(hint.contains(command), "{hint}");
+    }
+}
+
+#[actix_web::test]
+async fn a_volume_has_no_last_backup_from_another_at_the_same_path() {
+    let server = project().await;
+    let saved = add_copy(&server, "db", 1, Role::Primary);
+    add_copy(&server, "web", 1, Role::Primary);
+    let record = GroupRecord {
+        key: GroupKey::of_project("shop".into()),
+        epoch: 0,
+        since: WallMs(0),
+        done_until: WallMs(0),
+        last_backup: Some(jaco_fixtures::data::backup(WallMs(1), vec![saved])),
+        failures: None,
+        shrank_from: None,
+        maintained_at: None,
+        maintenance_fault: None,
+        forgotten: Vec::new(),
+    };
+    server.daemon.change(|state| {
+        state.data_groups.insert(record.key.clone(), Arc::new(record));
+    });
+    let mut volumes = server.call(ListVolumes {}).await.unwrap();
+    volumes.retain(|volume| volume.last_backup.is_some());
+    assert_eq!(Vec::from_iter(volumes.iter().map(|volume| &*volume.name)), ["db"]);
 }

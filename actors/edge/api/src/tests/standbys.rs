@@ -447,3 +447,11 @@ async fn an_older_cluster_refuses_a_promotion_without_a_copy() {
     lower_level(&server);
     assert_eq!(server.refusal(plan()).await, ErrorCode::VersionSkew);
 }
+
+#[actix_web::test]
+async fn an_apply_that_replaces_a_standby_says_that_a_new_one_follows() {
+    let server = whole().await;
+    let compose = SHOP.replace("'data:/data'", "'data:/data', '/more'");
+    let warnings = messages(&runs::apply(&server, &compose).await.warnings);
+    assert!(warnings.contains("of shop/db on b, and fills a new one"), "{warnings}");
+}

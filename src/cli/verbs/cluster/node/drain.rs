@@ -152,7 +152,7 @@ impl Wait<'_> {
         }
         let started = watched.await_services(globals, client, deadline.left(Instant::now()));
         if globals.output == Format::Table {
-            crate::print(&watched.result());
+            crate::print(&watched.result_of_drain());
         }
         match started {
             Ok(()) => Ok(None),

@@ -192,7 +192,12 @@ fn table(globals: &Globals, view: &VolumeBackupsView, is_one_of_several: bool) -
         .column("CAPTURE", |backup| &backup.capture)
         .column("REVISION", |backup| backup.revision)
         .column("VERIFIED", |backup| if backup.verified { "yes" } else { "no" });
-    if is_one_of_several || backups.iter().any(|backup| backup.from.is_some()) {
+    let has_other_source = backups.iter().any(|backup| backup.from.is_some());
+    // A backup of the project is in the list of each former member.
+    if is_one_of_several && has_other_source {
+        table = table.column("FOR", |_| view.group.clone());
+    }
+    if is_one_of_several || has_other_source {
         table = table.column("OF", |backup| backup.from.as_ref().unwrap_or(&view.group).clone());
     }
     if backups.iter().any(|backup| backup.kept.is_some()) {
@@ -204,4 +209,18 @@ fn table(globals: &Globals, view: &VolumeBackupsView, is_one_of_several: bool) -
 fn kept(backup: &VolumeBackupView) -> Option<String> {
     let reasons = backup.kept.as_ref()?;
     Some(if reasons.is_empty() { "until the next backup".to_owned() } else { reasons.join(", ") })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_of_several_lists_names_its_service_beside_a_backup_of_the_project() {
+        let backup = VolumeBackupView { from: Some("shop/@project".into()), ..Default::default() };
+        let backups = vec![backup];
+        let view = VolumeBackupsView { group: "shop/db".into(), backups, ..Default::default() };
+        let text = table(&Globals::plain(), &view, true);
+        assert!(text.contains("shop/db  shop/@project"), "{text}");
+    }
 }

@@ -55,8 +55,11 @@ fn replaced(before: &State, after: &State, spec: &DeploymentSpec) -> Vec<Warning
             continue;
         }
         let host = host_of(before, &place.node);
-        let message = format!("this revision gives up the standby of {group} on {host}");
-        let hint = "a new one is filled, and nothing can take over until it is complete";
+        let message = format!(
+            "this revision gives up the standby of {group} on {host}, and fills a new one for the \
+             services that keep `standby`"
+        );
+        let hint = "nothing can take over until the new one is complete";
         warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint));
     }
     warnings

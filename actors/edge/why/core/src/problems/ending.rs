@@ -5,7 +5,7 @@ use crate::endpoint::is_down;
 use crate::follow;
 use crate::rollout::failed_revision;
 use jaco_model::WallMs;
-use jaco_model::entity::{Deployment, Instance, Leaving, RunState, ScheduleKey};
+use jaco_model::entity::{Deployment, Instance, Leaving, Node, Role, RunState, ScheduleKey};
 use jaco_model::spec::TlsMode;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_queries::{entry_candidates, serving_wildcard};
@@ -83,6 +83,10 @@ fn of_node(state: &State, problem: &Problem) -> Option<&'static str> {
     };
     match (problem.kind, &node.backups) {
         _ if is_down(node) => node.drain.map(|_| "was drained"),
+        (ProblemKind::NodeLost, _) if has_diverged_copy(state, node) => Some(
+            "is up again, with diverged data that may have writes which the services lack; \
+             `jaco status` says how to save them",
+        ),
         (ProblemKind::NodeLost, _) => Some("is up again"),
         (ProblemKind::NodeUnfit, _) if !node.is_healthy() => node.drain.map(|_| "was drained"),
         (ProblemKind::NodeUnfit, _) if node.lacks_engine() => node.drain.map(|_| "was drained"),
@@ -97,6 +101,10 @@ fn of_node(state: &State, problem: &Problem) -> Option<&'static str> {
         (_, None) => Some("no longer has a backup schedule"),
         (_, Some(backups)) => backups.failure.is_none().then_some("takes its backups again"),
     }
+}
+
+fn has_diverged_copy(state: &State, node: &Node) -> bool {
+    state.volume_copies.values().any(|copy| copy.role == Role::Diverged && copy.key.node == node.id)
 }
 
 fn of_entry(state: &State, subject: &str) -> Option<&'static str> {
