@@ -52,7 +52,7 @@ impl Store {
         Ok(Store { pieces, next_number, is_appending: false })
     }
 
-    /// Stores the next message of the sender. Its pages are durable when this returns.
+    /// Stores the next message of the sender. It is durable when this returns.
     pub fn receive(&mut self, bytes: &[u8], files: &mut dyn Pieces) -> Result<(), Fault> {
         let message = Message::decode(bytes).ok_or_else(unexpected_message)?;
         if matches!(message.record, Record::Begin(_)) {
@@ -66,12 +66,9 @@ impl Store {
             _ => return Err(unexpected_message()),
         };
         files.append(bytes)?;
-        // A round without pages only has a time. If it is lost, the standby merely seems older.
-        let has_only_time =
-            matches!(&message.record, Record::Round { histories, .. } if histories.is_empty());
-        if !has_only_time {
-            files.sync(piece.number)?;
-        }
+        // A round without pages is synced too. After a power cut, `auto` does not trust a standby
+        // whose time is before the one that its node has noted (ADR 0096).
+        files.sync(piece.number)?;
         piece.add(&message);
         Ok(())
     }

@@ -146,6 +146,19 @@ fn the_count_of_the_last_pages_outlasts_a_power_cut() {
 }
 
 #[test]
+fn the_time_of_an_idle_server_outlasts_a_power_cut() {
+    let server = server();
+    let mut pair = Pair::new();
+    pair.make_point(&server).unwrap();
+    pair.catch_up(&server).unwrap();
+    for time in [1_000, 2_000, 3_000] {
+        pair.round(&server, WallMs(time)).unwrap();
+    }
+    pair.restart(0).unwrap();
+    assert_eq!(pair.store.time(&pair.name), Some(WallMs(3_000)));
+}
+
+#[test]
 fn a_point_removes_the_log_before_it() {
     let server = server();
     let mut pair = Pair::new();
