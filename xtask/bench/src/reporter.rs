@@ -18,7 +18,8 @@ pub(crate) fn parse_part<P: Copy>(parts: &[PartSpec<P>], text: &str) -> Result<P
 
 /// Sends figures to standard output, and optionally to a JSON file and the page of measurements.
 pub(crate) struct Reporter {
-    suite: &'static str,
+    /// The beginning of each section's title.
+    pub(crate) suite: &'static str,
     json: Option<File>,
     write_docs: bool,
     /// The figures of the current part.

@@ -132,6 +132,8 @@ impl Volumes {
         let scale = if self.quick { Scale::QUICK } else { Scale::FULL };
         let jaco = given_or_release(self.jaco)?;
         Reporter::new(suite, self.json, write)?.measure(&PARTS, &selected, |part, reporter| {
+            // A site has its own size.
+            reporter.suite = if matches!(part, Part::Site(_)) { "volumes" } else { suite };
             match part {
                 Part::Ext4 => on_one_host(&jaco, |host| {
                     on_ext4(&Testbed::start(&jaco, host, gigabytes)?, reporter)
