@@ -201,12 +201,15 @@ fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
             probe(world);
             Err("probing writes begin".to_owned())
         }
-        None => check::settled_but_for_paths(world).and_then(|()| check_alerts(world)),
+        None => check::settled_but_for_paths(world),
     };
+    let is_rate_limited = state.is_ok() && world.alerts.is_at_rate_limit(world.now);
+    let state = state.and_then(|()| check_alerts(world));
     if state.is_ok() {
         world.path_awaited_at = world.now;
     }
-    let unsettled_for = world.now - world.path_awaited_at.max(since);
+    let unsettled_for =
+        if is_rate_limited { 0 } else { world.now - world.path_awaited_at.max(since) };
     match state.and_then(|()| check::check_paths_cleared(&world.ledger.newest)) {
         Ok(()) => {
             let rescue = world.rescue.as_ref().map(|rescue| check_rescue(world, rescue));
@@ -225,8 +228,9 @@ fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
     }
 }
 
-/// Only the wait for a listed path gets the further time. All else must settle within `limit` while
-/// the path is listed, and again after it is cleared, when replicas move back.
+/// Only the waits for a listed path and for the rate limit of alerts get the further time. All else
+/// must settle within `limit` while the path is listed, and again after it is cleared, when replicas
+/// move back.
 fn is_overdue(since_faults: Micros, unsettled_for: Micros, limit: Micros) -> bool {
     unsettled_for > limit || since_faults > limit + FLAPPING_PATH_MAX
 }

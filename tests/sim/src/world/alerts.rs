@@ -3,7 +3,7 @@
 use super::World;
 use crate::event::{Event, HostId, Incarnation};
 use crate::phase::Phase;
-use crate::queue::MILLI;
+use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::OpId;
 use jaco_model::entity::IncidentPhase;
 use jaco_model::view::ProblemKind;
@@ -14,6 +14,9 @@ use std::sync::Arc;
 
 /// The first accepts every alert. The second rejects half of them while faults happen.
 pub(crate) const CHANNELS: [&str; 2] = ["sure", "flaky"];
+
+/// The fewest alerts in a minute on a channel that sends at its rate limit, one in five seconds.
+const AT_RATE_LIMIT: usize = 11;
 
 /// A core: its host, the number of the daemon's start, and the core's epoch.
 type Sender = (HostId, u64, u32);
@@ -28,6 +31,7 @@ struct Received {
     is_replicated: bool,
     beginnings: Vec<Sender>,
     ends: Vec<Sender>,
+    times: Vec<Micros>,
 }
 
 impl Alerts {
@@ -35,6 +39,13 @@ impl Alerts {
     pub(crate) fn has_open_no_leader(&self) -> bool {
         let mut received = self.0.iter().filter(|((channel, _), _)| channel == CHANNELS[0]);
         received.any(|(_, received)| !received.is_replicated && received.ends.is_empty())
+    }
+
+    /// Returns true if the second channel has got as many alerts in the last minute as it may.
+    pub(crate) fn is_at_rate_limit(&self, now: Micros) -> bool {
+        let received = self.0.iter().filter(|((channel, _), _)| channel == CHANNELS[1]);
+        let times = received.flat_map(|(_, received)| &received.times);
+        times.filter(|time| now - **time <= 60 * SECOND).count() >= AT_RATE_LIMIT
     }
 
     /// Returns the number of replicated incidents whose end the first channel has.
@@ -103,6 +114,7 @@ fn accept_alert(
         return Err("one core has sent it twice");
     }
     senders.push(sender);
+    received.times.push(world.now);
     Ok(())
 }
 
