@@ -6,7 +6,7 @@ use anyhow::Result;
 use jaco_it::Cluster;
 use jaco_it::sites::{Loss, Project, container_of};
 use jaco_lab::ledger::{Commit, Database, Ledger, Writer};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Figures, manual_keys, project_of};
 use crate::measure::{now, sleep};
@@ -21,17 +21,18 @@ pub(in crate::volumes) const APPLY_METHOD: &str = "A project with a top-level `s
     the cut. `pg_amcheck` runs each time.";
 
 pub(in crate::volumes) const MARIADB_METHOD: &str = "A project with a top-level `standby` has a \
-    MariaDB with one table of 5 GB, and the default buffer pool and redo log. A client on another \
-    host changes a random row 100 times a second. For five minutes, the age of the standby is read \
-    each second, and the pauses are taken from Docker's events. The age is what a loss at that \
-    moment would cost at most. Then the host loses its link and its power once, and `jaco promote` \
-    and `CHECK TABLE` follow. The lost time is the age of the oldest lost commit at the cut.";
+    MariaDB with one table of 5 GB, and the default buffer pool and redo log. It has `max_pause: 1m` \
+    and `every: 1m`, because the defaults may allow no pause. A client on another host changes a \
+    random row 100 times a second. For five minutes, the age of the standby is read each second, \
+    and the pauses are taken from Docker's events. The age is what a loss at that moment would cost \
+    at most. Then the host loses its link and its power once, and `jaco promote` and `CHECK TABLE` \
+    follow. The lost time is the age of the oldest lost commit at the cut.";
 
 /// The shortest time before a cut. It is twice the goal, so a log that stands still misses that.
 const DELAY: Duration = Duration::from_secs(4);
 
 pub(super) fn lose_during_apply(c: &mut Cluster, cuts: u32, reporter: &mut Reporter) -> Result<()> {
-    deploy(c, Database::Postgres, 10)?;
+    deploy(c, Database::Postgres, 10, &manual_keys())?;
     let mut lost_times = Vec::new();
     for cut in 1..=cuts {
         let project = version(c, Database::Postgres, cut)?;
@@ -52,7 +53,8 @@ pub(super) fn lose_large_mariadb(
     scale: Scale,
     reporter: &mut Reporter,
 ) -> Result<()> {
-    let project = deploy(c, Database::MariaDb, scale.mariadb_megabytes)?;
+    let keys = json!({ "standby": { "failover": "manual", "every": "1m" } });
+    let project = deploy(c, Database::MariaDb, scale.mariadb_megabytes, &keys)?;
     project.await_standbys(c)?;
     let writer = start_writer(c)?;
     let began = now();
@@ -79,12 +81,12 @@ pub(super) fn lose_large_mariadb(
 }
 
 /// Deploys and fills a database, and then asks for the standby.
-fn deploy(c: &Cluster, database: Database, megabytes: u64) -> Result<Project> {
+fn deploy(c: &Cluster, database: Database, megabytes: u64, keys: &Value) -> Result<Project> {
     database.import(c.lab())?;
     let project = version(c, database, 0)?;
     project.apply_plain(c)?;
     ledger(c, "db")?.fill(megabytes)?;
-    project.apply(c, &manual_keys())?;
+    project.apply(c, keys)?;
     Ok(project)
 }
 
@@ -94,7 +96,11 @@ fn version(c: &Cluster, database: Database, number: u32) -> Result<Project> {
     let client = database.client(hosts.client.name());
     let mut web = client.clone();
     web["environment"] = json!({ "VERSION": number.to_string() });
-    let services = json!({ "db": hosts.server(database, "db"), "client": client, "web": web });
+    let mut server = hosts.server(database, "db");
+    if !database.is_postgres() {
+        server["x-jaco"] = json!({ "max_pause": "1m" });
+    }
+    let services = json!({ "db": server, "client": client, "web": web });
     Ok(Project { has_log: database.is_postgres(), ..project_of(&services, &["db"])? })
 }
 
