@@ -4,7 +4,8 @@ use super::{NEW_TARGET, with_target_step, writable_target};
 use crate::backups::{is_scratch_space, same_node_warning};
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::DataBackups;
-use jaco_model::entity::Contents;
+use jaco_model::data::DataSource;
+use jaco_model::entity::{Contents, Part, Role};
 use jaco_model::prose::list;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ServiceName, WallMs};
@@ -100,9 +101,24 @@ fn protection(state: &State, group: &DataGroup, now: WallMs) -> Protection {
 }
 
 fn lacks_part(state: &State, group: &DataGroup, saved: &Contents) -> bool {
-    let mut lacking = group.parts.iter().filter(|(part, _)| !saved.covers(part));
-    // No backup can have a part that nothing has created yet.
-    lacking.any(|(_, source)| !state.records_of(source).is_empty())
+    // The volumes that only an image declares are known from the copies of a standby.
+    let copies = state.copies_of_group(group).filter(|copy| copy.role == Role::Standby);
+    let copied = copies.filter_map(|copy| group.part_of(copy));
+    let mut parts = group.parts.iter().cloned().chain(copied);
+    parts.any(|(part, source)| !saved.covers(&part) && exists(state, group, &part, &source))
+}
+
+/// No backup can have a part that nothing has created yet.
+fn exists(state: &State, group: &DataGroup, part: &Part, source: &DataSource) -> bool {
+    if !source.is_anonymous() {
+        return !state.records_of(source).is_empty();
+    }
+    let slot = part.slot_in(&group.key);
+    state.group_instances(group).into_iter().any(|instance| {
+        instance.service == part.service
+            && instance.slot == slot
+            && instance.status.container_id.is_some()
+    })
 }
 
 fn unconfigured(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {

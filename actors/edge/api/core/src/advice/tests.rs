@@ -61,14 +61,29 @@ fn a_backup_that_lacks_a_later_volume_is_not_fine() {
         "{name: shop, volumes: {data: {}, notes: {}}, services: {db: \
          {image: d, volumes: ['data:/data', 'notes:/notes'], x-jaco: {backup: {to: nas}}}}}",
     );
-    let group = world.state.group(&fixtures::data::group_key("shop", "db", 0)).expect("a group");
-    let saved = group.parts.into_iter().map(|(part, _)| part).filter(|part| part.target == "/data");
-    let backup = fixtures::data::backup(WallMs(0), saved.collect());
-    world.edit_record("db", |record| record.last_backup = Some(backup));
+    world.save_only("/data");
     assert!(world.advice("data_backups").starts_with("fine"));
 
     let notes = Volume { driver: "local".to_owned(), ..written_file("notes") };
     world.state.volumes.insert((notes.name.clone(), notes.node.clone()), Arc::new(notes));
+    assert!(world.advice("data_backups").contains("lacks data that was added since"));
+}
+
+#[test]
+fn a_backup_that_lacks_a_later_anonymous_volume_is_not_fine() {
+    let mut world =
+        World { state: cluster(), observed: Observed::default(), rights: Rights::local() };
+    world.change(&["target", "nas"]);
+    world.apply(
+        "{name: shop, volumes: {data: {}}, services: {db: \
+         {image: d, volumes: ['data:/data', /notes], x-jaco: {backup: {to: nas}}}}}",
+    );
+    world.change(&["place", "db"]);
+    world.save_only("/data");
+    assert!(!world.advice("data_backups").contains("lacks data"));
+
+    let id = world.state.instances.keys().next().expect("an instance").clone();
+    Arc::make_mut(&mut world.state.instances[&id]).status.container_id = Some("c".to_owned());
     assert!(world.advice("data_backups").contains("lacks data that was added since"));
 }
 
@@ -98,6 +113,15 @@ impl World {
         let outcome = compile(&Input::new(&compose, vec!["compose.yaml".to_owned()]));
         let spec = outcome.spec.unwrap_or_else(|| panic!("{:?}", outcome.problems.errors));
         commit(&mut self.state, fixtures::apply(spec));
+    }
+
+    /// Gives the service `db` a backup that has only the part at `target`.
+    fn save_only(&mut self, target: &str) {
+        let group = self.state.group(&fixtures::data::group_key("shop", "db", 0)).expect("a group");
+        let saved =
+            group.parts.into_iter().map(|(part, _)| part).filter(|part| part.target == target);
+        let backup = fixtures::data::backup(WallMs(0), saved.collect());
+        self.edit_record("db", |record| record.last_backup = Some(backup));
     }
 
     fn change(&mut self, words: &[&str]) {

@@ -43,7 +43,7 @@ impl RetiredSet<'_> {
 
 impl DataGroup {
     /// Returns the part of the current revision whose data the copy holds.
-    pub(crate) fn part_of(&self, copy: &VolumeCopy) -> Option<(Part, DataSource)> {
+    pub fn part_of(&self, copy: &VolumeCopy) -> Option<(Part, DataSource)> {
         let is_named =
             |(part, source): &(Part, DataSource)| source.copy_name(part) == copy.key.name;
         if let Some(declared) = self.parts.iter().find(|part| is_named(part)) {
