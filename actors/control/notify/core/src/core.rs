@@ -13,6 +13,7 @@ use jaco_model::entity::Incident;
 use jaco_model::{Millis, NodeId, WallMs, level};
 use jaco_queries::cluster_channels;
 use jaco_state::State;
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 /// Raises the alerts of one member.
@@ -224,6 +225,7 @@ impl NotifyCore {
     /// Starts the next alert on each channel that is ready for one.
     fn send(&mut self, now: Now, state: &Arc<State>, effects: &mut Vec<Effect>) {
         let may_send = self.decides(state) && self.term.is_current;
+        let problems = LazyCell::new(|| jaco_why::problems(state, WallMs(now.wall.0)));
         for channel in &mut self.channels {
             self.leaderless.skip_beginnings(&channel.name);
             let shared = state.incidents.values().map(AsRef::as_ref);
@@ -235,7 +237,7 @@ impl NotifyCore {
                 let op = self.ops.next_id();
                 let mut alert = Box::new(Alert::of(incident, phase));
                 if alert.ended.is_none() && state.incidents.contains_key(&incident.id) {
-                    alert.update_advice(incident, state, WallMs(now.wall.0));
+                    alert.update_advice(incident, state, &problems);
                 }
                 channel.start(op, (alert.id.clone(), phase));
                 effects.push(Effect::Send { op, channel: channel.name.clone(), alert });

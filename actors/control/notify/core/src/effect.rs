@@ -57,17 +57,21 @@ impl Alert {
     }
 
     /// Replaces advice that no longer holds. A beginning may be sent long after its incident opened.
-    pub(crate) fn update_advice(&mut self, incident: &Incident, state: &Arc<State>, now: WallMs) {
-        let mut problems = jaco_why::problems(state, now).into_iter();
-        let Some(present) = problems.find(|problem| incident.is_open_for(problem)) else {
+    pub(crate) fn update_advice(
+        &mut self,
+        incident: &Incident,
+        state: &Arc<State>,
+        problems: &[Problem],
+    ) {
+        let Some(present) = problems.iter().find(|problem| incident.is_open_for(problem)) else {
             self.hint = None;
             self.forecast = None;
             return;
         };
         if present.hint != self.hint {
-            self.summary = present.summary;
-            self.hint = present.hint;
-            self.command = present.command;
+            self.summary.clone_from(&present.summary);
+            self.hint.clone_from(&present.hint);
+            self.command.clone_from(&present.command);
         }
         // Only a forecast with stuck deployments tells the user to act.
         if let Some(first) = incident.forecast()
