@@ -3,6 +3,7 @@
 //! The state has only its transitions. Its age is known to its node alone.
 
 use super::{CopyKey, GroupKey};
+use crate::spec::StandbySpec;
 use crate::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 
@@ -77,8 +78,28 @@ impl Standby {
     pub fn unknown_age() -> Fault {
         let message = "the age of the standby is not known, because it has had no refresh since \
                        its host booted, or since its service was moved";
+        Standby::age_fault(message).with_unknown_age()
+    }
+
+    /// Returns an `age_fault`, with the advice that all of them have.
+    pub fn age_fault(message: impl Into<String>) -> Fault {
         let hint = "`jaco promote` shows the time of its data, and starts the service on it";
         Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
+    }
+
+    pub fn has_unknown_age(&self) -> bool {
+        self.age_fault.as_ref().is_some_and(Fault::has_unknown_age)
+    }
+
+    /// Returns the time for which `auto` waits for a node that is down, given `standby.after`.
+    pub fn wait_for_node(&self, after: Millis) -> Millis {
+        if self.boot.is_some() {
+            after.max(Standby::AFTER_BOOT)
+        } else if self.is_shut_down {
+            after.max(StandbySpec::AFTER_SHUTDOWN)
+        } else {
+            after
+        }
     }
 
     /// Returns the place if its copies are one whole point.

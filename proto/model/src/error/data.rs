@@ -20,6 +20,8 @@ texts! {
 marks! {
     /// A file on a backup target is cut or altered.
     "reason" = "damaged": with_damaged_file, has_damaged_file;
+    /// The age of a standby is not known until its next refresh.
+    "reason" = "unknown_age": with_unknown_age, has_unknown_age;
     /// The full disk is that of the node which receives a copy.
     "side" = "receiving": on_receiving_node, is_on_receiving_node;
 }

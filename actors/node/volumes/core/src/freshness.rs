@@ -8,7 +8,7 @@
 use jaco_kit_core::Mono;
 use jaco_model::entity::Standby;
 use jaco_model::spec::StandbySpec;
-use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_model::{Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -211,6 +211,5 @@ impl Freshness {
 /// Leaves the age out, so that the message stays true while the state has it.
 fn too_old(missing: &str, limit: Duration) -> Fault {
     let message = format!("the standby may lack more than {} of {missing}", Millis::from(limit));
-    let hint = "`jaco promote` shows the time of its data, and starts the service on it";
-    Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
+    Standby::age_fault(message)
 }

@@ -12,7 +12,7 @@ use crate::data::move_room;
 use crate::placement::allocations::Allocations;
 use crate::placement::capacity::ClusterCapacity;
 use jaco_model::command::{Command, DataChange, DataReport};
-use jaco_model::entity::{DataPhase, GroupKey, Node, NodeStatus, Role, Standby};
+use jaco_model::entity::{DataPhase, GroupKey, Node, NodeStatus, Role};
 use jaco_model::{DeploymentName, Fault, NodeId, NodeName};
 use jaco_queries::reaches_majority;
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
@@ -83,11 +83,8 @@ fn promotion_of(
             view.auto_off = Some(NoLease::ThinMajority.describe().to_owned());
         }
         None if view.rejection.is_none() => {
-            let mut after = group.standby.as_ref()?.after;
-            if state.standbys.get(&group.key)?.boot.is_some() {
-                after = after.max(Standby::AFTER_BOOT);
-            }
-            view.after_seconds = Some(after.0 / 1_000);
+            let wait = state.standbys.get(&group.key)?.wait_for_node(group.standby.as_ref()?.after);
+            view.after_seconds = Some(wait.0 / 1_000);
         }
         None | Some(AutoObstacle::Unleased(NoLease::Manual)) => {}
         Some(obstacle) => view.auto_off = Some(obstacle.to_string()),

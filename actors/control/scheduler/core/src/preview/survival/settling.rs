@@ -9,7 +9,7 @@ use crate::preview::promotions::report_of;
 use jaco_model::command::{Command, DataReport, MoveReport, StandbyReport};
 use jaco_model::entity::{
     DataOperation, DataPhase, GroupKey, Instance, MoveEstimate, MoveWork, Node, Part, PartKind,
-    Role, Standby, StandbyPhase,
+    Role, StandbyPhase,
 };
 use jaco_model::lease::DataLease;
 use jaco_model::{DeploymentName, Millis};
@@ -86,7 +86,7 @@ pub(super) fn data_reports(state: &State) -> Vec<Command> {
             StandbyPhase::Filling if standby.fault.is_none() => {
                 StandbyReport::Whole { data_as_of: state.cluster_time() }
             }
-            StandbyPhase::Current if standby.age_fault == Some(Standby::unknown_age()) => {
+            StandbyPhase::Current if standby.has_unknown_age() => {
                 StandbyReport::Judged { age_fault: None }
             }
             StandbyPhase::Filling | StandbyPhase::Current | StandbyPhase::Stale => continue,

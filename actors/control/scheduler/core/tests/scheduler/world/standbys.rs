@@ -100,7 +100,7 @@ pub(super) fn next_reports(state: &State, now: WallMs) -> Vec<(&NodeId, DataRepo
         let step = match place.phase {
             StandbyPhase::Waiting => StandbyReport::Listed { parts: Vec::new() },
             StandbyPhase::Filling => StandbyReport::Whole { data_as_of: now },
-            StandbyPhase::Current if standby.age_fault == Some(Standby::unknown_age()) => {
+            StandbyPhase::Current if standby.has_unknown_age() => {
                 StandbyReport::Judged { age_fault: None }
             }
             StandbyPhase::Current | StandbyPhase::Stale => continue,

@@ -147,12 +147,11 @@ impl State {
         let Some(down_since) = self.nodes.get(&lost.node)?.down_since() else {
             return Some(standby.halted_since?.after(after));
         };
-        if let Some(boot) = &standby.boot {
-            return Some(down_since.max(boot.reported_at).after(after.max(Standby::AFTER_BOOT)));
-        }
-        let wait =
-            if standby.is_shut_down { after.max(StandbySpec::AFTER_SHUTDOWN) } else { after };
-        Some(down_since.after(wait))
+        let since = match &standby.boot {
+            Some(boot) => down_since.max(boot.reported_at),
+            None => down_since,
+        };
+        Some(since.after(standby.wait_for_node(after)))
     }
 
     /// Returns the commands that start a group with a lost primary on its standby, each in backticks.
