@@ -7,6 +7,7 @@ mod frame;
 mod message;
 mod refresh;
 mod standby;
+mod tap;
 mod task;
 mod wal;
 
@@ -18,6 +19,9 @@ pub use refresh::{
 pub use standby::{
     BusyFile, FeedTask, Finding, FormerPrimary, KeptParts, Look, Looked, MaintainTask,
     StandbyCopies, StandbyNews, StandbyState,
+};
+pub use tap::{
+    BackupEnd, LogChunk, ServerCheck, ServerRun, TapNews, TapObstacle, TapOrder, TapReply, TapTask,
 };
 pub use task::{
     BackUpTask, CopyAction, IdShifts, MarkerFile, OverwriteTask, OverwrittenPlace, Place,

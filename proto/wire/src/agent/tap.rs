@@ -1,0 +1,167 @@
+//! The orders of a tap, and its news about one server of PostgreSQL (ADR 0099).
+//!
+//! The tap keeps one spare connection to its daemon. The daemon sends one [`TapOrder`] on it, and
+//! receives [`TapReply`]s. Closing the connection ends that order, and no other.
+//!
+//! A position is the address of a byte in the log, which PostgreSQL calls an LSN.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Serves [`TapOrder`]s until the daemon closes the first connection.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TapTask {
+    /// The server's first process, in the PID namespace of its replica.
+    pub pid: u32,
+    /// A superuser of the server.
+    pub user: String,
+    /// A file in the replica. If it exists, its content replaces `user`.
+    pub user_file: Option<String>,
+    /// The file in the replica that makes commits wait. The tap of a backup has none: it changes
+    /// no setting, and its streams release no commit.
+    pub setting_file: Option<String>,
+}
+
+/// One run of a server with one set of tablespaces. Positions compare only within a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerRun {
+    /// Changes with each start of the server and each change in `pg_tblspc`, but not with the tap.
+    pub id: u64,
+    /// The system identifier.
+    pub system: u64,
+    pub timeline: u32,
+    pub page_bytes: u64,
+    pub segment_bytes: u64,
+    /// The major version.
+    pub version: u32,
+}
+
+/// A message of the daemon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TapOrder {
+    /// Returns [`TapNews::Checked`] or an obstacle at least each second. No obstacle ends this order.
+    Watch,
+    /// Returns [`TapNews::Streaming`], and then [`TapNews::Log`] without a gap. Without `from`, the
+    /// stream begins with the current segment. A temporary slot keeps the unconfirmed log.
+    Stream { run: ServerRun, from: Option<u64> },
+    /// Follows `Stream`. The standby has the log before this position, so those commits may return.
+    Confirm(u64),
+    /// Makes commits wait, and returns [`TapNews::Proved`]. They may also wait after a failure.
+    Prove(ServerRun),
+    /// Ends an earlier `Prove`, lets all commits return, and returns [`TapNews::Released`] once the
+    /// server needs no tap. It works without a login.
+    Release,
+    /// Calls `pg_backup_start`, and returns [`TapNews::BackupBegun`].
+    BeginBackup(ServerRun),
+    /// Follows `BeginBackup`. Calls `pg_backup_stop`, and returns [`TapNews::BackupEnded`].
+    EndBackup,
+}
+
+/// A message of the tap.
+pub type TapReply = Result<TapNews, TapObstacle>;
+
+/// A result of a [`TapOrder`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TapNews {
+    Checked(ServerCheck),
+    /// The position of the stream's first byte.
+    Streaming(u64),
+    /// The payload has the bytes.
+    Log(LogChunk),
+    /// Each commit that has not waited is before this position.
+    Proved(u64),
+    Released,
+    /// The position at which a recovery of the backup starts.
+    BackupBegun(u64),
+    BackupEnded(BackupEnd),
+}
+
+/// The state of a server that admits the tap.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerCheck {
+    pub run: ServerRun,
+    /// The data directory in the replica.
+    pub directory: String,
+    /// The end of the log on the server's disk.
+    pub written: u64,
+    /// The room on the disk of `pg_wal`.
+    pub free_bytes: u64,
+    /// The setting that makes commits wait is in force. Once it was lifted, this stays false until the
+    /// next proof. False does not mean that no commit waits: only a release does.
+    pub has_setting: bool,
+    /// A [`TapObstacle::OwnSetting`] that rules out sync, but not the stream.
+    pub conflict: Option<TapObstacle>,
+}
+
+/// The place of some bytes of the log. They may begin and end anywhere in a page or a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogChunk {
+    /// The position of the first byte.
+    pub start: u64,
+    /// The end of the log on the server's disk when the chunk was sent.
+    pub written: u64,
+}
+
+impl LogChunk {
+    pub const BYTES_MAX: usize = 1 << 20;
+}
+
+/// The result of `pg_backup_stop`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupEnd {
+    /// The backup needs the log before this position.
+    pub end: u64,
+    /// The content of `backup_label`.
+    pub label: String,
+    /// The content of `tablespace_map`. Empty without tablespaces.
+    pub tablespace_map: String,
+}
+
+/// A reason why a tap cannot do its work. Its text completes "not in sync, because".
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TapObstacle {
+    /// No replica of the group runs PostgreSQL now.
+    NoServer,
+    SeveralServers,
+    /// The server is starting, recovering or stopping, or has closed the connection.
+    NotReady,
+    UnknownVersion,
+    /// The server admits no login or stream, with its message.
+    Refused {
+        message: String,
+        remedy: String,
+    },
+    /// The user has given a setting this value.
+    OwnSetting {
+        name: String,
+        value: String,
+    },
+    /// The server's run is not that of the order.
+    NewRun,
+    /// The server does not have the log at the position of the stream.
+    Gap,
+    /// The tap cannot start or has ended, with this message. Only another tap can go on.
+    NoTap(String),
+    Failed(String),
+}
+
+impl fmt::Display for TapObstacle {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = match self {
+            TapObstacle::NoServer => "no replica runs PostgreSQL on this data",
+            TapObstacle::SeveralServers => "the data belongs to several servers of PostgreSQL",
+            TapObstacle::NotReady => "PostgreSQL is not running, or is not ready",
+            TapObstacle::UnknownVersion => "the version of PostgreSQL is not one of 13 to 18",
+            TapObstacle::Refused { message, remedy } => {
+                &format!("PostgreSQL refuses JACO: {message}; {remedy}")
+            }
+            TapObstacle::OwnSetting { name, value } => {
+                &format!("PostgreSQL has the setting `{name} = '{value}'`")
+            }
+            TapObstacle::NewRun => "PostgreSQL has restarted, or its tablespaces have changed",
+            TapObstacle::Gap => "PostgreSQL has reused a part of its log before that was sent",
+            TapObstacle::NoTap(message) | TapObstacle::Failed(message) => message,
+        };
+        formatter.write_str(text)
+    }
+}
