@@ -161,6 +161,12 @@ groups:
         annotations:
           summary: The standby of {{ $labels.subject }} is too old or missing, so nothing would take over by itself.
           command: jaco why {{ $labels.deployment }}
+      - alert: JacoStandbyNotInSync
+        expr: cluster:jaco_alarm:max{code="standby_not_in_sync"}
+        labels: {severity: warning}
+        annotations:
+          summary: The database of {{ $labels.subject }} is not in sync, so the loss of its host could cost commits.
+          command: jaco why {{ $labels.deployment }}
       - alert: JacoProtectionLost
         expr: cluster:jaco_alarm:max{code="protection_lost"}
         labels: {severity: warning}

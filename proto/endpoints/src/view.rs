@@ -95,7 +95,7 @@ pub use resource::{
 };
 pub use route::{PathMatch, RouteEntry, RouteRow, RouteView, UpstreamRow};
 pub use run::{RunRequest, ScheduleRequest};
-pub use standby::{FailoverMode, StandbyState, StandbyView};
+pub use standby::{FailoverMode, StandbyState, StandbyView, SyncView};
 pub use status::{ClosedPortRow, DeploymentRow, RolloutState, RolloutView, StatusView};
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
 pub use volume::{AdoptVolumeRequest, CopyRole, RemovedVolumeView, UnsavedFiles, VolumeView};

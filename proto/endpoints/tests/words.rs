@@ -32,7 +32,7 @@ const WORDS: &[(&str, &str)] = &[
     ("EntryState", "ready pending down"),
     ("EventKind", "replica rollout deployment node certificate run"),
     ("Exemption", "scheduled failed_in_rollback skipped_by_rollback skipped_by_restore"),
-    ("FailoverMode", "manual auto"),
+    ("FailoverMode", "manual auto sync"),
     ("FollowState", "current applying retrying failed blocked held paused"),
     ("MeshKind", "kernel userspace"),
     ("MeshPath", "ok one_way dead small_only"),
@@ -59,8 +59,8 @@ const WORDS: &[(&str, &str)] = &[
         "no_leader entry_down node_lost recovery_late node_unfit path_broken engine_down \
          service_down \
          route_failing restore_failed rollout_failed disk_full clock_skew entry_degraded \
-         certificate_expiring job_failed job_overdue follow_stuck standby_stale protection_lost \
-         data_diverged \
+         certificate_expiring job_failed job_overdue follow_stuck standby_stale \
+         standby_not_in_sync protection_lost data_diverged \
          backup_failed backup_overdue backup_shrank backup_maintenance_failed image_outdated \
          service_degraded",
     ),

@@ -133,6 +133,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::JobOverdue => "Job overdue",
         ProblemKind::FollowStuck => "Follow stuck",
         ProblemKind::StandbyStale => "Standby stale",
+        ProblemKind::StandbyNotInSync => "Standby not in sync",
         ProblemKind::ProtectionLost => "Protection lost",
         ProblemKind::DataDiverged => "Data diverged",
         ProblemKind::BackupFailed => "Backup failed",

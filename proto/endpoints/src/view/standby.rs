@@ -1,6 +1,7 @@
 //! The standby of a data group, as `status` and the overview show it.
 
 use jaco_model::open_enum;
+use jaco_model::spec::Failover;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
@@ -17,7 +18,7 @@ pub struct StandbyView {
     /// The node of the standby. Omitted if it is `absent`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// As the manifest says. See `auto_off`.
+    /// As the manifest says. See `auto_off` and `sync`.
     pub failover: FailoverMode,
     /// The standby has all writes up to this time. RFC 3339. Omitted unless its node responds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,12 +48,45 @@ pub struct StandbyView {
     /// The reason why the log of a PostgreSQL server is not followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_off: Option<String>,
-    /// The reason why `auto` would not promote it at present.
+    /// The reason why it would not take over by itself at present, other than being out of sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_off: Option<String>,
     /// The uploaded files that containers have written to. The standby lacks these changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub written_files: Vec<String>,
+    /// Omitted unless `failover` is `sync`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync: Option<SyncView>,
+}
+
+/// The state of a data group with `standby: sync`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SyncView {
+    /// True if the standby has each commit that PostgreSQL has acknowledged.
+    pub in_sync: bool,
+    /// The time since which it is out of sync. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// The reason why it is out of sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
+    /// The failover while it is out of sync: `auto` until it has first been in sync, then `manual`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acts_as: Option<FailoverMode>,
+    /// The time that the standby adds to a commit. Omitted out of sync, and until it is measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit_delay_us: Option<u64>,
+    /// The log that a promotion would replay. Omitted out of sync, and unless the primary responds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_bytes: Option<u64>,
+    /// The estimated time from a loss to the next commit. Omitted with `log_bytes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takeover_ms: Option<u64>,
+    /// True if the group has further volumes or writers. Their files are as old as `age_ms`.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub has_other_files: bool,
 }
 
 open_enum! {
@@ -72,6 +106,18 @@ open_enum! {
         /// By `jaco promote`.
         Manual = "manual",
         Auto = "auto",
+        /// By itself and with each commit of PostgreSQL, while it is in sync.
+        Sync = "sync",
+    }
+}
+
+impl From<Failover> for FailoverMode {
+    fn from(failover: Failover) -> FailoverMode {
+        match failover {
+            Failover::Manual => FailoverMode::Manual,
+            Failover::Auto => FailoverMode::Auto,
+            Failover::Sync => FailoverMode::Sync,
+        }
     }
 }
 
@@ -79,5 +125,9 @@ impl StandbyView {
     /// Returns true if it has all files of one instant.
     pub fn is_whole(&self) -> bool {
         matches!(self.state, StandbyState::Current | StandbyState::Stale)
+    }
+
+    pub fn is_in_sync(&self) -> bool {
+        self.sync.as_ref().is_some_and(|sync| sync.in_sync)
     }
 }

@@ -158,6 +158,9 @@ pub struct PromotionPlanView {
     /// Set if the standby takes over from a node that is down, was removed, or cannot run the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<LostPrimaryView>,
+    /// True if the standby was in sync at that loss, so that it has each acknowledged commit.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub in_sync: bool,
     pub restart: RestartPlanView,
     pub warnings: Vec<Warning>,
 }

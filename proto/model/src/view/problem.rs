@@ -60,7 +60,9 @@ pub enum ProblemKind {
     FollowStuck,
     /// The standby of a data group is older than its `max_age`, or has been absent for that long.
     StandbyStale,
-    /// A deployment with `standby: auto` has been unfit to survive the loss of a host for 15 minutes.
+    /// A data group with `standby: sync` has been out of sync for 5 minutes.
+    StandbyNotInSync,
+    /// A deployment with automatic failover has been unfit to survive the loss of a host for 15 minutes.
     ProtectionLost,
     /// A copy of a data group may have writes that its primary lacks.
     DataDiverged,
@@ -99,6 +101,7 @@ impl ProblemKind {
             ProblemKind::JobOverdue => "job_overdue",
             ProblemKind::FollowStuck => "follow_stuck",
             ProblemKind::StandbyStale => "standby_stale",
+            ProblemKind::StandbyNotInSync => "standby_not_in_sync",
             ProblemKind::ProtectionLost => "protection_lost",
             ProblemKind::DataDiverged => "data_diverged",
             ProblemKind::BackupFailed => "backup_failed",

@@ -47,9 +47,11 @@ pub(super) const fn new_revision(kind: WorkKind) -> Rule {
             "It fails if the volumes or images of its services change, or if they no longer fit \
              on the new node.",
         ),
-        Standby => {
-            Continues.rule(Status, "It is filled anew if the volumes of its services change.")
-        }
+        Standby => Continues.rule(
+            Status,
+            "It is filled anew if the volumes of its services change. A new server is out of sync \
+             until its files are copied.",
+        ),
         Entry => UNTOUCHED_ENTRY,
         GitFollow => Ended.rule(
             FollowState,
@@ -84,7 +86,7 @@ pub(super) const fn stop(kind: WorkKind) -> Rule {
         Restore | Move => {
             Continues.rule(Named, "It goes on, and the services stay stopped after it.")
         }
-        Standby => Continues.rule(Nothing, "It stays, and `auto` does not promote it."),
+        Standby => Continues.rule(Nothing, "It stays, and does not take over by itself."),
         Entry => UNTOUCHED_ENTRY,
         GitFollow | ImageFollow => {
             Continues.rule(Nothing, "It makes revisions, and the services stay stopped.")
@@ -126,7 +128,11 @@ pub(super) const fn drain(kind: WorkKind) -> Rule {
         Backup => {
             Awaited.rule(Named, "It runs to its end. Later backups still start at their times.")
         }
-        Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed. With `--with-data` it goes to another node, if one fits."),
+        Standby => Continues.rule(
+            Nothing,
+            "It stays on the node and is still refreshed, but leaves sync. With `--with-data` it \
+             goes to another node, if one fits.",
+        ),
         Entry => AWAITED_ENTRY,
         GitFollow | ImageFollow => LEADERS_FOLLOW,
     }
@@ -144,7 +150,11 @@ pub(super) const fn forced_drain(kind: WorkKind) -> Rule {
             .rule(Named, "It runs to its end, but a dump or `tar` fails when its container stops."),
         Restore => Awaited.rule(Named, "It runs to its end."),
         Move => Awaited.rule(Named, "It runs to its end, but fails if its new node is drained."),
-        Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed. With `--with-data` it goes to another node, if one fits."),
+        Standby => Continues.rule(
+            Nothing,
+            "It stays on the node and is still refreshed, but leaves sync. With `--with-data` it \
+             goes to another node, if one fits.",
+        ),
         Entry => FORCED_ENTRY,
         GitFollow | ImageFollow => LEADERS_FOLLOW,
     }

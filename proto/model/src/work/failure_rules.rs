@@ -13,6 +13,8 @@ const FAILED_RESTORE: Rule =
     Ended.rule(Alert, "It fails and changes nothing, unless it has switched to the new data.");
 const RESUMED_FOLLOW: Rule =
     Continues.rule(Nothing, "The next leader goes on with it, and applies nothing twice.");
+const RESUMED_STANDBY: Rule = Continues
+    .rule(Nothing, "It keeps its data, its refreshes resume, and it returns to sync by itself.");
 const RESUMED_MOVE: Rule = Continues.rule(
     Nothing,
     "It resumes where it was. If its services have stopped, it fails at `--max-downtime`.",
@@ -35,7 +37,7 @@ pub(super) const fn daemon_restart(kind: WorkKind) -> Rule {
         Backup => FAILED_BACKUP,
         Restore => FAILED_RESTORE,
         Move => RESUMED_MOVE,
-        Standby => Continues.rule(Nothing, "It keeps its data, and its refreshes resume."),
+        Standby => RESUMED_STANDBY,
         Entry => Continues.rule(Nothing, "It stays, unless the node is declared down meanwhile."),
         GitFollow | ImageFollow => RESUMED_FOLLOW,
     }
@@ -52,7 +54,7 @@ pub(super) const fn engine_restart(kind: WorkKind) -> Rule {
         Backup => FAILED_BACKUP,
         Restore => FAILED_RESTORE,
         Move => RESUMED_MOVE,
-        Standby => Continues.rule(Nothing, "It keeps its data, and its refreshes resume."),
+        Standby => RESUMED_STANDBY,
         Entry => Continues.rule(Nothing, "It needs no container."),
         GitFollow | ImageFollow => Continues
             .rule(FollowState, "It needs the leader's Docker, and retries until that is back."),
@@ -73,7 +75,10 @@ pub(super) const fn node_loss(kind: WorkKind) -> Rule {
             "It fails after 10 minutes, or at once if its services have stopped. The data stays \
              on the old node.",
         ),
-        Standby => Repeated.rule(Status, "A new one is filled on another node after 15 minutes."),
+        Standby => Repeated.rule(
+            Status,
+            "It leaves sync, and a new one is filled on another node after 15 minutes.",
+        ),
         Entry => Repeated.rule(Audit, "It moves to another node. Connections to it are cut."),
         GitFollow | ImageFollow => RESUMED_FOLLOW,
     }
@@ -92,7 +97,7 @@ pub(super) const fn leader_loss(kind: WorkKind) -> Rule {
             Nothing,
             "Its node reports to the next leader. Services that have stopped wait for that leader.",
         ),
-        Standby => Continues.rule(Nothing, "Its refreshes need no leader."),
+        Standby => Continues.rule(Nothing, "Its refreshes need no leader, and it stays in sync."),
         Entry => Continues.rule(Nothing, "It stays, and cannot move until there is a leader."),
         GitFollow | ImageFollow => RESUMED_FOLLOW,
     }
@@ -111,7 +116,7 @@ pub(super) const fn rescue(kind: WorkKind) -> Rule {
         Restore => FAILED_RESTORE,
         Move => Ended.rule(Status, "It fails, unless it has switched to the new node."),
         Standby => Continues
-            .rule(Status, "It stays. `auto` does not answer a loss from before the rescue."),
+            .rule(Status, "It stays. Only `jaco promote` answers a loss from before the rescue."),
         Entry => Continues.rule(Nothing, "It stays, and its settings are kept."),
         GitFollow | ImageFollow => {
             Continues.rule(Nothing, "It goes on. Only a restore of the cluster pauses it.")

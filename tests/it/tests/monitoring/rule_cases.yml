@@ -271,6 +271,17 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoStandbyStale",alertstate="firing",severity="warning",code="standby_stale",subject="shop/db",deployment="shop"}', value: 1}
+  - name: JacoStandbyNotInSync
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="standby_not_in_sync",subject="shop/db",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="standby_not_in_sync",subject="shop/db",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoStandbyNotInSync",alertstate="firing",severity="warning",code="standby_not_in_sync",subject="shop/db",deployment="shop"}', value: 1}
   - name: JacoProtectionLost
     interval: 1m
     input_series:

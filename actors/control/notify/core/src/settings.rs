@@ -54,7 +54,9 @@ impl Delays {
             // The defect itself has lasted before the state lists it.
             ProblemKind::NodeUnfit | ProblemKind::ClockSkew => (10, 10),
             // These are listed only after a wait of their own.
-            ProblemKind::RecoveryLate | ProblemKind::ProtectionLost => (10, 10),
+            ProblemKind::RecoveryLate
+            | ProblemKind::ProtectionLost
+            | ProblemKind::StandbyNotInSync => (10, 10),
             ProblemKind::ServiceDown | ProblemKind::RouteFailing | ProblemKind::ServiceDegraded => {
                 (20, 30)
             }

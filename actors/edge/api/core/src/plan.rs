@@ -6,7 +6,7 @@ use jaco_endpoints::view::{
     ChangeView, FailoverMode, PlanView, PlannedProjectData, PreviewView, ReplicaAction,
 };
 use jaco_model::command::{Command, RestartTarget};
-use jaco_model::spec::{DeploymentSpec, StandbySpec};
+use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, Fault, NodeName, ServiceName};
 use jaco_scheduler::preview_commands;
 use jaco_state::State;
@@ -49,12 +49,9 @@ pub(crate) fn project_data(state: &State, spec: &DeploymentSpec) -> Option<Plann
     let members = state.project_members_of(spec);
     let mut services = Vec::from_iter(members.iter().map(|member| member.name.to_string()));
     services.sort();
-    let failover = |standby: &StandbySpec| {
-        if standby.is_auto() { FailoverMode::Auto } else { FailoverMode::Manual }
-    };
     Some(PlannedProjectData {
         services,
-        standby: keys.standby.as_ref().map(failover),
+        standby: keys.standby.as_ref().map(|standby| FailoverMode::from(standby.failover)),
         backup_target: keys.backup.as_ref().map(|backup| backup.to.clone()),
     })
 }
