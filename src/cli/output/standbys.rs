@@ -1,7 +1,7 @@
 //! The section of `jaco status` about standbys, and their age and promotions in other output.
 
 use jaco_endpoints::view::{
-    DeploymentRow, FailoverMode, PlannedPromotion, StandbyState, StandbyView,
+    DeploymentRow, FailoverMode, PlannedPromotion, StandbyState, StandbyView, SyncView,
 };
 use jaco_model::Millis;
 
@@ -38,12 +38,14 @@ pub(crate) fn promotion_line(promotion: &PlannedPromotion) -> String {
 fn line(standby: &StandbyView) -> String {
     let mut clauses = vec![summary(standby)];
     clauses.extend(standby.reason.clone());
+    clauses.extend(standby.sync.as_ref().and_then(out_of_sync));
     clauses.extend(standby.held_back.clone());
     if let Some(reason) = &standby.log_off {
         clauses.push(format!("the log is not followed: {reason}"));
     }
     if let Some(reason) = &standby.auto_off {
-        clauses.push(format!("auto is off: {reason}"));
+        let lead = if standby.is_in_sync() { "it would not take over" } else { "auto is off" };
+        clauses.push(format!("{lead}: {reason}"));
     }
     if !standby.written_files.is_empty() {
         clauses.push(format!("it lacks what was written to {}", standby.written_files.join(", ")));
@@ -59,12 +61,51 @@ fn summary(standby: &StandbyView) -> String {
     }
     words.extend(standby.filled_percent.map(|percent| format!("{percent} %")));
     if standby.is_whole() {
-        words.push(age(standby));
-        if standby.failover != FailoverMode::Auto || standby.auto_off.is_none() {
-            words.push(standby.failover.to_string());
+        match &standby.sync {
+            Some(sync) if sync.in_sync => words.extend(in_sync(standby, sync)),
+            None if standby.auto_off.is_none() => {
+                words.extend([age(standby), standby.failover.to_string()]);
+            }
+            Some(_) | None => words.push(age(standby)),
         }
     }
     words.join(", ")
+}
+
+fn in_sync(standby: &StandbyView, sync: &SyncView) -> Vec<String> {
+    let mut words = vec!["in sync".to_owned()];
+    if let Some(delay_us) = sync.commit_delay_us {
+        let tenths = delay_us.div_ceil(100);
+        words.push(format!("+{}.{} ms a commit", tenths / 10, tenths % 10));
+    }
+    if let Some(takeover_ms) = sync.takeover_ms
+        && standby.auto_off.is_none()
+    {
+        words.push(format!("takes over in about {}", Millis::secs(takeover_ms.div_ceil(1000))));
+    }
+    if sync.has_other_files {
+        words.push(match standby.age_ms {
+            Some(age_ms) => format!("other files as of {}", ago(age_ms)),
+            None => "other files of unknown age".to_owned(),
+        });
+    }
+    words
+}
+
+fn out_of_sync(sync: &SyncView) -> Option<String> {
+    if sync.in_sync {
+        return None;
+    }
+    let mut clause = "not in sync".to_owned();
+    clause.extend(sync.since.as_ref().map(|since| format!(" since {since}")));
+    clause.extend(sync.reason.as_ref().map(|reason| format!(": {reason}")));
+    clause.extend(sync.remedy.as_ref().map(|remedy| format!(" ({remedy})")));
+    match sync.acts_as {
+        Some(FailoverMode::Auto) => clause += "; acts as auto until it is first in sync",
+        Some(FailoverMode::Manual) => clause += "; acts as manual meanwhile",
+        Some(_) | None => {}
+    }
+    Some(clause)
 }
 
 fn age(standby: &StandbyView) -> String {
@@ -162,5 +203,51 @@ off: it is stale; it lacks what was written to ./app.conf
 "
         );
         assert_eq!(section(&[DeploymentRow::default()]), "");
+    }
+
+    fn with_sync(sync: SyncView) -> StandbyView {
+        StandbyView {
+            failover: FailoverMode::Sync,
+            age_ms: Some(2_500),
+            sync: Some(sync),
+            ..standby("db", StandbyState::Current)
+        }
+    }
+
+    #[test]
+    fn in_sync_it_shows_the_price_and_only_the_age_of_other_files() {
+        let sync = SyncView {
+            in_sync: true,
+            commit_delay_us: Some(790),
+            takeover_ms: Some(12_000),
+            ..SyncView::default()
+        };
+        assert_eq!(
+            line(&with_sync(sync.clone())),
+            "shop/db: standby on b, in sync, +0.8 ms a commit, takes over in about 12s\n"
+        );
+        let mut project = with_sync(SyncView { has_other_files: true, ..sync });
+        project.auto_off = Some("it is stale".to_owned());
+        assert_eq!(
+            line(&project),
+            "shop/db: standby on b, in sync, +0.8 ms a commit, other files as of 3s ago; it would \
+             not take over: it is stale\n"
+        );
+    }
+
+    #[test]
+    fn out_of_sync_it_shows_the_reason_the_remedy_and_the_failover() {
+        let sync = SyncView {
+            since: Some("14:05:10".to_owned()),
+            reason: Some("it is slow".to_owned()),
+            remedy: Some("check the link".to_owned()),
+            acts_as: Some(FailoverMode::Manual),
+            ..SyncView::default()
+        };
+        assert_eq!(
+            line(&with_sync(sync)),
+            "shop/db: standby on b, as of 3s ago; not in sync since 14:05:10: it is slow (check \
+             the link); acts as manual meanwhile\n"
+        );
     }
 }

@@ -1,6 +1,6 @@
 // The standbys of data groups, each with its age and its way of taking over.
 
-/** @import { StandbyView } from "jaco-api" */
+/** @import { StandbyView, SyncView } from "jaco-api" */
 /** @import { Tone } from "./parts.js" */
 import { to } from "./address.js";
 import { duration } from "./format.js";
@@ -32,33 +32,51 @@ export function standbys(all = []) {
 }
 
 /** @param {StandbyView} standby */
-function progress({ state, reason }) {
+function progress({ state, reason, sync }) {
+  if (sync && state === "current") return [...syncState(sync), reason && note(prose(reason))];
   if (!reason) return badge(state, TONES[state]);
   return [badge(state === "current" ? "not updated" : state, "warn"), note(prose(reason))];
+}
+
+/** @param {SyncView} sync */
+function syncState({ in_sync, commit_delay_us, reason, remedy }) {
+  if (!in_sync) {
+    const cause = remedy ? `${reason} (${remedy})` : reason;
+    return [badge("not in sync", "warn"), cause && note(prose(cause))];
+  }
+  if (typeof commit_delay_us !== "number") return [badge("in sync", "ok")];
+  return [badge("in sync", "ok"), note(`+${(commit_delay_us / 1000).toFixed(1)} ms a commit`)];
 }
 
 /** @param {StandbyView} standby */
 function age(standby) {
   const { state, age_ms, filled_percent, held_back, written_files = [] } = standby;
-  const { follows_log, log_age_ms, log_off } = standby;
+  const { follows_log, log_age_ms, log_off, sync } = standby;
   if (state === "absent") return null;
   if (state === "filling") {
     return typeof filled_percent === "number" ? `${filled_percent} % copied` : null;
   }
+  const files = typeof age_ms === "number" ? duration(age_ms) : "unknown";
+  const log = typeof log_age_ms === "number" && `The database is ${duration(log_age_ms)} old.`;
+  const ages = sync?.in_sync
+    ? ["has each commit", sync.has_other_files && note(`Other files: ${files}`)]
+    : [files, log && note(log)];
   return [
-    typeof age_ms === "number" ? duration(age_ms) : "unknown",
-    typeof log_age_ms === "number" && note(`The database is ${duration(log_age_ms)} old.`),
+    ...ages,
     held_back && note(prose(held_back)),
-    follows_log && note("The log is copied each second."),
+    follows_log && !sync && note("The log is copied each second."),
     log_off && note(prose(`The log is not copied: ${log_off}`)),
     written_files.length > 0 && note(`It lacks the changes to ${written_files.join(", ")}.`),
   ];
 }
 
 /** @param {StandbyView} standby */
-function takeover({ group, state, failover, auto_off }) {
+function takeover({ group, state, failover, auto_off, sync }) {
   if (state === "absent" || state === "filling") return "not yet";
-  if (failover === "auto" && !auto_off) return "by itself";
+  const isAutomatic = sync?.in_sync || (sync?.acts_as ?? failover) === "auto";
+  if (isAutomatic && !auto_off) {
+    return ["by itself", sync?.takeover_ms ? note(`in about ${duration(sync.takeover_ms)}`) : null];
+  }
   const command = prose(`with \`jaco promote ${groupArgument(group)}\``);
   return [command, auto_off && note(prose(`\`auto\` is off: ${auto_off}`))];
 }

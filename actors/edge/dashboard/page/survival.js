@@ -19,15 +19,19 @@ export function survivalLine({ survival, standbys = [] }) {
 /** @param {StandbyView[]} standbys */
 function lostTime(standbys) {
   if (standbys.length === 0) return "";
-  const oldest = Math.max(...standbys.map((standby) => standby.age_ms ?? Infinity));
+  const lagging = standbys.filter(({ sync }) => !sync?.in_sync || sync.has_other_files);
+  if (lagging.length === 0) return ", loses no commit";
+  const oldest = Math.max(...lagging.map((standby) => standby.age_ms ?? Infinity));
   if (oldest === Infinity) return ", with data of unknown age";
-  return `, loses about ${Math.max(1, Math.ceil(oldest / 1000))}s`;
+  const time = `about ${Math.max(1, Math.ceil(oldest / 1000))}s`;
+  const keepsCommits = standbys.every(({ sync }) => sync?.in_sync);
+  return keepsCommits ? `, loses no commit, but ${time} of other files` : `, loses ${time}`;
 }
 
 /**
- * Returns true if a deployment has `standby: auto`, and would still not survive.
+ * Returns true if a deployment has `standby: auto` or `sync`, and would still not survive.
  * @param {DeploymentRow} status
  */
 export function isUnprotected({ survival, standbys = [] }) {
-  return survival?.survives === false && standbys.some(({ failover }) => failover === "auto");
+  return survival?.survives === false && standbys.some(({ failover }) => failover !== "manual");
 }

@@ -1,6 +1,6 @@
 //! The line that says whether a deployment would survive a host, for `status`, `doctor` and `plan`.
 
-use jaco_endpoints::view::{DeploymentRow, SurvivalView};
+use jaco_endpoints::view::{DeploymentRow, StandbyView, SurvivalView};
 
 pub(super) const TITLE: &str = "If a host is lost:";
 
@@ -31,18 +31,30 @@ fn hint(verdict: &SurvivalView) -> String {
 
 /// A loss costs the writes that the oldest standby lacks.
 fn lost_time(row: &DeploymentRow) -> String {
-    let ages: Option<Vec<u64>> = row.standbys.iter().map(|standby| standby.age_ms).collect();
+    let lagging = row.standbys.iter().filter(|standby| can_lose_writes(standby));
+    let ages: Option<Vec<u64>> = lagging.map(|standby| standby.age_ms).collect();
     let Some(ages) = ages else { return ", with data of unknown age".to_owned() };
-    match ages.into_iter().max() {
-        Some(age) => format!(", loses about {}s", age.div_ceil(1_000).max(1)),
+    let seconds = ages.into_iter().max().map(|age| age.div_ceil(1_000).max(1));
+    let keeps_commits =
+        !row.standbys.is_empty() && row.standbys.iter().all(StandbyView::is_in_sync);
+    match seconds {
+        Some(seconds) if keeps_commits => {
+            format!(", loses no commit, but about {seconds}s of other files")
+        }
+        Some(seconds) => format!(", loses about {seconds}s"),
+        None if keeps_commits => ", loses no commit".to_owned(),
         None => String::new(),
     }
+}
+
+fn can_lose_writes(standby: &StandbyView) -> bool {
+    standby.sync.as_ref().is_none_or(|sync| !sync.in_sync || sync.has_other_files)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_endpoints::view::StandbyView;
+    use jaco_endpoints::view::SyncView;
 
     fn row(survives: bool, ages: &[Option<u64>]) -> DeploymentRow {
         let hint = if survives { None } else { Some("remedy".to_owned()) };
@@ -72,5 +84,22 @@ mod tests {
         ];
         assert_eq!(lines(&rows), expected);
         assert_eq!(section(&[DeploymentRow::default()]), "");
+    }
+
+    #[test]
+    fn no_commit_is_lost_only_if_each_standby_is_in_sync() {
+        let in_sync = SyncView { in_sync: true, ..SyncView::default() };
+        let with_files = SyncView { has_other_files: true, ..in_sync.clone() };
+        let mut shop = row(true, &[Some(9_000), Some(2_000)]);
+        shop.standbys[0].sync = Some(in_sync.clone());
+        for (second, expected) in [
+            (None, ", loses about 2s"),
+            (Some(SyncView::default()), ", loses about 2s"),
+            (Some(with_files), ", loses no commit, but about 2s of other files"),
+            (Some(in_sync), ", loses no commit"),
+        ] {
+            shop.standbys[1].sync = second;
+            assert_eq!(lost_time(&shop), expected);
+        }
     }
 }

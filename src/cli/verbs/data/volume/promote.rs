@@ -253,7 +253,8 @@ fn as_of(PromotionPlanView { data_as_of, .. }: &PromotionPlanView) -> String {
 }
 
 /// Says which writes the promotion of a standby leaves behind.
-fn loss(PromotionPlanView { group, node, data_as_of, lost, .. }: &PromotionPlanView) -> String {
+fn loss(plan: &PromotionPlanView) -> String {
+    let PromotionPlanView { group, node, data_as_of, lost, .. } = plan;
     let fate = match lost {
         Some(LostPrimaryView { node, lost_at: Some(time) }) => {
             format!("{node} was lost at {time}, and may still be running")
@@ -261,6 +262,13 @@ fn loss(PromotionPlanView { group, node, data_as_of, lost, .. }: &PromotionPlanV
         Some(LostPrimaryView { node, lost_at: None }) => format!("{node} can no longer run it"),
         None => "its present data is replaced".to_owned(),
     };
+    if plan.in_sync {
+        return format!(
+            "{group} on {node}: in sync, with each acknowledged commit; {fate}. Other files are \
+             those of the last copy{}.",
+            as_of(plan)
+        );
+    }
     if data_as_of.is_empty() {
         return format!(
             "{group} on {node}: data of an unknown time; {fate}. Later writes stay only there."
@@ -322,6 +330,11 @@ mod tests {
             question(&plan),
             "shop/db on b: data as of 14:05:10; a was lost at 14:05:12, and may still be running. \
              Writes after 14:05:10 may stay only there. Promote it?"
+        );
+        assert_eq!(
+            loss(&PromotionPlanView { in_sync: true, ..plan.clone() }),
+            "shop/db on b: in sync, with each acknowledged commit; a was lost at 14:05:12, and may \
+             still be running. Other files are those of the last copy, as of 14:05:10."
         );
         plan.data_as_of.clear();
         assert!(question(&plan).starts_with("shop/db on b: data of an unknown time; a was lost"));
