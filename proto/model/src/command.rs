@@ -36,7 +36,7 @@ pub use rekey::{KeyChangeOutcome, KeyChangeStep, NewKeys, RevocationProgress, Re
 pub use report::{InstanceReport, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 pub use run::{ExecReport, NewRun, RunChange, RunStep};
-pub use standby::{FoundCopy, StandbyReport, StandbyStep};
+pub use standby::{FoundCopy, StandbyReport, StandbyStep, SyncReport};
 
 use crate::access::Rights;
 use crate::entity::{

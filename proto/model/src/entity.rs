@@ -35,6 +35,7 @@ mod route_ports;
 mod run;
 mod secret_setting;
 mod standby;
+mod sync;
 mod token;
 
 pub use acme::{
@@ -97,4 +98,5 @@ pub use route_ports::RoutePorts;
 pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};
 pub use secret_setting::{SecretKey, SecretSetting, SettingText};
 pub use standby::{Standby, StandbyBoot, StandbyPhase, StandbyPlace};
+pub use sync::{OutOfSync, StandbySync, SyncRecord};
 pub use token::Token;

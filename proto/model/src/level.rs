@@ -326,6 +326,10 @@ pub const PROJECT_DATA: u32 = 8;
 /// A retired standby is removed early if it is a duplicate, and its refreshes do not stop its expiry.
 pub const FORMER_STANDBYS: u32 = 8;
 
+/// Enables [`crate::spec::Failover::Sync`], [`crate::entity::StandbySync`] and
+/// [`crate::spec::Capture::Postgres`].
+pub const SYNC: u32 = 8;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 5] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7), ((0, 8, 0), 8)];
@@ -415,6 +419,8 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
         options().any(|options| options.timeouts.min_rate != RouteTimeouts::default().min_rate);
     // Ordered by descending level, so the first match is the strictest.
     let features = [
+        (uses_sync(spec), SYNC, "standby: sync"),
+        (services().any(has_postgres_capture), SYNC, "capture: postgres"),
         (uses_project_data(spec), PROJECT_DATA, "a standby or backup for the whole project"),
         (services().any(has_standby_exclude), PROJECT_DATA, "standby.exclude"),
         (services().any(|service| service.standby.is_some()), STANDBYS, "a standby"),
@@ -455,6 +461,16 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     features
         .into_iter()
         .find_map(|(is_used, level, name)| is_used.then_some(Feature { level, name }))
+}
+
+fn uses_sync(spec: &crate::spec::DeploymentSpec) -> bool {
+    let of_project = spec.project_data.iter().flat_map(|data| &data.standby);
+    let of_services = spec.services.values().flat_map(|service| &service.standby);
+    of_project.chain(of_services).any(crate::spec::StandbySpec::is_sync)
+}
+
+fn has_postgres_capture(service: &crate::spec::ServiceSpec) -> bool {
+    service.capture == Some(crate::spec::Capture::Postgres)
 }
 
 fn uses_project_data(spec: &crate::spec::DeploymentSpec) -> bool {

@@ -1,6 +1,6 @@
 //! Changes to backup targets, data operations and copies: by users, the scheduler and nodes.
 
-use super::{FoundCopy, StandbyReport, StandbyStep};
+use super::{FoundCopy, StandbyReport, StandbyStep, SyncReport};
 use crate::entity::{
     Backup, BackupTarget, CopyKey, DataPhase, ForgottenBackup, GroupKey, MoveEstimate, MoveOptions,
     Part, RestoreOptions, Role,
@@ -224,6 +224,11 @@ pub enum DataReport {
         group: GroupKey,
         is_halted: bool,
     },
+    /// From the primary's node of a group with `sync`.
+    Sync {
+        group: GroupKey,
+        step: SyncReport,
+    },
     /// The node has whole copies that the state lacks, or has in a role that their markers contradict.
     Found {
         copies: Vec<FoundCopy>,
@@ -265,6 +270,11 @@ impl DataReport {
                     StandbyReport::Booted { .. } | StandbyReport::Resumed | StandbyReport::Judged { .. },
                 ..
             } => return Feature { level: level::STANDBY_AGES, name: "the age of a standby" },
+            DataReport::Sync { .. }
+            | DataReport::Standby {
+                step: StandbyReport::LogDamaged | StandbyReport::FreshFiles { .. },
+                ..
+            } => return Feature { level: level::SYNC, name: "standby: sync" },
             DataReport::Standby { .. }
             | DataReport::Settled { .. }
             | DataReport::Halted { .. }

@@ -1,7 +1,7 @@
 //! Changes to standbys: by the scheduler and by nodes.
 
-use crate::entity::{CopyKey, GroupKey, Marker, Part};
-use crate::{Fault, NodeId, WallMs};
+use crate::entity::{CopyKey, GroupKey, Marker, OutOfSync, Part};
+use crate::{Fault, InstanceId, NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// A decision of the scheduler about the standby of a group.
@@ -52,6 +52,26 @@ pub enum StandbyReport {
     Resumed,
     /// Its age rules `auto` out, or with `None` no longer does.
     Judged { age_fault: Option<Fault> },
+    /// Its log ends before a position that it has confirmed, so the group is not in sync.
+    LogDamaged,
+    /// Its files were fresh at this loss. See [`crate::entity::SyncRecord::has_fresh_files`].
+    FreshFiles { lost_since: WallMs },
+}
+
+/// A step into or out of sync, from the primary's node. One that does not apply changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SyncReport {
+    /// Asks for a record for the standby whose place has this id.
+    Wanted { standby: u64, server: InstanceId },
+    /// Commits wait, and the standby has confirmed the log past the proof of that.
+    Held { number: u64 },
+    /// Ends the record, unless the node is down.
+    Withdrawn { number: u64, reason: OutOfSync },
+    /// The group does not enter sync for this reason.
+    Hindered { reason: OutOfSync },
+    /// See [`crate::entity::SyncRecord::has_last_point`].
+    LastPoint { number: u64 },
 }
 
 /// A whole copy on a node, as its marker and its note describe it.

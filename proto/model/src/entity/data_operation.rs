@@ -205,6 +205,10 @@ pub struct PromoteWork {
     /// Set if the promotion answers a loss. It fails if that primary returns before the switch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<LostPrimary>,
+    /// The number of the record with which the lost group was in sync. The promotion then fails
+    /// rather than lose a commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync_record: Option<u64>,
     /// As in [`RestoreWork::member`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<ServiceName>,
@@ -216,7 +220,7 @@ pub struct PromoteWork {
 pub enum PromotionCause {
     #[default]
     User,
-    /// `failover: auto`.
+    /// `failover: auto` or `sync`.
     Auto,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The state has only its transitions. Its age is known to its node alone.
 
-use super::{CopyKey, GroupKey};
+use super::{CopyKey, GroupKey, StandbySync};
 use crate::spec::StandbySpec;
 use crate::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,8 @@ pub struct Standby {
     /// hold whose promotion has failed. `None` below feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_down_at: Option<WallMs>,
+    #[serde(default, skip_serializing_if = "StandbySync::is_none")]
+    pub sync: StandbySync,
 }
 
 /// A boot of a standby's host, after which its node has only a note of the age.
@@ -71,6 +73,7 @@ impl Standby {
             age_fault: None,
             evaded_at: None,
             held_down_at: None,
+            sync: StandbySync::NONE,
         }
     }
 

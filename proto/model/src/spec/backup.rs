@@ -15,6 +15,8 @@ pub enum Capture {
     Live,
     /// The command runs in the replica, and prints the mount at `into` as a tar.
     Tar { command: Vec<String>, into: String },
+    /// A backup reads PostgreSQL while it runs, and adds its log. A standby takes it for `Pause`.
+    Postgres,
 }
 
 impl Capture {
@@ -31,7 +33,13 @@ impl Capture {
             Capture::Stop { .. } => "stop",
             Capture::Live => "live",
             Capture::Tar { .. } => "tar",
+            Capture::Postgres => "postgres",
         }
+    }
+
+    /// Returns the way in which the points of a standby are made.
+    pub fn for_standby(&self) -> Capture {
+        if *self == Capture::Postgres { Capture::default() } else { self.clone() }
     }
 }
 

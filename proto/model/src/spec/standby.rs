@@ -13,13 +13,16 @@ pub struct StandbySpec {
     pub every: Option<Millis>,
     /// An older standby is stale.
     pub max_age: Millis,
-    /// The time for which `auto` waits for the primary's node.
+    /// The time for which `auto` or `sync` waits for the primary's node.
     pub after: Millis,
     /// Ship the log of PostgreSQL between points.
     pub log: bool,
     /// Patterns of files that the standby omits, as in a backup. A move takes them along.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exclude: Vec<String>,
+    /// The superuser of PostgreSQL for `sync`. With `None` it follows from the service's environment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 impl StandbySpec {
@@ -38,27 +41,43 @@ impl StandbySpec {
     /// The default of `after`.
     pub const AFTER: Millis = Millis::secs(120);
 
-    /// The lowest `after`.
+    /// The default of `after` with `sync`.
+    pub const SYNC_AFTER: Millis = Millis::secs(3);
+
+    /// The lowest `after` without `sync`.
     pub const MIN_AFTER: Millis = Millis::secs(60);
 
     /// The shortest wait of `auto` for a host that has announced its shutdown.
     pub const AFTER_SHUTDOWN: Millis = Millis::secs(600);
 
-    /// Returns the defaults, as `standby: auto` or `standby: manual` gives them.
+    /// Returns the defaults, as a short form such as `standby: auto` gives them.
     pub const fn new(failover: Failover) -> StandbySpec {
         StandbySpec {
             failover,
             node: None,
             every: None,
             max_age: StandbySpec::MAX_AGE,
-            after: StandbySpec::AFTER,
+            after: match failover {
+                Failover::Manual | Failover::Auto => StandbySpec::AFTER,
+                Failover::Sync => StandbySpec::SYNC_AFTER,
+            },
             log: true,
             exclude: Vec::new(),
+            user: None,
         }
     }
 
     pub fn is_auto(&self) -> bool {
         self.failover == Failover::Auto
+    }
+
+    pub fn is_sync(&self) -> bool {
+        self.failover == Failover::Sync
+    }
+
+    /// Returns true for `auto` and `sync`, with which the leader may promote the standby.
+    pub fn fails_over(&self) -> bool {
+        self.failover != Failover::Manual
     }
 }
 
@@ -71,6 +90,8 @@ pub enum Failover {
     Manual,
     /// Also by the leader.
     Auto,
+    /// Also by the leader, while each commit of PostgreSQL waits for the standby.
+    Sync,
 }
 
 impl Failover {
@@ -79,6 +100,7 @@ impl Failover {
         match self {
             Failover::Manual => "manual",
             Failover::Auto => "auto",
+            Failover::Sync => "sync",
         }
     }
 }
