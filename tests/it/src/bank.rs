@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::ops::Range;
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,12 +13,16 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::moves;
 use crate::node::Node;
+use crate::run::Run;
 
 /// The data group of the database, unless the deployment has another name.
 pub const GROUP: &str = "bank/db";
 
 /// The directory of the project on the first node. The other nodes do not have it.
 pub const PROJECT: &str = "/srv/bank";
+
+/// The files of the volume on the first node, below the directory of its host.
+pub const FIRST_VOLUME: &str = "docker/volumes/jaco_bank_data/_data";
 
 /// The place of a database's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,22 +68,34 @@ impl Bank {
         megabytes: u64,
     ) -> Result<Bank> {
         let first = c.node(0);
-        let last = c.nodes().last().context("no nodes")?;
-        let mut compose = match storage {
-            Storage::Volume => {
-                json!({ "services": { "db": database.server("data") }, "volumes": { "data": {} } })
-            }
-            Storage::ProjectPath => json!({ "services": { "db": database.server("./data") } }),
-        };
-        compose["services"]["client"] = database.client(last.name());
-        compose["services"]["client"]["x-jaco"] = json!({ "on_node_loss": { "action": "wait" } });
+        let compose = compose(database, storage, last_node(c)?.name());
         // A constraint chooses the first node, but would forbid a move.
         if storage == Storage::Volume {
             apply(first, name, &moves::pinned(compose.clone(), "db", first))?;
         }
         apply(first, name, &compose)?;
         ledger(first, name, "db")?.fill(megabytes)?;
-        let writer = ledger(last, name, "client")?.write_to("db")?;
+        Bank::connect(c, name, compose)
+    }
+
+    /// Like [`Bank::open`] with the files of a stopped PostgreSQL, which is faster than filling one.
+    /// The server has the default limit for its log.
+    pub fn open_copy(c: &Cluster, database: Database, volume: &Path) -> Result<Bank> {
+        database.import(c.lab())?;
+        let first = c.node(0);
+        let mut compose = compose(database, Storage::Volume, last_node(c)?.name());
+        compose["services"]["db"]["environment"] = json!({ "MAX_WAL_SIZE": "1GB" });
+        let mut idle = compose.clone();
+        idle["services"]["db"] = database.client(first.name());
+        idle["services"]["db"]["volumes"] = compose["services"]["db"]["volumes"].clone();
+        apply(first, "bank", &idle)?;
+        copy_entries(volume, &first.host().data_dir().join(FIRST_VOLUME))?;
+        apply(first, "bank", &compose)?;
+        Bank::connect(c, "bank", compose)
+    }
+
+    fn connect(c: &Cluster, name: &'static str, compose: Value) -> Result<Bank> {
+        let writer = ledger(last_node(c)?, name, "client")?.write_to("db")?;
         writer.await_more()?;
         Ok(Bank { compose, name, writer, losses: Vec::new() })
     }
@@ -159,6 +177,18 @@ impl Bank {
         Ok(Moved { operation, commits })
     }
 
+    /// Returns the client.
+    #[must_use]
+    pub fn writer(&self) -> &Writer {
+        &self.writer
+    }
+
+    /// Ends the client, and returns the compose file.
+    #[must_use]
+    pub fn into_compose(self) -> Value {
+        self.compose
+    }
+
     /// Returns all acknowledged commits so far, oldest first.
     #[must_use]
     pub fn commits(&self) -> Vec<Commit> {
@@ -184,7 +214,31 @@ impl Moved {
     }
 }
 
-fn apply(node: &Node, name: &str, compose: &Value) -> Result<Value> {
+/// Returns the compose file, with the client on the node of this name.
+pub(crate) fn compose(database: Database, storage: Storage, client_node: &str) -> Value {
+    let mut compose = match storage {
+        Storage::Volume => {
+            json!({ "services": { "db": database.server("data") }, "volumes": { "data": {} } })
+        }
+        Storage::ProjectPath => json!({ "services": { "db": database.server("./data") } }),
+    };
+    compose["services"]["client"] = database.client(client_node);
+    compose["services"]["client"]["x-jaco"] = json!({ "on_node_loss": { "action": "wait" } });
+    compose
+}
+
+/// Copies the entries of a directory into another, with their owners and times.
+pub fn copy_entries(from: &Path, to: &Path) -> Result<()> {
+    let mut copy = Command::new("cp");
+    Run::of(copy.args(["--archive", "--no-target-directory"]).arg(from).arg(to))?.exits(0).map(drop)
+}
+
+fn last_node(c: &Cluster) -> Result<&Node> {
+    c.nodes().last().context("no nodes")
+}
+
+/// Applies a compose file as the deployment `name`.
+pub fn apply(node: &Node, name: &str, compose: &Value) -> Result<Value> {
     let project = format!("/srv/{name}");
     let directory = node.host().path(&project);
     fs::create_dir_all(&directory)?;

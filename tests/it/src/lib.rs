@@ -42,6 +42,7 @@ mod stack;
 pub mod standbys;
 pub mod startup_watch;
 mod stock_images;
+pub mod sync;
 pub mod token;
 pub mod topology;
 mod traffic;

@@ -1,6 +1,6 @@
 //! Hosts with nothing but Docker and sshd, and a laptop that reaches them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -31,12 +31,17 @@ pub struct Site<'a> {
 impl Site<'_> {
     /// Makes the last host of `lab` the laptop.
     pub fn of(lab: &Lab) -> Result<Site<'_>> {
+        Site::with_binary(lab, &jaco_binary()?)
+    }
+
+    /// Like [`Site::of`], with the given `jaco` binary.
+    pub fn with_binary<'a>(lab: &'a Lab, binary: &Path) -> Result<Site<'a>> {
         let (laptop, servers) = lab.hosts().split_last().context("no hosts")?;
         // The laptop too, so that it has its own `/etc`.
         lab.hosts().iter().try_for_each(Host::make_bare)?;
         lab.import_probe_everywhere(&probe_binary()?, IMAGE)?;
         let jaco = laptop.data_dir().join("today");
-        std::fs::copy(jaco_binary()?, &jaco)?;
+        std::fs::copy(binary, &jaco)?;
         let laptop = Laptop::new(laptop, &servers.iter().collect::<Vec<_>>())?;
         Ok(Site { jaco, laptop, servers })
     }

@@ -185,15 +185,18 @@ pub fn with_three_nodes(
     name: &str,
     test: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
-    with_cluster_of(binary, name, 3, NODES.len(), |c| test(c).with_context(|| describe(c)))
+    with_cluster_of(binary, name, 3, NODES.len(), |c| {
+        test(c).with_context(|| describe(c, DEPLOYMENT))
+    })
 }
 
-fn describe(c: &Cluster) -> String {
+/// Returns the status, the copies and the last output of a deployment.
+pub(crate) fn describe(c: &Cluster, deployment: &str) -> String {
     let Some(node) = c.nodes().iter().find(|node| node.process().pid().is_some()) else {
         return "no daemon runs".to_owned();
     };
     let commands: [&[&str]; 3] =
-        [&["status"], &["volume", "ls"], &["logs", DEPLOYMENT, "--tail", "15"]];
+        [&["status"], &["volume", "ls"], &["logs", deployment, "--tail", "15"]];
     let show = |args: &[&str]| match Run::of(&mut node.process().jaco(args)) {
         Ok(run) => format!("\n$ jaco {}\n{}{}", args.join(" "), run.stdout, run.stderr),
         Err(error) => format!("\n{error:#}"),

@@ -12,7 +12,7 @@
 //! | `fill ACCOUNTS` | adds the accounts to the server in this container |
 //! | `check` | runs the database's own check of the server in this container |
 //! | `follow DIR HOST` | runs a streaming replica of a server; only PostgreSQL |
-//! | `saturate SECONDS` | commits as fast as it can to the server in this container; only PostgreSQL |
+//! | `saturate SECONDS CLIENTS` | commits as fast as it can to the server in this container; only PostgreSQL |
 //! | `chore NAME` | performs a [`Chore`] in the server in this container; only PostgreSQL |
 //!
 //! `python3 /ledger_site.py HOST` is a web application that commits for a [`Visitor`](crate::Visitor).
@@ -50,6 +50,10 @@ const ACCOUNTS_PER_MEGABYTE: u64 = 1000;
 
 /// Timeout for a server to start, recover and answer.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The programs of PostgreSQL that the benchmarks and their peers need.
+const BENCHMARK_PROGRAMS: [&str; 5] =
+    ["pgbench", "pg_ctl", "pg_receivewal", "pg_rewind", "pg_waldump"];
 
 const SQLITE_SCRIPT: &str = "#!/bin/sh\nexec python3 /sqlite_ledger.py \"$@\"\n";
 const REDIS_SCRIPT: &str = "#!/bin/sh\nexec python3 /redis_ledger.py \"$@\"\n";
@@ -111,7 +115,9 @@ impl Database {
         let (script, stop_signal) = match self {
             Database::Postgres => {
                 path = format!("{path}:{}", files.add_postgres()?);
-                files.add_program("postgresql", "pgbench")?;
+                for name in BENCHMARK_PROGRAMS {
+                    files.add_program("postgresql", name)?;
+                }
                 (include_str!("ledger/postgres.sh"), "SIGINT")
             }
             Database::Postgres13 | Database::Postgres18 => {
@@ -235,11 +241,12 @@ impl Ledger {
         Writer::start(self.exec(&["python3", "/ledger_writer.py", server, &seconds]))
     }
 
-    /// Lets eight clients commit to the PostgreSQL in this container as fast as they can. Returns
+    /// Lets clients commit to the PostgreSQL in this container as fast as they can. Returns
     /// the commits per second.
-    pub fn saturate(&self, length: Duration) -> Result<f64> {
+    pub fn saturate(&self, clients: u32, length: Duration) -> Result<f64> {
         let seconds = length.as_secs().to_string();
-        let report = self.run_between_pauses(&["/ledger", "saturate", &seconds])?;
+        let report =
+            self.run_between_pauses(&["/ledger", "saturate", &seconds, &clients.to_string()])?;
         let rate = report.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next());
         Ok(rate.with_context(|| format!("no rate in {report}"))?.parse()?)
     }

@@ -12,12 +12,11 @@ mod project_members;
 mod returns;
 mod silent_client;
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use jaco_it::bank::{Bank, Storage};
-use jaco_it::{Cluster, Node, Run, standbys};
+use jaco_it::bank::{Bank, Storage, copy_entries};
+use jaco_it::{Cluster, Node, standbys};
 use jaco_lab::ledger::Database;
 use serde_json::{Value, json};
 
@@ -51,10 +50,4 @@ fn protect(c: &Cluster, bank: &mut Bank, failover: &str, holder: usize) -> Resul
 fn directory_of(node: &Node, copy: &Value) -> Result<PathBuf> {
     let volume = copy["location"].as_str().or(copy["name"].as_str()).context("no name")?;
     Ok(node.host().data_dir().join("docker/volumes").join(volume))
-}
-
-/// Copies the entries of a directory into another, with their owners and times.
-fn copy_entries(from: &Path, to: &Path) -> Result<()> {
-    let mut copy = Command::new("cp");
-    Run::of(copy.args(["--archive", "--no-target-directory"]).arg(from).arg(to))?.exits(0).map(drop)
 }

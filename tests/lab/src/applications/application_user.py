@@ -7,6 +7,7 @@ Each write has a number, from which its kind and its content follow. The verbs a
 - `write` writes once a second until its input is closed, and prints as `ledger_writer.py` does.
 - `list` prints the number of each write that has a row, and after it what is wrong with its files.
 - `create NUMBER` creates that repository again, and pushes to it. `delete NUMBER` deletes it.
+- `open-issues` is like `write` with issues of Gitea, which have no files. `issues` lists them.
 """
 
 import base64
@@ -31,6 +32,7 @@ from urllib.parse import urlsplit
 # A short timeout keeps the measured outage close to the real one.
 CONNECT_TIMEOUT_S = 2
 REPLY_TIMEOUT_S = 30
+ISSUE_TIMEOUT_S = 5
 # WordPress makes a thumbnail of a picture with more than 150 pixels a side.
 SIDE_PIXELS = 160
 
@@ -49,7 +51,7 @@ def request(method: str, path: str, body: bytes = b"", kind: str = "application/
     connection = http.client.HTTPConnection(SERVER, timeout=CONNECT_TIMEOUT_S)
     try:
         connection.connect()
-        connection.sock.settimeout(REPLY_TIMEOUT_S)
+        connection.sock.settimeout(ISSUE_TIMEOUT_S if VERB == "open-issues" else REPLY_TIMEOUT_S)
         login = {} if VERB == "ping" else {"Authorization": LOGIN}
         connection.request(method, path, body, {"Content-Type": kind, **login})
         response = connection.getresponse()
@@ -147,6 +149,16 @@ class Gitea:
     def create(self, name: str) -> None:
         post("/api/v1/user/repos", name=name, auto_init=True, readme="Default")
 
+    def open_issue(self, number: int) -> None:
+        post(f"{self.REPOSITORIES}/work/issues", title=str(number))
+
+    def issues(self) -> Iterator[str]:
+        for page in itertools.count(1):
+            rows = get(f"{self.REPOSITORIES}/work/issues?limit=50&page={page}")
+            if not rows:
+                return
+            yield from (row["title"] for row in rows if row["title"].isdigit())
+
     def push(self, repository: str, number: int) -> None:
         blob = self.git("hash-object", "-w", "--stdin", given=picture(number)).decode().strip()
         tree = self.git("mktree", given=f"100644 blob {blob}\tpicture.png\n".encode())
@@ -200,14 +212,14 @@ class Gitea:
         return output
 
 
-def write_each_second(site: WordPress | Gitea) -> None:
+def write_each_second(write: Callable[[int], None]) -> None:
     started = due = time.monotonic()
     # The writes of an earlier user have lower numbers.
     number = int(time.time() * 10) * 10 + 1
     while not select.select([sys.stdin], [], [], max(0, due - time.monotonic()))[0]:
         due = time.monotonic() + 1
         try:
-            site.write(number)
+            write(number)
         except (OSError, http.client.HTTPException, Refused):
             # An odd number is an upload, which is what ends an outage.
             number = (number + 1) | 1
@@ -232,7 +244,11 @@ def main(directory: str) -> None:
     elif VERB == "prepare":
         site.prepare()
     elif VERB == "write":
-        write_each_second(site)
+        write_each_second(site.write)
+    elif VERB == "open-issues" and isinstance(site, Gitea):
+        write_each_second(site.open_issue)
+    elif VERB == "issues" and isinstance(site, Gitea):
+        print(*site.issues())
     elif VERB == "list":
         list_rows(site)
     elif VERB == "create" and isinstance(site, Gitea):

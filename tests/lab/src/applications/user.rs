@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::{Application, Rows, source};
 use crate::host::Host;
-use crate::ledger::Writer;
+use crate::ledger::{Entries, Writer};
 use crate::python::PYTHON;
 use crate::run::{output, run};
 use crate::wait::until_every;
@@ -61,6 +61,17 @@ impl User {
     /// Lists the writes that the application has, and fetches their files. No writer may run.
     pub fn rows(&self) -> Result<Rows> {
         Rows::parse(self.application, &output(&mut self.command("list"))?)
+    }
+
+    /// Starts to open an issue of Gitea once a second.
+    pub fn open_issues(&self) -> Result<Writer> {
+        Writer::start(self.command("open-issues"))
+    }
+
+    /// Lists the issues that Gitea has. No writer may run.
+    pub fn issues(&self) -> Result<Entries> {
+        let numbers = output(&mut self.command("issues"))?;
+        Ok(numbers.split_whitespace().map(str::parse::<u64>).collect::<Result<_, _>>()?)
     }
 
     /// Creates the repository of a write again, and pushes to it.

@@ -1,7 +1,8 @@
 """`ledger_writer.py HOST SECONDS` commits an entry in each interval, and reconnects if that fails.
 
 It prints the number of each acknowledged entry, the milliseconds since its own start, and the
-nanoseconds since 1970. It ends when its input is closed.
+nanoseconds since 1970. It ends when its input is closed. Several hosts, with commas between them,
+are tried in turn.
 """
 
 import contextlib
@@ -20,7 +21,7 @@ CONNECT_TIMEOUT_S = 0.2
 CONNECT_PAUSE_S = 0.05
 REPLY_TIMEOUT_S = 10
 
-HOST = sys.argv[1]
+HOSTS = sys.argv[1].split(",")
 INTERVAL_S = float(sys.argv[2])
 STARTED = time.monotonic()
 # The entries of an earlier writer have lower numbers.
@@ -46,10 +47,10 @@ def write(session: subprocess.Popen[bytes]) -> None:
         time.sleep(max(0, due - time.monotonic()))
 
 
-def connect_and_write() -> None:
-    socket.create_connection((HOST, int(os.environ["PORT"])), CONNECT_TIMEOUT_S).close()
+def connect_and_write(host: str) -> None:
+    socket.create_connection((host, int(os.environ["PORT"])), CONNECT_TIMEOUT_S).close()
     pipe = subprocess.PIPE
-    with subprocess.Popen(["/ledger", "session", HOST], 0, stdin=pipe, stdout=pipe) as session:
+    with subprocess.Popen(["/ledger", "session", host], 0, stdin=pipe, stdout=pipe) as session:
         try:
             write(session)
         finally:
@@ -62,7 +63,7 @@ def exit_with_input() -> None:
 
 
 threading.Thread(target=exit_with_input, daemon=True).start()
-while True:
+for server in itertools.cycle(HOSTS):
     with contextlib.suppress(OSError, ValueError):
-        connect_and_write()
+        connect_and_write(server)
     time.sleep(CONNECT_PAUSE_S)

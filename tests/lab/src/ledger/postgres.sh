@@ -53,7 +53,7 @@ SQL
 saturate)
     $sql --port="$PORT" --command="CREATE SEQUENCE IF NOT EXISTS numbers"
     accounts=$($sql --port="$PORT" --command="SELECT max(id) FROM accounts")
-    pgbench --port="$PORT" --no-vacuum --protocol=prepared --client=8 --time="$2" --file=- postgres <<SQL
+    pgbench --port="$PORT" --no-vacuum --protocol=prepared --client="$3" --time="$2" --file=- postgres <<SQL
 \\set account random(1, $accounts)
 INSERT INTO entries VALUES (nextval('numbers'), :account);
 SQL

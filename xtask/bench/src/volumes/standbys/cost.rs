@@ -110,7 +110,7 @@ fn highest_rate(
     for _ in 0..scale.rounds {
         server.query("CHECKPOINT")?;
         cluster.sync()?;
-        let rate = server.saturate(scale.saturation)?;
+        let rate = server.saturate(8, scale.saturation)?;
         eprintln!("with {copy}: {rate:.0} commits a second");
         rates.push(rate);
         catch_up()?;
