@@ -7,6 +7,7 @@ mod frame;
 mod message;
 mod refresh;
 mod standby;
+mod stream;
 mod tap;
 mod task;
 mod wal;
@@ -20,6 +21,7 @@ pub use standby::{
     BusyFile, FeedTask, Finding, FormerPrimary, KeptParts, Look, Looked, MaintainTask,
     StandbyCopies, StandbyNews, StandbyState,
 };
+pub use stream::{LogConfirmation, LogFrame, LogReply, LogResume};
 pub use tap::{
     BackupEnd, LogChunk, ServerCheck, ServerRun, TapNews, TapObstacle, TapOrder, TapReply, TapTask,
 };

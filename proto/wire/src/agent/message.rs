@@ -134,4 +134,6 @@ pub enum Outcome {
     Written,
     Measured(Vec<DirectoryUse>),
     Standby(StandbyState),
+    /// Like [`Outcome::Standby`], for settled copies that lack log which their node has confirmed.
+    ShortLog(StandbyState),
 }

@@ -22,6 +22,7 @@ mod recovery;
 mod sender;
 mod settings;
 mod store;
+mod stream;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -32,4 +33,7 @@ pub use layout::{Layout, Mount};
 pub use obstacle::Obstacle;
 pub use sender::{ROUND_INTERVAL, Round, Sender};
 pub use store::Store;
+pub use stream::{
+    LaidLog, Receipt, StreamFiles, StreamStore, StreamedLog, StreamedPoint, encode_frame,
+};
 pub use timeline::request_new_timeline;

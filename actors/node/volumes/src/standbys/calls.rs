@@ -8,6 +8,7 @@ use jaco_model::spec::IdShift;
 use jaco_model::{Fault, Millis, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Method, Raw, StreamCall};
 use jaco_volumes_core::cut_log_within;
+use jaco_wire::agent::LogReply;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -177,5 +178,18 @@ pub(super) struct FeedStandby {
 impl StreamCall for FeedStandby {
     const METHOD: Method = Method::FeedStandby;
     type Input = Raw;
+    type Output = Raw;
+}
+
+/// Has the source of a standby send the log of its tap. Each item is a result of
+/// [`jaco_wal::encode_frame`]. A stream has a connection of its own, so it waits for no point.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StreamLog {
+    pub(super) standby: u64,
+}
+
+impl StreamCall for StreamLog {
+    const METHOD: Method = Method::StreamLog;
+    type Input = LogReply;
     type Output = Raw;
 }

@@ -1,0 +1,59 @@
+//! The frames of a streamed log, and the replies of the standby (ADR 0100).
+//!
+//! ```text
+//! standby  Ready          Confirmed …
+//! source         Begin Log Log Beat …
+//! ```
+//!
+//! The log's agent opens one [pipe](super::Request::Pipe) for each stream. Each frame reaches it as
+//! the payload of an empty message.
+
+use super::ServerRun;
+use jaco_model::WallMs;
+use serde::{Deserialize, Serialize};
+
+/// A message of the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LogFrame {
+    /// The log follows from `start`, and ends at `written` on the server's disk. It continues the
+    /// standby's log if it starts at the [`LogResume`] and repeats those bytes.
+    Begin { run: ServerRun, start: u64, written: u64 },
+    /// It has the bytes that follow those of the frame before.
+    Log { start: u64 },
+    /// It comes each second, also before a `Begin`. The frames before it have each commit that was
+    /// acknowledged before `time`.
+    Beat { number: u64, time: Option<WallMs> },
+}
+
+/// A message of the standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LogReply {
+    /// The first one. It is `None` if the standby has no log.
+    Ready(Option<LogResume>),
+    /// It answers all frames that were stored with one sync, once there was a `Begin`.
+    Confirmed(LogConfirmation),
+}
+
+/// The place from which a stream can continue the log of a standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogResume {
+    pub run: ServerRun,
+    /// The start of the last stored page.
+    pub from: u64,
+}
+
+/// The log that is on the disk of a standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogConfirmation {
+    /// The log has no gap from this position on.
+    pub start: u64,
+    /// The position after the last byte.
+    pub end: u64,
+    /// The start of the copies' point, if this log continues it. Without one, a promotion would
+    /// lack these bytes, so they must release no commit.
+    pub point: Option<u64>,
+    /// The number of the last [`LogFrame::Beat`].
+    pub beat: Option<u64>,
+    /// The time that the log of the copies' point has reached.
+    pub time: Option<WallMs>,
+}
