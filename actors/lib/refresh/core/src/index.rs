@@ -18,6 +18,10 @@ pub(crate) struct Index {
     pub(crate) entries: BTreeMap<EntryPath, Box<Entry>>,
 }
 
+/// Entries that are left out of an index during one stage of a point.
+#[derive(Debug, Default)]
+pub(crate) struct Aside(BTreeMap<EntryPath, Box<Entry>>);
+
 /// The known state of one entry of a copy.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
@@ -73,6 +77,22 @@ impl Index {
     pub(crate) fn entry(&mut self, path: &EntryPath) -> Result<&mut Entry, Fault> {
         let entry = self.entries.get_mut(path).ok_or_else(malformed)?;
         Ok(entry)
+    }
+
+    pub(crate) fn set_aside(&mut self, is_aside: impl Fn(&EntryPath) -> bool) -> Aside {
+        let all = std::mem::take(&mut self.entries);
+        let (aside, kept) = all.into_iter().partition(|(path, _)| is_aside(path));
+        self.entries = kept;
+        Aside(aside)
+    }
+
+    /// Reverses [`Index::set_aside`], except for the entries whose directory has gone meanwhile.
+    pub(crate) fn take_back(&mut self, aside: Aside) {
+        for (path, entry) in aside.0 {
+            if path.parent().is_none_or(|parent| self.kind(&parent) == Some(&Kind::Directory)) {
+                self.entries.insert(path, entry);
+            }
+        }
     }
 
     /// Records a change. Fails if the change does not fit the entries, so that no disk gets it.

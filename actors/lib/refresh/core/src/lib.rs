@@ -11,6 +11,7 @@
 
 mod blocks;
 mod change;
+mod database;
 mod files;
 mod history;
 mod index;
@@ -31,6 +32,7 @@ mod work;
 
 pub use blocks::BLOCK_BYTES;
 pub use change::{Change, Kind, Metadata, Xattr};
+pub use database::{Database, Selection, read_untorn};
 pub use files::{Destination, Files, OpenFile, Pipe, WorkFile};
 pub use history::{History, HistoryFiles, RootId};
 pub use listing::{DATA_BYTES_MAX, FILES_MAX, Listed, Listing, Stamp, check_limits, largest_entry};
@@ -39,6 +41,6 @@ pub use path::EntryPath;
 pub use receiver::{Passed, Receiver};
 pub use sender::{Demand, Sender};
 pub use standby::{
-    Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Pace, Point, QuietPoint,
+    Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Need, Pace, Point, QuietPoint,
     Rehearsal, Scope, Seal, SourceSide, StandbySide, Step, Timing, rest_after,
 };

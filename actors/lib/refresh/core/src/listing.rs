@@ -88,7 +88,9 @@ impl Listing {
         Listing::collect(|visit| files.list_except(&|path| skipped.contains(path), visit))
     }
 
-    fn collect(list: impl FnOnce(&mut Visit<'_>) -> Result<(), Fault>) -> Result<Listing, Fault> {
+    pub(crate) fn collect(
+        list: impl FnOnce(&mut Visit<'_>) -> Result<(), Fault>,
+    ) -> Result<Listing, Fault> {
         let mut entries: Vec<Listed> = Vec::new();
         list(&mut |listed| {
             entries.push(listed);
@@ -108,6 +110,19 @@ impl Listing {
             return Err(too_large(&format!("{} TiB with its holes", LENGTH_BYTES_MAX >> 40)));
         }
         Ok(Listing { entries, data_bytes })
+    }
+
+    /// Returns some of the entries. Each must have its directory and its first name among them.
+    pub fn only(&self, is_kept: impl Fn(&EntryPath) -> bool) -> Listing {
+        let kept = self.entries.iter().filter(|listed| is_kept(&listed.path));
+        let entries = Vec::from_iter(kept.cloned());
+        Listing { data_bytes: entries.iter().map(|listed| listed.data_bytes).sum(), entries }
+    }
+
+    /// Returns the positions of the parts that have an entry with this name.
+    pub fn parts_with_name(&self, name: &str) -> BTreeSet<usize> {
+        let paths = self.entries.iter().map(|listed| &listed.path);
+        paths.filter(|path| path.name() == Some(name.as_bytes())).map(EntryPath::part).collect()
     }
 
     pub fn has_name(&self, name: &str) -> bool {

@@ -71,6 +71,11 @@ impl EntryPath {
         Some(EntryPath(Arc::from(&self.0[..self.last_separator()?])))
     }
 
+    /// Returns the entry with this name in a directory, or `None` unless the name is plain.
+    pub fn child(&self, name: &[u8]) -> Option<EntryPath> {
+        EntryPath::from_bytes(&[self.as_bytes(), &[SEPARATOR], name].concat())
+    }
+
     /// Returns this path and each directory above it, the root last.
     pub(crate) fn ancestors(&self) -> impl Iterator<Item = EntryPath> + use<> {
         std::iter::successors(Some(self.clone()), EntryPath::parent)

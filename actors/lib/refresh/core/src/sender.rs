@@ -179,6 +179,15 @@ impl Outgoing {
         })
     }
 
+    /// Drops a file that was removed from the index after the plan.
+    pub(crate) fn forget(&mut self, path: &EntryPath) {
+        let entries = &mut self.listing.entries;
+        if let Ok(position) = entries.binary_search_by(|listed| listed.path.cmp(path)) {
+            entries.remove(position);
+            self.origins.remove(position);
+        }
+    }
+
     /// Sends the metadata, and returns the message that ends the pass.
     pub(crate) fn end(self, index: &mut Index, pipe: &dyn Pipe) -> Result<Vec<u8>, Fault> {
         let Outgoing { listing, origins } = self;

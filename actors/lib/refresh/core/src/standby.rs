@@ -13,6 +13,7 @@
 
 mod comparison;
 pub(crate) mod ledger;
+mod live;
 pub(crate) mod note;
 mod quiet;
 mod rest;
@@ -21,6 +22,7 @@ mod standby_side;
 
 pub use comparison::Comparison;
 pub use ledger::{Inheritance, Ledger, Point};
+pub use live::Need;
 pub use note::{Scope, Seal, Timing};
 pub use quiet::{Attempt, QuietPoint};
 pub use rest::{Effort, ListingCost, Pace, rest_after};

@@ -3,6 +3,7 @@
 mod crashes;
 mod golden;
 mod kept_parts;
+mod live;
 mod quiet;
 mod refusals;
 mod stalled_writes;

@@ -229,12 +229,16 @@ impl Ledger {
             Some(point) if !seal.is_full => point.read_at,
             _ => time,
         };
-        let Seal { histories, run, log_mark, is_files_only, .. } = seal;
+        let Seal { histories, run, log_mark, is_files_only, is_database_only, .. } = seal;
         let point =
             Point { time, unlogged_time: time, histories, run, log_mark, read_at, n_filled };
         match &self.point {
             Some(former) if is_files_only => {
                 Point { time: former.time.min(time), run: former.run.clone(), ..point }
+            }
+            Some(former) if is_database_only => {
+                let time = former.unlogged_time.min(time);
+                Point { time, unlogged_time: time, ..point }
             }
             _ => point,
         }

@@ -83,4 +83,7 @@ pub struct Seal {
     /// True if the directories of the log stay at their earlier point. It needs feature level 8.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_files_only: bool,
+    /// True if all other files stay at their earlier point. It needs feature level 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_database_only: bool,
 }

@@ -4,15 +4,16 @@
 //! [`SourceSide::is_waiting`].
 
 use super::comparison::{Comparison, compare, digest_of_stamps, is_left_to_log, is_resting};
+use super::live::{self, Need, Stage};
 use super::note::{Note, Scope, Seal, Timing};
 use super::quiet::{Attempt, QuietPoint, Withheld};
 use crate::blocks::Hash;
-use crate::index::Index;
+use crate::index::{Aside, Index};
 use crate::listing::Listing;
 use crate::message::{Batch, malformed, single, unpack};
 use crate::record::{Decoder, Record};
 use crate::sender::{Deferred, Outgoing};
-use crate::{EntryPath, Files, History, HistoryFiles, Pipe, Sender};
+use crate::{Database, EntryPath, Files, History, HistoryFiles, Pipe, Sender};
 use jaco_model::{Fault, WallMs};
 use jaco_wire::agent::{LogMark, PassKind};
 use std::collections::BTreeSet;
@@ -51,6 +52,10 @@ pub struct SourceSide {
     end: Option<Vec<u8>>,
     /// That point leaves the directories of a database to its log.
     is_files_only: bool,
+    /// That point is a live one without the other files.
+    is_database_only: bool,
+    /// The entries of a database, while the other files are read.
+    aside: Aside,
 }
 
 /// The work that a held point would have now.
@@ -95,6 +100,8 @@ impl SourceSide {
             held: None,
             end: None,
             is_files_only: false,
+            is_database_only: false,
+            aside: Aside::default(),
         })
     }
 
@@ -347,6 +354,69 @@ impl SourceSide {
         Ok(())
     }
 
+    /// Compares a listing of [`crate::Selection::lasting`], for a database whose log is streamed.
+    pub fn need(&self, listing: &Listing, database: &Database) -> Result<Need, Fault> {
+        if !self.may_be_confirmed() {
+            return Ok(Need::All);
+        }
+        let need = live::need(self.index()?, listing, database);
+        Ok(if self.has_foreign_change { need.max(Need::Database) } else { need })
+    }
+
+    /// Makes the quiet or held point that follows one of [`crate::Selection::outside`].
+    pub fn set_aside(&mut self, database: &Database) -> Result<(), Fault> {
+        let index = self.sender.index.as_mut().ok_or_else(malformed)?;
+        self.aside = index.set_aside(|path| database.contains(path));
+        Ok(())
+    }
+
+    /// Ends [`SourceSide::set_aside`], which must happen before a preparation or a further stage.
+    pub fn take_back(&mut self) {
+        let aside = std::mem::take(&mut self.aside);
+        if let Some(index) = &mut self.sender.index {
+            index.take_back(aside);
+        }
+    }
+
+    /// Adds a database's configuration to a point of the other files, which can then be sealed.
+    pub fn send_configuration(
+        &mut self,
+        listing: &Listing,
+        database: &Database,
+        source: &dyn Files,
+        pipe: &dyn Pipe,
+    ) -> Result<(), Fault> {
+        self.is_files_only = true;
+        let index = self.sender.index.as_mut().ok_or_else(malformed)?;
+        Stage { index, database, source, pipe }.send_configuration(listing)?;
+        self.end_stages()
+    }
+
+    /// Sends a live point, after the other files if those have been sent. It can then be sealed.
+    ///
+    /// Call it after `pg_backup_start`. `stop` ends that backup, and returns its label.
+    pub fn send_database(
+        &mut self,
+        database: &Database,
+        source: &dyn Files,
+        stop: &mut dyn FnMut() -> Result<Vec<u8>, Fault>,
+        pipe: &dyn Pipe,
+    ) -> Result<(), Fault> {
+        self.is_database_only = self.end.is_none();
+        if self.is_database_only {
+            Note::Begin(PassKind::Point).send(pipe)?;
+        }
+        let index = self.sender.index.as_mut().ok_or_else(malformed)?;
+        Stage { index, database, source, pipe }.send_database(stop)?;
+        self.end_stages()
+    }
+
+    fn end_stages(&mut self) -> Result<(), Fault> {
+        // Only a move uses the size.
+        self.end = Some(single(&Record::End { size: 0, digest: self.index()?.digest() }));
+        Ok(())
+    }
+
     /// Stores the raised counts, and then lets the standby apply the point that was sent.
     pub fn seal(
         &mut self,
@@ -368,12 +438,14 @@ impl SourceSide {
         pipe: &dyn Pipe,
     ) -> Result<(), Fault> {
         let is_files_only = std::mem::take(&mut self.is_files_only);
+        let is_database_only = std::mem::take(&mut self.is_database_only);
         let end = self.end.take().ok_or_else(malformed)?;
         let histories = History::advance(files)?;
         let is_full = std::mem::take(&mut self.is_full);
-        self.has_foreign_change = false;
+        self.has_foreign_change &= is_files_only;
         self.sealed_digest = Some(self.index()?.digest_of_data());
-        let seal = Seal { timing, histories, run, is_full, log_mark, is_files_only };
+        let seal =
+            Seal { timing, histories, run, is_full, log_mark, is_files_only, is_database_only };
         self.ask(Note::Seal(seal), pipe)?;
         pipe.send(end)
     }
@@ -386,6 +458,7 @@ impl SourceSide {
         self.held = None;
         self.end = None;
         self.is_files_only = false;
+        self.is_database_only = false;
         Note::Abort.send(pipe)
     }
 
