@@ -55,7 +55,7 @@ pub use certificate::{
 pub use cluster_backup::{ClusterBackup, FailedBackup};
 pub use data::{
     Backup, BackupTarget, Contents, CopyKey, Divergence, Failures, ForgottenBackup, GroupKey,
-    GroupRecord, Marker, Part, PartKind, Role, Unsaved, VolumeCopy, numbered_copy,
+    GroupRecord, Marker, Part, PartKind, Role, Takeover, Unsaved, VolumeCopy, numbered_copy,
 };
 pub use data_choice::DataChoice;
 pub use data_operation::{

@@ -80,6 +80,7 @@ mod tests {
                 unsaved: None,
                 is_expired: false,
                 divergence: None,
+                takeover: None,
             };
             state.volume_copies.insert(key, copy.into());
         }

@@ -97,6 +97,13 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         }
         // The marks that follow wait for the state themselves.
         DataReport::Found { .. } => true,
+        // One that does not apply never shows, so its sender watches the state.
+        DataReport::Sync { .. } => true,
+        DataReport::Checked { copies, .. } => {
+            let mut takeovers =
+                copies.iter().filter_map(|key| state.volume_copies.get(key)?.takeover);
+            takeovers.all(|takeover| takeover.checked_at.is_some())
+        }
         DataReport::Filled { operation, .. } | DataReport::Settled { operation, .. } => {
             has_reached(operation, DataPhase::Stopping)
         }
@@ -139,6 +146,10 @@ fn is_step_shown(state: &State, id: u64, step: &StandbyReport) -> bool {
         }
         StandbyReport::Resumed => standby.boot.is_none(),
         StandbyReport::Judged { age_fault } => standby.age_fault == *age_fault,
+        StandbyReport::LogDamaged => standby.sync.record.is_none(),
+        StandbyReport::FreshFiles { .. } => {
+            standby.sync.held().is_none_or(|record| record.has_fresh_files)
+        }
         // Each of them ends the place.
         StandbyReport::Diverged { .. } | StandbyReport::Gone | StandbyReport::Unfit => false,
     }

@@ -216,6 +216,9 @@ pub enum DataReport {
         /// The time that the log of a database in the copies has reached, if that is later.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         log_as_of: Option<WallMs>,
+        /// As in [`crate::entity::PromoteWork::fingerprint`]. Only a promotion in sync has one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fingerprint: Option<u64>,
         anonymous: Vec<(Part, String)>,
     },
     /// From the primary's node of a group with a standby: no process of the group runs and the engine
@@ -228,6 +231,11 @@ pub enum DataReport {
     Sync {
         group: GroupKey,
         step: SyncReport,
+    },
+    /// The copies that one promotion in sync has retired on the node have this fingerprint now.
+    Checked {
+        copies: Vec<CopyKey>,
+        fingerprint: Option<u64>,
     },
     /// The node has whole copies that the state lacks, or has in a role that their markers contradict.
     Found {
@@ -271,6 +279,7 @@ impl DataReport {
                 ..
             } => return Feature { level: level::STANDBY_AGES, name: "the age of a standby" },
             DataReport::Sync { .. }
+            | DataReport::Checked { .. }
             | DataReport::Standby {
                 step: StandbyReport::LogDamaged | StandbyReport::FreshFiles { .. },
                 ..

@@ -204,6 +204,18 @@ pub struct VolumeCopy {
     /// Set only while the role is `diverged`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub divergence: Option<Divergence>,
+    /// Set from a promotion in sync that has retired it, until it is removed or has another use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takeover: Option<Takeover>,
+}
+
+/// The evidence that a lost primary has nothing which its standby lacked (ADR 0103).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Takeover {
+    /// As in [`super::PromoteWork::fingerprint`].
+    pub fingerprint: u64,
+    /// The time at which the copy's own node reported the same one.
+    pub checked_at: Option<WallMs>,
 }
 
 /// The times that tell which writes are only in a diverged copy.

@@ -209,6 +209,9 @@ pub struct PromoteWork {
     /// rather than lose a commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_record: Option<u64>,
+    /// The digest of the standby's files whose changes no log has, from the phase `stopping` on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<u64>,
     /// As in [`RestoreWork::member`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<ServiceName>,

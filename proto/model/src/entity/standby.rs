@@ -96,9 +96,10 @@ impl Standby {
 
     /// Returns the time for which `auto` waits for a node that is down, given `standby.after`.
     pub fn wait_for_node(&self, after: Millis) -> Millis {
+        let has_last_point = self.sync.held().is_some_and(|record| record.has_last_point);
         if self.boot.is_some() {
             after.max(Standby::AFTER_BOOT)
-        } else if self.is_shut_down {
+        } else if self.is_shut_down && !has_last_point {
             after.max(StandbySpec::AFTER_SHUTDOWN)
         } else {
             after

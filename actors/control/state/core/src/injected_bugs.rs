@@ -30,6 +30,10 @@ pub enum InjectedBug {
     DrainedBesideRuns,
     /// A service without replicas counts as stopped, although it has a schedule.
     StoppedBesideSchedules,
+    /// A report confirms or withdraws whichever record of sync the group has.
+    SyncReportWithoutNumber,
+    /// A promotion in sync switches although its record has ended.
+    SwitchIgnoresSyncRecord,
 }
 
 thread_local! {

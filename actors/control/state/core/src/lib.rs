@@ -51,6 +51,7 @@ pub use rules::data::moves::MoveWait;
 pub use rules::data::ownership;
 pub use rules::data::retired_copies::RetiredSet;
 pub use rules::data::switch_obstacles::Obstacle;
+pub use rules::data::sync::NoSync;
 pub use rules::deploy::assessment::{
     Assessment, Verdict, assess, assess_instance, with_node_reasons,
 };

@@ -288,6 +288,7 @@ async fn after_a_deletion() -> Server {
         unsaved: None,
         is_expired: false,
         divergence: None,
+        takeover: None,
     };
     server.daemon.change(|state| _ = state.volume_copies.insert(copy.key.clone(), copy.into()));
     server

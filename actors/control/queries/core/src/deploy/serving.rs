@@ -42,11 +42,11 @@ pub fn rescheduling_delay(spec: &DeploymentSpec, service: &ServiceSpec) -> Milli
     graces.chain(service.on_node_loss.grace).fold(lease, Millis::max)
 }
 
-/// Returns true if a deployment is in use, and has `standby: auto` for the project or a service.
+/// Returns true if a deployment is in use, and has `auto` or `sync` for the project or a service.
 pub fn asks_to_survive(state: &State, deployment: &Deployment) -> bool {
     let Some(record) = state.current(&deployment.name) else { return false };
     let of_project = record.spec.project_data.iter().filter_map(|data| data.standby.as_ref());
     let of_services = record.spec.services.values().filter_map(|service| service.standby.as_ref());
-    of_project.chain(of_services).any(StandbySpec::is_auto)
+    of_project.chain(of_services).any(StandbySpec::fails_over)
         && !lasting_services(state, &deployment.name).is_empty()
 }

@@ -3,6 +3,9 @@
 //! The time counts from the visit in which this leader first saw the node down, and not from the
 //! beginning of the promotion. So it runs beside `standby.after`.
 //!
+//! With `sync`, the standby's confirmations renew a shorter lease. Its time counts from the visit in
+//! which this leader first saw the phase `stopping`, which follows the fence (ADR 0103).
+//!
 //! A node that is up goes on renewing its lease. No wait helps there: it stops the containers when
 //! it learns of the switch.
 //!
@@ -12,8 +15,8 @@ use crate::pass::revisit::Revisit;
 use crate::pass::timers::VisitTimers;
 use jaco_kit_core::Mono;
 use jaco_model::DeploymentName;
-use jaco_model::entity::Instance;
-use jaco_model::lease::DataLease;
+use jaco_model::entity::{DataOperation, Instance};
+use jaco_model::lease::{self, DataLease};
 use jaco_model::spec::StandbySpec;
 use jaco_state::{DataGroup, State};
 
@@ -24,15 +27,29 @@ pub(crate) fn keep_timers(state: &State, deployment: &DeploymentName, timers: &m
     }
 }
 
-/// Returns true while one of the instances may still run under its lease.
+/// Returns true while one of the instances may still take writes under its lease.
 pub(crate) fn await_expiry(
     state: &State,
+    operation: &DataOperation,
     instances: &[&Instance],
     timers: &mut VisitTimers,
     revisit: &mut Revisit,
 ) -> bool {
     let last = instances.iter().filter_map(|instance| expiry(state, instance, timers)).max();
-    last.is_some_and(|last| revisit.wait_until(last))
+    let Some(last) = last else { return false };
+    if state.is_lossless(operation) {
+        // The fence keeps the old server from acknowledging a commit.
+        return false;
+    }
+    // A node that is cut off may not have seen the end of its record.
+    let standby = state.standbys.get(&operation.group);
+    if standby.is_none_or(|standby| standby.sync.record.is_none() && !standby.sync.has_been_in_sync)
+    {
+        return revisit.wait_until(last);
+    }
+    let after_fence = timers.fenced_since(operation.id).plus(lease::FAIL_OVER_AFTER);
+    let has_short_lease = state.record_of_promotion(operation).is_some();
+    revisit.wait_until(if has_short_lease { after_fence } else { after_fence.max(last) })
 }
 
 /// Returns true while the containers of a removed node may still run under their lease. The removal
@@ -40,7 +57,7 @@ pub(crate) fn await_expiry(
 pub(crate) fn await_removed_node(state: &State, group: &DataGroup, revisit: &mut Revisit) -> bool {
     // No group of a cluster of two nodes has the lease.
     let may_have_lease =
-        group.standby.as_ref().is_some_and(StandbySpec::is_auto) && state.nodes.len() > 1;
+        group.standby.as_ref().is_some_and(StandbySpec::fails_over) && state.nodes.len() > 1;
     let Some(lost) = state.lost_primary(group) else { return false };
     may_have_lease
         && !state.nodes.contains_key(&lost.node)

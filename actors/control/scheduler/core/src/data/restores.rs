@@ -73,7 +73,7 @@ pub(crate) fn reconcile(
         for instance in lost.iter().filter(|instance| instance.status.leased) {
             is_in_use |= singleton::await_lease(state, instance, timers, revisit).is_some();
         }
-        is_in_use |= data_leases::await_expiry(state, &lost, timers, revisit);
+        is_in_use |= data_leases::await_expiry(state, lock.operation, &lost, timers, revisit);
         is_in_use |= data_leases::await_removed_node(state, &lock.group, revisit);
         if !is_in_use {
             decisions

@@ -52,6 +52,17 @@ struct Timers {
     /// Time at which the node of a leased instance was first seen down, by node and liveness epoch. A
     /// removed node has no epoch.
     down_nodes: BTreeMap<(NodeId, Option<u64>), Mono>,
+    /// Time at which an operation was first seen to have ended the confirmations of a standby.
+    fences: BTreeMap<u64, Mono>,
+}
+
+impl Timers {
+    fn is_empty(&self) -> bool {
+        self.phases.is_empty()
+            && self.steps.is_empty()
+            && self.down_nodes.is_empty()
+            && self.fences.is_empty()
+    }
 }
 
 /// Tracks the time that an instance has spent in its current startup phase.
@@ -74,7 +85,7 @@ impl DeploymentRecords {
     /// Stores the timers that the visit used.
     pub(crate) fn keep_timers(&mut self, deployment: &DeploymentName, timers: VisitTimers) {
         let used = timers.used;
-        if !used.phases.is_empty() || !used.steps.is_empty() || !used.down_nodes.is_empty() {
+        if !used.is_empty() {
             self.timers.insert(deployment.clone(), used);
         }
     }
@@ -123,6 +134,13 @@ impl VisitTimers {
         let key = (node.clone(), epoch);
         let since = self.previous.down_nodes.get(&key).copied().unwrap_or(self.now);
         self.used.down_nodes.insert(key, since);
+        since
+    }
+
+    /// Returns the time at which this leader first saw the operation past its fence.
+    pub(crate) fn fenced_since(&mut self, operation: u64) -> Mono {
+        let since = self.previous.fences.get(&operation).copied().unwrap_or(self.now);
+        self.used.fences.insert(operation, since);
         since
     }
 

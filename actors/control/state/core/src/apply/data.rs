@@ -12,6 +12,8 @@
 //! | `standby_checks` | which groups cannot have a standby |
 //! | `standby_changes` | the fate of a standby when its group or its nodes change |
 //! | `standby_promotions` | the start of the promotion of a standby, and its end without a switch |
+//! | `sync` | the record by which a group is in sync |
+//! | `takeovers` | the fate of a lost primary after a promotion |
 //! | `former_standbys` | which retired standbys are removed before they expire |
 //! | `found_copies` | the role of a copy whose marker contradicts the state |
 //! | `move_checks` | which groups cannot move |
@@ -55,6 +57,8 @@ mod standby_promotions;
 mod standbys;
 mod switch;
 mod switch_checks;
+mod sync;
+mod takeovers;
 mod targets;
 pub(super) mod volume;
 pub(super) mod written_file;
@@ -124,6 +128,7 @@ pub(super) fn interrupt(tx: &mut Tx<'_>) {
         let message = "the cluster was rescued or restored meanwhile";
         fail(tx, operation, failure(operation, message));
     }
+    sync::on_recovery(tx);
 }
 
 /// Fails the operations of a node that is being removed, and drops the copies that go with it.

@@ -10,7 +10,7 @@ mod replica;
 pub(super) use audited::audited;
 pub(super) use data::{
     backup_not_started, backups_forgotten, copy_diverged, copy_kept, data_operation,
-    standby_entered, standby_given_up,
+    standby_entered, standby_given_up, sync_entered, sync_left,
 };
 pub(super) use replica::{instance, instance_ended, unclean_stop, waiting};
 

@@ -3,7 +3,7 @@
 use crate::state_hash::{DigestSum, forget_text, keep_facts};
 use crate::store::{Entity, Visit};
 use jaco_model::entity::{
-    BackupTarget, DataOperation, DataWork, Divergence, GroupRecord, Standby, VolumeCopy,
+    BackupTarget, DataOperation, DataWork, Divergence, GroupRecord, OutOfSync, Standby, VolumeCopy,
 };
 use jaco_model::error::Facts;
 
@@ -52,6 +52,9 @@ impl Entity for VolumeCopy {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.data_as_of);
         visit(&mut self.changed_at);
+        if let Some(takeover) = &mut self.takeover {
+            takeover.checked_at.iter_mut().for_each(&mut *visit);
+        }
         match &mut self.divergence {
             Some(Divergence::Replaced { data_as_of, log_as_of }) => {
                 visit(data_as_of);
@@ -70,10 +73,14 @@ impl Entity for Standby {
         for time in self.evaded_at.iter_mut().chain(&mut self.held_down_at) {
             visit(time);
         }
+        self.sync.since.iter_mut().chain(&mut self.sync.promoted_at).for_each(&mut *visit);
         self.absent_since.iter_mut().chain(&mut self.halted_since).for_each(visit);
     }
     fn digest(&self, level: u32) -> DigestSum {
         DigestSum::with_errors(self, level, |standby| {
+            if let Some(OutOfSync::Unfit(fault)) = &mut standby.sync.reason {
+                forget_text(fault);
+            }
             standby
                 .fault
                 .iter_mut()

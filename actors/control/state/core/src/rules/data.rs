@@ -20,5 +20,7 @@ pub(crate) mod standby;
 pub(crate) mod stranded_data;
 pub(crate) mod subgroup;
 pub(crate) mod switch_obstacles;
+pub(crate) mod sync;
+mod takeover;
 pub(crate) mod volume_copy;
 pub(crate) mod written_file;

@@ -55,6 +55,7 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
         unsaved: None,
         is_expired: false,
         divergence: None,
+        takeover: None,
     };
     world.engine.volumes.entry(copy.location()).or_default();
     world.state.volume_copies.insert(key, Arc::new(copy));

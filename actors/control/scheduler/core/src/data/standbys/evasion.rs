@@ -22,7 +22,7 @@ pub(super) fn step_to_start(
     let state = snapshot.state;
     let now = snapshot.timestamp();
     let source = state.nodes.get(group.node.as_ref()?)?;
-    if source.steadiness.damped_until(now).is_none() || !group.standby.as_ref()?.is_auto() {
+    if source.steadiness.damped_until(now).is_none() || !group.standby.as_ref()?.fails_over() {
         return None;
     }
     // The move of another deployment may have the turn.

@@ -54,6 +54,7 @@ pub(super) fn add_filling(
             unsaved: None,
             is_expired: false,
             divergence: None,
+            takeover: None,
         });
         added.push((saved, key));
     }
@@ -89,11 +90,14 @@ pub(super) fn record_anonymous(
 pub(super) fn set_role(tx: &mut Tx<'_>, copy: &VolumeCopy, role: Role) {
     if copy.role != role {
         let divergence = if role == Role::Diverged { copy.divergence } else { None };
+        let takeover =
+            if matches!(role, Role::Filling | Role::Removing) { copy.takeover } else { None };
         tx.state.put(VolumeCopy {
             role,
             changed_at: tx.now,
             is_marked: false,
             divergence,
+            takeover,
             ..copy.clone()
         });
         tx.mark_changed(&copy.group.deployment);

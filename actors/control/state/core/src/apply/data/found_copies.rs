@@ -29,6 +29,7 @@ pub(super) fn record(tx: &mut Tx<'_>, reported: &[FoundCopy]) {
             unsaved: None,
             is_expired: false,
             divergence: None,
+            takeover: None,
         };
         if role == Role::Diverged {
             let host = host_of(tx.state, &copy.key.node);

@@ -82,10 +82,15 @@ pub(super) fn checked_work(
         cause: PromotionCause::User,
         takes_standby,
         lost: None,
+        sync_record: None,
+        fingerprint: None,
         member: None,
     };
     if takes_standby {
         work.lost = state.lost_primary(group);
+    }
+    if work.lost.is_some() && state.is_in_sync(&group.key) {
+        work.sync_record = state.sync_record(&group.key).map(|record| record.number);
     }
     check_switch(state, group, &work, set.node)?;
     Ok(work)

@@ -4,7 +4,7 @@
 
 use super::{
     advance, backups, copies, fail, found_copies, moves, restores, standby_promotions, standbys,
-    store, targets,
+    store, sync, takeovers, targets,
 };
 use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
@@ -44,6 +44,15 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
             standbys::record_halt(tx, node, group, *is_halted);
             return Ok(());
         }
+        DataReport::Sync { group, step } => {
+            sync::on_report(tx, node, group, step);
+            return Ok(());
+        }
+        DataReport::Checked { copies, fingerprint } => {
+            copies.iter().try_for_each(|key| check_sender(node, &key.node))?;
+            takeovers::on_check(tx, copies, *fingerprint);
+            return Ok(());
+        }
         DataReport::Found { copies } => {
             copies.iter().try_for_each(|found| check_sender(node, &found.key.node))?;
             found_copies::record(tx, copies);
@@ -72,8 +81,17 @@ fn advance_operation(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataRe
     let reached = operation.phase;
     match report {
         DataReport::Move { step, .. } => moves::on_report(tx, operation, step),
-        DataReport::Settled { data_as_of, log_as_of, anonymous, .. } if reached < Stopping => {
-            standby_promotions::settled(tx, operation, *data_as_of, *log_as_of, anonymous);
+        DataReport::Settled { data_as_of, log_as_of, fingerprint, anonymous, .. }
+            if reached < Stopping =>
+        {
+            standby_promotions::settled(
+                tx,
+                operation,
+                *data_as_of,
+                *log_as_of,
+                *fingerprint,
+                anonymous,
+            );
         }
         // These would let a move, or the promotion of a standby, skip its own steps.
         DataReport::Phase { .. } | DataReport::Filled { .. }

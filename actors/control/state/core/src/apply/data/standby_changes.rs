@@ -16,18 +16,17 @@
 
 use super::standby_checks::wants_standby;
 use super::standbys::{self, diverge, give_up, hold_down, record, release, release_damaged, store};
-use super::{copies, standby_parts, standby_promotions};
+use super::{copies, standby_parts, standby_promotions, sync};
 use crate::State;
 use crate::apply::Tx;
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::location::Location;
-use crate::rules::deploy::assessment::{Verdict, assess_instance};
 use jaco_model::entity::{
-    DataOperation, MoveWork, Node, NodeStatus, Role, Standby, StandbyPhase, StandbyPlace,
-    VolumeCopy,
+    DataOperation, MoveWork, Node, NodeStatus, OutOfSync, Role, Standby, StandbyPhase,
+    StandbyPlace, VolumeCopy,
 };
 use jaco_model::event::Event;
-use jaco_model::{DeploymentName, NodeName, ReplicaId, level};
+use jaco_model::{DeploymentName, NodeName, level};
 use std::collections::BTreeSet;
 
 /// Updates the standbys that a command may concern.
@@ -44,6 +43,7 @@ pub(super) fn reconcile(tx: &mut Tx<'_>) {
         for group in wanting {
             standby_promotions::on_node_return(tx, group);
             reconcile_group(tx, group);
+            sync::reconcile(tx, group);
         }
     }
 }
@@ -120,14 +120,9 @@ fn reconcile_group(tx: &mut Tx<'_>, group: &DataGroup) {
 
 /// Returns true if the services are ready after a move, and the old node has marked its data.
 fn has_settled(state: &State, group: &DataGroup, place: &StandbyPlace) -> bool {
-    let serves = |id: &ReplicaId| {
-        let mut instances = state.instances_of(id);
-        instances.any(|instance| matches!(assess_instance(state, instance).1, Verdict::Serving))
-    };
-    let slots = state.restarting_slots(group);
     state.restore_locking_group(&group.key).is_none()
         && state.standby_copies(place).iter().all(|copy| copy.is_marked)
-        && slots.iter().all(|(_, id)| serves(id))
+        && state.is_group_serving(group)
 }
 
 fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place: &StandbyPlace) {
@@ -150,6 +145,7 @@ fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place:
     {
         let place = StandbyPlace { source: source.clone(), ..place.clone() };
         store(tx, Standby { place: Some(place), halted_since: None, ..standby.clone() });
+        sync::leave(tx, &group.key, OutOfSync::NewStandby);
     }
 }
 
@@ -181,11 +177,15 @@ pub(in crate::apply) fn on_liveness_change(tx: &mut Tx<'_>, node: &Node, evidenc
         let held_down_at = hold_down::after_liveness_change(&state, standby, node);
         let standby = Standby { held_down_at, ..Standby::clone(standby) };
         store(tx, Standby { is_shut_down, was_unleased, halted_since: None, ..standby });
+        if !is_down {
+            sync::on_source_return(tx, &group.key);
+        }
     }
 }
 
 /// Handles a switch that has given the group other primaries.
 pub(super) fn on_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
+    sync::on_switch(tx, operation);
     let Some(standby) = record(tx.state, &operation.group) else { return };
     on_new_primary(tx, operation, &standby);
     if standby.held_down_at.is_some()
@@ -203,6 +203,7 @@ pub(super) fn on_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
         auto_fault: None,
         held_down_at: None,
         evaded_at: standby.evaded_at,
+        sync: standby.sync,
         ..switched
     };
     store(tx, answered);
@@ -257,7 +258,7 @@ fn reverse(tx: &mut Tx<'_>, operation: &DataOperation, work: &MoveWork) {
     // Its node can tell the age only from a refresh, and withdraws the fault then.
     let spec = state.group(&operation.group).and_then(|group| group.standby);
     let is_age_reported =
-        spec.is_some_and(|spec| spec.is_auto()) && state.feature_level() >= level::STANDBY_AGES;
+        spec.is_some_and(|spec| spec.fails_over()) && state.feature_level() >= level::STANDBY_AGES;
     let age_fault = is_age_reported.then(Standby::unknown_age);
     store(tx, Standby { place: Some(place), absent_since: None, age_fault, ..absent });
 }

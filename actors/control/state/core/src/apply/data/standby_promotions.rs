@@ -9,6 +9,7 @@ use super::standbys::{record, set_time, store};
 use super::{fail, failure, find, promotions, restores};
 use crate::apply::Tx;
 use crate::apply::deploy::schedule::stale;
+use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::data::data_group::DataGroup;
 use crate::{State, host_of};
 use jaco_model::entity::{
@@ -92,15 +93,17 @@ pub(super) fn settled(
     operation: &DataOperation,
     data_as_of: WallMs,
     log_as_of: Option<WallMs>,
+    fingerprint: Option<u64>,
     anonymous: &[(Part, String)],
 ) {
     let Some(work) = operation.as_promotion().filter(|work| work.takes_standby) else { return };
     set_time(tx, &work.copies, data_as_of);
-    let work = DataWork::Promote(PromoteWork { data_as_of, log_as_of, ..work.clone() });
+    let work =
+        DataWork::Promote(PromoteWork { data_as_of, log_as_of, fingerprint, ..work.clone() });
     restores::filled(tx, &DataOperation { work, ..operation.clone() }, anonymous);
 }
 
-/// Fails the promotion of a group whose primary has returned.
+/// Fails the promotion of a group whose primary has returned, or has left sync.
 pub(super) fn on_node_return(tx: &mut Tx<'_>, group: &DataGroup) {
     let open = tx.state.open_operation(&group.key).filter(|open| open.phase < DataPhase::Switched);
     if let Some(operation) = open.cloned()
@@ -134,11 +137,26 @@ pub(super) fn check_still_lost(
     // A removed host that has joined again has the data under another id.
     let is_elsewhere = group.node.as_ref().is_some_and(|node| *node != lost.node);
     if !is_elsewhere && !has_returned(state, group, operation, &lost.node) {
-        return Ok(());
+        return check_still_in_sync(state, operation, work);
     }
     let host = host_of(state, &lost.node);
     let message = format!("{host} has returned before the switch, and has the newer data");
     Err(failure(operation, message).with_host(host))
+}
+
+/// Rejects a promotion in sync whose record has ended, because commits no longer wait then.
+fn check_still_in_sync(
+    state: &State,
+    operation: &DataOperation,
+    work: &PromoteWork,
+) -> Result<(), Fault> {
+    let has_left = work.sync_record.is_some() && state.record_of_promotion(operation).is_none();
+    if !has_left || is_injected(InjectedBug::SwitchIgnoresSyncRecord) {
+        return Ok(());
+    }
+    let message = "it has left sync before the switch, so its standby may lack commits";
+    let hint = "`jaco promote` shows the time of the standby's data, and starts the service on it";
+    Err(failure(operation, message).with("hint", hint))
 }
 
 fn has_returned(state: &State, group: &DataGroup, operation: &DataOperation, id: &NodeId) -> bool {

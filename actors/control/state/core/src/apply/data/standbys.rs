@@ -13,7 +13,9 @@ mod evasion;
 pub(super) mod hold_down;
 
 use super::destinations::Destination;
-use super::{audit, copies, find, former_standbys, move_checks, standby_promotions};
+use super::{
+    audit, copies, find, former_standbys, move_checks, standby_promotions, sync, takeovers,
+};
 use crate::apply::deploy::schedule::{not_found, stale};
 use crate::apply::{Tx, events};
 use crate::rules::data::data_group::DataGroup;
@@ -21,8 +23,8 @@ use crate::rules::data::location::Location;
 use crate::{State, host_of};
 use jaco_model::command::{StandbyReport, StandbyStep};
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, Divergence, GroupKey, Part, Role, Standby, StandbyBoot,
-    StandbyPhase, StandbyPlace, Unsaved, VolumeCopy,
+    AuditType, CopyKey, DataOperation, Divergence, GroupKey, OutOfSync, Part, Role, Standby,
+    StandbyBoot, StandbyPhase, StandbyPlace, Unsaved, VolumeCopy,
 };
 use jaco_model::{Fault, NodeId, WallMs};
 
@@ -161,6 +163,10 @@ pub(super) fn on_report(
         (StandbyReport::Judged { age_fault }, _) => {
             store(tx, Standby { age_fault: age_fault.clone(), ..standby });
         }
+        (StandbyReport::LogDamaged, _) => sync::leave(tx, &standby.group, OutOfSync::DamagedLog),
+        (StandbyReport::FreshFiles { lost_since }, _) => {
+            sync::on_fresh_files(tx, &standby.group, *lost_since)
+        }
         _ => {}
     }
     Ok(())
@@ -220,8 +226,10 @@ fn on_parts_listed(
         return Ok(());
     }
     let now = tx.now;
-    let added = copies::add_filling(tx, &group.key, &place.node, parts, now);
-    let copies = added.into_iter().map(|(_, key)| key).collect();
+    let copies = takeovers::reuse(tx, &group, &place.node, &parts).unwrap_or_else(|| {
+        let added = copies::add_filling(tx, &group.key, &place.node, parts, now);
+        added.into_iter().map(|(_, key)| key).collect()
+    });
     let standby = Standby { fault: None, ..standby.clone() };
     enter(tx, &standby, StandbyPlace { copies, ..place.clone() }, StandbyPhase::Filling);
     Ok(())

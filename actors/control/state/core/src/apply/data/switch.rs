@@ -6,20 +6,20 @@
 
 use super::{
     advance, audit, copies, data_constraints, directories, fail, groups, mounted_volumes,
-    moved_paths, moves, restores, standby_changes, volume,
+    moved_paths, moves, restores, standby_changes, takeovers, volume,
 };
+use crate::apply::Tx;
 use crate::apply::deploy::report::end_instance;
 use crate::apply::deploy::restart::{request_replacement, resume};
 use crate::apply::deploy::schedule::stale;
-use crate::apply::{Tx, events};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::data_operation::RestoreLock;
 use crate::{State, host_of};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, Divergence, GroupRecord,
-    Instance, InstanceState, Part, PartKind, Replica, Role, Unsaved, Volume, VolumeCopy,
+    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, GroupRecord, Instance,
+    InstanceState, Part, PartKind, Replica, Role, Unsaved, Volume, VolumeCopy,
 };
 use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
@@ -61,7 +61,7 @@ pub(super) fn replace_data(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'
     mounted_volumes::on_switch(tx, before, group, &operation.replaced_names(), node);
     move_slots(tx, before, group, &operation.replaced_names(), node);
     moved_paths::on_switch(tx, before, group, &operation.replaced_names(), node);
-    diverge_lost_primary(tx, group, operation);
+    takeovers::on_switch(tx, before, group, operation);
     standby_changes::on_switch(tx, operation);
     let mut switched = operation.clone();
     // An overwrite leaves no data to go back to, so its failure must lock the services.
@@ -74,24 +74,6 @@ pub(super) fn replace_data(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'
     advance(tx, &switched, DataPhase::Switched);
     let facts = [("epoch", epoch.to_string()), ("host", host_of(before, node))];
     audit(tx, AuditType::VolumeSwitch, &operation.group, &facts);
-}
-
-/// Keeps the data that a lost primary has just had retired. It may have writes that its standby lacks.
-fn diverge_lost_primary(tx: &mut Tx<'_>, group: &DataGroup, operation: &DataOperation) {
-    let Some(work) = operation.as_promotion() else { return };
-    let Some(lost) = &work.lost else { return };
-    let state = tx.state.clone();
-    let now = tx.now;
-    let replaced = Divergence::Replaced { data_as_of: work.data_as_of, log_as_of: work.log_as_of };
-    let divergence = (state.feature_level() >= level::LOG_TIMES).then_some(replaced);
-    let was_primary = |copy: &&VolumeCopy| {
-        copy.key.node == lost.node && copy.role == Role::Retired && copy.changed_at == now
-    };
-    for copy in state.copies_of_group(group).filter(was_primary) {
-        let kept = VolumeCopy { data_as_of: lost.since, unsaved: None, divergence, ..copy.clone() };
-        copies::set_role(tx, &kept, Role::Diverged);
-        events::copy_diverged(tx, &kept);
-    }
 }
 
 /// Returns the lock of an operation whose instances have all stopped or are lost.
@@ -255,6 +237,7 @@ fn original(
         unsaved: None,
         is_expired: false,
         divergence: None,
+        takeover: None,
     };
     if !old.is_directory() {
         let volume = state.volumes.get(&(old.key.name.clone(), old.key.node.clone()));

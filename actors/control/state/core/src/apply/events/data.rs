@@ -8,7 +8,7 @@ use jaco_model::Fault;
 use jaco_model::catalog::enumerate;
 use jaco_model::entity::{
     ClusterEvent, DataOperation, DataPhase, DataWork, EventType, ForgottenBackup, GroupKey,
-    PromoteWork, PromotionCause, StandbyPhase, StandbyPlace, VolumeCopy,
+    OutOfSync, PromoteWork, PromotionCause, StandbyPhase, StandbyPlace, VolumeCopy,
 };
 
 /// Records the end of an operation, and the start of a restore, promotion or move.
@@ -123,6 +123,17 @@ pub(in crate::apply) fn standby_given_up(
     reason: &str,
 ) {
     record_standby(tx, group, place, "standby_ended", &format!("has ended: {reason}"));
+}
+
+pub(in crate::apply) fn sync_entered(tx: &mut Tx<'_>, group: &GroupKey) {
+    let Some(place) = tx.state.whole_standby(group).cloned() else { return };
+    record_standby(tx, group, &place, "standby_in_sync", "is in sync");
+}
+
+pub(in crate::apply) fn sync_left(tx: &mut Tx<'_>, group: &GroupKey, reason: &OutOfSync) {
+    let message = format!("{group} is no longer in sync: {reason}");
+    let event = of_group(tx, group, "standby_not_in_sync", message);
+    record(tx, event);
 }
 
 fn record_standby(tx: &mut Tx<'_>, group: &GroupKey, place: &StandbyPlace, to: &str, news: &str) {

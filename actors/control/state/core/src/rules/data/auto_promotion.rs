@@ -1,4 +1,4 @@
-//! The conditions of `failover: auto`, and the reasons why it does not act.
+//! The conditions of `failover: auto` and `sync`, and the reasons why they do not act.
 //!
 //! The scheduler also checks the room on the standby's node and awaits the leases. That node checks
 //! the exact age of the standby at the loss.
@@ -9,15 +9,21 @@ use super::data_group::DataGroup;
 use super::data_lease::NoLease;
 use crate::State;
 use jaco_model::entity::{DataPhase, FlapDamping, LostPrimary, NodeStatus, Standby};
-use jaco_model::spec::StandbySpec;
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::spec::{Failover, StandbySpec};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use std::fmt;
+
+/// The time after a promotion in which `sync` waits for at least [`StandbySpec::MIN_AFTER`], so that
+/// a load which stalls each host does not move the group in circles.
+const CAUTIOUS_FOR: Millis = Millis::secs(600);
 
 /// The reason why the leader does not promote a standby by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AutoObstacle {
     /// The group has no lease, for a reason that also rules out a promotion.
     Unleased(NoLease),
+    /// The group has left sync, so its standby may lack commits.
+    NotInSync,
     Paused,
     Stopped,
     /// The primary's node is no member, so nothing tells whether it has stopped.
@@ -41,6 +47,7 @@ impl fmt::Display for AutoObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             AutoObstacle::Unleased(reason) => reason.describe(),
+            AutoObstacle::NotInSync => "it is not in sync",
             AutoObstacle::Paused => "the cluster is paused",
             AutoObstacle::Stopped => "its services are stopped",
             AutoObstacle::Removed => "its node was removed",
@@ -59,7 +66,7 @@ impl State {
     /// Returns the reason why `auto` does not answer the loss of a group's primary, or would not if it
     /// happened now.
     pub fn auto_obstacle(&self, group: &DataGroup) -> Option<AutoObstacle> {
-        if !group.standby.as_ref().is_some_and(StandbySpec::is_auto) {
+        if !group.standby.as_ref().is_some_and(StandbySpec::fails_over) {
             return Some(AutoObstacle::Unleased(NoLease::Manual));
         }
         let Some(standby) = self.standbys.get(&group.key) else {
@@ -76,11 +83,17 @@ impl State {
             let unleased = missing.or(self.check_data_lease(group).err());
             return unleased
                 .map(AutoObstacle::Unleased)
+                .or_else(|| self.obstacle_of_sync(group))
                 .or_else(|| self.obstacle_of_age(group, standby));
         };
         self.obstacle_after_loss(group, standby, &lost)
+            .or_else(|| self.obstacle_of_sync(group))
             .or_else(|| self.obstacle_of_age(group, standby))
             .or_else(|| standby.auto_fault.clone().map(AutoObstacle::Failed))
+    }
+
+    fn obstacle_of_sync(&self, group: &DataGroup) -> Option<AutoObstacle> {
+        (self.effective_failover(group) == Failover::Manual).then_some(AutoObstacle::NotInSync)
     }
 
     fn obstacle_of_age(&self, group: &DataGroup, standby: &Standby) -> Option<AutoObstacle> {
@@ -143,7 +156,7 @@ impl State {
             Some(_) => return None,
         }
         let standby = self.standbys.get(&group.key)?;
-        let after = group.standby.as_ref()?.after;
+        let after = self.effective_after(group)?;
         let Some(down_since) = self.nodes.get(&lost.node)?.down_since() else {
             return Some(standby.halted_since?.after(after));
         };
@@ -152,6 +165,31 @@ impl State {
             None => down_since,
         };
         Some(since.after(standby.wait_for_node(after)))
+    }
+
+    /// Returns the `after` for the present loss of a group's primary, or for one that happened now.
+    pub fn effective_after(&self, group: &DataGroup) -> Option<Millis> {
+        let spec = group.standby.as_ref()?;
+        if !spec.is_sync() {
+            return Some(spec.after);
+        }
+        Some(spec.after.max(self.least_after_with_sync(group)))
+    }
+
+    fn least_after_with_sync(&self, group: &DataGroup) -> Millis {
+        let Some(standby) = self.standbys.get(&group.key) else { return StandbySpec::AFTER };
+        let Some(record) = standby.sync.held() else { return StandbySpec::AFTER };
+        let lost = self.lost_primary(group);
+        let has_files = record.has_fresh_files || record.has_last_point;
+        if lost.is_some() && !has_files && self.has_other_writers(group, &record.service) {
+            // The host may only be rebooting, which loses no file.
+            return StandbySpec::AFTER;
+        }
+        let lost_at = lost.map_or(self.cluster_time(), |lost| lost.since);
+        if standby.sync.promoted_at.is_some_and(|last| lost_at < last.after(CAUTIOUS_FOR)) {
+            return StandbySpec::MIN_AFTER;
+        }
+        Millis(0)
     }
 
     /// Returns the commands that start a group with a lost primary on its standby, each in backticks.

@@ -12,7 +12,7 @@ use jaco_model::{NodeId, level};
 /// The reason why no automatic promotion could follow the loss of a group's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoLease {
-    /// The group has no `standby: auto`.
+    /// The group has neither `auto` nor `sync`.
     Manual,
     FewVoters,
     /// The loss of one more voter would cost the majority.
@@ -82,9 +82,20 @@ impl State {
     /// Returns `None` if a promotion could follow the loss of the group's node, so that the group's
     /// containers need the lease.
     pub fn why_no_lease_is_needed(&self, group: &DataGroup) -> Option<NoLease> {
-        if !group.standby.as_ref().is_some_and(StandbySpec::is_auto) {
+        if !group.standby.as_ref().is_some_and(StandbySpec::fails_over) {
             return Some(NoLease::Manual);
         }
+        let is_stale =
+            self.whole_standby(&group.key).is_some_and(|place| place.phase == StandbyPhase::Stale);
+        let reason = self.why_standby_cannot_take_over(group);
+        if is_stale && reason != Some(NoLease::FewVoters) {
+            return Some(NoLease::StaleStandby);
+        }
+        reason
+    }
+
+    /// Judges the voters and the standby, but not its age.
+    pub(super) fn why_standby_cannot_take_over(&self, group: &DataGroup) -> Option<NoLease> {
         if self.nodes.values().filter(|node| node.voter).count() < VOTERS_MIN {
             return Some(NoLease::FewVoters);
         }
@@ -120,9 +131,6 @@ impl State {
         let Some(place) = self.whole_standby(&group.key) else {
             return Some(NoLease::NoWholeStandby);
         };
-        if place.phase == StandbyPhase::Stale {
-            return Some(NoLease::StaleStandby);
-        }
         if !self.is_alive(&place.node) {
             return Some(NoLease::StandbyDown);
         }

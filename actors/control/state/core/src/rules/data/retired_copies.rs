@@ -209,6 +209,10 @@ impl State {
         if copy.role != Role::Retired {
             return None;
         }
+        if copy.takeover.is_some() {
+            // The new primary stands in for it, and not a backup.
+            return copy.unsaved;
+        }
         copy.unsaved.or_else(|| {
             let slot = copy.slot();
             let group =

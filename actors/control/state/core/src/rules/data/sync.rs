@@ -132,5 +132,5 @@ fn ends_sync(operation: &DataOperation) -> bool {
 }
 
 fn is_written_part(data: &DataUse) -> bool {
-    data.is_part() && !data.mount.read_only
+    data.is_part() && data.is_writable
 }

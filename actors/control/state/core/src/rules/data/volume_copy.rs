@@ -65,6 +65,9 @@ impl State {
     /// Returns the time from which a retired copy is removed. It is `None` for one with files that
     /// no backup has, and during its promotion.
     pub fn copy_expires_at(&self, copy: &VolumeCopy) -> Option<WallMs> {
+        if copy.takeover.is_some() {
+            return self.old_primary_expires_at(copy);
+        }
         if self.unsaved_files_of(copy).is_some() || self.is_being_promoted(&copy.key) {
             return None;
         }

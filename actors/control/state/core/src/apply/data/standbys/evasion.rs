@@ -32,7 +32,10 @@ impl State {
         let is_possible = source.status == NodeStatus::Ready
             && !place.awaits_ready
             && self.lost_primary(group).is_none()
-            && matches!(self.auto_obstacle(group), None | Some(AutoObstacle::TooOld(_)))
+            && matches!(
+                self.auto_obstacle(group),
+                None | Some(AutoObstacle::TooOld(_) | AutoObstacle::NotInSync)
+            )
             && self.open_operation(&group.key).is_none()
             && self.unswitched_moves().all(|(_, work)| work.source != source.id);
         if !is_holder_steady || !is_possible || self.was_moved_since(group, source.liveness_since?)

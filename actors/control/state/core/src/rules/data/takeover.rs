@@ -1,0 +1,78 @@
+//! The promotion that loses nothing, and the old primary that it leaves (ADR 0103).
+//!
+//! Tested by the scheduler's `tests/scheduler/standbys/takeovers.rs`.
+
+use super::data_group::DataGroup;
+use crate::State;
+use crate::rules::deploy::assessment::{Verdict, assess_instance};
+use jaco_model::entity::{DataOperation, Role, SyncRecord, VolumeCopy};
+use jaco_model::{Millis, NodeId, ReplicaId, WallMs};
+use std::collections::BTreeMap;
+
+/// The time for which an old primary stays after its check.
+const KEPT_FOR: Millis = Millis::secs(86_400);
+
+impl State {
+    /// Returns the record with which a promotion has begun, while that is held.
+    pub fn record_of_promotion(&self, operation: &DataOperation) -> Option<&SyncRecord> {
+        let number = operation.as_promotion()?.sync_record?;
+        let held = self.standbys.get(&operation.group)?.sync.held();
+        held.filter(|record| record.number == number)
+    }
+
+    /// Returns true for a promotion in sync of a group to which only its server writes.
+    pub fn is_lossless(&self, operation: &DataOperation) -> bool {
+        let Some(record) = self.record_of_promotion(operation) else { return false };
+        let group = self.group(&operation.group);
+        group.is_some_and(|group| !self.has_other_writers(&group, &record.service))
+    }
+
+    /// Returns the copies that such promotions have retired on a node, in one set for each.
+    pub fn old_primaries(&self, node: &NodeId) -> Vec<Vec<&VolumeCopy>> {
+        let mut sets: BTreeMap<_, Vec<&VolumeCopy>> = BTreeMap::new();
+        for copy in self.volume_copies.values() {
+            if let Some(takeover) = copy.takeover
+                && copy.key.node == *node
+                && copy.role == Role::Retired
+            {
+                sets.entry((copy.data_as_of, takeover.fingerprint)).or_default().push(copy);
+            }
+        }
+        sets.into_values().collect()
+    }
+
+    /// Returns true for an old primary that may be overwritten or removed.
+    pub(crate) fn is_redundant(&self, copy: &VolumeCopy) -> bool {
+        copy.role == Role::Retired
+            && copy.takeover.is_some_and(|takeover| takeover.checked_at.is_some())
+            && copy.unsaved.is_none()
+            && !self.is_adopted_original(copy)
+            && !self.is_being_promoted(&copy.key)
+            && self.user_of_copy(copy).is_none()
+    }
+
+    pub(super) fn old_primary_expires_at(&self, copy: &VolumeCopy) -> Option<WallMs> {
+        if !self.is_redundant(copy) {
+            return None;
+        }
+        let slot = copy.slot();
+        let group =
+            self.find_group(&copy.group.deployment, &copy.part.service, Some(&slot)).ok()?;
+        let has_two_others = self.is_in_sync(&group.key)
+            && self.lost_primary(&group).is_none()
+            && group.part_of(copy).is_some();
+        if !has_two_others {
+            return None;
+        }
+        Some(copy.takeover?.checked_at?.after(KEPT_FOR))
+    }
+
+    /// Returns true if each slot of the group that should serve does.
+    pub fn is_group_serving(&self, group: &DataGroup) -> bool {
+        let serves = |id: &ReplicaId| {
+            let mut instances = self.instances_of(id);
+            instances.any(|instance| matches!(assess_instance(self, instance).1, Verdict::Serving))
+        };
+        self.restarting_slots(group).iter().all(|(_, id)| serves(id))
+    }
+}
