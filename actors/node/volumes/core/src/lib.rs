@@ -13,6 +13,7 @@
 //! cadence      the next round of a standby's source
 //! freshness    the age of a standby on its node
 //! age_record   that age on the disk, and the reports about it
+//! sync         the way of a source into sync, and out of it
 //! ```
 
 #![forbid(unsafe_code)]
@@ -28,6 +29,7 @@ mod retries;
 mod room;
 mod source;
 mod standby;
+mod sync;
 mod tracker;
 
 pub use age_record::{AgeDuties, AgeRecord};
@@ -41,5 +43,9 @@ pub use source::{Permission, may_list, may_pause, may_send};
 pub use standby::{
     is_lent_to_move, is_misjudged, may_feed, must_have_part, needs_histories, needs_settling,
     primary_lost_since, should_maintain, should_retry_promotion, standby_at,
+};
+pub use sync::{
+    SLOT_KEPT_FOR, SyncEffect, SyncInput, SyncPlan, SyncTerms, Synchronizer, must_give_up_slot,
+    synchronized_groups,
 };
 pub use tracker::Tracker;
