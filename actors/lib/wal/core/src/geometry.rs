@@ -2,6 +2,7 @@
 //!
 //! A standby has the architecture of its source, so numbers are in the native byte order.
 
+use jaco_wire::agent::ServerRun;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -24,6 +25,11 @@ pub(crate) struct Geometry {
 }
 
 impl Geometry {
+    pub(crate) fn of_run(run: &ServerRun) -> Geometry {
+        let ServerRun { system, timeline, page_bytes, segment_bytes, .. } = *run;
+        Geometry { system, timeline, page_bytes, segment_bytes }
+    }
+
     pub(crate) fn is_valid(&self) -> bool {
         let Geometry { page_bytes, segment_bytes, .. } = *self;
         let has_valid_pages = page_bytes.is_power_of_two() && (64..=64 << 10).contains(&page_bytes);

@@ -213,17 +213,26 @@ impl<'a> Laying<'a> {
         if self.copy.open(path)?.is_none() {
             self.copy.apply(path, &Change::Create(Kind::File))?;
         }
-        self.copy.apply(path, &Change::Resize(beginning.geometry.segment_bytes))?;
-        let owner = beginning.owner;
-        let metadata = Metadata {
-            mode: owner.mode,
-            uid: owner.uid,
-            gid: owner.gid,
-            is_allocated: true,
-            ..Metadata::default()
-        };
-        self.copy.apply(path, &Change::Describe(metadata))
+        describe_segment(self.copy, path, beginning)
     }
+}
+
+/// Sets the size and the owner of a segment.
+pub(crate) fn describe_segment(
+    copy: &mut dyn Destination,
+    path: &EntryPath,
+    beginning: &Beginning,
+) -> Result<(), Fault> {
+    copy.apply(path, &Change::Resize(beginning.geometry.segment_bytes))?;
+    let owner = beginning.owner;
+    let metadata = Metadata {
+        mode: owner.mode,
+        uid: owner.uid,
+        gid: owner.gid,
+        is_allocated: true,
+        ..Metadata::default()
+    };
+    copy.apply(path, &Change::Describe(metadata))
 }
 
 /// Returns true if `later` has every byte that the server had written to `earlier`.

@@ -12,6 +12,7 @@ mod archive;
 mod chain;
 mod control;
 mod files;
+mod first_start;
 mod geometry;
 mod lay;
 mod layout;
@@ -29,11 +30,12 @@ mod tests;
 mod timeline;
 
 pub use files::{Pieces, Source};
+pub use first_start::{prepare_live_point, remove_sync_setting};
 pub use layout::{Layout, Mount};
 pub use obstacle::Obstacle;
 pub use sender::{ROUND_INTERVAL, Round, Sender};
 pub use store::Store;
 pub use stream::{
-    LaidLog, Receipt, StreamFiles, StreamStore, StreamedLog, StreamedPoint, encode_frame,
+    LaidLog, Receipt, Received, StreamFiles, StreamStore, StreamedLog, StreamedPoint, encode_frame,
 };
 pub use timeline::request_new_timeline;

@@ -2,6 +2,8 @@
 
 mod pieces;
 pub(crate) mod server;
+mod stream;
 
 pub use pieces::MemoryPieces;
 pub use server::{Server, recover};
+pub use stream::MemoryStream;

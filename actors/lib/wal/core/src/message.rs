@@ -4,9 +4,10 @@
 
 use crate::geometry::Geometry;
 use crate::layout::Owner;
-use jaco_model::WallMs;
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_refresh::History;
 use jaco_wire::agent::{Lengths, encode};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The most bytes of the pages of one message.
@@ -73,30 +74,43 @@ pub(crate) struct Message {
 
 impl Message {
     pub(crate) fn encode(position: Position, record: &Record, pages: &[u8]) -> Vec<u8> {
-        let compressed = lz4_flex::block::compress_prepend_size(pages);
-        let mut frame = encode(&(position, record), compressed.len()).expect("a round is small");
-        frame.extend_from_slice(&compressed);
-        [&blake3::hash(&frame).as_bytes()[..], &frame[..]].concat()
+        pack(&(position, record), pages)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Message> {
-        let (checksum, frame) = bytes.split_first_chunk::<{ blake3::OUT_LEN }>()?;
-        if blake3::hash(frame).as_bytes() != checksum {
-            return None;
-        }
-        let (start, rest) = frame.split_first_chunk::<8>()?;
-        let (json, compressed) = rest.split_at_checked(Lengths::decode(*start).ok()?.message)?;
-        let (position, record) = serde_json::from_slice(json).ok()?;
+        let ((position, record), compressed) = unpack(bytes)?;
         Some(Message { position, record, compressed: compressed.to_vec() })
     }
 
     pub(crate) fn pages(&self) -> Option<Vec<u8>> {
-        let length = u32::from_le_bytes(*self.compressed.first_chunk()?);
-        if u64::from(length) > PAGES_BYTES_MAX {
-            return None;
-        }
-        lz4_flex::block::decompress_size_prepended(&self.compressed).ok()
+        decompress(&self.compressed)
     }
+}
+
+pub(crate) fn pack(head: &impl Serialize, log: &[u8]) -> Vec<u8> {
+    let compressed = lz4_flex::block::compress_prepend_size(log);
+    let mut frame = encode(head, compressed.len()).expect("a message is small");
+    frame.extend_from_slice(&compressed);
+    [&blake3::hash(&frame).as_bytes()[..], &frame[..]].concat()
+}
+
+/// Returns the head and the compressed log, if the checksum is right.
+pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, &[u8])> {
+    let (checksum, frame) = bytes.split_first_chunk::<{ blake3::OUT_LEN }>()?;
+    if blake3::hash(frame).as_bytes() != checksum {
+        return None;
+    }
+    let (start, rest) = frame.split_first_chunk::<8>()?;
+    let (json, compressed) = rest.split_at_checked(Lengths::decode(*start).ok()?.message)?;
+    Some((serde_json::from_slice(json).ok()?, compressed))
+}
+
+pub(crate) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
+    let length = u32::from_le_bytes(*compressed.first_chunk()?);
+    if u64::from(length) > PAGES_BYTES_MAX {
+        return None;
+    }
+    lz4_flex::block::decompress_size_prepended(compressed).ok()
 }
 
 /// Returns the length of the message that begins with these bytes, if it is plausible.
@@ -104,4 +118,11 @@ pub(crate) fn length(head: &[u8; HEAD_BYTES]) -> Option<usize> {
     let lengths = Lengths::decode(*head.last_chunk()?).ok()?;
     let length = HEAD_BYTES + lengths.message + lengths.payload;
     (length as u64 <= 2 * PAGES_BYTES_MAX).then_some(length)
+}
+
+pub(crate) fn unexpected_message() -> Fault {
+    Fault::new(
+        ErrorCode::Internal,
+        "a part of the database's log has arrived damaged or out of order",
+    )
 }

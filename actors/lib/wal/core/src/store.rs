@@ -6,8 +6,8 @@
 
 use crate::Pieces;
 use crate::lay::{Laid, Laying};
-use crate::message::{self, HEAD_BYTES, Message, Position, Record};
-use jaco_model::{ErrorCode, Fault, WallMs};
+use crate::message::{self, HEAD_BYTES, Message, Position, Record, unexpected_message};
+use jaco_model::{Fault, WallMs};
 use jaco_refresh::{Destination, History};
 use jaco_wire::agent::LogMark;
 
@@ -202,11 +202,4 @@ fn read_message(
     }
     *offset += length as u64;
     Ok(Message::decode(&bytes))
-}
-
-fn unexpected_message() -> Fault {
-    Fault::new(
-        ErrorCode::Internal,
-        "a part of the database's log has arrived damaged or out of order",
-    )
 }

@@ -6,6 +6,7 @@ mod interleavings;
 mod layouts;
 mod marks;
 mod refusals;
+mod streams;
 mod timelines;
 
 use crate::memory::{MemoryPieces, Server, recover};

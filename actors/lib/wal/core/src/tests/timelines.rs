@@ -4,7 +4,7 @@ use super::{Pair, server, write};
 use crate::geometry::Geometry;
 use crate::memory::server::{GEOMETRY, path};
 use crate::memory::{Server, recover};
-use crate::request_new_timeline;
+use crate::{StreamedPoint, prepare_live_point, remove_sync_setting, request_new_timeline};
 use jaco_model::WallMs;
 use jaco_refresh::memory::{Disk, Standby};
 use jaco_refresh::{Change, EntryPath, Kind};
@@ -74,6 +74,30 @@ fn any_other_server_stays_as_it_is() {
         request_new_timeline(&mut disk).unwrap();
         assert_eq!(disk.contents(), before);
     }
+}
+
+#[test]
+fn a_live_point_gets_a_new_timeline_despite_its_label_and_syncfs_from_version_14() {
+    let point = StreamedPoint::new(1, 0, 0, &server().layout().unwrap());
+    let syncfs = "\ninclude_if_exists = 'pg_snapshots/jaco_first_start'\n";
+    for (version, include) in [("13\n", ""), ("14\n", syncfs)] {
+        let mut disk = copy_with(&[ARCHIVES, ("backup_label", ""), ("PG_VERSION", version)]);
+        disk.change(&path("pg_snapshots"), &Change::Create(Kind::Directory)).unwrap();
+        for _ in 0..2 {
+            prepare_live_point(&mut disk, &point).unwrap();
+        }
+        assert!(text(&disk, "recovery.signal").is_some());
+        let expected = format!("#{include}\ninclude_if_exists = 'recovery.signal'\n");
+        assert_eq!(text(&disk, "postgresql.auto.conf"), Some(expected));
+    }
+}
+
+#[test]
+fn a_promoted_server_waits_for_no_tap_after_alter_system() {
+    let altered = "port = '1'\nsynchronous_standby_names = 'ANY 1 (jaco)'\n";
+    let mut disk = copy_with(&[("postgresql.auto.conf", altered)]);
+    remove_sync_setting(&mut disk).unwrap();
+    assert_eq!(text(&disk, "postgresql.auto.conf").unwrap(), "port = '1'\n");
 }
 
 #[test]

@@ -1,0 +1,67 @@
+//! Changes the settings of a copy whose source had `sync`, before its server first starts (ADR 0100).
+//!
+//! New files get owners as the copy lists them, so the copy must shift no ids. The server can start
+//! after a failure at any step, and repeating a call is harmless.
+
+use crate::files::{below, read};
+use crate::layout::data_directory_of;
+use crate::settings::AUTO_FILE;
+use crate::timeline::{self, Entries, list_entries, replace, settings_file};
+use crate::{StreamedPoint, without_sync_setting};
+use jaco_model::Fault;
+use jaco_refresh::{Destination, EntryPath};
+
+/// A recovery empties this directory, so a file in it counts for one start.
+const SNAPSHOTS: &str = "pg_snapshots";
+const SYNCFS_FILE: &str = "pg_snapshots/jaco_first_start";
+
+/// By default a recovery syncs each file on its own, which takes seconds with many tables.
+const SYNCFS: &[u8] = b"recovery_init_sync_method = syncfs\n";
+
+/// An earlier server refuses to start with that setting.
+const FIRST_VERSION_WITH_SYNCFS: u32 = 14;
+const VERSION_BYTES_MAX: u64 = 16;
+
+/// Keeps the servers of a copy from waiting for a tap that they do not have.
+pub fn remove_sync_setting(copy: &mut dyn Destination) -> Result<(), Fault> {
+    let entries = list_entries(&*copy)?;
+    for data in entries.keys().filter_map(data_directory_of) {
+        let Some(auto) = settings_file(&entries, &data, AUTO_FILE) else { continue };
+        if let Some(text) = without_sync_setting(&read(&*copy, &auto.path, 0, auto.size)?) {
+            replace(copy, &data, AUTO_FILE, &text, &auto.metadata)?;
+        }
+    }
+    Ok(())
+}
+
+/// Like [`crate::request_new_timeline`], for a live point with its log. It also shortens the start.
+pub fn prepare_live_point(copy: &mut dyn Destination, point: &StreamedPoint) -> Result<(), Fault> {
+    let Some(data) = point.data_directory() else { return Ok(()) };
+    let mut entries = list_entries(&*copy)?;
+    request_syncfs(copy, &mut entries, &data)?;
+    timeline::prepare(copy, &entries, &data)
+}
+
+fn request_syncfs(
+    copy: &mut dyn Destination,
+    entries: &mut Entries,
+    data: &EntryPath,
+) -> Result<(), Fault> {
+    let version = read(&*copy, &below(data, "PG_VERSION"), 0, VERSION_BYTES_MAX)?;
+    let version = String::from_utf8_lossy(&version).trim().parse().unwrap_or(0_u32);
+    if version < FIRST_VERSION_WITH_SYNCFS || !entries.contains_key(&below(data, SNAPSHOTS)) {
+        return Ok(());
+    }
+    let Some(mut auto) = settings_file(entries, data, AUTO_FILE).cloned() else { return Ok(()) };
+    replace(copy, data, SYNCFS_FILE, SYNCFS, &auto.metadata)?;
+    let include = format!("\ninclude_if_exists = '{SYNCFS_FILE}'\n");
+    let mut text = read(&*copy, &auto.path, 0, auto.size)?;
+    if String::from_utf8_lossy(&text).contains(&include) {
+        return Ok(());
+    }
+    text.extend_from_slice(include.as_bytes());
+    replace(copy, data, AUTO_FILE, &text, &auto.metadata)?;
+    auto.size = text.len() as u64;
+    entries.insert(auto.path.clone(), auto);
+    Ok(())
+}

@@ -1,0 +1,51 @@
+//! Keeps the log that a tap streams, and lays it into a live point (ADR 0100).
+//!
+//! A **piece** is a file of records with checksums. A **span** is the log of consecutive pieces that
+//! has no gap. A point needs the span of its run that covers it, so the two need no common write.
+
+mod frame;
+mod lay;
+mod log;
+mod point;
+mod receipt;
+mod span;
+mod store;
+
+pub use frame::encode_frame;
+pub use log::{LaidLog, StreamedLog};
+pub use point::StreamedPoint;
+pub use receipt::Receipt;
+pub use store::{Received, StreamStore};
+
+use jaco_model::Fault;
+
+/// The files in which a standby keeps a streamed log.
+pub trait StreamFiles {
+    /// Returns the numbers of all pieces, in any order.
+    fn numbers(&self) -> Result<Vec<u64>, Fault>;
+
+    /// Returns a whole piece, which may end with zeros. An absent one is empty.
+    fn read(&self, number: u64) -> Result<Vec<u8>, Fault>;
+
+    /// Creates a piece without records, whose name is durable.
+    fn create(&mut self, number: u64) -> Result<(), Fault>;
+
+    /// Adds to the records of the piece that was created last.
+    fn append(&mut self, bytes: &[u8]) -> Result<(), Fault>;
+
+    /// Makes the contents of a piece durable.
+    fn sync(&mut self, number: u64) -> Result<(), Fault>;
+
+    fn remove(&mut self, number: u64) -> Result<(), Fault>;
+
+    /// Fails with `no_space` unless the log may grow by this much.
+    fn check_room(&self, bytes: u64) -> Result<(), Fault>;
+
+    /// Returns no bytes if the [`Receipt`] is absent.
+    fn read_receipt(&self) -> Result<Vec<u8>, Fault>;
+
+    /// Overwrites the receipt, which has a fixed length below that of a sector.
+    fn write_receipt(&mut self, bytes: &[u8]) -> Result<(), Fault>;
+
+    fn sync_receipt(&mut self) -> Result<(), Fault>;
+}

@@ -1,0 +1,73 @@
+//! [`Receipt`]: the end of the log that a standby has confirmed.
+//!
+//! In the pieces alone, damage to the last records looks like a write that was never confirmed. The
+//! receipt is written before each confirmation and synced each second, so it never claims too much.
+
+use super::StreamFiles;
+use super::frame::take_record;
+use super::span::Span;
+use crate::message::pack;
+use jaco_model::{Fault, WallMs};
+use serde::{Deserialize, Serialize};
+
+/// It fits into one sector, which a disk writes whole or not at all.
+const RECEIPT_BYTES: usize = 256;
+
+/// The claims that a standby has made about its log.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Receipt {
+    pub(super) confirmed: Option<RunPosition>,
+    /// The log of the copies' point up to this position has each commit before this time.
+    pub(super) reached: Option<(RunPosition, WallMs)>,
+}
+
+/// A position in the log of one run.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct RunPosition {
+    pub(super) run: u64,
+    pub(super) position: u64,
+}
+
+impl Receipt {
+    /// One that is absent or damaged vouches for no log.
+    pub fn read(files: &dyn StreamFiles) -> Result<Receipt, Fault> {
+        let record = take_record::<Receipt>(&mut files.read_receipt()?.as_slice());
+        Ok(record.map(|(receipt, _)| receipt).unwrap_or_default())
+    }
+
+    /// Returns the time that the log of the copies' point has reached. It may be before that point.
+    pub fn time(&self) -> Option<WallMs> {
+        self.reached.map(|(_, time)| time)
+    }
+
+    /// A stream that repeats earlier log takes no confirmation back.
+    pub(super) fn confirm(&mut self, end: RunPosition) {
+        if self.confirmed.is_none_or(|last| last.run != end.run || last.position < end.position) {
+            self.confirmed = Some(end);
+        }
+    }
+
+    pub(super) fn write(&self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
+        let mut bytes = pack(self, &[]);
+        bytes.resize(RECEIPT_BYTES, 0);
+        files.write_receipt(&bytes)
+    }
+}
+
+impl RunPosition {
+    pub(super) fn is_reached_by(self, span: &Span) -> bool {
+        span.run.id == self.run && span.end >= self.position
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_receipt_fits() {
+        let end = RunPosition { run: u64::MAX, position: u64::MAX };
+        let receipt = Receipt { confirmed: Some(end), reached: Some((end, WallMs(u64::MAX))) };
+        assert!(pack(&receipt, &[]).len() <= RECEIPT_BYTES);
+    }
+}

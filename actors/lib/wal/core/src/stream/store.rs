@@ -1,0 +1,268 @@
+//! [`StreamStore`]: takes the frames of streams, and confirms only what is on the disk.
+
+use super::frame::{Header, encode_frame, take_record};
+use super::receipt::RunPosition;
+use super::span::Span;
+use super::{StreamFiles, StreamedLog, StreamedPoint};
+use crate::geometry::Geometry;
+use crate::message::{pack, unexpected_message};
+use jaco_model::{Fault, WallMs};
+use jaco_wire::agent::{LogConfirmation, LogFrame, LogResume, ServerRun};
+
+/// A point that is still on the network may need the span before the present one.
+const RECENT_SPANS: usize = 2;
+
+/// The only writer of a standby's streamed log. It is useless after an error.
+///
+/// For each stream call [`StreamStore::connect`]. Then repeat [`StreamStore::receive`] for all frames
+/// that wait, and [`StreamStore::confirm`] once.
+#[derive(Clone, Debug)]
+pub struct StreamStore {
+    log: StreamedLog,
+    /// The live point that the copies have.
+    pub point: Option<StreamedPoint>,
+    piece_bytes: usize,
+    next_number: u64,
+    /// The last piece, if this store has created it. That of an earlier store may have a torn end.
+    appending: Option<OpenPiece>,
+    /// The position of the stream's next byte, once it has begun.
+    position: Option<u64>,
+    beat: Option<u64>,
+    /// The next confirmation syncs the receipt, as after each beat.
+    is_receipt_due: bool,
+}
+
+/// The piece to which records are added.
+#[derive(Clone, Copy, Debug)]
+struct OpenPiece {
+    number: u64,
+    bytes: usize,
+    is_synced: bool,
+}
+
+/// The effect of a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Received {
+    Taken,
+    /// The stream has begun, which may have made earlier log useless.
+    Begun,
+    /// The source has lost log that the standby has. Its stream is refused.
+    OlderSource,
+}
+
+impl StreamStore {
+    /// Reads and syncs the pieces of earlier stores. New ones get about `piece_bytes`.
+    pub fn open(files: &mut dyn StreamFiles, piece_bytes: usize) -> Result<StreamStore, Fault> {
+        let log = StreamedLog::read(files)?;
+        let numbers = files.numbers()?;
+        for number in &numbers {
+            let mut sound = log.spans.iter().flat_map(|span| &span.pieces);
+            if !sound.any(|piece| piece.number == *number) {
+                files.remove(*number)?;
+            }
+        }
+        if let Some(last) = log.spans.last().and_then(|span| span.pieces.last()) {
+            files.sync(last.number)?;
+        }
+        Ok(StreamStore {
+            log,
+            point: None,
+            piece_bytes,
+            next_number: numbers.iter().max().map_or(0, |last| last + 1),
+            appending: None,
+            position: None,
+            beat: None,
+            is_receipt_due: false,
+        })
+    }
+
+    /// Ends the earlier stream, and returns the place from which the next one can continue.
+    pub fn connect(&mut self) -> Option<LogResume> {
+        self.position = None;
+        self.beat = None;
+        self.log.spans.last().map(Span::resume)
+    }
+
+    /// Takes a result of [`encode_frame`].
+    pub fn receive(
+        &mut self,
+        encoded: &[u8],
+        files: &mut dyn StreamFiles,
+    ) -> Result<Received, Fault> {
+        let mut rest = encoded;
+        let (frame, bytes) = take_record(&mut rest).ok_or_else(unexpected_message)?;
+        if !rest.is_empty() {
+            return Err(unexpected_message());
+        }
+        match frame {
+            LogFrame::Begin { run, start, written } => {
+                return self.begin(run, start, written, files);
+            }
+            LogFrame::Log { start } => self.take_log(start, &bytes, encoded, files)?,
+            LogFrame::Beat { number, time } => self.take_beat(number, time),
+        }
+        Ok(Received::Taken)
+    }
+
+    /// Makes all frames durable. Returns `None` until the stream has begun.
+    pub fn confirm(
+        &mut self,
+        files: &mut dyn StreamFiles,
+    ) -> Result<Option<LogConfirmation>, Fault> {
+        let Some(end) = self.end_of_stream() else { return Ok(None) };
+        self.sync_piece(files)?;
+        self.log.receipt.confirm(end);
+        self.log.receipt.write(files)?;
+        if std::mem::take(&mut self.is_receipt_due) {
+            files.sync_receipt()?;
+        }
+        Ok(Some(LogConfirmation {
+            start: self.log.last_span().start(),
+            end: end.position,
+            point: self.continued_point().map(|point| point.start),
+            beat: self.beat,
+            time: self.log.receipt.time(),
+        }))
+    }
+
+    /// Removes the log that no point can use. The copies must have no journal, whose point may need
+    /// any span.
+    pub fn trim(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
+        let own = self.point.as_ref().and_then(|point| self.log.span_of(point));
+        let first_recent = self.log.spans.len().saturating_sub(RECENT_SPANS).max(own.unwrap_or(0));
+        for (index, span) in self.log.spans.iter_mut().enumerate() {
+            let n_useless = match &self.point {
+                Some(point) if own == Some(index) => span.n_pieces_before(point),
+                _ if index < first_recent => span.pieces.len(),
+                _ => 0,
+            };
+            span.pieces.drain(..n_useless).try_for_each(|piece| files.remove(piece.number))?;
+        }
+        self.log.spans.retain(|span| !span.pieces.is_empty());
+        Ok(())
+    }
+
+    fn begin(
+        &mut self,
+        run: ServerRun,
+        start: u64,
+        written: u64,
+        files: &mut dyn StreamFiles,
+    ) -> Result<Received, Fault> {
+        if !Geometry::of_run(&run).is_valid() {
+            return Err(unexpected_message());
+        }
+        if self.is_ahead_of(&run, written) {
+            self.position = None;
+            return Ok(Received::OlderSource);
+        }
+        if self.log.spans.last().map(Span::resume) != Some(LogResume { run, from: start }) {
+            self.create_piece(Header { run, start, continues: false }, files)?;
+        }
+        self.position = Some(start);
+        self.is_receipt_due = true;
+        Ok(Received::Begun)
+    }
+
+    /// A server streams only log that is on its disk, so each later run has at least as much.
+    fn is_ahead_of(&self, run: &ServerRun, written: u64) -> bool {
+        let own = self.point.as_ref().and_then(|point| self.log.span_of(point));
+        own.map(|index| &self.log.spans[index]).is_some_and(|span| {
+            span.run.id != run.id && span.geometry() == Geometry::of_run(run) && span.end > written
+        })
+    }
+
+    fn take_log(
+        &mut self,
+        start: u64,
+        bytes: &[u8],
+        encoded: &[u8],
+        files: &mut dyn StreamFiles,
+    ) -> Result<(), Fault> {
+        let end = start.checked_add(bytes.len() as u64);
+        if self.position != Some(start) || end.is_none() {
+            return Err(unexpected_message());
+        }
+        self.position = end;
+        let span = self.log.last_span();
+        // Only the first frames of a stream that resumes start before the end.
+        let stored = &span.last_page[(start - span.resume().from) as usize..];
+        let (repeated, new) = bytes.split_at(stored.len().min(bytes.len()));
+        if !stored.starts_with(repeated) {
+            let header = Header { run: span.run, start, continues: false };
+            self.create_piece(header, files)?;
+            return self.append(encoded, bytes, files);
+        }
+        if new.is_empty() {
+            return Ok(());
+        }
+        if repeated.is_empty() {
+            return self.append(encoded, bytes, files);
+        }
+        let shortened = encode_frame(&LogFrame::Log { start: span.end }, new);
+        self.append(&shortened, new, files)
+    }
+
+    fn take_beat(&mut self, number: u64, time: Option<WallMs>) {
+        self.beat = Some(number);
+        self.is_receipt_due = true;
+        if let Some(reached) = self.end_of_stream().zip(time)
+            && self.continued_point().is_some()
+        {
+            self.log.receipt.reached = Some(reached);
+        }
+    }
+
+    fn append(
+        &mut self,
+        record: &[u8],
+        bytes: &[u8],
+        files: &mut dyn StreamFiles,
+    ) -> Result<(), Fault> {
+        files.check_room(record.len() as u64)?;
+        if self.appending.is_none_or(|piece| piece.bytes + record.len() > self.piece_bytes) {
+            let span = self.log.last_span();
+            let header = Header { run: span.run, start: span.end, continues: true };
+            self.create_piece(header, files)?;
+        }
+        self.write_record(record, files)?;
+        self.log.last_span().extend(bytes);
+        Ok(())
+    }
+
+    fn create_piece(&mut self, header: Header, files: &mut dyn StreamFiles) -> Result<(), Fault> {
+        self.sync_piece(files)?;
+        let number = self.next_number;
+        self.next_number += 1;
+        files.create(number)?;
+        self.appending = Some(OpenPiece { number, bytes: 0, is_synced: true });
+        self.log.add_piece(number, &header);
+        self.write_record(&pack(&header, &[]), files)
+    }
+
+    fn write_record(&mut self, record: &[u8], files: &mut dyn StreamFiles) -> Result<(), Fault> {
+        let piece = self.appending.as_mut().expect("a piece is created before it is written");
+        piece.bytes += record.len();
+        piece.is_synced = false;
+        files.append(record)
+    }
+
+    fn sync_piece(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
+        if let Some(piece) = &mut self.appending
+            && !piece.is_synced
+        {
+            files.sync(piece.number)?;
+            piece.is_synced = true;
+        }
+        Ok(())
+    }
+
+    fn end_of_stream(&self) -> Option<RunPosition> {
+        Some(RunPosition { run: self.log.spans.last()?.run.id, position: self.position? })
+    }
+
+    fn continued_point(&self) -> Option<&StreamedPoint> {
+        let span = self.log.spans.last()?;
+        self.point.as_ref().filter(|point| span.covers(point))
+    }
+}

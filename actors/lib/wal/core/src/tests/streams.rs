@@ -1,0 +1,325 @@
+//! A streamed log on a standby: what it confirms, and what a promotion gets of it.
+
+use super::server;
+use crate::memory::MemoryStream;
+use crate::memory::server::{GEOMETRY, segment_path};
+use crate::{LaidLog, Received, StreamStore, StreamedLog, StreamedPoint, encode_frame};
+use jaco_kit_core::hash::{mix, splitmix64};
+use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_refresh::memory::Disk;
+use jaco_wire::agent::{LogConfirmation, LogFrame, ServerRun};
+use std::ops::Range;
+
+const SEGMENT: u64 = GEOMETRY.segment_bytes;
+const PIECE_BYTES: usize = 700;
+/// The start of the first stream, and the end of its point.
+const START: u64 = 8 * SEGMENT;
+const POINT_END: u64 = START + 100;
+
+const RUN: ServerRun = ServerRun {
+    id: 1,
+    system: GEOMETRY.system,
+    timeline: GEOMETRY.timeline,
+    page_bytes: GEOMETRY.page_bytes,
+    segment_bytes: SEGMENT,
+    version: 18,
+};
+
+fn log(range: Range<u64>) -> Vec<u8> {
+    range.map(|position| mix(position) as u8 | 1).collect()
+}
+
+fn point(run: u64, start: u64, end: u64) -> StreamedPoint {
+    let name = StreamedPoint::new(run, start, end, &server().layout().unwrap()).name();
+    StreamedPoint::parse(&name).unwrap()
+}
+
+#[derive(Clone)]
+struct Standby {
+    store: StreamStore,
+    files: MemoryStream,
+    /// The position of the source's next byte.
+    sent: u64,
+}
+
+impl Standby {
+    fn with_point() -> Standby {
+        let mut files = MemoryStream::default();
+        let store = StreamStore::open(&mut files, PIECE_BYTES).unwrap();
+        let mut standby = Standby { store, files, sent: 0 };
+        standby.begin(RUN, START);
+        standby.send(POINT_END - START);
+        assert_eq!(standby.confirm().point, None);
+        standby.store.point = Some(point(RUN.id, START + 40, POINT_END));
+        standby
+    }
+
+    fn receive(&mut self, frame: LogFrame, bytes: &[u8]) -> Result<Received, Fault> {
+        self.store.receive(&encode_frame(&frame, bytes), &mut self.files)
+    }
+
+    fn begin(&mut self, run: ServerRun, start: u64) -> Received {
+        self.store.connect();
+        self.sent = start;
+        self.receive(LogFrame::Begin { run, start, written: start }, &[]).unwrap()
+    }
+
+    fn send(&mut self, length: u64) {
+        let start = self.sent;
+        self.sent += length;
+        self.receive(LogFrame::Log { start }, &log(start..self.sent)).unwrap();
+    }
+
+    fn beat(&mut self, number: u64) {
+        self.receive(LogFrame::Beat { number, time: Some(WallMs(number)) }, &[]).unwrap();
+    }
+
+    fn confirm(&mut self) -> LogConfirmation {
+        self.store.confirm(&mut self.files).unwrap().unwrap()
+    }
+
+    fn trim(&mut self) {
+        self.store.trim(&mut self.files).unwrap();
+    }
+
+    fn resume(&mut self) {
+        let resume = self.store.connect().unwrap();
+        self.begin(resume.run, resume.from);
+    }
+
+    fn restart(&mut self) {
+        let point = self.store.point.take();
+        self.store = StreamStore::open(&mut self.files, PIECE_BYTES).unwrap();
+        self.store.point = point;
+        self.resume();
+    }
+
+    /// Lays the log, and checks that the copy has it durably in segments of the full size.
+    fn promote(&self) -> Option<LaidLog> {
+        let point = self.store.point.as_ref().unwrap();
+        let mut copy = server().disk;
+        let stored = StreamedLog::read(&self.files).unwrap();
+        let laid = stored.lay(point, &self.files, &mut copy).unwrap()?;
+        copy.crash(laid.end);
+        for start in (GEOMETRY.segment(point.start)..laid.end).step_by(SEGMENT as usize) {
+            let mut expected = log(start..laid.end.min(start + SEGMENT));
+            expected.resize(SEGMENT as usize, 0);
+            assert_eq!(copy.read(&segment_path(start)), Some(&expected[..]));
+        }
+        Some(laid)
+    }
+}
+
+#[test]
+fn no_confirmed_byte_is_lost_in_any_order_of_crashes_streams_and_points() {
+    for seed in 0..200 {
+        let mut state = seed;
+        let mut random = |bound: u64| splitmix64(&mut state) % bound;
+        let mut standby = Standby::with_point();
+        let mut confirmed = POINT_END;
+        for step in 0..60 {
+            match random(12) {
+                0 => {
+                    standby.files.crash(random(1_000));
+                    standby.restart();
+                }
+                1 => standby.restart(),
+                2 => standby.resume(),
+                3 => {
+                    standby.store.point = Some(point(RUN.id, confirmed - 50, confirmed));
+                    standby.trim();
+                }
+                4 => standby.beat(step),
+                5..=7 => {
+                    let confirmation = standby.confirm();
+                    assert!(confirmation.point.is_some(), "{seed}");
+                    confirmed = confirmed.max(confirmation.end);
+                }
+                8 => standby.send(random(8)),
+                _ => standby.send(random(2 * SEGMENT)),
+            }
+        }
+        standby.files.crash(seed);
+        let laid = standby.promote().unwrap();
+        assert!(laid.is_complete && laid.end >= confirmed, "{seed}");
+    }
+}
+
+/// Barman (issues 134 and 393) and PGHoard (147) have left the last, partial segment out.
+#[test]
+fn the_commits_in_a_partial_segment_are_laid() {
+    let mut standby = Standby::with_point();
+    standby.send(SEGMENT + 3);
+    standby.beat(7);
+    assert_eq!(standby.confirm().beat, Some(7));
+    let expected = LaidLog { end: standby.sent, time: Some(WallMs(7)), is_complete: true };
+    assert_eq!(standby.promote(), Some(expected));
+}
+
+/// A file that was left half-written has halted `pg_receivewal` (PGHoard, pull request 363).
+#[test]
+fn a_piece_that_a_crash_has_left_without_a_record_stops_no_stream() {
+    for leftover in [vec![], vec![0; 300], vec![7; 20]] {
+        let mut standby = Standby::with_point();
+        standby.files.pieces.files.insert(1, leftover);
+        standby.restart();
+        standby.send(SEGMENT);
+        assert_eq!(standby.confirm().end, standby.promote().unwrap().end);
+        assert!(!standby.files.pieces.files.contains_key(&1));
+    }
+}
+
+/// The case of pgrwl's issue 234.
+#[test]
+fn the_stream_continues_without_a_gap_after_a_full_disk() {
+    let mut standby = Standby::with_point();
+    standby.files.is_full = true;
+    let fault = standby.receive(LogFrame::Log { start: POINT_END }, &[1]).unwrap_err();
+    assert_eq!(fault.code, ErrorCode::NoSpace);
+    standby.files.is_full = false;
+    standby.restart();
+    standby.send(SEGMENT);
+    assert_eq!(standby.confirm().end, standby.promote().unwrap().end);
+}
+
+#[test]
+fn waiting_frames_share_one_sync_and_idle_streams_add_no_log() {
+    let mut standby = Standby::with_point();
+    standby.files.n_syncs = 0;
+    (0..3).for_each(|_| standby.send(5));
+    standby.confirm();
+    let pieces = standby.files.pieces.files.clone();
+    standby.resume();
+    standby.beat(1);
+    standby.confirm();
+    assert_eq!(standby.files.n_syncs, 1);
+    assert_eq!(standby.files.pieces.files, pieces);
+}
+
+#[test]
+fn damage_to_any_byte_or_file_is_noticed() {
+    let mut sound = Standby::with_point();
+    (0..6).for_each(|_| sound.send(90));
+    sound.beat(1);
+    sound.confirm();
+    let is_noticed = |standby: &Standby| {
+        standby.promote().is_none_or(|laid| !laid.is_complete && laid.time.is_none())
+    };
+    assert!(!is_noticed(&sound) && sound.files.pieces.files.len() > 2);
+    for (number, piece) in &sound.files.pieces.files {
+        for offset in 0..piece.len() {
+            let mut standby = sound.clone();
+            standby.files.pieces.files.get_mut(number).unwrap()[offset] ^= 1;
+            assert!(is_noticed(&standby), "{number} {offset}");
+        }
+        let mut standby = sound.clone();
+        standby.files.pieces.files.remove(number);
+        assert!(is_noticed(&standby), "{number}");
+    }
+    sound.files.receipt.clear();
+    assert!(is_noticed(&sound));
+}
+
+#[test]
+fn a_damaged_end_counts_until_the_source_has_sent_it_again() {
+    let mut standby = Standby::with_point();
+    standby.send(SEGMENT);
+    standby.confirm();
+    standby.files.damage();
+    standby.restart();
+    for is_complete in [false, true] {
+        standby.send(SEGMENT - 1);
+        standby.confirm();
+        assert_eq!(standby.promote().unwrap().is_complete, is_complete);
+    }
+}
+
+#[test]
+fn a_gap_another_run_or_another_last_page_needs_a_point() {
+    let breaks: [fn(&mut Standby); 3] = [
+        |standby| _ = standby.begin(RUN, START + SEGMENT),
+        |standby| _ = standby.begin(ServerRun { id: 2, ..RUN }, POINT_END),
+        |standby| {
+            standby.resume();
+            standby.receive(LogFrame::Log { start: standby.sent }, &[0]).unwrap();
+            standby.sent += 1;
+        },
+    ];
+    for break_log in breaks {
+        let mut standby = Standby::with_point();
+        break_log(&mut standby);
+        standby.send(SEGMENT);
+        standby.beat(1);
+        assert_eq!(standby.confirm().point, None);
+        let expected = LaidLog { end: POINT_END, time: None, is_complete: false };
+        assert_eq!(standby.promote(), Some(expected));
+    }
+}
+
+#[test]
+fn trimming_keeps_the_log_of_the_point_and_of_one_that_may_arrive() {
+    let mut standby = Standby::with_point();
+    for id in 2..=5 {
+        standby.begin(ServerRun { id, ..RUN }, id * START);
+        standby.send(100);
+        standby.trim();
+    }
+    assert_eq!(Vec::from_iter(standby.files.pieces.files.keys().copied()), [0, 3, 4]);
+    (0..40).for_each(|_| standby.send(100));
+    standby.store.point = Some(point(5, standby.sent - 1, standby.sent));
+    standby.trim();
+    assert!(standby.files.pieces.files.len() <= 3);
+    standby.confirm();
+    assert!(standby.promote().unwrap().is_complete);
+}
+
+#[test]
+fn a_source_that_has_lost_confirmed_log_is_refused() {
+    let mut standby = Standby::with_point();
+    let restarted = ServerRun { id: 2, ..RUN };
+    assert_eq!(standby.begin(restarted, POINT_END - 1), Received::OlderSource);
+    assert_eq!(standby.store.confirm(&mut standby.files), Ok(None));
+    assert!(standby.promote().unwrap().is_complete);
+    // The user has initialised or recovered these on purpose.
+    for run in [ServerRun { system: 9, ..restarted }, ServerRun { timeline: 2, ..restarted }] {
+        assert_eq!(standby.begin(run, 0), Received::Begun);
+    }
+}
+
+#[test]
+fn a_malformed_frame_leaves_the_log_as_it_is() {
+    let next = encode_frame(&LogFrame::Log { start: POINT_END }, &[1]);
+    let without_pages = ServerRun { page_bytes: 0, ..RUN };
+    for frame in [
+        next[..next.len() - 1].to_vec(),
+        [&next[..], &[0]].concat(),
+        encode_frame(&LogFrame::Log { start: POINT_END + 1 }, &[1]),
+        encode_frame(&LogFrame::Log { start: POINT_END }, &vec![0; 5 << 20]),
+        encode_frame(&LogFrame::Begin { run: without_pages, start: 0, written: 0 }, &[]),
+    ] {
+        let mut standby = Standby::with_point();
+        standby.store.receive(&frame, &mut standby.files).unwrap_err();
+        assert_eq!(standby.promote().unwrap().end, POINT_END);
+    }
+}
+
+#[test]
+fn a_point_with_its_own_log_must_have_the_last_confirmed_byte() {
+    let stored = StreamedLog::read(&Standby::with_point().files).unwrap();
+    let copy_with = |segment: u64, bytes: &[u8]| -> Disk {
+        let mut copy = server().disk;
+        copy.write(&segment_path(segment), 0, bytes).unwrap();
+        copy
+    };
+    let header = |address: u64| [0, address, 0, RUN.system].map(u64::to_ne_bytes).concat();
+    let next = START + SEGMENT;
+    for (copy, expected) in [
+        (copy_with(START, &log(START..POINT_END)), true),
+        (copy_with(START, &log(START..POINT_END - 1)), false),
+        (copy_with(next, &header(next)), true),
+        // The segment is recycled, and not yet in use.
+        (copy_with(next, &header(SEGMENT)), false),
+    ] {
+        assert_eq!(stored.is_within(&copy), Ok(expected));
+    }
+}
