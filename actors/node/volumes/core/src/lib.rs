@@ -9,6 +9,7 @@
 //! source       the answers of the old node
 //! standby      the duties of a standby's nodes
 //! feed_terms   the changes that end a stream to a standby
+//! fence        the end of a standby's confirmations, and the checks of its promotion
 //! tracker      the reports and retries of a standby's node
 //! cadence      the next round of a standby's source
 //! freshness    the age of a standby on its node
@@ -22,6 +23,7 @@ mod age_record;
 mod cadence;
 mod convergence;
 mod feed_terms;
+mod fence;
 mod freshness;
 mod mover;
 mod plan;
@@ -35,6 +37,7 @@ mod tracker;
 pub use age_record::{AgeDuties, AgeRecord};
 pub use cadence::{Cadence, Circumstances, Round};
 pub use feed_terms::{FeedTerms, cut_log_within};
+pub use fence::{Fence, PromotionChecks, should_stream};
 pub use freshness::{AgeNote, Freshness};
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};

@@ -11,7 +11,7 @@ use jaco_model::entity::{
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_state::State;
 use jaco_volumes_core::{
-    Permission, Tracker, Work, is_lent_to_move, is_misjudged, may_feed, must_have_part,
+    Fence, Permission, Tracker, Work, is_lent_to_move, is_misjudged, may_feed, must_have_part,
     needs_histories, needs_settling, next_work, should_maintain, should_retry_promotion,
 };
 use jaco_wire::agent::{StandbyNews, StandbyState};
@@ -83,6 +83,20 @@ fn a_move_takes_the_standby_only_once_its_maintenance_has_ended() {
     let state = state_with_standby(&[move_to_standby(DataPhase::Filling)]);
     assert!(next_work(&state, &me, &maintenance).is_empty());
     assert_eq!(next_work(&state, &me, &BTreeSet::new()), [Work::Move(1, group("db"))]);
+}
+
+#[test]
+fn a_fence_holds_until_a_state_as_late_as_its_own_has_the_standby_back() {
+    let before = state_with_standby(&[]);
+    let mut taken = state_with_standby(&[move_to_standby(DataPhase::Filling)]);
+    taken.applied_index += 1;
+    let mut failed = before.clone();
+    failed.applied_index += 2;
+    let mut switched = failed.clone();
+    switched.standbys.remove(&group("db"));
+    let fence = Fence::at(&taken);
+    let is_lifted = |state: State| fence.is_lifted(&state, &"me".into(), ID);
+    assert_eq!([before, taken, switched, failed].map(is_lifted), [false, false, false, true]);
 }
 
 #[test]

@@ -1,0 +1,66 @@
+//! The times at which a standby's node confirms log, and its checks of a promotion (ADR 0100).
+//!
+//! Tested by `tests/volumes/standby.rs`.
+
+use crate::standby::{should_maintain, standby_at};
+use jaco_model::NodeId;
+use jaco_model::entity::{DataOperation, GroupKey, Lineage, PromotionCause};
+use jaco_model::spec::StandbySpec;
+use jaco_state::State;
+use serde::{Deserialize, Serialize};
+
+/// The promise of a standby's node to confirm nothing more. It is stored before the log is laid,
+/// because a restarted daemon may begin with a state from before the promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Fence {
+    lineage: Lineage,
+    index: u64,
+}
+
+impl Fence {
+    /// The state must have the promotion.
+    pub fn at(state: &State) -> Fence {
+        Fence { lineage: state.lineage(), index: state.applied_index }
+    }
+
+    /// Returns true once the state shows that the promotion has failed. A switch ends the standby.
+    pub fn is_lifted(&self, state: &State, me: &NodeId, id: u64) -> bool {
+        Fence::at(state) >= *self && should_maintain(state, me, id)
+    }
+}
+
+/// Returns true while `me` shall ask for the log of that standby, unless it has a [`Fence`].
+pub fn should_stream(state: &State, me: &NodeId, id: u64) -> bool {
+    should_maintain(state, me, id)
+        && standby_at(state, id).is_some_and(|(standby, _)| has_stream(state, &standby.group))
+}
+
+/// Commits wait as long as there is a record, also after an apply has removed `sync`.
+fn has_stream(state: &State, group: &GroupKey) -> bool {
+    let spec = state.standby_spec_of(&group.deployment, &group.service);
+    spec.is_some_and(StandbySpec::is_sync) || state.sync_record(group).is_some()
+}
+
+/// The conditions under which a standby's node lets a promotion go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PromotionChecks {
+    /// The promotion is in sync. It needs a [`Fence`], and all log that the node has confirmed.
+    pub is_in_sync: bool,
+    /// The copies must have been no older than `max_age` at the loss.
+    pub limits_age: bool,
+}
+
+impl PromotionChecks {
+    pub fn of(state: &State, operation: &DataOperation) -> PromotionChecks {
+        let work = operation.as_promotion();
+        let is_in_sync = work.is_some_and(|work| work.sync_record.is_some());
+        let is_auto = work.is_some_and(|work| work.cause == PromotionCause::Auto);
+        let has_all_writes = is_in_sync && is_server_alone(state, &operation.group);
+        PromotionChecks { is_in_sync, limits_age: is_auto && !has_all_writes }
+    }
+}
+
+fn is_server_alone(state: &State, key: &GroupKey) -> bool {
+    let in_sync = state.group(key).zip(state.sync_record(key));
+    in_sync.is_some_and(|(group, record)| !state.has_other_writers(&group, &record.service))
+}
