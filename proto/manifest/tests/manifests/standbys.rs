@@ -2,7 +2,7 @@
 
 use crate::support::compile_text;
 use jaco_manifest::{ClusterContext, Outcome};
-use jaco_model::spec::{Failover, ServiceSpec, StandbySpec};
+use jaco_model::spec::{Capture, Failover, ServiceSpec, StandbySpec};
 use jaco_model::{ErrorCode, Millis, NodeName, level};
 
 const VOLUMES: &str = "
@@ -56,6 +56,7 @@ fn every_key_reaches_the_spec() {
         after: Millis::secs(60),
         log: false,
         exclude: Vec::new(),
+        user: None,
     };
     assert_eq!(db(keys).standby, Some(expected));
 }
@@ -76,6 +77,12 @@ fn a_bad_value_is_told_its_bounds() {
         ("standby: {failover: always}", "manual"),
         ("standby: {every: 9s}", "must be between 10s and 7d"),
         ("standby: {after: 59s}", "must be between 1m and 1d"),
+        ("standby: {failover: auto, after: 3s}", "must be between 1m and 1d"),
+        ("standby: {failover: auto, user: ada}", "only failover: sync logs in"),
+        (r#"standby: {failover: sync, user: "a\nb"}"#, "without control characters"),
+        ("standby: {failover: sync, log: false}", "sync cannot work with log: false"),
+        ("standby: sync, capture: live", "sync cannot work with capture: live of db"),
+        ("standby: sync, capture: stop", "sync cannot work with capture: stop of db"),
         ("standby: {max_age: 1m}", "must be longer than every (1m)"),
         ("standby: {every: 1h, max_age: 30m}", "must be longer than every (1h)"),
         ("standby: auto, capture: stop", "as in standby: {every: 6h}"),
@@ -145,4 +152,56 @@ fn a_wait_without_failover_is_told_that_nothing_waits() {
     let outcome = compile_at(&db_with("data:/data", "standby: {after: 1m}"), level::NEWEST);
     let warnings = Vec::from_iter(outcome.problems.warnings.iter().map(|found| &found.message));
     assert_eq!(warnings, ["ignored: failover is manual by default; add failover: auto"]);
+}
+
+#[test]
+fn sync_waits_three_seconds_or_not_at_all() {
+    assert_eq!(db("standby: {failover: sync}"), db("standby: sync"));
+    assert_eq!(db("standby: sync").standby.unwrap().after, Millis::secs(3));
+    let given = db(r#"standby: {failover: sync, after: 0s, user: "o'Neil"}"#).standby.unwrap();
+    assert_eq!((given.after, given.user.as_deref()), (Millis(0), Some("o'Neil")));
+    assert_eq!(db("standby: sync, capture: postgres").capture, Some(Capture::Postgres));
+}
+
+/// Returns the messages of the errors of a project with a top-level `sync`.
+fn project_errors(services: &str) -> String {
+    let compose =
+        format!("name: shop\nx-jaco: {{standby: sync}}\nservices: {{{services}}}{VOLUMES}");
+    let cluster = ClusterContext { level: level::NEWEST, ..ClusterContext::default() };
+    compile_text(&compose, cluster).problems.errors.into_iter().map(|error| error.message).collect()
+}
+
+#[test]
+fn sync_needs_private_namespaces_only_where_data_is_written() {
+    for key in ["pid: host", "ipc: host", "ipc: shareable", "ipc: none"] {
+        let expected = format!("standby: sync cannot work with {key} of db");
+        let own = format!("db: {{image: x, {key}, x-jaco: {{standby: sync}}}}");
+        assert!(errors(&own).contains(&expected), "{key}: {}", errors(&own));
+        let member = format!("db: {{image: x, {key}, volumes: ['data:/data']}}");
+        assert!(project_errors(&member).contains(&expected), "{key}");
+        let monitor = format!("{}, top: {{image: x, {key}}}", db_with("data:/data", ""));
+        assert!(!project_errors(&monitor).contains("sync"), "{key}");
+    }
+}
+
+#[test]
+fn capture_by_postgres_is_refused_beside_another_writer() {
+    let beside = |keys: &str, mount: &str| {
+        format!("{}, web: {{image: x, volumes: [{mount}]}}", db_with("data:/data", keys))
+    };
+    let expected = "the files that web writes";
+    let own = "standby: sync, capture: postgres";
+    assert!(errors(&beside(own, "data:/data")).contains(expected));
+    assert_eq!(errors(&beside(own, "data:/data:ro")), "");
+    assert!(project_errors(&beside("capture: postgres", "common:/up")).contains(expected));
+    assert_eq!(project_errors(&beside("capture: postgres", "")), "");
+}
+
+#[test]
+fn a_cluster_that_has_only_auto_refuses_sync() {
+    for keys in ["standby: sync", "standby: auto, capture: postgres"] {
+        let outcome = compile_at(&db_with("data:/data", keys), level::SYNC - 1);
+        let codes = Vec::from_iter(outcome.problems.errors.iter().map(|error| error.code));
+        assert_eq!(codes, [ErrorCode::VersionSkew], "{keys}");
+    }
 }

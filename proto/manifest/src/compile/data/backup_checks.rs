@@ -4,7 +4,7 @@
 
 use super::backup::Backup;
 use super::capture::Tar;
-use super::exclude;
+use super::{exclude, postgres_checks};
 use crate::Reason;
 use crate::compile::Input;
 use crate::compile::decode::context::{Context, Location, Spanned};
@@ -28,6 +28,9 @@ pub(crate) fn check(
         return;
     }
     let groups = data::groups(spec);
+    for members in &groups {
+        postgres_checks::check_capture(cx, input, spec, members, services);
+    }
     let mut without_data = Vec::new();
     for draft in services.iter() {
         let Some(location) = first_key(draft) else { continue };

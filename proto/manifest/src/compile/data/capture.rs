@@ -22,6 +22,7 @@ enum Method {
     Pause,
     Stop,
     Live,
+    Postgres,
     Tar(Tar),
 }
 
@@ -47,10 +48,14 @@ impl CaptureKeys {
         method.or(self.max_pause.as_ref().map(|limit| &limit.location))
     }
 
-    /// Returns the place of a `capture` other than `pause`.
-    pub(crate) fn other_than_pause(&self) -> Option<&Location> {
+    /// Returns the place of a `capture` that a project's group cannot have.
+    pub(crate) fn unfit_for_project(&self) -> Option<&Location> {
         let method = self.method.as_ref()?;
-        if matches!(method.value, Method::Pause) { None } else { Some(&method.location) }
+        if matches!(method.value, Method::Pause | Method::Postgres) {
+            None
+        } else {
+            Some(&method.location)
+        }
     }
 
     pub(crate) fn tar(&self) -> Option<&Tar> {
@@ -66,11 +71,14 @@ impl CaptureKeys {
             None | Some(Method::Pause) => Capture::Pause { max_pause: limit(Capture::MAX_PAUSE) },
             Some(Method::Stop) => Capture::Stop { max_pause: limit(Capture::MAX_STOP) },
             Some(Method::Live) => Capture::Live,
+            Some(Method::Postgres) => Capture::Postgres,
             Some(Method::Tar(Tar { command, into })) => {
                 Capture::Tar { command: command.value.clone(), into: into.value.clone() }
             }
         };
-        if let (Capture::Live | Capture::Tar { .. }, Some(limit)) = (&capture, &self.max_pause) {
+        if let (Capture::Live | Capture::Postgres | Capture::Tar { .. }, Some(limit)) =
+            (&capture, &self.max_pause)
+        {
             let method = capture.as_str();
             let message = format!("capture by {method} pauses nothing; remove max_pause");
             cx.fail(&limit.location, Reason::Conflict, message);
@@ -96,12 +104,17 @@ fn method(cx: &mut Context, item: &Item<'_>) -> Option<Method> {
         "pause" => Some(Method::Pause),
         "stop" => Some(Method::Stop),
         "live" => Some(Method::Live),
+        "postgres" => Some(Method::Postgres),
         "tar" => {
             let message = "tar needs a command and a mount: {tar: [COMMAND, …], into: PATH}";
             cx.reject(&item.location, Reason::Required, message)
         }
         word => {
-            cx.unknown_value(&item.location, word, &["pause", "stop", "live", "{tar, into}"]);
+            cx.unknown_value(
+                &item.location,
+                word,
+                &["pause", "stop", "live", "postgres", "{tar, into}"],
+            );
             None
         }
     }

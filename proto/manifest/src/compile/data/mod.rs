@@ -11,6 +11,7 @@ pub(crate) mod mounts;
 mod path_advice;
 mod path_nodes;
 mod path_uses;
+mod postgres_checks;
 pub(crate) mod project_data;
 pub(crate) mod project_paths;
 mod project_pins;

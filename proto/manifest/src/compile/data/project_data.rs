@@ -84,7 +84,7 @@ pub(crate) fn resolve(
     let division = Division::of(cx, input, keys, spec, services);
     shared_volumes::share(spec, &division.shared_volumes);
     let members = services.filtered(|name| !division.separate.contains(name));
-    member_checks::check(cx, keys, spec, &members);
+    member_checks::check(cx, input, keys, spec, &members);
     let project = keys.backup.as_ref();
     let backup = project.map(|backup| hand_down(&backup.value, &division, spec, services));
     check_own_keys(cx, input, spec, &services.filtered(|name| division.separate.contains(name)));

@@ -18,14 +18,20 @@ const STANDBY: Schema = Schema {
         honoured("log"),
         honoured("max_age"),
         honoured("node"),
+        honoured("user"),
     ])
 };
 
-const FAILOVERS: [(&str, Failover); 2] = [("auto", Failover::Auto), ("manual", Failover::Manual)];
+const FAILOVERS: [(&str, Failover); 3] =
+    [("auto", Failover::Auto), ("manual", Failover::Manual), ("sync", Failover::Sync)];
 const DAY_SECONDS: u64 = 86_400;
 const INTERVALS: RangeInclusive<Millis> = StandbySpec::MIN_EVERY..=Millis::secs(7 * DAY_SECONDS);
 const AGES: RangeInclusive<Millis> = Millis::secs(20)..=Millis::secs(30 * DAY_SECONDS);
 const WAITS: RangeInclusive<Millis> = StandbySpec::MIN_AFTER..=Millis::secs(DAY_SECONDS);
+const SYNC_WAITS: RangeInclusive<Millis> = Millis(0)..=Millis::secs(DAY_SECONDS);
+
+/// PostgreSQL cuts a longer name short.
+const USER_BYTES_MAX: usize = 63;
 
 /// Decodes the short form, which is the value of `failover`, or the map.
 pub(crate) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<StandbySpec>> {
@@ -40,7 +46,8 @@ fn long_form(cx: &mut Context, item: &Item<'_>) -> StandbySpec {
     let fields = item.map(cx, &STANDBY);
     let failover = fields.choice(cx, "failover", &FAILOVERS).unwrap_or_default();
     let every = fields.get("every").and_then(|every| every.duration_in(cx, INTERVALS));
-    let after = fields.get("after").and_then(|after| after.duration_in(cx, WAITS));
+    let waits = if failover == Failover::Sync { SYNC_WAITS } else { WAITS };
+    let after = fields.get("after").and_then(|after| after.duration_in(cx, waits));
     if let Some(after) = fields.get("after")
         && fields.get("failover").is_none()
     {
@@ -53,10 +60,27 @@ fn long_form(cx: &mut Context, item: &Item<'_>) -> StandbySpec {
         node: fields.string_unless_empty(cx, "node").map(NodeName::new),
         every,
         max_age: max_age.unwrap_or_else(|| default_max_age(every)),
-        after: after.unwrap_or(StandbySpec::AFTER),
+        after: after.unwrap_or(StandbySpec::new(failover).after),
         log: fields.boolean(cx, "log").unwrap_or(true),
         exclude: patterns.into_iter().map(|pattern| pattern.value).collect(),
+        user: user(cx, &fields, failover),
     }
+}
+
+fn user(cx: &mut Context, fields: &Fields<'_>, failover: Failover) -> Option<String> {
+    let item = fields.unless_empty(cx, "user")?;
+    if failover != Failover::Sync {
+        let message = "only failover: sync logs in to the database; set that, or remove user";
+        return cx.reject(&item.location, Reason::Conflict, message);
+    }
+    let name = item.non_blank(cx)?;
+    if name.len() > USER_BYTES_MAX || name.contains(char::is_control) {
+        let message = format!(
+            "must name a role, in at most {USER_BYTES_MAX} bytes without control characters"
+        );
+        return cx.reject(&item.location, Reason::Format, message);
+    }
+    Some(name)
 }
 
 fn default_max_age(every: Option<Millis>) -> Millis {

@@ -3,7 +3,7 @@
 //! The anonymous volumes of images and the counts of `jaco scale` are checked when the state is known.
 
 use super::backup_checks::saved_targets;
-use super::exclude;
+use super::{exclude, postgres_checks};
 use crate::Reason;
 use crate::compile::Input;
 use crate::compile::decode::context::{Context, Location, Spanned};
@@ -41,6 +41,7 @@ pub(crate) fn check(
         group.check_single_place(cx);
         group.check_recreated_volumes(cx);
         group.check_capture(cx, &standby.value);
+        postgres_checks::check_sync(cx, input, spec, &members, standby);
         if !standby.value.exclude.is_empty() {
             input.cluster.require(cx, &standby.location, "standby.exclude", level::PROJECT_DATA);
         }
@@ -144,6 +145,10 @@ impl Group<'_> {
 
     /// A group uses the `capture` of the first member that has one.
     fn check_capture(&self, cx: &mut Context, standby: &StandbySpec) {
+        // `sync` refuses these captures altogether.
+        if standby.is_sync() {
+            return;
+        }
         match self.members.iter().find_map(|member| member.capture.as_ref()) {
             Some(Capture::Stop { .. }) if standby.every.is_none() => {
                 let message = "with capture: stop, each refresh stops the service; say how often \
@@ -157,7 +162,13 @@ impl Group<'_> {
                                independent";
                 cx.warn(self.location, message);
             }
-            Some(Capture::Pause { .. } | Capture::Stop { .. } | Capture::Tar { .. }) | None => {}
+            Some(
+                Capture::Pause { .. }
+                | Capture::Stop { .. }
+                | Capture::Tar { .. }
+                | Capture::Postgres,
+            )
+            | None => {}
         }
     }
 }

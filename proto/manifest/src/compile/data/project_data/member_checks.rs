@@ -2,9 +2,10 @@
 
 use super::ProjectKeys;
 use crate::Reason;
+use crate::compile::Input;
 use crate::compile::data::backup::Backup;
 use crate::compile::data::backup_checks::{check_commands, check_contents, saved_targets};
-use crate::compile::data::{exclude, standby_checks};
+use crate::compile::data::{exclude, postgres_checks, standby_checks};
 use crate::compile::decode::context::{Context, Spanned};
 use crate::compile::deploy::service::Draft;
 use crate::compile::deploy::service_index::Services;
@@ -16,6 +17,7 @@ const EMPTY_MEMBER: &str =
 /// `members` has the services without declared data too, because their images may have volumes.
 pub(super) fn check(
     cx: &mut Context,
+    input: &Input<'_>,
     keys: &ProjectKeys,
     spec: &DeploymentSpec,
     members: &Services<'_>,
@@ -34,7 +36,9 @@ pub(super) fn check(
             exclude::check(cx, &pattern.value, &pattern.location, &targets, EMPTY_MEMBER);
         }
     }
+    postgres_checks::check_capture(cx, input, spec, &services, members);
     if let Some(standby) = &keys.standby {
+        postgres_checks::check_sync(cx, input, spec, &services, standby);
         standby_checks::check_patterns(cx, spec, &services, standby);
     }
     if let Some(backup) = &keys.backup {
@@ -53,7 +57,7 @@ fn reject_standby(cx: &mut Context, draft: &Draft) {
 }
 
 fn reject_capture(cx: &mut Context, draft: &Draft) {
-    let Some(location) = draft.options.capture.other_than_pause() else { return };
+    let Some(location) = draft.options.capture.unfit_for_project() else { return };
     let message = format!(
         "the data of {} is part of the project's, which is read at one instant by a pause; remove \
          capture, or give the service `data: separate`",
