@@ -104,7 +104,11 @@ export function judge({ problems, warnings, deployments, nodes, entry }) {
   }
   const inUse = deployments.filter(({ status }) => (status.state ?? status.status) !== "stopped");
   const standbys = inUse.flatMap(({ status }) => status.standbys ?? []);
-  if (standbys.some(({ state, reason, auto_off }) => state !== "current" || reason || auto_off)) {
+  const hasTrouble = standbys.some(
+    ({ state, reason, auto_off, sync }) =>
+      state !== "current" || reason || auto_off || sync?.in_sync === false,
+  );
+  if (hasTrouble) {
     return ["warn", "A standby is not ready"];
   }
   if (inUse.some(({ status }) => isUnprotected(status))) {

@@ -8,4 +8,5 @@ pub(crate) mod directories;
 pub(crate) mod foreign_paths;
 pub(crate) mod missing_volume;
 pub(crate) mod standby;
+pub(crate) mod takeover;
 pub(crate) mod writers;

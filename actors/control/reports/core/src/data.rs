@@ -3,3 +3,4 @@
 pub(crate) mod notices;
 pub(crate) mod restored_start;
 pub(crate) mod standby_hindrance;
+pub(crate) mod sync_hindrance;

@@ -23,6 +23,7 @@ pub use data::notices::{
     backup_overdue_at, next_backup, renamed_group_warnings, standby_overdue_at, undo_command,
 };
 pub use data::standby_hindrance::{StandbyHindrance, standby_hindrance};
+pub use data::sync_hindrance::{SyncHindrance, sync_hindrance};
 pub use deploy::converged::is_converged;
 pub use deploy::deleted::{deletion_obstacle, is_deleted, nodes_to_clear};
 pub use deploy::goal::Goal;

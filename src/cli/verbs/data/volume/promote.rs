@@ -217,7 +217,11 @@ impl Promotion {
             deployment: &self.group.deployment,
             services: &self.plan.services,
             restart: &self.plan.restart,
-            old_data: if self.plan.lost.is_some() { OldData::Diverged } else { OldData::Kept },
+            old_data: match self.plan.lost {
+                Some(_) if self.plan.in_sync => OldData::Reusable,
+                Some(_) => OldData::Diverged,
+                None => OldData::Kept,
+            },
             detach: verb.detach,
             limit,
         }

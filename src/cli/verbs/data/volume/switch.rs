@@ -22,6 +22,8 @@ pub(super) enum OldData {
     Lost,
     /// It is on a node that cannot run the services, and becomes a `diverged` copy.
     Diverged,
+    /// It is on such a node, and the standby was in sync with it.
+    Reusable,
 }
 
 /// A planned restore or promotion.
@@ -70,6 +72,7 @@ impl Switch<'_> {
             OldData::Deleted => "the present data is deleted, and only a backup brings it back",
             OldData::Lost => "no copy is kept of data that was on a removed node",
             OldData::Diverged => "JACO leaves the data on the old node untouched",
+            OldData::Reusable => "the data on the old node is kept if it may have other writes",
         };
         let RestartPlanView { jobs, skipped_jobs, stopped, .. } = self.restart;
         let mut started = self.services.to_vec();

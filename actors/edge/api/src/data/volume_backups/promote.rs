@@ -22,6 +22,7 @@ use jaco_endpoints::{PlanPromotion, Promote};
 use jaco_model::command::{Command, DataChange, NewPromotion};
 use jaco_model::entity::{CopyKey, LostPrimary, NodeStatus, PromoteWork};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_reports::{SyncHindrance, sync_hindrance};
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
 
@@ -172,6 +173,7 @@ impl<'a> Wanted<'a> {
         let mut warnings = unreplaced_parts(group, &work.copies);
         if work.takes_standby {
             warnings.extend(stale_warning(state, group));
+            warnings.extend(out_of_sync_warning(state, group));
         } else {
             warnings.extend(switch::excluded_warnings(&started, group));
             warnings.extend(switch::standby_warning(&started, group));
@@ -187,6 +189,7 @@ impl<'a> Wanted<'a> {
             data_as_of: data_as_of.map(|time| time.to_string()).unwrap_or_default(),
             is_move: false,
             lost: work.lost.as_ref().map(|lost| lost_view(state, lost)),
+            in_sync: work.sync_record.is_some(),
             restart: switch::restart_plan(api, state, group, point, request.skip_jobs).await,
             warnings,
         };
@@ -269,6 +272,14 @@ fn stale_warning(state: &State, group: &DataGroup) -> Option<Warning> {
     let message =
         format!("the standby of {} has fallen behind by more than its max_age", group.key);
     let hint = "compare the time of its data with that of the loss; a backup may be newer";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
+}
+
+fn out_of_sync_warning(state: &State, group: &DataGroup) -> Option<Warning> {
+    let SyncHindrance { reason, .. } = sync_hindrance(state, group)?;
+    let message =
+        format!("{} is not in sync, so its standby may lack commits: {reason}", group.key);
+    let hint = "if the lost node can return, it has all of them";
     Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }
 

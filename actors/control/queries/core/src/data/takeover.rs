@@ -1,0 +1,34 @@
+//! The time that a standby would take to replace a primary that is lost now.
+//!
+//! Tested by `actors/edge/api/src/tests/sync.rs`.
+
+use jaco_model::{Millis, lease};
+use jaco_state::{DataGroup, State};
+
+/// The usual time for the detection of a loss, the switch and the start of a container.
+const DETECTION_AND_START: Millis = Millis::secs(7);
+
+/// The log that a standby lays and PostgreSQL replays in a second.
+const REPLAYED_BYTES_A_SECOND: u64 = 30 << 20;
+
+/// Estimates the time until the next commit of a group in sync, given the log since its point.
+pub fn takeover_estimate(state: &State, group: &DataGroup, log_bytes: u64) -> Option<Millis> {
+    let replay = Millis::secs(log_bytes / REPLAYED_BYTES_A_SECOND);
+    Some(Millis(takeover_wait(state, group)?.0 + DETECTION_AND_START.0 + replay.0))
+}
+
+/// Returns the time for which the leader would wait before the switch.
+pub fn takeover_wait(state: &State, group: &DataGroup) -> Option<Millis> {
+    let for_node = state.standbys.get(&group.key)?.wait_for_node(state.effective_after(group)?);
+    Some(Millis(for_node.0 + wait_for_writers(state, group).0))
+}
+
+/// Returns the time that a promotion in sync gives to the services that its fence does not stop.
+pub fn wait_for_writers(state: &State, group: &DataGroup) -> Millis {
+    match state.sync_record(&group.key) {
+        Some(record) if record.is_held && state.has_other_writers(group, &record.service) => {
+            lease::FAIL_OVER_AFTER.into()
+        }
+        Some(_) | None => Millis(0),
+    }
+}
