@@ -16,6 +16,7 @@
 mod facts;
 mod listener;
 mod subject;
+mod sync;
 
 mod chain;
 mod checks;

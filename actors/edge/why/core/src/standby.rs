@@ -9,13 +9,13 @@ use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::replica::in_progress;
 use crate::subject::Subject;
-use crate::{data_move, diverged};
+use crate::{data_move, diverged, sync};
 use jaco_model::ErrorCode;
 use jaco_model::entity::{
     DataOperation, DataPhase, PromoteWork, PromotionCause, Replica, Standby, StandbyPhase,
 };
 use jaco_model::view::ProblemKind;
-use jaco_reports::{StandbyHindrance, standby_hindrance, standby_overdue_at};
+use jaco_reports::{StandbyHindrance, standby_hindrance, standby_overdue_at, sync_hindrance};
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
 use jaco_views::WhyView;
 
@@ -66,7 +66,7 @@ pub(crate) fn can_take_over(state: &State, replica: &Replica) -> bool {
 
 fn add_group(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
     let Some(standby) = cx.state.standbys.get(&group.key) else { return };
-    let link = match stale(cx, group, standby) {
+    let link = match stale(cx, group, standby).or_else(|| sync::overdue(cx, group, standby)) {
         Some(link) => Err(link.into_warning()),
         None => Ok(progress(cx, group, standby)),
     };
@@ -96,6 +96,7 @@ fn is_dependable(state: &State, group: &DataGroup, standby: &Standby) -> bool {
         None | Some(AutoObstacle::Unleased(NoLease::Manual) | AutoObstacle::Stopped)
     );
     takes_over
+        && (sync_hindrance(state, group).is_none() || state.is_group_stopped(group))
         && standby.whole().is_some_and(|place| state.can_act(&place.node))
         && standby_hindrance(state, group, standby).is_none()
 }
@@ -178,13 +179,21 @@ fn progress(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> String {
     if let Some(hindrance) = standby_hindrance(cx.state, group, standby) {
         detail = format!("{detail}; {hindrance}");
     }
+    if standby.whole().is_some()
+        && let Some(hindrance) = sync_hindrance(cx.state, group)
+    {
+        detail = format!("{detail}; it is not in sync, because {}", hindrance.reason);
+    }
     detail
 }
 
 fn takeover(cx: Context<'_>, group: &DataGroup) -> String {
     match cx.state.auto_obstacle(group) {
+        None if cx.state.is_in_sync(&group.key) => {
+            "which is in sync and takes over by itself".to_owned()
+        }
         None => "which takes over by itself".to_owned(),
-        Some(AutoObstacle::Unleased(NoLease::Manual)) => {
+        Some(AutoObstacle::Unleased(NoLease::Manual) | AutoObstacle::NotInSync) => {
             format!("which takes over with {}", cx.state.promotion_advice(group))
         }
         Some(obstacle) => format!("which does not take over by itself, because {obstacle}"),
@@ -231,6 +240,7 @@ pub(crate) fn promotion_link(
     let host = cx.host(&operation.node);
     let origin = match work.cause {
         PromotionCause::User => "",
+        PromotionCause::Auto if work.sync_record.is_some() => " by `sync`",
         PromotionCause::Auto => " by `auto`",
     };
     let lead = format!("the standby of {key} on {host} is being promoted{origin}");

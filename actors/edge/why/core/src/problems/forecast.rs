@@ -9,7 +9,7 @@ use jaco_model::entity::{Forecast, Incident, IncidentCause, Node};
 use jaco_model::prose::list;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
-use jaco_queries::{interrupted_services, rescheduling_delay};
+use jaco_queries::{interrupted_services, rescheduling_delay, wait_for_writers};
 use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeMap;
 
@@ -141,7 +141,7 @@ fn is_lasting(fault: &Fault, is_recreated: bool) -> bool {
 
 fn promotion(state: &State, group: &DataGroup, lost: &Node, room: RoomCheck) -> Outlook {
     if state.open_operation(&group.key).is_some_and(|open| open.as_promotion().is_some()) {
-        return Ok(state.cluster_time());
+        return Ok(state.cluster_time().after(wait_for_writers(state, group)));
     }
     let host = &lost.name;
     let Some(place) = state.whole_standby(&group.key) else {
@@ -159,7 +159,8 @@ fn promotion(state: &State, group: &DataGroup, lost: &Node, room: RoomCheck) -> 
     if let Some(reason) = refusal.or_else(|| room(state, group, node)) {
         return Err(format!("bring {host} back, or let {standby_host} take over ({reason})"));
     }
-    state.auto_promotion_at(group).ok_or(command)
+    let begins_at = state.auto_promotion_at(group).ok_or(command)?;
+    Ok(begins_at.after(wait_for_writers(state, group)))
 }
 
 /// Returns the deployments for which the forecast of `loss` has failed, each with what to do.

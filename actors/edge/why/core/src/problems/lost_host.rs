@@ -36,6 +36,11 @@ fn follows_from(state: &State, name: &DeploymentName, problem: &Problem, node: &
             group.key.to_string() == problem.subject && group.node.as_ref() == Some(&node.id)
         })
     };
+    let has_standby = || {
+        state.placed_standbys().any(|(standby, place)| {
+            place.node == node.id && standby.group.to_string() == problem.subject
+        })
+    };
     match problem.kind {
         // These may also be services on other nodes, which fail without their database.
         ProblemKind::ServiceDown
@@ -43,12 +48,8 @@ fn follows_from(state: &State, name: &DeploymentName, problem: &Problem, node: &
         | ProblemKind::JobFailed
         | ProblemKind::JobOverdue => is_interrupted_by(state, name, node),
         ProblemKind::BackupFailed | ProblemKind::BackupOverdue => has_primary(),
-        ProblemKind::StandbyStale => {
-            has_primary()
-                || state.placed_standbys().any(|(standby, place)| {
-                    place.node == node.id && standby.group.to_string() == problem.subject
-                })
-        }
+        ProblemKind::StandbyStale => has_primary() || has_standby(),
+        ProblemKind::StandbyNotInSync => has_primary() || has_standby() || lacks_vote(state, node),
         ProblemKind::DataDiverged => diverged::copies_of(state, name)
             .iter()
             .any(|copy| copy.key.node == node.id && copy.group.to_string() == problem.subject),
@@ -65,14 +66,17 @@ fn is_unprotected_by(state: &State, name: &DeploymentName, node: &Node) -> bool 
     if Some(*since) < node.down_since() {
         return false;
     }
-    let lacks_vote = node.voter && !state.can_spare_voter(None);
     let diverged = diverged::copies_of(state, name);
     let lacks_copy = state.standbys_of(name).any(|standby| match standby.whole() {
         Some(place) => place.node == node.id || place.source == node.id,
         // The promotion has used the standby up.
         None => diverged.iter().any(|copy| copy.key.node == node.id && copy.group == standby.group),
     });
-    lacks_vote || lacks_copy || is_interrupted_by(state, name, node)
+    lacks_vote(state, node) || lacks_copy || is_interrupted_by(state, name, node)
+}
+
+fn lacks_vote(state: &State, lost: &Node) -> bool {
+    lost.voter && !state.can_spare_voter(None)
 }
 
 /// Returns true if a service of the deployment does not serve, and has its data or a replica that
@@ -119,7 +123,7 @@ impl Search<'_> {
 /// Words the end of `protection_lost`, or returns `None` while the promise is broken.
 pub(super) fn outcome_of_promise(state: &State, deployment: &Deployment) -> Option<&'static str> {
     if !asks_to_survive(state, deployment) {
-        return Some("was stopped, or no longer has `standby: auto`");
+        return Some("was stopped, or no longer has `standby: auto` or `sync`");
     }
     let is_held = deployment.promise == Some(Promise::Held);
     is_held.then_some("survives the loss of any host again")

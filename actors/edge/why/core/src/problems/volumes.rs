@@ -2,16 +2,17 @@
 
 use super::{Search, conclude};
 use crate::chain::Link;
-use crate::{backup, diverged, standby};
+use crate::{backup, diverged, standby, sync};
 use jaco_model::DeploymentName;
 use jaco_model::entity::{AuditType, Deployment, GroupKey, StandbyPhase};
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_state::{DataGroup, State};
 
 /// The kinds of problems that a data group can have.
-pub(super) const KINDS: [ProblemKind; 7] = [
+pub(super) const KINDS: [ProblemKind; 8] = [
     ProblemKind::RestoreFailed,
     ProblemKind::StandbyStale,
+    ProblemKind::StandbyNotInSync,
     ProblemKind::DataDiverged,
     ProblemKind::BackupFailed,
     ProblemKind::BackupOverdue,
@@ -42,9 +43,11 @@ impl Search<'_> {
     fn standbys(&mut self, name: &DeploymentName) {
         let cx = self.cx;
         for record in cx.state.standbys_of(name) {
-            if let Some(group) = cx.state.group(&record.group)
-                && let Some(link) = standby::stale(cx, &group, record)
-            {
+            let Some(group) = cx.state.group(&record.group) else { continue };
+            if let Some(link) = sync::overdue(cx, &group, record) {
+                self.add_for_group(ProblemKind::StandbyNotInSync, &group.key, Err(link));
+            }
+            if let Some(link) = standby::stale(cx, &group, record) {
                 self.add_for_group(ProblemKind::StandbyStale, &group.key, Err(link));
             }
         }
@@ -85,7 +88,9 @@ pub(super) fn outcome(
     }
     match problem.kind {
         ProblemKind::DataDiverged => Some("no longer has a diverged copy"),
-        ProblemKind::StandbyStale => outcome_of_standby(state, deployment, problem),
+        ProblemKind::StandbyStale | ProblemKind::StandbyNotInSync => {
+            outcome_of_standby(state, deployment, problem)
+        }
         _ => outcome_of_backups(state, deployment, problem),
     }
 }
@@ -100,6 +105,9 @@ fn outcome_of_standby(
     let Some(record) = records.find(|record| record.group.to_string() == problem.subject) else {
         return Some("no longer asks for a standby");
     };
+    if problem.kind == ProblemKind::StandbyNotInSync {
+        return sync::outcome(state, &state.group(&record.group)?);
+    }
     let place = record.whole()?;
     let is_current = place.phase == StandbyPhase::Current && state.can_act(&place.node);
     is_current.then_some("has a current standby again")
