@@ -12,9 +12,9 @@ use crate::data::move_room;
 use crate::placement::allocations::Allocations;
 use crate::placement::capacity::ClusterCapacity;
 use jaco_model::command::{Command, DataChange, DataReport};
-use jaco_model::entity::{DataPhase, GroupKey, Node, NodeStatus, Role};
+use jaco_model::entity::{DataPhase, GroupKey, Node, NodeStatus, Role, Standby, SyncRecord};
 use jaco_model::{DeploymentName, Fault, NodeId, NodeName};
-use jaco_queries::reaches_majority;
+use jaco_queries::{reaches_majority, takeover_wait};
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
 use jaco_views::{PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction};
 use std::collections::BTreeSet;
@@ -57,6 +57,13 @@ fn lost_just_now(state: &State, absent: &BTreeSet<NodeName>) -> State {
         let lost = Node { liveness_since: Some(state.cluster_time()), ..Node::clone(node) };
         after.nodes.insert(lost.id.clone(), Arc::new(lost));
     }
+    // Only their nodes know the age of the standbys' files, which is a few seconds as a rule.
+    for standby in state.standbys.values().filter(|standby| standby.sync.held().is_some()) {
+        let mut fresh = Standby::clone(standby);
+        fresh.sync.record =
+            fresh.sync.record.map(|record| SyncRecord { has_fresh_files: true, ..record });
+        after.standbys.insert(fresh.group.clone(), Arc::new(fresh));
+    }
     after
 }
 
@@ -83,8 +90,7 @@ fn promotion_of(
             view.auto_off = Some(NoLease::ThinMajority.describe().to_owned());
         }
         None if view.rejection.is_none() => {
-            let wait = state.standbys.get(&group.key)?.wait_for_node(group.standby.as_ref()?.after);
-            view.after_seconds = Some(wait.0 / 1_000);
+            view.after_seconds = Some(takeover_wait(state, group)?.0 / 1_000);
         }
         None | Some(AutoObstacle::Unleased(NoLease::Manual)) => {}
         Some(obstacle) => view.auto_off = Some(obstacle.to_string()),

@@ -1,7 +1,7 @@
 //! The reasons why a deployment would not survive a loss, each with its remedy.
 
 use jaco_model::prose::list;
-use jaco_model::spec::{DeploymentSpec, ServiceSpec, StandbySpec};
+use jaco_model::spec::{DeploymentSpec, Failover, ServiceSpec, StandbySpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, ServiceName};
 use jaco_queries::{entry_candidates, is_serving};
 use jaco_state::{DataGroup, State, host_of};
@@ -101,11 +101,16 @@ pub(super) fn check_promotion(
         let reason = format!("{standby} could not take over: {rejection}");
         return Err(obstacle(reason, remedy_on(state, &host)));
     }
-    if !group.standby.as_ref().is_some_and(StandbySpec::is_auto) {
+    if !group.standby.as_ref().is_some_and(StandbySpec::fails_over) {
         let reason = format!("{standby} waits for `{}`", planned.command);
         return Err(obstacle(reason, "set `standby: auto`"));
     }
-    if let Some(fault) = fault {
+    if state.effective_failover(group) == Failover::Manual {
+        return Err(obstacle(format!("{standby} is not in sync"), details.as_str()));
+    }
+    if let Some(fault) = fault
+        && !state.is_in_sync(&group.key)
+    {
         return Err(hindered(format!("{standby} is not refreshed"), fault));
     }
     planned.after_seconds.map(Millis::secs).ok_or_else(|| {

@@ -1,5 +1,5 @@
 //! Plays out what a command has begun, so that its lasting effect can be judged: rollouts, drains,
-//! moves, the removal of nodes, new standbys and their leases.
+//! moves, the removal of nodes, new standbys, their leases and their return to sync.
 
 use super::playback::Playback;
 use crate::placement::allocations::Allocations;
@@ -8,8 +8,8 @@ use crate::preview::nodes::open_route_ports;
 use crate::preview::promotions::report_of;
 use jaco_model::command::{Command, DataReport, MoveReport, StandbyReport};
 use jaco_model::entity::{
-    DataOperation, DataPhase, GroupKey, Instance, MoveEstimate, MoveWork, Node, Part, PartKind,
-    Role, StandbyPhase,
+    DataOperation, DataPhase, GroupKey, Instance, MoveEstimate, MoveWork, Node, OutOfSync, Part,
+    PartKind, Role, Standby, StandbyPhase, SyncRecord,
 };
 use jaco_model::lease::DataLease;
 use jaco_model::{DeploymentName, Millis};
@@ -34,6 +34,7 @@ pub fn settled(state: &State, names: &BTreeSet<DeploymentName>) -> State {
         remove(&mut playback.state, node);
         playback.run(&mut allocations, &|_| false);
     }
+    names.iter().for_each(|name| return_to_sync(&mut playback.state, state, name));
     names.iter().for_each(|name| take_leases(&mut playback.state, name));
     playback.state
 }
@@ -50,6 +51,40 @@ fn remove(state: &mut State, node: &Node) {
     }
     let sent = send(state, Command::ForgetNode { node: node.id.clone() });
     debug_assert!(sent.is_ok(), "a leaving node without a vote can be forgotten");
+}
+
+/// Gives each group that has been in sync the record that its source would have in the end.
+fn return_to_sync(state: &mut State, before: &State, name: &DeploymentName) {
+    let played = state.clone();
+    for standby in played.standbys_of(name).filter(|standby| standby.sync.has_been_in_sync) {
+        let mut settled = Standby::clone(standby);
+        settled.sync.record = next_record(&played, standby, before.sync_record(&standby.group));
+        state.standbys.insert(settled.group.clone(), Arc::new(settled));
+    }
+}
+
+fn next_record(
+    state: &State,
+    standby: &Standby,
+    former: Option<&SyncRecord>,
+) -> Option<SyncRecord> {
+    let group = state.group(&standby.group)?;
+    let is_unfit = matches!(standby.sync.reason, Some(OutOfSync::Unfit(_)));
+    if is_unfit || state.why_no_sync(&group).is_some() {
+        return None;
+    }
+    let is_server =
+        |instance: &&Instance| former.is_none_or(|record| record.service == instance.service);
+    let server = state.group_instances(&group).into_iter().find(is_server)?;
+    Some(SyncRecord {
+        number: state.applied_index,
+        standby: standby.whole()?.id,
+        server: server.id.clone(),
+        service: server.service.clone(),
+        is_held: true,
+        has_last_point: false,
+        has_fresh_files: false,
+    })
 }
 
 fn take_leases(state: &mut State, name: &DeploymentName) {
