@@ -183,12 +183,6 @@ impl Bank {
         &self.writer
     }
 
-    /// Ends the client, and returns the compose file.
-    #[must_use]
-    pub fn into_compose(self) -> Value {
-        self.compose
-    }
-
     /// Returns all acknowledged commits so far, oldest first.
     #[must_use]
     pub fn commits(&self) -> Vec<Commit> {
@@ -237,8 +231,7 @@ fn last_node(c: &Cluster) -> Result<&Node> {
     c.nodes().last().context("no nodes")
 }
 
-/// Applies a compose file as the deployment `name`.
-pub fn apply(node: &Node, name: &str, compose: &Value) -> Result<Value> {
+fn apply(node: &Node, name: &str, compose: &Value) -> Result<Value> {
     let project = format!("/srv/{name}");
     let directory = node.host().path(&project);
     fs::create_dir_all(&directory)?;

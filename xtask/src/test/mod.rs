@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn all_has_the_plug_and_the_guests() {
         let expected = "default slow gitea entry networks engines s3 api plug points recipes \
-                        moves standby sites kernel";
+                        moves standby sync sites kernel";
         assert_eq!(suites_of("--all").unwrap(), expected);
         assert_eq!(suites_of("--all word").unwrap(), "default");
     }

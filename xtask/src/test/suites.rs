@@ -53,7 +53,7 @@ pub(super) const RELEASES: Suite = Suite {
 };
 
 /// In the order in which `--all` runs them.
-pub(super) static SUITES: [Suite; 16] = [
+pub(super) static SUITES: [Suite; 17] = [
     DEFAULT,
     Suite {
         name: "slow",
@@ -118,6 +118,11 @@ pub(super) static SUITES: [Suite; 16] = [
             Part::Tests(Scope::Targets(&["hard_standbys", "standby_databases"])),
             Part::Guest(Guest::PowerCut),
         ],
+    },
+    Suite {
+        name: "sync",
+        about: "PostgreSQL with `standby: sync` under faults; needs micromamba",
+        parts: &[Part::Tests(Scope::Targets(&["hard_sync"]))],
     },
     Suite {
         name: "sites",

@@ -1,5 +1,5 @@
 //! `cargo xtask bench volumes`: backups, restores, moves and standbys of a volume, beside Debian's
-//! restic, rsync and PostgreSQL's streaming replication.
+//! restic, rsync, Patroni and PostgreSQL's streaming replication.
 
 mod agents;
 mod files;
@@ -10,6 +10,7 @@ mod standbys;
 mod testbed;
 
 use std::fs;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -18,6 +19,7 @@ use argh::FromArgs;
 use jaco_it::sites::Keys;
 use jaco_lab::Host;
 use jaco_lab::applications::Application::{GiteaWithPostgres, GiteaWithSqlite, WordPress};
+use jaco_lab::ledger::Database::{Postgres, Postgres13, Postgres18};
 use serde_json::Value;
 
 use crate::measure::ms;
@@ -25,6 +27,7 @@ use crate::{Figure, Goal, PartSpec, Reporter, given_or_release, on_lab, parse_pa
 use restic::Restic;
 use standbys::Scale;
 use standbys::sites::{self, Case};
+use standbys::sync::{self, commits, losses};
 use testbed::{Testbed, mount_xfs};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,13 +38,14 @@ enum Part {
     Failover,
     StandbyCost,
     Site(Case),
+    Sync(sync::Case),
 }
 
 /// The parts that one `--part` names.
 #[derive(Debug)]
 struct Parts(Vec<Part>);
 
-const PARTS: [PartSpec<Part>; 12] = [
+const PARTS: [PartSpec<Part>; 21] = [
     (
         "ext4",
         Part::Ext4,
@@ -81,6 +85,15 @@ const PARTS: [PartSpec<Part>; 12] = [
     ("sites-apply", Part::Site(Case::Apply), sites::databases::APPLY_METHOD),
     ("sites-idle", Part::Site(Case::Idle), sites::files::IDLE_METHOD),
     ("sites-mariadb", Part::Site(Case::LargeMariaDb), sites::databases::MARIADB_METHOD),
+    ("sync-patroni", Part::Sync(sync::Case::Patroni), losses::PATRONI_METHOD),
+    ("sync-13", Part::Sync(sync::Case::Losses(Postgres13)), losses::METHOD),
+    ("sync-15", Part::Sync(sync::Case::Losses(Postgres)), losses::METHOD),
+    ("sync-18", Part::Sync(sync::Case::Losses(Postgres18)), losses::METHOD),
+    ("sync-large", Part::Sync(sync::Case::Large), losses::METHOD),
+    ("sync-gitea", Part::Sync(sync::Case::Gitea), losses::GITEA_METHOD),
+    ("sync-commits", Part::Sync(sync::Case::Commits), commits::METHOD),
+    ("sync-upgrade", Part::Sync(sync::Case::Upgrade), commits::UPGRADE_METHOD),
+    ("sync-stalls", Part::Sync(sync::Case::Stalls), commits::STALLS_METHOD),
 ];
 
 /// Measure backups, restores, moves and standbys of a volume, and the pause of its service.
@@ -91,7 +104,9 @@ const PARTS: [PartSpec<Part>; 12] = [
     note = "Backs up and restores 1 GB beside restic, measures the pause on ext4 and XFS,",
     note = "moves a PostgreSQL beside rsync, and loses hosts with standbys beside a",
     note = "streaming replica. The part sites has projects with one standby for all data;",
-    note = "it needs micromamba and 20 GB of disk, and CUTS=N sets its power cuts."
+    note = "it needs micromamba and 20 GB of disk, and CUTS=N sets its power cuts.",
+    note = "The part sync has `standby: sync` beside Patroni and pg_receivewal; it needs",
+    note = "micromamba, 35 GB of disk and three hours."
 )]
 pub(crate) struct Volumes {
     /// use 10 GB instead of 1 GB; needs 35 GB of disk, and leaves out the standbys
@@ -100,11 +115,21 @@ pub(crate) struct Volumes {
     /// try the parts of standbys with little data and two rounds
     #[argh(switch)]
     quick: bool,
-    /// run only this part: ext4, xfs, move, failover, standby-cost or sites; or one of
+    /// run only this part: ext4, xfs, move, failover, standby-cost, sites or sync; or one of
     /// sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-files, sites-apply,
-    /// sites-idle and sites-mariadb
+    /// sites-idle, sites-mariadb, sync-patroni, sync-13, sync-15, sync-18, sync-large, sync-gitea,
+    /// sync-commits, sync-upgrade and sync-stalls
     #[argh(option, from_str_fn(part))]
     part: Vec<Parts>,
+    /// for the parts of sync: the size of the database
+    #[argh(option)]
+    megabytes: Option<u64>,
+    /// for the parts of sync: the number of power cuts, samples or stalls
+    #[argh(option)]
+    rounds: Option<NonZeroU32>,
+    /// for the parts of sync: the number of losses that run side by side; 1 by default
+    #[argh(option, default = "NonZeroUsize::MIN")]
+    labs: NonZeroUsize,
     /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
@@ -114,9 +139,9 @@ pub(crate) struct Volumes {
 }
 
 fn part(text: &str) -> Result<Parts, String> {
-    if text == "sites" {
-        let all = PARTS.iter().map(|(_, part, _)| *part);
-        return Ok(Parts(all.filter(|part| matches!(part, Part::Site(_))).collect()));
+    if ["sites", "sync"].contains(&text) {
+        let members = PARTS.iter().filter(|(name, ..)| name.starts_with(text));
+        return Ok(Parts(members.map(|(_, part, _)| *part).collect()));
     }
     Ok(Parts(vec![parse_part(&PARTS, text)?]))
 }
@@ -131,9 +156,16 @@ impl Volumes {
         let selected = Vec::from_iter(self.part.into_iter().flat_map(|parts| parts.0));
         let scale = if self.quick { Scale::QUICK } else { Scale::FULL };
         let jaco = given_or_release(self.jaco)?;
+        let sync_options = sync::Options {
+            binary: &jaco,
+            scale,
+            megabytes: self.megabytes,
+            rounds: self.rounds.map(NonZeroU32::get),
+            labs: self.labs.get(),
+        };
         Reporter::new(suite, self.json, write)?.measure(&PARTS, &selected, |part, reporter| {
-            // A site has its own size.
-            reporter.suite = if matches!(part, Part::Site(_)) { "volumes" } else { suite };
+            let has_own_size = matches!(part, Part::Site(_) | Part::Sync(_));
+            reporter.suite = if has_own_size { "volumes" } else { suite };
             match part {
                 Part::Ext4 => on_one_host(&jaco, |host| {
                     on_ext4(&Testbed::start(&jaco, host, gigabytes)?, reporter)
@@ -146,13 +178,16 @@ impl Volumes {
                     on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
                 }),
                 Part::Move => moves::measure(&jaco, self.large, reporter),
-                Part::Failover | Part::StandbyCost | Part::Site(_) if self.large => {
+                Part::Failover | Part::StandbyCost | Part::Site(_) | Part::Sync(_)
+                    if self.large =>
+                {
                     eprintln!("standbys: left out, because they are measured with 1 GB");
                     Ok(())
                 }
                 Part::Failover => standbys::failover::measure(&jaco, scale, reporter),
                 Part::StandbyCost => standbys::cost::measure(&jaco, scale, reporter),
                 Part::Site(case) => sites::measure(&jaco, case, scale, reporter),
+                Part::Sync(case) => sync::measure(case, sync_options, reporter),
             }
         })?;
         Ok(ExitCode::SUCCESS)

@@ -5,6 +5,7 @@ pub(super) mod cost;
 pub(super) mod failover;
 mod replica;
 pub(super) mod sites;
+pub(super) mod sync;
 mod usage;
 
 use std::time::Duration;

@@ -1,0 +1,101 @@
+//! The primary's host is lost in several ways, and the standby takes over with every commit.
+
+use std::fs::File;
+use std::io::Write;
+
+use anyhow::{Result, ensure};
+use jaco_it::bank::FIRST_VOLUME;
+use jaco_it::sync::{self, HOLDER, Loss, NODES, PRIMARY, THIRD, with_three_nodes};
+use jaco_it::{jaco_binary, now, sites, standbys};
+use jaco_lab::ledger::{Chore, Database};
+
+use crate::{await_departure, await_replica_reason, in_sync, query, survives};
+
+#[test]
+fn postgres_13_is_cut_off_with_a_client_of_its_own() -> Result<()> {
+    lose_after_chores("sync-13", Database::Postgres13, Loss::Partition)
+}
+
+#[test]
+fn postgres_18_loses_its_power() -> Result<()> {
+    lose_after_chores("sync-18", Database::Postgres18, Loss::PowerCut)
+}
+
+fn lose_after_chores(name: &str, database: Database, loss: Loss) -> Result<()> {
+    with_three_nodes(&jaco_binary()?, name, |c| {
+        let bank = sync::open(c, database)?;
+        let server = bank.ledger(c.node(PRIMARY), "db")?;
+        server.perform(Chore::Tablespace)?;
+        await_departure(c, &bank)?;
+        sync::await_entry(c)?;
+        for chore in [Chore::CreateDatabase, Chore::BulkLoad, Chore::VacuumFull] {
+            server.perform(chore)?;
+        }
+        survives(c, &bank, loss)?;
+        println!("in sync {:.1?} after the return", loss.repair(c)?);
+        bank.is_whole_on(c, HOLDER)
+    })
+}
+
+#[test]
+fn a_shutdown_keeps_unlogged_tables_and_slots() -> Result<()> {
+    in_sync("sync-shutdown", |c, bank| {
+        query(c, bank, "CREATE UNLOGGED TABLE drafts AS SELECT 'draft' AS name")?;
+        query(c, bank, "SELECT pg_create_physical_replication_slot('reader', true)")?;
+        let began = now();
+        c.node_mut(PRIMARY).daemon().stop_for_shutdown()?;
+        ensure!(!standbys::runs_on(c.node(PRIMARY), bank)?, "the server outlasts its daemon");
+        bank.is_whole_on(c, HOLDER)?;
+        println!("a shutdown: commits again after {:.1?}", now().duration_since(began)?);
+        let kept = bank.ledger(c.node(HOLDER), "db")?.query(
+            "SELECT name, slot_name FROM drafts, pg_replication_slots WHERE NOT temporary",
+        )?;
+        ensure!(kept.trim() == "draft|reader", "the new primary has {kept:?}");
+        c.node_mut(PRIMARY).daemon().start_again()?;
+        sync::await_entry(c).map(drop)
+    })
+}
+
+#[test]
+fn a_daemon_that_stays_away_is_a_lost_host() -> Result<()> {
+    in_sync("sync-away", |c, bank| {
+        c.node_mut(PRIMARY).daemon().kill()?;
+        standbys::await_stop(c.node(PRIMARY), bank)?;
+        bank.is_whole_on(c, HOLDER)?;
+
+        // The standby lacks this change, so the old copy must be kept.
+        let volume = c.node(PRIMARY).host().data_dir().join(FIRST_VOLUME);
+        let mut settings = File::options().append(true).open(volume.join("db/postgresql.conf"))?;
+        writeln!(settings, "work_mem = 8MB")?;
+        c.node_mut(PRIMARY).daemon().start_again()?;
+        standbys::await_copy(c.node(PRIMARY), bank, "diverged")?;
+        sync::await_entry(c).map(drop)
+    })
+}
+
+#[test]
+fn a_rebooted_standby_has_every_commit() -> Result<()> {
+    in_sync("sync-reboot", |c, bank| {
+        bank.writer().await_more()?;
+        // The daemons end first, so that none sees another host go down.
+        for node in NODES {
+            c.node_mut(node).daemon().kill()?;
+        }
+        NODES.into_iter().try_for_each(|node| c.node(node).host().power_off())?;
+        c.bring_back(HOLDER)?;
+        c.bring_back(THIRD)?;
+        c.await_down(PRIMARY, THIRD)?;
+        await_replica_reason(c, "takes over at")?;
+        c.node(THIRD).ok(&["--yes", "promote", &bank.group()])?;
+        standbys::await_start(c.node(HOLDER), bank)?;
+        bank.ledger(c.node(HOLDER), "db")?.verify(&bank.commits())
+    })
+}
+
+#[test]
+fn gitea_keeps_every_issue() -> Result<()> {
+    sites::with_three_nodes(&jaco_binary()?, "sync-gitea", |c| {
+        println!("Gitea: {:.1?}", sync::gitea::lose_host(c)?.check()?);
+        Ok(())
+    })
+}

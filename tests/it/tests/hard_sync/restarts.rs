@@ -1,0 +1,90 @@
+//! Daemons, agents and the server stall, restart or crash. Afterwards a loss still costs no commit.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use jaco_it::moves::{agents, server};
+use jaco_it::standbys;
+use jaco_it::sync::{self, HOLDER, Loss, NODES, PRIMARY, THIRD, is_in_sync};
+use jaco_lab::ledger::Chore;
+use jaco_lab::{ContainerProcess, until_every};
+
+use crate::{await_departure, commits_through, in_sync, query, survives};
+
+/// Lists the processes that serve the client.
+const SESSIONS: &str = "SELECT pid FROM pg_stat_activity WHERE client_addr <> '127.0.0.1'";
+
+#[test]
+fn daemons_and_agents_restart_without_cutting_a_connection() -> Result<()> {
+    in_sync("sync-restarts", |c, bank| {
+        let sessions = query(c, bank, SESSIONS)?;
+        commits_through(bank, "a stall", || sync::stall(c, Duration::from_secs(4)))?;
+        for (node, role) in [(PRIMARY, "primary"), (HOLDER, "standby")] {
+            sync::await_entry(c)?;
+            commits_through(bank, &format!("a restart of the {role}'s daemon"), || {
+                c.node_mut(node).daemon().stop()?;
+                bank.writer().await_more()?;
+                c.node_mut(node).daemon().start_again()?;
+                c.healthy(&NODES)?;
+                sync::await_entry(c).map(drop)
+            })?;
+            commits_through(bank, &format!("a crash of the {role}'s agents"), || {
+                agents(c.node(node).host()).iter().for_each(ContainerProcess::kill);
+                Ok(())
+            })?;
+            sync::await_entry(c)?;
+            commits_through(bank, &format!("a crash of the {role}'s daemon"), || {
+                c.node_mut(node).daemon().kill()?;
+                c.node_mut(node).daemon().start_again()?;
+                c.healthy(&NODES).map(drop)
+            })?;
+        }
+        ensure!(query(c, bank, SESSIONS)? == sessions, "the client has lost its connection");
+        survives(c, bank, Loss::PowerCut)
+    })
+}
+
+#[test]
+fn a_server_that_crashes_returns_into_sync() -> Result<()> {
+    in_sync("sync-server", |c, bank| {
+        commits_through(bank, "a killed server", || {
+            server(c.node(PRIMARY).host())?.kill();
+            await_departure(c, bank).map(drop)
+        })?;
+        sync::await_entry(c)?;
+        commits_through(bank, "a killed backend", || {
+            bank.ledger(c.node(PRIMARY), "db")?.perform(Chore::Crash)
+        })?;
+        standbys::await_refresh(c.node(THIRD), bank)?;
+        survives(c, bank, Loss::PowerCut)
+    })
+}
+
+#[test]
+fn commits_go_on_without_a_tap() -> Result<()> {
+    in_sync("sync-no-tap", |c, bank| {
+        let host = c.node(PRIMARY).host();
+        let kill_agents = || agents(host).iter().for_each(ContainerProcess::kill);
+        commits_through(bank, "taps that end at once", || {
+            kill_agents();
+            let enough = bank.commits().len() + 500;
+            until_every("commits", standbys::TIMEOUT, Duration::from_millis(2), || {
+                kill_agents();
+                Ok((bank.commits().len() >= enough).then_some(()))
+            })
+        })?;
+        ensure!(!is_in_sync(&standbys::view(c.node(THIRD), bank)?), "in sync without a tap");
+        bank.is_whole_on(c, PRIMARY)?;
+        sync::await_entry(c)?;
+
+        // Without Docker, nothing can change the setting of the server.
+        host.pause_engine()?;
+        let outcome = commits_through(bank, "no tap and no Docker", || {
+            kill_agents();
+            standbys::await_start(c.node(HOLDER), bank)
+        });
+        host.resume_engine()?;
+        outcome?;
+        bank.has_commits_on(c.node(HOLDER))
+    })
+}

@@ -1,0 +1,125 @@
+//! The setting that makes commits wait never stays in the data, and overrides none of the user's.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::bank::{Bank, FIRST_VOLUME, Storage, copy_entries};
+use jaco_it::sync::{self, HOLDER, PRIMARY, THIRD, is_in_sync, with_three_nodes};
+use jaco_it::{Cluster, jaco_binary, standbys, with_cluster};
+use jaco_lab::ledger::{DATA, Database, Ledger};
+use jaco_lab::until;
+use serde_json::{Value, json};
+
+use crate::{await_departure, commits_through, in_sync, query};
+
+const SETTING: &str = "synchronous_standby_names";
+
+#[test]
+fn the_data_takes_commits_wherever_it_is_started() -> Result<()> {
+    in_sync("sync-data", |c, bank| {
+        query(c, bank, "ALTER SYSTEM SET work_mem = '8MB'")?;
+        await_settings_without(c, SETTING)?;
+        a_copy_takes_commits(c, bank).context("`docker run`")?;
+
+        commits_through(bank, "a reset of all settings", || {
+            query(c, bank, "ALTER SYSTEM RESET ALL; SELECT pg_reload_conf()").map(drop)
+        })?;
+        until("the setting", standbys::TIMEOUT, || {
+            Ok(query(c, bank, &format!("SHOW {SETTING}"))?.contains("jaco").then_some(()))
+        })?;
+
+        let before = c.start_times(bank.name())?;
+        bank.keep_standby(c, &json!("manual"))?;
+        await_settings_without(c, "include")?;
+        bank.is_whole_on(c, PRIMARY)?;
+        sync::request(c, bank)?;
+        sync::await_entry(c)?;
+        ensure!(c.start_times(bank.name())? == before, "a container was restarted");
+
+        commits_through(bank, "a move", || {
+            let target = c.node(HOLDER).name();
+            c.node(THIRD).ok(&["--yes", "move", &bank.group(), "--to", target]).map(drop)
+        })?;
+        sync::await_entry(c)?;
+        bank.is_whole_on(c, HOLDER)
+    })
+}
+
+fn a_copy_takes_commits(c: &Cluster, bank: &Bank) -> Result<()> {
+    let host = c.node(PRIMARY).host();
+    let server = c.node(PRIMARY).container(bank.name(), "db")?.id;
+    let copy = host.data_dir().join("copy");
+    host.run_docker(&["pause", &server])?;
+    copy_entries(&volume(c), &copy)?;
+    host.run_docker(&["unpause", &server])?;
+    let mount = format!("--volume={}:{DATA}", copy.display());
+    let image = Database::Postgres.image();
+    host.run_docker(&["run", "--detach", "--network=none", "--name=copy", &mount, image])?;
+    Ledger::in_container(host, "copy").write_to("127.0.0.1")?.await_more()?;
+    host.engine().remove("copy")
+}
+
+#[test]
+fn a_server_that_cannot_have_sync_gives_the_reason() -> Result<()> {
+    with_three_nodes(&jaco_binary()?, "sync-refused", |c| {
+        let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
+        let logins = volume(c).join("db/pg_hba.conf");
+        let usual_logins = fs::read_to_string(&logins)?;
+        reload_with(c, &bank, &logins, "host all all all trust\n")?;
+        sync::request(c, &mut bank)?;
+        let standby = await_reason(c, &bank, "pg_hba.conf")?;
+        ensure!(standby["sync"]["acts_as"] == "auto", "{standby:#}");
+        standbys::await_view(c.node(THIRD), &bank, "the log", |view| view["follows_log"] == true)?;
+        reload_with(c, &bank, &logins, &usual_logins)?;
+        sync::await_entry(c)?;
+
+        query(c, &bank, "ALTER SYSTEM SET synchronous_commit = local; SELECT pg_reload_conf()")?;
+        ensure!(await_departure(c, &bank)?["sync"]["acts_as"] == "manual");
+        await_reason(c, &bank, "synchronous_commit")?;
+        query(c, &bank, &format!("ALTER SYSTEM SET {SETTING} = own"))?;
+        query(c, &bank, "ALTER SYSTEM RESET synchronous_commit; SELECT pg_reload_conf()")?;
+        await_reason(c, &bank, SETTING)?;
+        ensure!(query(c, &bank, &format!("SHOW {SETTING}"))? == "own");
+        query(c, &bank, "ALTER SYSTEM RESET ALL; SELECT pg_reload_conf()")?;
+        sync::await_entry(c)?;
+        bank.is_whole_on(c, PRIMARY)
+    })
+}
+
+#[test]
+fn two_nodes_stream_the_log_and_no_commit_waits() -> Result<()> {
+    with_cluster("sync-pair", 2, 2, |c| {
+        let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
+        bank.keep_standby(c, &json!("sync"))?;
+        standbys::await_refresh(c.node(HOLDER), &bank)?;
+        await_reason(c, &bank, "three voters")?;
+        let streams = "SELECT DISTINCT application_name, sync_state FROM pg_stat_replication";
+        let streams = query(c, &bank, streams)?;
+        ensure!(streams == "jaco|async", "{streams}");
+        Ok(())
+    })
+}
+
+fn reload_with(c: &Cluster, bank: &Bank, file: &Path, content: &str) -> Result<()> {
+    fs::write(file, content)?;
+    query(c, bank, "SELECT pg_reload_conf()").map(drop)
+}
+
+/// Waits until the group is out of sync, with this text in the reason or the remedy.
+fn await_reason(c: &Cluster, bank: &Bank, text: &str) -> Result<Value> {
+    standbys::await_view(c.node(HOLDER), bank, text, |standby| {
+        !is_in_sync(standby) && standby["sync"].to_string().contains(text)
+    })
+}
+
+fn await_settings_without(c: &Cluster, text: &str) -> Result<()> {
+    let file = volume(c).join("db/postgresql.auto.conf");
+    until(&format!("settings without {text}"), standbys::TIMEOUT, || {
+        Ok((!fs::read_to_string(&file)?.contains(text)).then_some(()))
+    })
+}
+
+fn volume(c: &Cluster) -> PathBuf {
+    c.node(PRIMARY).host().data_dir().join(FIRST_VOLUME)
+}

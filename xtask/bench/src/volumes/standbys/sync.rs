@@ -1,0 +1,73 @@
+//! `standby: sync` beside Patroni and `pg_receivewal`. Each case has labs of its own.
+
+pub(in crate::volumes) mod commits;
+pub(in crate::volumes) mod losses;
+mod patroni;
+mod template;
+
+use std::path::Path;
+
+use anyhow::Result;
+use jaco_lab::ensure_tools;
+use jaco_lab::ledger::Database;
+
+use super::Scale;
+use crate::{Figure, Goal, Reporter};
+
+/// A row of figures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::volumes) enum Case {
+    Patroni,
+    Losses(Database),
+    Large,
+    Gitea,
+    Commits,
+    Upgrade,
+    Stalls,
+}
+
+/// The choices of the command line.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::volumes) struct Options<'a> {
+    pub(in crate::volumes) binary: &'a Path,
+    pub(in crate::volumes) scale: Scale,
+    /// Replaces the size of the database.
+    pub(in crate::volumes) megabytes: Option<u64>,
+    /// Replaces the number of power cuts, samples or stalls.
+    pub(in crate::volumes) rounds: Option<u32>,
+    /// The number of losses that run side by side.
+    pub(in crate::volumes) labs: usize,
+}
+
+impl Options<'_> {
+    fn megabytes(&self) -> u64 {
+        self.megabytes.unwrap_or(self.scale.postgres_megabytes)
+    }
+
+    /// Returns the number of rounds of a case that has `factor` times as many as the others.
+    fn rounds(&self, factor: u32) -> u32 {
+        self.rounds.unwrap_or(factor * self.scale.rounds)
+    }
+}
+
+pub(in crate::volumes) fn measure(
+    case: Case,
+    options: Options<'_>,
+    reporter: &mut Reporter,
+) -> Result<()> {
+    ensure_tools()?;
+    let figures = match case {
+        Case::Patroni => losses::beside_patroni(options),
+        Case::Losses(database) => losses::of_version(database, options),
+        Case::Large => losses::of_large_database(options),
+        Case::Gitea => losses::of_gitea(options),
+        Case::Commits => commits::beside_receivewal(options),
+        Case::Upgrade => commits::during_upgrade(options),
+        Case::Stalls => commits::during_stalls(options),
+    };
+    figures?.iter().try_for_each(|figure| reporter.record(figure))
+}
+
+fn count(name: &'static str, count: usize, goal: Goal) -> Figure {
+    Figure::new(name, count as f64, "", goal)
+}

@@ -1,0 +1,202 @@
+//! Lost hosts. Each loss has a new cluster, because a second takeover within ten minutes waits longer.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use jaco_it::bank::Bank;
+use jaco_it::sync::{self, Loss, NODES, PRIMARY, Takeover, with_three_nodes};
+use jaco_it::{Cluster, Random, sites, unix_ms};
+use jaco_lab::ledger::{Database, Ledger};
+
+use super::template::Template;
+use super::{Options, count, patroni};
+use crate::measure::sleep;
+use crate::volumes::standbys::{highest_of, median_of};
+use crate::{Figure, Goal};
+
+pub(in crate::volumes) const METHOD: &str = "Each loss has a new cluster of three hosts with one \
+    disk. The first runs PostgreSQL with `standby: sync`, and is the leader in every third loss. A \
+    client on the third commits 100 times a second, gives a connection up after 10 s, and \
+    reconnects by name. Once the group is in sync, changes of random rows bring the log since the \
+    point to a random size below 128 MiB, which stands for a random time between two points. After \
+    2 to 4 s more, the host loses its link and its processes, but the machine keeps its page cache. \
+    In a partition the host runs on, with a second client of its own. Every acknowledged commit is \
+    then looked up, and `amcheck` must find nothing. A time is a median unless it is named otherwise.";
+
+pub(in crate::volumes) const PATRONI_METHOD: &str = "JACO's power cuts are those of the part \
+    `sync-15`, and the old host returns after each. Then three such hosts run Debian's etcd, and the \
+    first two run two clusters of Debian's Patroni with the same server and data. One has the \
+    defaults, and the other `synchronous_mode`. Both have `use_pg_rewind`, so that the old primary \
+    returns. The same client tries both hosts in turn. After 5 to 15 s of commits, the host of both \
+    primaries is cut in the same way. The network has no delay, which is the best case for an \
+    asynchronous replica.";
+
+pub(in crate::volumes) const GITEA_METHOD: &str = "Gitea and PostgreSQL run as in the part \
+    `sites-gitea-postgres`, with `standby: sync` in the top-level `x-jaco`. Beside the uploads and \
+    pushes, a client opens an issue each second, and those count as the commits. Each power cut has \
+    a new cluster.";
+
+/// A point is due after this much log.
+pub(super) const POINT_BYTES: u64 = 128 << 20;
+
+/// One loss of a host.
+#[derive(Debug)]
+struct Round {
+    takeover: Takeover,
+    /// The outage that `status` has announced.
+    estimate: Duration,
+}
+
+pub(super) fn of_version(database: Database, options: Options<'_>) -> Result<Vec<Figure>> {
+    let n_cuts = options.rounds(if database == Database::Postgres { 6 } else { 2 }) as usize;
+    let n_partitions = n_cuts / 3;
+    let template = Template::fill(database, options.megabytes())?;
+    let takeovers = side_by_side(options, n_cuts + n_partitions, |c, number| {
+        let loss = if number % 4 == 3 { Loss::Partition } else { Loss::PowerCut };
+        let bank = enter(c, &template, number)?;
+        Ok(lose_host(c, &bank, loss)?.takeover)
+    })?;
+    let mut figures = vec![
+        template.size(),
+        count("power cuts", n_cuts, Goal::None),
+        count("partitions", n_partitions, Goal::None),
+    ];
+    figures.extend(figures_of(&takeovers, Goal::AtMost(15.0), Goal::AtMost(20.0)));
+    Ok(figures)
+}
+
+pub(super) fn beside_patroni(options: Options<'_>) -> Result<Vec<Figure>> {
+    let n_cuts = options.rounds(1) as usize;
+    let template = Template::fill(Database::Postgres, options.megabytes())?;
+    let rounds = side_by_side(options, n_cuts, |c, number| {
+        let bank = enter(c, &template, number)?;
+        Ok((lose_host(c, &bank, Loss::PowerCut)?.takeover, Loss::PowerCut.repair(c)?))
+    })?;
+    let (takeovers, returns): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
+    let longest_return = highest_of(&returns, Duration::as_secs_f64);
+    let mut figures = vec![template.size(), count("power cuts", n_cuts, Goal::None)];
+    for (peer, peer_takeovers) in patroni::lose_hosts(&template, n_cuts)? {
+        let ours = figures_of(&takeovers, Goal::AtMost(15.0), Goal::AtMost(20.0));
+        let theirs = figures_of(&peer_takeovers, Goal::None, Goal::None);
+        for (figure, peer_figure) in ours.into_iter().zip(theirs) {
+            figures.push(Figure { peer: Some((peer, peer_figure.value)), ..figure });
+        }
+    }
+    let name = "longest time from the old host's return until in sync";
+    figures.push(Figure::new(name, longest_return, "s", Goal::AtMost(60.0)));
+    Ok(figures)
+}
+
+pub(super) fn of_large_database(options: Options<'_>) -> Result<Vec<Figure>> {
+    let megabytes = options.megabytes.unwrap_or(10 * options.scale.postgres_megabytes);
+    let template = Template::fill(Database::Postgres, megabytes)?;
+    let rounds = side_by_side(options, options.rounds.unwrap_or(1) as usize, |c, number| {
+        let bank = enter(c, &template, number)?;
+        lose_host(c, &bank, Loss::PowerCut)
+    })?;
+    let takeovers = Vec::from_iter(rounds.iter().map(|round| round.takeover));
+    let error = highest_of(&rounds, |round| {
+        let ratio = round.takeover.outage.div_duration_f64(round.estimate);
+        ratio.max(ratio.recip())
+    });
+    let mut figures = vec![template.size(), count("power cuts", rounds.len(), Goal::None)];
+    figures.extend(figures_of(&takeovers, Goal::None, Goal::None));
+    figures.push(Figure::new("factor by which the estimate is off", error, "", Goal::AtMost(2.0)));
+    Ok(figures)
+}
+
+pub(super) fn of_gitea(options: Options<'_>) -> Result<Vec<Figure>> {
+    let mut takeovers = Vec::new();
+    for _ in 0..options.rounds(1) {
+        sites::with_three_nodes(options.binary, "bench-sync-gitea", |c| {
+            let takeover = sync::gitea::lose_host(c)?;
+            eprintln!("Gitea: {takeover:.1?}");
+            takeovers.push(takeover);
+            Ok(())
+        })?;
+    }
+    let mut figures = vec![count("power cuts", takeovers.len(), Goal::None)];
+    figures.extend(figures_of(&takeovers, Goal::AtMost(30.0), Goal::None));
+    Ok(figures)
+}
+
+/// Runs each numbered round on a new cluster, and returns the results in any order.
+fn side_by_side<T: Send>(
+    options: Options<'_>,
+    n_rounds: usize,
+    round: impl Fn(&mut Cluster, usize) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    let next = AtomicUsize::new(0);
+    let work = || -> Result<Vec<T>> {
+        let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        let run = |number| with_three_nodes(options.binary, "bench-sync", |c| round(c, number));
+        numbers.take_while(|number| *number < n_rounds).map(run).collect()
+    };
+    thread::scope(|scope| {
+        let workers = Vec::from_iter((0..options.labs).map(|_| scope.spawn(work)));
+        let mut results = Vec::new();
+        for worker in workers {
+            results.extend(worker.join().map_err(|_| anyhow!("a round panicked"))??);
+        }
+        Ok(results)
+    })
+}
+
+fn enter(c: &mut Cluster, template: &Template, number: usize) -> Result<Bank> {
+    let stays_leader = number.is_multiple_of(NODES.len());
+    if !stays_leader {
+        c.node_mut(PRIMARY).daemon().stop()?;
+        c.node_mut(PRIMARY).daemon().start_again()?;
+        c.healthy(&NODES)?;
+    }
+    let mut bank = template.open(c)?;
+    sync::request(c, &mut bank)?;
+    Ok(bank)
+}
+
+fn lose_host(c: &mut Cluster, bank: &Bank, loss: Loss) -> Result<Round> {
+    let mut random = Random::new(unix_ms());
+    let log_bytes = sync::await_entry(c)?["sync"]["log_bytes"].as_u64().unwrap_or_default();
+    let missing_bytes = random.below(POINT_BYTES).saturating_sub(log_bytes);
+    write_log(&bank.ledger(c.node(PRIMARY), "db")?, missing_bytes)?;
+    sleep(Duration::from_millis(2000 + random.below(2000)));
+    let view = &sync::await_entry(c)?["sync"];
+    let estimate = Duration::from_millis(view["takeover_ms"].as_u64().context("no estimate")?);
+    let round = Round { takeover: loss.inflict(c, bank)?, estimate };
+    eprintln!("{loss:?} with {} bytes of log: {round:.1?}", view["log_bytes"]);
+    Ok(round)
+}
+
+/// Rewrites random accounts until the log has grown by this much.
+pub(super) fn write_log(server: &Ledger, bytes: u64) -> Result<()> {
+    let statement = format!(
+        "DO $$ DECLARE
+            start pg_lsn := pg_current_wal_insert_lsn();
+            last int := (SELECT max(id) FROM accounts);
+        BEGIN WHILE pg_current_wal_insert_lsn() - start < {bytes} LOOP
+            UPDATE accounts SET balance = balance
+            WHERE id = ANY (ARRAY(SELECT (random() * last)::int FROM generate_series(1, 100)));
+            COMMIT;
+        END LOOP; END $$"
+    );
+    server.query(&statement).map(drop)
+}
+
+fn figures_of(takeovers: &[Takeover], median: Goal, longest: Goal) -> [Figure; 4] {
+    let n_acknowledged = takeovers.iter().map(|takeover| takeover.n_acknowledged).sum();
+    let n_lost = takeovers.iter().map(|takeover| takeover.n_lost).sum();
+    let outage = |takeover: &Takeover| takeover.outage.as_secs_f64();
+    [
+        count("acknowledged commits", n_acknowledged, Goal::None),
+        count("lost commits", n_lost, Goal::AtMost(0.0)),
+        Figure::new("time to the first commit", median_of(takeovers, outage), "s", median),
+        Figure::new(
+            "longest time to the first commit",
+            highest_of(takeovers, outage),
+            "s",
+            longest,
+        ),
+    ]
+}
