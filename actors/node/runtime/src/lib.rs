@@ -85,7 +85,7 @@ pub use left_volumes::LeftVolume;
 pub use load_sampler::{HostCounters, LoadSampler};
 pub use locks::CopyLock;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
-pub use processes::has_process;
+pub use processes::{has_process, terminate};
 pub use shortages::scarce_memory;
 pub use terminal::TerminalSize;
 pub use usage::{Cgroup, Counters};

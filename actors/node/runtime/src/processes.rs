@@ -31,7 +31,7 @@ pub(crate) async fn find(containers: BTreeSet<String>, socket: &Path) -> Option<
 }
 
 /// Kills all processes of a container, or sends SIGTERM to those whose parent is outside of it.
-pub(crate) fn terminate(container: &str, by_force: bool) -> Result<(), EngineFault> {
+pub fn terminate(container: &str, by_force: bool) -> Result<(), EngineFault> {
     let pids: Vec<Pid> = of(container).collect();
     let is_top =
         |pid: &&Pid| parent_and_session(**pid).is_none_or(|(parent, _)| !pids.contains(&parent));

@@ -102,6 +102,9 @@ impl RuntimeCore {
                 self.network.set_isolation(status);
             }
             Input::DaemonPlan(plan) => self.lease.set_plan(plan),
+            Input::StandbyConfirmed { record, asked_at } => {
+                self.tasks.iter_mut().for_each(|task| task.standby_confirmed(record, asked_at));
+            }
             Input::Mtu(mtu) => self.network.set_mtu(mtu),
             Input::HostAddresses(endpoints, others) => self.node.set_addresses(endpoints, others),
             Input::Mesh(mesh) => self.node.set_mesh(mesh),

@@ -1,7 +1,7 @@
 //! Inputs of the runtime core, and the data that the engine reports.
 
 use crate::{Condition, ContainerPlan, HoldRequest, Writer};
-use jaco_kit_core::{OpId, Policy, Queued};
+use jaco_kit_core::{Mono, OpId, Policy, Queued};
 use jaco_model::entity::{Capacity, InstanceStatus, MeshFacts, Platform};
 pub use jaco_model::error::PullReason;
 use jaco_model::spec::Probe;
@@ -22,6 +22,12 @@ pub enum Input {
     /// started, but running containers are kept.
     Isolation(Result<(), Fault>),
     DaemonPlan(DaemonPlan),
+    /// The standby that this record names has answered a message from `asked_at`, so it had not begun
+    /// to take over by then.
+    StandbyConfirmed {
+        record: u64,
+        asked_at: Mono,
+    },
     /// MTU of new bridges, in bytes.
     Mtu(u16),
     /// Sets or clears a condition of the node.
@@ -150,6 +156,7 @@ impl Queued for Input {
             Input::StateMayBeStale(_) => Policy::Change("staleness"),
             Input::Isolation(_) => Policy::Change("isolation"),
             Input::DaemonPlan(_) => Policy::Newest("plan"),
+            Input::StandbyConfirmed { .. } => Policy::Drop,
             Input::Mtu(_) => Policy::Newest("mtu"),
             Input::Condition(condition, _) => Policy::Newest(condition.as_str()),
             Input::DiskSampled { .. } => Policy::Newest("disk"),

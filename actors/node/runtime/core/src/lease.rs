@@ -2,6 +2,9 @@
 //!
 //! Singletons, services with `partition: stop` and instances with a [`DataLease`] start only under a
 //! valid lease and stop when it expires. A node without such replicas renews nothing.
+//!
+//! Under the record of a group with `sync`, the data lease has a singleton's times, and the standby's
+//! confirmations renew it too (ADR 0102).
 
 use crate::operations::{Operations, Subject};
 use crate::task::Assignment;
@@ -72,8 +75,10 @@ impl Lease {
     pub(crate) fn kill_list(self, tasks: &Tasks) -> Option<BTreeMap<String, Mono>> {
         let mut list = BTreeMap::new();
         for task in tasks.iter() {
-            let Some(kill_after) = task.lease().kill_after(task.assignment()) else { continue };
-            let deadline = self.renewed?.plus(kill_after);
+            let Some((renewed, after)) = task.lease().kill_term(task.assignment(), self) else {
+                continue;
+            };
+            let deadline = renewed?.plus(after);
             if let Some(container) = task.status().container_id {
                 list.insert(container, deadline);
             }
@@ -87,10 +92,15 @@ impl Lease {
 pub(crate) struct LeasePolicy {
     /// It is reported as a singleton under the lease.
     is_leased: bool,
-    /// Time that the instance may run after the last renewal; `None` is unlimited.
+    /// Time that the instance may run after the last renewal, apart from its data; `None` is unlimited.
     term: Option<Duration>,
-    /// The state has a [`DataLease`] of the instance.
+    /// The state has a [`DataLease`] of the instance, or a record of its group.
     has_data_lease: bool,
+    /// The number of that record.
+    sync_record: Option<u64>,
+    /// The last renewal by the standby. It outlasts the record, whose withdrawal may be the first
+    /// act of a leader after a long time without one.
+    confirmed: Option<Mono>,
     /// The claim to report.
     claim: Option<LeaseClaim>,
 }
@@ -101,6 +111,8 @@ impl LeasePolicy {
             is_leased: reported.leased,
             term: None,
             has_data_lease: reported.data_lease.is_some(),
+            sync_record: None,
+            confirmed: None,
             claim: reported.data_lease.map(DataLease::claim),
         }
     }
@@ -120,19 +132,39 @@ impl LeasePolicy {
         // disarmed only after it is withdrawn.
         self.is_leased = is_needed && (is_reported || lease.renewed.is_some());
         let singleton = if is_needed || is_reported { Some(lease::STOP_AFTER) } else { None };
-        self.has_data_lease = assignment.instance().status.data_lease.is_some();
+        self.sync_record = assignment.sync_record();
+        self.has_data_lease =
+            assignment.instance().status.data_lease.is_some() || self.sync_record.is_some();
         self.claim = next_claim(assignment, state, lease, is_watchable);
-        let data = self.has_data_lease.then_some(DataLease::STOP_AFTER);
-        self.term =
-            [singleton, data, partition_grace(assignment, state)].into_iter().flatten().min();
+        self.term = [singleton, partition_grace(assignment, state)].into_iter().flatten().min();
     }
 
-    /// The time from the last renewal to the watchdog's kill.
-    fn kill_after(self, assignment: &Assignment) -> Option<Duration> {
-        if self.is_leased || assignment.instance().status.leased {
-            return Some(lease::KILL_AFTER);
+    /// Renews the data lease, if the instance runs under this record.
+    pub(crate) fn standby_confirmed(&mut self, record: u64, asked_at: Mono) {
+        if self.sync_record == Some(record) {
+            self.confirmed = self.confirmed.max(Some(asked_at));
         }
-        self.has_data_lease.then_some(DataLease::KILL_AFTER)
+    }
+
+    /// Returns the node's lease with the renewals by the standby.
+    fn data_lease(self, lease: Lease) -> Lease {
+        Lease { renewed: lease.renewed.max(self.confirmed), ..lease }
+    }
+
+    fn data_term(self) -> Option<Duration> {
+        let term =
+            if self.sync_record.is_some() { lease::STOP_AFTER } else { DataLease::STOP_AFTER };
+        self.has_data_lease.then_some(term)
+    }
+
+    /// The last renewal that counts for the instance, and the time from it to the watchdog's kill.
+    fn kill_term(self, assignment: &Assignment, lease: Lease) -> Option<(Option<Mono>, Duration)> {
+        if self.is_leased || assignment.instance().status.leased {
+            return Some((lease.renewed, lease::KILL_AFTER));
+        }
+        let after =
+            if self.sync_record.is_some() { lease::KILL_AFTER } else { DataLease::KILL_AFTER };
+        self.has_data_lease.then_some((self.data_lease(lease).renewed, after))
     }
 
     pub(crate) fn claim(self) -> Option<LeaseClaim> {
@@ -154,16 +186,18 @@ impl LeasePolicy {
     }
 
     pub(crate) fn needs_lease(self) -> bool {
-        self.term.is_some()
+        self.term.is_some() || self.has_data_lease
     }
 
     pub(crate) fn allows_start(self, lease: Lease, now: Mono) -> bool {
         self.term.is_none_or(|term| lease.is_valid(now, term))
+            && self.data_term().is_none_or(|term| self.data_lease(lease).is_valid(now, term))
     }
 
     /// Returns true if the instance must stop.
     pub(crate) fn has_expired(self, lease: Lease, now: Mono) -> bool {
         self.term.is_some_and(|term| lease.has_expired(now, term))
+            || self.data_term().is_some_and(|term| self.data_lease(lease).has_expired(now, term))
     }
 }
 

@@ -185,6 +185,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::InputCut(_)
         | Input::Hold { .. }
         | Input::DaemonPlan(_)
+        | Input::StandbyConfirmed { .. }
         | Input::Mtu(_)
         | Input::DiskSampled { .. }
         | Input::Condition(..)

@@ -20,6 +20,7 @@ pub(crate) struct Assignment {
     is_listed: bool,
     is_job: bool,
     needs_data_lease: bool,
+    sync_record: Option<u64>,
 }
 
 impl Assignment {
@@ -33,6 +34,7 @@ impl Assignment {
             is_listed: true,
             is_job: state.job_of(instance).is_some(),
             needs_data_lease: state.needs_data_lease(instance),
+            sync_record: sync_record_over(instance, state),
         })
     }
 
@@ -41,6 +43,7 @@ impl Assignment {
         self.is_listed = true;
         self.is_job = state.job_of(instance).is_some();
         self.needs_data_lease = state.needs_data_lease(instance);
+        self.sync_record = sync_record_over(instance, state);
     }
 
     pub(crate) fn unlist(&mut self) {
@@ -89,6 +92,11 @@ impl Assignment {
     /// Returns true if a promotion of its data could follow the loss of this node.
     pub(crate) fn needs_data_lease(&self) -> bool {
         self.needs_data_lease
+    }
+
+    /// The number of the record under which its group is in sync, or enters it.
+    pub(crate) fn sync_record(&self) -> Option<u64> {
+        self.sync_record
     }
 
     /// Returns true if only an operator or a new lease may start the process a second time.
@@ -177,6 +185,10 @@ impl Assignment {
     pub(crate) fn has_serving_sibling(&self, state: &State) -> bool {
         self.serving_siblings(state).next().is_some()
     }
+}
+
+fn sync_record_over(instance: &Instance, state: &State) -> Option<u64> {
+    state.sync_record_over(instance).map(|(_, record)| record.number)
 }
 
 fn service_of(isolation: &Isolation) -> Option<&ServiceName> {

@@ -222,6 +222,10 @@ impl Task {
         self.lease.update(&self.assignment, state, lease, is_watchable);
     }
 
+    pub(crate) fn standby_confirmed(&mut self, record: u64, asked_at: Mono) {
+        self.lease.standby_confirmed(record, asked_at);
+    }
+
     pub(crate) fn mark_stale_network(&mut self) {
         self.container.mark_stale_network();
     }

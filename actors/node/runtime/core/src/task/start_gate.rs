@@ -57,6 +57,7 @@ impl StartGate {
             || awaits_firewall(attempts, cx)
             || awaits_lease(assignment, container, attempts, lease, cx)
             || awaits_end_of_halt(assignment, cx.state)
+            || awaits_end_of_sync(assignment, cx.state)
             || awaits_record(assignment, container, cx.state)
             || awaits_job_start(assignment, container, cx)
             || (!owns_data && awaits_start_permit(assignment, cx))
@@ -173,6 +174,12 @@ fn awaits_end_of_halt(assignment: &Assignment, state: &State) -> bool {
         );
         !is_manual && state.group_instances(&group).iter().any(|own| own.id == *assignment.id())
     })
+}
+
+/// Returns true while the state promises that the server's commits wait, which those of a new one would
+/// not. The instance is reported as starting meanwhile, upon which the node withdraws the record.
+fn awaits_end_of_sync(assignment: &Assignment, state: &State) -> bool {
+    state.sync_record_barring_start(assignment.instance()).is_some()
 }
 
 /// Returns true if the start of a job has to wait for the leader or for a client.
