@@ -8,6 +8,7 @@ use jaco_cluster_backup::{Backups, Source};
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
 use jaco_kit::{Branch, Clock, task};
+use jaco_kit_core::Mono;
 use jaco_membership::{Host, system_envelope};
 use jaco_model::command::Command;
 use jaco_model::spec::{FileMount, FileSource, IdShift, OBJECT_MAX};
@@ -119,6 +120,18 @@ impl jaco_cluster_backup::Member for ClusterHandle {
 impl jaco_volumes::Member for ClusterHandle {
     fn now(&self) -> WallMs {
         self.channels.cluster_time(self.clock).unwrap_or_else(|| WallMs(self.clock.wall().0))
+    }
+
+    fn read_index(&self) -> BoxFuture<'static, Result<u64, Fault>> {
+        send_request(&self.requests, Request::Read)
+    }
+
+    fn renew_lease(&self, record: u64, asked_at: Mono) {
+        // With this order of the two readings, a stall between them only shortens the lease.
+        let now = self.clock.mono();
+        let age_ms = Clock::since_boot().saturating_sub(asked_at.0);
+        let asked_at = Mono(now.0.saturating_sub(age_ms));
+        self.hub.offer(move |hub| hub.standby_confirmed(record, asked_at));
     }
 }
 

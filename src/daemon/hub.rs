@@ -368,6 +368,11 @@ impl Hub {
         self.inner.borrow().shells.runtime.send(jaco_runtime_core::Input::DaemonPlan(plan));
     }
 
+    pub(crate) fn standby_confirmed(&self, record: u64, asked_at: jaco_kit_core::Mono) {
+        let input = jaco_runtime_core::Input::StandbyConfirmed { record, asked_at };
+        self.inner.borrow().shells.runtime.send(input);
+    }
+
     pub(crate) fn node_id(&self) -> NodeId {
         self.inner.borrow().me.clone()
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// Locked by the installer.
 const REQUEST_FILE: &str = "installing";
 
-/// Exists while an instance of this node has the lease of a data group.
+/// Exists while an instance of this node has the lease of a data group, or commits wait for its daemon.
 const LEASED_FILE: &str = "data-leased";
 
 /// The installer's request. It lasts until this is dropped.

@@ -38,6 +38,11 @@ impl HubHandle {
         })
     }
 
+    /// Queues work that is repeated anyway, and drops it if the queue is full.
+    pub(crate) fn offer(&self, work: impl FnOnce(&Hub) + Send + 'static) {
+        let _ = self.0.try_send(Box::new(work));
+    }
+
     /// Calls `work` once the queue has room. Returns `None` if the node is no member.
     pub(crate) async fn call_when_free<T: Send + 'static>(
         &self,

@@ -6,6 +6,9 @@
 //! | replaced by `jaco install` | run on without a lease until the installation has ended |
 //! | stopped, also with its host | stop first, and their standbys get the last writes |
 //!
+//! Groups in sync leave it first, because their commits wait for this daemon (ADR 0102). Only one whose
+//! server stops with the daemon stays in sync, so that its standby takes over.
+//!
 //! All of this runs beside the main loop, which still serves the requests of the standbys' nodes.
 
 use crate::hub::{Hub, HubHandle};
@@ -13,10 +16,10 @@ use crate::{installation, sd_notify};
 use futures_util::future::join_all;
 use jaco_kit::task;
 use jaco_model::NodeId;
-use jaco_model::entity::GroupKey;
+use jaco_model::entity::{GroupKey, Instance};
 use jaco_runtime_core::DaemonPlan;
 use jaco_state::State;
-use jaco_volumes::Volumes;
+use jaco_volumes::{SyncPlan, Volumes};
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,6 +34,9 @@ const STOP_MAX: Duration = Duration::from_secs(90);
 
 /// The longest wait for the standbys.
 const SEND_MAX: Duration = Duration::from_secs(30);
+
+/// The longest wait for groups to leave sync, which needs a leader.
+const LEAVE_MAX: Duration = Duration::from_secs(10);
 
 /// The unit's `TimeoutStopSec`, which the rest of the shutdown needs.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(30);
@@ -53,7 +59,8 @@ impl DataLeases {
             if plan != told && self.tell(plan).await {
                 told = plan;
             }
-            let has_leases = self.has_leases().await;
+            self.volumes.plan_sync(if is_replaced { SyncPlan::Restart } else { SyncPlan::Run });
+            let has_leases = self.has_leases().await || self.volumes.is_needed_for_commits();
             if published != Some(has_leases) {
                 published = Some(has_leases);
                 if let Err(error) = installation::publish_leases(&self.run_dir, has_leases) {
@@ -67,10 +74,13 @@ impl DataLeases {
     /// Stops the leased groups unless another daemon follows this one.
     pub(super) async fn stop_unless_restarted(&self, cause: sd_notify::StopCause) {
         if cause.is_for_good() {
-            self.stop().await;
-        } else if self.has_leases().await {
+            return self.stop().await;
+        }
+        self.volumes.plan_sync(SyncPlan::Restart);
+        self.until_commits_are_free().await;
+        if self.has_leases().await {
             tracing::info!(
-                "expecting a restart; without one, services with `standby: auto` are killed when \
+                "expecting a restart; without one, services with automatic failover are killed when \
                  their lease expires"
             );
         }
@@ -78,6 +88,29 @@ impl DataLeases {
 
     /// Stops the leased groups, and waits until their standbys have all that they wrote.
     pub(super) async fn stop(&self) {
+        self.volumes.plan_sync(SyncPlan::Stop);
+        self.stop_leased_groups().await;
+        self.until_commits_are_free().await;
+    }
+
+    async fn until_commits_are_free(&self) {
+        if !self.volumes.is_needed_for_commits() {
+            return;
+        }
+        sd_notify::extend_timeout(LEAVE_MAX + SHUTDOWN_MAX);
+        let freed = async {
+            while self.volumes.is_needed_for_commits() {
+                sleep(POLL_EVERY).await;
+            }
+        };
+        if timeout(LEAVE_MAX, freed).await.is_err() {
+            tracing::warn!(
+                "a database could not leave sync, so its commits wait for the next daemon"
+            );
+        }
+    }
+
+    async fn stop_leased_groups(&self) {
         if !self.has_leases().await || !self.tell(DaemonPlan::Stop).await {
             return;
         }
@@ -90,11 +123,16 @@ impl DataLeases {
     async fn send_rest(&self, leased: &LeasedGroup) {
         let group = &leased.key;
         tracing::info!(%group, "stopping services whose standby may take over");
-        if timeout(STOP_MAX, until_stopped(&leased.containers)).await.is_err() {
+        let has_stopped = timeout(STOP_MAX, until_stopped(&leased.containers)).await.is_ok();
+        if !has_stopped {
             tracing::warn!(%group, "a replica has not stopped; it is killed when its lease expires");
         }
         tracing::info!(%group, at_most = ?SEND_MAX, "waiting until the standby has the last writes");
-        match timeout(SEND_MAX, self.volumes.refresh_standby(group)).await {
+        let sent = async {
+            self.volumes.refresh_standby(group).await?;
+            if has_stopped { self.volumes.report_last_point(group).await } else { Ok(()) }
+        };
+        match timeout(SEND_MAX, sent).await {
             Ok(Ok(())) => tracing::info!(%group, "the standby has all writes"),
             Ok(Err(fault)) => tracing::warn!(%group, %fault, "the standby lacks the last writes"),
             Err(_) => {
@@ -112,7 +150,7 @@ impl DataLeases {
         let look = |hub: &Hub| {
             let state = hub.state();
             let mut local = state.instances_on(&hub.node_id());
-            local.any(|instance| instance.status.data_lease.is_some())
+            local.any(|instance| is_leased(&state, instance))
         };
         self.hub.call_when_free(look).await.unwrap_or(false)
     }
@@ -136,7 +174,7 @@ fn leased_groups(state: &State, node: &NodeId) -> Vec<LeasedGroup> {
     let mut groups = Vec::new();
     for group in state.standbys.keys().filter_map(|key| state.group(key)) {
         let mut leased = state.group_instances(&group);
-        leased.retain(|instance| instance.node == *node && instance.status.data_lease.is_some());
+        leased.retain(|instance| instance.node == *node && is_leased(state, instance));
         if !leased.is_empty() {
             let containers =
                 leased.iter().filter_map(|instance| instance.status.container_id.clone());
@@ -144,6 +182,10 @@ fn leased_groups(state: &State, node: &NodeId) -> Vec<LeasedGroup> {
         }
     }
     groups
+}
+
+fn is_leased(state: &State, instance: &Instance) -> bool {
+    instance.status.data_lease.is_some() || state.sync_record_over(instance).is_some()
 }
 
 /// Asks the kernel, because the state shows no stop without a leader.

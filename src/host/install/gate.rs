@@ -86,7 +86,8 @@ impl Gate {
     /// Has the daemon withdraw the leases of its data groups, until the result is dropped. A database
     /// would otherwise stop while a bad daemon is tried and replaced.
     pub(super) fn withdraw_leases(&self, warnings: &mut Vec<String>) -> Option<Installation> {
-        let risk = "services with `standby: auto` stop if the daemon is away for 30 s";
+        let risk = "services with `standby: auto` stop if the daemon is away for 30 s, \
+                    and those in sync after 10 s";
         let installation = match Installation::announce(&self.run_dir) {
             Ok(installation) => installation,
             // No daemon has run since the host's start.
