@@ -102,6 +102,7 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         Task::Settle(copies) => refresh::settle(&copies).map(Outcome::Standby),
         Task::Measure(directories) => measure::sizes(&directories),
         Task::MeasureRoom(directories) => measure::rooms(&directories),
+        Task::Fingerprint(parts) => refresh::fingerprint(&parts).map(Outcome::Fingerprint),
         Task::FindWrites { directory, since } => present::find_writes(&directory, since),
         Task::Export { repository, backup, form } => {
             let exported = export::run(daemon, &repository, &backup, &form);

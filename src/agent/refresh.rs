@@ -6,6 +6,7 @@ mod capture;
 mod copies;
 mod directories;
 mod entries;
+mod fingerprint;
 mod histories;
 mod peer;
 mod quiet;
@@ -16,6 +17,7 @@ mod tar;
 mod wal;
 mod work;
 
+pub(crate) use fingerprint::fingerprint;
 pub(crate) use source_agent::feed;
 pub(crate) use standby_agent::{maintain, settle};
 

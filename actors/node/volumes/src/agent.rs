@@ -214,6 +214,7 @@ fn failure_code(task: &Task) -> ErrorCode {
         | Task::Check(_)
         | Task::Export { .. }
         | Task::FindWrites { .. }
+        | Task::Fingerprint(_)
         | Task::Restore(_)
         | Task::Overwrite(_)
         | Task::Change(_) => ErrorCode::RestoreFailed,

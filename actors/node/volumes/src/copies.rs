@@ -5,6 +5,7 @@
 pub(crate) mod filling;
 mod host_directory;
 mod neighbours;
+pub(crate) mod takeover;
 mod whole;
 
 pub(crate) use host_directory::{HostDirectory, look_up};
@@ -18,7 +19,7 @@ use jaco_agents::engine_fault;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{CopyKey, Marker, Part, PartKind, Role, VolumeCopy};
-use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout};
 use jaco_state::State;
 use jaco_wire::agent::{CopyAction, Outcome, Task};
@@ -317,7 +318,8 @@ async fn was_written(volumes: &Volumes, engine: &Engine, copy: &VolumeCopy) -> R
     }
     let mut mounts = Mounts::default();
     let directory = mounts.readable(agent_source(engine, copy).await?);
-    let since = WallMs(copy.data_as_of.0.saturating_add(CLOCK_ALLOWANCE.0));
+    let checked_at = copy.takeover.and_then(|takeover| takeover.checked_at);
+    let since = checked_at.unwrap_or(copy.data_as_of).after(CLOCK_ALLOWANCE);
     let agent = Agent::start(volumes, mounts, Task::FindWrites { directory, since }).await?;
     Ok(matches!(agent.run(None, &()).await?, Outcome::Written))
 }

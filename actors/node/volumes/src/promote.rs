@@ -1,7 +1,7 @@
 //! Confirms that this node can switch to other copies, so that the services stop only for copies that
 //! are still there. It changes nothing, except that it makes a standby one whole point.
 
-use crate::copies::{self, HostDirectory, recorded_copy, replaced_anonymous};
+use crate::copies::{self, HostDirectory, recorded_copy, replaced_anonymous, takeover};
 use crate::purpose::Purpose;
 use crate::standbys::{self, work};
 use crate::volumes::Volumes;
@@ -50,12 +50,16 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
     copies::check_alone(&engine, &state, operation).await?;
     let anonymous = replaced_anonymous(&engine, &promoted).await?;
     if operation.takes_standby() {
-        let (data_as_of, log_as_of) =
-            standbys::settle_for_promotion(volumes, &state, operation).await?;
+        let (settled, fingerprint) = tokio::join!(
+            standbys::settle_for_promotion(volumes, &state, operation),
+            takeover::fingerprint_for_promotion(volumes, operation, &promoted),
+        );
+        let (data_as_of, log_as_of) = settled?;
         return Ok(DataReport::Settled {
             operation: operation.id,
             data_as_of,
             log_as_of,
+            fingerprint,
             anonymous,
         });
     }

@@ -132,6 +132,8 @@ pub enum Outcome {
     Listed(Catalog),
     /// A file has changed.
     Written,
+    /// The digest of the files whose changes no log has, or `None` without PostgreSQL.
+    Fingerprint(Option<u64>),
     Measured(Vec<DirectoryUse>),
     Standby(StandbyState),
     /// Like [`Outcome::Standby`], for settled copies that lack log which their node has confirmed.

@@ -41,6 +41,8 @@ pub enum Task {
         directory: PathBuf,
         since: WallMs,
     },
+    /// Returns [`super::Outcome::Fingerprint`] for the directories of these parts.
+    Fingerprint(Vec<(Part, PathBuf)>),
     /// Outputs a backup as a tar, or only its dump.
     Export {
         repository: Repository,

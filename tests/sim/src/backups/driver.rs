@@ -303,6 +303,7 @@ fn confirm_promotion(
             operation: operation.id,
             data_as_of,
             log_as_of: None,
+            fingerprint: None,
             anonymous,
         });
     }

@@ -12,6 +12,7 @@ mod archive;
 mod chain;
 mod control;
 mod files;
+mod fingerprint;
 mod first_start;
 mod geometry;
 mod lay;
@@ -30,6 +31,7 @@ mod tests;
 mod timeline;
 
 pub use files::{Pieces, Source};
+pub use fingerprint::fingerprint;
 pub use first_start::{prepare_live_point, remove_sync_setting};
 pub use layout::{Layout, Mount};
 pub use obstacle::Obstacle;

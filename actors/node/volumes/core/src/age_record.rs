@@ -6,6 +6,7 @@
 //! | no refresh since the boot, and a record that was written under the lease | `Booted` |
 //! | a refresh, while the state has a boot | `Resumed` |
 //! | an age that `auto` does not allow, also before a loss; or the end of that | `Judged` |
+//! | files that were fresh at the loss of a group in sync | `FreshFiles` |
 //!
 //! Tested by `tests/volumes/age_record.rs`.
 
@@ -14,7 +15,7 @@ use crate::standby::primary_lost_since;
 use crate::tracker::Tracker;
 use jaco_kit_core::Mono;
 use jaco_model::command::StandbyReport;
-use jaco_model::entity::{Lineage, Standby};
+use jaco_model::entity::{Lineage, Standby, StandbySync};
 use jaco_model::{WallMs, level};
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,9 @@ use std::time::Duration;
 
 /// The next daemon takes a standby for older than it is by at most this time.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The time from the end of a host until the state has its loss. It takes no writes in that time.
+const DETECTION: Duration = Duration::from_secs(4);
 
 /// The stored age of one standby.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +46,7 @@ pub struct AgeRecord {
 pub struct AgeDuties<'a> {
     pub standby: &'a Standby,
     pub lost_since: Option<WallMs>,
-    /// The `max_age` of a standby with `auto`, in a cluster that accepts the reports.
+    /// The `max_age` of a standby with `auto` or `sync`, in a cluster that accepts the reports.
     pub auto_max_age: Option<Duration>,
     pub lineage: Lineage,
     /// The index of the state, if the primary holds its lease.
@@ -55,7 +59,7 @@ impl<'a> AgeDuties<'a> {
     pub fn of(state: &State, standby: &'a Standby, boot_id: &'a str, now: Mono) -> AgeDuties<'a> {
         let group = state.group(&standby.group);
         let auto_max_age = match group.as_ref().and_then(|group| group.standby.as_ref()) {
-            Some(spec) if spec.is_auto() && state.feature_level() >= level::STANDBY_AGES => {
+            Some(spec) if spec.fails_over() && state.feature_level() >= level::STANDBY_AGES => {
                 Some(spec.max_age.std())
             }
             Some(_) | None => None,
@@ -151,8 +155,17 @@ impl<'a> AgeDuties<'a> {
             .auto_max_age
             .and_then(|max_age| freshness.check_age_at_loss(max_age, self.now).err());
         if age_fault == self.standby.age_fault {
-            return None;
+            return self.report_of_fresh_files(freshness);
         }
         Some(StandbyReport::Judged { age_fault })
+    }
+
+    fn report_of_fresh_files(&self, freshness: &Freshness) -> Option<StandbyReport> {
+        let lost_since = self.lost_since?;
+        if self.standby.sync.held()?.has_fresh_files {
+            return None;
+        }
+        let is_old = freshness.is_stale(StandbySync::MAX_FILES_AGE.std() + DETECTION, self.now)?;
+        if is_old { None } else { Some(StandbyReport::FreshFiles { lost_since }) }
     }
 }

@@ -27,8 +27,8 @@ pub(crate) async fn uncreated<'a>(
     Ok(new)
 }
 
-/// Marks those of the filling copies as such that were whole in an earlier standby. They keep their
-/// files, so that only the differences are sent.
+/// Marks those of the filling copies as such that were whole in an earlier standby, or an old primary.
+/// They keep their files, so that only the differences are sent.
 pub(crate) async fn reopen(
     volumes: &Volumes,
     engine: &Engine,
@@ -36,12 +36,12 @@ pub(crate) async fn reopen(
 ) -> Result<(), Fault> {
     let mut kept = Vec::new();
     for copy in copies {
-        if whole::is_known_standby(volumes, &copy.key).await?
+        let former = if copy.takeover.is_some() { Role::Retired } else { Role::Standby };
+        if whole::is_known_as(volumes, copy, former).await?
             && exists(engine, copy).await?
-            && matches!(
-                marked_role(volumes, engine, copy).await?,
-                Some(Role::Standby | Role::Filling)
-            )
+            && marked_role(volumes, engine, copy)
+                .await?
+                .is_some_and(|role| role == former || role == Role::Filling)
         {
             kept.push(*copy);
         }

@@ -77,12 +77,18 @@ pub(super) async fn marker(volumes: &Volumes, key: &CopyKey) -> Result<Option<Ma
     Ok(find(volumes, key).await?.map(|note| note.copy.marker))
 }
 
-/// Returns true for a copy of a standby that the present state has had a record of. The copy of
+/// Returns true for a copy that the present state has had in this role. The copy of
 /// another cluster, or one from after the backup that this cluster is from, can have the same name.
-pub(super) async fn is_known_standby(volumes: &Volumes, key: &CopyKey) -> Result<bool, Fault> {
-    let Some(note) = find(volumes, key).await? else { return Ok(false) };
+pub(super) async fn is_known_as(
+    volumes: &Volumes,
+    copy: &VolumeCopy,
+    role: Role,
+) -> Result<bool, Fault> {
+    let Some(note) = find(volumes, &copy.key).await? else { return Ok(false) };
     let membership = Membership::of(volumes, &volumes.state());
-    Ok(note.copy.marker.role == Role::Standby && membership == Some(note.confirmed_in))
+    // The state of a daemon that has just started may be from before the copy last served.
+    let has_served_since = role == Role::Retired && note.copy.marker.epoch > copy.epoch;
+    Ok(note.copy.marker.role == role && !has_served_since && membership == Some(note.confirmed_in))
 }
 
 async fn find(volumes: &Volumes, key: &CopyKey) -> Result<Option<Note>, Fault> {

@@ -5,6 +5,7 @@ use super::copies::{Copies, reported_log_time};
 use super::{Held, age, changed, lock, monitor, now};
 use crate::agent::{Agent, Session, unexpected};
 use crate::copies::note_as_own;
+use crate::copies::takeover;
 use crate::moves::pipe::{self, Pipe};
 use crate::moves::{MoveProgress, naming_this_node};
 use crate::volumes::Volumes;
@@ -111,6 +112,7 @@ impl Maintenance<'_> {
         lock(&self.held).tracker.reached_source();
         let listed = BTreeSet::from_iter(parts.iter().map(|(name, _)| name));
         if listed != BTreeSet::from_iter(place.copies.iter().map(|key| &key.name)) {
+            takeover::check_before_reuse(self.volumes, self.id).await?;
             let parts = parts.into_iter().map(|(_, part)| part).collect();
             return Ok(Prepared::Transition(StandbyReport::Listed { parts }));
         }

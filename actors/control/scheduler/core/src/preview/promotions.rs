@@ -128,6 +128,7 @@ fn settlement(state: &State, group: &GroupKey) -> Option<Command> {
         operation: operation.id,
         data_as_of: state.cluster_time(),
         log_as_of: None,
+        fingerprint: None,
         anonymous: Vec::new(),
     };
     Some(report_of(&operation.node, settled))

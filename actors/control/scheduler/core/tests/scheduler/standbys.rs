@@ -8,6 +8,8 @@ mod places;
 mod plans;
 mod services;
 mod survival;
+mod sync;
+mod takeovers;
 
 use crate::world::{World, data, moves, shop, specs, standbys};
 use jaco_fixtures::data::{self as fixtures, group_key};

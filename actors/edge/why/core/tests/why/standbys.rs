@@ -47,6 +47,7 @@ impl World {
                     operation: open.id,
                     data_as_of,
                     log_as_of: None,
+                    fingerprint: None,
                     anonymous: Vec::new(),
                 };
                 self.send(Command::ReportData { node, report: Box::new(report) });
@@ -173,6 +174,7 @@ fn after_promotion(feature_level: u32, log_as_of: Option<WallMs>) -> World {
         operation,
         data_as_of: FILES_AS_OF,
         log_as_of,
+        fingerprint: None,
         anonymous: Vec::new(),
     };
     world.send(Command::ReportData { node: "n3".into(), report: Box::new(report) });

@@ -4,7 +4,7 @@ use crate::standby::standby;
 use jaco_kit_core::Mono;
 use jaco_model::WallMs;
 use jaco_model::command::StandbyReport;
-use jaco_model::entity::{Lineage, Standby, StandbyBoot, StandbyPhase};
+use jaco_model::entity::{Lineage, Standby, StandbyBoot, StandbyPhase, SyncRecord};
 use jaco_volumes_core::{AgeDuties, AgeRecord, Tracker};
 use std::time::Duration;
 
@@ -74,6 +74,9 @@ impl Host {
                 }
                 Some(StandbyReport::Resumed) => self.standby.boot = None,
                 Some(StandbyReport::Judged { age_fault }) => self.standby.age_fault = age_fault,
+                Some(StandbyReport::FreshFiles { .. }) => {
+                    self.standby.sync.record.as_mut().unwrap().has_fresh_files = true;
+                }
                 other => assert_eq!(other, None),
             }
         }
@@ -196,4 +199,24 @@ fn an_age_that_rules_auto_out_is_reported_before_a_loss() {
     host.tracker.freshness.refreshed(Duration::ZERO, false, host.now);
     host.run(120);
     assert_eq!(host.standby.age_fault, None);
+}
+
+#[test]
+fn files_are_reported_as_fresh_only_after_a_loss_at_which_they_were() {
+    for (age_s, is_lost, expected) in [(12, true, true), (15, true, false), (1, false, false)] {
+        let mut host = Host::refreshed(true);
+        host.standby.sync.record = Some(SyncRecord {
+            number: 1,
+            standby: 7,
+            server: "shop-db-0.g1".parse().unwrap(),
+            service: "db".into(),
+            is_held: true,
+            has_last_point: false,
+            has_fresh_files: false,
+        });
+        host.run(age_s);
+        host.lost_since = is_lost.then_some(WallMs(1_000));
+        host.run(3);
+        assert_eq!(host.standby.sync.record.unwrap().has_fresh_files, expected, "{age_s}");
+    }
 }

@@ -10,18 +10,18 @@ use jaco_scheduler::survey;
 use jaco_state::DataGroup;
 use std::time::Duration;
 
-fn database(cluster: &Cluster) -> DataGroup {
+pub(super) fn database(cluster: &Cluster) -> DataGroup {
     cluster.world.state.group(&group_key("shop", "db", 0)).unwrap()
 }
 
-fn report(cluster: &mut Cluster, step: StandbyReport) {
+pub(super) fn report(cluster: &mut Cluster, step: StandbyReport) {
     let place = cluster.world.state.placed_standbys().next().unwrap().1;
     let command = fixtures::report(&place.node, DataReport::Standby { id: place.id, step });
     cluster.world.send(command).unwrap();
 }
 
 /// Returns the report of a host whose last note is of this moment.
-fn booted(cluster: &Cluster) -> StandbyReport {
+pub(super) fn booted(cluster: &Cluster) -> StandbyReport {
     let leased_at_index = cluster.world.state.applied_index;
     StandbyReport::Booted { boot_id: "second".to_owned(), leased_at_index }
 }
@@ -36,7 +36,7 @@ fn flap(cluster: &mut Cluster, host: &str, n_outages: usize) {
 }
 
 /// Declares the primary's node up or down after some time.
-fn declare(cluster: &mut Cluster, seconds: u64, up: bool) {
+pub(super) fn declare(cluster: &mut Cluster, seconds: u64, up: bool) {
     cluster.world.advance(Duration::from_secs(seconds));
     let node = database(cluster).node.unwrap();
     let epoch = cluster.world.state.nodes[&node].liveness_epoch + 1;

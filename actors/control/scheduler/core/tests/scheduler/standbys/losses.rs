@@ -26,7 +26,7 @@ impl Cluster {
         assert_eq!(self.last_phase(), DataPhase::Waiting);
     }
 
-    fn pause(&mut self) {
+    pub(super) fn pause(&mut self) {
         let meta = self.world.state.cluster.as_deref().unwrap().clone();
         self.world.state.cluster = Some(Arc::new(ClusterMeta { paused: true, ..meta }));
     }

@@ -191,6 +191,7 @@ fn next_report(
                 operation,
                 data_as_of,
                 log_as_of: None,
+                fingerprint: work.sync_record.and(Some(super::standbys::FINGERPRINT)),
                 anonymous: Vec::new(),
             })
         }

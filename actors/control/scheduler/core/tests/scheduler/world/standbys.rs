@@ -12,9 +12,16 @@ use jaco_model::{NodeId, WallMs};
 use jaco_queries::may_refresh;
 use jaco_state::{State, host_of};
 
-/// Parses `auto` or `manual`, with `@<host>` for `standby.node`.
+/// The fingerprint of each standby that is promoted in sync.
+pub(crate) const FINGERPRINT: u64 = 7;
+
+/// Parses `auto`, `sync` or `manual`, with `@<host>` for `standby.node`.
 pub(crate) fn spec(text: &str) -> StandbySpec {
-    let failover = if text.starts_with("auto") { Failover::Auto } else { Failover::Manual };
+    let failover = match text.split('@').next() {
+        Some("auto") => Failover::Auto,
+        Some("sync") => Failover::Sync,
+        _ => Failover::Manual,
+    };
     let node = text.split_once('@').map(|(_, host)| host.into());
     StandbySpec { node, ..StandbySpec::new(failover) }
 }

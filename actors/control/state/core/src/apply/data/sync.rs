@@ -102,8 +102,9 @@ pub(super) fn leave(tx: &mut Tx<'_>, key: &GroupKey, reason: OutOfSync) {
 
 /// Records that the standby's files were fresh, unless the report is about an earlier loss.
 pub(super) fn on_fresh_files(tx: &mut Tx<'_>, key: &GroupKey, lost_since: WallMs) {
-    let lost = tx.state.group(key).and_then(|group| tx.state.lost_primary(&group));
-    if lost.is_some_and(|lost| lost.since == lost_since) {
+    let Some(standby) = tx.state.standbys.get(key) else { return };
+    let source = standby.whole().and_then(|place| tx.state.nodes.get(&place.source));
+    if source.and_then(|source| source.down_since()).or(standby.halted_since) == Some(lost_since) {
         change_record(tx, key, |record| record.has_fresh_files = true);
     }
 }

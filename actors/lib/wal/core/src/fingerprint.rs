@@ -1,0 +1,170 @@
+//! The fingerprint of a copy: a digest of the files whose changes no log has (ADR 0103).
+//!
+//! | file | counts by |
+//! |---|---|
+//! | `*.conf` of the server | its lines, without those of JACO |
+//! | `postmaster.opts`, which each start of the server writes | its size and its time |
+//! | any file outside the server's directories | its size and its time |
+//!
+//! A copy has the times of its source, and they are only compared for equality. So no clock matters.
+
+use crate::archive::MARKS;
+use crate::files::{below, read};
+use crate::layout::data_directory_of;
+use crate::settings::FILE_BYTES_MAX;
+use blake3::Hasher;
+use jaco_model::Fault;
+use jaco_refresh::{EntryPath, Files, Kind, Listed};
+use std::collections::BTreeMap;
+
+const OPTIONS_FILE: &str = "postmaster.opts";
+
+type Entries = BTreeMap<EntryPath, Listed>;
+
+/// Returns `None` for a copy in which no server has run.
+pub fn fingerprint(files: &dyn Files) -> Result<Option<u64>, Fault> {
+    let mut entries = Entries::new();
+    files.list(&mut |listed| {
+        entries.insert(listed.path.clone(), listed);
+        Ok(())
+    })?;
+    let Some(data) = last_started(&entries) else { return Ok(None) };
+    let options = below(&data, OPTIONS_FILE);
+    let logged = logged_directories(&entries, data);
+    let mut hasher = Hasher::new();
+    for (path, listed) in &entries {
+        let is_inside = logged.iter().any(|directory| path.is_within(directory));
+        let is_configuration = path.name().is_some_and(|name| name.ends_with(b".conf"));
+        if is_inside && !is_configuration && *path != options {
+            continue;
+        }
+        let content = match &listed.kind {
+            Kind::File if is_configuration && listed.size < FILE_BYTES_MAX => {
+                lines_of_user(&read(files, path, 0, FILE_BYTES_MAX)?)
+            }
+            Kind::File => {
+                let (seconds, nanos) = modified_at(listed);
+                format!("{} {seconds} {nanos}", listed.size).into_bytes()
+            }
+            Kind::Symlink(target) => target.to_vec(),
+            _ => continue,
+        };
+        hasher.update(&(path.part() as u64).to_le_bytes());
+        for field in [path.relative(), content] {
+            hasher.update(&(field.len() as u64).to_le_bytes()).update(&field);
+        }
+    }
+    Ok(hasher.finalize().as_bytes().first_chunk().copied().map(u64::from_le_bytes))
+}
+
+/// Returns the data directory that is in use. An upgrade or a base backup may have left others.
+fn last_started(entries: &Entries) -> Option<EntryPath> {
+    let directories = entries.keys().filter_map(data_directory_of);
+    let options = directories.filter_map(|data| entries.get(&below(&data, OPTIONS_FILE)));
+    options.max_by_key(|listed| modified_at(listed))?.path.parent()
+}
+
+fn modified_at(listed: &Listed) -> (i64, u32) {
+    (listed.metadata.mtime_seconds, listed.metadata.mtime_nanos)
+}
+
+/// Finds the log and the tablespaces by their names, because links hold only in the replica.
+fn logged_directories(entries: &Entries, data: EntryPath) -> Vec<EntryPath> {
+    let has_own_log = entries.contains_key(&below(&below(&data, "pg_wal"), MARKS));
+    let links = below(&data, "pg_tblspc");
+    let has_tablespaces = entries.keys().any(|path| path.parent().as_ref() == Some(&links));
+    let mut directories = vec![data];
+    for listed in entries.values().filter(|listed| listed.kind == Kind::Directory) {
+        let name = listed.path.name().unwrap_or_default();
+        if name == MARKS.as_bytes() && !has_own_log {
+            directories.extend(listed.path.parent());
+        } else if name.starts_with(b"PG_1") && has_tablespaces {
+            directories.push(listed.path.clone());
+        }
+    }
+    directories
+}
+
+fn lines_of_user(text: &[u8]) -> Vec<u8> {
+    let lines = text.split(|byte| *byte == b'\n');
+    Vec::from_iter(lines.filter(|line| !line.is_empty() && !is_of_jaco(line))).join(&b'\n')
+}
+
+/// Returns true for a line that a tap or a promotion adds or removes.
+fn is_of_jaco(line: &[u8]) -> bool {
+    let line = String::from_utf8_lossy(line);
+    let Some((name, value)) = line.split_once('=') else { return false };
+    match name.trim() {
+        "include_if_exists" => value.contains("jaco") || value.contains("recovery.signal"),
+        "synchronous_standby_names" => value.contains("jaco"),
+        "recovery_init_sync_method" => true,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_refresh::memory::Disk;
+    use jaco_refresh::{Change, Metadata};
+
+    const SERVER: [&str; 8] = [
+        "data/base/5/1259",
+        "data/global/pg_control",
+        "data/pg_tblspc/16384",
+        "data/postgresql.auto.conf",
+        "data/postmaster.opts",
+        "dump.sql",
+        "fast/PG_15_202209061/5/16385",
+        "log/archive_status/1.done",
+    ];
+
+    fn write(disk: &mut Disk, name: &str, text: &str, mtime_seconds: i64) {
+        let root = EntryPath::root(0);
+        for (end, _) in name.match_indices('/') {
+            disk.change(&below(&root, &name[..end]), &Change::Create(Kind::Directory)).unwrap();
+        }
+        let path = below(&root, name);
+        disk.change(&path, &Change::Create(Kind::File)).unwrap();
+        disk.write(&path, 0, text.as_bytes()).unwrap();
+        let metadata =
+            Metadata { mtime_seconds, mtime_nanos: 0, ..disk.contents()[&path].metadata.clone() };
+        disk.change(&path, &Change::Describe(metadata)).unwrap();
+    }
+
+    fn copy_on(host: u64) -> Disk {
+        let mut disk = Disk::new(host, &["db"]);
+        SERVER.iter().for_each(|name| write(&mut disk, name, "a = 1", 100));
+        disk
+    }
+
+    #[test]
+    fn only_changes_that_no_log_has_change_the_fingerprint() {
+        let of_standby = fingerprint(&copy_on(1)).unwrap();
+        for (name, text, is_equal) in [
+            ("data/base/5/1259", "rows", true),
+            ("data/postmaster.pid", "1", true),
+            ("fast/PG_15_202209061/5/16385", "rows", true),
+            ("log/000000010000000000000002", "log", true),
+            ("data/postgresql.auto.conf", "a = 1\n\ninclude_if_exists = 'recovery.signal'\n", true),
+            ("data/postgresql.auto.conf", "a = 1\nsynchronous_standby_names = 'jaco'", true),
+            ("data/postgresql.auto.conf", "a = 2", false),
+            ("data/conf.d/new.conf", "a = 2", false),
+            ("data/postmaster.opts", "a = 1", false),
+            ("dump.sql", "a = 2", false),
+            ("backup/global/pg_control", "new", false),
+        ] {
+            // The clock of the old primary may have been set back.
+            for time in [50, 150] {
+                let mut old = copy_on(2);
+                write(&mut old, name, text, time);
+                assert_eq!(fingerprint(&old).unwrap() == of_standby, is_equal, "{name}: {text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_copy_without_a_server_has_no_fingerprint() {
+        assert_eq!(fingerprint(&Disk::new(1, &["db"])), Ok(None));
+    }
+}
