@@ -10,7 +10,7 @@ use crate::network_setup::forwarders;
 use futures_util::future::join_all;
 use jaco_api::{
     Admission, Backend, BoxFuture, ByteStream, ChannelDigests, ChannelResult, Cluster, DataSizes,
-    NodeConfig, PeerReachability, StandbyReading,
+    NodeConfig, PeerReachability, StandbyReading, SyncReading,
 };
 use jaco_cluster_backup::{Backups, Parts};
 use jaco_dns_providers::Resolvers;
@@ -290,6 +290,19 @@ impl Backend for DaemonBackend {
                 held_back: status.held_back,
                 progress: status.progress.map(progress_view),
                 fault: status.fault,
+            })
+        })
+    }
+
+    fn read_sync(&self, source: &NodeId, group: &GroupKey) -> BoxFuture<Option<SyncReading>> {
+        let volumes = self.volumes.clone();
+        let source = source.clone();
+        let group = group.clone();
+        Box::pin(async move {
+            let figures = volumes.sync_figures(&source, &group).await?;
+            Some(SyncReading {
+                commit_delay_us: figures.commit_delay_us,
+                log_bytes: figures.log_bytes,
             })
         })
     }

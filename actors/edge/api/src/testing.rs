@@ -9,6 +9,7 @@ use crate::server::backend::{
     Backend, BoxFuture, ByteStream, DataSizes, Membership, PeerReachability, StandbyReading,
 };
 use crate::server::cluster_handle::{Cluster, NodeConfig};
+use jaco_api_core::standbys::sync::SyncReading;
 use jaco_content::Store;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, BranchView, FollowRequest, InitView, JoinRequest,
@@ -90,6 +91,8 @@ pub(crate) struct Disks {
     pub(crate) progress: Option<MoveProgressView>,
     /// The answer about every standby.
     pub(crate) standby: Option<StandbyReading>,
+    /// The answer about every group in sync.
+    pub(crate) sync: Option<SyncReading>,
 }
 
 impl TestDaemon {
@@ -338,6 +341,10 @@ impl Backend for TestDaemon {
 
     fn read_standby(&self, _: &NodeId, _: &GroupKey) -> BoxFuture<Option<StandbyReading>> {
         Box::pin(ready(self.disks.lock().unwrap().standby.clone()))
+    }
+
+    fn read_sync(&self, _: &NodeId, _: &GroupKey) -> BoxFuture<Option<SyncReading>> {
+        Box::pin(ready(self.disks.lock().unwrap().sync))
     }
 
     fn join_token(

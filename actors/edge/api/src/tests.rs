@@ -33,6 +33,7 @@ mod sessions;
 mod standbys;
 mod stop;
 mod survival;
+mod sync;
 mod tokens;
 mod unused_backups;
 mod uploads;

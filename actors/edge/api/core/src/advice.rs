@@ -8,11 +8,14 @@ mod cluster_backup;
 mod data_backups;
 mod entry;
 mod standbys;
+mod sync;
 #[cfg(test)]
 mod tests;
 mod voters;
 
+use crate::standbys::sync::SyncReading;
 use jaco_endpoints::view::{Advice, AdviceResult, AdviceTopic, BackupRow};
+use jaco_model::entity::GroupKey;
 use jaco_model::{NodeId, WallMs};
 use jaco_state::{DataGroup, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +35,8 @@ pub struct Observed {
     pub channels: BTreeMap<NodeId, Channels>,
     /// The nodes that back up the cluster on a schedule.
     pub schedules: Vec<BackupRow>,
+    /// The figures of each group in sync whose node has answered.
+    pub sync: BTreeMap<GroupKey, SyncReading>,
 }
 
 /// The names of a node's alert channels.
@@ -49,6 +54,7 @@ pub fn advise(state: &State, observed: &Observed) -> Vec<Advice> {
     advice.extend(data_backups::advise(state, observed.now));
     advice.push(cluster_backup::advise(state, &observed.schedules, observed.now));
     advice.extend(standbys::advise(state));
+    advice.extend(sync::advise(state, &observed.sync));
     advice.push(entry::advise(state, observed.now));
     if observed.lacks_leader {
         return advice.into_iter().map(without_leader).collect();

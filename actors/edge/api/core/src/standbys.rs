@@ -3,6 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | this one | the standby as the state has it |
+//! | `sync` | the state of a group with `sync`, and the images that suit it |
 //! | `revision` | the warnings of a plan or an apply |
 //! | `removal` | the warnings of `node remove` and `delete` |
 //!
@@ -10,6 +11,7 @@
 
 mod removal;
 mod revision;
+pub mod sync;
 
 pub use removal::{deletion_warnings, diverged_warnings, node_removal_warnings};
 pub(crate) use revision::revision_warnings;
@@ -17,7 +19,7 @@ pub(crate) use revision::revision_warnings;
 use jaco_endpoints::view::{FailoverMode, StandbyState, StandbyView};
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Standby, StandbyPhase};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::spec::{Failover, ServiceSpec};
 use jaco_reports::standby_hindrance;
 use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
@@ -29,7 +31,7 @@ pub fn views(state: &State, deployment: &DeploymentName) -> Vec<StandbyView> {
 
 fn view(state: &State, record: &Standby) -> Option<StandbyView> {
     let group = state.group(&record.group)?;
-    let is_auto = group.standby.as_ref()?.is_auto();
+    let failover = group.standby.as_ref()?.failover;
     let place = record.place.as_ref();
     // No record tells the node of an anonymous volume once that node is removed.
     let primary = group.node.as_ref().or(place.map(|place| &place.source));
@@ -38,9 +40,10 @@ fn view(state: &State, record: &Standby) -> Option<StandbyView> {
         state: place.map_or(StandbyState::Absent, |place| shown_phase(place.phase)),
         primary: primary.map(|node| host_of(state, node)),
         node: place.map(|place| host_of(state, &place.node)),
-        failover: if is_auto { FailoverMode::Auto } else { FailoverMode::Manual },
+        failover: FailoverMode::from(failover),
         reason: standby_hindrance(state, &group, record).map(|hindrance| hindrance.to_string()),
-        auto_off: if is_auto { why_auto_is_off(state, &group, record) } else { None },
+        auto_off: why_auto_is_off(state, &group, record),
+        sync: sync::view(state, &group),
         written_files: written_files(state, &group),
         ..StandbyView::default()
     })
@@ -55,6 +58,9 @@ fn shown_phase(phase: StandbyPhase) -> StandbyState {
 }
 
 fn why_auto_is_off(state: &State, group: &DataGroup, record: &Standby) -> Option<String> {
+    if state.effective_failover(group) == Failover::Manual {
+        return None;
+    }
     // The state of the standby already shows that nothing can be promoted.
     record.whole()?;
     state.auto_obstacle(group).map(|obstacle| obstacle.to_string())

@@ -2,7 +2,8 @@
 
 use crate::server::backend::StandbyReading;
 use crate::server::cluster_handle::Cluster;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
+use jaco_api_core::standbys::sync::{self, SyncReading};
 use jaco_endpoints::view::{CopyRole, DeploymentRow, StandbyView, StatusView, VolumeView};
 use jaco_model::entity::{CopyKey, Standby};
 use jaco_state::{State, host_of};
@@ -22,6 +23,15 @@ pub(crate) async fn read(cluster: &Cluster, standby: &Standby) -> Option<Standby
     cluster.backend.read_standby(node, &standby.group).await
 }
 
+/// Asks the primary's node of a group in sync, unless no answer can be expected.
+pub(crate) async fn read_sync(cluster: &Cluster, standby: &Standby) -> Option<SyncReading> {
+    let source = &standby.place.as_ref()?.source;
+    if standby.sync.held().is_none() || cluster.backend.peer_reachability().is_silent(source) {
+        return None;
+    }
+    cluster.backend.read_sync(source, &standby.group).await
+}
+
 /// Completes the standbys in rows that were built from `state`.
 pub(crate) async fn complete_rows<'a>(
     cluster: &Cluster,
@@ -31,10 +41,16 @@ pub(crate) async fn complete_rows<'a>(
     let calls = rows.flat_map(|row| &mut row.standbys).map(|shown| async move {
         let standby =
             state.standbys.values().find(|record| record.group.to_string() == shown.group);
-        if let Some(standby) = standby
-            && let Some(reading) = read(cluster, standby).await
-        {
+        let Some(standby) = standby else { return };
+        let (reading, figures) = join(read(cluster, standby), read_sync(cluster, standby)).await;
+        if let Some(reading) = reading {
             complete(shown, reading);
+        }
+        if let Some(figures) = figures
+            && let Some(view) = &mut shown.sync
+            && let Some(group) = state.group(&standby.group)
+        {
+            sync::complete(view, state, &group, figures);
         }
     });
     join_all(calls).await;
@@ -90,6 +106,11 @@ pub(crate) fn with_coarse_ages(status: &StatusView) -> StatusView {
         standby.log_age_ms = None;
         standby.held_back = None;
         standby.age_ms = standby.age_ms.map(|age| age / AGE_STEP_MS);
+        if let Some(sync) = &mut standby.sync {
+            sync.commit_delay_us = None;
+            sync.log_bytes = None;
+            sync.takeover_ms = sync.takeover_ms.map(|time| time / AGE_STEP_MS);
+        }
     }
     // The sentence of a problem may have an age too.
     for problem in coarse.problems.iter_mut().flatten() {

@@ -1,16 +1,18 @@
 //! `GET /v1/advice`: gathers the facts from which the core decides what production needs.
 
 use crate::cluster::recovery::backup_rows;
+use crate::data::standbys::read_sync;
 use crate::server::backend::ChannelDigests;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use futures_util::future::join_all;
 use jaco_api_core::advice::{Channels, Observed, advise};
+use jaco_api_core::standbys::sync::SyncReading;
 use jaco_endpoints::GetAdvice;
 use jaco_endpoints::view::Advice;
 use jaco_model::NodeId;
-use jaco_model::entity::NodeStatus;
+use jaco_model::entity::{GroupKey, NodeStatus};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,10 +27,18 @@ impl Handle for GetAdvice {
             suspects: api.backend.peer_reachability().suspects,
             lacks_leader: api.missing_leader().is_some(),
             channels,
+            sync: sync_readings(&api, &state).await,
             schedules: backup_rows(&api, &state, &request.caller),
         };
         Ok(advise(&state, &observed))
     }
+}
+
+async fn sync_readings(api: &Api, state: &State) -> BTreeMap<GroupKey, SyncReading> {
+    let calls = state.standbys.values().map(|standby| async move {
+        Some((standby.group.clone(), read_sync(api, standby).await?))
+    });
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
 /// Asks all nodes that are not down for their alert channels, and returns the answers.

@@ -1,6 +1,7 @@
 //! The [`Backend`] trait: the API's interface to the rest of the daemon.
 
 use futures_util::Stream;
+use jaco_api_core::standbys::sync::SyncReading;
 use jaco_endpoints::ChannelResult;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowRequest, InitView,
@@ -212,6 +213,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns `None` unless `node` has the group's standby, and answers within a second.
     fn read_standby(&self, node: &NodeId, group: &GroupKey) -> BoxFuture<Option<StandbyReading>>;
+
+    /// Asks the primary's node for the figures of a group in sync. `None` if it does not answer.
+    fn read_sync(&self, source: &NodeId, group: &GroupKey) -> BoxFuture<Option<SyncReading>>;
 
     /// Returns a join token and the command that makes it valid. Its secret depends only on `seed`
     /// and a key that lasts as long as this process.

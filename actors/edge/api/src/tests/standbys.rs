@@ -16,7 +16,7 @@ use jaco_model::entity::{GroupKey, NodeStatus, Part, PartKind};
 use jaco_model::{ErrorCode, Millis, WallMs};
 use tokio::time::timeout;
 
-const SHOP: &str = "
+pub(super) const SHOP: &str = "
 services:
   db: {image: db, volumes: ['data:/data'], x-jaco: {standby: manual}}
 volumes: {data: {name: shopdata}}
@@ -24,7 +24,7 @@ volumes: {data: {name: shopdata}}
 
 const AS_OF: WallMs = WallMs(1_800_000_000_000);
 
-fn db() -> GroupKey {
+pub(super) fn db() -> GroupKey {
     fixtures::data::group_key("shop", "db", 0)
 }
 
@@ -41,7 +41,7 @@ async fn filling() -> Server {
 }
 
 /// Like [`filling`], with a whole standby that is three seconds old.
-async fn whole() -> Server {
+pub(super) async fn whole() -> Server {
     let server = filling().await;
     report_standby(&server, StandbyReport::Whole { data_as_of: WallMs(1) });
     let reading =
@@ -59,7 +59,7 @@ fn set_reading(server: &Server, reading: Option<StandbyReading>) {
     server.daemon.disks.lock().expect("no panic").standby = reading;
 }
 
-fn lose_primary(server: &Server) {
+pub(super) fn lose_primary(server: &Server) {
     let now = server.daemon.state().cluster_time();
     change_node(server, "a", |node| {
         node.status = NodeStatus::Down;
@@ -67,7 +67,7 @@ fn lose_primary(server: &Server) {
     });
 }
 
-async fn shown(server: &Server) -> StandbyView {
+pub(super) async fn shown(server: &Server) -> StandbyView {
     let status = server.call(GetStatus { query: StatusQuery::default() }).await.expect("a status");
     status.deployments[0].standbys[0].clone()
 }
@@ -76,7 +76,7 @@ fn of_standby() -> PromoteRequest {
     PromoteRequest { service: "db".into(), ..PromoteRequest::default() }
 }
 
-fn plan() -> PlanPromotion {
+pub(super) fn plan() -> PlanPromotion {
     PlanPromotion { name: "shop".into(), body: of_standby() }
 }
 
@@ -84,7 +84,7 @@ fn promote(body: PromoteRequest) -> Promote {
     Promote { name: "shop".into(), body }
 }
 
-fn messages(warnings: &[Warning]) -> String {
+pub(super) fn messages(warnings: &[Warning]) -> String {
     warnings.iter().map(|warning| warning.message.clone() + "\n").collect()
 }
 

@@ -52,10 +52,10 @@ fn unfit_capture(service: &ServiceSpec) -> Option<String> {
 /// The tap joins the server's PID namespace, and needs a `/dev/shm` that ends with the container.
 fn unfit_namespaces(service: &ServiceSpec) -> Vec<String> {
     let mut keys = Vec::new();
-    if service.container.namespaces.pid == Isolation::Host {
+    if service.container.security.pid == Isolation::Host {
         keys.push("pid: host".to_owned());
     }
-    match &service.container.namespaces.ipc {
+    match &service.container.security.ipc {
         Isolation::Default | Isolation::Private => {}
         Isolation::Shareable => keys.push("ipc: shareable".to_owned()),
         Isolation::None => keys.push("ipc: none".to_owned()),
@@ -79,7 +79,7 @@ pub(super) fn check_capture(
             continue;
         };
         input.cluster.require(cx, location, "capture: postgres", level::SYNC);
-        if server.container.namespaces.pid == Isolation::Host {
+        if server.container.security.pid == Isolation::Host {
             let message = "capture: postgres cannot work with pid: host; remove one of them";
             cx.fail(location, Reason::Conflict, message);
         }

@@ -8,7 +8,7 @@ use jaco_endpoints::view::AdviceTopic::Standbys;
 use jaco_model::entity::{Standby, StandbyPhase};
 use jaco_model::level;
 use jaco_model::prose::list;
-use jaco_reports::standby_hindrance;
+use jaco_reports::{SyncHindrance, standby_hindrance, sync_hindrance};
 use jaco_scheduler::promotion_rejection;
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State, host_of};
 
@@ -42,6 +42,12 @@ fn gap(state: &State, group: &DataGroup) -> Option<Advice> {
             "Make room there, or name another node in `standby.node`. See what it has";
         let command = format!("jaco ps --node {}", node.name);
         return Some(Advice::to_do(Standbys, message).step(instruction, [command]));
+    }
+    if let Some(SyncHindrance { reason, remedy, .. }) = sync_hindrance(state, group)
+        && !state.is_group_stopped(group)
+    {
+        let advice = Advice::to_do(Standbys, format!("{key} is not in sync: {reason}; {remedy}."));
+        return Some(advice.step("See its progress", [format!("jaco status {}", key.deployment)]));
     }
     let obstacle = state.auto_obstacle(group)?;
     if matches!(obstacle, AutoObstacle::Unleased(NoLease::Manual) | AutoObstacle::Stopped) {

@@ -46,9 +46,9 @@ impl<'a> Protection<'a> {
             backup: own_backups.next().cloned(),
             standby: group.iter().find_map(|service| service.standby.as_ref()),
             is_live: group.iter().any(|service| service.capture == Some(Capture::Live)),
-            has_other_capture: group
-                .iter()
-                .any(|service| !matches!(service.capture, None | Some(Capture::Pause { .. }))),
+            has_other_capture: group.iter().any(|service| {
+                !matches!(service.capture, None | Some(Capture::Pause { .. } | Capture::Postgres))
+            }),
         }
     }
 }
@@ -170,7 +170,8 @@ fn standby_losses(before: &Protection<'_>, after: &Protection<'_>) -> Vec<&'stat
     let lags_more = every(new) > every(old) || new.max_age > old.max_age || (old.log && !new.log);
     let excludes_more = new.exclude.iter().any(|pattern| !old.exclude.contains(pattern));
     those_that_apply([
-        (old.is_auto() && !new.is_auto(), "ends the automatic failover"),
+        (old.fails_over() && !new.fails_over(), "ends the automatic failover"),
+        (old.is_sync() && !new.is_sync(), "lets a failover lose commits"),
         (lags_more, "allows older data in the standby"),
         (excludes_more, "excludes more files from the standby"),
     ])

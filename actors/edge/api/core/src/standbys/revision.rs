@@ -1,6 +1,6 @@
 //! The warnings of a plan or an apply about the standbys of a revision. None of them stops it.
 
-use super::members;
+use super::{members, sync};
 use crate::backups::is_scratch_space;
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::{GroupKey, Node};
@@ -8,6 +8,7 @@ use jaco_model::spec::{Capture, DeploymentSpec, HealthcheckTest, StandbySpec};
 use jaco_model::{ErrorCode, Fault, level, prose};
 use jaco_scheduler::standby_node;
 use jaco_state::{DataGroup, NoLease, State, host_of};
+use std::collections::BTreeSet;
 
 const ONE_FOR_ALL: &str = "move `standby: auto` to the top-level `x-jaco`, and all data of the \
                            project gets one standby";
@@ -28,9 +29,10 @@ pub(crate) fn revision_warnings(
                 warnings.extend(without_volumes(&group));
                 warnings.extend(unhealthy_in_pauses(after, &group));
                 warnings.extend(lease(after, &group));
+                warnings.extend(sync_for_mysql(after, &group));
             }
         }
-        if group.standby.as_ref().is_some_and(StandbySpec::is_auto) {
+        if group.standby.as_ref().is_some_and(StandbySpec::fails_over) {
             automatic.push(group);
         } else if !is_scratch_space(after, &group) {
             others.push(group.key.to_string());
@@ -132,7 +134,9 @@ fn unhealthy_in_pauses(state: &State, group: &DataGroup) -> Option<Warning> {
         let healthcheck = service.container.healthcheck.as_ref();
         healthcheck.is_some_and(|check| check.test != HealthcheckTest::Disabled)
     })?;
-    if !matches!(group.capture, Capture::Pause { .. }) {
+    let has_live_points =
+        group.standby.as_ref()?.is_sync() && sync::has_only_postgres(state, group);
+    if has_live_points || !matches!(group.capture.for_standby(), Capture::Pause { .. }) {
         return None;
     }
     let message = format!(
@@ -149,11 +153,24 @@ fn lease(state: &State, group: &DataGroup) -> Option<Warning> {
         return None;
     }
     let message = format!(
-        "with `auto`, {} stops when its node is cut off or most voters are lost at once, and it \
+        "with `{}`, {} stops when its node is cut off or most voters are lost at once, and it \
          does not start without a leader",
+        group.standby.as_ref()?.failover.as_str(),
         group.key
     );
     let hint = "this keeps two copies from running at once; with `standby: manual` it runs on";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
+}
+
+fn sync_for_mysql(state: &State, group: &DataGroup) -> Option<Warning> {
+    if !group.standby.as_ref()?.is_sync() {
+        return None;
+    }
+    let message = format!(
+        "`sync` is only for PostgreSQL, so {} can still lose its last writes with its host",
+        sync::mysql_member(state, group)?.name
+    );
+    let hint = "use `standby: auto` for data without PostgreSQL";
     Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }
 
@@ -161,8 +178,11 @@ fn too_few_voters(state: &State, automatic: &[DataGroup]) -> Option<Warning> {
     if state.why_no_lease_is_needed(automatic.first()?) != Some(NoLease::FewVoters) {
         return None;
     }
+    let standbys = automatic.iter().filter_map(|group| group.standby.as_ref());
+    let failovers = BTreeSet::from_iter(standbys.map(|standby| standby.failover.as_str()));
     let message = format!(
-        "`auto` acts as `manual` for {}, because the cluster has fewer than three voters",
+        "`{}` acts as `manual` for {}, because the cluster has fewer than three voters",
+        Vec::from_iter(failovers).join("` or `"),
         prose::list(automatic.iter().map(|group| &group.key))
     );
     let hint = match state.nodes.len() {

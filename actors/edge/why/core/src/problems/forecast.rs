@@ -10,7 +10,8 @@ use jaco_model::prose::list;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_queries::{interrupted_services, rescheduling_delay, wait_for_writers};
-use jaco_state::{DataGroup, State, host_of};
+use jaco_reports::sync_hindrance;
+use jaco_state::{AutoObstacle, DataGroup, State, host_of};
 use std::collections::BTreeMap;
 
 /// The usual time from the decision of the leader until a service is ready.
@@ -153,7 +154,12 @@ fn promotion(state: &State, group: &DataGroup, lost: &Node, room: RoomCheck) -> 
     };
     let command = format!("run {} or bring {host} back", state.promotion_advice(group));
     if let Some(obstacle) = state.auto_obstacle(group) {
-        return Err(format!("{command} ({obstacle})"));
+        return Err(match sync_hindrance(state, group).and_then(|hindrance| hindrance.since) {
+            Some(since) if obstacle == AutoObstacle::NotInSync => {
+                format!("{command} (it left sync at {since}, and later commits may be missing)")
+            }
+            Some(_) | None => format!("{command} ({obstacle})"),
+        });
     }
     let refusal = state.check_standby_promotion(group).err().map(|fault| fault.message);
     if let Some(reason) = refusal.or_else(|| room(state, group, node)) {

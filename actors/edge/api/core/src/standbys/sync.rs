@@ -1,0 +1,63 @@
+//! Describes a group with `sync`, and guesses from the names of images which groups suit it.
+//!
+//! Tested by `actors/edge/api/src/tests/sync.rs`.
+
+use super::members;
+use jaco_endpoints::view::SyncView;
+use jaco_model::name::repository;
+use jaco_model::spec::ServiceSpec;
+use jaco_queries::takeover_estimate;
+use jaco_reports::sync_hindrance;
+use jaco_state::{DataGroup, State};
+
+const POSTGRES_IMAGES: [&str; 5] = ["pgvector", "postgis", "postgres", "postgresql", "timescaledb"];
+const MYSQL_IMAGES: [&str; 2] = ["mariadb", "mysql"];
+
+/// The figures of a group in sync, as the node of its primary measures them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SyncReading {
+    pub commit_delay_us: Option<u64>,
+    /// The log since the last point.
+    pub log_bytes: u64,
+}
+
+pub(super) fn view(state: &State, group: &DataGroup) -> Option<SyncView> {
+    if !group.standby.as_ref()?.is_sync() {
+        return None;
+    }
+    if let Some(hindrance) = sync_hindrance(state, group) {
+        return Some(SyncView {
+            since: hindrance.since.map(|time| time.to_string()),
+            reason: Some(hindrance.reason),
+            remedy: Some(hindrance.remedy),
+            acts_as: Some(state.effective_failover(group).into()),
+            ..SyncView::default()
+        });
+    }
+    let server = &state.sync_record(&group.key)?.service;
+    let has_other_files = group.parts.len() > 1 || state.has_other_writers(group, server);
+    Some(SyncView { in_sync: true, has_other_files, ..SyncView::default() })
+}
+
+/// Adds the measured figures, and the estimate that follows from them.
+pub fn complete(shown: &mut SyncView, state: &State, group: &DataGroup, reading: SyncReading) {
+    shown.commit_delay_us = reading.commit_delay_us;
+    shown.log_bytes = Some(reading.log_bytes);
+    shown.takeover_ms = takeover_estimate(state, group, reading.log_bytes).map(|time| time.0);
+}
+
+pub(crate) fn has_only_postgres(state: &State, group: &DataGroup) -> bool {
+    members(state, group).iter().any(|service| {
+        has_image(service, &POSTGRES_IMAGES) && !state.has_other_writers(group, &service.name)
+    })
+}
+
+/// Returns a MySQL or MariaDB of the group.
+pub(super) fn mysql_member<'a>(state: &'a State, group: &DataGroup) -> Option<&'a ServiceSpec> {
+    members(state, group).into_iter().find(|service| has_image(service, &MYSQL_IMAGES))
+}
+
+fn has_image(service: &ServiceSpec, names: &[&str]) -> bool {
+    let name = repository(&service.container.image).rsplit('/').next();
+    name.is_some_and(|name| names.contains(&name))
+}
