@@ -92,10 +92,12 @@ pub(crate) fn text(channels: &StatusChannels) -> Option<String> {
             if node::has_leader(channels) {
                 cluster::record_survival(&channels.surveys.compute(&state));
             }
+            standbys::record_sync(&state);
             replicas::record(&state, &me);
         }
         if let Some(volumes) = &volumes {
             standbys::record(&volumes.own_standbys());
+            standbys::record_figures(&state, &volumes.own_sync_figures());
         }
     });
     if let Some(proxy) = proxy {
