@@ -29,7 +29,7 @@ pub use task::{
     BackUpTask, CopyAction, IdShifts, MarkerFile, OverwriteTask, OverwrittenPlace, Place,
     Repository, RestoreTask, RestoredPlace, Task,
 };
-pub use wal::{ControlQuery, LogMark, LogState};
+pub use wal::{ControlQuery, LivePointLog, LogMark, LogState, LogStream};
 
 /// The argument of `jacod` that runs the agent. The path of the socket follows.
 pub const VERB: &str = "volume-agent";

@@ -1,12 +1,12 @@
 //! The requests of an agent, and the answers of its daemon.
 
 use super::{
-    ControlQuery, DirectoryUse, LogState, Look, Looked, PassKind, PassProgress, PassResult,
-    StandbyNews, StandbyState, Task,
+    ControlQuery, DirectoryUse, LivePointLog, LogState, Look, Looked, PassKind, PassProgress,
+    PassResult, StandbyNews, StandbyState, Task,
 };
 use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
-use jaco_model::entity::{Backup, DataPhase, ForgottenBackup};
+use jaco_model::entity::{Backup, DataPhase, ForgottenBackup, Part};
 use jaco_model::{Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +72,16 @@ pub enum Request {
     LowerWeight,
     /// It precedes each [`Request::Looked`] of a source.
     Log(LogState),
+    /// Calls `pg_backup_start`. A backup gets [`Answer::Missing`] if no server runs.
+    BeginLivePoint,
+    /// Calls `pg_backup_stop`, and returns [`Answer::LivePoint`]. A standby has that log by then. For
+    /// a backup it stays in `pg_wal` until [`Request::Captured`].
+    EndLivePoint,
+    /// Asks whether a look may treat the PostgreSQL in these parts as it would without `sync`. Returns
+    /// [`Answer::Missing`] while its stream is awaited.
+    PlainPoint(Vec<Part>),
+    /// Like [`Request::Pause`], but spares a streamed server unless it can write to one of these parts.
+    PauseForFiles(Vec<Part>),
     /// The last request.
     Finish(Box<Result<Outcome, Fault>>),
 }
@@ -112,6 +122,7 @@ pub enum Answer {
     Held(Millis),
     Pass(PassKind),
     Look(Box<Look>),
+    LivePoint(LivePointLog),
 }
 
 /// A file in a target.

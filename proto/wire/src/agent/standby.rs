@@ -8,7 +8,7 @@
 //! The pipe has a second lane for the rounds of a database's log. Its messages go first, also during a
 //! point. The daemons pass both lanes on unread.
 
-use super::{CopyAction, IdShifts, Place, ReceivedPlace};
+use super::{CopyAction, IdShifts, LogStream, Place, ReceivedPlace};
 use jaco_model::entity::Part;
 use jaco_model::spec::Capture;
 use jaco_model::{Fault, Millis, WallMs};
@@ -105,6 +105,9 @@ pub struct Look {
     pub capture: Option<Capture>,
     /// Make a point even if nothing has changed, as a new run of a log needs.
     pub is_forced: bool,
+    /// `None` without `sync`.
+    #[serde(default)]
+    pub stream: Option<LogStream>,
 }
 
 /// The result of a look.

@@ -1,5 +1,6 @@
 //! The questions and the news of the source's agent about the log of PostgreSQL (ADR 0073).
 
+use super::ServerRun;
 use jaco_model::Millis;
 use serde::{Deserialize, Serialize};
 
@@ -33,4 +34,28 @@ pub struct LogMark {
     /// A promotion cuts the log at the mark, unless the files are older than the log by more than
     /// this. With `None` it uses all log.
     pub cut_within: Option<Millis>,
+}
+
+/// The stream of a group with `sync`, at the start of a look (ADR 0101).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LogStream {
+    /// The files of a server need [`super::Request::PlainPoint`].
+    Absent,
+    Flowing {
+        /// As in [`ServerRun::id`].
+        run: u64,
+        /// The stream continues the standby's point.
+        has_point: bool,
+        is_live_point_due: bool,
+    },
+}
+
+/// The log that a live point needs, and its `backup_label`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LivePointLog {
+    pub run: ServerRun,
+    pub start: u64,
+    /// The position after the last byte.
+    pub end: u64,
+    pub label: String,
 }

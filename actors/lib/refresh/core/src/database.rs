@@ -3,13 +3,13 @@
 use crate::{EntryPath, Files, Listed, OpenFile};
 use jaco_model::{ErrorCode, Fault};
 
-/// The entries of a data directory that describe one run or one backup.
-const OMITTED: [&[u8]; 7] = [
+/// The entries of a data directory that describe one run or one backup. `postmaster.opts` stays,
+/// because it shows whether an old primary was started again (ADR 0103).
+const OMITTED: [&[u8]; 6] = [
     b"backup_label",
     b"backup_manifest",
     b"current_logfiles.tmp",
     b"postgresql.auto.conf.tmp",
-    b"postmaster.opts",
     b"postmaster.pid",
     b"tablespace_map",
 ];

@@ -77,7 +77,7 @@ impl EntryPath {
     }
 
     /// Returns this path and each directory above it, the root last.
-    pub(crate) fn ancestors(&self) -> impl Iterator<Item = EntryPath> + use<> {
+    pub fn ancestors(&self) -> impl Iterator<Item = EntryPath> + use<> {
         std::iter::successors(Some(self.clone()), EntryPath::parent)
     }
 

@@ -304,6 +304,12 @@ impl Receiver {
         self.seal.as_ref()
     }
 
+    /// Returns the entries of the copies that have this name.
+    pub fn entries_named(&self, name: &str) -> Vec<EntryPath> {
+        let paths = self.index.entries.keys();
+        paths.filter(|path| path.name() == Some(name.as_bytes())).cloned().collect()
+    }
+
     /// Returns the progress of the pass that is arriving.
     pub fn progress(&self) -> Option<PassProgress> {
         Some(self.pass.as_ref()?.progress)

@@ -3,7 +3,7 @@
 use crate::Obstacle;
 use crate::files::below;
 use jaco_model::ServiceName;
-use jaco_refresh::{EntryPath, Files, Kind, Listed, Stamp};
+use jaco_refresh::{Database, EntryPath, Files, Kind, Listed, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -73,6 +73,11 @@ impl Layout {
     /// Returns the directories whose changes the log has, with the exceptions of the comparison.
     pub fn directories(&self) -> impl Iterator<Item = &EntryPath> {
         [&self.data, &self.log].into_iter().chain(&self.tablespaces)
+    }
+
+    pub fn database(&self) -> Database {
+        let Layout { data, log, tablespaces, .. } = self.clone();
+        Database { data, log, tablespaces }
     }
 
     /// Returns true if each part is one of these directories, so that no other files can exist.

@@ -33,6 +33,7 @@ mod timeline;
 pub use files::{Pieces, Source};
 pub use fingerprint::fingerprint;
 pub use first_start::{prepare_live_point, remove_sync_setting};
+pub use geometry::segment_names;
 pub use layout::{Layout, Mount};
 pub use obstacle::Obstacle;
 pub use sender::{ROUND_INTERVAL, Round, Sender};

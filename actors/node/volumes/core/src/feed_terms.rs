@@ -21,6 +21,7 @@ pub struct FeedTerms {
     capture: Capture,
     every: Option<Millis>,
     log: bool,
+    is_sync: bool,
     pub exclude: Vec<String>,
     /// True if each node takes points of only the files outside PostgreSQL's data directory.
     pub has_file_points: bool,
@@ -50,7 +51,8 @@ impl FeedTerms {
             key: group.key,
             services: group.services,
             parts: group.parts,
-            capture: group.capture,
+            capture: group.capture.for_standby(),
+            is_sync: spec.is_sync(),
             every: spec.every,
             log: spec.log,
             exclude: spec.exclude,

@@ -12,6 +12,7 @@
 //! fence        the end of a standby's confirmations, and the checks of its promotion
 //! tracker      the reports and retries of a standby's node
 //! cadence      the next round of a standby's source
+//! live_cadence the times of its live points
 //! freshness    the age of a standby on its node
 //! age_record   that age on the disk, and the reports about it
 //! sync         the way of a source into sync, and out of it
@@ -25,6 +26,7 @@ mod convergence;
 mod feed_terms;
 mod fence;
 mod freshness;
+mod live_cadence;
 mod mover;
 mod plan;
 mod retries;
@@ -39,6 +41,7 @@ pub use cadence::{Cadence, Circumstances, Round};
 pub use feed_terms::{FeedTerms, cut_log_within};
 pub use fence::{Fence, PromotionChecks, should_stream};
 pub use freshness::{AgeNote, Freshness};
+pub use live_cadence::{LiveCadence, LogExtent};
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};
 pub use room::{Need, room_after, unfilled_moves};

@@ -3,7 +3,9 @@
 //! No call waits for the standby. After each one, pass its messages to [`SourceSide::receive`] while
 //! [`SourceSide::is_waiting`].
 
-use super::comparison::{Comparison, compare, digest_of_stamps, is_left_to_log, is_resting};
+use super::comparison::{
+    Comparison, compare, differing, digest_of_stamps, is_left_to_log, is_resting,
+};
 use super::live::{self, Need, Stage};
 use super::note::{Note, Scope, Seal, Timing};
 use super::quiet::{Attempt, QuietPoint, Withheld};
@@ -13,7 +15,7 @@ use crate::listing::Listing;
 use crate::message::{Batch, malformed, single, unpack};
 use crate::record::{Decoder, Record};
 use crate::sender::{Deferred, Outgoing};
-use crate::{Database, EntryPath, Files, History, HistoryFiles, Pipe, Sender};
+use crate::{Database, EntryPath, Files, History, HistoryFiles, Kind, Pipe, Sender};
 use jaco_model::{Fault, WallMs};
 use jaco_wire::agent::{LogMark, PassKind};
 use std::collections::BTreeSet;
@@ -361,6 +363,14 @@ impl SourceSide {
         }
         let need = live::need(self.index()?, listing, database);
         Ok(if self.has_foreign_change { need.max(Need::Database) } else { need })
+    }
+
+    /// Returns the positions of the parts in which more than a directory may differ from the standby.
+    pub fn changed_parts(&self, listing: &Listing) -> Result<BTreeSet<usize>, Fault> {
+        let is_file = |path: &&EntryPath| {
+            listing.get(path).is_some_and(|listed| listed.kind != Kind::Directory)
+        };
+        Ok(differing(self.index()?, listing).filter(is_file).map(EntryPath::part).collect())
     }
 
     /// Makes the quiet or held point that follows one of [`crate::Selection::outside`].

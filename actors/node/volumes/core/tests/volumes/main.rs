@@ -4,6 +4,7 @@ mod age_record;
 mod cadence;
 mod feed_terms;
 mod freshness;
+mod live_cadence;
 mod mover;
 mod plan;
 mod room;
