@@ -6,6 +6,7 @@ mod digest;
 mod dump;
 mod items;
 mod maintenance;
+mod postgres;
 mod repair;
 mod sizes;
 mod source;

@@ -5,6 +5,7 @@
 
 #![deny(unsafe_code)]
 
+mod auto_conf;
 mod backend;
 mod backup;
 mod catalog;

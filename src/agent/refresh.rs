@@ -13,6 +13,7 @@ mod quiet;
 mod source_agent;
 mod spool;
 mod standby_agent;
+mod streamed;
 mod tar;
 mod wal;
 mod work;
@@ -20,16 +21,18 @@ mod work;
 pub(crate) use fingerprint::fingerprint;
 pub(crate) use source_agent::feed;
 pub(crate) use standby_agent::{maintain, settle};
+pub(crate) use streamed::end_live_point;
+pub(crate) use wal::Replica;
 
 use crate::daemon::Daemon;
 use crate::entry::defect;
-use crate::{change, room};
+use crate::{auto_conf, change, room};
 use copies::Copies;
 use directories::Directories;
 use histories::Histories;
 use jaco_kit::{Branch, Entropy, Stopwatch};
 use jaco_model::{ByteSize, ErrorCode, Fault, Millis, WallMs};
-use jaco_refresh::{Demand, History, Passed, Pipe, Receiver, Sender};
+use jaco_refresh::{Change, Demand, Destination, Files, History, Passed, Pipe, Receiver, Sender};
 use jaco_wire::agent::{Answer, PassKind, PassResult, ReceiveTask, Request, SendTask};
 use peer::Peer;
 use std::fs::File;
@@ -100,6 +103,9 @@ pub(crate) fn receive(daemon: &Daemon, task: ReceiveTask) -> Result<(), Fault> {
         }
         while let (Answer::Pass(kind), _) = daemon.call(&Request::NextPass, &[])? {
             let result = pass(kind, &mut receiver, &mut copies, daemon, peer)?;
+            if kind == PassKind::Point {
+                lift_sync_setting(&receiver, &mut copies)?;
+            }
             if let Some(seal) = receiver.seal()
                 && !task.histories.is_empty()
             {
@@ -141,6 +147,19 @@ fn pass(
             next_report = since.elapsed() + PROGRESS_INTERVAL;
         }
     }
+}
+
+/// Keeps a moved PostgreSQL from waiting for the standby that it had.
+fn lift_sync_setting(receiver: &Receiver, copies: &mut Copies) -> Result<(), Fault> {
+    for path in receiver.entries_named(auto_conf::NAME) {
+        let mut bytes = vec![0; auto_conf::BYTES_MAX as usize + 1];
+        let length = copies.open(&path)?.map_or(Ok(0), |file| file.read(0, &mut bytes))?;
+        if let Some(cleaned) = auto_conf::cleaned_in_place(&bytes[..length]) {
+            copies.apply(&path, &Change::Write { offset: 0, bytes: &cleaned })?;
+            copies.sync()?;
+        }
+    }
+    Ok(())
 }
 
 fn start_thread(name: &'static str, run: impl FnOnce() + Send + 'static) -> Result<(), Fault> {

@@ -6,15 +6,17 @@
 use super::archive::{Archive, Pass};
 use super::digest::Digest;
 use super::dump::StoredDump;
+use super::postgres::ServerFiles;
 use super::source::Items;
 use super::{dump, items};
 use crate::daemon::Daemon;
-use crate::point::{self, Entry, Listing, Part};
+use crate::point::{self, Entry, Listing, Part, Tree};
+use crate::refresh::end_live_point;
 use jaco_kit::Stopwatch;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
-use jaco_wire::agent::{Answer, BackUpTask, Request, Source};
+use jaco_wire::agent::{Answer, BackUpTask, Place, Request, Source};
 use rustic_core::repofile::SnapshotId;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -49,6 +51,7 @@ pub(super) fn capture(
         Capture::Pause { max_pause } | Capture::Stop { max_pause } => {
             run.paused(&mut parts, *max_pause)
         }
+        Capture::Postgres => run.postgres(&mut parts, &task.places),
         Capture::Live => run.live(&parts),
         Capture::Tar { into, .. } => run.tar(&parts, &part_at(task, into)?, into),
     }
@@ -64,7 +67,7 @@ struct Run<'a, 'b> {
 impl Run<'_, '_> {
     fn paused(&mut self, parts: &mut [Part], limit: Millis) -> Result<Point, Fault> {
         let since = Stopwatch::start();
-        let first = self.first_pass(parts, None)?;
+        let first = self.first_pass(parts, None, items::settled)?;
         let is_stored = |entry: &Entry| first.files.has(entry);
         // A short pass that has found no touched file is prediction enough.
         if !first.is_whole() || since.elapsed() > limit.std() / 10 {
@@ -87,14 +90,14 @@ impl Run<'_, '_> {
     }
 
     fn live(&mut self, parts: &[Part]) -> Result<Point, Fault> {
-        let first = self.first_pass(parts, None)?;
+        let first = self.first_pass(parts, None, items::settled)?;
         let pass = if first.is_whole() { first } else { self.live_pass(&first, parts, |_| None)? };
         Ok(Point { pass, time: self.captured()?, paused: None })
     }
 
     /// Takes the part at `path` from the tar. Nothing is paused, so the others are read live.
     fn tar(&mut self, parts: &[Part], path: &Path, into: &str) -> Result<Point, Fault> {
-        let first = self.first_pass(parts, Some(path))?;
+        let first = self.first_pass(parts, Some(path), items::settled)?;
         let part = parts.iter().find(|part| part.tree.path == path).expect("each place is a part");
         let listing =
             Arc::new(point::list_tar(part, into, dump::output(self.daemon, Source::Tar))?);
@@ -114,13 +117,37 @@ impl Run<'_, '_> {
         Ok(Point { pass, time: self.captured()?, paused: None })
     }
 
+    /// Makes a live point. The files of a server that does not run are taken as they are.
+    fn postgres(&mut self, parts: &mut [Part], places: &[Place]) -> Result<Point, Fault> {
+        let Some(server) = ServerFiles::find(self.daemon, places, parts)? else {
+            return self.paused(parts, Capture::MAX_PAUSE);
+        };
+        // The server keeps its log only while the files that change are stored.
+        let first = self.first_pass(parts, None, |tree| server.settled(tree))?;
+        if let (Answer::Missing, _) = self.daemon.call(&Request::BeginLivePoint, &[])? {
+            return self.paused(parts, Capture::MAX_PAUSE);
+        }
+        let live =
+            self.live_pass(&first, parts, |part| Some(server.live(&part.tree, &first.files)))?;
+        let log = end_live_point(self.daemon)?;
+        let items = items::joined(&self.dumps, server.completed(&log)?);
+        let pass = self.archive.add(items, &[live.snapshot.id])?;
+        server.check_in_place(&log)?;
+        Ok(Point { pass, time: self.captured()?, paused: None })
+    }
+
     /// Stores the files with trusted stamps, except those of the part at `omitted`.
-    fn first_pass(&mut self, parts: &[Part], omitted: Option<&Path>) -> Result<Pass, Fault> {
+    fn first_pass(
+        &mut self,
+        parts: &[Part],
+        omitted: Option<&Path>,
+        settled: impl Fn(&Arc<Tree>) -> Items,
+    ) -> Result<Pass, Fault> {
         let dumps = &self.dumps;
         let items = || {
             let trees = parts.iter().map(|part| &part.tree);
             let included = trees.filter(|tree| omitted != Some(&tree.path));
-            let settled = included.map(|tree| (tree.path.clone(), items::settled(tree)));
+            let settled = included.map(|tree| (tree.path.clone(), settled(tree)));
             items::joined(dumps, settled.collect())
         };
         let parents = Vec::from_iter(dumps.iter().map(|dump| dump.snapshot));
@@ -147,7 +174,7 @@ impl Run<'_, '_> {
         self.archive.add(items, &[first.snapshot.id])
     }
 
-    /// Stores the files that the first pass lacks. `listed` returns the items of a part from a tar.
+    /// Stores the files that the first pass lacks. `listed` may return the items of a part.
     fn live_pass(
         &mut self,
         first: &Pass,

@@ -59,7 +59,11 @@ pub(super) fn live(tree: &Arc<Tree>, stored: &Arc<StoredFiles>) -> Items {
 }
 
 /// Returns `None` for a file that has vanished.
-fn live_item(tree: &Tree, stored: &StoredFiles, entry: Entry) -> Result<Option<Item>, Fault> {
+pub(super) fn live_item(
+    tree: &Tree,
+    stored: &StoredFiles,
+    entry: Entry,
+) -> Result<Option<Item>, Fault> {
     if !entry.stat.is_file() || stored.has(&entry) {
         return Ok(Some(Item::new(&entry, true, Content::Stored)));
     }

@@ -1,12 +1,13 @@
 //! Feeds rustic's archiver, and records the errors that it would only log.
 
 use super::digest::Digest;
+use crate::auto_conf;
 use crate::backend::{Failure, locked, wrap};
 use crate::point::{Entry, unreadable};
 use jaco_model::{ErrorCode, Fault};
 use rustic_core::repofile::Node;
 use rustic_core::{ReadSource, ReadSourceEntry, ReadSourceOpen, RusticResult};
-use std::io::{self, Read};
+use std::io::{self, Cursor, Read};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
@@ -38,6 +39,12 @@ impl Item {
         Item { path: entry.path.clone(), node: entry.node(is_trusted), content }
     }
 
+    /// Returns a file with these contents, whose stamp is not trusted.
+    pub(super) fn with_bytes(mut entry: Entry, bytes: Vec<u8>) -> Item {
+        entry.stat.size = bytes.len() as u64;
+        Item::new(&entry, false, Content::stream(Cursor::new(bytes)))
+    }
+
     /// Returns `None` for an item that is left for a later pass.
     fn into_entry(self, failure: &Failure) -> Option<ReadSourceEntry<Unopened>> {
         let Item { path, node, content } = self;
@@ -45,11 +52,29 @@ impl Item {
             Content::Later => return None,
             Content::Stored => None,
             Content::Read(open) => {
+                let open = if auto_conf::may_have_setting(&node) {
+                    cleaning(open, path.clone())
+                } else {
+                    open
+                };
                 Some(Unopened { path: path.clone(), open, failure: failure.clone() })
             }
         };
         Some(ReadSourceEntry { path, node, open })
     }
+}
+
+/// Takes the setting of `sync` out of a `postgresql.auto.conf`, which keeps its size.
+fn cleaning(open: Open, path: PathBuf) -> Open {
+    Box::new(move || {
+        let Some(mut reader) = open()? else { return Ok(None) };
+        let mut bytes = Vec::new();
+        match reader.read_to_end(&mut bytes) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+            read => read.map_err(|error| unreadable(&path, error))?,
+        };
+        Ok(Some(Box::new(Cursor::new(auto_conf::cleaned_in_place(&bytes).unwrap_or(bytes)))))
+    })
 }
 
 impl Content {

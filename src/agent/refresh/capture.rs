@@ -8,7 +8,7 @@ use crate::point::ScratchDirectory;
 use jaco_kit::Stopwatch;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_refresh::{EntryPath, Files, History, Rehearsal};
+use jaco_refresh::{EntryPath, Files, History, Listing, Rehearsal, Selection};
 use jaco_wire::agent::{Answer, Finding, Look, Request};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -21,6 +21,7 @@ pub(super) fn read(
 ) -> Result<Read, Fault> {
     match capture {
         Capture::Pause { max_pause } | Capture::Stop { max_pause } => held(agent, *max_pause, look),
+        Capture::Postgres => held(agent, Capture::MAX_PAUSE, look),
         Capture::Live => {
             check_no_postgres(&agent.source)?;
             agent.side.send_live(&agent.source, agent.peer)?;
@@ -52,14 +53,21 @@ fn held(agent: &mut SourceAgent<'_>, limit: Millis, look: &Look) -> Result<Read,
     let mut spool = Spool::create(&scratch_directory(agent)?)?;
     let first = rehearse(agent, false)?;
     // Where no stamp is trusted, only this reading shows that a group is unchanged.
-    if first.work.is_equal && look.is_quiet_allowed && !look.is_forced {
+    let has_all_files = agent.streamed.aside.is_none();
+    if first.work.is_equal && has_all_files && look.is_quiet_allowed && !look.is_forced {
         return Ok(Read::Equal);
     }
     let defers = must_defer(agent, &first, limit, &spool)?;
+    let source = Selection::outside(&agent.source, agent.streamed.aside.as_ref());
+    let pause = if has_all_files {
+        Request::Pause
+    } else {
+        Request::PauseForFiles(agent.parts_at(agent.side.changed_parts(&Listing::of(&source)?)?))
+    };
     let since = Stopwatch::start();
-    let (answer, _) = agent.daemon.call(&Request::Pause, &[])?;
+    let (answer, _) = agent.daemon.call(&pause, &[])?;
     spool.limit_to(limit);
-    let spooled = agent.side.read_held(&agent.source, defers, &spool);
+    let spooled = agent.side.read_held(&source, defers, &spool);
     let resumed = agent.daemon.call(&Request::Resume, &[]);
     // This fault has the remedies. Any other may only follow from a broken pause.
     if let Err(fault) = &spooled
@@ -72,7 +80,7 @@ fn held(agent: &mut SourceAgent<'_>, limit: Millis, look: &Look) -> Result<Read,
     let Answer::Time(time) = answer else { return Err(defect("its daemon has sent no time")) };
     agent.log.after_point();
     spool.drain(agent.peer)?;
-    agent.side.send_deferred(&agent.source, agent.peer).map_err(changed_after_pause)?;
+    agent.side.send_deferred(&source, agent.peer).map_err(changed_after_pause)?;
     Ok(Read::Point(Moment { time, since }, Finding::Captured { held }))
 }
 
@@ -84,7 +92,8 @@ struct Prediction {
 
 fn rehearse(agent: &mut SourceAgent<'_>, defers: bool) -> Result<Prediction, Fault> {
     let since = Stopwatch::start();
-    let work = agent.side.rehearse(&agent.source, defers)?;
+    let source = Selection::outside(&agent.source, agent.streamed.aside.as_ref());
+    let work = agent.side.rehearse(&source, defers)?;
     Ok(Prediction { work, time: since.elapsed() })
 }
 

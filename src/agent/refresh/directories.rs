@@ -83,6 +83,13 @@ impl Directories {
         Ok(Directories { names, roots, boot })
     }
 
+    /// Begins a new count of the flushes, as each listing of all entries does.
+    pub(super) fn reset_flush_counts(&self) {
+        for root in &self.roots {
+            root.tree.reset_flush_count();
+        }
+    }
+
     /// Returns the root directory of each part.
     pub(super) fn root_files(&self) -> impl Iterator<Item = &File> {
         self.roots.iter().map(|root| &root.tree.root)

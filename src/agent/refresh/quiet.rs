@@ -3,7 +3,7 @@
 use super::source_agent::SourceAgent;
 use jaco_kit::Stopwatch;
 use jaco_model::Fault;
-use jaco_refresh::{Attempt, Effort, EntryPath, QuietPoint};
+use jaco_refresh::{Attempt, Effort, EntryPath, QuietPoint, Selection};
 use jaco_wire::agent::{LogMark, Look};
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
@@ -26,7 +26,8 @@ pub(super) fn attempt(
     logged: &[EntryPath],
     look: &Look,
 ) -> Result<Attempted, Fault> {
-    let SourceAgent { side, source, log, peer, listing_time, .. } = agent;
+    let SourceAgent { side, source, log, peer, listing_time, streamed, .. } = agent;
+    let source = Selection::outside(source, streamed.aside.as_ref());
     let meter = Meter::start();
     let mut first_failure: Option<Stopwatch> = None;
     let is_files_only = point.is_files_only();
@@ -37,7 +38,7 @@ pub(super) fn attempt(
                 mark = log.mark();
             }
         };
-        let (busy, listing) = match side.attempt(&point, &*source, &mut take_mark, *peer)? {
+        let (busy, listing) = match side.attempt(&point, &source, &mut take_mark, *peer)? {
             Attempt::Sent => return Ok(Attempted::Sent(mark)),
             Attempt::Disturbed(path) => (path, None),
             Attempt::Outdated(path, listing) => (path, Some(listing)),

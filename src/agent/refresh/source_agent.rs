@@ -4,14 +4,16 @@ use super::directories::Directories;
 use super::histories::Histories;
 use super::peer::{self, Peer};
 use super::quiet::{self, Attempted, Meter};
+use super::streamed::{self, Streamed};
 use super::wal::SentLog;
 use super::{capture, random};
 use crate::daemon::Daemon;
 use jaco_kit::Stopwatch;
+use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_refresh::{
-    Comparison, Effort, EntryPath, Files, Listing, ListingCost, Pace, QuietPoint, Scope,
-    SourceSide, Timing, largest_entry, rest_after,
+    Comparison, Database, Effort, EntryPath, Files, Listing, ListingCost, Pace, QuietPoint, Scope,
+    Selection, SourceSide, Timing, largest_entry, rest_after,
 };
 use jaco_wire::agent::{Answer, BusyFile, FeedTask, Finding, LogMark, Look, Looked, Request};
 use std::sync::Arc;
@@ -23,7 +25,8 @@ pub(crate) fn feed(daemon: &Daemon, task: FeedTask) -> Result<(), Fault> {
         let mut agent = SourceAgent::start(daemon, peer, &task)?;
         while let (Answer::Look(look), _) = daemon.call(&Request::NextLook, &[])? {
             let looked = agent.look(&look).map_err(|fault| agent.with_largest_entry(fault))?;
-            daemon.call(&Request::Log(agent.log.state()), &[])?;
+            let log = agent.streamed.state.clone().unwrap_or_else(|| agent.log.state());
+            daemon.call(&Request::Log(log), &[])?;
             daemon.call(&Request::Looked(looked), &[])?;
         }
         Ok(())
@@ -39,10 +42,11 @@ pub(super) struct SourceAgent<'a> {
     pub(super) histories: Histories,
     pub(super) side: SourceSide,
     pub(super) log: SentLog,
+    pub(super) streamed: Streamed,
     /// It runs since the standby's last answer.
     answered: Stopwatch,
     /// A first point without a live pass would need the room for all data twice.
-    has_filled: bool,
+    pub(super) has_filled: bool,
     /// The time that a full listing is taken to need.
     pub(super) listing_time: Duration,
     listing_cost: ListingCost,
@@ -52,14 +56,14 @@ pub(super) struct SourceAgent<'a> {
 }
 
 /// The facts that one look gathers.
-struct RunningLook<'a> {
-    order: &'a Look,
-    start: Moment,
+pub(super) struct RunningLook<'a> {
+    pub(super) order: &'a Look,
+    pub(super) start: Moment,
     meter: Meter,
     /// The directories whose changes the log has.
     logged: Vec<EntryPath>,
     /// The standby has examined its copies in this look.
-    is_prepared: bool,
+    pub(super) is_prepared: bool,
     /// The time for which the standby has read the files of an aborted point again.
     rereading: Duration,
     has_attempted: bool,
@@ -68,6 +72,13 @@ struct RunningLook<'a> {
     /// The daemon spaces captures, so they must not delay the next look too.
     effort_before_capture: Option<Effort>,
     busy: Option<EntryPath>,
+}
+
+impl RunningLook<'_> {
+    /// Keeps the further work of this look from delaying the next one.
+    pub(super) fn end_effort(&mut self) {
+        self.effort_before_capture.get_or_insert_with(|| self.meter.effort());
+    }
 }
 
 /// A time, and a stopwatch that was started no later.
@@ -105,6 +116,7 @@ impl<'a> SourceAgent<'a> {
             histories,
             side,
             log,
+            streamed: Streamed::default(),
             answered: Stopwatch::start(),
             has_filled: false,
             listing_time: Duration::ZERO,
@@ -130,7 +142,7 @@ impl<'a> SourceAgent<'a> {
             order,
             start,
             meter,
-            logged: self.log.look(start),
+            logged: Vec::new(),
             is_prepared,
             rereading,
             has_attempted: false,
@@ -138,7 +150,10 @@ impl<'a> SourceAgent<'a> {
             effort_before_capture: None,
             busy: None,
         };
-        let finding = self.refresh(&mut look)?;
+        let finding = match streamed::look(self, &mut look)? {
+            Some(finding) => finding,
+            None => self.refresh(&mut look)?,
+        };
         self.expects_point = look.has_attempted;
         let is_held_back =
             !matches!(finding, Finding::Unchanged | Finding::Logged | Finding::Quiet);
@@ -164,6 +179,7 @@ impl<'a> SourceAgent<'a> {
 
     fn refresh(&mut self, look: &mut RunningLook<'_>) -> Result<Finding, Fault> {
         let order = look.order;
+        look.logged = self.log.look(look.start);
         // Files that the listing finds unchanged were the same at this instant.
         let mark = if self.task.has_file_points { self.log.mark() } else { None };
         let since = Stopwatch::start();
@@ -172,11 +188,11 @@ impl<'a> SourceAgent<'a> {
             Some(listing) => self.side.compare_listed(listing, &look.logged)?,
             None => Comparison::Restless,
         };
-        self.listing_time = self.listing_cost.after(since.elapsed());
+        self.note_listing(since.elapsed());
         let is_point_unlikely = comparison == Comparison::Restless && order.capture.is_none();
         if !self.side.is_whole() && (is_point_unlikely || !self.has_filled) {
             drop(listing);
-            return self.fill(order.now);
+            return self.fill(order.now, None);
         }
         match comparison {
             Comparison::Equal if !order.is_forced => self.confirm(Scope::All, look.start),
@@ -186,15 +202,28 @@ impl<'a> SourceAgent<'a> {
         }
     }
 
-    fn fill(&mut self, now: WallMs) -> Result<Finding, Fault> {
+    pub(super) fn note_listing(&mut self, took: Duration) {
+        self.listing_time = self.listing_cost.after(took);
+    }
+
+    pub(super) fn fill(
+        &mut self,
+        now: WallMs,
+        streamed: Option<&Database>,
+    ) -> Result<Finding, Fault> {
         self.prepare(now)?;
-        self.side.fill(&self.source, self.peer)?;
+        match streamed {
+            Some(database) => {
+                self.side.fill(&Selection::lasting(&self.source, database), self.peer)?
+            }
+            None => self.side.fill(&self.source, self.peer)?,
+        }
         self.await_answer()?;
         self.has_filled = true;
         Ok(Finding::Filled)
     }
 
-    fn confirm(&mut self, scope: Scope, start: Moment) -> Result<Finding, Fault> {
+    pub(super) fn confirm(&mut self, scope: Scope, start: Moment) -> Result<Finding, Fault> {
         let timing = self.timing(start);
         self.side.confirm(scope, timing, self.peer)?;
         self.await_answer()?;
@@ -306,7 +335,7 @@ impl<'a> SourceAgent<'a> {
         }
     }
 
-    fn read(
+    pub(super) fn read(
         &mut self,
         quiet: Option<QuietPoint>,
         look: &mut RunningLook<'_>,
@@ -320,7 +349,7 @@ impl<'a> SourceAgent<'a> {
             }
         }
         let Some(kind) = &order.capture else { return Ok(Read::Restless) };
-        look.effort_before_capture = Some(look.meter.effort());
+        look.end_effort();
         if self.side.is_unprepared(order.now) {
             self.prepare(order.now)?;
         }
@@ -336,10 +365,15 @@ impl<'a> SourceAgent<'a> {
     }
 
     fn busy_file(&self, path: &EntryPath) -> Option<BusyFile> {
-        let name = self.source.parts().get(path.part())?;
-        let place = self.task.places.iter().find(|place| place.part.directory() == *name)?;
+        let part = self.parts_at([path.part()]).pop()?;
         let path = String::from_utf8_lossy(&path.relative()).into_owned();
-        Some(BusyFile { part: place.part.clone(), path })
+        Some(BusyFile { part, path })
+    }
+
+    pub(super) fn parts_at(&self, positions: impl IntoIterator<Item = usize>) -> Vec<Part> {
+        let names = positions.into_iter().filter_map(|position| self.source.parts().get(position));
+        let parts = || self.task.places.iter().map(|place| &place.part);
+        names.filter_map(|name| parts().find(|part| part.directory() == *name)).cloned().collect()
     }
 
     /// Adds to the fault of a limit the service and the entry that have the most data.
@@ -356,7 +390,7 @@ impl<'a> SourceAgent<'a> {
         Fault { message, ..fault }
     }
 
-    fn timing(&self, moment: Moment) -> Timing {
+    pub(super) fn timing(&self, moment: Moment) -> Timing {
         Timing {
             time: moment.time,
             age: Millis::from(moment.since.elapsed()),
@@ -364,12 +398,14 @@ impl<'a> SourceAgent<'a> {
         }
     }
 
-    fn prepare(&mut self, now: WallMs) -> Result<(), Fault> {
+    pub(super) fn prepare(&mut self, now: WallMs) -> Result<(), Fault> {
+        self.side.take_back();
         self.side.prepare(now, self.peer)?;
-        self.await_answer()
+        self.await_answer()?;
+        self.streamed.aside.as_ref().map_or(Ok(()), |database| self.side.set_aside(database))
     }
 
-    fn await_answer(&mut self) -> Result<(), Fault> {
+    pub(super) fn await_answer(&mut self) -> Result<(), Fault> {
         while self.side.is_waiting() {
             self.side.receive(&self.peer.receive()?)?;
         }

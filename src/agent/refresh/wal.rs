@@ -7,4 +7,5 @@ mod replica;
 mod sent;
 
 pub(super) use kept::KeptLog;
+pub(crate) use replica::Replica;
 pub(super) use sent::SentLog;

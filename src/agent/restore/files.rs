@@ -2,6 +2,7 @@
 //! the order of the packs.
 
 use super::{PRIVATE, failed, metadata, room};
+use crate::auto_conf;
 use crate::snapshot::{Piece, Snapshot};
 use jaco_model::Fault;
 use rustic_core::repofile::Node;
@@ -50,7 +51,7 @@ impl<'a> Files<'a> {
 
     /// Creates a file, which is complete after [`Files::complete`] at the latest.
     pub(super) fn create(&mut self, parent: &File, path: PathBuf, node: Node) -> Result<(), Fault> {
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file =
             openat(parent, &*node.name(), flags, PRIVATE).map_err(failed("create", &path))?;
         let new = Arc::new(NewFile { file: file.into(), path });
@@ -78,10 +79,20 @@ impl<'a> Files<'a> {
             write(&new.file, piece.offset, bytes).map_err(failed("write", &new.path))
         })?;
         for (new, node) in self.collected.drain(..) {
+            if auto_conf::may_have_setting(&node) {
+                lift_sync_setting(&new.file, node.meta.size).map_err(failed("write", &new.path))?;
+            }
             metadata::apply(&new.file, &node, &new.path)?;
         }
         Ok(())
     }
+}
+
+/// A snapshot that restic has made of a running server may have the setting.
+fn lift_sync_setting(file: &File, size: u64) -> io::Result<()> {
+    let mut bytes = vec![0; size as usize];
+    file.read_exact_at(&mut bytes, 0)?;
+    auto_conf::cleaned_in_place(&bytes).map_or(Ok(()), |cleaned| file.write_all_at(&cleaned, 0))
 }
 
 /// Writes all but the blocks of zeros.

@@ -13,14 +13,14 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 
 /// The [`Source`] of the source's agent.
-pub(super) struct Replica {
+pub(crate) struct Replica {
     daemon: Daemon,
     directories: Directories,
     mounts: Vec<Mount>,
 }
 
 impl Replica {
-    pub(super) fn open(daemon: &Daemon, places: &[Place]) -> Result<Replica, Fault> {
+    pub(crate) fn open(daemon: &Daemon, places: &[Place]) -> Result<Replica, Fault> {
         let mut roots = Vec::new();
         for place in places {
             roots.push(Root::open(&place.part, &place.directory, None)?);
@@ -36,7 +36,7 @@ impl Replica {
         Ok(Replica { daemon: daemon.clone(), directories, mounts })
     }
 
-    pub(super) fn layout(&self) -> Result<Layout, Obstacle> {
+    pub(crate) fn layout(&self) -> Result<Layout, Obstacle> {
         Layout::find(&self.directories, &self.mounts)
     }
 

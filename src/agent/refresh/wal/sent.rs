@@ -11,7 +11,7 @@ use jaco_kit::Stopwatch;
 use jaco_kit_core::Mono;
 use jaco_model::{Fault, Millis, WallMs};
 use jaco_refresh::{EntryPath, History};
-use jaco_wal::{Obstacle, ROUND_INTERVAL, Round, Sender, Source};
+use jaco_wal::{Layout, Obstacle, ROUND_INTERVAL, Round, Sender, Source};
 use jaco_wire::agent::{FeedTask, LogMark, LogState, Request};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
@@ -115,6 +115,17 @@ impl SentLog {
             sender.examine(replica, replica.layout(), now);
         }
         sender.shipped().map(|layout| layout.directories().cloned().collect()).unwrap_or_default()
+    }
+
+    /// Ends the log. No server is sought until the next [`SentLog::look`].
+    pub(in crate::refresh) fn suspend(&mut self) -> Result<(), Fault> {
+        locked(&self.shared.state).sender = Sender::new(u64::from_le_bytes(random()?));
+        self.may_have_changed = true;
+        Ok(())
+    }
+
+    pub(in crate::refresh) fn find_layout(&self) -> Result<Layout, Obstacle> {
+        self.shared.replica.layout()
     }
 
     pub(in crate::refresh) fn state(&self) -> LogState {

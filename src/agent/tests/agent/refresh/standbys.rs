@@ -20,7 +20,7 @@ const PROHIBITION: &str = "the log is not wanted";
 
 pub(super) fn look(now: u64) -> Look {
     let now = WallMs(now);
-    Look { now, is_quiet_allowed: true, capture: None, is_forced: false }
+    Look { now, is_quiet_allowed: true, capture: None, is_forced: false, stream: None }
 }
 
 /// Returns a look that captures however long the files have rested.
