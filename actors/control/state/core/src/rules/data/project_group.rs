@@ -92,7 +92,7 @@ impl State {
             parts: self.project_parts(spec, &members, node.as_ref()),
             location,
             node,
-            capture: longest_pause(&members),
+            capture: common_capture(&members),
             backup: keys.backup.clone(),
             member_backups: members.iter().filter_map(own_backup).collect(),
             standby: keys.standby.clone(),
@@ -298,7 +298,11 @@ fn linked_with<'a>(spec: &'a DeploymentSpec, name: &ServiceName) -> Vec<&'a Serv
     groups.find(|linked| linked.iter().any(|service| service.name == *name)).unwrap_or_default()
 }
 
-fn longest_pause(members: &[&ServiceSpec]) -> Capture {
+/// Returns `postgres` if a member has it, and otherwise the longest pause.
+fn common_capture(members: &[&ServiceSpec]) -> Capture {
+    if members.iter().any(|member| member.capture == Some(Capture::Postgres)) {
+        return Capture::Postgres;
+    }
     let limits = members.iter().filter_map(|member| match member.capture {
         Some(Capture::Pause { max_pause }) => Some(max_pause),
         _ => None,
