@@ -65,6 +65,10 @@ fn complete(shown: &mut StandbyView, reading: StandbyReading) {
             let lead_ms = log_as_of.0.saturating_sub(as_of.0);
             shown.log_as_of = Some(log_as_of.to_string());
             shown.log_age_ms = shown.age_ms.map(|age_ms| age_ms.saturating_sub(lead_ms));
+            // The state does not show files that lie beside the data directory in its volume.
+            if let Some(sync) = &mut shown.sync {
+                sync.has_other_files |= lead_ms >= HELD_BACK_MS;
+            }
         }
     } else if let Some(progress) = reading.progress {
         let percent = progress.done_bytes.saturating_mul(100).checked_div(progress.total_bytes);

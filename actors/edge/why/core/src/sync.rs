@@ -1,6 +1,6 @@
 //! The problem `standby_not_in_sync`, and its end.
 //!
-//! Tested by `tests/why/sync.rs`.
+//! Tested by the scheduler's `tests/scheduler/standbys/sync_outlook.rs`, and by `standbys_sync.txt`.
 
 use crate::chain::BrokenLink;
 use crate::checks::Context;

@@ -1,6 +1,6 @@
 //! The reason why a group with `sync` is not in sync, as `status`, `why` and `doctor` show it.
 //!
-//! Tested by `tests/why/sync.rs` of `jaco-why`.
+//! Tested by `standbys_sync.txt` of `jaco-why`.
 
 use jaco_model::WallMs;
 use jaco_model::entity::OutOfSync;

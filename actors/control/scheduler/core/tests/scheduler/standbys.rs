@@ -9,6 +9,7 @@ mod plans;
 mod services;
 mod survival;
 mod sync;
+mod sync_outlook;
 mod takeovers;
 
 use crate::world::{World, data, moves, shop, specs, standbys};

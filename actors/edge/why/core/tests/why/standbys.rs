@@ -3,8 +3,10 @@
 use crate::backups::{fault, group, vault};
 use crate::why;
 use crate::world::World;
-use jaco_model::command::{Command, DataChange, DataReport, DataStep, StandbyReport, StandbyStep};
-use jaco_model::entity::{NodeStatus, PathTraffic, Role};
+use jaco_model::command::{
+    Command, DataChange, DataReport, DataStep, StandbyReport, StandbyStep, SyncReport,
+};
+use jaco_model::entity::{NodeStatus, OutOfSync, PathTraffic, Role};
 use jaco_model::spec::{Failover, StandbySpec};
 use jaco_model::view::ProblemKind;
 use jaco_model::{WallMs, level};
@@ -18,6 +20,21 @@ impl World {
         match *words {
             ["manual"] => self.ask_for_standby(Failover::Manual),
             ["auto"] => self.ask_for_standby(Failover::Auto),
+            ["sync"] => self.ask_for_standby(Failover::Sync),
+            ["enters"] => {
+                let standby = self.state.whole_standby(&group()).unwrap().id;
+                self.report_sync(SyncReport::Wanted { standby, server: "vault-db-0.g1".into() });
+                self.report_sync(SyncReport::Held { number: self.record_number() });
+            }
+            ["leaves"] => self.report_sync(SyncReport::Withdrawn {
+                number: self.record_number(),
+                reason: OutOfSync::SlowStandby,
+            }),
+            ["voters"] => {
+                for node in ["n1", "n2", "n3"] {
+                    self.change(node, |node| node.voter = true);
+                }
+            }
             ["unplaced", code] => self.decide(StandbyStep::Explain { fault: fault(code) }),
             ["on", node] => {
                 self.decide(StandbyStep::Place { node: node.into() });
@@ -66,6 +83,15 @@ impl World {
         let db = request.spec.services.get_mut("db").unwrap();
         db.standby = Some(StandbySpec::new(failover));
         self.send(Command::Apply(Box::new(request)));
+    }
+
+    fn record_number(&self) -> u64 {
+        self.state.sync_record(&group()).unwrap().number
+    }
+
+    fn report_sync(&mut self, step: SyncReport) {
+        let report = DataReport::Sync { group: group(), step };
+        self.send(Command::ReportData { node: "n2".into(), report: Box::new(report) });
     }
 
     fn decide(&mut self, step: StandbyStep) {

@@ -9,14 +9,14 @@ use jaco_model::view::{Problem, ProblemKind};
 use std::sync::Arc;
 
 impl Cluster {
-    fn problem(&self, kind: ProblemKind) -> Option<Problem> {
+    pub(super) fn problem(&self, kind: ProblemKind) -> Option<Problem> {
         let state = Arc::new(self.world.state.clone());
         let problems = jaco_why::problems(&state, WallMs(self.world.clock().wall.0));
         problems.into_iter().find(|problem| problem.kind == kind)
     }
 
     /// Loses a host, opens its incident, and returns the forecast.
-    fn announce_loss(&mut self, host: &str) -> String {
+    pub(super) fn announce_loss(&mut self, host: &str) -> String {
         let since = WallMs(self.world.clock().wall.0);
         self.lose(host);
         let room = jaco_scheduler::promotion_rejection;
@@ -28,7 +28,7 @@ impl Cluster {
         forecast.text
     }
 
-    fn is_consequence(&self, kind: ProblemKind) -> bool {
+    pub(super) fn is_consequence(&self, kind: ProblemKind) -> bool {
         jaco_why::lost_host_behind(&self.world.state, &self.problem(kind).unwrap()).is_some()
     }
 }

@@ -19,11 +19,11 @@ impl Cluster {
         cluster
     }
 
-    fn verdict(&self) -> SurvivalView {
+    pub(super) fn verdict(&self) -> SurvivalView {
         survey(&self.world.state).remove(&shop()).unwrap()
     }
 
-    fn settled_verdict(&self) -> SurvivalView {
+    pub(super) fn settled_verdict(&self) -> SurvivalView {
         survey(&settled(&self.world.state, &[shop()].into())).remove(&shop()).unwrap()
     }
 }

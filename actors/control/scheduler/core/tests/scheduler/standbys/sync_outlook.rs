@@ -1,0 +1,81 @@
+//! Tests of the verdict, the forecast and the alert of a group with `sync`.
+
+use super::Cluster;
+use super::sync::SYNC;
+use jaco_model::command::SyncReport;
+use jaco_model::entity::OutOfSync;
+use jaco_model::view::ProblemKind::StandbyNotInSync;
+use jaco_model::{ErrorCode, Fault};
+
+fn out_of_sync() -> Cluster {
+    let mut cluster = Cluster::in_sync(SYNC);
+    cluster.withdraw(cluster.record().number);
+    cluster
+}
+
+fn refuse_login(cluster: &mut Cluster) {
+    let fault = Fault::new(ErrorCode::ValidationFailed, "no login").with("hint", "add a line");
+    cluster.report_sync(SyncReport::Hindered { reason: OutOfSync::Unfit(fault) });
+}
+
+#[test]
+fn the_verdict_follows_the_record_and_is_what_the_loss_then_does() {
+    for (mut cluster, expected) in [
+        (Cluster::protected(SYNC), "Survives any host: back in about 130s"),
+        (Cluster::in_sync(SYNC), "Survives any host: back in about 13s"),
+        (out_of_sync(), "Does not survive a: the standby of db on b is not in sync"),
+    ] {
+        let verdict = cluster.verdict();
+        assert_eq!(verdict.summary, expected);
+        cluster.lose("a");
+        cluster.wait(verdict.back_in_seconds.unwrap_or(600));
+        assert_eq!(cluster.primary() == "b", verdict.survives, "{expected}");
+    }
+}
+
+#[test]
+fn another_writer_adds_its_lease_to_the_verdict() {
+    let cluster = Cluster::in_sync(&format!("{SYNC}; web volume=data"));
+    assert_eq!(cluster.verdict().summary, "Survives any host: back in about 30s");
+}
+
+#[test]
+fn only_a_lasting_departure_ends_the_protection() {
+    let mut cluster = out_of_sync();
+    assert_eq!(cluster.settled_verdict().back_in_seconds, Some(13));
+    refuse_login(&mut cluster);
+    assert!(!cluster.settled_verdict().survives);
+}
+
+#[test]
+fn the_forecast_has_the_time_or_the_command() {
+    let text = Cluster::in_sync(SYNC).announce_loss("a");
+    assert!(text.starts_with("Nothing is needed now.") && text.contains("about 18s"), "{text}");
+    let text = out_of_sync().announce_loss("a");
+    let expected = "run `jaco promote shop/db` or bring a back (it left sync at 20";
+    assert!(text.contains(expected), "{text}");
+}
+
+#[test]
+fn a_group_that_does_not_return_to_sync_raises_an_alert_with_the_remedy() {
+    let mut cluster = out_of_sync();
+    cluster.wait(290);
+    refuse_login(&mut cluster);
+    assert_eq!(cluster.problem(StandbyNotInSync), None);
+    cluster.wait(11);
+    let alert = cluster.problem(StandbyNotInSync).unwrap();
+    assert!(alert.summary.ends_with(": no login"), "{alert:?}");
+    assert_eq!(alert.hint.as_deref(), Some("add a line"));
+    cluster.enter_sync();
+    assert_eq!(cluster.problem(StandbyNotInSync), None);
+}
+
+#[test]
+fn two_voters_raise_no_alert_and_a_lost_one_has_its_own() {
+    let mut cluster = out_of_sync();
+    cluster.announce_loss("c");
+    cluster.wait(301);
+    assert!(cluster.is_consequence(StandbyNotInSync));
+    cluster.world.change_node("c", |node| node.voter = false);
+    assert_eq!(cluster.problem(StandbyNotInSync), None);
+}
