@@ -72,6 +72,11 @@ impl Connection {
         Ok((message, payload))
     }
 
+    /// Returns true if a further frame has begun to arrive.
+    pub(crate) fn has_input(&self) -> bool {
+        rustix::io::ioctl_fionread(&self.0).is_ok_and(|bytes| bytes > 0)
+    }
+
     pub(crate) fn into_stream(self) -> UnixStream {
         self.0
     }

@@ -8,6 +8,7 @@ mod directories;
 mod entries;
 mod fingerprint;
 mod histories;
+mod log_agent;
 mod peer;
 mod quiet;
 mod source_agent;
@@ -19,6 +20,7 @@ mod wal;
 mod work;
 
 pub(crate) use fingerprint::fingerprint;
+pub(crate) use log_agent::keep_log;
 pub(crate) use source_agent::feed;
 pub(crate) use standby_agent::{maintain, settle};
 pub(crate) use streamed::end_live_point;

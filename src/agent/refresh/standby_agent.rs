@@ -4,15 +4,17 @@
 use super::copies::Copies;
 use super::histories::Histories;
 use super::peer::{self, Peer};
-use super::wal::KeptLog;
+use super::wal::{KeptLog, Laid, streamed_point};
 use super::work::WorkDirectory;
 use super::{PROGRESS_INTERVAL, random};
 use crate::change;
 use crate::daemon::Daemon;
 use jaco_kit::Stopwatch;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
-use jaco_refresh::{History, Inheritance, Ledger, StandbySide, Step};
-use jaco_wire::agent::{IdShifts, MaintainTask, Request, StandbyCopies, StandbyNews, StandbyState};
+use jaco_refresh::{History, Inheritance, Ledger, Scope, StandbySide, Step};
+use jaco_wire::agent::{
+    IdShifts, MaintainTask, Outcome, Request, StandbyCopies, StandbyNews, StandbyState,
+};
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -64,7 +66,7 @@ fn open_and_take(
         }
     }
     // Copies that have diverged outlast the work directory, so they get their log now.
-    log.lay(side.ledger(), &mut copies)
+    Ok(log.lay(side.ledger(), &mut copies)?.state)
 }
 
 /// Returns once the copies have diverged.
@@ -95,7 +97,7 @@ fn take_all(
                 answered = Stopwatch::start();
                 log.trim(side.ledger())?;
             }
-            Step::Advanced(_, timing) => {
+            Step::Advanced(scope, timing) => {
                 let age = timing.age_after(Millis::from(answered.elapsed()));
                 answered = Stopwatch::start();
                 let state = log.state(side.ledger());
@@ -104,6 +106,9 @@ fn take_all(
                 daemon.call(&Request::StandbyNews(StandbyNews { state, age }), &[])?;
                 log.announce(side.ledger(), daemon)?;
                 log.trim(side.ledger())?;
+                if scope == Scope::All {
+                    log.remove_former_stream(side.ledger())?;
+                }
             }
             Step::Diverged => return Ok(()),
         }
@@ -117,19 +122,19 @@ fn lag_behind(state: &StandbyState, confirmed: WallMs) -> Millis {
 }
 
 /// Makes the copies one whole point if they can be, lays their log in, and returns their state.
-pub(crate) fn settle(standby: &StandbyCopies) -> Result<StandbyState, Fault> {
+pub(crate) fn settle(standby: &StandbyCopies) -> Result<Outcome, Fault> {
     open_and_lay(standby).map_err(with_standby_advice)
 }
 
-fn open_and_lay(standby: &StandbyCopies) -> Result<StandbyState, Fault> {
+fn open_and_lay(standby: &StandbyCopies) -> Result<Outcome, Fault> {
     let work = WorkDirectory::lock(&standby.work)?;
     if lacks_directory(standby) {
-        return Ok(StandbyState::Damaged(copy_gone()));
+        return Ok(Outcome::Standby(StandbyState::Damaged(copy_gone())));
     }
     let mut copies = Copies::open(&standby.places, standby.id_shifts, work)?;
     let mut ledger = Ledger::settle(&mut copies, inheritance(standby)?)?;
     let log = KeptLog::open(&standby.work)?;
-    let state = log.lay(&ledger, &mut copies)?;
+    let Laid { state, is_short } = log.lay(&ledger, &mut copies)?;
     if let Some(kept) = &standby.kept {
         let mut files = Histories::of_copies(&standby.places, &kept.histories)?;
         let parts = files.positions_of(&kept.parts);
@@ -137,11 +142,17 @@ fn open_and_lay(standby: &StandbyCopies) -> Result<StandbyState, Fault> {
         ledger.hand_over(&parts, &logged, &mut files)?;
     }
     let is_whole = matches!(state, StandbyState::Whole { .. } | StandbyState::Diverged { .. });
-    if standby.wants_new_timeline && is_whole {
-        copies.set_id_shifts(IdShifts::default());
-        jaco_wal::request_new_timeline(&mut copies)?;
+    copies.set_id_shifts(IdShifts::default());
+    if is_whole && log.was_streamed()? {
+        jaco_wal::remove_sync_setting(&mut copies)?;
     }
-    Ok(state)
+    if is_whole && standby.wants_new_timeline {
+        match streamed_point(&ledger) {
+            Some(point) => jaco_wal::prepare_live_point(&mut copies, &point)?,
+            None => jaco_wal::request_new_timeline(&mut copies)?,
+        }
+    }
+    Ok(if is_short { Outcome::ShortLog(state) } else { Outcome::Standby(state) })
 }
 
 fn inheritance(standby: &StandbyCopies) -> Result<Option<Inheritance>, Fault> {
@@ -156,7 +167,7 @@ fn lacks_directory(standby: &StandbyCopies) -> bool {
 }
 
 /// Replaces the advice of a fault, which is that for a move.
-fn with_standby_advice(fault: Fault) -> Fault {
+pub(super) fn with_standby_advice(fault: Fault) -> Fault {
     // The faults of the source arrive here too, and its disk may be the one that is full.
     let hint = match fault.code {
         ErrorCode::NoSpace if fault.is_on_receiving_node() => MAKE_ROOM,

@@ -5,7 +5,9 @@ mod kept;
 mod pieces;
 mod replica;
 mod sent;
+mod stream_files;
 
-pub(super) use kept::KeptLog;
+pub(super) use kept::{KeptLog, Laid, streamed_point};
 pub(crate) use replica::Replica;
 pub(super) use sent::SentLog;
+pub(super) use stream_files::{PIECE_BYTES, StreamDirectory};

@@ -2,7 +2,7 @@
 
 use super::{check_room, unwritable};
 use jaco_model::Fault;
-use jaco_refresh::WorkFile;
+use jaco_refresh::{Ledger, WorkFile};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
@@ -57,10 +57,7 @@ impl WorkDirectory {
     }
 
     pub(super) fn read_whole(&self, file: WorkFile) -> Result<Option<Vec<u8>>, Fault> {
-        match fs::read(self.path_of(file)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            read => read.map(Some).map_err(failed("read", file)),
-        }
+        read_whole(&self.path, file)
     }
 
     /// It checks no room, so that a standby on a disk that is nearly full is still confirmed.
@@ -93,16 +90,38 @@ impl WorkDirectory {
     }
 
     fn path_of(&self, file: WorkFile) -> PathBuf {
-        self.path.join(match file {
-            WorkFile::Index => "index",
-            WorkFile::OpenJournal => "journal.open",
-            WorkFile::CompleteJournal => "journal.complete",
-            WorkFile::Ledger => "ledger.json",
-        })
+        path_in(&self.path, file)
     }
 }
 
-fn open_locked(path: &Path) -> io::Result<File> {
+/// Returns true while a point arrives or is applied. It needs no lock.
+pub(super) fn has_journal(work: &Path) -> Result<bool, Fault> {
+    let has = |file| path_in(work, file).try_exists().map_err(failed("examine", file));
+    Ok(has(WorkFile::OpenJournal)? || has(WorkFile::CompleteJournal)?)
+}
+
+/// It needs no lock, because the file is replaced as a whole.
+pub(super) fn read_ledger(work: &Path) -> Result<Ledger, Fault> {
+    read_whole(work, WorkFile::Ledger).map(Ledger::decode)
+}
+
+fn read_whole(work: &Path, file: WorkFile) -> Result<Option<Vec<u8>>, Fault> {
+    match fs::read(path_in(work, file)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(failed("read", file)),
+    }
+}
+
+fn path_in(work: &Path, file: WorkFile) -> PathBuf {
+    work.join(match file {
+        WorkFile::Index => "index",
+        WorkFile::OpenJournal => "journal.open",
+        WorkFile::CompleteJournal => "journal.complete",
+        WorkFile::Ledger => "ledger.json",
+    })
+}
+
+pub(super) fn open_locked(path: &Path) -> io::Result<File> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     // A complete journal is durable only if its directory is.
     File::open(path.parent().unwrap_or(path))?.sync_all()?;

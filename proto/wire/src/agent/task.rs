@@ -26,8 +26,8 @@ pub enum Task {
     Feed(FeedTask),
     #[serde(rename = "Follow")]
     Maintain(MaintainTask),
-    /// Stores streams of the log in this [`StandbyCopies::work`], one after the other. It fails with
-    /// `conflict` if the source has less log than the standby.
+    /// Stores streams of the log in this [`StandbyCopies::work`], one after the other. It returns
+    /// [`super::Outcome::Standby`] if the source has less log than the standby.
     KeepLog(PathBuf),
     /// Prepares a standby for its promotion: waits until its agent has ended, applies or drops its
     /// journal, and syncs. Returns [`super::Outcome::Standby`]. Repeating the task is harmless.

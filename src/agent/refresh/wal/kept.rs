@@ -1,14 +1,17 @@
 //! The standby's side of the log. A thread stores the rounds, also while a point is being applied.
+//!
+//! A streamed log has an agent of its own, and is only read here.
 
 use super::pieces::PieceFiles;
+use super::stream_files::StreamDirectory;
 use crate::backend::locked;
 use crate::daemon::Daemon;
 use crate::refresh::copies::Copies;
 use crate::refresh::peer::{self, Peer};
 use crate::refresh::start_thread;
-use jaco_model::{Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_refresh::{History, Ledger};
-use jaco_wal::Store;
+use jaco_wal::{Receipt, Store, StreamedLog, StreamedPoint};
 use jaco_wire::agent::{Request, StandbyState};
 use std::cell::Cell;
 use std::path::Path;
@@ -21,6 +24,16 @@ pub(in crate::refresh) struct KeptLog {
     receiving: Option<mpsc::Receiver<()>>,
     /// The number of items that were taken from it.
     n_awaited: Cell<u64>,
+    streamed: StreamDirectory,
+    /// The time of the last sound receipt. One may be read while it is written.
+    streamed_time: Cell<Option<WallMs>>,
+}
+
+/// Copies that have got their log.
+pub(in crate::refresh) struct Laid {
+    pub(in crate::refresh) state: StandbyState,
+    /// They lack log that their node has confirmed.
+    pub(in crate::refresh) is_short: bool,
 }
 
 struct Shared {
@@ -37,7 +50,13 @@ impl KeptLog {
         let mut pieces = PieceFiles::open(work)?;
         let store = Store::open(&mut pieces)?;
         let shared = Arc::new(Mutex::new(Shared { store, pieces, shipped: None, failure: None }));
-        Ok(KeptLog { shared, receiving: None, n_awaited: Cell::new(0) })
+        Ok(KeptLog {
+            shared,
+            receiving: None,
+            n_awaited: Cell::new(0),
+            streamed: StreamDirectory::for_reading(work),
+            streamed_time: Cell::new(None),
+        })
     }
 
     /// Returns the histories that a source must have reached to replace the log of the point.
@@ -77,8 +96,7 @@ impl KeptLog {
         daemon: &Daemon,
     ) -> Result<(), Fault> {
         locked(&self.shared).shipped = name(ledger).map(str::to_owned);
-        let reached = locked(&self.shared).time();
-        let Some(time) = reached else { return Ok(()) };
+        let Some(time) = self.time(ledger) else { return Ok(()) };
         daemon.call(&Request::LogReached(time), &[]).map(drop)
     }
 
@@ -111,29 +129,61 @@ impl KeptLog {
         failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Returns the state that the copies would have with the log.
-    pub(in crate::refresh) fn state(&self, ledger: &Ledger) -> StandbyState {
-        let store = &locked(&self.shared).store;
-        with_log(ledger, store, name(ledger).and_then(|name| store.time(name)))
+    /// Removes the streamed log of a group that no longer has `sync`. Call it just after a point.
+    pub(in crate::refresh) fn remove_former_stream(&self, ledger: &Ledger) -> Result<(), Fault> {
+        if streamed_point(ledger).is_some() {
+            return Ok(());
+        }
+        self.streamed.clear_if_unused()
     }
 
-    /// Lays the log into copies that are whole, and returns their state.
+    /// Returns true if the copies may have the setting that makes commits wait.
+    pub(in crate::refresh) fn was_streamed(&self) -> Result<bool, Fault> {
+        self.streamed.exists()
+    }
+
+    /// Returns the state that the copies would have with the log.
+    pub(in crate::refresh) fn state(&self, ledger: &Ledger) -> StandbyState {
+        let time = self.time(ledger);
+        with_log(ledger, &locked(&self.shared).store, time)
+    }
+
+    /// Lays the log into copies that are whole.
     pub(in crate::refresh) fn lay(
         &self,
         ledger: &Ledger,
         copies: &mut Copies,
-    ) -> Result<StandbyState, Fault> {
+    ) -> Result<Laid, Fault> {
+        if let state @ (StandbyState::Filling | StandbyState::Damaged(_)) = ledger.state() {
+            return Ok(Laid { state, is_short: false });
+        }
         let Shared { store, pieces, .. } = &*locked(&self.shared);
-        let time = match (ledger.state(), name(ledger)) {
-            (StandbyState::Whole { .. } | StandbyState::Diverged { .. }, Some(name)) => {
-                match cut(ledger, store) {
-                    Some(mark) => store.lay_up_to(name, mark, pieces, copies)?,
-                    None => store.lay(name, pieces, copies)?,
+        let streamed = StreamedLog::read(&self.streamed)?;
+        if let Some(point) = streamed_point(ledger) {
+            return Ok(match streamed.lay(&point, &self.streamed, copies)? {
+                Some(log) => {
+                    Laid { state: with_log(ledger, store, log.time), is_short: !log.is_complete }
                 }
-            }
-            _ => None,
+                None => Laid { state: StandbyState::Damaged(log_lost()), is_short: true },
+            });
+        }
+        let time = match (name(ledger), cut(ledger, store)) {
+            (Some(name), Some(mark)) => store.lay_up_to(name, mark, pieces, copies)?,
+            (Some(name), None) => store.lay(name, pieces, copies)?,
+            (None, _) => None,
         };
-        Ok(with_log(ledger, store, time))
+        Ok(Laid { state: with_log(ledger, store, time), is_short: !streamed.is_within(copies)? })
+    }
+
+    /// Returns the time that the log of the ledger's point has reached.
+    fn time(&self, ledger: &Ledger) -> Option<WallMs> {
+        if streamed_point(ledger).is_none() {
+            return locked(&self.shared).store.time(name(ledger)?);
+        }
+        // A failure leaves the standby older than it is.
+        let time = Receipt::read(&self.streamed).ok().and_then(|receipt| receipt.time());
+        self.streamed_time.set(time.or(self.streamed_time.get()));
+        self.streamed_time.get()
     }
 }
 
@@ -164,6 +214,11 @@ fn name(ledger: &Ledger) -> Option<&str> {
     ledger.point()?.run.as_deref()
 }
 
+/// Returns `None` unless the copies have a live point.
+pub(in crate::refresh) fn streamed_point(ledger: &Ledger) -> Option<StreamedPoint> {
+    StreamedPoint::parse(name(ledger)?)
+}
+
 /// As in [`Store::cut`].
 fn cut(ledger: &Ledger, store: &Store) -> Option<u64> {
     let point = ledger.point()?;
@@ -182,4 +237,10 @@ fn with_log(ledger: &Ledger, store: &Store, log_time: Option<WallMs>) -> Standby
         StandbyState::Diverged { reason, .. } => StandbyState::Diverged { time, log_time, reason },
         state @ (StandbyState::Filling | StandbyState::Damaged(_)) => state,
     }
+}
+
+fn log_lost() -> Fault {
+    let message = "the log without which the standby's PostgreSQL cannot start is damaged or gone";
+    Fault::new(ErrorCode::StorageFailed, message)
+        .with("hint", "check the disk of the standby's node")
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "log.";
 
-const SHOWN: &str = "the log of the database";
+pub(super) const SHOWN: &str = "the log of the database";
 
 /// The pieces in a work directory whose lock the agent holds.
 pub(super) struct PieceFiles {
@@ -71,6 +71,6 @@ impl Pieces for PieceFiles {
     }
 }
 
-fn failed(verb: &'static str) -> impl FnOnce(io::Error) -> Fault {
+pub(super) fn failed(verb: &'static str) -> impl FnOnce(io::Error) -> Fault {
     move |error| unwritable(verb, SHOWN, error)
 }

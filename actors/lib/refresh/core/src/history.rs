@@ -107,7 +107,7 @@ impl History {
         for ours in held {
             let Some(theirs) = source.iter().find(|theirs| theirs.id == ours.id) else { continue };
             if theirs.count < ours.count {
-                return Err(older_data());
+                return Err(History::older_data());
             }
             n_matched += 1;
         }
@@ -115,6 +115,13 @@ impl History {
             return Err(other_data());
         }
         Ok(())
+    }
+
+    /// Returns the reason for which a standby refuses a source that has gone back in time.
+    pub fn older_data() -> Fault {
+        let message = "the data of the service is older than the standby, as after its machine was \
+                       restored from an image";
+        Fault::new(ErrorCode::Conflict, message).with("hint", KEPT)
     }
 }
 
@@ -139,12 +146,6 @@ const KEPT: &str = "the standby's copy is kept; `jaco volume ls` shows it, and `
 
 fn other_data() -> Fault {
     let message = "a volume of the service is not the one from which the standby was copied";
-    Fault::new(ErrorCode::Conflict, message).with("hint", KEPT)
-}
-
-fn older_data() -> Fault {
-    let message = "the data of the service is older than the standby, as after its machine was \
-                   restored from an image";
     Fault::new(ErrorCode::Conflict, message).with("hint", KEPT)
 }
 

@@ -39,7 +39,7 @@ pub trait StreamFiles {
     fn remove(&mut self, number: u64) -> Result<(), Fault>;
 
     /// Fails with `no_space` unless the log may grow by this much.
-    fn check_room(&self, bytes: u64) -> Result<(), Fault>;
+    fn check_room(&mut self, bytes: u64) -> Result<(), Fault>;
 
     /// Returns no bytes if the [`Receipt`] is absent.
     fn read_receipt(&self) -> Result<Vec<u8>, Fault>;

@@ -75,7 +75,7 @@ impl Ledger {
         inheritance: Option<Inheritance>,
     ) -> Result<Ledger, Fault> {
         copies.remove_work(WorkFile::OpenJournal)?;
-        let mut ledger = Ledger::load(copies)?;
+        let mut ledger = Ledger::decode(copies.read_ledger()?);
         if let Some(inheritance) = inheritance {
             ledger.inherit(inheritance, copies)?;
         }
@@ -190,10 +190,11 @@ impl Ledger {
         copies.replace_ledger(&serde_json::to_vec(self).expect("it consists of numbers and texts"))
     }
 
-    fn load(copies: &dyn Destination) -> Result<Ledger, Fault> {
-        let Some(bytes) = copies.read_ledger()? else { return Ok(Ledger::default()) };
+    /// Reads the contents of [`WorkFile::Ledger`], which may be absent.
+    pub fn decode(stored: Option<Vec<u8>>) -> Ledger {
+        let Some(bytes) = stored else { return Ledger::default() };
         let damaged = |_| Ledger { damage: Some(ledger_damaged()), ..Ledger::default() };
-        Ok(serde_json::from_slice(&bytes).unwrap_or_else(damaged))
+        serde_json::from_slice(&bytes).unwrap_or_else(damaged)
     }
 
     /// A ledger from before the move is of a time at which the copies were a standby earlier.

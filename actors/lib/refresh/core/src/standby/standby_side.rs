@@ -130,6 +130,11 @@ impl StandbySide {
             self.ledger().store(copies)?;
             return Ok(Step::Diverged);
         }
+        if self.is_greeted {
+            // A streamed log has no histories, so its source greets again with each look.
+            self.ledger_mut().require(source);
+            self.ledger().store(copies)?;
+        }
         self.is_greeted = true;
         Ok(Step::Answered)
     }

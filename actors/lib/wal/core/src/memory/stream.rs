@@ -58,7 +58,7 @@ impl StreamFiles for MemoryStream {
         self.pieces.remove(number)
     }
 
-    fn check_room(&self, _: u64) -> Result<(), Fault> {
+    fn check_room(&mut self, _: u64) -> Result<(), Fault> {
         if self.is_full {
             return Err(Fault::new(ErrorCode::NoSpace, "the disk is full"));
         }
