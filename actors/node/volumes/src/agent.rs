@@ -206,9 +206,12 @@ fn failure_code(task: &Task) -> ErrorCode {
         Task::BackUp(_) => ErrorCode::BackupFailed,
         Task::Serve { .. } => ErrorCode::TargetUnavailable,
         // A move starts another agent after an error with this code.
-        Task::Send(_) | Task::Receive(_) | Task::Feed(_) | Task::Maintain(_) | Task::Settle(_) => {
-            ErrorCode::DockerError
-        }
+        Task::Send(_)
+        | Task::Receive(_)
+        | Task::Feed(_)
+        | Task::KeepLog(_)
+        | Task::Maintain(_)
+        | Task::Settle(_) => ErrorCode::DockerError,
         Task::Measure(_) | Task::MeasureRoom(_) => ErrorCode::MoveFailed,
         Task::List(_)
         | Task::Check(_)

@@ -11,15 +11,18 @@
 //!
 //! `history` has the files that name a source's data, and `halt` reports a source that cannot serve.
 //! `work` settles the copies and removes the work files once they are no standby any more. `age`
-//! passes the age of a standby on to the next daemon.
+//! passes the age of a standby on to the next daemon. With `sync`, `log_stream` takes the log beside
+//! the maintenance, until `fence` ends both.
 
 mod age;
 mod calls;
 mod copies;
 mod feed;
+mod fence;
 mod halt;
 mod held_back;
 pub(crate) mod history;
+mod log_stream;
 mod looks;
 mod maintenance;
 mod monitor;
@@ -74,6 +77,8 @@ struct Held {
     log_obstacle: Option<String>,
     /// The time that the log of its point has reached.
     log_time: Option<WallMs>,
+    /// The error of the log's agent, until one confirms log again.
+    log_fault: Option<Fault>,
     /// As in [`StandbyStatus::held_back`].
     held_back: Option<String>,
 }
@@ -97,6 +102,7 @@ impl Standbys {
                 progress: None,
                 log_obstacle: None,
                 log_time: None,
+                log_fault: None,
                 held_back: None,
             }))
         };

@@ -54,6 +54,8 @@ pub struct Volumes {
     /// The work files of standbys, each with its copies.
     pub(crate) standby_work: Notes,
     pub(crate) standby_ages: Notes,
+    /// The standbys on this node whose promotion in sync has begun.
+    pub(crate) standby_fences: Notes,
     pub(crate) moves: Arc<Moves>,
     pub(crate) standbys: Arc<Standbys>,
     pub(crate) hold_locks: Arc<HoldLocks>,
@@ -83,6 +85,7 @@ impl Volumes {
             whole_copies: Notes(directory.join("whole-copies")),
             standby_work: Notes(directory.join("standby-work")),
             standby_ages: Notes(directory.join("standby-ages")),
+            standby_fences: Notes(directory.join("standby-fences")),
             moves: Arc::default(),
             standbys: Arc::default(),
             hold_locks: Arc::default(),

@@ -5,12 +5,12 @@ use jaco_wire::agent::{Lengths, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 /// One connection. It is useless after an error or a cancelled call.
 #[derive(Debug)]
-pub(crate) struct Connection(pub(super) UnixStream);
+pub(crate) struct Connection<S = UnixStream>(pub(super) S);
 
 impl Connection {
     #[cfg(test)]
@@ -31,6 +31,13 @@ impl Connection {
     ) -> io::Result<()> {
         self.0.write_all(&encode(message, payload.len())?).await?;
         self.0.write_all(payload).await
+    }
+}
+
+impl<S: AsyncRead + Unpin> Connection<S> {
+    /// Goes on with the frames of one half of a stream.
+    pub(crate) fn over(half: S) -> Connection<S> {
+        Connection(half)
     }
 
     pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<(T, Bytes)> {

@@ -82,7 +82,7 @@ impl Volumes {
             log_as_of: held.log_time.filter(is_used),
             held_back: by_limit.or_else(|| held.held_back.clone()),
             progress: held.progress,
-            fault: held.tracker.fault().cloned(),
+            fault: held.tracker.fault().or(held.log_fault.as_ref()).cloned(),
         })
     }
 

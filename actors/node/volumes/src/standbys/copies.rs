@@ -1,20 +1,19 @@
 //! The copies of a standby on its node, and the tasks of their agents.
 
-use super::work::StandbyWork;
-use super::{age, changed, history, lock, not_begun, now};
+use super::work::{Settled, StandbyWork};
+use super::{age, changed, fence, history, lock, not_begun, now};
 use crate::agent::Mounts;
 use crate::copies::{self, filling, recorded_copy};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
-use jaco_model::entity::{
-    DataOperation, Part, PromotionCause, Role, Standby, StandbyPlace, VolumeCopy,
-};
+use jaco_model::command::{DataReport, StandbyReport};
+use jaco_model::entity::{DataOperation, Part, Role, Standby, StandbyPlace, VolumeCopy};
 use jaco_model::spec::{ContainerSpec, IdShift, StandbySpec};
 use jaco_model::{ErrorCode, Fault, WallMs, level};
 use jaco_runtime::Engine;
 use jaco_state::State;
-use jaco_volumes_core::standby_at;
-use jaco_wire::agent::{FormerPrimary, IdShifts, MaintainTask, StandbyCopies, StandbyState};
+use jaco_volumes_core::{PromotionChecks, standby_at};
+use jaco_wire::agent::{FormerPrimary, IdShifts, MaintainTask, StandbyCopies, StandbyState, Task};
 use std::path::Path;
 
 /// The copies of one standby, as one state has them.
@@ -121,12 +120,20 @@ impl<'a> Copies<'a> {
         Ok((mounts, MaintainTask { marks, copies, is_whole }))
     }
 
-    /// Applies or drops the journal, and returns the state of the copies.
-    pub(super) async fn settle(&self) -> Result<StandbyState, Fault> {
-        self.settle_with(false).await
+    /// Returns the mounts and the task of the log's agent, which cannot reach the copies.
+    pub(super) async fn log_task(&self) -> Result<(Mounts, Task), Fault> {
+        let mut mounts = Mounts::default();
+        let work = StandbyWork::of(self.place, &self.copies);
+        let directory = work.mount_files(&self.engine, self.state, &mut mounts).await?;
+        Ok((mounts, Task::KeepLog(directory)))
     }
 
-    async fn settle_with(&self, wants_new_timeline: bool) -> Result<StandbyState, Fault> {
+    /// Applies or drops the journal, and returns the state of the copies.
+    pub(super) async fn settle(&self) -> Result<StandbyState, Fault> {
+        Ok(self.settle_with(false).await?.state)
+    }
+
+    async fn settle_with(&self, wants_new_timeline: bool) -> Result<Settled, Fault> {
         copies::check_refreshable(self.volumes, &self.engine, &self.copies).await?;
         let work = self.work(None).await?;
         let mut mounts = Mounts::default();
@@ -186,15 +193,24 @@ pub(crate) async fn settle_for_promotion(
 ) -> Result<(WallMs, Option<WallMs>), Fault> {
     let standby = state.standbys.get(&operation.group);
     let id = standby.and_then(|standby| standby.whole()).ok_or_else(no_standby)?.id;
+    let checks = PromotionChecks::of(state, operation);
+    if checks.is_in_sync {
+        fence::store(volumes, state, id).await?;
+    }
     let copies = Copies::of_standby(volumes, state, id).await?;
     let wants_new_timeline = reads_own_settings(state, operation);
-    let (as_of, log_time) = match copies.settle_with(wants_new_timeline).await? {
+    let settled = copies.settle_with(wants_new_timeline).await?;
+    if checks.is_in_sync && settled.has_short_log {
+        volumes.report(DataReport::Standby { id, step: StandbyReport::LogDamaged }).await?;
+        return Err(short_log());
+    }
+    let (as_of, log_time) = match settled.state {
         StandbyState::Whole { time, log_time, .. }
         | StandbyState::Diverged { time, log_time, .. } => (time, log_time),
         StandbyState::Filling => return Err(no_standby()),
         StandbyState::Damaged(reason) => return Err(super::work::damaged(&reason)),
     };
-    if operation.as_promotion().is_some_and(|work| work.cause == PromotionCause::Auto) {
+    if checks.limits_age {
         let spec = state.group(&operation.group).and_then(|group| group.standby);
         let max_age = spec.map_or(StandbySpec::MAX_AGE, |spec| spec.max_age);
         let held = volumes.standbys.held(id);
@@ -224,6 +240,14 @@ fn hides_settings(container: &ContainerSpec) -> bool {
 /// Returns `None` while the cluster would reject a report with that time.
 pub(super) fn reported_log_time(state: &State, log_time: Option<WallMs>) -> Option<WallMs> {
     if state.feature_level() >= level::LOG_TIMES { log_time } else { None }
+}
+
+fn short_log() -> Fault {
+    Fault::new(
+        ErrorCode::StorageFailed,
+        "the log of the standby lacks commits that it has confirmed",
+    )
+    .with("hint", "wait for the primary's node, or give these commits up with `jaco promote`")
 }
 
 fn no_standby() -> Fault {

@@ -1,8 +1,10 @@
-//! The standby's side: attempts without end, each with one stream and one agent.
+//! The standby's side: attempts without end, each with one stream and one agent. With `sync`, the
+//! log's agent runs beside them.
 
 use super::calls::{FeedStandby, ListStandbyParts, SourceParts};
 use super::copies::{Copies, reported_log_time};
-use super::{Held, age, changed, lock, monitor, now};
+use super::log_stream::LogStream;
+use super::{Held, age, changed, fence, lock, monitor, now};
 use crate::agent::{Agent, Session, unexpected};
 use crate::copies::note_as_own;
 use crate::copies::takeover;
@@ -10,26 +12,38 @@ use crate::moves::pipe::{self, Pipe};
 use crate::moves::{MoveProgress, naming_this_node};
 use crate::volumes::Volumes;
 use bytes::Bytes;
-use jaco_kit_core::Mono;
+use jaco_kit_core::{Backoff, Mono};
 use jaco_model::Fault;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::entity::{CopyKey, StandbyPlace};
 use jaco_state::State;
-use jaco_volumes_core::{should_maintain, standby_at};
+use jaco_volumes_core::{should_maintain, should_stream, standby_at};
 use jaco_wire::agent::{Answer, Outcome, PassProgress, Request, StandbyNews, StandbyState, Task};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
-use tokio::sync::OnceCell;
+use std::time::Duration;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::timeout;
+
+/// The bounds of the wait after the log's agent has failed. Commits wait for its successor.
+const LOG_DELAY_MIN: Duration = Duration::from_millis(100);
+const LOG_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// Returns once the standby is no longer this node's to refresh, and no agent writes to its copies.
 pub(crate) async fn maintain(volumes: Volumes, id: u64) -> Result<(), Fault> {
     // A daemon that stops waits for this receiver, and so for the removal of the agent.
     let _closing = volumes.is_closing.subscribe();
     let _turn = volumes.standbys.maintainers.take(id).await;
-    let maintenance = Maintenance { volumes: &volumes, id, held: volumes.standbys.held(id) };
+    let maintenance = Maintenance {
+        volumes: &volumes,
+        id,
+        held: volumes.standbys.held(id),
+        prepared: watch::Sender::new(None),
+        has_ended: watch::Sender::new(false),
+    };
+    let both = async { tokio::join!(maintenance.keep_trying(), maintenance.keep_log()) };
     tokio::select! {
-        () = maintenance.keep_trying() => Ok(()),
+        ((), ()) = both => Ok(()),
         never = monitor::run(&volumes, id, &maintenance.held) => match never {},
     }
 }
@@ -39,6 +53,10 @@ struct Maintenance<'a> {
     volumes: &'a Volumes,
     id: u64,
     held: Arc<Mutex<Held>>,
+    /// The place whose work files the log's agent may use.
+    prepared: watch::Sender<Option<StandbyPlace>>,
+    /// It stays set, so that both agents end even if the standby is wanted again at once.
+    has_ended: watch::Sender<bool>,
 }
 
 impl Maintenance<'_> {
@@ -63,6 +81,7 @@ impl Maintenance<'_> {
             // The condition of the loop tells the two apart.
             let _ = timeout(delay, self.until_unwanted()).await;
         }
+        self.has_ended.send_replace(true);
     }
 
     /// Returns a transition after which the copies are others, or no standby.
@@ -82,10 +101,7 @@ impl Maintenance<'_> {
         };
         let session =
             &News { maintenance: self, place: &place, began: now(), noted: OnceCell::new() };
-        let has_changed = self.volumes.until(|state| {
-            standby_at(state, self.id)
-                .is_none_or(|(_, new)| new.source != place.source || new.copies != place.copies)
-        });
+        let has_changed = self.volumes.until(|state| !has_same_copies(state, &place));
         let serve = |socket| async move {
             Err(tokio::select! {
                 biased;
@@ -101,6 +117,7 @@ impl Maintenance<'_> {
     }
 
     async fn prepare(&self, place: &StandbyPlace) -> Result<Prepared, Fault> {
+        fence::until_lifted(self.volumes, self.id).await?;
         if place.phase.is_whole()
             && let Some(step) = self.examine().await?
         {
@@ -121,6 +138,10 @@ impl Maintenance<'_> {
         if !place.kept.is_empty() && copies.lack_one().await? {
             return Ok(Prepared::Transition(StandbyReport::Gone));
         }
+        if !place.phase.is_whole() {
+            // New copies get new work files, which no agent may mount at their removal.
+            self.prepared.send_replace(None);
+        }
         match copies.create().await {
             // The state answers with copies of another number.
             Err(taken) if taken.free_copy().is_some() => {
@@ -129,11 +150,74 @@ impl Maintenance<'_> {
             created => created?,
         }
         let (mounts, task) = copies.maintain_task(id_shift).await?;
+        self.prepared.send_replace(Some(place.clone()));
         let call = FeedStandby { standby: self.id, parts: copies.named_parts() };
         // The source starts no agent for a node that cannot start its own.
         let agent = Agent::start(self.volumes, mounts, Task::Maintain(task)).await?;
         let pipe = Pipe::open(|input| rpc.duplex(&place.source, call, input));
         Ok(Prepared::Started(Box::new((agent, pipe))))
+    }
+
+    async fn keep_log(&self) {
+        let mut backoff = Backoff::new(LOG_DELAY_MIN, LOG_DELAY_MAX, self.id);
+        loop {
+            let place = tokio::select! {
+                biased;
+                () = self.until_unwanted() => return,
+                place = self.until_streamed() => place,
+            };
+            let began = now();
+            let fault = self.stream(&place).await.err();
+            let fault = fault.map(|fault| naming_this_node(self.volumes, fault));
+            lock(&self.held).log_fault.clone_from(&fault);
+            let Some(fault) = fault else { continue };
+            tracing::info!(id = self.id, %fault, "a standby takes no log, and is tried again");
+            if now().since(began) > LOG_DELAY_MAX {
+                backoff.reset();
+            }
+            let _ = timeout(backoff.next_delay(), self.until_unwanted()).await;
+            if !self.is_streamed(&self.volumes.state(), &place) {
+                lock(&self.held).log_fault = None;
+            }
+        }
+    }
+
+    async fn until_streamed(&self) -> StandbyPlace {
+        let mut prepared = self.prepared.subscribe();
+        loop {
+            let place = prepared.borrow_and_update().clone();
+            // This object has the sender, so the channel stays open.
+            let Some(place) = place else {
+                let _ = prepared.changed().await;
+                continue;
+            };
+            tokio::select! {
+                () = self.volumes.until(|state| self.is_streamed(state, &place)) => {}
+                _ = prepared.changed() => continue,
+            }
+            return place;
+        }
+    }
+
+    /// Runs one agent of the log, for as long as the place wants it.
+    async fn stream(&self, place: &StandbyPlace) -> Result<(), Fault> {
+        let mut prepared = self.prepared.subscribe();
+        let is_withdrawn = async { drop(prepared.wait_for(Option::is_none).await) };
+        let ended = async {
+            tokio::select! {
+                () = self.until_unwanted() => {}
+                () = self.volumes.until(|state| !self.is_streamed(state, place)) => {}
+                () = is_withdrawn => {}
+            }
+        };
+        let stream = LogStream { volumes: self.volumes, place, held: &self.held };
+        let Some(found) = stream.run(ended).await? else { return Ok(()) };
+        self.report(self.ending(found)?).await?;
+        Err(changed())
+    }
+
+    fn is_streamed(&self, state: &State, place: &StandbyPlace) -> bool {
+        has_same_copies(state, place) && should_stream(state, &place.node, self.id)
     }
 
     /// Checks whole copies without the source, and finds their time after a start of the daemon.
@@ -194,17 +278,27 @@ impl Maintenance<'_> {
 
     fn is_wanted(&self, state: &State) -> bool {
         !*self.volumes.is_closing.borrow()
+            && !*self.has_ended.borrow()
             && self.volumes.cluster.me().is_some_and(|me| should_maintain(state, &me, self.id))
     }
 
     async fn until_unwanted(&self) {
         let mut closing = self.volumes.is_closing.subscribe();
         let is_closing = async { drop(closing.wait_for(|is_closing| *is_closing).await) };
+        let mut ending = self.has_ended.subscribe();
+        let has_ended = async { drop(ending.wait_for(|has_ended| *has_ended).await) };
         tokio::select! {
             () = self.volumes.until(|state| !self.is_wanted(state)) => {}
             () = is_closing => {}
+            () = has_ended => {}
         }
+        self.has_ended.send_replace(true);
     }
+}
+
+fn has_same_copies(state: &State, place: &StandbyPlace) -> bool {
+    standby_at(state, place.id)
+        .is_some_and(|(_, new)| new.source == place.source && new.copies == place.copies)
 }
 
 /// The result of the steps before a stream.

@@ -4,7 +4,7 @@
 //! or has diverged go only once its copies are one whole point. A note names them until then.
 
 use super::copies::Copies;
-use super::{OWNER_PREFIX, age, changed, history};
+use super::{OWNER_PREFIX, age, changed, fence, history};
 use crate::agent::{Agent, Mounts, unexpected};
 use crate::copies::{self, filling};
 use crate::dispatch::repeat;
@@ -31,6 +31,14 @@ pub(super) struct StandbyWork {
     id: u64,
     copies: Vec<VolumeCopy>,
     pub(super) id_shifts: IdShifts,
+}
+
+/// The findings of an agent that has settled the copies.
+#[derive(Debug)]
+pub(super) struct Settled {
+    pub(super) state: StandbyState,
+    /// They lack log that this node has confirmed.
+    pub(super) has_short_log: bool,
 }
 
 impl StandbyWork {
@@ -93,7 +101,7 @@ impl StandbyWork {
         Ok(Some(KeptParts { parts, histories }))
     }
 
-    async fn mount_files(
+    pub(super) async fn mount_files(
         &self,
         engine: &Engine,
         state: &State,
@@ -109,7 +117,7 @@ impl StandbyWork {
         mut mounts: Mounts,
         former: Option<FormerPrimary>,
         wants_new_timeline: bool,
-    ) -> Result<StandbyState, Fault> {
+    ) -> Result<Settled, Fault> {
         let engine = volumes.engine().await?;
         let copies = StandbyCopies {
             former,
@@ -119,7 +127,8 @@ impl StandbyWork {
         let agent = Agent::start(volumes, mounts, Task::Settle(copies)).await?;
         agent.weight().raise().await;
         match agent.run(None, &()).await? {
-            Outcome::Standby(found) => Ok(found),
+            Outcome::Standby(state) => Ok(Settled { state, has_short_log: false }),
+            Outcome::ShortLog(state) => Ok(Settled { state, has_short_log: true }),
             other => Err(unexpected(&other)),
         }
     }
@@ -179,11 +188,12 @@ impl StandbyWork {
             let found =
                 self.settle(volumes, &volumes.state(), Mounts::default(), None, false).await?;
             // The copies that a move has left are whole without any work files.
-            if is_maintained && let StandbyState::Damaged(reason) = found {
+            if is_maintained && let StandbyState::Damaged(reason) = found.state {
                 return Ok(Some(reason));
             }
         }
         self.remove_files(&engine).await?;
+        fence::forget(volumes, self.id).await?;
         age::forget(volumes, self.id).await?;
         volumes.standby_work.remove(&self.owner()).await?;
         Ok(None)
