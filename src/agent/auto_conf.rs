@@ -15,12 +15,13 @@ pub(crate) fn may_have_setting(node: &Node) -> bool {
     node.is_file() && node.name() == OsStr::new(NAME) && node.meta.size <= BYTES_MAX
 }
 
-/// Returns `None` for a file without the setting. The result is no shorter, so one write replaces it.
+/// Returns `None` for a file without the setting. The result has the same size, so one write replaces it.
 pub(crate) fn cleaned_in_place(bytes: &[u8]) -> Option<Vec<u8>> {
     if bytes.len() as u64 > BYTES_MAX {
         return None;
     }
     let mut cleaned = jaco_wal::without_sync_setting(bytes)?;
-    cleaned.resize(bytes.len().max(cleaned.len()), b'\n');
+    cleaned.resize(bytes.len() - 1, b' ');
+    cleaned.push(b'\n');
     Some(cleaned)
 }

@@ -1,6 +1,7 @@
 //! Performs one backup: the checks, the hooks, and the task of its agent.
 
 mod hooks;
+mod live_point;
 mod places;
 mod session;
 
@@ -209,6 +210,7 @@ async fn back_up(
     let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;
     let outcome = tokio::select! {
         outcome = agent.run(Some(&*store), &session) => outcome?,
+        fault = session.live_point.until_log_is_too_long() => return Err(fault),
         never = session.report_phases() => match never {},
     };
     match outcome {

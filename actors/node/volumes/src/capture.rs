@@ -8,7 +8,7 @@ use crate::parts::Found;
 use crate::volumes::Volumes;
 use jaco_model::entity::{GroupKey, Instance};
 use jaco_model::spec::Capture;
-use jaco_model::{Fault, Millis, ServiceName};
+use jaco_model::{Fault, InstanceId, Millis, ServiceName};
 use jaco_runtime::{CommandOutput, Hold, HoldKind};
 use jaco_state::DataGroup;
 use jaco_wire::agent::Request;
@@ -47,15 +47,28 @@ impl HeldWriters {
         group: &DataGroup,
         parts: &[Found],
     ) -> Result<HeldWriters, Fault> {
+        let sources = Vec::from_iter(parts.iter().map(|found| found.source.clone()));
+        HeldWriters::hold_except(volumes, group, parts, None, &sources).await
+    }
+
+    /// Like [`HeldWriters::hold`], but lets one instance run. It must not write to `sources`.
+    pub(crate) async fn hold_except(
+        volumes: &Volumes,
+        group: &DataGroup,
+        parts: &[Found],
+        spared: Option<&InstanceId>,
+        sources: &[String],
+    ) -> Result<HeldWriters, Fault> {
         let (kind, limit) = match group.capture {
+            Capture::Postgres => (HoldKind::Pause, Capture::MAX_PAUSE),
             Capture::Pause { max_pause } => (HoldKind::Pause, max_pause),
             Capture::Stop { max_pause } => (HoldKind::Stop, max_pause),
             Capture::Live | Capture::Tar { .. } => return Err(unexpected(&Request::Pause)),
         };
         let turn = volumes.hold_locks.lock(&group.key).await;
-        let writers = writers(volumes, group, parts);
-        let sources = Vec::from_iter(parts.iter().map(|found| found.source.clone()));
-        let hold = volumes.driver()?.hold(&writers, &sources, kind, limit.std()).await?;
+        let mut writers = writers(volumes, group, parts);
+        writers.retain(|writer| spared.is_none_or(|spared| spared.replica != writer.id.replica));
+        let hold = volumes.driver()?.hold(&writers, sources, kind, limit.std()).await?;
         let had_writers = writers.iter().any(|writer| !writer.status.state.has_ended());
         Ok(HeldWriters { hold, _turn: turn, had_writers })
     }

@@ -1,5 +1,6 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
+use super::live_point::LivePoint;
 use super::{Results, Stored, hooks};
 use crate::agent::{Session, unexpected};
 use crate::capture::{HeldWriters, start_command, tar_service};
@@ -35,11 +36,12 @@ pub(super) struct BackupSession<'a> {
     point: Mutex<Point>,
     dumps: Vec<Mutex<Option<CommandOutput>>>,
     tar: Mutex<Option<CommandOutput>>,
+    pub(super) live_point: LivePoint,
 }
 
 /// The instant that a backup shows.
 struct Point {
-    /// The start of the pause, or else that of the backup.
+    /// The start of the pause, the end of a live point, or else the start of the backup.
     time: WallMs,
     /// `None` before the pause and after it.
     hold: Option<HeldWriters>,
@@ -63,6 +65,7 @@ impl<'a> BackupSession<'a> {
             point: Mutex::new(Point { time: now, hold: None, had_writers: false }),
             dumps,
             tar: Mutex::default(),
+            live_point: LivePoint::default(),
         }
     }
 
@@ -163,7 +166,13 @@ impl Session for BackupSession<'_> {
                     Answer::Done
                 }
             }
+            Request::BeginLivePoint => self.live_point.begin(self.volumes, self.work.group).await?,
+            Request::EndLivePoint => {
+                self.point.lock().await.time = self.volumes.cluster.now();
+                Answer::LivePoint(self.live_point.end().await?)
+            }
             Request::Captured => {
+                self.live_point.release_log().await;
                 if let Err(fault) = hooks::after_all(self.volumes, self.work.group).await {
                     self.work.results.failed_hook.get_or_init(|| fault);
                 }

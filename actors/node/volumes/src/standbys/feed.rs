@@ -159,7 +159,9 @@ async fn permit(volumes: &Volumes, caller: &NodeId, id: u64) -> Result<NodeId, F
 }
 
 fn fed_group(state: &State, id: u64) -> Result<DataGroup, Fault> {
-    standby_at(state, id).and_then(|(standby, _)| state.group(&standby.group)).ok_or_else(changed)
+    let (standby, _) = standby_at(state, id).ok_or_else(changed)?;
+    let group = state.group(&standby.group).ok_or_else(changed)?;
+    Ok(DataGroup { capture: group.capture.for_standby(), ..group })
 }
 
 /// Fails unless every needed part exists. An empty stand-in could never become the real part.

@@ -1,0 +1,108 @@
+//! The server's side of a backup with `capture: postgres`, through a tap of its own (ADR 0101).
+
+use crate::agent::unexpected;
+use crate::tap::{BackupSession, Checks, Server, Tap, TapUse};
+use crate::volumes::Volumes;
+use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_state::DataGroup;
+use jaco_wire::agent::{Answer, BackupEnd, LivePointLog, Request, ServerRun, TapObstacle};
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+/// The longest wait for a server that is starting, or that a standby has paused.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// The live point of one backup. Dropping it lets the server reuse its log.
+#[derive(Default)]
+pub(super) struct LivePoint(Mutex<Option<Begun>>);
+
+struct Begun {
+    run: ServerRun,
+    session: BackupSession,
+    checks: Checks,
+    _tap: Tap,
+}
+
+impl LivePoint {
+    /// Answers [`Request::BeginLivePoint`].
+    pub(super) async fn begin(
+        &self,
+        volumes: &Volumes,
+        group: &DataGroup,
+    ) -> Result<Answer, Fault> {
+        let server = match Server::find(volumes, group).await {
+            Err(TapObstacle::NoServer) => return Ok(Answer::Missing),
+            found => found.map_err(hindered)?,
+        };
+        if volumes.state().has_other_writers(group, &server.instance.service) {
+            return Err(other_writers(&server.instance.service));
+        }
+        let tap = Tap::start(volumes, &server, TapUse::Backup).await.map_err(hindered)?;
+        let mut checks = tap.watch().await.map_err(hindered)?;
+        let run = timeout(READY_WITHIN, ready_run(&mut checks)).await;
+        let run = run.unwrap_or(Err(TapObstacle::NotReady)).map_err(hindered)?;
+        let session = tap.begin_backup(run).await.map_err(hindered)?;
+        *self.0.lock().await = Some(Begun { run, session, checks, _tap: tap });
+        Ok(Answer::Done)
+    }
+
+    pub(super) async fn end(&self) -> Result<LivePointLog, Fault> {
+        let Some(Begun { run, session, .. }) = &mut *self.0.lock().await else {
+            return Err(unexpected(&Request::EndLivePoint));
+        };
+        let BackupEnd { end, label, .. } = session.end().await.map_err(hindered)?;
+        Ok(LivePointLog { run: *run, start: session.start, end, label })
+    }
+
+    pub(super) async fn release_log(&self) {
+        *self.0.lock().await = None;
+    }
+
+    /// Completes when the kept log has taken half of the room, as it may with a target that hangs.
+    pub(super) async fn until_log_is_too_long(&self) -> Fault {
+        loop {
+            sleep(CHECK_EVERY).await;
+            if let Some(Begun { session, checks, .. }) = &mut *self.0.lock().await
+                && let Ok(Ok(check)) = timeout(CHECK_EVERY, checks.next()).await
+                && check.written.saturating_sub(session.start) > check.free_bytes
+            {
+                return log_too_long();
+            }
+        }
+    }
+}
+
+async fn ready_run(checks: &mut Checks) -> Result<ServerRun, TapObstacle> {
+    loop {
+        match checks.next().await {
+            Err(TapObstacle::NotReady) => {}
+            checked => return checked.map(|check| check.run),
+        }
+    }
+}
+
+fn hindered(obstacle: TapObstacle) -> Fault {
+    Fault::new(
+        ErrorCode::BackupFailed,
+        format!("`capture: postgres` has failed, because {obstacle}"),
+    )
+    .with("hint", "`capture: pause` needs nothing of the server")
+}
+
+fn other_writers(server: &ServiceName) -> Fault {
+    let message = format!(
+        "another service than {server} writes to this data, and with `capture: postgres` its files \
+         would not be of the same instant as the database"
+    );
+    let hint = format!("use `capture: pause`, or give {server} `data: separate`");
+    Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
+}
+
+fn log_too_long() -> Fault {
+    let message = "the log that PostgreSQL keeps for the backup has taken half of its disk's room";
+    Fault::new(ErrorCode::NoSpace, message)
+        .with("hint", "check the target, make room on the node, or back up at a quieter time")
+}
