@@ -14,8 +14,8 @@ fn postgresql_is_restored_by_each_recipe_in_each_layout() -> Result<()> {
     with_cluster("recipe-postgres", 1, 1, |c| {
         let recipes = Passage::on_backups("PostgreSQL")?;
         for (shop, directory) in open_each_layout(c)? {
-            shop.apply_recipe(c, &base_backup_recipe(shop.server)?)?;
-            shop.restores_a_new_backup(c, "1").context("pg_basebackup")?;
+            shop.apply_recipe(c, recipes.block("yaml\n# live.yaml")?)?;
+            shop.restores_a_new_backup(c, "1").context("a live point")?;
             backup_has_database_in(c, &shop, directory)?;
 
             shop.add_order(c, 2)?;
@@ -39,7 +39,7 @@ fn a_base_backup_of_release_0_7_is_restored_in_each_layout() -> Result<()> {
     with_cluster_of(&Release::FOURTH.binary()?, "recipe-7", 1, 1, |c| {
         let mut backups = Vec::new();
         for (shop, _) in open_each_layout(c)? {
-            shop.apply_recipe(c, &base_backup_recipe(shop.server)?)?;
+            shop.apply_recipe(c, &base_backup_recipe(shop.server))?;
             let id = shop.back_up(c)?;
             backup_has_database_in(c, &shop, "")?;
             backups.push((shop, id));
@@ -75,14 +75,13 @@ fn open_each_layout(c: &mut Cluster) -> Result<[(Shop, &'static str); 3]> {
     Ok(layouts)
 }
 
-/// Returns the recipe with `pg_basebackup`, with the `into` that the manual gives for the image.
-pub(crate) fn base_backup_recipe(server: Server) -> Result<String> {
-    let recipes = Passage::on_backups("PostgreSQL")?;
-    let recipe = recipes.block("yaml\n# basebackup.yaml")?;
-    if server == Server::Postgres18 {
-        return Ok(recipe.replace("/var/lib/postgresql/data", recipes.span("/var/")?));
-    }
-    Ok(recipe.to_owned())
+/// Returns the recipe with `pg_basebackup` from the manual of release 0.7.
+pub(crate) fn base_backup_recipe(server: Server) -> String {
+    let below = if server == Server::Postgres18 { "" } else { "/data" };
+    let tar = ["pg_basebackup", "-U", "postgres", "-Ft", "-X", "fetch", "-c", "fast", "-D", "-"];
+    let capture = json!({ "tar": tar, "into": format!("/var/lib/postgresql{below}") });
+    let settings = json!({ "capture": capture, "backup": { "to": "offsite" } });
+    json!({ "services": { "db": { "x-jaco": settings } } }).to_string()
 }
 
 /// A restore also accepts a database at the top, so only an export shows what is stored.

@@ -28,7 +28,7 @@ fn a_promoted_postgresql_has_its_rows_and_goes_on_archiving() -> Result<()> {
         Server::Postgres18.import(c)?;
         let mut tarred = Shop::new("tarred", Server::Postgres18)?;
         open_on_primary(c, &mut tarred)?;
-        tarred.apply_recipe(c, &base_backup_recipe(tarred.server)?)?;
+        tarred.apply_recipe(c, &base_backup_recipe(tarred.server))?;
         let mut current = open_with_archive(c, "current")?;
         let mut behind = open_with_archive(c, "behind")?;
         await_standby(c, &tarred, |standby| standby["state"] == "current")?;

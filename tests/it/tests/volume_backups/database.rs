@@ -121,9 +121,9 @@ fn with_a_dump(c: &mut Cluster, manual: &Runbook) -> Result<()> {
 
 fn into_staging(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     add_order(c, 4)?;
-    apply_recipe(c, manual, "basebackup.yaml")?;
+    apply_recipe(c, manual, "live.yaml")?;
     let backup = c.node(0).ok(&["volume", "backup", "shop/db"])?["backup"].take();
-    ensure!(backup["capture"] == "tar" && backup["paused_ms"].is_null(), "{backup:#}");
+    ensure!(backup["capture"] == "postgres" && backup["paused_ms"].is_null(), "{backup:#}");
     let staging = "jaco apply && jaco apply --name staging && \
                    jaco volume restore staging/db --from shop/db";
     manual.shell(c, 0, staging)?.exits(0)?;
