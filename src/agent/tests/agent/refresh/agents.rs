@@ -341,7 +341,7 @@ impl Process {
 }
 
 /// The agent is this test, unless `JACO_TEST_AGENT` has the path of a `jaco`, such as a release build.
-fn agent_command(socket: impl AsRef<OsStr>) -> Command {
+pub(super) fn agent_command(socket: impl AsRef<OsStr>) -> Command {
     if let Some(program) = std::env::var_os("JACO_TEST_AGENT") {
         let mut command = Command::new(program);
         command.arg0("jacod").arg("volume-agent").arg(socket);

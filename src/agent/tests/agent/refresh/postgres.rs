@@ -1,5 +1,7 @@
 //! The log of a real PostgreSQL. Its pause is a `SIGSTOP`, and its promotion a start on the copy.
 
+mod log_agent;
+
 use super::Nodes;
 use super::agents::{Agents, Moment, Side};
 use super::standbys::{PAUSE, look, rest};

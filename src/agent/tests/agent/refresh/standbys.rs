@@ -39,7 +39,7 @@ pub(super) fn rest() {
 }
 
 impl Nodes {
-    fn standby_copies(&self) -> StandbyCopies {
+    pub(super) fn standby_copies(&self) -> StandbyCopies {
         let places = self.received_places();
         StandbyCopies {
             places,
