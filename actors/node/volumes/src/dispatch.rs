@@ -37,6 +37,7 @@ impl Volumes {
             never = standbys::work::remove_leftovers(&self) => match never {},
             never = standbys::history::remove_unneeded(&self) => match never {},
             never = standbys::keep_ages(&self) => match never {},
+            never = standbys::synchronize(&self) => match never {},
             never = standbys::report_halts(&self) => match never {},
             never = copies::takeover::check_old_primaries(&self) => match never {},
             never = copies::report_misjudged(&self) => match never {},

@@ -42,6 +42,7 @@ mod target;
 mod turns;
 mod volumes;
 
+pub use jaco_volumes_core::SyncPlan;
 pub use moves::{MeasuredPart, MoveProgress, Room, Survey};
-pub use standbys::StandbyStatus;
+pub use standbys::{StandbyStatus, SyncFigures};
 pub use volumes::{Member, Volumes};

@@ -71,4 +71,10 @@ impl Member for Alone {
     fn now(&self) -> WallMs {
         WallMs(1)
     }
+
+    fn read_index(&self) -> BoxFuture<'static, Result<u64, Fault>> {
+        unreachable!("the tests have no group with `sync`");
+    }
+
+    fn renew_lease(&self, _: u64, _: jaco_kit_core::Mono) {}
 }

@@ -11,7 +11,7 @@
 //!
 //! `history` has the files that name a source's data, and `halt` reports a source that cannot serve.
 //! `work` settles the copies and removes the work files once they are no standby any more. `age`
-//! passes the age of a standby on to the next daemon. With `sync`, `log_stream` takes the log beside
+//! passes the age of a standby on to the next daemon. `sync` makes commits wait for a standby. With `sync`, `log_stream` takes the log beside
 //! the maintenance, until `fence` ends both.
 
 mod age;
@@ -26,6 +26,7 @@ mod log_stream;
 mod looks;
 mod maintenance;
 mod monitor;
+mod sync;
 mod wal;
 pub(crate) mod work;
 
@@ -34,6 +35,8 @@ pub use calls::StandbyStatus;
 pub(crate) use copies::settle_for_promotion;
 pub(crate) use halt::report_halts;
 pub(crate) use maintenance::maintain;
+pub use sync::SyncFigures;
+pub(crate) use sync::synchronize;
 
 use crate::moves::{MoveProgress, naming_this_node};
 use crate::turns::Turns;
@@ -67,6 +70,7 @@ pub(crate) struct Standbys {
     tidying: tokio::sync::Mutex<()>,
     /// Notified by each stream that has a history in the shared work volume.
     shares_histories: Notify,
+    sync: sync::SyncGroups,
 }
 
 /// A standby on this node.
@@ -128,6 +132,7 @@ impl Standbys {
 
 /// Adds the handlers of the calls about standbys.
 pub(crate) fn register(volumes: &Volumes, handlers: &mut Handlers) {
+    sync::register(volumes, handlers);
     handlers.call(volumes.clone(), |volumes, caller, call: ListStandbyParts| async move {
         let listed = volumes.worker.run(feed::list(volumes.clone(), caller, call.standby)).await;
         listed.map_err(|fault| naming_this_node(&volumes, fault))

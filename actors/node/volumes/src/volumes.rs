@@ -7,8 +7,10 @@ use crate::moves::{self, Moves};
 use crate::notes::Notes;
 use crate::reading::READERS_MAX;
 use crate::standbys::{self, Standbys};
+use futures_util::future::BoxFuture;
 use jaco_agents::{Agents, Worker, engine_fault};
 use jaco_content::Cluster;
+use jaco_kit_core::Mono;
 use jaco_model::entity::GroupKey;
 use jaco_model::spec::IdShift;
 use jaco_model::{Fault, WallMs};
@@ -29,6 +31,12 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub trait Member: Cluster {
     /// Returns cluster time.
     fn now(&self) -> WallMs;
+
+    /// Returns the index of a state that has all writes which were acknowledged before the call.
+    fn read_index(&self) -> BoxFuture<'static, Result<u64, Fault>>;
+
+    /// Renews the lease of the containers under a record of sync. `asked_at` counts from the boot.
+    fn renew_lease(&self, record: u64, asked_at: Mono);
 }
 
 /// The backups, restores, moves and standbys of this node, and its access to the targets. Clones share
@@ -56,6 +64,8 @@ pub struct Volumes {
     pub(crate) standby_ages: Notes,
     /// The standbys on this node whose promotion in sync has begun.
     pub(crate) standby_fences: Notes,
+    /// The servers whose commits may wait for a tap, by group.
+    pub(crate) waiting_servers: Notes,
     pub(crate) moves: Arc<Moves>,
     pub(crate) standbys: Arc<Standbys>,
     pub(crate) hold_locks: Arc<HoldLocks>,
@@ -86,6 +96,7 @@ impl Volumes {
             standby_work: Notes(directory.join("standby-work")),
             standby_ages: Notes(directory.join("standby-ages")),
             standby_fences: Notes(directory.join("standby-fences")),
+            waiting_servers: Notes(directory.join("waiting-servers")),
             moves: Arc::default(),
             standbys: Arc::default(),
             hold_locks: Arc::default(),

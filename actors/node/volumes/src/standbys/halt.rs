@@ -1,13 +1,14 @@
 //! Reports a group with a standby that cannot serve on this node, although the node is up.
 //!
-//! Docker may hang while its containers go on, so only the kernel's list of processes counts.
+//! Docker may hang while its containers go on, so only the kernel's list of processes counts. A group
+//! in sync whose commits nothing can release is ended here, so that its standby takes over.
 
 use crate::parts;
 use crate::volumes::Volumes;
 use jaco_kit::task;
 use jaco_model::NodeId;
 use jaco_model::command::DataReport;
-use jaco_model::entity::Standby;
+use jaco_model::entity::{GroupKey, Standby};
 use jaco_runtime::Cgroup;
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -59,7 +60,10 @@ async fn is_halted(
     let instances = state.group_instances(&group);
     let engine = volumes.driver().ok()?.engine();
     let has_process = instances.iter().any(|instance| instance.status.state.has_process());
+    let sync = volumes.standbys.sync.group(&group.key);
+    let is_halting = sync.is_some_and(|sync| sync.core().is_halting());
     let is_gone = match &engine {
+        _ if is_halting => true,
         Some(_) if has_process => false,
         Some(engine) => parts::lacks_any(engine, state, &group, me).await.ok()?,
         // A daemon that has just started has no connection yet.
@@ -70,6 +74,21 @@ async fn is_halted(
     }
     let ids = instances.iter().filter_map(|instance| instance.status.container_id.clone());
     let containers = BTreeSet::from_iter(ids);
+    if is_halting {
+        for container in &containers {
+            kill(&group.key, container.clone()).await;
+        }
+    }
     let running = task::blocking(move || Cgroup::find(&containers)).await;
     Some(running.is_some_and(|running| running.is_empty()))
+}
+
+/// Needs no engine. The caller repeats it while the container has a process.
+pub(super) async fn kill(group: &GroupKey, container: String) {
+    let killed = task::blocking(move || {
+        jaco_runtime::has_process(&container).then(|| jaco_runtime::terminate(&container, true))
+    });
+    if let Some(result) = killed.await {
+        tracing::warn!(%group, ?result, "killing a replica, because nothing can release its commits");
+    }
 }

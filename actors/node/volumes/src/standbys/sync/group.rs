@@ -1,0 +1,116 @@
+//! [`GroupSync`]: the core of one group, and the facts that the tasks around it share.
+
+use super::slot::Slot;
+use crate::standbys::{lock, now};
+use crate::tap::{Server, Tap};
+use crate::volumes::Volumes;
+use jaco_model::command::SyncReport;
+use jaco_model::entity::GroupKey;
+use jaco_model::{InstanceId, WallMs};
+use jaco_volumes_core::{SyncEffect, SyncInput, Synchronizer};
+use jaco_wire::agent::{LogConfirmation, ServerCheck, ServerRun, TapObstacle};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// A group with `sync` whose primary is on this node.
+pub(in crate::standbys) struct GroupSync {
+    pub(super) volumes: Volumes,
+    pub(super) key: GroupKey,
+    core: Mutex<Synchronizer>,
+    /// The core's last report. Each replaces the one before, as does each order.
+    pub(super) report: watch::Sender<Option<SyncReport>>,
+    pub(super) order: watch::Sender<Option<SyncEffect>>,
+    /// The last instance whose commits were made to wait.
+    pub(super) waiting: Mutex<Option<InstanceId>>,
+    pub(super) server: Mutex<Option<Server>>,
+    pub(super) tap: watch::Sender<Option<Arc<RunningTap>>>,
+    pub(super) check: watch::Sender<Result<Check, TapObstacle>>,
+    /// The reason why the server has refused the last stream.
+    pub(super) refusal: Mutex<Option<Refusal>>,
+    pub(super) slot: Mutex<Option<Arc<Slot>>>,
+    /// `None` between two streams.
+    pub(super) confirmed: watch::Sender<Option<(ServerRun, LogConfirmation)>>,
+    /// The moving average of the time from a chunk to its confirmation.
+    pub(super) commit_delay: Mutex<Option<Duration>>,
+}
+
+pub(super) struct RunningTap {
+    pub(super) handle: Tap,
+    /// The end of the log that it has streamed, which a check may not show yet.
+    pub(super) streamed: AtomicU64,
+}
+
+#[derive(Clone)]
+pub(super) struct Check {
+    pub(super) server: ServerCheck,
+    pub(super) received_at: WallMs,
+}
+
+#[derive(Clone)]
+pub(super) struct Refusal {
+    pub(super) obstacle: TapObstacle,
+    pub(super) retry_at: jaco_kit_core::Mono,
+}
+
+impl GroupSync {
+    pub(super) fn new(volumes: Volumes, key: GroupKey, core: Synchronizer) -> GroupSync {
+        GroupSync {
+            volumes,
+            key,
+            core: Mutex::new(core),
+            report: watch::Sender::default(),
+            order: watch::Sender::default(),
+            waiting: Mutex::default(),
+            server: Mutex::default(),
+            tap: watch::Sender::default(),
+            check: watch::Sender::new(Err(TapObstacle::NotReady)),
+            refusal: Mutex::default(),
+            slot: Mutex::default(),
+            confirmed: watch::Sender::default(),
+            commit_delay: Mutex::default(),
+        }
+    }
+
+    /// Steps the core, and passes its effects on. Returns the position to acknowledge, if the input
+    /// is a confirmation that releases commits.
+    pub(super) fn tell(&self, input: SyncInput) -> Option<u64> {
+        // The lock also keeps the effects of two threads in their order.
+        let mut core = self.core();
+        let mut acknowledged = None;
+        for effect in core.step(now(), input) {
+            match effect {
+                SyncEffect::Acknowledge(position) => acknowledged = Some(position),
+                SyncEffect::RenewLease { record, asked_at } => {
+                    self.volumes.cluster.renew_lease(record, asked_at);
+                }
+                SyncEffect::Report(report) => drop(self.report.send_replace(Some(report))),
+                order => drop(self.order.send_replace(Some(order))),
+            }
+        }
+        acknowledged
+    }
+
+    pub(in crate::standbys) fn core(&self) -> MutexGuard<'_, Synchronizer> {
+        lock(&self.core)
+    }
+
+    /// Runs `work` with the present tap, and only for as long as that tap is in use.
+    pub(super) async fn with_tap<T, F: Future<Output = Result<T, TapObstacle>>>(
+        &self,
+        work: impl FnOnce(Arc<RunningTap>) -> F,
+    ) -> Result<T, TapObstacle> {
+        let mut taps = self.tap.subscribe();
+        let tap = taps.borrow_and_update().clone().ok_or(TapObstacle::NotReady)?;
+        tokio::select! {
+            biased;
+            _ = taps.changed() => Err(TapObstacle::NotReady),
+            result = work(tap) => result,
+        }
+    }
+
+    pub(super) fn container_of(&self, instance: &InstanceId) -> Option<String> {
+        self.volumes.state().instances.get(instance)?.status.container_id.clone()
+    }
+}

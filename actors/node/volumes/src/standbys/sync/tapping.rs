@@ -1,0 +1,170 @@
+//! Keeps a tap at the server of a group, and passes its checks on.
+
+use super::GroupSync;
+use super::group::{Check, RunningTap};
+use crate::standbys::{lock, now};
+use crate::tap::{Server, Tap, TapUse};
+use jaco_kit::task;
+use jaco_kit_core::doubled;
+use jaco_model::InstanceId;
+use jaco_model::entity::InstanceState;
+use jaco_state::State;
+use jaco_volumes_core::SyncInput;
+use jaco_wire::agent::TapObstacle;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// The same while commits may wait for the tap.
+const URGENT_RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
+
+const CHECK_WITHIN: Duration = Duration::from_secs(1);
+/// The checks that a tap may miss while commits wait for it.
+const MISSED_CHECKS_MAX: u32 = 4;
+
+/// Starts a tap whenever the group has a server without one.
+pub(super) async fn keep_tap(group: &GroupSync) -> Infallible {
+    let mut n_failures = 0;
+    let mut logged = None;
+    loop {
+        let began = now();
+        let before = replicas(group, &group.volumes.state());
+        let obstacle = run_tap(group).await;
+        if logged.replace(obstacle.clone()).as_ref() != Some(&obstacle) {
+            tracing::info!(group = %group.key, %obstacle, "no tap reads the log of a database");
+        }
+        drop(group.check.send_replace(Err(obstacle)));
+        n_failures = if now().since(began) > RETRY_DELAY_MAX { 0 } else { n_failures + 1 };
+        let is_urgent = group.core().may_commits_wait();
+        let limit = if is_urgent { URGENT_RETRY_DELAY_MAX } else { RETRY_DELAY_MAX };
+        let has_changed = group.volumes.until(|state| replicas(group, state) != before);
+        if timeout(doubled(RETRY_DELAY, n_failures, limit), has_changed).await.is_ok() {
+            n_failures = 0;
+        }
+    }
+}
+
+/// Returns the reason why the tap has not started, or has ended.
+async fn run_tap(group: &GroupSync) -> TapObstacle {
+    let server = match find_server(group).await {
+        Ok(server) => server,
+        Err(obstacle) => return obstacle,
+    };
+    let obstacle = match Tap::start(&group.volumes, &server, TapUse::Standby).await {
+        Ok(tap) => {
+            let running = RunningTap { handle: tap.clone(), streamed: AtomicU64::new(0) };
+            group.tap.send_replace(Some(Arc::new(running)));
+            group.tell(SyncInput::TapStarted);
+            tokio::select! {
+                obstacle = tap.ended() => obstacle,
+                Err(obstacle) = pass_checks_on(group, &tap) => obstacle,
+                () = until_second_server(group) => TapObstacle::SeveralServers,
+            }
+        }
+        Err(obstacle) => obstacle,
+    };
+    group.tell(SyncInput::TapEnded(obstacle.clone()));
+    group.tap.send_replace(None);
+    *lock(&group.slot) = None;
+    *lock(&group.refusal) = None;
+    obstacle
+}
+
+/// Tells the core whether a server runs. One whose commits may wait counts also while the engine
+/// does not answer, and whatever else the group has.
+async fn find_server(group: &GroupSync) -> Result<Server, TapObstacle> {
+    let waiting = waiting_instance(group).await;
+    let data_group = group.volumes.state().group(&group.key);
+    let found = match (&waiting, &data_group) {
+        (Some(instance), _) => {
+            group.tell(SyncInput::ServerFound(instance.clone()));
+            Server::find_in(&group.volumes, instance).await
+        }
+        (None, Some(data_group)) => Server::find(&group.volumes, data_group).await,
+        (None, None) => Err(TapObstacle::NoServer),
+    };
+    *lock(&group.server) = found.clone().ok();
+    group.tell(match found.clone() {
+        Ok(server) => SyncInput::ServerFound(server.instance),
+        Err(obstacle) if waiting.is_some() && obstacle != TapObstacle::NoServer => {
+            SyncInput::TapEnded(obstacle)
+        }
+        Err(obstacle) => SyncInput::ServerGone(obstacle),
+    });
+    found
+}
+
+/// Returns the instance whose commits may wait, if the kernel has a process of it.
+async fn waiting_instance(group: &GroupSync) -> Option<InstanceId> {
+    if !group.core().may_commits_wait() {
+        return None;
+    }
+    let instance = lock(&group.waiting).clone()?;
+    if let Some(container) = group.container_of(&instance)
+        && task::blocking(move || jaco_runtime::has_process(&container)).await
+    {
+        return Some(instance);
+    }
+    group.tell(SyncInput::ServerGone(TapObstacle::NoServer));
+    None
+}
+
+async fn pass_checks_on(group: &GroupSync, tap: &Tap) -> Result<Infallible, TapObstacle> {
+    let mut checks = tap.watch().await?;
+    let mut n_missed = 0;
+    while n_missed < MISSED_CHECKS_MAX {
+        let Ok(result) = timeout(CHECK_WITHIN, checks.next()).await else {
+            let may_commits_wait = group.core().may_commits_wait();
+            n_missed = if may_commits_wait && !is_paused(group).await { n_missed + 1 } else { 0 };
+            continue;
+        };
+        n_missed = 0;
+        if let Err(ended @ TapObstacle::NoTap(_)) = result {
+            return Err(ended);
+        }
+        group.tell(SyncInput::Checked(result.clone()));
+        let received_at = group.volumes.cluster.now();
+        drop(group.check.send_replace(result.map(|server| Check { server, received_at })));
+    }
+    Err(TapObstacle::NoTap("the container that reads the log does not answer".to_owned()))
+}
+
+/// Completes once the group has got a second server, and has left sync for that reason.
+async fn until_second_server(group: &GroupSync) {
+    let mut seen = Vec::new();
+    loop {
+        group.volumes.until(|state| replicas(group, state) != seen).await;
+        seen = replicas(group, &group.volumes.state());
+        let Some(data_group) = group.volumes.state().group(&group.key) else { continue };
+        if Server::find(&group.volumes, &data_group).await == Err(TapObstacle::SeveralServers) {
+            break;
+        }
+    }
+    while group.core().may_commits_wait() {
+        group.tell(SyncInput::Checked(Err(TapObstacle::SeveralServers)));
+        sleep(CHECK_WITHIN).await;
+    }
+}
+
+/// Returns false also if the engine does not answer.
+pub(super) async fn is_paused(group: &GroupSync) -> bool {
+    let asked = async {
+        let instance = lock(&group.waiting).clone()?;
+        let engine = group.volumes.driver().ok()?.engine()?;
+        engine.container_state(&instance.to_string()).await.ok()?
+    };
+    timeout(CHECK_WITHIN, asked).await.ok().flatten().as_deref() == Some("paused")
+}
+
+/// Returns facts that change when a server may have started.
+fn replicas(group: &GroupSync, state: &State) -> Vec<(InstanceId, InstanceState, u32)> {
+    let Some(data_group) = state.group(&group.key) else { return Vec::new() };
+    let instances = state.group_instances(&data_group).into_iter();
+    instances
+        .map(|instance| (instance.id.clone(), instance.status.state, instance.status.restarts))
+        .collect()
+}
