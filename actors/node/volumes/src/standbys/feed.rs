@@ -150,7 +150,7 @@ fn containers_of(state: &State, id: u64) -> BTreeSet<String> {
 }
 
 /// Returns this node, once its state makes it the source for `caller`.
-async fn permit(volumes: &Volumes, caller: &NodeId, id: u64) -> Result<NodeId, Fault> {
+pub(super) async fn permit(volumes: &Volumes, caller: &NodeId, id: u64) -> Result<NodeId, Fault> {
     let me = volumes.member()?;
     let granted = volumes.permission(|state| may_feed(state, &me, caller, id));
     let late = |_| interrupted("its state does not allow them at present");
