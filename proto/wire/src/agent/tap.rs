@@ -15,10 +15,10 @@ pub struct TapTask {
     pub pid: u32,
     /// A superuser of the server.
     pub user: String,
-    /// A file in the replica. If it exists, its content replaces `user`.
+    /// A file in the replica. Its content replaces `user`.
     pub user_file: Option<String>,
     /// The file in the replica that makes commits wait. The tap of a backup has none: it changes
-    /// no setting, and its streams release no commit.
+    /// no setting, and has no stream.
     pub setting_file: Option<String>,
 }
 
@@ -51,6 +51,8 @@ pub enum TapOrder {
     /// Ends an earlier `Prove`, lets all commits return, and returns [`TapNews::Released`] once the
     /// server needs no tap. It works without a login.
     Release,
+    /// Follows a release. Takes out of `postgresql.auto.conf` the include that `Watch` keeps there.
+    RemoveLine,
     /// Calls `pg_backup_start`, and returns [`TapNews::BackupBegun`].
     BeginBackup(ServerRun),
     /// Follows `BeginBackup`. Calls `pg_backup_stop`, and returns [`TapNews::BackupEnded`].
@@ -71,6 +73,7 @@ pub enum TapNews {
     /// Each commit that has not waited is before this position.
     Proved(u64),
     Released,
+    LineRemoved,
     /// The position at which a recovery of the backup starts.
     BackupBegun(u64),
     BackupEnded(BackupEnd),
@@ -86,7 +89,7 @@ pub struct ServerCheck {
     pub written: u64,
     /// The room on the disk of `pg_wal`.
     pub free_bytes: u64,
-    /// The setting that makes commits wait is in force. Once it was lifted, this stays false until the
+    /// The setting that makes commits wait is in force. Once it was reset, this stays false until the
     /// next proof. False does not mean that no commit waits: only a release does.
     pub has_setting: bool,
     /// A [`TapObstacle::OwnSetting`] that rules out sync, but not the stream.

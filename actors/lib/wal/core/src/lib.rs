@@ -20,11 +20,13 @@ mod layout;
 pub mod memory;
 mod message;
 mod obstacle;
+pub mod protocol;
 mod recovery;
 mod sender;
 mod settings;
 mod store;
 mod stream;
+pub mod sync_setting;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -41,4 +43,5 @@ pub use store::Store;
 pub use stream::{
     LaidLog, Receipt, Received, StreamFiles, StreamStore, StreamedLog, StreamedPoint, encode_frame,
 };
+pub use sync_setting::without_sync_setting;
 pub use timeline::request_new_timeline;

@@ -105,7 +105,7 @@ fn parse_options(command: &str) -> BTreeMap<String, String> {
     options
 }
 
-fn parse_line(line: &str) -> Option<(&str, &str)> {
+pub(crate) fn parse_line(line: &str) -> Option<(&str, &str)> {
     let (name, rest) = line.trim_start().split_once([' ', '\t', '='])?;
     if name.starts_with('#') {
         return None;
