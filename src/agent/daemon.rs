@@ -2,9 +2,12 @@
 
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::{Answer, Lengths, Reply, Request, encode};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{self, Read, Write};
+use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -75,6 +78,18 @@ impl Connection {
     /// Returns true if a further frame has begun to arrive.
     pub(crate) fn has_input(&self) -> bool {
         rustix::io::ioctl_fionread(&self.0).is_ok_and(|bytes| bytes > 0)
+    }
+
+    /// Returns false once the daemon has closed the connection, and all its frames are received.
+    pub(crate) fn is_open(&self) -> bool {
+        let peeked = recv(&self.0, &mut [0_u8; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        matches!(peeked, Ok((1, _)) | Err(Errno::AGAIN | Errno::INTR))
+    }
+
+    /// Makes [`Connection::receive`] fail, also on a thread that waits in it.
+    pub(crate) fn stop_receiving(&self) {
+        // It fails only if the connection has ended already.
+        let _ = self.0.shutdown(Shutdown::Read);
     }
 
     pub(crate) fn into_stream(self) -> UnixStream {

@@ -4,7 +4,9 @@
 //! does, whatever the task is blocked on.
 
 use crate::daemon::{Connection, Daemon};
-use crate::{backup, catalog, change, damage, export, measure, present, refresh, restore, serve};
+use crate::{
+    backup, catalog, change, damage, export, measure, present, refresh, restore, serve, tap,
+};
 use jaco_kit::Branch;
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::{Answer, Outcome, Reply, Request, Task};
@@ -100,6 +102,7 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         Task::Feed(task) => refresh::feed(daemon, task).map(done),
         Task::Maintain(task) => refresh::maintain(daemon, task).map(Outcome::Standby),
         Task::KeepLog(work) => refresh::keep_log(daemon, &work).map(Outcome::Standby),
+        Task::Tap(task) => tap::run(daemon, &task).map(done),
         Task::Settle(copies) => refresh::settle(&copies),
         Task::Measure(directories) => measure::sizes(&directories),
         Task::MeasureRoom(directories) => measure::rooms(&directories),

@@ -25,5 +25,6 @@ mod restore;
 mod room;
 mod serve;
 mod snapshot;
+mod tap;
 
 pub use entry::{perform, run};

@@ -1,0 +1,109 @@
+//! Asks the server for its run, the end of its log, and its settings.
+
+use super::server::Server;
+use super::session::Session;
+use super::{CHECK_INTERVAL, Tap, send, send_obstacle};
+use crate::daemon::Connection;
+use jaco_kit::Stopwatch;
+use jaco_wal::protocol::{SessionKind, malformed, parse_position, parse_size};
+use jaco_wal::sync_setting::STANDBY_NAMES;
+use jaco_wire::agent::{ServerCheck, ServerRun, TapNews, TapObstacle};
+use std::convert::Infallible;
+use std::thread::park_timeout;
+use std::time::Duration;
+
+/// The time until the next login after a refusal, each of which the server logs.
+const REFUSED_RETRY: Duration = Duration::from_secs(60);
+/// The most characters of a user's setting that are reported.
+const VALUE_CHARS_MAX: usize = 100;
+
+/// Sends checks until the daemon closes the connection.
+pub(super) fn watch(tap: &Tap, daemon: &Connection) -> Result<(), TapObstacle> {
+    while daemon.is_open() {
+        let Err(obstacle) = watch_in_one_session(tap, daemon);
+        let is_refused = matches!(obstacle, TapObstacle::Refused { .. });
+        let retry = if is_refused { REFUSED_RETRY } else { CHECK_INTERVAL };
+        let since_failure = Stopwatch::start();
+        while daemon.is_open() && since_failure.elapsed() < retry {
+            mend_setting(tap);
+            send_obstacle(daemon, obstacle.clone());
+            park_timeout(CHECK_INTERVAL);
+        }
+    }
+    Ok(())
+}
+
+fn watch_in_one_session(tap: &Tap, daemon: &Connection) -> Result<Infallible, TapObstacle> {
+    let is_wanted = || daemon.is_open();
+    let mut session = Session::open(&tap.server, SessionKind::Checks, &is_wanted)?;
+    loop {
+        mend_setting(tap);
+        send(daemon, TapNews::Checked(check(tap, &mut session)?), &[])?;
+        park_timeout(CHECK_INTERVAL);
+    }
+}
+
+fn mend_setting(tap: &Tap) {
+    if let Some(setting) = &tap.setting {
+        // A file that cannot be written does not hinder the stream. A proof reports it.
+        let _ = setting.mend();
+    }
+}
+
+pub(super) fn check(tap: &Tap, session: &mut Session<'_>) -> Result<ServerCheck, TapObstacle> {
+    // The position is read first, so a check that is past a proof has the settings after it.
+    let (run, written) = identify(&tap.server, session)?;
+    let names = session.show("synchronous_standby_names")?;
+    let level = session.show("synchronous_commit")?;
+    let is_written = match &tap.setting {
+        Some(setting) => setting.is_written()?,
+        None => false,
+    };
+    Ok(ServerCheck {
+        run,
+        directory: tap.server.directory.display().to_string(),
+        written,
+        free_bytes: tap.server.free_bytes()?,
+        has_setting: is_written && names == STANDBY_NAMES,
+        conflict: conflict(&names, &level),
+    })
+}
+
+/// Returns the run and the end of the log, through a session for replication.
+pub(super) fn identify(
+    server: &Server,
+    session: &mut Session<'_>,
+) -> Result<(ServerRun, u64), TapObstacle> {
+    let [system, timeline, written, _database] = session.row("IDENTIFY_SYSTEM")?;
+    let run = ServerRun {
+        id: server.run_id()?,
+        system: system.parse().map_err(|_| malformed())?,
+        timeline: timeline.parse().map_err(|_| malformed())?,
+        page_bytes: parse_size(&session.show("wal_block_size")?)?,
+        segment_bytes: parse_size(&session.show("wal_segment_size")?)?,
+        version: server.version()?,
+    };
+    Ok((run, parse_position(&written)?))
+}
+
+pub(super) fn require_run(server: &Server, run: ServerRun) -> Result<(), TapObstacle> {
+    if server.run_id()? != run.id {
+        return Err(TapObstacle::NewRun);
+    }
+    Ok(())
+}
+
+fn conflict(names: &str, level: &str) -> Option<TapObstacle> {
+    let own = |name: &str, value: &str| {
+        let printable = value.chars().filter(|character| !character.is_control());
+        let value = printable.take(VALUE_CHARS_MAX).collect();
+        Some(TapObstacle::OwnSetting { name: name.to_owned(), value })
+    };
+    if !names.is_empty() && names != STANDBY_NAMES {
+        return own("synchronous_standby_names", names);
+    }
+    if matches!(level, "off" | "local") {
+        return own("synchronous_commit", level);
+    }
+    None
+}

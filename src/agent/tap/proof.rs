@@ -1,0 +1,83 @@
+//! Makes commits wait, and proves it with a commit of the tap's own.
+//!
+//! Commits wait only once the checkpointer has read the setting, which a busy one puts off.
+//! `pg_stat_replication` shows a synchronous standby before that.
+
+use super::checks::{check, require_run};
+use super::session::Session;
+use super::{Tap, lock, send};
+use crate::daemon::Connection;
+use jaco_kit::Stopwatch;
+use jaco_wal::protocol::{self, ServerMessage, SessionKind, malformed, parse_position};
+use jaco_wire::agent::{ServerRun, TapNews, TapObstacle};
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread::park_timeout;
+use std::time::Duration;
+
+/// Writes log and leaves nothing. A commit that has only taken a transaction id does not wait.
+const COMMIT: &str = "SELECT lo_unlink(lo_create(0))";
+
+const PROOF_TIMEOUT: Duration = Duration::from_secs(30);
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest time for which an attempt holds up the commits of others.
+const HOLD_TIMEOUT: Duration = Duration::from_millis(500);
+const OBSERVE_INTERVAL: Duration = Duration::from_millis(2);
+
+pub(super) fn prove(tap: &Tap, daemon: &Connection, run: ServerRun) -> Result<(), TapObstacle> {
+    let turn = lock(&tap.turn);
+    let is_wanted = || tap.shall_commits_wait.load(SeqCst);
+    require_run(&tap.server, run)?;
+    let checked = check(tap, &mut Session::open(&tap.server, SessionKind::Checks, &is_wanted)?)?;
+    if let Some(conflict) = checked.conflict {
+        return Err(conflict);
+    }
+    let mut committer = Session::open_sql(&tap.server, &is_wanted)?;
+    let mut observer = Session::open_sql(&tap.server, &is_wanted)?;
+    tap.setting()?.write()?;
+    tap.server.reload()?;
+    let began = Stopwatch::start();
+    while daemon.is_open() && began.elapsed() < PROOF_TIMEOUT {
+        if let Some(position) = attempt(tap, &mut committer, &mut observer)? {
+            send(daemon, TapNews::Proved(position), &[])?;
+            drop(turn);
+            // Otherwise the server would log a lost client.
+            return committer.finish().map(drop);
+        }
+        park_timeout(ATTEMPT_INTERVAL);
+    }
+    Err(no_commit_waits())
+}
+
+/// Returns the end of the log while a commit waits, or `None` once the commit has returned.
+fn attempt(
+    tap: &Tap,
+    committer: &mut Session<'_>,
+    observer: &mut Session<'_>,
+) -> Result<Option<u64>, TapObstacle> {
+    let [pid] = committer.row("SELECT pg_backend_pid()")?;
+    let pid: u32 = pid.parse().map_err(|_| malformed())?;
+    let question =
+        format!("SELECT wait_event, pg_current_wal_flush_lsn() FROM pg_stat_get_activity({pid})");
+    committer.set_poll_timeout(OBSERVE_INTERVAL)?;
+    let hold = lock(&tap.acknowledging);
+    let held = Stopwatch::start();
+    committer.send(&protocol::query(COMMIT))?;
+    while held.elapsed() < HOLD_TIMEOUT {
+        if committer.poll()? == Some(ServerMessage::Ready) {
+            return Ok(None);
+        }
+        let [event, written] = observer.row(&question)?;
+        if event == "SyncRep" {
+            return parse_position(&written).map(Some);
+        }
+    }
+    drop(hold);
+    committer.finish()?;
+    Ok(None)
+}
+
+fn no_commit_waits() -> TapObstacle {
+    let message = "PostgreSQL has not made commits wait; a long checkpoint delays that, and \
+                   `synchronous_standby_names` in its command or from `ALTER SYSTEM` prevents it";
+    TapObstacle::Failed(message.to_owned())
+}

@@ -1,0 +1,141 @@
+//! The file in the replica that makes commits wait, and its include in `postgresql.auto.conf`.
+//!
+//! The file is the only state that a tap leaves to its successor.
+//!
+//! | the file | meaning |
+//! |---|---|
+//! | is absent | No commit waits. |
+//! | has the setting | The setting has not been lifted since it was written. |
+//! | is empty | The setting is lifted, but the server may still have it. |
+
+use super::server::{Server, read};
+use super::{failed, lock};
+use jaco_wal::{sync_setting, without_sync_setting};
+use jaco_wire::agent::TapObstacle;
+use std::fs::{self, File, FileTimes, Metadata};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::Mutex;
+use std::time::UNIX_EPOCH;
+
+const AUTO_FILE: &str = "postgresql.auto.conf";
+/// Base backups omit the files with this prefix.
+const NEW_AUTO_FILE: &str = "pgsql_tmp.jaco";
+
+/// The setting of one server.
+pub(super) struct Setting {
+    server: Server,
+    /// The path of the file in the replica.
+    file: String,
+    /// False once the include is removed. It is held while [`AUTO_FILE`] is changed.
+    keeps_line: Mutex<bool>,
+}
+
+impl Setting {
+    pub(super) fn new(server: Server, file: String) -> Setting {
+        Setting { server, file, keeps_line: Mutex::new(true) }
+    }
+
+    pub(super) fn exists(&self) -> Result<bool, TapObstacle> {
+        Ok(self.metadata()?.is_some())
+    }
+
+    pub(super) fn is_written(&self) -> Result<bool, TapObstacle> {
+        Ok(self.metadata()?.is_some_and(|file| file.len() > 0))
+    }
+
+    /// Returns true if no process has read the file since [`Setting::lift`].
+    pub(super) fn is_unread(&self) -> bool {
+        matches!(self.metadata(), Ok(Some(file)) if file.atime() == 0)
+    }
+
+    pub(super) fn write(&self) -> Result<(), TapObstacle> {
+        *lock(&self.keeps_line) = true;
+        self.mend()?;
+        // Commits would not wait if the server read the file while it is written again.
+        if self.is_written()? {
+            return Ok(());
+        }
+        self.with_file(|path| fs::write(path, sync_setting::line() + "\n"))
+    }
+
+    /// Empties the file, which also works on a full disk.
+    pub(super) fn lift(&self) -> Result<(), TapObstacle> {
+        let unread = FileTimes::new().set_accessed(UNIX_EPOCH);
+        self.with_file(|path| File::create(path)?.set_times(unread))
+    }
+
+    pub(super) fn remove(&self) -> Result<(), TapObstacle> {
+        self.with_file(|path| fs::remove_file(path))
+    }
+
+    pub(super) fn remove_line(&self) -> Result<(), TapObstacle> {
+        *lock(&self.keeps_line) = false;
+        self.mend()
+    }
+
+    /// Gives [`AUTO_FILE`] the include, and takes out the setting that `ALTER SYSTEM` has copied.
+    pub(super) fn mend(&self) -> Result<(), TapObstacle> {
+        let keeps_line = lock(&self.keeps_line);
+        let unchangeable = |error| failed(&format!("change {AUTO_FILE}"), error);
+        loop {
+            let old = self.read_auto_file().map_err(unchangeable)?;
+            let cleaned = without_sync_setting(&old);
+            if cleaned.is_none() && self.is_written()? {
+                // The user has reset the setting, so some commits may not have waited.
+                self.lift()?;
+            }
+            let new = if *keeps_line {
+                sync_setting::with_include(&old, &self.file)
+            } else {
+                cleaned.unwrap_or_else(|| old.clone())
+            };
+            if new == old {
+                return Ok(());
+            }
+            let is_replaced = self.replace_auto_file(&old, &new).map_err(unchangeable)?;
+            if is_replaced && sync_setting::is_copied_into(&old) && !self.exists()? {
+                // The server may have started with that copy, and would wait for ever.
+                self.server.reload()?;
+            }
+        }
+    }
+
+    fn read_auto_file(&self) -> io::Result<Vec<u8>> {
+        match read(&self.server.in_data(AUTO_FILE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            result => result,
+        }
+    }
+
+    /// Returns false if another `ALTER SYSTEM` has come between, whose change must not be lost.
+    fn replace_auto_file(&self, old: &[u8], new: &[u8]) -> io::Result<bool> {
+        let directory = File::open(self.server.in_data("."))?;
+        let mode = directory.metadata()?.mode() & 0o640;
+        let path = self.server.in_data(NEW_AUTO_FILE);
+        let mut file =
+            File::options().write(true).create(true).truncate(true).mode(mode).open(&path)?;
+        file.write_all(new)?;
+        file.sync_all()?;
+        if self.read_auto_file()? != old {
+            fs::remove_file(path)?;
+            return Ok(false);
+        }
+        fs::rename(path, self.server.in_data(AUTO_FILE))?;
+        directory.sync_all()?;
+        Ok(true)
+    }
+
+    fn metadata(&self) -> Result<Option<Metadata>, TapObstacle> {
+        self.with_file(|path| match fs::metadata(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            result => result.map(Some),
+        })
+    }
+
+    fn with_file<T>(&self, call: impl FnOnce(&Path) -> io::Result<T>) -> Result<T, TapObstacle> {
+        let result = self.server.in_replica(Path::new(&self.file)).and_then(|path| call(&path));
+        result.map_err(|error| failed(&format!("use {}", self.file), error))
+    }
+}

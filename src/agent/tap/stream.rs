@@ -1,0 +1,132 @@
+//! Forwards the log to the daemon, and acknowledges to the server only what the daemon confirms.
+
+use super::checks::identify;
+use super::session::{Session, new_slot_name, offer};
+use super::{Tap, lock, send};
+use crate::daemon::Connection;
+use jaco_kit::Stopwatch;
+use jaco_wal::protocol::{self, ServerMessage, SessionKind, malformed};
+use jaco_wire::agent::{ServerRun, TapNews, TapObstacle, TapOrder};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::thread::{park_timeout, scope};
+use std::time::Duration;
+
+/// The time after which an acknowledgement is repeated. One releases no commit if it arrives before
+/// the server's sender has caught up, or has read the setting.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The longest time for which a server that stops waits for a confirmation.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The state that the threads of one stream share.
+struct Stream<'a> {
+    tap: &'a Tap,
+    daemon: &'a Connection,
+    socket: UnixStream,
+    received: AtomicU64,
+    /// The server takes 0 for no position.
+    confirmed: AtomicU64,
+    has_ended: AtomicBool,
+}
+
+pub(super) fn serve(
+    tap: &Tap,
+    daemon: &Connection,
+    run: ServerRun,
+    from: Option<u64>,
+) -> Result<(), TapObstacle> {
+    // The tap of a backup must release no commit.
+    tap.setting()?;
+    let is_wanted = || daemon.is_open();
+    let mut session = Session::open(&tap.server, SessionKind::Stream, &is_wanted)?;
+    let slot = new_slot_name();
+    session.row::<4>(&format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY PHYSICAL RESERVE_WAL"))?;
+    let tablespaces = tap.server.tablespaces_stamp()?;
+    let (current, written) = identify(&tap.server, &mut session)?;
+    if current != run {
+        return Err(TapObstacle::NewRun);
+    }
+    let start = from.unwrap_or(written - written % run.segment_bytes);
+    if start > written {
+        return Err(TapObstacle::Gap);
+    }
+    session.start_stream(Some(&slot), start)?;
+    send(daemon, TapNews::Streaming(start), &[])?;
+    let stream = Stream {
+        tap,
+        daemon,
+        socket: session.clone_socket()?,
+        received: AtomicU64::new(start),
+        confirmed: AtomicU64::new(0),
+        has_ended: AtomicBool::new(false),
+    };
+    scope(|scope| {
+        scope.spawn(|| stream.receive_confirmations());
+        let repeater = scope.spawn(|| stream.repeat_acknowledgements());
+        let result = stream.forward(&mut session, tablespaces);
+        stream.end();
+        daemon.stop_receiving();
+        repeater.thread().unpark();
+        result
+    })
+}
+
+impl Stream<'_> {
+    fn forward(
+        &self,
+        session: &mut Session<'_>,
+        tablespaces: (i64, i64),
+    ) -> Result<(), TapObstacle> {
+        loop {
+            let Some(ServerMessage::Log(chunk, bytes)) = session.poll()? else { continue };
+            if chunk.start != self.received.load(SeqCst) {
+                return Err(malformed());
+            }
+            // A recovery fails at a tablespace whose directory the standby lacks.
+            if self.tap.server.tablespaces_stamp()? != tablespaces {
+                return Err(TapObstacle::NewRun);
+            }
+            self.received.fetch_add(bytes.len() as u64, SeqCst);
+            send(self.daemon, TapNews::Log(chunk), &bytes)?;
+        }
+    }
+
+    fn receive_confirmations(&self) {
+        while let Ok((TapOrder::Confirm(position), _)) = self.daemon.receive() {
+            // The server would keep a position beyond its log, and let no commit before it wait.
+            self.confirmed.fetch_max(position.min(self.received.load(SeqCst)), SeqCst);
+            self.acknowledge();
+        }
+        self.end();
+    }
+
+    /// Also ends a stream that keeps the server from stopping, which waits until all log is acknowledged.
+    fn repeat_acknowledgements(&self) {
+        let mut waiting = Stopwatch::start();
+        while !self.has_ended.load(SeqCst) {
+            self.acknowledge();
+            let is_behind = self.confirmed.load(SeqCst) < self.received.load(SeqCst);
+            if !is_behind || !self.tap.server.is_stopping() {
+                waiting = Stopwatch::start();
+            } else if waiting.elapsed() > STOP_TIMEOUT {
+                self.end();
+            }
+            park_timeout(REPEAT_INTERVAL);
+        }
+    }
+
+    fn acknowledge(&self) {
+        let _acknowledging = lock(&self.tap.acknowledging);
+        offer(&self.socket, &protocol::acknowledgement(self.confirmed.load(SeqCst)));
+    }
+
+    /// Gives up the slot, also while the daemon takes no log.
+    fn end(&self) {
+        self.has_ended.store(true, SeqCst);
+        offer(&self.socket, protocol::TERMINATE);
+        // It fails only if the connection has ended already.
+        let _ = self.socket.shutdown(Shutdown::Both);
+    }
+}
