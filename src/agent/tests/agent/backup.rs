@@ -5,6 +5,7 @@ mod damage;
 mod foreign;
 mod maintenance;
 mod point;
+mod sync_setting;
 mod target;
 mod writers;
 

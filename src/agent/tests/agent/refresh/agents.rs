@@ -158,8 +158,19 @@ impl Agents {
     pub(super) fn look_with(
         &self,
         look: &Look,
+        tar: &[u8],
+        hook: impl FnMut(Moment) -> Result<(), Fault>,
+    ) -> Result<Finding, Fault> {
+        self.look_answering(look, tar, hook, |_| Ok(Answer::Done))
+    }
+
+    /// Like [`Agents::look_with`]. `answer` gets all further requests.
+    pub(super) fn look_answering(
+        &self,
+        look: &Look,
         mut tar: &[u8],
         mut hook: impl FnMut(Moment) -> Result<(), Fault>,
+        mut answer: impl FnMut(&Request) -> Reply,
     ) -> Result<Finding, Fault> {
         loop {
             let (request, stream) = match self.next_event() {
@@ -178,7 +189,7 @@ impl Agents {
                 Request::NextLook => Ok(Answer::Look(Box::new(look.clone()))),
                 Request::Pause => hook(Moment::Pause).map(|()| Answer::Time(look.now)),
                 Request::Resume => hook(Moment::Resume).map(|()| Answer::Held(HELD)),
-                _ => Ok(Answer::Done),
+                other => answer(other),
             };
             let is_read = matches!(request, Request::Read(_));
             send(&stream, &reply, if is_read { std::mem::take(&mut tar) } else { &[] });

@@ -2,6 +2,8 @@
 
 mod log_agent;
 
+mod live;
+
 use super::Nodes;
 use super::agents::{Agents, Moment, Side};
 use super::standbys::{PAUSE, look, rest};
@@ -134,6 +136,13 @@ impl Trial {
     }
 
     fn start_with(settings: &str, start_agents: impl FnOnce(&Nodes) -> Agents) -> Trial {
+        let mut trial = Trial::unfilled(settings, start_agents);
+        assert_eq!(trial.look(), Finding::Filled);
+        trial.point();
+        trial
+    }
+
+    fn unfilled(settings: &str, start_agents: impl FnOnce(&Nodes) -> Agents) -> Trial {
         // The server's user must reach it, and the path of a socket must be short.
         let root = TempDir::new_in("/var/tmp").expect("a directory");
         let nodes = Nodes { root, id_shifts: IdShifts::default() };
@@ -143,10 +152,7 @@ impl Trial {
         let server = Server::create(nodes.source(DATA), settings);
         server.sql(&["CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)"]);
         rest();
-        let mut trial = Trial { agents: start_agents(&nodes), server, nodes, now: 0 };
-        assert_eq!(trial.look(), Finding::Filled);
-        trial.point();
-        trial
+        Trial { agents: start_agents(&nodes), server, nodes, now: 0 }
     }
 
     fn order(&mut self) -> Look {
