@@ -76,6 +76,7 @@ impl Agents {
             may_write: false,
             has_trusted_attributes: false,
             scratch: Some(scratch.to_owned()),
+            beside: None,
         };
         self.engine().await?.start_agent(plan).await.map_err(engine_fault)
     }

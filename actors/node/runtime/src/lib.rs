@@ -91,5 +91,5 @@ pub use terminal::TerminalSize;
 pub use usage::{Cgroup, Counters};
 pub use volume_agent::{
     AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, AgentWeight, CopyContainer,
-    CopyMount, KEEPER_VERB, VolumeLayout,
+    CopyMount, KEEPER_VERB, PostgresProcess, VolumeLayout,
 };

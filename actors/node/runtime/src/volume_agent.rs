@@ -5,6 +5,7 @@
 mod copy_container;
 mod image;
 mod keeper;
+mod postgres;
 mod request;
 mod storage;
 mod weight;
@@ -12,6 +13,7 @@ mod weight;
 pub use copy_container::{CopyContainer, CopyMount};
 pub use keeper::KEEPER_VERB;
 pub(crate) use keeper::is_keeper;
+pub use postgres::PostgresProcess;
 pub use request::{AgentMount, AgentPlan, AgentSource};
 pub use storage::VolumeLayout;
 pub use weight::AgentWeight;

@@ -14,7 +14,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jaco_agents::engine_fault;
 use jaco_model::{ErrorCode, Fault, level};
-use jaco_runtime::{AgentContainer, AgentEnd, AgentPlan, AgentWeight};
+use jaco_runtime::{AgentContainer, AgentEnd, AgentPlan, AgentWeight, PostgresProcess};
 use jaco_targets::Store;
 use jaco_wire::agent::{Answer, Outcome, Reply, Request, StoreRequest, Task, VERB};
 use std::io;
@@ -78,6 +78,15 @@ impl IdleAgent {
         mounts: Mounts,
         task: &Task,
     ) -> Result<IdleAgent, Fault> {
+        IdleAgent::start_with(volumes, mounts, task, None).await
+    }
+
+    async fn start_with(
+        volumes: &Volumes,
+        mounts: Mounts,
+        task: &Task,
+        beside: Option<PostgresProcess>,
+    ) -> Result<IdleAgent, Fault> {
         let failure = failure_code(task);
         let engine = volumes.engine().await?;
         let socket = Socket::listen(volumes.agents.files())?;
@@ -91,6 +100,7 @@ impl IdleAgent {
             may_write: may_write(task),
             has_trusted_attributes: needs_trusted_attributes(volumes, task),
             scratch: None,
+            beside,
         };
         let mut container = engine.start_agent(plan).await.map_err(engine_fault)?;
         let greeted = tokio::select! {
@@ -128,6 +138,16 @@ impl Agent {
         task: Task,
     ) -> Result<Agent, Fault> {
         let idle = IdleAgent::start(volumes, mounts, &task).await?;
+        idle.assign(task).await
+    }
+
+    /// Starts an agent as the user of a server, in the PID namespace of its replica.
+    pub(crate) async fn start_beside(
+        volumes: &Volumes,
+        server: PostgresProcess,
+        task: Task,
+    ) -> Result<Agent, Fault> {
+        let idle = IdleAgent::start_with(volumes, Mounts::default(), &task, Some(server)).await?;
         idle.assign(task).await
     }
 
@@ -208,6 +228,7 @@ fn failure_code(task: &Task) -> ErrorCode {
         // A move starts another agent after an error with this code.
         Task::Send(_)
         | Task::Receive(_)
+        | Task::Tap(_)
         | Task::Feed(_)
         | Task::KeepLog(_)
         | Task::Maintain(_)

@@ -209,6 +209,7 @@ fn body(
         may_write: false,
         has_trusted_attributes: false,
         scratch: None,
+        beside: None,
     };
     let mut body = request::body(&plan, image, is_remapped, false);
     let host = body.host_config.get_or_insert_default();

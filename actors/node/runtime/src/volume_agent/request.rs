@@ -2,6 +2,7 @@
 
 use super::AGENT_LABEL;
 use super::image::PROGRAM;
+use super::postgres::PostgresProcess;
 use super::storage::INVENTED_LABEL;
 use bollard::models::{
     ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, MountVolumeOptions,
@@ -32,6 +33,8 @@ pub struct AgentPlan {
     pub has_trusted_attributes: bool,
     /// The path of a tmpfs for files from outside the cluster. Such an agent has no capabilities.
     pub scratch: Option<String>,
+    /// The server whose tap the agent is.
+    pub beside: Option<PostgresProcess>,
 }
 
 impl AgentPlan {
@@ -91,7 +94,7 @@ pub(super) fn body(
         blkio_weight: if has_weights { Some(IO_WEIGHT) } else { None },
         ..HostConfig::default()
     };
-    ContainerCreateBody {
+    let mut body = ContainerCreateBody {
         image: Some(image.to_owned()),
         entrypoint: texts(&[PROGRAM]),
         cmd: Some(plan.arguments.clone()),
@@ -104,7 +107,11 @@ pub(super) fn body(
         labels: Some([(AGENT_LABEL.to_owned(), plan.owner.clone())].into()),
         host_config: Some(host),
         ..ContainerCreateBody::default()
+    };
+    if let Some(server) = &plan.beside {
+        server.admit(&mut body);
     }
+    body
 }
 
 /// Unlike the short form, this form of a bind never creates its source.
@@ -142,6 +149,7 @@ mod tests {
                 may_write,
                 has_trusted_attributes: false,
                 scratch,
+                beside: None,
             };
             let host = body(&plan, "image", is_remapped, true).host_config.unwrap();
             assert_eq!((host.cap_drop.unwrap(), host.binds), (vec!["ALL".to_owned()], None));

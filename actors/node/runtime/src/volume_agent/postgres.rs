@@ -1,0 +1,169 @@
+//! Finds the servers of PostgreSQL in a container, and gives a tap its way to one (ADR 0099).
+
+use crate::engine::Engine;
+use crate::error::{fault, is_not_found};
+use crate::processes;
+use bollard::models::ContainerCreateBody;
+use jaco_model::InstanceId;
+use jaco_runtime_core::EngineFault;
+use std::{fmt, fs};
+
+const OP: &str = "find PostgreSQL";
+
+/// The first process of a running server.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PostgresProcess {
+    /// Its id in the container.
+    pub pid: u32,
+    /// Its user and group in the container, as `uid:gid`.
+    pub owner: String,
+    /// The container's `POSTGRES_USER`.
+    pub user: Option<String>,
+    /// The container's `POSTGRES_USER_FILE`.
+    pub user_file: Option<String>,
+    /// Tells two starts of a container apart.
+    host_pid: u32,
+    container: String,
+    userns_mode: Option<String>,
+    /// The container has another profile of AppArmor than the engine's default.
+    has_own_profile: bool,
+}
+
+impl Engine {
+    /// Returns the servers that run in an instance's container.
+    pub async fn postgres_processes(
+        &self,
+        instance: &InstanceId,
+    ) -> Result<Vec<PostgresProcess>, EngineFault> {
+        let found = match self.inspect_container(&instance.to_string()).await {
+            Err(error) if is_not_found(&error) => return Ok(Vec::new()),
+            found => found.map_err(|error| fault(OP, &error))?,
+        };
+        let container = found.id.unwrap_or_default();
+        let shift = self.id_shift(&container).await?;
+        let environment = found.config.and_then(|config| config.env).unwrap_or_default();
+        let variable = |prefix: &str| {
+            let value = environment.iter().find_map(|line| line.strip_prefix(prefix));
+            value.filter(|value| !value.is_empty()).map(str::to_owned)
+        };
+        let userns_mode = found.host_config.and_then(|host| host.userns_mode);
+        let profile = found.app_armor_profile.unwrap_or_default();
+        let all = statuses_in(container.clone()).await?;
+        let describe = |status: &Status| {
+            let uid = status.uid.checked_sub(shift.uid)?;
+            let gid = status.gid.checked_sub(shift.gid)?;
+            Some(PostgresProcess {
+                pid: status.inner_pid,
+                owner: format!("{uid}:{gid}"),
+                user: variable("POSTGRES_USER="),
+                user_file: variable("POSTGRES_USER_FILE="),
+                host_pid: status.pid,
+                container: container.clone(),
+                userns_mode: userns_mode.clone(),
+                has_own_profile: !matches!(profile.as_str(), "" | "docker-default"),
+            })
+        };
+        Ok(all.iter().filter(|status| status.is_server(&all)).filter_map(describe).collect())
+    }
+}
+
+impl PostgresProcess {
+    /// Makes an agent a tap. Linux opens `/proc/PID/root` to a process without capabilities only if it
+    /// has the same user, group and user namespace.
+    pub(super) fn admit(&self, agent: &mut ContainerCreateBody) {
+        agent.user = Some(self.owner.clone());
+        let host = agent.host_config.get_or_insert_default();
+        host.pid_mode = Some(format!("container:{}", self.container));
+        host.userns_mode.clone_from(&self.userns_mode);
+        host.cap_add = None;
+        // Commits wait for a tap, so it yields to no service.
+        host.cpu_shares = None;
+        host.blkio_weight = None;
+        host.oom_score_adj = None;
+        // The default profile lets a process reach only others with that profile.
+        if self.has_own_profile {
+            host.security_opt.get_or_insert_default().push("apparmor=unconfined".to_owned());
+        }
+    }
+}
+
+/// Leaves out the values of the environment.
+impl fmt::Debug for PostgresProcess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PostgresProcess").field("host_pid", &self.host_pid).finish_non_exhaustive()
+    }
+}
+
+/// A process of PostgreSQL, with the host's ids.
+struct Status {
+    pid: u32,
+    inner_pid: u32,
+    parent: u32,
+    uid: u32,
+    gid: u32,
+}
+
+impl Status {
+    /// Reads `proc_pid_status(5)`. Returns `None` for another program.
+    fn parse(text: &str) -> Option<Status> {
+        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+        let last_number = |name| field(name)?.split_whitespace().next_back()?.parse().ok();
+        if !matches!(field("Name:")?.trim(), "postgres" | "postmaster") {
+            return None;
+        }
+        Some(Status {
+            pid: last_number("Pid:")?,
+            inner_pid: last_number("NSpid:")?,
+            parent: last_number("PPid:")?,
+            uid: last_number("Uid:")?,
+            gid: last_number("Gid:")?,
+        })
+    }
+
+    /// Unlike `postgres --single` and the backends of a killed server, a server has children. Between a
+    /// crash of a backend and the recovery, it has none for a moment.
+    fn is_server(&self, all: &[Status]) -> bool {
+        let has_children = all.iter().any(|other| other.parent == self.pid);
+        has_children && all.iter().all(|other| other.pid != self.parent)
+    }
+}
+
+async fn statuses_in(container: String) -> Result<Vec<Status>, EngineFault> {
+    let failed = |reason| EngineFault { op: OP, reason, retry: true };
+    let search = move || {
+        fs::read("/proc/1/cgroup").map_err(|error| {
+            failed(format!(
+                "/proc hides other users' processes: {error}; mount it without `hidepid`"
+            ))
+        })?;
+        let texts = processes::of(&container).filter_map(|pid| {
+            fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()
+        });
+        Ok(texts.filter_map(|text| Status::parse(&text)).collect())
+    };
+    tokio::task::spawn_blocking(search).await.map_err(|error| failed(error.to_string()))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_process_of_a_server_counts() {
+        let status = |(name, pid, parent): (&str, u32, u32)| {
+            let ids = "Uid:\t70\t70\t70\t70\nGid:\t70\t70\t70\t70";
+            let pids = format!("Pid:\t10{pid}\nPPid:\t10{parent}\nNSpid:\t10{pid}\t{pid}");
+            Status::parse(&format!("Name:\t{name}\n{pids}\n{ids}\n"))
+        };
+        let init = ("docker-init", 1, 0);
+        let server = ("postgres", 2, 1);
+        let archiver = ("postgres", 3, 2);
+        let its_fork = ("postgres", 4, 3);
+        let single_user = ("postgres", 5, 1);
+        let all = Vec::from_iter(
+            [init, server, archiver, its_fork, single_user].into_iter().filter_map(status),
+        );
+        let servers = all.iter().filter(|status| status.is_server(&all));
+        assert_eq!(Vec::from_iter(servers.map(|status| status.inner_pid)), [2]);
+    }
+}

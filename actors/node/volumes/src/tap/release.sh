@@ -1,0 +1,19 @@
+# Lets the commits of a server return without a tap. It runs in the replica, and needs only a shell.
+# The arguments are the server's process, the included file, and the setting in it.
+set -e
+: >"$2"
+settings=/proc/$1/cwd/postgresql.auto.conf
+others=
+is_copied=false
+while IFS= read -r line || [ -n "$line" ]; do
+    if [ "$line" = "$3" ]; then
+        is_copied=true
+    else
+        others="$others$line
+"
+    fi
+done <"$settings"
+if $is_copied; then
+    printf %s "$others" >"$settings"
+fi
+kill -HUP "$1"
