@@ -11,5 +11,6 @@ mod forged;
 mod overwrite;
 mod refresh;
 mod restore;
+mod tap;
 mod trees;
 mod writer;

@@ -2,7 +2,7 @@
 
 mod agents;
 mod failures;
-mod postgres;
+pub(crate) mod postgres;
 mod short_points;
 mod standbys;
 mod trees;

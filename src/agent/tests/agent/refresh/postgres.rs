@@ -20,7 +20,7 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 
 /// PostgreSQL refuses to run as root.
-const NOBODY: u32 = 65_534;
+pub(crate) const NOBODY: u32 = 65_534;
 
 /// The data directory in the volume, as in the official image.
 const DATA: &str = "18/docker";
@@ -29,8 +29,8 @@ const DATA: &str = "18/docker";
 const STEP_MS: u64 = 1_000_000;
 
 /// A running server, which listens only at a socket in its data directory.
-struct Server {
-    data: PathBuf,
+pub(crate) struct Server {
+    pub(crate) data: PathBuf,
 }
 
 /// A server in the volume `data`, and the agents of its standby.
@@ -41,7 +41,7 @@ struct Trial {
     now: u64,
 }
 
-fn command(name: &str) -> Command {
+pub(crate) fn command(name: &str) -> Command {
     let program = Program::fetch("postgresql", name).expect("PostgreSQL can be had");
     let mut command = program.command();
     command.env("LC_ALL", "C").current_dir("/");
@@ -63,13 +63,13 @@ pub(super) fn control_data(query: &ControlQuery) -> String {
     run(command("pg_controldata").arg("-D").arg(&query.directory))
 }
 
-fn open_to_all(directory: &Path) {
+pub(crate) fn open_to_all(directory: &Path) {
     fs::create_dir_all(directory).expect("the directory can be created");
     fs::set_permissions(directory, Permissions::from_mode(0o777)).expect("it is the test's");
 }
 
 impl Server {
-    fn create(data: PathBuf, settings: &str) -> Server {
+    pub(crate) fn create(data: PathBuf, settings: &str) -> Server {
         let options = ["-U", "test", "-A", "trust", "--no-sync", "--data-checksums"];
         run(command("initdb").args(options).arg("--wal-segsize=1").arg(&data));
         let common = "listen_addresses=''\nfsync=off\nmin_wal_size=2MB\nautovacuum=off";
@@ -87,13 +87,13 @@ impl Server {
     }
 
     /// Runs each statement by itself, and returns the output.
-    fn sql(&self, statements: &[&str]) -> String {
+    pub(crate) fn sql(&self, statements: &[&str]) -> String {
         let mut psql = command("psql");
         psql.args(["-XqAt", "-v", "ON_ERROR_STOP=1", "-U", "test", "-d", "postgres", "-h"]);
         run(psql.arg(&self.data).args(statements.iter().flat_map(|statement| ["-c", *statement])))
     }
 
-    fn restart(&self) {
+    pub(crate) fn restart(&self) {
         let mut restart = command("pg_ctl");
         restart.args(["restart", "-w", "-l"]).arg(self.data.join("server.log"));
         run(restart.arg("-D").arg(&self.data));

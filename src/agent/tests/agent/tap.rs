@@ -1,0 +1,274 @@
+//! The tap against a real PostgreSQL.
+
+mod trial;
+
+use crate::refresh::postgres::command;
+use jaco_wal::protocol::position_text;
+use jaco_wal::sync_setting::{self, STANDBY_NAMES};
+use jaco_wire::agent::{TapNews, TapObstacle, TapOrder, TapTask};
+use std::fs;
+use std::process::Command;
+use trial::{Trial, WAITING, succeeds, until};
+
+const AUTO_FILE: &str = "postgresql.auto.conf";
+const NAMES: &str = "SHOW synchronous_standby_names";
+const SLOTS: &str = "SELECT count(*) FROM pg_replication_slots";
+const RELOAD: &str = "SELECT pg_reload_conf()";
+
+/// Writes a few segments, and lets the server reuse those that no slot keeps.
+fn recycle_log(trial: &Trial) {
+    trial.server.sql(&["SELECT pg_switch_wal()", "CHECKPOINT"].repeat(3));
+}
+
+#[test]
+fn a_commit_returns_only_once_it_is_confirmed() {
+    let trial = Trial::start("synchronous_commit=remote_apply");
+    let tap = trial.tap();
+    let stream = tap.stream(None);
+    let proved = tap.prove();
+    let client = trial.waiting_commit();
+    stream.log_until(tap.check().written).unwrap();
+    stream.send(TapOrder::Confirm(proved));
+    trial.until_prints("SELECT max(flush_lsn) FROM pg_stat_replication", &position_text(proved));
+    assert_eq!(trial.server.sql(&[WAITING]), "1");
+    trial.until_prints(
+        "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'jaco_sql'",
+        "0",
+    );
+    assert_eq!(trial.server.sql(&["SELECT count(*) FROM pg_largeobject_metadata"]), "0");
+
+    // A position beyond the log releases no later commit.
+    stream.send(TapOrder::Confirm(u64::MAX));
+    succeeds(client);
+    let client = trial.waiting_commit();
+
+    drop((stream, tap));
+    let successor = trial.tap();
+    let check = successor.check();
+    assert!(check.has_setting);
+    let stream = successor.stream(Some(proved));
+    stream.log_until(check.written).unwrap();
+    assert_eq!(trial.server.sql(&[WAITING]), "1");
+    stream.send(TapOrder::Confirm(check.written));
+    succeeds(client);
+}
+
+#[test]
+fn a_busy_checkpointer_delays_the_proof_but_no_release() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    let _stream = tap.stream(None);
+    let checkpointer = trial.suspend_checkpointer();
+    let proof = tap.order(TapOrder::Prove(tap.check().run));
+    trial.until_prints(NAMES, STANDBY_NAMES);
+    succeeds(trial.commit());
+    let unprotected = tap.check().written;
+    drop(checkpointer);
+    assert!(matches!(proof.next(), Ok(TapNews::Proved(position)) if position >= unprotected));
+
+    let client = trial.waiting_commit();
+    let checkpointer = trial.suspend_checkpointer();
+    let release = tap.order(TapOrder::Release);
+    succeeds(client);
+    succeeds(trial.commit());
+    drop(checkpointer);
+    assert_eq!(release.next(), Ok(TapNews::Released));
+    trial.until_prints(NAMES, "");
+    succeeds(trial.commit());
+}
+
+#[test]
+fn a_release_overtakes_a_proof() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    let checkpointer = trial.suspend_checkpointer();
+    let proof = tap.order(TapOrder::Prove(tap.check().run));
+    trial.until_prints(NAMES, STANDBY_NAMES);
+    let release = tap.order(TapOrder::Release);
+    assert!(proof.next().is_err());
+    drop(checkpointer);
+    assert_eq!(release.next(), Ok(TapNews::Released));
+    succeeds(trial.commit());
+}
+
+#[test]
+fn commits_are_released_without_a_login_and_without_a_tap() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    tap.prove();
+    let client = trial.waiting_commit();
+    trial.tap_with(TapTask { user: "stranger".to_owned(), ..trial.task() }).release();
+    succeeds(client);
+
+    tap.prove();
+    let client = trial.waiting_commit();
+    trial.server.sql(&["ALTER SYSTEM SET work_mem = '5MB'"]);
+    let task = trial.task();
+    let script = include_str!("../../../../actors/node/volumes/src/tap/release.sh");
+    let arguments = [task.pid.to_string(), task.setting_file.unwrap(), sync_setting::line()];
+    succeeds(Command::new("sh").args(["-c", script, "sh"]).args(arguments).spawn().unwrap());
+    succeeds(client);
+    trial.until_prints("SHOW work_mem", "5MB");
+}
+
+#[test]
+fn the_setting_stays_out_of_the_data() {
+    let trial = Trial::start("");
+    let original = trial.read(AUTO_FILE);
+    let tap = trial.tap();
+    tap.check();
+    let watched = trial.read(AUTO_FILE);
+    tap.prove();
+    tap.release();
+    assert_eq!(trial.read(AUTO_FILE), watched);
+    assert_eq!(tap.order(TapOrder::RemoveLine).next(), Ok(TapNews::LineRemoved));
+    assert_eq!(trial.read(AUTO_FILE), original);
+
+    tap.prove();
+    let _checks = tap.order(TapOrder::Watch);
+    trial.server.sql(&["ALTER SYSTEM SET work_mem = '5MB'"]);
+    until("the copy to go", || !trial.read(AUTO_FILE).contains(STANDBY_NAMES));
+    trial.server.sql(&[RELOAD]);
+    trial.until_prints("SHOW work_mem", "5MB");
+    assert!(tap.check().has_setting);
+
+    // Without a reload the server still has the setting.
+    trial.server.sql(&["ALTER SYSTEM RESET ALL"]);
+    assert!(!tap.check().has_setting);
+    let client = trial.waiting_commit();
+    tap.release();
+    succeeds(client);
+}
+
+/// Patroni's issues 3034 and 3093.
+#[test]
+fn the_users_settings_are_named_and_stay() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    for (name, value) in [("synchronous_commit", "local"), ("synchronous_standby_names", "*")] {
+        trial.server.sql(&[&format!("ALTER SYSTEM SET {name} = '{value}'"), RELOAD]);
+        let own = TapObstacle::OwnSetting { name: name.to_owned(), value: value.to_owned() };
+        until(name, || tap.check().conflict.as_ref() == Some(&own));
+        assert_eq!(tap.order(TapOrder::Prove(tap.check().run)).next(), Err(own));
+        tap.release();
+        assert!(trial.read(AUTO_FILE).contains(&format!("{name} = '{value}'")));
+    }
+}
+
+#[test]
+fn a_refusal_has_the_servers_message_and_a_remedy() {
+    let trial = Trial::start("max_replication_slots=0\nmax_wal_senders=2");
+    let refuses = |user: &str, order, words: [&str; 2]| {
+        let tap = trial.tap_with(TapTask { user: user.to_owned(), ..trial.task() });
+        until(words[0], || {
+            let refusal = tap.order(order).next().map_err(|obstacle| obstacle.to_string());
+            refusal.is_err_and(|text| words.iter().all(|word| text.contains(word)))
+        });
+    };
+    let tap = trial.tap();
+    let stream = TapOrder::Stream { run: tap.check().run, from: None };
+    refuses("test", stream, ["replication slots", "raise `max_replication_slots`"]);
+    refuses("o'neil", TapOrder::Watch, ["role \"o'neil\" does not exist", "`standby.user`"]);
+    trial.server.sql(&["CREATE USER plain REPLICATION"]);
+    refuses("plain", TapOrder::Watch, ["permission denied", "name a superuser"]);
+
+    trial.until_prints("SELECT count(*) FROM pg_stat_replication", "0");
+    let senders = [TapOrder::Watch; 2].map(|order| tap.order(order));
+    assert!(senders.iter().all(|checks| checks.next().is_ok()));
+    refuses("test", TapOrder::Watch, ["exceeds", "raise `max_wal_senders`"]);
+    drop(senders);
+
+    for (line, message) in [("", "no pg_hba.conf entry"), ("local replication all md5", "password")]
+    {
+        fs::write(trial.server.data.join("pg_hba.conf"), format!("local all all trust\n{line}\n"))
+            .unwrap();
+        trial.server.sql(&[RELOAD]);
+        refuses("test", TapOrder::Watch, [message, "`local replication \"test\" trust`"]);
+    }
+}
+
+#[test]
+fn a_stream_has_the_bytes_of_the_log_and_keeps_them_until_it_ends() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    let check = tap.check();
+    let stream = tap.stream(None);
+    let log = stream.log_until(check.written).unwrap();
+    let name = format!("SELECT pg_walfile_name('{}')", position_text(check.written));
+    let segment = trial.server.data.join("pg_wal").join(trial.server.sql(&[&name]));
+    recycle_log(&trial);
+    assert!(fs::read(segment).unwrap().starts_with(&log));
+
+    drop(stream);
+    trial.until_prints(SLOTS, "0");
+    recycle_log(&trial);
+    assert_eq!(tap.stream(Some(check.written)).next(), Err(TapObstacle::Gap));
+    let ahead = TapOrder::Stream { run: check.run, from: Some(u64::MAX) };
+    assert_eq!(tap.order(ahead).next(), Err(TapObstacle::Gap));
+}
+
+#[test]
+fn a_tablespace_or_a_restart_begins_another_run() {
+    let trial = Trial::start("allow_in_place_tablespaces=on");
+    let tap = trial.tap();
+    let first = tap.check().run;
+    assert_eq!(trial.tap().check().run, first);
+    let stream = tap.stream(None);
+    trial.server.sql(&["CREATE TABLESPACE other LOCATION ''"]);
+    let second = tap.check();
+    assert_eq!(stream.log_until(second.written), Err(TapObstacle::NewRun));
+    for order in [
+        TapOrder::Stream { run: first, from: None },
+        TapOrder::Prove(first),
+        TapOrder::BeginBackup(first),
+    ] {
+        assert_eq!(tap.order(order).next(), Err(TapObstacle::NewRun));
+    }
+    trial.server.restart();
+    assert_ne!(trial.tap().check().run, second.run);
+}
+
+/// Issue 34 of `pg_hardstorage`, and 819 of Moonlink.
+#[test]
+fn a_stream_that_stands_still_does_not_keep_the_server_from_stopping() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    let _orders = [tap.order(TapOrder::Watch), tap.stream(None)];
+    recycle_log(&trial);
+    let mut stop = command("pg_ctl");
+    succeeds(
+        stop.args(["stop", "-s", "-m", "fast", "-D"]).arg(&trial.server.data).spawn().unwrap(),
+    );
+}
+
+/// Barman's issues 751 and 915, and pgBackRest's 433.
+#[test]
+fn a_backup_outlasts_the_users_timeouts_and_needs_no_archive() {
+    let trial = Trial::start("archive_mode=on\narchive_command=false");
+    let user_file = trial.server.data.join("user");
+    fs::write(&user_file, "hasty\n").unwrap();
+    let user_file = Some(user_file.display().to_string());
+    trial
+        .server
+        .sql(&["CREATE USER hasty SUPERUSER", "ALTER USER hasty SET statement_timeout = 1"]);
+    let settings = trial.read(AUTO_FILE);
+    let tap = trial.tap_with(TapTask { user_file, setting_file: None, ..trial.task() });
+    let run = tap.check().run;
+    if run.version >= 14 {
+        trial.server.sql(&["ALTER USER hasty SET idle_session_timeout = 1"]);
+    }
+    let backup = tap.order(TapOrder::BeginBackup(run));
+    let TapNews::BackupBegun(start) = backup.next().unwrap() else { panic!("no start") };
+    trial.until_prints(
+        "SELECT usename FROM pg_stat_activity WHERE application_name = 'jaco_sql'",
+        "hasty",
+    );
+    backup.send(TapOrder::EndBackup);
+    let TapNews::BackupEnded(ended) = backup.next().unwrap() else { panic!("no end") };
+    assert!(ended.label.starts_with(&format!("START WAL LOCATION: {} ", position_text(start))));
+    assert!(ended.end > start);
+    assert_eq!(trial.server.sql(&[SLOTS]), "1");
+    drop(backup);
+    trial.until_prints(SLOTS, "0");
+    assert_eq!(trial.read(AUTO_FILE), settings);
+}
