@@ -22,6 +22,7 @@ mod fence;
 mod halt;
 mod held_back;
 pub(crate) mod history;
+mod live_points;
 mod log_stream;
 mod looks;
 mod maintenance;
@@ -48,7 +49,7 @@ use jaco_model::entity::GroupKey;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_peers::rpc::Handlers;
 use jaco_state::State;
-use jaco_volumes_core::{Cadence, Tracker, standby_at};
+use jaco_volumes_core::{Cadence, LiveCadence, Tracker, standby_at};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
@@ -91,6 +92,7 @@ struct Held {
 #[derive(Debug, Default)]
 struct Feed {
     cadence: Mutex<Cadence>,
+    live_cadence: Mutex<LiveCadence>,
     status: Mutex<FeedStatus>,
     /// The callers that wait for a look which has not begun.
     requests: Mutex<Vec<oneshot::Sender<Result<(), Fault>>>>,

@@ -29,6 +29,7 @@ pub struct LiveCadence {
     last: Option<Attempt>,
     /// The time of the last point or else of the first question, and the end of the log then.
     idle_from: Option<(Mono, u64)>,
+    is_given_up: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,10 +51,19 @@ pub struct LogExtent {
 }
 
 impl LiveCadence {
+    /// Records that a plain point may replace the standby's, which then counts for nothing.
+    pub fn give_up_point(&mut self) {
+        self.is_given_up = true;
+    }
+
+    pub fn has_point(&self, log: LogExtent) -> bool {
+        log.point.is_some() && !self.is_given_up
+    }
+
     /// `is_demanded` is true if the copies need a point for another reason than their log.
     pub fn is_due(&mut self, log: LogExtent, is_demanded: bool, now: Mono) -> bool {
         let (since, end) = *self.idle_from.get_or_insert((now, log.end));
-        let is_urgent = is_demanded || log.point.is_none();
+        let is_urgent = is_demanded || !self.has_point(log);
         let is_long = log.point.is_some_and(|start| log.end.saturating_sub(start) >= LOG_BYTES);
         let is_old = log.end != end && now.since(since) >= INTERVAL;
         if !is_urgent && !is_long && !is_old {
@@ -77,6 +87,7 @@ impl LiveCadence {
         self.last =
             Some(Attempt { run: log.run, ended: now, length: now.since(began), n_failures });
         if has_arrived {
+            self.is_given_up = false;
             self.idle_from = Some((now, log.end));
         }
     }

@@ -1,5 +1,6 @@
 //! Answers the agent of a standby's source: the time of each look, and the hold or `tar` of a capture.
 
+use super::live_points::LivePoints;
 use super::wal::Server;
 use super::{Feed, held_back, lock, now};
 use crate::agent::{Session, unexpected};
@@ -48,6 +49,7 @@ pub(super) struct Looks<'a> {
     hold: tokio::sync::Mutex<Option<HeldWriters>>,
     tar: tokio::sync::Mutex<Option<CommandOutput>>,
     server: Server,
+    live: LivePoints<'a>,
 }
 
 /// A look between its order and its result.
@@ -73,6 +75,7 @@ impl<'a> Looks<'a> {
         lock(&feed.status).log_obstacle = None;
         lock(&feed.status).held_back = None;
         let looks = Looks {
+            live: LivePoints::new(volumes, &group, feed.clone()),
             volumes,
             group,
             parts,
@@ -101,7 +104,9 @@ impl<'a> Looks<'a> {
             }
             let is_woken = self.is_woken.swap(false, Ordering::Relaxed);
             match self.next_round().await? {
-                Round::Wait(_) if is_woken => break (Round::Look, requests),
+                Round::Wait(_) if is_woken || self.live.has_come_due() => {
+                    break (Round::Look, requests);
+                }
                 Round::Wait(until) => {
                     let rest = until.since(now()).min(RECHECK);
                     // Either a request or the time leads to the next decision.
@@ -118,6 +123,7 @@ impl<'a> Looks<'a> {
             is_quiet_allowed: self.is_quiet_allowed().await?,
             capture: is_capture.then(|| self.group.capture.clone()),
             is_forced: round == Round::Capture { is_forced: true },
+            stream: self.live.begin_look(),
         };
         *lock(&self.running) = Some(RunningLook { round, began, capture_began: None, requests });
         Ok(look)
@@ -128,7 +134,8 @@ impl<'a> Looks<'a> {
         let is_whole = self.volumes.state().whole_standby(&self.group.key).is_some();
         let every = self.group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std);
         let is_pause = matches!(self.group.capture, Capture::Pause { .. });
-        let around = Circumstances { every, is_whole, is_pause, may_capture: true };
+        let around =
+            Circumstances { every, is_whole, is_pause, may_capture: self.live.may_capture() };
         let round = lock(&self.feed.cadence).next(around, now());
         // Only a capture that is due is worth the requests to the engine.
         if !matches!(round, Round::Capture { .. }) || self.may_capture(round).await? {
@@ -152,7 +159,7 @@ impl<'a> Looks<'a> {
 
     async fn may_capture(&self, round: Round) -> Result<bool, Fault> {
         match self.group.capture {
-            Capture::Pause { .. } => self.may_pause(round).await,
+            Capture::Pause { .. } | Capture::Postgres => self.may_pause(round).await,
             // A stop would cut the dump of a backup short.
             Capture::Stop { .. } => {
                 let state = self.volumes.state();
@@ -209,6 +216,8 @@ impl<'a> Looks<'a> {
         let Some(RunningLook { round, began, requests, .. }) = lock(&self.running).take() else {
             return;
         };
+        // A capture that was never tried must not delay the next one.
+        let round = if self.live.end_look() { Round::Look } else { round };
         lock(&self.feed.cadence).looked(round, &looked, began, now());
         let held_back = looked.held_back_by.as_ref().map(|file| {
             let state = self.volumes.state();
@@ -248,7 +257,7 @@ impl<'a> Looks<'a> {
     fn note_log(&self, log: LogState) {
         lock(&self.feed.status).log_obstacle = log.obstacle;
         self.is_point_due.store(log.is_point_due, Ordering::Relaxed);
-        if log.is_point_due {
+        if !self.live.take_demand(log.is_point_due) && log.is_point_due {
             lock(&self.feed.cadence).force_point(now());
         }
         if lock(&self.running).is_none() {
@@ -267,10 +276,13 @@ impl<'a> Looks<'a> {
         }
     }
 
-    async fn pause(&self) -> Result<WallMs, Fault> {
+    async fn pause(
+        &self,
+        hold: impl Future<Output = Result<HeldWriters, Fault>>,
+    ) -> Result<WallMs, Fault> {
         self.weight.raise().await;
         self.note_capture();
-        let held = HeldWriters::hold(self.volumes, &self.group, &self.parts).await;
+        let held = hold.await;
         if held.is_err() {
             self.weight.lower().await;
         }
@@ -337,7 +349,22 @@ impl Session for Looks<'_> {
                 self.weight.lower().await;
                 Answer::Done
             }
-            Request::Pause => Answer::Time(self.pause().await?),
+            Request::Pause => {
+                let hold = HeldWriters::hold(self.volumes, &self.group, &self.parts);
+                Answer::Time(self.pause(hold).await?)
+            }
+            Request::PauseForFiles(changed) => {
+                Answer::Time(self.pause(self.live.hold(&self.group, &self.parts, &changed)).await?)
+            }
+            Request::PlainPoint(of_server) => {
+                let is_allowed = self.live.allows_plain(&self.parts, &of_server).await?;
+                if is_allowed { Answer::Done } else { Answer::Missing }
+            }
+            Request::BeginLivePoint => {
+                self.live.begin().await?;
+                Answer::Done
+            }
+            Request::EndLivePoint => Answer::LivePoint(self.live.end().await?),
             Request::Resume => Answer::Held(self.resume().await?),
             Request::Read(Source::Tar) => return Ok((Answer::Done, self.read_tar().await?)),
             Request::Log(log) => {
@@ -361,6 +388,9 @@ impl Session for Looks<'_> {
         matches!(
             request,
             Request::Pause
+                | Request::PauseForFiles(_)
+                | Request::BeginLivePoint
+                | Request::EndLivePoint
                 | Request::Resume
                 | Request::Read(_)
                 | Request::ControlData(_)

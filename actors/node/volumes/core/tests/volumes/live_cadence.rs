@@ -46,3 +46,12 @@ fn failures_lengthen_the_wait_until_a_point_arrives() {
     assert_eq!(waits, [10, 40, 300].map(Some));
     assert_eq!(wait(&[false, false, true], 1, BROKEN, false), Some(10));
 }
+
+#[test]
+fn a_point_that_was_given_up_is_replaced_although_the_standby_still_has_it() {
+    let mut cadence = LiveCadence::default();
+    cadence.give_up_point();
+    assert!(cadence.is_due(IDLE, false, at(0)));
+    cadence.attempted(IDLE, true, at(0), at(1));
+    assert!(!cadence.is_due(IDLE, false, at(100)));
+}
