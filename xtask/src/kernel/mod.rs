@@ -5,6 +5,7 @@
 //! the target directory, not installed. A second guest, a full Debian, tests the systemd unit,
 //! the deb and the recipe for an encrypted disk. A third one cuts the power of a standby.
 
+mod apparmor;
 mod cpio;
 mod deb;
 mod debian;
@@ -31,12 +32,20 @@ pub(crate) enum Guest {
     Stops,
     Deb,
     Luks,
+    AppArmor,
     PowerCut,
 }
 
 impl Guest {
-    const ALL: [Self; 6] =
-        [Self::Drivers, Self::Systemd, Self::Stops, Self::Deb, Self::Luks, Self::PowerCut];
+    const ALL: [Self; 7] = [
+        Self::Drivers,
+        Self::Systemd,
+        Self::Stops,
+        Self::Deb,
+        Self::Luks,
+        Self::AppArmor,
+        Self::PowerCut,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -45,6 +54,7 @@ impl Guest {
             Self::Stops => systemd::STOPS_RUN,
             Self::Deb => deb::RUN,
             Self::Luks => luks::RUN,
+            Self::AppArmor => apparmor::RUN,
             Self::PowerCut => power_cut::RUN,
         }
     }
@@ -66,6 +76,7 @@ impl Guest {
             Self::Stops => systemd::test_stops(&cache, &system)?,
             Self::Deb => deb::test(&cache, &system)?,
             Self::Luks => luks::test(&cache, &system)?,
+            Self::AppArmor => apparmor::test(&cache, &system)?,
             Self::PowerCut => return power_cut::test(&cache, &system),
         };
         ensure!(has_passed, "a test in the guest has failed");

@@ -138,6 +138,7 @@ pub(super) static SUITES: [Suite; 17] = [
             Part::Guest(Guest::Stops),
             Part::Guest(Guest::Deb),
             Part::Guest(Guest::Luks),
+            Part::Guest(Guest::AppArmor),
             Part::Guest(Guest::PowerCut),
         ],
     },

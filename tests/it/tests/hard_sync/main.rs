@@ -4,6 +4,7 @@
 
 mod departures;
 mod installations;
+mod layouts;
 mod losses;
 mod restarts;
 mod settings;
