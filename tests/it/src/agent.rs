@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cluster::jaco_binary;
+use crate::moves;
 
 /// Timeout for an agent to connect, also from an emulated guest, and for its next request.
 pub const TIMEOUT: Duration = Duration::from_secs(300);
@@ -55,6 +56,20 @@ impl AgentSocket {
         let mut socket = AgentSocket::listen(host)?;
         let mut agent = host.command(socket.program());
         socket.process = Some(agent.arg("volume-agent").arg(socket.path()).spawn()?);
+        Ok(socket)
+    }
+
+    /// Like [`AgentSocket::start`], as the user and in the PID namespace of the host's ledger server.
+    pub fn start_tap(host: &Host) -> Result<AgentSocket> {
+        let mut socket = AgentSocket::listen(host)?;
+        let mut tap = host.command("nsenter");
+        tap.arg(format!("--target={}", moves::server(host)?.pid()));
+        tap.args(["--pid", "unshare", "--mount-proc"]);
+        tap.args(["setpriv", "--reuid=999", "--regid=999", "--clear-groups"]);
+        // The program and the socket belong to root.
+        tap.args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override"]);
+        socket.process =
+            Some(tap.arg(socket.program()).arg("volume-agent").arg(socket.path()).spawn()?);
         Ok(socket)
     }
 
@@ -105,20 +120,34 @@ impl Drop for AgentSocket {
 impl Connection {
     /// Waits for a request, which must have no payload.
     pub fn receive(&self) -> Result<Value> {
+        Ok(self.receive_with_payload()?.0)
+    }
+
+    pub fn receive_with_payload(&self) -> Result<(Value, Vec<u8>)> {
         let mut lengths = [[0; 4]; 2];
         (&self.0).read_exact(lengths.as_flattened_mut()).context("the agent sends no request")?;
-        let mut request = vec![0; u32::from_be_bytes(lengths[0]).try_into()?];
-        (&self.0).read_exact(&mut request)?;
-        Ok(serde_json::from_slice(&request)?)
+        let [mut message, mut payload] =
+            lengths.map(|length| vec![0; u32::from_be_bytes(length) as usize]);
+        (&self.0).read_exact(&mut message)?;
+        (&self.0).read_exact(&mut payload)?;
+        Ok((serde_json::from_slice(&message)?, payload))
     }
 
     pub fn answer(&self, answer: &Value, payload: &[u8]) -> Result<()> {
-        let reply = json!({ "Ok": answer }).to_string();
-        let reply_length = u32::try_from(reply.len())?.to_be_bytes();
-        let payload_length = u32::try_from(payload.len())?.to_be_bytes();
-        let frame = [&reply_length[..], &payload_length[..], reply.as_bytes(), payload].concat();
-        Ok((&self.0).write_all(&frame)?)
+        self.send(&json!({ "Ok": answer }), payload)
     }
+
+    pub fn send(&self, message: &Value, payload: &[u8]) -> Result<()> {
+        Ok((&self.0).write_all(&frame(message, payload)?)?)
+    }
+}
+
+/// Encodes a message and its payload as an agent reads them.
+pub fn frame(message: &Value, payload: &[u8]) -> Result<Vec<u8>> {
+    let message = message.to_string();
+    let message_length = u32::try_from(message.len())?.to_be_bytes();
+    let payload_length = u32::try_from(payload.len())?.to_be_bytes();
+    Ok([&message_length[..], &payload_length[..], message.as_bytes(), payload].concat())
 }
 
 impl Whole {

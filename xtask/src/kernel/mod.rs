@@ -34,10 +34,11 @@ pub(crate) enum Guest {
     Luks,
     AppArmor,
     PowerCut,
+    PowerCutInSync,
 }
 
 impl Guest {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Drivers,
         Self::Systemd,
         Self::Stops,
@@ -45,6 +46,7 @@ impl Guest {
         Self::Luks,
         Self::AppArmor,
         Self::PowerCut,
+        Self::PowerCutInSync,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -56,6 +58,7 @@ impl Guest {
             Self::Luks => luks::RUN,
             Self::AppArmor => apparmor::RUN,
             Self::PowerCut => power_cut::RUN,
+            Self::PowerCutInSync => power_cut::sync::RUN,
         }
     }
 
@@ -78,6 +81,7 @@ impl Guest {
             Self::Luks => luks::test(&cache, &system)?,
             Self::AppArmor => apparmor::test(&cache, &system)?,
             Self::PowerCut => return power_cut::test(&cache, &system),
+            Self::PowerCutInSync => return power_cut::sync::test(&cache, &system),
         };
         ensure!(has_passed, "a test in the guest has failed");
         Ok(())

@@ -4,11 +4,13 @@
 //! and the source's agent run in a lab, and this test takes the place of both daemons. After the cut,
 //! the lab settles the guest's disk and starts PostgreSQL on it.
 
+pub(super) mod sync;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::net::Shutdown;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Scope};
@@ -17,7 +19,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use jaco_it::agent::{self, AgentSocket, Connection, Whole};
 use jaco_it::{pause, unix_ms};
-use jaco_lab::ledger::{DATA, Database, Ledger};
+use jaco_lab::ledger::{DATA, Database, Entries, Ledger, Writer};
 use jaco_lab::{Host, Lab, LabOptions, until};
 use serde_json::{Value, json};
 
@@ -45,6 +47,14 @@ const LOG_TIME: Duration = Duration::from_secs(4);
 /// The time between two looks of the source.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A PostgreSQL under load, and the empty disk of its standby.
+struct Testbed {
+    run: &'static str,
+    writer: Writer,
+    lab: Lab,
+    disk: PathBuf,
+}
+
 /// The daemons of both agents.
 struct Daemons<'a> {
     host: &'a Host,
@@ -63,61 +73,118 @@ struct Progress {
 }
 
 pub(super) fn test(cache: &Path, system: &System) -> Result<()> {
-    let lab = Lab::up(LabOptions::new(RUN, 1))?;
-    let host = &lab.hosts()[0];
-    Database::Postgres.import(&lab)?;
-    fs::create_dir(host.path(SOURCE))?;
-    let volume = format!("--volume={SOURCE}:{DATA}");
-    let image = Database::Postgres.image();
-    host.run_docker(&["run", "--detach", "--network=none", "--name", SERVER, &volume, image])?;
-    let ledger = Ledger::in_container(host, SERVER);
-    ledger.fill(MEGABYTES)?;
-    let disk = host.data_dir().join("standby.ext4");
-    output(Command::new("mkfs.ext4").arg(&disk).arg("1G"))?;
-    let writer = ledger.write_every(Duration::from_millis(50), "127.0.0.1")?;
+    let testbed = Testbed::start(RUN)?;
+    let daemons = Daemons { host: testbed.host(), progress: Mutex::default() };
+    let reported = testbed
+        .cut_after(cache, system, 1, |socket| thread::scope(|scope| daemons.run(scope, socket)))?;
 
-    let reported = refresh_until_cut(cache, system, host, &disk)?;
-
-    let standby = Path::new("/srv/standby");
-    fs::create_dir(host.path(standby))?;
-    output(host.command("mount").args(["-o", "loop"]).arg(&disk).arg(standby))?;
-    let canary =
-        output(host.command("find").arg(standby).args(["-maxdepth", "1", "-name", "canary"]))?;
-    ensure!(canary.is_empty(), "a file that was never synced has survived the cut");
-    let settled = agent::settle(host, SERVER, standby)?;
+    let (settled, entries) = testbed.promote()?;
     ensure!(settled.time >= reported.time, "it is {settled:?}, but has reported {reported:?}");
-    let entries = Database::Postgres.audit_copy(host, &standby.join("data"))?;
-    let commits = writer.commits();
+    let commits = testbed.writer.commits();
     let rows = commits.len() - entries.check_until(&commits, settled.time)?.len();
     ensure!(rows > 0, "the client has written nothing");
     println!(
         "ok: after its power cut the standby is sound, and has all {rows} rows up to its time"
     );
-    output(host.command("umount").arg(standby))?;
-    drop(writer);
-    lab.down()
+    testbed.down()
 }
 
-/// Refreshes a standby in the guest, cuts its power, and returns the last state that it has reported.
-fn refresh_until_cut(cache: &Path, system: &System, host: &Host, disk: &Path) -> Result<Whole> {
-    let standby_socket = AgentSocket::listen(host)?;
-    let jacod = standby_socket.program();
-    let socat = system.file("usr/bin/socat")?;
-    let programs = BTreeSet::from([jacod.as_path(), socat.as_path()]);
-    let memory = initramfs::pack_script(cache, system, include_str!("power_cut.sh"), &programs)?;
-    let log = cache.join("serial-power-cut.log");
-    let socket = standby_socket.path();
-    let daemons = Daemons { host, progress: Mutex::default() };
-    let reported = thread::scope(|scope| {
-        let root = Root::Connected { memory: &memory, disk, socket: &socket };
-        let log = &log;
-        let guest = scope.spawn(move || guest::boot(log, system, root));
-        let reported = daemons.run(scope, standby_socket);
-        guest.join().map_err(|_| anyhow!("the guest's thread panicked"))??;
-        reported
-    })?;
-    ensure!(fs::read_to_string(&log)?.contains("wrote the canary"), "the guest has failed");
-    Ok(reported)
+impl Testbed {
+    fn start(run: &'static str) -> Result<Testbed> {
+        let lab = Lab::up(LabOptions::new(run, 1))?;
+        let host = &lab.hosts()[0];
+        Database::Postgres.import(&lab)?;
+        fs::create_dir(host.path(SOURCE))?;
+        let volume = format!("--volume={SOURCE}:{DATA}");
+        let image = Database::Postgres.image();
+        host.run_docker(&["run", "--detach", "--network=none", "--name", SERVER, &volume, image])?;
+        let ledger = Ledger::in_container(host, SERVER);
+        ledger.fill(MEGABYTES)?;
+        let disk = host.data_dir().join("standby.ext4");
+        output(Command::new("mkfs.ext4").arg(&disk).arg("1G"))?;
+        let writer = ledger.write_every(Duration::from_millis(50), "127.0.0.1")?;
+        Ok(Testbed { run, writer, lab, disk })
+    }
+
+    fn host(&self) -> &Host {
+        &self.lab.hosts()[0]
+    }
+
+    /// Boots a guest whose agents `refresh` serves. It loses its power when one of them ends.
+    fn cut_after<T>(
+        &self,
+        cache: &Path,
+        system: &System,
+        n_agents: usize,
+        refresh: impl FnOnce(AgentSocket) -> Result<T>,
+    ) -> Result<T> {
+        let standby_socket = AgentSocket::listen(self.host())?;
+        let jacod = standby_socket.program();
+        let socat = system.file("usr/bin/socat")?;
+        let programs = BTreeSet::from([jacod.as_path(), socat.as_path()]);
+        let script = format!("agents={n_agents}\n{}", include_str!("power_cut.sh"));
+        let memory = initramfs::pack_script(cache, system, &script, &programs)?;
+        let log = cache.join(format!("serial-{}.log", self.run));
+        let socket = standby_socket.path();
+        let outcome = thread::scope(|scope| {
+            let root = Root::Connected { memory: &memory, disk: &self.disk, socket: &socket };
+            let log = &log;
+            let guest = scope.spawn(move || guest::boot(log, system, root));
+            let outcome = refresh(standby_socket);
+            guest.join().map_err(|_| anyhow!("the guest's thread panicked"))??;
+            outcome
+        })?;
+        ensure!(fs::read_to_string(&log)?.contains("wrote the canary"), "the guest has failed");
+        Ok(outcome)
+    }
+
+    /// Settles the guest's disk, and returns the entries of a server that is started on it.
+    fn promote(&self) -> Result<(Whole, Entries)> {
+        let host = self.host();
+        let standby = Path::new("/srv/standby");
+        fs::create_dir(host.path(standby))?;
+        output(host.command("mount").args(["-o", "loop"]).arg(&self.disk).arg(standby))?;
+        let canary =
+            output(host.command("find").arg(standby).args(["-maxdepth", "1", "-name", "canary"]))?;
+        ensure!(canary.is_empty(), "a file that was never synced has survived the cut");
+        let settled = agent::settle(host, SERVER, standby)?;
+        let entries = Database::Postgres.audit_copy(host, &standby.join("data"))?;
+        output(host.command("umount").arg(standby))?;
+        Ok((settled, entries))
+    }
+
+    fn down(self) -> Result<()> {
+        drop(self.writer);
+        self.lab.down()
+    }
+}
+
+/// Starts the source's agent, and connects it with the standby's, which awaits its task on
+/// `maintaining`. Returns the socket and the first connection of the source's.
+fn start_feed<'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    host: &Host,
+    standby_socket: &AgentSocket,
+    maintaining: &Connection,
+) -> Result<(AgentSocket, Connection)> {
+    let copies = agent::standby_copies(SERVER, Path::new("/disk"));
+    let maintain = json!({ "Follow": { "marks": [], "copies": copies, "is_whole": false } });
+    maintaining.answer(&json!({ "Task": maintain }), &[])?;
+    let source_socket = AgentSocket::start(host)?;
+    let place = json!({ "part": agent::part(SERVER), "directory": SOURCE, "subpath": "", "work": "/srv/work" });
+    let feed = json!({ "places": [place], "histories": ["/srv/history"] });
+    let feeding = source_socket.assign(&json!({ "Lead": feed }))?;
+    let pipes = [standby_socket.accept()?.1.0, source_socket.accept()?.1.0];
+    for (from, to) in [(0, 1), (1, 0)] {
+        let mut from = pipes[from].try_clone()?;
+        let mut to = pipes[to].try_clone()?;
+        scope.spawn(move || {
+            // Either end is the end of the stream.
+            let _ = io::copy(&mut from, &mut to);
+            let _ = to.shutdown(Shutdown::Both);
+        });
+    }
+    Ok((source_socket, feeding))
 }
 
 impl Daemons<'_> {
@@ -128,23 +195,8 @@ impl Daemons<'_> {
         scope: &'scope Scope<'scope, '_>,
         standby_socket: AgentSocket,
     ) -> Result<Whole> {
-        let copies = agent::standby_copies(SERVER, Path::new("/disk"));
-        let maintain = json!({ "Follow": { "marks": [], "copies": copies, "is_whole": false } });
-        let maintaining = standby_socket.assign(&maintain)?;
-        let source_socket = AgentSocket::start(self.host)?;
-        let place = json!({ "part": agent::part(SERVER), "directory": SOURCE, "subpath": "", "work": "/srv/work" });
-        let feed = json!({ "places": [place], "histories": ["/srv/history"] });
-        let feeding = source_socket.assign(&json!({ "Lead": feed }))?;
-        let pipes = [standby_socket.accept()?.1.0, source_socket.accept()?.1.0];
-        for (from, to) in [(0, 1), (1, 0)] {
-            let mut from = pipes[from].try_clone()?;
-            let mut to = pipes[to].try_clone()?;
-            scope.spawn(move || {
-                // Either end is the end of the stream.
-                let _ = io::copy(&mut from, &mut to);
-                let _ = to.shutdown(Shutdown::Both);
-            });
-        }
+        let (_, maintaining) = standby_socket.accept()?;
+        let (source_socket, feeding) = start_feed(scope, self.host, &standby_socket, &maintaining)?;
         for first in [&maintaining, &feeding] {
             first.0.set_nonblocking(true)?;
         }

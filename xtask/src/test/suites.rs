@@ -122,7 +122,7 @@ pub(super) static SUITES: [Suite; 17] = [
     Suite {
         name: "sync",
         about: "PostgreSQL with `standby: sync` under faults; needs micromamba",
-        parts: &[Part::Tests(Scope::Targets(&["hard_sync"]))],
+        parts: &[Part::Tests(Scope::Targets(&["hard_sync"])), Part::Guest(Guest::PowerCutInSync)],
     },
     Suite {
         name: "sites",
