@@ -6,7 +6,7 @@ use jaco_model::lease::{DataLease, LeaseClaim};
 use jaco_state::NoLease;
 use proptest::prelude::*;
 
-const DB: &str = "shop-db-0.g1";
+pub(crate) const DB: &str = "shop-db-0.g1";
 
 /// Disturbances that a lease must outlast without a stop.
 const DISTURBANCES: [&str; 14] = [
@@ -26,12 +26,12 @@ const DISTURBANCES: [&str; 14] = [
     "fail lease 1",
 ];
 
-fn play(script: &mut Script, commands: &str) {
+pub(crate) fn play(script: &mut Script, commands: &str) {
     commands.split("; ").for_each(|command| script.run_command(command));
 }
 
 /// Returns a cluster of three whose database runs here, with a current standby.
-fn cluster(db: &str) -> Script {
+pub(crate) fn cluster(db: &str) -> Script {
     let mut script = Script::new();
     play(&mut script, &format!("engine up; node joins; node joins; service db volume=data {db}"));
     play(&mut script, &format!("apply; place {DB}; run 10; standby current; run 10"));
@@ -44,12 +44,12 @@ fn check(world: &World) -> Result<(), NoLease> {
     world.state.check_data_lease(&group)
 }
 
-fn running(world: &World) -> Vec<&String> {
+pub(crate) fn running(world: &World) -> Vec<&String> {
     let containers = world.engine.containers.iter();
     containers.filter(|(_, container)| container.facts.running).map(|(id, _)| id).collect()
 }
 
-fn count(world: &World, effect: &str) -> usize {
+pub(crate) fn count(world: &World, effect: &str) -> usize {
     world.lines.iter().filter(|line| line.contains(effect)).count()
 }
 

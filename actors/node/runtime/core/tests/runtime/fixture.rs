@@ -59,7 +59,11 @@ fn adjust(spec: &mut ServiceSpec, key: &str, value: &str) {
         "job" => spec.job = Some(JobSpec::default()),
         "memory" => spec.container.resources.memory = value.parse().ok().map(|mib: i64| mib << 20),
         "standby" => {
-            let failover = if value == "auto" { Failover::Auto } else { Failover::Manual };
+            let failover = match value {
+                "auto" => Failover::Auto,
+                "sync" => Failover::Sync,
+                _ => Failover::Manual,
+            };
             spec.standby = Some(StandbySpec::new(failover));
         }
         "singleton" => spec.singleton = true,

@@ -12,5 +12,6 @@ mod route_ports;
 mod script;
 mod standbys;
 mod start_limit;
+mod sync;
 mod trace;
 mod world;

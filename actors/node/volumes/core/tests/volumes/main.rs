@@ -11,3 +11,4 @@ mod room;
 mod samples;
 mod source;
 mod standby;
+mod sync;

@@ -1,0 +1,77 @@
+//! The lease and the starts of a server under the record of a group with `standby: sync`.
+
+use crate::data_leases::{DB, cluster, count, play, running};
+use crate::script::{Script, instance};
+use jaco_kit_core::Mono;
+use jaco_model::entity::{InstanceState, Standby, SyncRecord};
+use jaco_runtime_core::Input;
+use std::sync::Arc;
+
+const RECORD: u64 = 7;
+
+fn in_sync() -> Script {
+    let mut script = cluster("standby=sync");
+    let record = SyncRecord {
+        number: RECORD,
+        standby: 1,
+        server: instance(DB),
+        service: "db".into(),
+        is_held: true,
+        has_last_point: false,
+        has_fresh_files: false,
+    };
+    set_record(&mut script, Some(record));
+    script
+}
+
+fn set_record(script: &mut Script, record: Option<SyncRecord>) {
+    let world = &mut script.world;
+    let mut standby = Standby::clone(world.state.standbys.values().next().expect("a standby"));
+    standby.sync.record = record;
+    world.state.standbys.insert(standby.group.clone(), Arc::new(standby));
+    world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
+}
+
+fn confirm_for(script: &mut Script, record: u64, seconds: u32) {
+    for _ in 0..seconds {
+        let asked_at = Mono(script.world.now);
+        script.world.deliver(Input::StandbyConfirmed { record, asked_at });
+        play(script, "run 1");
+    }
+}
+
+#[test]
+fn a_server_stops_ten_seconds_after_the_majority_and_its_own_standby_have_gone() {
+    let mut script = in_sync();
+    play(&mut script, "run 2; fail lease 999");
+    assert!(count(&script.world, "in 14990 ms") > 0);
+    confirm_for(&mut script, RECORD - 1, 8);
+    assert_eq!(running(&script.world).len(), 1);
+    confirm_for(&mut script, RECORD - 1, 3);
+    assert!(running(&script.world).is_empty());
+}
+
+#[test]
+fn confirmations_renew_the_lease_and_outlast_the_record() {
+    let mut script = in_sync();
+    play(&mut script, "fail lease 999");
+    confirm_for(&mut script, RECORD, 60);
+    assert_eq!(count(&script.world, "in 15000 ms"), 60);
+    set_record(&mut script, None);
+    play(&mut script, "run 25");
+    assert_eq!(count(&script.world, "stop ctr"), 0);
+    play(&mut script, "run 6");
+    assert!(running(&script.world).is_empty());
+}
+
+/// In sorintlab/stolon#514, a restart shows commits that the standby lacks, and a failover loses them.
+#[test]
+fn a_server_starts_again_only_after_the_withdrawal() {
+    let mut script = in_sync();
+    play(&mut script, &format!("exit {DB} 1; run 60"));
+    assert!(running(&script.world).is_empty());
+    assert_eq!(script.world.state.instances[&instance(DB)].status.state, InstanceState::Starting);
+    set_record(&mut script, None);
+    play(&mut script, "run 1");
+    assert_eq!(running(&script.world).len(), 1);
+}
