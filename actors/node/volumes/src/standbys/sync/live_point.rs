@@ -74,7 +74,7 @@ impl GroupSync {
 impl LivePoint {
     /// Returns once the standby has all the log that a start from this point needs.
     pub(in crate::standbys) async fn finish(self) -> Result<BackupEnd, Fault> {
-        let LivePoint { run, start, group, session } = self;
+        let LivePoint { run, start, group, mut session } = self;
         let ended =
             group.with_tap(|_| session.end()).await.map_err(|obstacle| no_point(&obstacle))?;
         let segment_start = start - start.checked_rem(run.segment_bytes).unwrap_or(0);

@@ -1,7 +1,7 @@
 //! Carries out the core's orders that make the commits of a server wait, or let them go on.
 
 use super::GroupSync;
-use super::tapping::is_paused;
+use super::tapping::{is_paused, server_in};
 use crate::standbys::halt::kill;
 use crate::standbys::lock;
 use crate::tap::Server;
@@ -57,7 +57,8 @@ async fn perform(group: &GroupSync, order: Option<SyncEffect>) -> Option<SyncInp
         }
         SyncEffect::ReleaseByExec => Some(released(group, release_by_exec(group).await).await),
         SyncEffect::TryExec => {
-            let result = exec(group, |server| async move { server.try_exec(volumes).await }).await;
+            let result =
+                exec(group, |server| async move { server.probe_exec(volumes).await }).await;
             Some(SyncInput::ExecTried { works: result.is_ok() })
         }
         SyncEffect::EndServer(instance) => {
@@ -69,7 +70,7 @@ async fn perform(group: &GroupSync, order: Option<SyncEffect>) -> Option<SyncInp
 }
 
 async fn prove(group: &GroupSync, run: ServerRun) -> Result<u64, TapObstacle> {
-    let server = lock(&group.server).clone().ok_or(TapObstacle::NotReady)?.instance;
+    let server = lock(&group.server).clone().ok_or(TapObstacle::NotReady)?.instance.id;
     *lock(&group.waiting) = Some(server.clone());
     let note = WaitingServer { group: group.key.clone(), server };
     let content = serde_json::to_vec(&note).expect("a note has only strings and numbers");
@@ -103,7 +104,7 @@ async fn exec<F: Future<Output = Result<(), TapObstacle>>>(
     loop {
         let attempt = async {
             let instance = lock(&group.waiting).clone().ok_or(TapObstacle::NoServer)?;
-            command(Server::find_in(&group.volumes, &instance).await?).await
+            command(server_in(group, &instance).await?).await
         };
         let late = |_| Err(TapObstacle::Failed("the Docker Engine does not answer".to_owned()));
         let result = timeout(EXEC_TIMEOUT, attempt).await.unwrap_or_else(late);

@@ -182,7 +182,7 @@ impl Relay<'_> {
             let confirmed =
                 SyncInput::Confirmed { standby: self.standby, run: slot.run, log, beat_sent };
             if let Some(position) = self.group.tell(confirmed) {
-                slot.acknowledge(position).await?;
+                slot.acknowledge(position).await;
             }
             self.measure(&log);
             self.group.confirmed.send_replace(Some((slot.run, log)));

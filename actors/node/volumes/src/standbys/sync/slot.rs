@@ -7,7 +7,7 @@ use crate::standbys::{lock, now};
 use crate::tap::{Confirmer, LogReader};
 use jaco_kit_core::Mono;
 use jaco_volumes_core::{SLOT_KEPT_FOR, must_give_up_slot};
-use jaco_wire::agent::{ServerRun, TapObstacle};
+use jaco_wire::agent::ServerRun;
 use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
@@ -34,9 +34,9 @@ impl Slot {
         }
     }
 
-    pub(super) async fn acknowledge(&self, position: u64) -> Result<(), TapObstacle> {
+    pub(super) async fn acknowledge(&self, position: u64) {
         *lock(&self.acknowledged) = (position, now());
-        self.confirmer.lock().await.confirm(position).await
+        self.confirmer.lock().await.confirm(position).await;
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 const TICK: Duration = Duration::from_millis(250);
 /// The wait for a leader that may be lost, before the next report is sent.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(1);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns once the group neither has `sync` on this node, nor commits that may wait.
 pub(super) async fn run(volumes: Volumes, key: GroupKey) -> Result<(), Fault> {
@@ -37,6 +38,9 @@ pub(super) async fn run(volumes: Volumes, key: GroupKey) -> Result<(), Fault> {
         never = tapping::keep_tap(&group) => match never {},
         never = orders::carry_out(&group) => match never {},
     }
+    // A line that stays includes a file which does not exist, and has no effect.
+    let removed = group.with_tap(|tap| async move { tap.handle.remove_line().await });
+    let _ = timeout(CLEANUP_TIMEOUT, removed).await;
     group.tap.send_replace(None);
     volumes.waiting_servers.remove(&key.to_string()).await
 }

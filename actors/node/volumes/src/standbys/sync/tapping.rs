@@ -39,7 +39,8 @@ pub(super) async fn keep_tap(group: &GroupSync) -> Infallible {
         }
         drop(group.check.send_replace(Err(obstacle)));
         n_failures = if now().since(began) > RETRY_DELAY_MAX { 0 } else { n_failures + 1 };
-        let is_urgent = group.core().may_commits_wait();
+        let has_record = group.volumes.state().sync_record(&group.key).is_some();
+        let is_urgent = has_record || group.core().may_commits_wait();
         let limit = if is_urgent { URGENT_RETRY_DELAY_MAX } else { RETRY_DELAY_MAX };
         let has_changed = group.volumes.until(|state| replicas(group, state) != before);
         if timeout(doubled(RETRY_DELAY, n_failures, limit), has_changed).await.is_ok() {
@@ -50,9 +51,15 @@ pub(super) async fn keep_tap(group: &GroupSync) -> Infallible {
 
 /// Returns the reason why the tap has not started, or has ended.
 async fn run_tap(group: &GroupSync) -> TapObstacle {
+    let user = user_of(group, &group.volumes.state());
     let server = match find_server(group).await {
         Ok(server) => server,
         Err(obstacle) => return obstacle,
+    };
+    // A group that has lost `sync` needs this tap to clean up.
+    let has_other_user = |state: &State| {
+        let spec = state.standby_spec_of(&group.key.deployment, &group.key.service);
+        spec.is_some_and(|spec| spec.is_sync() && spec.user != user)
     };
     let obstacle = match Tap::start(&group.volumes, &server, TapUse::Standby).await {
         Ok(tap) => {
@@ -62,6 +69,7 @@ async fn run_tap(group: &GroupSync) -> TapObstacle {
             tokio::select! {
                 obstacle = tap.ended() => obstacle,
                 Err(obstacle) = pass_checks_on(group, &tap) => obstacle,
+                () = group.volumes.until(has_other_user) => TapObstacle::NotReady,
                 () = until_second_server(group) => TapObstacle::SeveralServers,
             }
         }
@@ -82,20 +90,32 @@ async fn find_server(group: &GroupSync) -> Result<Server, TapObstacle> {
     let found = match (&waiting, &data_group) {
         (Some(instance), _) => {
             group.tell(SyncInput::ServerFound(instance.clone()));
-            Server::find_in(&group.volumes, instance).await
+            server_in(group, instance).await
         }
         (None, Some(data_group)) => Server::find(&group.volumes, data_group).await,
         (None, None) => Err(TapObstacle::NoServer),
     };
     *lock(&group.server) = found.clone().ok();
     group.tell(match found.clone() {
-        Ok(server) => SyncInput::ServerFound(server.instance),
+        Ok(server) => SyncInput::ServerFound(server.instance.id),
         Err(obstacle) if waiting.is_some() && obstacle != TapObstacle::NoServer => {
             SyncInput::TapEnded(obstacle)
         }
         Err(obstacle) => SyncInput::ServerGone(obstacle),
     });
     found
+}
+
+pub(super) async fn server_in(group: &GroupSync, id: &InstanceId) -> Result<Server, TapObstacle> {
+    let state = group.volumes.state();
+    let instance = state.instances.get(id).ok_or(TapObstacle::NoServer)?;
+    let servers =
+        Server::all_in(&group.volumes, instance, user_of(group, &state).as_deref()).await?;
+    servers.into_iter().next().ok_or(TapObstacle::NoServer)
+}
+
+fn user_of(group: &GroupSync, state: &State) -> Option<String> {
+    state.standby_spec_of(&group.key.deployment, &group.key.service)?.user.clone()
 }
 
 /// Returns the instance whose commits may wait, if the kernel has a process of it.
