@@ -9,7 +9,7 @@ use crate::{Layout, Mount, Obstacle, Source};
 use jaco_model::Fault;
 use jaco_refresh::memory::Disk;
 use jaco_refresh::{Change, EntryPath, Files, Kind, Listed, Stamp};
-use jaco_wire::agent::ControlQuery;
+use jaco_wire::agent::{ControlQuery, ServerRun};
 
 const PAGE_BYTES: u64 = 64;
 const HEADER_BYTES: u64 = 32;
@@ -95,6 +95,28 @@ impl Server {
         let offset = self.writes.len() as u64 * RECORD_BYTES;
         self.writes.push(value);
         self.disk.write(&path("base"), offset, &value.to_ne_bytes())
+    }
+
+    pub fn run(&self) -> ServerRun {
+        let Geometry { system, timeline, page_bytes, segment_bytes } = GEOMETRY;
+        ServerRun { id: self.runs, system, timeline, page_bytes, segment_bytes, version: 18 }
+    }
+
+    /// Returns the position after the last byte of the log.
+    pub fn written(&self) -> u64 {
+        self.insert
+    }
+
+    /// Returns the log from a position on, or `None` if a segment of it is recycled.
+    pub fn log_from(&self, mut position: u64) -> Option<Vec<u8>> {
+        let mut log = Vec::new();
+        while position < self.insert {
+            let segment = self.disk.read(&segment_path(position))?;
+            let rest = &segment[GEOMETRY.offset(position) as usize..];
+            log.extend(rest.iter().take((self.insert - position) as usize));
+            position += rest.len() as u64;
+        }
+        Some(log)
     }
 
     /// Performs `pg_switch_wal`.
