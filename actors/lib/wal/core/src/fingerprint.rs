@@ -10,8 +10,11 @@
 
 use crate::archive::MARKS;
 use crate::files::{below, read};
+use crate::first_start::SYNCFS_FILE;
 use crate::layout::data_directory_of;
-use crate::settings::FILE_BYTES_MAX;
+use crate::settings::{FILE_BYTES_MAX, parse_line};
+use crate::sync_setting::without_sync_setting;
+use crate::timeline::SIGNAL_FILE;
 use blake3::Hasher;
 use jaco_model::Fault;
 use jaco_refresh::{EntryPath, Files, Kind, Listed};
@@ -86,20 +89,14 @@ fn logged_directories(entries: &Entries, data: EntryPath) -> Vec<EntryPath> {
 }
 
 fn lines_of_user(text: &[u8]) -> Vec<u8> {
-    let lines = text.split(|byte| *byte == b'\n');
-    Vec::from_iter(lines.filter(|line| !line.is_empty() && !is_of_jaco(line))).join(&b'\n')
+    let without_tap = without_sync_setting(text);
+    let lines = without_tap.as_deref().unwrap_or(text).split(|byte| *byte == b'\n');
+    Vec::from_iter(lines.filter(|line| !line.is_empty() && !is_of_promotion(line))).join(&b'\n')
 }
 
-/// Returns true for a line that a tap or a promotion adds or removes.
-fn is_of_jaco(line: &[u8]) -> bool {
-    let line = String::from_utf8_lossy(line);
-    let Some((name, value)) = line.split_once('=') else { return false };
-    match name.trim() {
-        "include_if_exists" => value.contains("jaco") || value.contains("recovery.signal"),
-        "synchronous_standby_names" => value.contains("jaco"),
-        "recovery_init_sync_method" => true,
-        _ => false,
-    }
+fn is_of_promotion(line: &[u8]) -> bool {
+    let setting = str::from_utf8(line).ok().and_then(parse_line);
+    matches!(setting, Some(("include_if_exists", SIGNAL_FILE | SYNCFS_FILE)))
 }
 
 #[cfg(test)]
@@ -147,7 +144,11 @@ mod tests {
             ("fast/PG_15_202209061/5/16385", "rows", true),
             ("log/000000010000000000000002", "log", true),
             ("data/postgresql.auto.conf", "a = 1\n\ninclude_if_exists = 'recovery.signal'\n", true),
-            ("data/postgresql.auto.conf", "a = 1\nsynchronous_standby_names = 'jaco'", true),
+            (
+                "data/postgresql.auto.conf",
+                "a = 1\nsynchronous_standby_names = 'ANY 1 (jaco)'",
+                true,
+            ),
             ("data/postgresql.auto.conf", "a = 2", false),
             ("data/conf.d/new.conf", "a = 2", false),
             ("data/postmaster.opts", "a = 1", false),

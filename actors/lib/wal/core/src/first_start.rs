@@ -13,7 +13,7 @@ use jaco_refresh::{Destination, EntryPath};
 
 /// A recovery empties this directory, so a file in it counts for one start.
 const SNAPSHOTS: &str = "pg_snapshots";
-const SYNCFS_FILE: &str = "pg_snapshots/jaco_first_start";
+pub(crate) const SYNCFS_FILE: &str = "pg_snapshots/jaco_first_start";
 
 /// By default a recovery syncs each file on its own, which takes seconds with many tables.
 const SYNCFS: &[u8] = b"recovery_init_sync_method = syncfs\n";

@@ -14,7 +14,7 @@ use jaco_model::Fault;
 use jaco_refresh::{Change, Destination, EntryPath, Files, Kind, Listed, Metadata};
 use std::collections::{BTreeMap, BTreeSet};
 
-const SIGNAL_FILE: &str = "recovery.signal";
+pub(crate) const SIGNAL_FILE: &str = "recovery.signal";
 const INCLUDE: &[u8] = b"\ninclude_if_exists = 'recovery.signal'\n";
 
 /// The start of a `postgresql.auto.conf` that PostgreSQL has written, in every locale.

@@ -55,12 +55,6 @@ impl PromotionChecks {
         let work = operation.as_promotion();
         let is_in_sync = work.is_some_and(|work| work.sync_record.is_some());
         let is_auto = work.is_some_and(|work| work.cause == PromotionCause::Auto);
-        let has_all_writes = is_in_sync && is_server_alone(state, &operation.group);
-        PromotionChecks { is_in_sync, limits_age: is_auto && !has_all_writes }
+        PromotionChecks { is_in_sync, limits_age: is_auto && !state.is_lossless(operation) }
     }
-}
-
-fn is_server_alone(state: &State, key: &GroupKey) -> bool {
-    let in_sync = state.group(key).zip(state.sync_record(key));
-    in_sync.is_some_and(|(group, record)| !state.has_other_writers(&group, &record.service))
 }
