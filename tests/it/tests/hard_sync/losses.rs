@@ -1,12 +1,15 @@
 //! The primary's host is lost in several ways, and the standby takes over with every commit.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use jaco_it::bank::FIRST_VOLUME;
+use jaco_it::site::shell;
 use jaco_it::sync::{self, HOLDER, Loss, NODES, PRIMARY, THIRD, with_three_nodes};
 use jaco_it::{jaco_binary, now, sites, standbys};
+use jaco_lab::Host;
 use jaco_lab::ledger::{Chore, Database};
 
 use crate::{await_departure, await_replica_reason, in_sync, query, survives};
@@ -90,6 +93,34 @@ fn a_rebooted_standby_has_every_commit() -> Result<()> {
         standbys::await_start(c.node(HOLDER), bank)?;
         bank.ledger(c.node(HOLDER), "db")?.verify(&bank.commits())
     })
+}
+
+#[test]
+fn only_a_command_promotes_a_damaged_log() -> Result<()> {
+    in_sync("sync-damage", |c, bank| {
+        bank.writer().await_more()?;
+        c.node_mut(PRIMARY).daemon().pull_plug()?;
+        damage_end_of_log(c.node(HOLDER).host())?;
+        await_departure(c, bank)?;
+        await_replica_reason(c, "jaco promote")?;
+        let unasked = c.node(THIRD).jaco(&["promote", &bank.group()])?;
+        ensure!(unasked.code != Some(0) && unasked.stderr.contains("--yes"), "{unasked:#?}");
+        c.node(THIRD).ok(&["--yes", "promote", &bank.group()])?;
+        bank.writer().await_more()?;
+        bank.ledger(c.node(HOLDER), "db")?.audit().map(drop)
+    })
+}
+
+/// Overwrites some of the last records, which only zeros follow.
+fn damage_end_of_log(host: &Host) -> Result<()> {
+    let volumes = host.data_dir().join("docker/volumes");
+    let pieces =
+        shell(host, &format!("find {} -path '*/stream/[0-9]*' | sort -V", volumes.display()))?;
+    let piece = pieces.lines().last().context("the standby has no log")?;
+    let end = fs::read(piece)?.iter().rposition(|byte| *byte != 0).context("no record")?;
+    let garbage = [0xff; 2000];
+    let start = end.saturating_sub(garbage.len()) as u64;
+    Ok(File::options().write(true).open(piece)?.write_all_at(&garbage, start)?)
 }
 
 #[test]
