@@ -20,7 +20,11 @@ const VALUE_CHARS_MAX: usize = 100;
 /// Sends checks until the daemon closes the connection.
 pub(super) fn watch(tap: &Tap, daemon: &Connection) -> Result<(), TapObstacle> {
     while daemon.is_open() {
-        let Err(obstacle) = watch_in_one_session(tap, daemon);
+        let Err(mut obstacle) = watch_in_one_session(tap, daemon);
+        // The end of a server can fail any call, and is no reason to leave sync.
+        if tap.server.is_stopping() || !tap.server.is_alive() {
+            obstacle = TapObstacle::NotReady;
+        }
         let is_refused = matches!(obstacle, TapObstacle::Refused { .. });
         let retry = if is_refused { REFUSED_RETRY } else { CHECK_INTERVAL };
         let since_failure = Stopwatch::start();
