@@ -42,7 +42,7 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_sessions::Work;
 use jaco_state::State;
-use jaco_volumes::{MeasuredPart, MoveProgress, Volumes};
+use jaco_volumes::{MeasuredPart, MoveProgress, SyncFigures, Volumes};
 use jaco_why::{Listener, ListenerAnswers};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -299,11 +299,9 @@ impl Backend for DaemonBackend {
         let source = source.clone();
         let group = group.clone();
         Box::pin(async move {
-            let figures = volumes.sync_figures(&source, &group).await?;
-            Some(SyncReading {
-                commit_delay_us: figures.commit_delay_us,
-                log_bytes: figures.log_bytes,
-            })
+            let SyncFigures { commit_delay_us, log_bytes } =
+                volumes.sync_figures(&source, &group).await?;
+            Some(SyncReading { commit_delay_us, log_bytes })
         })
     }
 
