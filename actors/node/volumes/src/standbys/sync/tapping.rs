@@ -21,6 +21,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 /// The same while commits may wait for the tap.
 const URGENT_RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
+/// After the crash of a backend, a server cannot be found for a moment, and keeps its setting.
+const SEARCHES_MAX: u32 = 20;
 
 const CHECK_WITHIN: Duration = Duration::from_secs(1);
 /// The checks that a tap may miss while commits wait for it.
@@ -109,9 +111,23 @@ async fn find_server(group: &GroupSync) -> Result<Server, TapObstacle> {
 pub(super) async fn server_in(group: &GroupSync, id: &InstanceId) -> Result<Server, TapObstacle> {
     let state = group.volumes.state();
     let instance = state.instances.get(id).ok_or(TapObstacle::NoServer)?;
-    let servers =
-        Server::all_in(&group.volumes, instance, user_of(group, &state).as_deref()).await?;
-    servers.into_iter().next().ok_or(TapObstacle::NoServer)
+    let user = user_of(group, &state);
+    for _ in 0..SEARCHES_MAX {
+        if let Some(server) = Server::all_in(&group.volumes, instance, user.as_deref()).await?.pop()
+        {
+            return Ok(server);
+        }
+        if !has_process(group, id).await {
+            break;
+        }
+        sleep(RETRY_DELAY).await;
+    }
+    Err(TapObstacle::NoServer)
+}
+
+async fn has_process(group: &GroupSync, instance: &InstanceId) -> bool {
+    let Some(container) = group.container_of(instance) else { return false };
+    task::blocking(move || jaco_runtime::has_process(&container)).await
 }
 
 fn user_of(group: &GroupSync, state: &State) -> Option<String> {
@@ -124,9 +140,7 @@ async fn waiting_instance(group: &GroupSync) -> Option<InstanceId> {
         return None;
     }
     let instance = lock(&group.waiting).clone()?;
-    if let Some(container) = group.container_of(&instance)
-        && task::blocking(move || jaco_runtime::has_process(&container)).await
-    {
+    if has_process(group, &instance).await {
         return Some(instance);
     }
     group.tell(SyncInput::ServerGone(TapObstacle::NoServer));
