@@ -164,8 +164,7 @@ impl<'a> LivePoints<'a> {
 
     fn awaits_stream(&self) -> bool {
         let since = *lock(&self.awaited_since).get_or_insert_with(now);
-        !matches!(self.stream_state(), StreamState::Refused(_))
-            && now().since(since) < STREAM_WITHIN
+        !matches!(self.stream_state(), StreamState::Refused) && now().since(since) < STREAM_WITHIN
     }
 
     fn give_up_point(&self) -> bool {

@@ -4,6 +4,7 @@ use super::slot::Slot;
 use crate::standbys::{lock, now};
 use crate::tap::{Server, Tap};
 use crate::volumes::Volumes;
+use jaco_kit_core::Mono;
 use jaco_model::command::SyncReport;
 use jaco_model::entity::GroupKey;
 use jaco_model::{InstanceId, WallMs};
@@ -27,8 +28,8 @@ pub(in crate::standbys) struct GroupSync {
     pub(super) server: Mutex<Option<Server>>,
     pub(super) tap: watch::Sender<Option<Arc<RunningTap>>>,
     pub(super) check: watch::Sender<Result<Check, TapObstacle>>,
-    /// The reason why the server has refused the last stream.
-    pub(super) refusal: Mutex<Option<Refusal>>,
+    /// The time of the next attempt, if the server has refused the last stream.
+    pub(super) refused_until: Mutex<Option<Mono>>,
     pub(super) slot: Mutex<Option<Arc<Slot>>>,
     /// `None` between two streams.
     pub(super) confirmed: watch::Sender<Option<(ServerRun, LogConfirmation)>>,
@@ -48,12 +49,6 @@ pub(super) struct Check {
     pub(super) received_at: WallMs,
 }
 
-#[derive(Clone)]
-pub(super) struct Refusal {
-    pub(super) obstacle: TapObstacle,
-    pub(super) retry_at: jaco_kit_core::Mono,
-}
-
 impl GroupSync {
     pub(super) fn new(volumes: Volumes, key: GroupKey, core: Synchronizer) -> GroupSync {
         GroupSync {
@@ -66,7 +61,7 @@ impl GroupSync {
             server: Mutex::default(),
             tap: watch::Sender::default(),
             check: watch::Sender::new(Err(TapObstacle::NotReady)),
-            refusal: Mutex::default(),
+            refused_until: Mutex::default(),
             slot: Mutex::default(),
             confirmed: watch::Sender::default(),
             commit_delay: Mutex::default(),

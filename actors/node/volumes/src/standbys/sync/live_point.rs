@@ -12,17 +12,15 @@ use tokio::time::timeout;
 /// The way in which the log of a group reaches its standby.
 pub(in crate::standbys) enum StreamState {
     /// The server cannot have a stream, so its log is followed by its files.
-    Refused(TapObstacle),
+    Refused,
     Awaited,
     Flowing(Flow),
 }
 
 /// A stream that the standby confirms.
 pub(in crate::standbys) struct Flow {
-    pub(in crate::standbys) server: Server,
+    pub(in crate::standbys) server: Box<Server>,
     pub(in crate::standbys) run: ServerRun,
-    /// The data directory in the replica.
-    pub(in crate::standbys) directory: String,
     pub(in crate::standbys) confirmed: LogConfirmation,
 }
 
@@ -37,23 +35,16 @@ pub(in crate::standbys) struct LivePoint {
 impl GroupSync {
     pub(in crate::standbys) fn stream_state(&self) -> StreamState {
         use TapObstacle::{Refused, SeveralServers, UnknownVersion};
-        if let Some(refusal) = lock(&self.refusal).clone() {
-            return StreamState::Refused(refusal.obstacle);
+        if lock(&self.refused_until).is_some() {
+            return StreamState::Refused;
         }
         let check = self.check.borrow().clone();
         let confirmed = *self.confirmed.borrow();
         match (check, lock(&self.server).clone(), confirmed) {
             (Ok(check), Some(server), Some((run, confirmed))) if run == check.server.run => {
-                StreamState::Flowing(Flow {
-                    server,
-                    run,
-                    directory: check.server.directory,
-                    confirmed,
-                })
+                StreamState::Flowing(Flow { server: Box::new(server), run, confirmed })
             }
-            (Err(obstacle @ (Refused { .. } | SeveralServers | UnknownVersion)), ..) => {
-                StreamState::Refused(obstacle)
-            }
+            (Err(Refused { .. } | SeveralServers | UnknownVersion), ..) => StreamState::Refused,
             _ => StreamState::Awaited,
         }
     }

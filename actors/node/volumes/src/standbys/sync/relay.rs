@@ -3,7 +3,7 @@
 //! Each commit in sync passes here twice, so neither way reads the state or touches a disk.
 
 use super::GroupSync;
-use super::group::{Check, Refusal, RunningTap};
+use super::group::{Check, RunningTap};
 use super::slot::Slot;
 use crate::standbys::feed::permit;
 use crate::standbys::{changed, interrupted, lock, not_begun, now};
@@ -94,7 +94,7 @@ impl Relay<'_> {
                     .inspect_err(|obstacle| self.note_refusal(obstacle))?,
             );
             *lock(&self.group.slot) = Some(slot.clone());
-            *lock(&self.group.refusal) = None;
+            *lock(&self.group.refused_until) = None;
             let written = check.written.max(tap.streamed.load(Ordering::Relaxed));
             self.send(&LogFrame::Begin { run: slot.run, start: slot.start, written }, &[]).await?;
             lock(&self.sent).end = Some(slot.start);
@@ -112,8 +112,7 @@ impl Relay<'_> {
     async fn until_admitted(&self) -> ServerCheck {
         let mut checks = self.group.check.subscribe();
         loop {
-            let is_refused =
-                lock(&self.group.refusal).as_ref().is_some_and(|refusal| now() < refusal.retry_at);
+            let is_refused = lock(&self.group.refused_until).is_some_and(|until| now() < until);
             let check = checks.borrow_and_update().clone();
             match check {
                 Ok(check) if !is_refused => return check.server,
@@ -153,9 +152,7 @@ impl Relay<'_> {
         if matches!(obstacle, TapObstacle::Refused { .. })
             && lock(&self.group.slot).take().is_none()
         {
-            let refusal =
-                Refusal { obstacle: obstacle.clone(), retry_at: now().plus(REFUSAL_RETRY) };
-            *lock(&self.group.refusal) = Some(refusal);
+            *lock(&self.group.refused_until) = Some(now().plus(REFUSAL_RETRY));
             self.group.tell(SyncInput::StreamFailed(obstacle.clone()));
         }
     }

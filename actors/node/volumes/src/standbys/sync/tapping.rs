@@ -80,7 +80,7 @@ async fn run_tap(group: &GroupSync) -> TapObstacle {
     group.tell(SyncInput::TapEnded(obstacle.clone()));
     group.tap.send_replace(None);
     *lock(&group.slot) = None;
-    *lock(&group.refusal) = None;
+    *lock(&group.refused_until) = None;
     obstacle
 }
 
