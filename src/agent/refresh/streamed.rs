@@ -72,6 +72,11 @@ impl FlowingLook<'_, '_, '_> {
         if !self.agent.side.is_whole() && !self.agent.has_filled {
             return self.agent.fill(self.look.order.now, Some(&self.database));
         }
+        if has_point {
+            let SourceAgent { side, histories, peer, .. } = &mut *self.agent;
+            side.greet_again(histories, *peer)?;
+            self.agent.await_answer()?;
+        }
         let since = Stopwatch::start();
         let listing = Listing::of(&Selection::lasting(&self.agent.source, &self.database))?;
         let need = self.agent.side.need(&listing, &self.database)?;

@@ -2,6 +2,7 @@
 
 mod crashes;
 mod golden;
+mod greetings;
 mod kept_parts;
 mod live;
 mod quiet;

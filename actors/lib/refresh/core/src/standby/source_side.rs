@@ -107,6 +107,16 @@ impl SourceSide {
         })
     }
 
+    /// Raises the histories, so that the standby refuses an image of this source that lacks the log
+    /// which was streamed until now.
+    pub fn greet_again(
+        &mut self,
+        files: &mut dyn HistoryFiles,
+        pipe: &dyn Pipe,
+    ) -> Result<(), Fault> {
+        self.ask(Note::Greeting(History::advance(files)?), pipe)
+    }
+
     /// Handles the next message of the standby.
     pub fn receive(&mut self, message: &[u8]) -> Result<(), Fault> {
         for record in Decoder(&unpack(message)?) {
