@@ -152,7 +152,7 @@ fn a_promoted_server_has_each_confirmed_commit_and_waits_for_no_tap() {
     promoted.await_recovery();
     assert_eq!(promoted.sql(&["SELECT count(*) FROM t"]), "60001");
     assert_eq!(promoted.sql(&["SHOW synchronous_standby_names"]), "");
-    assert!(promoted.data.join("pg_wal/00000002.history").exists());
+    assert!(promoted.data.join("pg_wal/00000002.history").try_exists().unwrap());
     assert_eq!(promoted.sql(&["SHOW recovery_init_sync_method"]), "syncfs");
     promoted.restart();
     assert_eq!(promoted.sql(&["SHOW recovery_init_sync_method"]), "fsync");
