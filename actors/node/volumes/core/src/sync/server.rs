@@ -9,9 +9,8 @@ use std::time::Duration;
 
 /// The time for which commits wait for a new tap.
 const TAP_WITHIN: Duration = Duration::from_secs(5);
-const PROOF_WITHIN: Duration = Duration::from_secs(8);
-/// The last checks of a server that ends may fail in any way.
-const FAILING_MAX: Duration = Duration::from_secs(1);
+/// The tap gives up sooner, and with a better reason.
+const PROOF_WITHIN: Duration = Duration::from_secs(40);
 const RELEASE_RETRY: Duration = Duration::from_secs(1);
 /// The releases that fail without a tap before the server is ended.
 const EXEC_FAILURES_MAX: u32 = 3;
@@ -21,8 +20,6 @@ pub(super) struct Server {
     presence: Presence,
     /// The last check of the present tap, or the reason why there is none.
     check: Option<Result<ServerCheck, TapObstacle>>,
-    /// The time for which the checks have failed.
-    failing: Duration,
     /// The reason why the server has refused the last stream.
     refusal: Option<TapObstacle>,
     setting: Setting,
@@ -86,9 +83,6 @@ impl Server {
 
     pub(super) fn pass(&mut self, passed: Duration) {
         self.proof_age += passed;
-        let has_failed =
-            matches!(self.check, Some(Err(TapObstacle::Failed(_) | TapObstacle::NoServer)));
-        self.failing = if has_failed { self.failing + passed } else { Duration::ZERO };
         self.release_delay = self.release_delay.saturating_sub(passed);
         if matches!(self.presence, Presence::Tapless(_)) {
             self.tapless += passed;
@@ -246,9 +240,6 @@ impl Server {
         match self.check.as_ref()? {
             Ok(check) => check.conflict.as_ref().or(self.refusal.as_ref()),
             Err(TapObstacle::NotReady | TapObstacle::NewRun) => None,
-            Err(TapObstacle::Failed(_) | TapObstacle::NoServer) if self.failing < FAILING_MAX => {
-                None
-            }
             Err(obstacle) => Some(obstacle),
         }
     }

@@ -76,9 +76,6 @@ impl Script {
             "stop" => self.tell(SyncInput::Plan(SyncPlan::Stop)),
             "standby-leaves" => self.tell(SyncInput::StandbyLeaves),
             "stall" => self.now.0 += 5_000,
-            "check-fails" => {
-                self.tell(SyncInput::Checked(Err(TapObstacle::Failed("no check".into()))))
-            }
             "lift" => self.has_setting = false,
             "server-ends" => {
                 self.run("+tapless");

@@ -246,7 +246,7 @@ impl Sent {
     /// the latest one, so it gets the time of an earlier one.
     fn time_reached(&mut self, latest: Option<Check>) -> Option<WallMs> {
         let end = self.end?;
-        let mut checks = [&latest, &self.awaited].into_iter().flatten();
+        let mut checks = latest.iter().chain(&self.awaited);
         let time = checks.find(|check| check.server.written <= end).map(|check| check.received_at);
         if time.is_some() || self.awaited.is_none() {
             self.awaited = latest;
