@@ -75,7 +75,8 @@ impl Host {
                 Some(StandbyReport::Resumed) => self.standby.boot = None,
                 Some(StandbyReport::Judged { age_fault }) => self.standby.age_fault = age_fault,
                 Some(StandbyReport::FreshFiles { .. }) => {
-                    self.standby.sync.record.as_mut().unwrap().has_fresh_files = true;
+                    let record = self.standby.sync.record.as_mut().expect("the group is in sync");
+                    record.has_fresh_files = true;
                 }
                 other => assert_eq!(other, None),
             }

@@ -131,6 +131,6 @@ fn ends_sync(operation: &DataOperation) -> bool {
     operation.replaces_data() && operation.as_promotion().is_none_or(|work| work.lost.is_none())
 }
 
-fn is_written_part(data: &DataUse) -> bool {
+fn is_written_part(data: &DataUse<'_>) -> bool {
     data.is_part() && data.is_writable
 }
