@@ -26,7 +26,8 @@ async fn entering() -> Server {
     let server = whole().await;
     runs::apply(&server, &SHOP.replace("manual", "sync")).await;
     let standby = server.daemon.state().whole_standby(&db()).expect("a standby").id;
-    report_sync(&server, SyncReport::Wanted { standby, server: "shop-db-0.g1".into() });
+    let instance = server.daemon.state().instances.keys().next().expect("an instance").clone();
+    report_sync(&server, SyncReport::Wanted { standby, server: instance });
     measure(&server, 800, 70 * MIB);
     server
 }

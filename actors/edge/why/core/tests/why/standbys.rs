@@ -23,7 +23,9 @@ impl World {
             ["sync"] => self.ask_for_standby(Failover::Sync),
             ["enters"] => {
                 let standby = self.state.whole_standby(&group()).unwrap().id;
-                self.report_sync(SyncReport::Wanted { standby, server: "vault-db-0.g1".into() });
+                let server =
+                    self.state.instances_of(&"vault-db-0".into()).next().unwrap().id.clone();
+                self.report_sync(SyncReport::Wanted { standby, server });
                 self.report_sync(SyncReport::Held { number: self.record_number() });
             }
             ["leaves"] => self.report_sync(SyncReport::Withdrawn {
