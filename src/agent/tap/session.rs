@@ -29,6 +29,8 @@ pub(super) struct Session<'a> {
     /// The bytes that are received and not yet decoded.
     received: Vec<u8>,
     buffer: Vec<u8>,
+    /// The message that the next poll returns.
+    peeked: Option<ServerMessage>,
 }
 
 impl<'a> Session<'a> {
@@ -40,8 +42,14 @@ impl<'a> Session<'a> {
         let login = Login { version: server.version()?, user: server.user()?, kind };
         let greeting = login.encode()?;
         let socket = server.connect()?;
-        let mut session =
-            Session { socket, login, is_wanted, received: Vec::new(), buffer: vec![0; READ_BYTES] };
+        let mut session = Session {
+            socket,
+            login,
+            is_wanted,
+            received: Vec::new(),
+            buffer: vec![0; READ_BYTES],
+            peeked: None,
+        };
         session.set_poll_timeout(POLL_TIMEOUT)?;
         session.send(&greeting)?;
         session.finish()?;
@@ -85,6 +93,16 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
+    /// Waits until the next poll returns log.
+    pub(super) fn await_log(&mut self) -> Result<(), TapObstacle> {
+        loop {
+            if let log @ Some(ServerMessage::Log(..)) = self.poll()? {
+                self.peeked = log;
+                return Ok(());
+            }
+        }
+    }
+
     pub(super) fn send(&mut self, message: &[u8]) -> Result<(), TapObstacle> {
         self.socket.write_all(message).map_err(|_| TapObstacle::NotReady)
     }
@@ -103,6 +121,9 @@ impl<'a> Session<'a> {
 
     /// Returns the next message, or `None` after a short wait.
     pub(super) fn poll(&mut self) -> Result<Option<ServerMessage>, TapObstacle> {
+        if self.peeked.is_some() {
+            return Ok(self.peeked.take());
+        }
         loop {
             if let Some((message, length)) = ServerMessage::decode(&self.received)? {
                 self.received.drain(..length);

@@ -53,6 +53,10 @@ pub(super) fn serve(
         return Err(TapObstacle::Gap);
     }
     session.start_stream(Some(&slot), start)?;
+    // The server reports a missing segment only when it reads that.
+    if start < written {
+        session.await_log()?;
+    }
     send(daemon, TapNews::Streaming(start), &[])?;
     let stream = Stream {
         tap,

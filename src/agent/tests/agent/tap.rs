@@ -202,9 +202,10 @@ fn a_stream_has_the_bytes_of_the_log_and_keeps_them_until_it_ends() {
     drop(stream);
     trial.until_prints(SLOTS, "0");
     recycle_log(&trial);
-    assert_eq!(tap.stream(Some(check.written)).next(), Err(TapObstacle::Gap));
-    let ahead = TapOrder::Stream { run: check.run, from: Some(u64::MAX) };
-    assert_eq!(tap.order(ahead).next(), Err(TapObstacle::Gap));
+    for lacking in [check.written, u64::MAX] {
+        let order = TapOrder::Stream { run: check.run, from: Some(lacking) };
+        assert_eq!(tap.order(order).next(), Err(TapObstacle::Gap));
+    }
 }
 
 #[test]
