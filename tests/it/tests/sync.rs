@@ -1,9 +1,10 @@
 //! PostgreSQL with `standby: sync` loses no commit with its host. `hard_sync` has the other faults.
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::sync::{self, HOLDER, Loss, THIRD, with_three_nodes};
-use jaco_it::{jaco_binary, standbys};
+use jaco_it::sync::{self, HOLDER, Loss, PRIMARY, THIRD, with_three_nodes};
+use jaco_it::{Node, jaco_binary, standbys};
 use jaco_lab::ledger::Database;
+use jaco_lab::until;
 
 #[test]
 fn a_database_in_sync_loses_no_commit_with_its_host() -> Result<()> {
@@ -12,6 +13,7 @@ fn a_database_in_sync_loses_no_commit_with_its_host() -> Result<()> {
         let status = c.node(THIRD).jaco(&["status"])?.exits(0)?.stdout;
         ensure!(status.contains("bank/db: standby on node-2, in sync"), "{status}");
         bank.writer().await_more()?;
+        await_metrics(c.node(PRIMARY))?;
 
         let takeover = Loss::PowerCut.inflict(c, &bank).context("the takeover")?.check()?;
         let return_time = Loss::PowerCut.repair(c).context("the return of the old host")?;
@@ -24,4 +26,19 @@ fn a_database_in_sync_loses_no_commit_with_its_host() -> Result<()> {
         }
         bank.is_whole_on(c, HOLDER)
     })
+}
+
+fn await_metrics(node: &Node) -> Result<()> {
+    for name in ["in_sync", "commit_delay_seconds", "takeover_seconds"] {
+        let series = format!("jaco_standby_{name}{{");
+        until(name, standbys::TIMEOUT, || {
+            let metrics =
+                String::from_utf8(node.api().request("GET", "/metrics", "text/plain", &[])?.body)?;
+            Ok(metrics
+                .lines()
+                .find(|line| line.starts_with(&series) && !line.ends_with(" 0"))
+                .map(drop))
+        })?;
+    }
+    Ok(())
 }

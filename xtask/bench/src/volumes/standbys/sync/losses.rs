@@ -26,7 +26,7 @@ pub(in crate::volumes) const METHOD: &str = "Each loss has a new cluster of thre
     then looked up, and `amcheck` must find nothing. A time is a median unless it is named otherwise.";
 
 pub(in crate::volumes) const PATRONI_METHOD: &str = "JACO's power cuts are those of the part \
-    `sync-15`, and the old host returns after each. Then three such hosts run Debian's etcd, and the \
+    `sync-15`, and the old host returns after each. Before, three such hosts run Debian's etcd, and the \
     first two run two clusters of Debian's Patroni with the same server and data. One has the \
     defaults, and the other `synchronous_mode`. Both have `use_pg_rewind`, so that the old primary \
     returns. The same client tries both hosts in turn. After 5 to 15 s of commits, the host of both \
@@ -70,6 +70,7 @@ pub(super) fn of_version(database: Database, options: Options<'_>) -> Result<Vec
 pub(super) fn beside_patroni(options: Options<'_>) -> Result<Vec<Figure>> {
     let n_cuts = options.rounds(1) as usize;
     let template = Template::fill(Database::Postgres, options.megabytes())?;
+    let peers = patroni::lose_hosts(&template, n_cuts)?;
     let rounds = side_by_side(options, n_cuts, |c, number| {
         let bank = enter(c, &template, number)?;
         Ok((lose_host(c, &bank, Loss::PowerCut)?.takeover, Loss::PowerCut.repair(c)?))
@@ -77,7 +78,7 @@ pub(super) fn beside_patroni(options: Options<'_>) -> Result<Vec<Figure>> {
     let (takeovers, returns): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
     let longest_return = highest_of(&returns, Duration::as_secs_f64);
     let mut figures = vec![template.size(), count("power cuts", n_cuts, Goal::None)];
-    for (peer, peer_takeovers) in patroni::lose_hosts(&template, n_cuts)? {
+    for (peer, peer_takeovers) in peers {
         let ours = figures_of(&takeovers, Goal::AtMost(15.0), Goal::AtMost(20.0));
         let theirs = figures_of(&peer_takeovers, Goal::None, Goal::None);
         for (figure, peer_figure) in ours.into_iter().zip(theirs) {
