@@ -64,6 +64,9 @@ pub(crate) struct Sim {
     /// run the scenario of a project whose database and files fail over as one group
     #[argh(switch)]
     sites: bool,
+    /// run the scenario of a PostgreSQL whose commits wait for its standby
+    #[argh(switch)]
+    sync: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -103,6 +106,7 @@ impl Sim {
             ("--rekey", self.rekey),
             ("--networks", self.networks),
             ("--sites", self.sites),
+            ("--sync", self.sync),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -134,6 +138,7 @@ mod tests {
             rekey: false,
             networks: false,
             sites: false,
+            sync: false,
             trace: true,
             twice: false,
             keep_going: false,

@@ -16,7 +16,7 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 12] = [
+const SCENARIOS: [&[&str]; 13] = [
     &[],
     &["--rescue"],
     &["--schedules"],
@@ -29,6 +29,7 @@ const SCENARIOS: [&[&str]; 12] = [
     &["--rekey"],
     &["--networks"],
     &["--sites"],
+    &["--sync"],
 ];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.

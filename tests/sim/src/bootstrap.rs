@@ -14,6 +14,7 @@ use crate::requests;
 use crate::schedules::Schedules;
 use crate::sites::Sites;
 use crate::standbys::Standbys;
+use crate::sync::SyncScenario;
 use crate::work::Workload;
 use crate::world::World;
 use jaco_model::command::{Command, Envelope, InitCluster, JoinNode};
@@ -85,10 +86,11 @@ pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
     let moves = world.moves.as_ref().map(Moves::commands);
     let standbys = world.standbys.as_ref().map(Standbys::commands);
     let sites = world.sites.as_ref().map(Sites::commands);
+    let sync = world.sync.as_ref().map(SyncScenario::commands);
     let work = world.work.as_ref().map(Workload::first_commands);
     let entry = world.entry.as_ref().map(EntryScenario::first_command);
     let setting = entry.or(world.backups.as_ref().map(Backups::cluster_schedule));
-    let pair = jobs.or(backups).or(moves).or(standbys).or(sites);
+    let pair = jobs.or(backups).or(moves).or(standbys).or(sites).or(sync);
     for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(setting) {
         apply_directly(world, &mut state, command)?;
     }

@@ -91,9 +91,21 @@ pub enum Bug {
     ManualSurvival,
     /// A restore looks only into the repository that its group has now.
     ForgottenRepositories,
+    /// A standby goes on confirming log during its promotion.
+    NoFence,
+    /// A source reports its record as held before the standby has caught up.
+    EarlyHeld,
+    /// A source releases its commits when its withdrawal gets no answer in time.
+    ReleaseByTimeout,
+    /// A report about an earlier record of sync changes the present one.
+    UnnumberedReports,
+    /// A promotion in sync switches although its record has ended.
+    SwitchWithoutRecord,
+    /// A source takes the switch for the withdrawal of its record.
+    SwitchAsWithdrawal,
 }
 
-const ALL: [(Bug, &str); 41] = [
+const ALL: [(Bug, &str); 47] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -135,6 +147,12 @@ const ALL: [(Bug, &str); 41] = [
     (Bug::UncutLog, "uncut-log"),
     (Bug::ManualSurvival, "manual-survival"),
     (Bug::ForgottenRepositories, "forgotten-repositories"),
+    (Bug::NoFence, "no-fence"),
+    (Bug::EarlyHeld, "early-held"),
+    (Bug::ReleaseByTimeout, "release-by-timeout"),
+    (Bug::UnnumberedReports, "unnumbered-reports"),
+    (Bug::SwitchWithoutRecord, "switch-without-record"),
+    (Bug::SwitchAsWithdrawal, "switch-as-withdrawal"),
 ];
 
 impl Bug {
@@ -205,32 +223,7 @@ impl Bug {
             Bug::UnrecordedData => plan.loses_data_host = true,
             Bug::EndlessProxy => plan.first_fault = 5 * SECOND,
             Bug::EarlyTable => (plan.clients, plan.think) = (5, (MILLI, 50 * MILLI)),
-            Bug::RaftIdReused
-            | Bug::UnretiredProxy
-            | Bug::LostTables
-            | Bug::TwoWriters
-            | Bug::ForgottenStarts
-            | Bug::SimultaneousHolds
-            | Bug::DrainedBesideRuns
-            | Bug::StoppedBesideSchedules
-            | Bug::NoLastPass
-            | Bug::EarlyRekey
-            | Bug::LatePointTime
-            | Bug::NoHistoryGuard
-            | Bug::UnwatchedData
-            | Bug::EarlyHandover
-            | Bug::UnaskedAddress
-            | Bug::DeafHolder
-            | Bug::EndlessAddress
-            | Bug::LeaderlessCommand
-            | Bug::BlindRecords
-            | Bug::UnreportedRoutes
-            | Bug::UnprovenAddress
-            | Bug::UntriedPorts
-            | Bug::UncutLog
-            | Bug::ManualSurvival
-            | Bug::ForgottenRepositories
-            | Bug::LostInstancesKept => {}
+            _ => {}
         }
         plan
     }
@@ -270,6 +263,12 @@ impl Bug {
             | Bug::UnreportedRoutes
             | Bug::UnprovenAddress
             | Bug::UntriedPorts
+            | Bug::NoFence
+            | Bug::EarlyHeld
+            | Bug::ReleaseByTimeout
+            | Bug::UnnumberedReports
+            | Bug::SwitchWithoutRecord
+            | Bug::SwitchAsWithdrawal
             | Bug::UncutLog
             | Bug::ManualSurvival
             | Bug::ForgottenRepositories => &[],

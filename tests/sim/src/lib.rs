@@ -49,6 +49,7 @@ mod rescue;
 mod schedules;
 mod sites;
 mod standbys;
+mod sync;
 mod unfit;
 mod work;
 
@@ -71,6 +72,7 @@ pub use schedules::SCHEDULE_SEEDS;
 pub use sites::SITE_SEEDS;
 pub use standbys::{Milestone, STANDBY_SEEDS};
 pub use sweep::{Sweep, replay, sweep};
+pub use sync::{SYNC_SEEDS, SYNC_STORY_SEEDS};
 pub use trace::Detail;
 pub use unfit::UNFIT_SEEDS;
 pub use work::{WORK_SEEDS, observe_cell};

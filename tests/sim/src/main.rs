@@ -10,8 +10,8 @@
 use argh::FromArgs;
 use jaco_sim::{
     BACKUP_SEEDS, Bug, Detail, ENTRY_SEEDS, MOVE_SEEDS, Milestone, NETWORK_SEEDS, Outcome,
-    REKEY_SEEDS, RESCUE_SEEDS, SCHEDULE_SEEDS, SITE_SEEDS, STANDBY_SEEDS, Sweep, UNFIT_SEEDS,
-    WORK_SEEDS, replay, run, sweep,
+    REKEY_SEEDS, RESCUE_SEEDS, SCHEDULE_SEEDS, SITE_SEEDS, STANDBY_SEEDS, SYNC_SEEDS, Sweep,
+    UNFIT_SEEDS, WORK_SEEDS, replay, run, sweep,
 };
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -66,6 +66,9 @@ struct Args {
     /// run the scenario of a project whose data is one group, from seed 13000000000 on
     #[argh(switch)]
     sites: bool,
+    /// run the scenario of a PostgreSQL with `standby: sync`, from seed 14000000000 on
+    #[argh(switch)]
+    sync: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -172,6 +175,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         Args { rekey: true, .. } => REKEY_SEEDS.start,
         Args { networks: true, .. } => NETWORK_SEEDS.start,
         Args { sites: true, .. } => SITE_SEEDS.start,
+        Args { sync: true, .. } => SYNC_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

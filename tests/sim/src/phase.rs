@@ -19,6 +19,7 @@ use crate::rescue::{advance_rescue, check_rescue};
 use crate::schedules::advance_schedules;
 use crate::sites::{self, advance_sites};
 use crate::standbys::{self, advance_standbys};
+use crate::sync::advance_sync;
 use crate::unfit::advance_unfit;
 use crate::work::advance_work;
 use crate::world::alerts::check_alerts;
@@ -45,6 +46,8 @@ const NEXT_TIME_MAX: Micros = 70 * SECOND;
 const NAMES_RETRY_MAX: Micros = 300 * SECOND;
 /// Further time for an order of a certificate that has failed.
 const ORDER_RETRY_MAX: Micros = 1_000 * SECOND;
+/// Further time for which a standby that was often slow must keep up before its group enters sync.
+const KEEP_UP_MAX: Micros = 300 * SECOND;
 /// Further time for which a path stays listed that has broken again and again.
 const FLAPPING_PATH_MAX: Micros = 480 * SECOND;
 
@@ -119,10 +122,14 @@ pub(crate) fn tick(world: &mut World) {
     advance_rekeys(world);
     advance_standbys(world);
     advance_sites(world);
+    advance_sync(world);
     advance_entry(world);
     advance_networks(world);
     check_words(world);
-    let has_writers = world.moves.is_some() || world.standbys.is_some() || world.sites.is_some();
+    let has_writers = world.moves.is_some()
+        || world.standbys.is_some()
+        || world.sites.is_some()
+        || world.sync.is_some();
     let has_own_work = world.schedules.is_some()
         || world.work.is_some()
         || world.entry.is_some()
@@ -240,6 +247,7 @@ fn heal_max(world: &World) -> Micros {
         (Some(_), _) => HEAL_MAX + NEXT_TIME_MAX,
         (_, Some(_)) => HEAL_MAX + NAMES_RETRY_MAX,
         (None, None) if world.rekeys.is_some() => HEAL_MAX + ORDER_RETRY_MAX,
+        (None, None) if world.sync.is_some() => HEAL_MAX + KEEP_UP_MAX,
         (None, None) => HEAL_MAX,
     }
 }

@@ -12,6 +12,7 @@ use crate::rescue::{RESCUE_SEEDS, Rescue};
 use crate::schedules::{SCHEDULE_SEEDS, Schedules};
 use crate::sites::Sites;
 use crate::standbys::{Milestone, STANDBY_SEEDS, Standbys};
+use crate::sync::SyncScenario;
 use crate::trace::Detail;
 use crate::unfit::{UNFIT_SEEDS, Unfit};
 use crate::work::{WORK_SEEDS, Workload};
@@ -53,7 +54,7 @@ pub struct Outcome {
     pub moves: MoveTally,
     pub entry: EntryTally,
     pub networks: NetworkTally,
-    /// The events of the scenarios of standbys and sites, each with its number.
+    /// The events of the scenarios of standbys, sites and sync, each with its number.
     pub milestones: BTreeMap<Milestone, u64>,
     /// The drains, stops and deletions that were asked for while work of a kind went on.
     pub met: BTreeSet<(Disruption, WorkKind)>,
@@ -101,7 +102,8 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     let (hash, events) = (trace.hash(), trace.count());
     let lines = trace.into_lines();
     let of_sites = world.sites.map(|scenario| scenario.milestones);
-    let milestones = world.standbys.map(|scenario| scenario.milestones).or(of_sites);
+    let of_sync = world.sync.map(|scenario| scenario.milestones);
+    let milestones = world.standbys.map(|scenario| scenario.milestones).or(of_sites).or(of_sync);
     Outcome {
         seed,
         hash,
@@ -185,11 +187,11 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let has_standbys = STANDBY_SEEDS.contains(&seed)
         || matches!(bug, Some(Bug::LatePointTime | Bug::NoHistoryGuard | Bug::UnwatchedData));
     let standbys = has_standbys.then(|| Standbys::new(seed, bug, &mut random));
-    let plan = match &standbys {
-        Some(scenario) => plan.with_standbys(scenario, &mut random),
-        None => plan,
-    };
-    let rescues_standbys = standbys.as_ref().is_some_and(Standbys::has_rescue);
+    let plan = plan.with_standbys(standbys.as_ref(), &mut random);
+    let sync = SyncScenario::draw(seed, bug, &mut random);
+    let plan = plan.with_sync(sync.as_ref(), &mut random);
+    let rescues_standbys = standbys.as_ref().is_some_and(Standbys::has_rescue)
+        || sync.as_ref().is_some_and(SyncScenario::has_rescue);
     let rescue = if rescues_standbys { Some(Rescue::on_demand(&mut random)) } else { rescue };
     let has_entry = ENTRY_SEEDS.contains(&seed) || bug.is_some_and(Bug::is_of_entry);
     let entry = has_entry.then(|| EntryScenario::draw(bug, &mut random));
@@ -203,7 +205,8 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let sites = Sites::draw(seed, bug, &mut random);
     let plan = plan.with_sites(sites.as_ref(), &mut random);
     // These scenarios use commands of the newest level.
-    let has_data = has_backups || has_work || has_moves || has_standbys || sites.is_some();
+    let has_data =
+        has_backups || has_work || has_moves || has_standbys || sites.is_some() || sync.is_some();
     let is_newest = has_data || has_entry || has_rekeys || has_networks || unfit.is_some();
     let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
@@ -220,6 +223,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         moves,
         standbys,
         sites,
+        sync,
         entry,
         rekeys,
         networks,
@@ -237,6 +241,9 @@ fn trace_scenario(world: &mut World, seed: u64) {
         world.trace.note(0, &[], || scenario.describe());
     }
     if let Some(scenario) = &world.sites {
+        world.trace.note(0, &[], || scenario.describe());
+    }
+    if let Some(scenario) = &world.sync {
         world.trace.note(0, &[], || scenario.describe());
     }
     if let Some(scenario) = &world.entry {
@@ -261,6 +268,8 @@ fn inject_state_bug(bug: Option<Bug>) {
         Some(Bug::LostInstancesKept) => Some(jaco_state::InjectedBug::LostInstancesKept),
         Some(Bug::DrainedBesideRuns) => Some(jaco_state::InjectedBug::DrainedBesideRuns),
         Some(Bug::StoppedBesideSchedules) => Some(jaco_state::InjectedBug::StoppedBesideSchedules),
+        Some(Bug::UnnumberedReports) => Some(jaco_state::InjectedBug::SyncReportWithoutNumber),
+        Some(Bug::SwitchWithoutRecord) => Some(jaco_state::InjectedBug::SwitchIgnoresSyncRecord),
         _ => None,
     });
 }

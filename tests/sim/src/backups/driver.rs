@@ -19,6 +19,7 @@ use crate::phase::Phase;
 use crate::queue::{Micros, SECOND};
 use crate::requests::{Owner, RequestKind, start_request};
 use crate::standbys::{drive_standby_duties, maintain_standby};
+use crate::sync::{Trouble, has_trouble};
 use crate::world::World;
 use crate::{sites, standbys, work};
 use jaco_model::command::{Command, DataReport, Maintenance};
@@ -268,6 +269,9 @@ fn fill(
                 return Err("the copy is gone");
             }
             let report = confirm_promotion(world, host, state, operation);
+            if has_trouble(world, host, Trouble::SlowPromotion) {
+                return Ok((step, None));
+            }
             let failed = |fault| DataReport::Failed { operation: id, fault };
             (Step::Done, Some(report.unwrap_or_else(failed)))
         }
@@ -298,12 +302,15 @@ fn confirm_promotion(
 ) -> Result<DataReport, Fault> {
     let anonymous = Vec::new();
     if operation.takes_standby() {
+        if let Some(damage) = standbys::fence_and_lay(world, host, state, operation)? {
+            return Ok(damage);
+        }
         let data_as_of = standbys::settle_for_promotion(world, host, state, operation)?;
         return Ok(DataReport::Settled {
             operation: operation.id,
             data_as_of,
             log_as_of: None,
-            fingerprint: None,
+            fingerprint: standbys::fingerprint_for(world, host, state, operation),
             anonymous,
         });
     }

@@ -15,6 +15,7 @@ use crate::rekeys::check_rekeys_finished;
 use crate::schedules::{RELEASE, check_schedules_recovered};
 use crate::sites::check_site_settled;
 use crate::standbys::check_standbys_current;
+use crate::sync::check_in_sync;
 use crate::work::check_work_deleted;
 use crate::world::{World, check_certificates};
 use jaco_model::entity::{AuditEvent, AuditType, Node, NodeStatus, Replica};
@@ -83,6 +84,7 @@ pub(crate) fn settled_but_for_paths(world: &World) -> Result<(), String> {
     check_moves_ended(world).map_err(|what| format!("invariant 258: {what}"))?;
     // No standby is placed across a listed path.
     if check_paths_cleared(state).is_ok() {
+        check_in_sync(world).map_err(|what| format!("invariant 334: {what}"))?;
         check_site_settled(world).map_err(|what| format!("invariant 258: {what}"))?;
         check_standbys_current(world).map_err(|what| format!("invariant 258: {what}"))?;
     }

@@ -15,7 +15,7 @@ mod words;
 use crate::event::{EngineOp, HostId};
 use crate::host::Host;
 use crate::world::{World, lineages};
-use crate::{backups, moves, rekeys, schedules, sites, standbys};
+use crate::{backups, moves, rekeys, schedules, sites, standbys, sync};
 use jaco_raft_core::eraftpb::{Message, MessageType};
 use jaco_raft_core::{Batch, Committed, DurableLog, Effect, Members, Role};
 use jaco_runtime_core::Effect as RuntimeEffect;
@@ -133,6 +133,7 @@ pub(crate) fn state_changed(world: &mut World, host: HostId) {
     schedules::check_records(world);
     standbys::track_primaries(world);
     sites::track_parts(world);
+    sync::track_records(world);
     backups::check_no_replaced_instance(world);
     moves::track_switches(world);
     rekeys::check_certificates_kept(world);

@@ -117,7 +117,7 @@ fn write_to(world: &mut World, host: HostId, volume: &str) {
 
 /// Cuts the power of a host.
 pub(crate) fn lose_unsynced_files(world: &mut World, host: HostId) {
-    if write_rate(world).is_none() && world.sites.is_none() {
+    if write_rate(world).is_none() && world.sites.is_none() && world.sync.is_none() {
         return;
     }
     let World { hosts, random, .. } = world;

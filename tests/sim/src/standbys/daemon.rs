@@ -7,6 +7,7 @@
 //! sent_log      PostgreSQL's log in that agent
 //! kept_log      the same log beside the standby
 //! notes         the work files, and the notes of copies that outlast a daemon
+//! sync          the tap, the streamed log and the fence
 //! ```
 
 mod feed;
@@ -15,11 +16,15 @@ mod maintenance;
 mod notes;
 mod sent_log;
 mod source_agent;
+mod sync;
 
 pub(crate) use feed::{location_of, request_point};
 pub(crate) use kept_log::settle_and_lay;
 pub(crate) use maintenance::{maintain_standby, settle_for_promotion};
 pub(crate) use notes::{Notes, locations, report_found_copies};
+pub(crate) use sync::{
+    drive_log_agents, drive_supervisors, fence_and_lay, fingerprint_for, plan_sync, trial_promotion,
+};
 
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
@@ -33,9 +38,10 @@ use jaco_model::command::{Command, DataReport};
 use jaco_model::entity::GroupKey;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
-use jaco_volumes_core::standby_at;
+use jaco_volumes_core::{SyncPlan, standby_at};
 use maintenance::Held;
 use std::collections::BTreeMap;
+use sync::{LogAgent, Supervisor};
 
 /// The time after which a silent connection is given up.
 const SILENCE_MAX: Micros = 6 * SECOND;
@@ -51,6 +57,9 @@ pub(crate) struct Memory {
     feeds: BTreeMap<GroupKey, Feed>,
     /// The epoch of the cluster in which the notes were last compared with the state.
     compared_in: Option<u64>,
+    plan: SyncPlan,
+    supervisor: Option<Supervisor>,
+    log_agent: Option<LogAgent>,
 }
 
 /// A task that reports to the leader. None of them holds up another.
@@ -64,6 +73,7 @@ pub(crate) enum Duty {
     Age(u64),
     Halts,
     FoundCopies,
+    OldPrimaries,
 }
 
 impl Memory {
@@ -89,6 +99,7 @@ pub(crate) fn drive_standby_duties(world: &mut World, host: HostId, state: &Stat
     feed::report_halts(world, host, state, me);
     maintenance::keep_ages(world, host, state, me);
     notes::close_ended_work(world, host, state);
+    sync::check_old_primaries(world, host, state, me);
     if let Some(memory) = memory_mut(world, host) {
         memory
             .held

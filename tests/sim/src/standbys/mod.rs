@@ -21,8 +21,9 @@ mod switches;
 mod versions;
 
 pub(crate) use daemon::{
-    Duty, Memory, Notes, drive_standby_duties, locations, maintain_standby, settle_and_lay,
-    settle_for_promotion,
+    Duty, Memory, Notes, drive_log_agents, drive_standby_duties, drive_supervisors, fence_and_lay,
+    fingerprint_for, location_of, locations, maintain_standby, plan_sync, report_found_copies,
+    settle_and_lay, settle_for_promotion, trial_promotion,
 };
 pub(crate) use data::{
     check_writes_listed, checking_refresh, forgive_loss, note_copy_removal, write_version,
@@ -146,6 +147,12 @@ pub enum Milestone {
     HoldDown,
     /// A drain has left neither a primary nor a standby on its node.
     Evacuation,
+    InSync,
+    LivePoint,
+    /// A standby in sync has taken over.
+    SyncPromotion,
+    /// An old primary has become the standby.
+    ReusedPrimary,
 }
 
 impl Milestone {
@@ -188,6 +195,18 @@ impl Milestone {
         Milestone::Evasion,
         Milestone::HoldDown,
         Milestone::Evacuation,
+    ];
+
+    pub const OF_SYNC: [Milestone; 9] = [
+        Milestone::InSync,
+        Milestone::LivePoint,
+        Milestone::SyncPromotion,
+        Milestone::ReusedPrimary,
+        Milestone::Halt,
+        Milestone::ManualPromotion,
+        Milestone::MoveToStandby,
+        Milestone::MoveElsewhere,
+        Milestone::Restore,
     ];
 }
 
@@ -266,7 +285,8 @@ impl Standbys {
 }
 
 impl Plan {
-    pub(crate) fn with_standbys(self, scenario: &Standbys, random: &mut Random) -> Plan {
+    pub(crate) fn with_standbys(self, scenario: Option<&Standbys>, random: &mut Random) -> Plan {
+        let Some(scenario) = scenario else { return self };
         let plan = self.with_story(scenario.n_nodes, scenario.is_quiet, random);
         if scenario.has_rescue() { plan.until_rescue() } else { plan }
     }
@@ -303,7 +323,7 @@ pub(crate) fn advance_standbys(world: &mut World) {
     moves::let_containers_write(world);
     backups::drive_all_volumes(world);
     for host in (0..world.hosts.len()).map(HostId) {
-        daemon::report_found_copies(world, host);
+        report_found_copies(world, host);
     }
     moves::end_torn_writes(world);
     switches::note_service(world);
@@ -318,6 +338,8 @@ pub(crate) fn advance_standbys(world: &mut World) {
 
 pub(crate) fn count(world: &mut World, milestone: Milestone) {
     if let Some(scenario) = &mut world.standbys {
+        *scenario.milestones.entry(milestone).or_default() += 1;
+    } else if let Some(scenario) = &mut world.sync {
         *scenario.milestones.entry(milestone).or_default() += 1;
     } else if let Some(scenario) = &mut world.sites {
         *scenario.milestones.entry(milestone).or_default() += 1;

@@ -11,7 +11,7 @@ use crate::hopeless::hopeless_reply;
 use crate::networks::site;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::unfit::{self, Ailment};
-use crate::{backups, faults, moves, schedules, sites, standbys};
+use crate::{backups, faults, moves, schedules, sites, standbys, sync};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{
@@ -206,6 +206,7 @@ fn started(world: &mut World, host: HostId, container: String) {
     moves::check_data_at_start(world, host, &container);
     standbys::check_left_copies(world);
     sites::start_program(world, host, &container);
+    sync::start_server(world, host, &container);
     check_one_shot_start(world, host, &container);
     schedules::run_started(world, host, &container);
     let this = world.host_mut(host);

@@ -264,6 +264,12 @@ fn inject_bug(world: &World, config: &mut Config) {
             | Bug::BlindRecords
             | Bug::UnreportedRoutes
             | Bug::UnprovenAddress
+            | Bug::NoFence
+            | Bug::EarlyHeld
+            | Bug::ReleaseByTimeout
+            | Bug::UnnumberedReports
+            | Bug::SwitchWithoutRecord
+            | Bug::SwitchAsWithdrawal
             | Bug::UncutLog
             | Bug::ManualSurvival
             | Bug::ForgottenRepositories

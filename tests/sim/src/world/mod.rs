@@ -52,6 +52,7 @@ use crate::rescue::Rescue;
 use crate::schedules::Schedules;
 use crate::sites::Sites;
 use crate::standbys::Standbys;
+use crate::sync::SyncScenario;
 use crate::trace::{Detail, Trace};
 use crate::unfit::Unfit;
 use crate::work::Workload;
@@ -96,6 +97,8 @@ pub(crate) struct World {
     pub(crate) standbys: Option<Standbys>,
     /// Set in the scenario of sites.
     pub(crate) sites: Option<Sites>,
+    /// Set in the scenario of `standby: sync`.
+    pub(crate) sync: Option<SyncScenario>,
     /// Set in the scenario of the entry, and for its cells of the table of work.
     pub(crate) entry: Option<EntryScenario>,
     /// Set in the scenario of networks.
@@ -154,6 +157,7 @@ impl World {
             moves: None,
             standbys: None,
             sites: None,
+            sync: None,
             entry: None,
             networks: None,
             link: Link::default(),

@@ -24,7 +24,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 27] = [
+const INVARIANTS: [(Bug, &str); 33] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -52,6 +52,12 @@ const INVARIANTS: [(Bug, &str); 27] = [
     (Bug::UncutLog, "invariant 324"),
     (Bug::ManualSurvival, "invariant 325"),
     (Bug::ForgottenRepositories, "invariant 326"),
+    (Bug::NoFence, "invariant 328"),
+    (Bug::EarlyHeld, "invariant 328"),
+    (Bug::ReleaseByTimeout, "invariant 328"),
+    (Bug::UnnumberedReports, "invariant 328"),
+    (Bug::SwitchWithoutRecord, "invariant 329"),
+    (Bug::SwitchAsWithdrawal, "invariant 328"),
 ];
 
 #[test]

@@ -4,8 +4,8 @@ use jaco_model::entity::DataPhase;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_sim::{
     BACKUP_SEEDS, Detail, FollowStory, MOVE_SEEDS, Milestone, NETWORK_SEEDS, NetworkTally, Outcome,
-    REKEY_SEEDS, RESCUE_SEEDS, RekeyTally, SCHEDULE_SEEDS, SITE_SEEDS, STANDBY_SEEDS, WORK_SEEDS,
-    play_follow_story, replay, run, run_twice,
+    REKEY_SEEDS, RESCUE_SEEDS, RekeyTally, SCHEDULE_SEEDS, SITE_SEEDS, STANDBY_SEEDS, SYNC_SEEDS,
+    SYNC_STORY_SEEDS, WORK_SEEDS, play_follow_story, replay, run, run_twice,
 };
 use std::fs;
 use std::path::Path;
@@ -203,6 +203,22 @@ fn a_site_meets_each_bad_day_and_stays_at_one_instant() {
         outcome.milestones.contains_key(milestone)
     });
     assert!(missed.is_empty(), "no seed has reached {missed:?}");
+}
+
+#[test]
+fn a_database_in_sync_loses_no_commit_with_either_host() {
+    let outcomes = passing(SYNC_STORY_SEEDS.take(4));
+    assert!(outcomes[0].milestones.contains_key(&Milestone::SyncPromotion));
+}
+
+/// The seeds after those of the stories add random faults.
+#[test]
+fn a_database_in_sync_meets_each_bad_day() {
+    let outcomes = passing(SYNC_SEEDS.start..SYNC_STORY_SEEDS.end + SHARD);
+    for milestone in Milestone::OF_SYNC {
+        let is_reached = outcomes.iter().any(|outcome| outcome.milestones.contains_key(&milestone));
+        assert!(is_reached, "no seed has reached {milestone:?}");
+    }
 }
 
 #[test]

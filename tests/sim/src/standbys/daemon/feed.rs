@@ -22,7 +22,7 @@ use jaco_refresh::memory::Messages;
 use jaco_refresh::{History, Ledger, SourceSide};
 use jaco_runtime_core::volume_location;
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{Cadence, FeedTerms, Permission, may_feed, standby_at};
+use jaco_volumes_core::{Cadence, FeedTerms, LiveCadence, Permission, may_feed, standby_at};
 use std::collections::VecDeque;
 
 const HALT_CHECK_INTERVAL: Micros = 2 * SECOND;
@@ -31,6 +31,7 @@ const HALT_CHECK_INTERVAL: Micros = 2 * SECOND;
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     pub(super) cadence: Cadence,
+    pub(super) live_cadence: LiveCadence,
     /// A caller waits for a point with all writes so far.
     pub(super) is_requested: bool,
     stream: Option<Stream>,
@@ -222,6 +223,11 @@ pub(super) fn report_halts(world: &mut World, host: HostId, state: &State, me: &
     if !world.now.is_multiple_of(HALT_CHECK_INTERVAL) {
         return;
     }
+    if is_halting(world, host) {
+        for container in world.host(host).engine.running() {
+            world.end_process(host, container, 137);
+        }
+    }
     for (standby, place) in state.placed_standbys() {
         let is_known = standby.halted_since.is_some();
         let is_watched = place.source == *me && (place.phase.is_whole() || is_known);
@@ -239,6 +245,13 @@ pub(super) fn report_halts(world: &mut World, host: HostId, state: &State, me: &
     }
 }
 
+/// Returns true if nothing can release the commits of a group in sync.
+fn is_halting(world: &World, host: HostId) -> bool {
+    let process = world.host(host).running();
+    let supervisor = process.and_then(|process| process.volumes.standbys.supervisor.as_ref());
+    supervisor.is_some_and(|supervisor| supervisor.core.is_halting())
+}
+
 /// Returns `None` if the node cannot tell at present.
 fn is_halted(
     world: &World,
@@ -250,7 +263,9 @@ fn is_halted(
     let this = world.host(host);
     let group = state.group(key)?;
     let instances = state.group_instances(&group);
-    let is_gone = if this.is_disconnected {
+    let is_gone = if is_halting(world, host) {
+        true
+    } else if this.is_disconnected {
         state.nodes.get(me)?.lacks_engine()
     } else if instances.iter().any(|instance| instance.status.state.has_process()) {
         false

@@ -3,6 +3,7 @@
 use super::feed::Frame;
 use super::kept_log::{log_name, state_with_log};
 use super::notes::kept_parts;
+use super::sync::{LogAgent, awaits_old_primary, is_fenced};
 use super::{
     Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, feed, interrupted, is_reporting, locations,
     memory_mut, report_for, since_boot,
@@ -17,7 +18,7 @@ use crate::standbys::{Milestone, count, data};
 use crate::world::World;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::entity::{
-    DataOperation, GroupKey, PromotionCause, Role, Standby, StandbyPlace, VolumeCopy, numbered_copy,
+    DataOperation, GroupKey, Role, Standby, StandbyPlace, VolumeCopy, numbered_copy,
 };
 use jaco_model::spec::StandbySpec;
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
@@ -25,7 +26,7 @@ use jaco_refresh::Step;
 use jaco_refresh::memory::Messages;
 use jaco_state::State;
 use jaco_volumes_core::{
-    AgeDuties, Tracker, may_feed, primary_lost_since, should_maintain, standby_at,
+    AgeDuties, PromotionChecks, Tracker, may_feed, primary_lost_since, should_maintain, standby_at,
 };
 use jaco_wal::Store;
 use jaco_wire::agent::{StandbyNews, StandbyState};
@@ -202,7 +203,7 @@ fn keep_trying(world: &mut World, view: View<'_>, held: &mut Held) {
 /// Lists the parts, or else creates the copies and starts both agents. All wait for the engines.
 fn open_stream(world: &mut World, view: View<'_>, held: &mut Held) -> Progress {
     let View { host, state, standby, place } = view;
-    if world.host(host).engine.mode != Mode::Up {
+    if world.host(host).engine.mode != Mode::Up || is_fenced(world, host, state, place) {
         return Ok(None);
     }
     if place.phase.is_whole()
@@ -223,6 +224,9 @@ fn open_stream(world: &mut World, view: View<'_>, held: &mut Held) -> Progress {
         copies.iter().filter_map(|copy| found.iter().find(|part| part.name == copy.key.name));
     let volumes = Vec::from_iter(sources.map(|part| part.volume.clone()));
     if volumes.len() < found.len().max(copies.len()) {
+        if awaits_old_primary(world, state, standby, place) {
+            return Ok(None);
+        }
         let parts = found.into_iter().map(|found| found.part).collect();
         return Ok(Some(StandbyReport::Listed { parts }));
     }
@@ -233,6 +237,7 @@ fn open_stream(world: &mut World, view: View<'_>, held: &mut Held) -> Progress {
             engine.reopen_copies(state, &copies, place.id)?;
         }
         for copy in &copies {
+            engine.reopen_old_primary(copy);
             if let Some(taken) = create(engine, state, copy)? {
                 return Ok(Some(StandbyReport::Hindered { cause: Some(taken) }));
             }
@@ -299,7 +304,8 @@ fn start_agents(
     let log = Store::open(engine.notes.pieces(&volumes)?)?;
     let name = log_name(agent.ledger()).unwrap_or_default().to_owned();
     agent.require(log.histories(&name));
-    let state = state_with_log(agent.ledger(), log.time(&name));
+    let state =
+        state_with_log(agent.ledger(), log.time(&name).or(engine.notes.streamed_time(&volumes[0])));
     let takes_refreshes = matches!(state, StandbyState::Whole { .. })
         || (state == StandbyState::Filling && !is_whole);
     if !takes_refreshes {
@@ -307,6 +313,11 @@ fn start_agents(
     }
     held.tracker.record(&StandbyNews { state, age: None }, since_boot(world));
     let copy = PartSet { host, volumes };
+    if let Some(memory) = memory_mut(world, host)
+        && !memory.log_agent.as_ref().is_some_and(|agent| agent.is_for(place))
+    {
+        memory.log_agent = Some(LogAgent::new(place.clone(), copy.first()));
+    }
     feed::start_source_agent(world, peer, place.id, number, (&source, &copy))?;
     held.stream = Some(Stream {
         number,
@@ -379,7 +390,9 @@ fn take_message(
     })?;
     if let Step::Advanced(_, timing) = step {
         let age = timing.age_after(Millis((world.now - stream.answered_at) / MILLI));
-        let state = state_with_log(stream.agent.ledger(), stream.log_time());
+        let notes = &world.host(stream.copy.host).engine.notes;
+        let log_time = stream.log_time().or(notes.streamed_time(&stream.copy.volumes[0]));
+        let state = state_with_log(stream.agent.ledger(), log_time);
         let news = StandbyNews { state, age: Some(age) };
         tracker.record(&news, since_boot(world));
         world.host_mut(stream.copy.host).engine.notes.own.extend(stream.copy.volumes.clone());
@@ -426,7 +439,7 @@ pub(crate) fn settle_for_promotion(
         StandbyState::Filling => return Err(no_standby()),
         StandbyState::Damaged(reason) => return Err(reason),
     };
-    if operation.as_promotion().is_some_and(|work| work.cause == PromotionCause::Auto) {
+    if PromotionChecks::of(state, operation).limits_age {
         let spec = state.group(&operation.group).and_then(|group| group.standby);
         let max_age = spec.map_or(StandbySpec::MAX_AGE, |spec| spec.max_age);
         let now = since_boot(world);

@@ -3,6 +3,7 @@
 //! The work files are on the disk in memory of the first copy, which has those of one standby at most.
 
 use super::kept_log::log_name;
+use super::sync::lay_stream;
 use super::{Duty, changed, report_for, settle_and_lay};
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
@@ -10,12 +11,12 @@ use crate::standbys::{Milestone, count};
 use crate::world::World;
 use jaco_model::command::{DataReport, FoundCopy};
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_refresh::{Destination, History, Inheritance, Ledger, WorkFile};
 use jaco_state::State;
-use jaco_volumes_core::{AgeRecord, is_misjudged, needs_settling};
-use jaco_wal::Store;
-use jaco_wal::memory::MemoryPieces;
+use jaco_volumes_core::{AgeRecord, Fence, is_misjudged, needs_settling};
+use jaco_wal::memory::{MemoryPieces, MemoryStream};
+use jaco_wal::{Receipt, Store};
 use jaco_wire::agent::StandbyState;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +33,9 @@ pub(crate) struct Notes {
     whole: BTreeMap<String, WholeCopy>,
     /// By the id of the standby.
     pub(crate) ages: BTreeMap<u64, AgeRecord>,
+    pub(super) fences: BTreeMap<u64, Fence>,
+    /// A tap has begun to make commits wait, and nothing has released them.
+    pub(super) may_commits_wait: bool,
 }
 
 /// The standby whose work files a copy has.
@@ -41,6 +45,8 @@ struct StandbyWork {
     keys: Vec<CopyKey>,
     volumes: Vec<String>,
     pieces: MemoryPieces,
+    /// `None` until a log is streamed.
+    stream: Option<MemoryStream>,
 }
 
 pub(crate) fn locations(copies: &[&VolumeCopy]) -> Vec<String> {
@@ -66,8 +72,26 @@ impl Notes {
         Ok(&mut self.work.get_mut(&volumes[0]).ok_or_else(changed)?.pieces)
     }
 
+    /// Returns the files of the streamed log beside the first copy of a standby.
+    pub(super) fn stream(&self, first: &str) -> Option<&MemoryStream> {
+        self.work.get(first)?.stream.as_ref()
+    }
+
+    pub(crate) fn stream_mut(&mut self, first: &str) -> Result<&mut MemoryStream, Fault> {
+        Ok(self.work.get_mut(first).ok_or_else(changed)?.stream.get_or_insert_default())
+    }
+
+    pub(super) fn streamed_time(&self, first: &str) -> Option<WallMs> {
+        Receipt::read(self.stream(first)?).ok()?.time()
+    }
+
     pub(crate) fn lose_unsynced_log(&mut self, seed: u64) {
-        self.work.values_mut().for_each(|work| work.pieces.crash(seed));
+        for work in self.work.values_mut() {
+            work.pieces.crash(seed);
+            if let Some(stream) = &mut work.stream {
+                stream.crash(seed);
+            }
+        }
     }
 
     /// Returns true while a state that was set back misjudges a copy.
@@ -125,7 +149,7 @@ impl Engine {
             self.remove_work(&first)?;
             let keys = copies.iter().map(|copy| copy.key.clone()).collect();
             let pieces = MemoryPieces::default();
-            self.notes.work.insert(first, StandbyWork { id, keys, volumes, pieces });
+            self.notes.work.insert(first, StandbyWork { id, keys, volumes, pieces, stream: None });
         }
         Ok(())
     }
@@ -163,6 +187,18 @@ impl Engine {
         Ok(())
     }
 
+    /// Lets a standby fill a copy that is an old primary.
+    pub(super) fn reopen_old_primary(&mut self, copy: &VolumeCopy) {
+        if copy.takeover.is_some()
+            && let Some(marker) = self.markers.get_mut(&copy.location())
+            && marker.role == Role::Retired
+        {
+            marker.role = Role::Filling;
+            self.notes.forget(&copy.location());
+            self.notes.own.insert(copy.location());
+        }
+    }
+
     /// Describes copies that a move has left, and that no agent has maintained yet.
     pub(super) fn inheritance(&self, copies: &[&VolumeCopy]) -> Option<Inheritance> {
         let mut histories = Vec::new();
@@ -190,6 +226,9 @@ impl Engine {
         volumes: &[String],
         inheritance: Option<Inheritance>,
     ) -> Result<StandbyState, Fault> {
+        if let Some(files) = self.notes.stream(&volumes[0]).cloned() {
+            return Ok(self.write_parts(volumes, |parts| lay_stream(parts, &files))?.state);
+        }
         let pieces = self.notes.pieces(volumes)?.clone();
         self.write_parts(volumes, |parts| settle_and_lay(parts, pieces, inheritance))
     }

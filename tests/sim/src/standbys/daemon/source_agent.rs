@@ -2,6 +2,8 @@
 //!
 //! A look goes on one [`Stage`] at a time, and anything can happen between two of them.
 
+mod streamed;
+
 use super::feed::{Feed, Frame, Link};
 use super::sent_log::SentLog;
 use super::since_boot;
@@ -9,8 +11,10 @@ use crate::backups;
 use crate::bug::Bug;
 use crate::parts::PartSet;
 use crate::standbys::{Milestone, Site, count, data};
+use crate::sync::server_on;
 use crate::world::World;
 use jaco_kit_core::Mono;
+use jaco_model::spec::StandbySpec;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_refresh::memory::Messages;
 use jaco_refresh::{
@@ -22,6 +26,7 @@ use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{Circumstances, Round};
 use jaco_wire::agent::{Finding, LogMark, Looked};
 use std::time::Duration;
+use streamed::StreamedLook;
 
 /// The longest wait for the runtime's core to reserve a hold.
 const RESERVE_MAX: Duration = Duration::from_secs(10);
@@ -75,6 +80,7 @@ struct Moment {
 #[derive(Debug)]
 enum Stage {
     Compare,
+    Streamed(StreamedLook),
     Fill,
     /// Sends the log up to the mark of files that have not changed.
     ConfirmFiles(LogMark),
@@ -293,7 +299,9 @@ fn begin_look(
 ) -> Result<Option<Look>, Fault> {
     let every = agent.group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std);
     let is_whole = state.whole_standby(&agent.group.key).is_some();
-    let around = Circumstances { every, is_whole, may_capture: true, is_pause: true };
+    let is_streamed = agent.group.standby.as_ref().is_some_and(StandbySpec::is_sync);
+    let may_capture = !is_streamed || server_on(world, agent.source.host).is_none();
+    let around = Circumstances { every, is_whole, may_capture, is_pause: true };
     let round = match feed.cadence.next(around, since_boot(world)) {
         _ if feed.is_requested => Round::Capture { is_forced: false },
         Round::Wait(_) => return Ok(None),
@@ -313,9 +321,15 @@ fn take_stage(
     (look, stage): (Look, Stage),
 ) -> Result<Option<Stage>, Fault> {
     let now = since_boot(world);
+    if matches!(stage, Stage::Compare)
+        && let Some(next) = streamed::begin(world, feed, agent, look)?
+    {
+        return Ok(Some(next));
+    }
     let parts = &world.host(agent.source.host).engine.parts(&agent.source.volumes)?;
     let next = match stage {
         Stage::Compare => agent.compare(world, look, parts)?,
+        Stage::Streamed(streamed) => streamed.advance(world, feed, agent, look)?,
         Stage::Fill => {
             agent.side.fill(parts, &agent.pipe)?;
             agent.has_filled = true;
@@ -363,7 +377,7 @@ fn take_stage(
 
 fn ask_for_pause(world: &mut World, state: &State, agent: &mut SourceAgent) {
     // A new log needs its point even of files that have not changed.
-    if agent.side.is_whole() && world.sites.is_none() {
+    if agent.side.is_whole() && world.sites.is_none() && world.sync.is_none() {
         data::check_pause_is_needed(world, &agent.source.first(), &agent.copy);
     }
     let hold = world.random.next() | HOLD_FLAG;

@@ -1,0 +1,35 @@
+//! A daemon's part in `standby: sync`, for the one group of that scenario.
+//!
+//! ```text
+//! supervisor  the source's core, its tap and its orders
+//! relay       the source's end of a streamed log
+//! log_agent   the standby's end
+//! takeover    the fence, the laying of the log, and the check of an old primary
+//! ```
+
+mod log_agent;
+mod relay;
+mod supervisor;
+mod takeover;
+
+pub(super) use log_agent::LogAgent;
+pub(crate) use log_agent::drive_log_agents;
+pub(super) use supervisor::{Supervisor, with_supervisor};
+pub(crate) use supervisor::{drive_supervisors, plan_sync};
+pub(super) use takeover::{awaits_old_primary, check_old_primaries, is_fenced, lay_stream};
+pub(crate) use takeover::{fence_and_lay, fingerprint_for, trial_promotion};
+
+use crate::event::HostId;
+use crate::world::World;
+use jaco_model::NodeId;
+use jaco_state::State;
+use std::sync::Arc;
+
+/// Returns the state and the node of a daemon that can take a step.
+fn active_daemon(world: &World, host: HostId) -> Option<(Arc<State>, NodeId)> {
+    if world.host(host).paused_until.is_some() {
+        return None;
+    }
+    let process = world.host(host).running()?;
+    Some((process.published.clone()?, process.me.clone()))
+}

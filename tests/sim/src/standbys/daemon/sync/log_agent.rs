@@ -1,0 +1,210 @@
+//! The standby's end of a streamed log, as in `src/agent/refresh/log_agent.rs`, with its daemon's calls.
+
+use super::active_daemon;
+use super::relay::Relay;
+use super::takeover::streamed_point;
+use crate::bug::Bug;
+use crate::engine::Mode;
+use crate::event::HostId;
+use crate::moves::{gone, killed};
+use crate::queue::{Micros, SECOND};
+use crate::standbys::daemon::{check_agent, memory_mut, since_boot};
+use crate::standbys::{Site, disk_of};
+use crate::sync::{Trouble, has_trouble};
+use crate::world::World;
+use jaco_model::entity::StandbyPlace;
+use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::{Destination, Ledger, WorkFile};
+use jaco_volumes_core::{Permission, may_feed, should_maintain, should_stream, standby_at};
+use jaco_wal::{Received, StreamStore};
+use jaco_wire::agent::LogConfirmation;
+
+/// A piece has a few commits.
+const PIECE_BYTES: usize = 1_000;
+
+const SILENCE_MAX: Micros = 10 * SECOND;
+
+/// A slow stream delivers one frame in this time.
+const SLOW_FRAME_TIME: Micros = 3 * SECOND / 2;
+
+/// The agents of one standby's log, one after the other.
+#[derive(Debug)]
+pub(crate) struct LogAgent {
+    place: StandbyPlace,
+    /// The copy that has the work files.
+    copy: Site,
+    /// The store of the agent that runs, and the start of its engine.
+    running: Option<(StreamStore, u64)>,
+    /// As in [`Relay::opened_at`].
+    call: Option<Micros>,
+    heard_at: Micros,
+}
+
+pub(crate) fn drive_log_agents(world: &mut World) {
+    for host in world.host_ids() {
+        let Some((state, me)) = active_daemon(world, host) else { continue };
+        let agent = memory_mut(world, host).and_then(|memory| memory.log_agent.take());
+        let Some(mut agent) = agent else { continue };
+        let id = agent.place.id;
+        let never_ends = world.plan.bug == Some(Bug::NoFence);
+        let is_maintained = should_maintain(&state, &me, id)
+            && standby_at(&state, id).is_some_and(|(_, place)| agent.is_for(place));
+        if !is_maintained && !never_ends {
+            continue;
+        }
+        if should_stream(&state, &me, id) || never_ends {
+            if let Err(fault) = agent.step(world) {
+                agent.fail(world, &fault);
+            }
+        } else {
+            agent.running = None;
+        }
+        if let Some(memory) = memory_mut(world, host) {
+            memory.log_agent = Some(agent);
+        }
+    }
+}
+
+impl LogAgent {
+    pub(crate) fn new(place: StandbyPlace, copy: Site) -> LogAgent {
+        LogAgent { place, copy, running: None, call: None, heard_at: 0 }
+    }
+
+    pub(crate) fn is_for(&self, place: &StandbyPlace) -> bool {
+        place.id == self.place.id
+            && place.source == self.place.source
+            && place.copies == self.place.copies
+    }
+
+    fn step(&mut self, world: &mut World) -> Result<(), Fault> {
+        let host = self.copy.host;
+        let is_full = world.host(host).is_disk_full() || has_trouble(world, host, Trouble::NoRoom);
+        if has_trouble(world, host, Trouble::NoAgent) {
+            return Err(killed());
+        }
+        let engine = &mut world.host_mut(host).engine;
+        let files = engine.notes.stream_mut(&self.copy.volume)?;
+        files.is_full = is_full;
+        let Some((mut store, engine_start)) = self.running.take() else {
+            if engine.mode == Mode::Up {
+                self.running = Some((StreamStore::open(files, PIECE_BYTES)?, engine.started_at_ms));
+                self.call = None;
+            }
+            return Ok(());
+        };
+        check_agent(engine, engine_start)?;
+        if world.now > self.heard_at + SILENCE_MAX {
+            self.call = None;
+        }
+        if let Some(source) = self.reachable_source(world) {
+            self.exchange(world, source, &mut store)?;
+        }
+        self.running = Some((store, engine_start));
+        Ok(())
+    }
+
+    fn fail(&mut self, world: &mut World, fault: &Fault) {
+        let host = self.copy.host;
+        self.running = None;
+        world.trace.note(world.now, &[32, host.number()], || {
+            format!("{host}   sync: the log's agent ends: {fault}")
+        });
+        if fault.code == ErrorCode::Internal {
+            world.violate(format!("the log of {} has a defect: {fault}", self.copy));
+        }
+    }
+
+    fn reachable_source(&self, world: &World) -> Option<HostId> {
+        let host = self.copy.host;
+        let source = world.host_of(&self.place.source)?;
+        let is_linked = (world.reaches(host, source) && world.reaches(source, host))
+            || has_trouble(world, source, Trouble::LastingStream);
+        (is_linked && world.host(source).lineage == world.host(host).lineage).then_some(source)
+    }
+
+    fn exchange(
+        &mut self,
+        world: &mut World,
+        source: HostId,
+        store: &mut StreamStore,
+    ) -> Result<(), Fault> {
+        let Some(frames) = self.take_frames(world, source) else {
+            self.call = self.open_call(world, source, store);
+            self.heard_at = world.now;
+            return Ok(());
+        };
+        if frames.is_empty() {
+            return Ok(());
+        }
+        self.heard_at = world.now;
+        let Some(confirmation) = self.store_frames(world, &frames, store)? else { return Ok(()) };
+        if let Some(relay) = self.relay(world, source) {
+            relay.replies.push_back(confirmation);
+        }
+        let now = since_boot(world);
+        let held = memory_mut(world, self.copy.host)
+            .and_then(|memory| memory.held.get_mut(&self.place.id));
+        if let (Some(held), Some(time)) = (held, confirmation.time) {
+            held.tracker.log_reached(time, now);
+        }
+        Ok(())
+    }
+
+    /// Returns the frames that have arrived, or `None` if the call has ended.
+    fn take_frames(&self, world: &mut World, source: HostId) -> Option<Vec<Vec<u8>>> {
+        let sent_by = world.now.saturating_sub(world.sync.as_ref()?.lag);
+        let limit = if has_trouble(world, self.copy.host, Trouble::SlowStream) {
+            usize::from(world.now.is_multiple_of(SLOW_FRAME_TIME))
+        } else {
+            usize::MAX
+        };
+        let frames = &mut self.relay(world, source)?.frames;
+        let n_arrived = frames.partition_point(|(sent_at, _)| *sent_at <= sent_by).min(limit);
+        Some(frames.drain(..n_arrived).map(|(_, frame)| frame).collect())
+    }
+
+    fn relay<'a>(&self, world: &'a mut World, source: HostId) -> Option<&'a mut Relay> {
+        let relay = memory_mut(world, source)?.supervisor.as_mut()?.relay.as_mut();
+        relay.filter(|relay| Some(relay.opened_at) == self.call)
+    }
+
+    fn open_call(
+        &self,
+        world: &mut World,
+        source: HostId,
+        store: &mut StreamStore,
+    ) -> Option<Micros> {
+        let (state, node) = active_daemon(world, source)?;
+        if may_feed(&state, &node, &self.place.node, self.place.id) != Permission::Granted {
+            return None;
+        }
+        let relay = Relay::new(self.place.node.clone(), self.place.id, store.connect(), world.now);
+        memory_mut(world, source)?.supervisor.as_mut()?.relay = Some(relay);
+        Some(world.now)
+    }
+
+    fn store_frames(
+        &self,
+        world: &mut World,
+        frames: &[Vec<u8>],
+        store: &mut StreamStore,
+    ) -> Result<Option<LogConfirmation>, Fault> {
+        let disk = disk_of(world, &self.copy).ok_or_else(|| gone(&self.copy.volume))?;
+        let has_journal = disk.read_work(WorkFile::OpenJournal, 0, &mut [])?
+            || disk.read_work(WorkFile::CompleteJournal, 0, &mut [])?;
+        store.point = streamed_point(&Ledger::decode(disk.read_ledger()?));
+        let files = world.host_mut(self.copy.host).engine.notes.stream_mut(&self.copy.volume)?;
+        for frame in frames {
+            if store.receive(frame, files)? == Received::OlderSource {
+                return Err(Fault::new(
+                    ErrorCode::Internal,
+                    "a source with all its log is refused",
+                ));
+            }
+        }
+        if !has_journal {
+            store.trim(files)?;
+        }
+        store.confirm(files)
+    }
+}

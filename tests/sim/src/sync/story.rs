@@ -1,0 +1,478 @@
+//! The stories of the scenario. Each begins in sync, and is the script of one bad day with the result
+//! that the manual promises. `play` performs the scripts.
+
+use super::{SYNC_SEEDS, Trouble};
+use crate::bug::Bug;
+use crate::queue::{Micros, SECOND};
+use crate::random::Random;
+use Actor::{Bystander, Primary, Standby};
+use Line::{Ask, Await, Keep, Plan, Recover, Strike};
+use jaco_model::spec::Failover;
+use jaco_volumes_core::SyncPlan;
+
+pub(super) const N_STORIES: u64 = STORIES.len() as u64;
+
+/// The seeds take turns.
+const STORIES: [Story; 37] = [
+    Story::Takeover(Takeover::Loss(Blow::PowerCut)),
+    Story::Takeover(Takeover::Suspicion),
+    Story::Departure(Departure::StandbyLoss(Blow::PowerCut)),
+    Story::Departure(Departure::DaemonRestart(Primary)),
+    Story::Takeover(Takeover::Loss(Blow::Partition)),
+    Story::Takeover(Takeover::Loss(Blow::DaemonEnd)),
+    Story::Takeover(Takeover::Shutdown),
+    Story::Takeover(Takeover::NoWayIn),
+    Story::Takeover(Takeover::Blackout),
+    Story::Takeover(Takeover::AlterSystem),
+    Story::Takeover(Takeover::ForeignStart),
+    Story::Departure(Departure::StandbyLoss(Blow::CutLink)),
+    Story::Departure(Departure::StandbyLoss(Blow::Trouble(Trouble::SlowStream))),
+    Story::Departure(Departure::StandbyLoss(Blow::Trouble(Trouble::NoRoom))),
+    Story::Departure(Departure::FlappingStandby),
+    Story::Departure(Departure::ThirdVoter),
+    Story::Departure(Departure::DaemonRestart(Standby)),
+    Story::Departure(Departure::NoTap),
+    Story::Departure(Departure::ServerEnd),
+    Story::Departure(Departure::Command(Wish::Update)),
+    Story::Departure(Departure::Command(Wish::MoveTo(Standby))),
+    Story::Departure(Departure::Command(Wish::MoveTo(Bystander))),
+    Story::Departure(Departure::Command(Wish::Restore)),
+    Story::Departure(Departure::Manual),
+    Story::Refusal(Refusal::SecondLoss),
+    Story::Refusal(Refusal::EarlyReturn),
+    Story::Refusal(Refusal::DamagedLog),
+    Story::Refusal(Refusal::LateWithdrawal),
+    Story::Stall,
+    Story::DaemonCrash(Primary),
+    Story::DaemonCrash(Standby),
+    Story::AgentCrash(Primary),
+    Story::AgentCrash(Standby),
+    Story::NoLeader,
+    Story::LostMajority,
+    Story::Rescue,
+    Story::LateReports,
+];
+
+/// Waits until the group is in sync, also after a departure for slowness.
+const ENTER: Line = Await(Fact::InSync, 60);
+const LEAVE: Line = Await(Fact::Released, 12);
+const TAKE_OVER: Line = Await(Fact::Switched, 15);
+
+/// The course of one seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Story {
+    Takeover(Takeover),
+    Departure(Departure),
+    Refusal(Refusal),
+    /// The primary's daemon stands still for up to 5 s.
+    Stall,
+    DaemonCrash(Actor),
+    AgentCrash(Actor),
+    /// All nodes fail at once but the primary's and the standby's.
+    NoLeader,
+    /// All nodes fail at once but the primary's.
+    LostMajority,
+    /// The standby's node rescues the cluster, and has not heard that the group has left sync.
+    Rescue,
+    /// The group enters sync again over a slow link, while its earlier reports arrive once more.
+    LateReports,
+}
+
+/// A story in which the standby takes over by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Takeover {
+    Loss(Blow),
+    /// The primary counts as lost while its stream works, and learns of the switch while it runs.
+    Suspicion,
+    Shutdown,
+    /// Neither a tap nor `exec` reaches the server.
+    NoWayIn,
+    /// All hosts lose their power, and that of the primary stays off.
+    Blackout,
+    /// The standby's last point has the setting that makes commits wait.
+    AlterSystem,
+    /// A user starts a server on the old primary.
+    ForeignStart,
+}
+
+/// A story in which the group leaves sync and goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Departure {
+    StandbyLoss(Blow),
+    /// The standby returns, and is lost again while the group enters sync.
+    FlappingStandby,
+    ThirdVoter,
+    DaemonRestart(Actor),
+    NoTap,
+    ServerEnd,
+    Command(Wish),
+    /// An apply takes `sync` away, and the source's daemon crashes at about that time.
+    Manual,
+}
+
+/// A story in which the primary is lost, and the standby must not take over by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// The standby was away before, and returns without the primary.
+    SecondLoss,
+    EarlyReturn,
+    DamagedLog,
+    /// A halted source withdraws its record during the promotion.
+    LateWithdrawal,
+}
+
+/// A host, by its part at the beginning of the story.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Actor {
+    Primary,
+    Standby,
+    /// Another one, which is still on if there is such a one.
+    Bystander,
+}
+
+/// One line of a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Line {
+    /// Assigns the parts.
+    Cast,
+    Wait(Micros),
+    /// Waits for a fact. In a quiet seed it must come within this many seconds.
+    Await(Fact, u64),
+    /// In a quiet seed these facts must hold until the next such line.
+    Keep(&'static [Fact]),
+    Strike(Actor, Blow),
+    /// Ends all that has struck a host.
+    Recover(Actor),
+    /// Tells a daemon of its end.
+    Plan(Actor, SyncPlan),
+    Ask(Wish),
+    /// Loses the majority, and lets the standby's node rescue the cluster.
+    Rescue,
+}
+
+/// A fault of one host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Blow {
+    PowerCut,
+    Partition,
+    /// Only the link between the primary and its standby fails.
+    CutLink,
+    Stall,
+    /// The daemon is killed, and stays away.
+    DaemonEnd,
+    /// The daemon is killed, and systemd starts the next one.
+    DaemonCrash,
+    /// The daemon hands over its leadership, and announces its end.
+    Announcement,
+    EngineHang,
+    /// The engine and its containers end.
+    EngineEnd,
+    ServerEnd,
+    /// `docker run` starts a server on the primary's volume, and stops it.
+    ForeignStart,
+    DamagedLog,
+    Trouble(Trouble),
+}
+
+/// A command of a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wish {
+    Promote,
+    Update,
+    Apply(Failover),
+    MoveTo(Actor),
+    Restore,
+}
+
+/// A statement about the database, as compared with the beginning of the story.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fact {
+    InSync,
+    Recorded,
+    /// The state has no record, and commits do not wait.
+    Released,
+    LastPoint,
+    Promoting,
+    /// No promotion is under way, or planned.
+    NoTakeover,
+    Switched,
+    SamePrimary,
+    /// The same run of the server goes on, so no connection was cut.
+    SameServer,
+    /// The host of the first primary has no server.
+    ServerEnded,
+    /// No commit has waited for more seconds than this.
+    WaitsAtMost(u64),
+    /// No commit has waited for more than 5 s, or 10 s if the standby's node was the leader.
+    ShortWaits,
+    OldPrimaryDiverged,
+    /// The first primary is the standby, or has passed its check.
+    OldPrimaryClean,
+}
+
+impl Story {
+    /// Returns `None` for a run of another scenario.
+    pub(super) fn of(seed: u64, bug: Option<Bug>) -> Option<Story> {
+        match bug {
+            Some(Bug::NoFence | Bug::SwitchAsWithdrawal) => {
+                Some(Story::Takeover(Takeover::Suspicion))
+            }
+            Some(Bug::EarlyHeld | Bug::UnnumberedReports) => Some(Story::LateReports),
+            Some(Bug::ReleaseByTimeout) => Some(Story::Takeover(Takeover::Loss(Blow::Partition))),
+            Some(Bug::SwitchWithoutRecord) => Some(Story::Refusal(Refusal::LateWithdrawal)),
+            _ if SYNC_SEEDS.contains(&seed) => {
+                Some(STORIES[((seed - SYNC_SEEDS.start) % N_STORIES) as usize])
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn draw_nodes(self, random: &mut Random) -> usize {
+        match self {
+            Story::NoLeader => 5,
+            Story::LostMajority
+            | Story::Rescue
+            | Story::Takeover(Takeover::Blackout)
+            | Story::Departure(Departure::ThirdVoter) => 3,
+            _ => 3 + random.weighted(&[12, 2, 1]),
+        }
+    }
+
+    /// Returns true if random faults would make the story too long, or defeat its own faults.
+    pub(super) fn needs_quiet(self) -> bool {
+        matches!(
+            self,
+            Story::Rescue
+                | Story::Refusal(Refusal::DamagedLog)
+                | Story::Takeover(
+                    Takeover::Blackout | Takeover::ForeignStart | Takeover::AlterSystem
+                )
+        )
+    }
+
+    pub(super) fn script(self, random: &mut Random) -> Vec<Line> {
+        let mut lines = vec![ENTER, wait(random, 0, 6), Line::Cast];
+        lines.extend(match self {
+            Story::Takeover(story) => story.script(random),
+            Story::Departure(story) => story.script(random),
+            Story::Refusal(story) => story.script(random),
+            Story::Stall => vec![
+                Keep(&[Fact::SameServer, Fact::SamePrimary]),
+                Strike(Primary, Blow::Stall),
+                wait(random, 16, 20),
+            ],
+            Story::DaemonCrash(actor) => vec![
+                Keep(&[Fact::SameServer, Fact::SamePrimary, Fact::WaitsAtMost(10)]),
+                Strike(actor, Blow::DaemonCrash),
+                wait(random, 16, 20),
+            ],
+            Story::AgentCrash(actor) => vec![
+                Keep(&[Fact::SameServer, Fact::InSync]),
+                Strike(actor, Blow::Trouble(Trouble::NoAgent)),
+                Line::Wait(SECOND / 4),
+                Recover(actor),
+                wait(random, 6, 10),
+            ],
+            Story::NoLeader => vec![
+                Keep(&[Fact::SameServer, Fact::InSync, Fact::WaitsAtMost(1)]),
+                Strike(Bystander, Blow::PowerCut),
+                Strike(Bystander, Blow::PowerCut),
+                Strike(Bystander, Blow::PowerCut),
+                wait(random, 20, 25),
+                Strike(Primary, Blow::ServerEnd),
+                Keep(&[Fact::ServerEnded]),
+                wait(random, 5, 10),
+            ],
+            Story::LostMajority => vec![
+                Strike(Standby, Blow::PowerCut),
+                Strike(Bystander, Blow::PowerCut),
+                Await(Fact::ServerEnded, 16),
+                Keep(&[Fact::ServerEnded]),
+                wait(random, 0, 10),
+            ],
+            Story::Rescue => vec![
+                Strike(Standby, Blow::Partition),
+                LEAVE,
+                wait(random, 1, 5),
+                Keep(&[Fact::SamePrimary]),
+                Line::Rescue,
+            ],
+            Story::LateReports => vec![
+                Plan(Standby, SyncPlan::Restart),
+                LEAVE,
+                Plan(Standby, SyncPlan::Run),
+                ENTER,
+                Strike(Primary, Blow::PowerCut),
+                TAKE_OVER,
+            ],
+        });
+        lines
+    }
+}
+
+impl Takeover {
+    fn script(self, random: &mut Random) -> Vec<Line> {
+        let mut lines = match self {
+            Takeover::Loss(blow) => {
+                vec![Strike(Primary, blow), TAKE_OVER, Await(Fact::ServerEnded, 10)]
+            }
+            Takeover::Suspicion => vec![
+                Strike(Primary, Blow::Trouble(Trouble::LastingStream)),
+                Strike(Primary, Blow::Partition),
+                TAKE_OVER,
+                Strike(Primary, Blow::EngineHang),
+                Recover(Primary),
+            ],
+            Takeover::Shutdown => vec![
+                Plan(Primary, SyncPlan::Stop),
+                Await(Fact::LastPoint, 30),
+                Strike(Primary, Blow::Announcement),
+                Line::Wait(SECOND),
+                Strike(Primary, Blow::PowerCut),
+                Await(Fact::Switched, 30),
+            ],
+            Takeover::NoWayIn => vec![
+                Strike(Primary, Blow::Trouble(Trouble::NoExec)),
+                Strike(Primary, Blow::Trouble(Trouble::NoAgent)),
+                Await(Fact::ServerEnded, 10),
+                TAKE_OVER,
+            ],
+            Takeover::Blackout => vec![
+                Strike(Primary, Blow::PowerCut),
+                Strike(Standby, Blow::PowerCut),
+                Strike(Bystander, Blow::PowerCut),
+                Recover(Standby),
+                Recover(Bystander),
+                Keep(&[Fact::SamePrimary]),
+                Line::Wait(590 * SECOND),
+                Keep(&[]),
+                Await(Fact::Switched, 45),
+            ],
+            Takeover::AlterSystem => vec![
+                Strike(Primary, Blow::Trouble(Trouble::AlterSystem)),
+                wait(random, 6, 10),
+                Strike(Primary, Blow::PowerCut),
+                TAKE_OVER,
+            ],
+            Takeover::ForeignStart => vec![
+                Strike(Primary, Blow::PowerCut),
+                TAKE_OVER,
+                Strike(Primary, Blow::ForeignStart),
+            ],
+        };
+        let fate = match self {
+            Takeover::Blackout | Takeover::ForeignStart => Fact::OldPrimaryDiverged,
+            _ => Fact::OldPrimaryClean,
+        };
+        lines.extend([wait(random, 0, 6), Recover(Primary), ENTER, Await(fate, 20)]);
+        lines
+    }
+}
+
+impl Departure {
+    fn script(self, random: &mut Random) -> Vec<Line> {
+        match self {
+            Departure::StandbyLoss(blow) => vec![
+                Keep(&[Fact::SameServer, Fact::ShortWaits]),
+                Strike(Standby, blow),
+                Await(Fact::Released, 60),
+                wait(random, 0, 20),
+            ],
+            Departure::FlappingStandby => vec![
+                Keep(&[Fact::SameServer]),
+                Strike(Standby, Blow::PowerCut),
+                LEAVE,
+                Recover(Standby),
+                Await(Fact::Recorded, 60),
+                wait(random, 0, 1),
+                Strike(Standby, Blow::PowerCut),
+                LEAVE,
+            ],
+            Departure::ThirdVoter => vec![
+                Keep(&[Fact::SameServer]),
+                Strike(Bystander, Blow::PowerCut),
+                LEAVE,
+                wait(random, 2, 5),
+                Keep(&[Fact::SameServer, Fact::WaitsAtMost(0)]),
+                Strike(Standby, Blow::PowerCut),
+                Line::Wait(48 * SECOND),
+            ],
+            Departure::DaemonRestart(actor) => vec![
+                Keep(&[Fact::SameServer, Fact::WaitsAtMost(1)]),
+                Plan(actor, SyncPlan::Restart),
+                LEAVE,
+                Strike(actor, Blow::Announcement),
+                wait(random, 0, 1),
+                Strike(actor, Blow::DaemonCrash),
+                ENTER,
+            ],
+            Departure::NoTap => vec![
+                Keep(&[Fact::SameServer]),
+                Strike(Primary, Blow::Trouble(Trouble::NoAgent)),
+                LEAVE,
+                wait(random, 0, 10),
+            ],
+            Departure::ServerEnd => {
+                vec![Keep(&[Fact::SamePrimary]), Strike(Primary, Blow::ServerEnd), LEAVE, ENTER]
+            }
+            Departure::Command(wish) => {
+                vec![Ask(wish), Await(Fact::Released, 30), wait(random, 0, 30)]
+            }
+            Departure::Manual => vec![
+                Keep(&[Fact::SameServer]),
+                Ask(Wish::Apply(Failover::Manual)),
+                wait(random, 0, 1),
+                Strike(Primary, Blow::DaemonCrash),
+                LEAVE,
+                wait(random, 0, 10),
+                Ask(Wish::Apply(Failover::Sync)),
+            ],
+        }
+    }
+}
+
+impl Refusal {
+    fn script(self, random: &mut Random) -> Vec<Line> {
+        let mut lines = vec![Keep(&[Fact::SamePrimary])];
+        lines.extend(match self {
+            Refusal::SecondLoss => vec![
+                Strike(Standby, Blow::PowerCut),
+                LEAVE,
+                wait(random, 1, 5),
+                Strike(Primary, Blow::PowerCut),
+                Recover(Standby),
+            ],
+            Refusal::EarlyReturn => vec![
+                Strike(Standby, Blow::Trouble(Trouble::SlowPromotion)),
+                Strike(Primary, Blow::Partition),
+                Await(Fact::Promoting, 15),
+                wait(random, 0, 1),
+                Recover(Primary),
+                Await(Fact::NoTakeover, 15),
+            ],
+            Refusal::DamagedLog => vec![
+                Strike(Primary, Blow::PowerCut),
+                Strike(Standby, Blow::DamagedLog),
+                Await(Fact::Released, 15),
+            ],
+            Refusal::LateWithdrawal => vec![
+                Strike(Standby, Blow::Trouble(Trouble::SlowPromotion)),
+                Strike(Primary, Blow::EngineEnd),
+                Await(Fact::Promoting, 40),
+                Plan(Primary, SyncPlan::Restart),
+                LEAVE,
+                Recover(Standby),
+                wait(random, 3, 6),
+            ],
+        });
+        if matches!(self, Refusal::SecondLoss | Refusal::DamagedLog) {
+            lines.extend([Keep(&[Fact::SamePrimary, Fact::NoTakeover]), wait(random, 20, 25)]);
+            lines.extend([Keep(&[]), Ask(Wish::Promote), Await(Fact::Switched, 60)]);
+        }
+        lines
+    }
+}
+
+fn wait(random: &mut Random, least: u64, most: u64) -> Line {
+    Line::Wait(random.between(least * SECOND, most * SECOND))
+}
