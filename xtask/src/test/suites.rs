@@ -140,6 +140,7 @@ pub(super) static SUITES: [Suite; 17] = [
             Part::Guest(Guest::Luks),
             Part::Guest(Guest::AppArmor),
             Part::Guest(Guest::PowerCut),
+            Part::Guest(Guest::PowerCutInSync),
         ],
     },
 ];
