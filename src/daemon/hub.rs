@@ -368,7 +368,7 @@ impl Hub {
         self.inner.borrow().shells.runtime.send(jaco_runtime_core::Input::DaemonPlan(plan));
     }
 
-    pub(crate) fn standby_confirmed(&self, record: u64, asked_at: jaco_kit_core::Mono) {
+    pub(crate) fn standby_confirmed(&self, record: u64, asked_at: Mono) {
         let input = jaco_runtime_core::Input::StandbyConfirmed { record, asked_at };
         self.inner.borrow().shells.runtime.send(input);
     }

@@ -15,6 +15,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
+const REFUSAL_RETRY: Duration = Duration::from_secs(60);
+
 /// A group with `sync` whose primary is on this node.
 pub(in crate::standbys) struct GroupSync {
     pub(super) volumes: Volumes,
@@ -103,6 +105,15 @@ impl GroupSync {
             _ = taps.changed() => Err(TapObstacle::NotReady),
             result = work(tap) => result,
         }
+    }
+
+    /// Leaves the log to the follower of its files, until the next attempt.
+    pub(super) fn refuse_streams(&self, obstacle: &TapObstacle) {
+        *lock(&self.refused_until) = Some(now().plus(REFUSAL_RETRY));
+        if let Some(slot) = lock(&self.slot).take() {
+            slot.is_given_up.notify_one();
+        }
+        self.tell(SyncInput::StreamFailed(obstacle.clone()));
     }
 
     pub(super) fn container_of(&self, instance: &InstanceId) -> Option<String> {

@@ -50,9 +50,14 @@ impl GroupSync {
     }
 
     pub(in crate::standbys) async fn begin_point(self: &Arc<Self>) -> Result<LivePoint, Fault> {
-        let (run, _) = (*self.confirmed.borrow()).ok_or_else(no_stream)?;
+        let (run, log) = (*self.confirmed.borrow()).ok_or_else(no_stream)?;
         let begun = self.with_tap(|tap| async move { tap.handle.begin_backup(run).await });
-        let session = begun.await.map_err(|obstacle| no_point(&obstacle))?;
+        let begun = begun.await;
+        // A server may admit the stream and refuse SQL, and log without a point is of no use.
+        if let (Err(obstacle @ TapObstacle::Refused { .. }), None) = (&begun, log.point) {
+            self.refuse_streams(obstacle);
+        }
+        let session = begun.map_err(|obstacle| no_point(&obstacle))?;
         Ok(LivePoint { run, start: session.start, group: self.clone(), session })
     }
 

@@ -26,7 +26,6 @@ use tokio::time::sleep;
 const BEAT_EVERY: Duration = Duration::from_secs(1);
 /// An answer to an older beat would renew no lease.
 const OPEN_BEATS_MAX: usize = 16;
-const REFUSAL_RETRY: Duration = Duration::from_secs(60);
 /// The number of samples over which the delay of commits is smoothed.
 const DELAY_SAMPLES: u32 = 32;
 
@@ -100,9 +99,9 @@ impl Relay<'_> {
             lock(&self.sent).end = Some(slot.start);
             tokio::select! {
                 biased;
+                () = slot.is_given_up.notified() => Err(TapObstacle::Gap),
                 ended = self.receive_confirmations(&slot, input) => ended,
                 ended = self.send_log(&tap, &slot) => ended,
-                () = slot.is_given_up.notified() => Err(TapObstacle::Gap),
             }
         });
         relayed.await
@@ -152,8 +151,7 @@ impl Relay<'_> {
         if matches!(obstacle, TapObstacle::Refused { .. })
             && lock(&self.group.slot).take().is_none()
         {
-            *lock(&self.group.refused_until) = Some(now().plus(REFUSAL_RETRY));
-            self.group.tell(SyncInput::StreamFailed(obstacle.clone()));
+            self.group.refuse_streams(obstacle);
         }
     }
 
