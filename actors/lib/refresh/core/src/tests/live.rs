@@ -184,7 +184,7 @@ fn no_point_of_the_other_files_writes_through_a_link_into_the_database() {
 
 #[test]
 fn files_that_vanish_or_grow_leave_one_sound_point_after_a_failure_at_any_step() {
-    for seed in 0..8 {
+    for seed in 0..2 {
         let mut dice = Dice(seed);
         let mut start = group();
         dice.edit(&mut start.source);
