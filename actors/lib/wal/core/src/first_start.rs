@@ -39,6 +39,8 @@ pub fn prepare_live_point(copy: &mut dyn Destination, point: &StreamedPoint) -> 
     let Some(data) = point.data_directory() else { return Ok(()) };
     let mut entries = list_entries(&*copy)?;
     request_syncfs(copy, &mut entries, &data)?;
+    // These marks come from the laying of the log, so they are no sign of a server that archives.
+    entries.retain(|path, _| path.name().is_none_or(|name| !name.ends_with(b".done")));
     timeline::prepare(copy, &entries, &data)
 }
 

@@ -93,6 +93,14 @@ fn a_live_point_gets_a_new_timeline_despite_its_label_and_syncfs_from_version_14
 }
 
 #[test]
+fn the_marks_of_a_laid_log_ask_for_no_new_timeline() {
+    let mut disk = copy_with(&[(DONE, "")]);
+    prepare_live_point(&mut disk, &StreamedPoint::new(1, 0, 0, &server().layout().unwrap()))
+        .unwrap();
+    assert_eq!(text(&disk, "recovery.signal"), None);
+}
+
+#[test]
 fn a_promoted_server_waits_for_no_tap_after_alter_system() {
     let altered = "port = '1'\nsynchronous_standby_names = 'ANY 1 (jaco)'\n";
     let mut disk = copy_with(&[("postgresql.auto.conf", altered)]);
