@@ -11,6 +11,7 @@ const RECORD: u64 = 7;
 
 fn in_sync() -> Script {
     let mut script = cluster("standby=sync");
+    script.world.may_stop = true;
     let record = SyncRecord {
         number: RECORD,
         standby: 1,
