@@ -62,6 +62,7 @@ impl Backups {
         if old.data_groups.ptr_eq(&state.data_groups)
             && old.data_operations.ptr_eq(&state.data_operations)
             && old.volume_copies.ptr_eq(&state.volume_copies)
+            && old.standbys.ptr_eq(&state.standbys)
             && old.deployments.ptr_eq(&state.deployments)
             && old.replicas.ptr_eq(&state.replicas)
             && old.volumes.ptr_eq(&state.volumes)

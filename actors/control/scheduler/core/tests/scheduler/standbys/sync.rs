@@ -2,7 +2,7 @@
 
 use super::bad_days::{database, declare, report};
 use super::{AUTO, Cluster, revision};
-use crate::world::World;
+use crate::world::apply_request;
 use jaco_fixtures::data::{self as fixtures, group_key};
 use jaco_model::command::{Command, DataReport, Rescue, StandbyReport, SyncReport};
 use jaco_model::entity::{
@@ -215,6 +215,7 @@ fn a_rescue_ends_each_record() {
 
 #[test]
 fn an_older_level_refuses_sync() {
-    let mut world = World::at_level(3, None, level::STANDBYS);
-    assert_eq!(world.apply(revision(SYNC)).unwrap_err().code, ErrorCode::VersionSkew);
+    let apply = Command::Apply(Box::new(apply_request(revision(SYNC))));
+    let refusal = apply.describe().needs.unwrap().check(level::STANDBYS).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::VersionSkew);
 }

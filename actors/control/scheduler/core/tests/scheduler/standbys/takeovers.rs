@@ -14,15 +14,14 @@ const DAY_SECONDS: u64 = 86_400;
 /// Returns the time from now until the switch, with nodes that work at once.
 fn seconds_until_switch(cluster: &mut Cluster) -> u64 {
     let old = cluster.primary();
-    for seconds in 0..1_000 {
-        for _ in 0..3 {
-            cluster.world.pass();
-            data::work(&mut cluster.world, false);
-        }
+    let start = cluster.world.clock().mono;
+    for _ in 0..5_000 {
+        cluster.world.pass();
+        data::work(&mut cluster.world, false);
         if cluster.primary() != old {
-            return seconds;
+            return cluster.world.clock().mono.since(start).as_secs();
         }
-        cluster.world.advance(Duration::from_secs(1));
+        cluster.world.advance(Duration::from_millis(150));
     }
     panic!("no switch: {}", cluster.standby("list"));
 }
