@@ -5,7 +5,7 @@
 
 use super::lost_host::{announced, down_node, is_interrupted_by};
 use super::{SUMMARY_MAX, Search, publishable};
-use jaco_model::entity::{Forecast, Incident, IncidentCause, Node};
+use jaco_model::entity::{DataPhase, Forecast, Incident, IncidentCause, Node};
 use jaco_model::prose::list;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
@@ -46,17 +46,22 @@ pub fn forecast(state: &State, host: &str, since: WallMs, room: RoomCheck) -> Op
     }
     let back_after = Millis::secs(back_at.0.saturating_sub(since.0) / 1_000);
     let had_primary = state.placed_standbys().any(|(_, place)| place.source == node.id);
+    let replaced = replaced_in_sync(state, node);
     let text = fitted(|names_max| {
         let mut text = if stuck.is_empty() {
             "Nothing is needed now.".to_owned()
         } else {
             to_do(&stuck, names_max)
         };
+        if !replaced.is_empty() {
+            let names = list(shortened(replaced.clone(), names_max));
+            text += &format!(" A standby has taken over {names} with each acknowledged commit.");
+        }
         if !returning.is_empty() {
             let names = list(shortened(returning.clone(), names_max));
             text +=
                 &format!(" Expect {names} back at {back_at}, about {back_after} after the loss.");
-        } else if stuck.is_empty() {
+        } else if stuck.is_empty() && replaced.is_empty() {
             text += " No service waits for this host.";
         }
         if awaits_grace {
@@ -68,6 +73,23 @@ pub fn forecast(state: &State, host: &str, since: WallMs, room: RoomCheck) -> Op
         format!("{text} Until {host} is back or replaced, another loss may not be survived.")
     });
     Some(Forecast { text, stuck: stuck.into_keys().collect(), back_after })
+}
+
+/// Returns the groups in sync that have left the node already, which takes less time than an alert.
+fn replaced_in_sync(state: &State, node: &Node) -> Vec<String> {
+    let mut groups = Vec::new();
+    for operation in state.data_operations.values() {
+        let Some(work) = operation.as_promotion() else { continue };
+        let answers_loss = work
+            .lost
+            .as_ref()
+            .is_some_and(|lost| lost.node == node.id && Some(lost.since) == node.down_since());
+        let has_switched = operation.phase >= DataPhase::Switched && operation.fault.is_none();
+        if answers_loss && has_switched && work.sync_record.is_some() {
+            groups.push(operation.group.to_string());
+        }
+    }
+    groups
 }
 
 /// Words a text with as many names as leave room for its last sentences.

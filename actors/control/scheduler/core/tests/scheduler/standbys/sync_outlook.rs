@@ -48,9 +48,10 @@ fn only_a_lasting_departure_ends_the_protection() {
 }
 
 #[test]
-fn the_forecast_has_the_time_or_the_command() {
+fn the_forecast_has_the_takeover_or_the_command() {
     let text = Cluster::in_sync(SYNC).announce_loss("a");
-    assert!(text.starts_with("Nothing is needed now.") && text.contains("about 18s"), "{text}");
+    let expected = "Nothing is needed now. A standby has taken over shop/db with each acknowledged";
+    assert!(text.starts_with(expected), "{text}");
     let text = out_of_sync().announce_loss("a");
     let expected = "run `jaco promote shop/db` or bring a back (it left sync at 20";
     assert!(text.contains(expected), "{text}");
