@@ -269,7 +269,7 @@ impl Synchronizer {
         if self.server.instance().is_some_and(is_other) {
             return true;
         }
-        let awaits_start = |instance| self.server.is_gone() || is_other(instance);
+        let awaits_start = |instance| self.server.could_start() || is_other(instance);
         self.plan == SyncPlan::Run && self.terms.starting.iter().any(awaits_start)
     }
 

@@ -19,7 +19,7 @@ pub enum SyncInput {
     StandbyLeaves,
     /// A server runs in this instance, and a tap is being started.
     ServerFound(InstanceId),
-    /// There is no server for a tap.
+    /// There is no server for a tap. Only an answer of the engine is [`TapObstacle::NoServer`].
     ServerGone(TapObstacle),
     TapStarted,
     /// The tap has ended or could not start. Its open order has no result.

@@ -251,8 +251,11 @@ impl Server {
         }
     }
 
-    pub(super) fn is_gone(&self) -> bool {
+    /// Returns true if the server has ended, and the engine has said so. An engine that has ended
+    /// with it starts no other, so the record must stay for the standby to take over.
+    pub(super) fn could_start(&self) -> bool {
         matches!(self.presence, Presence::Gone)
+            && matches!(self.obstacle(), Some(TapObstacle::NoServer | TapObstacle::SeveralServers))
     }
 
     pub(super) fn has_tap(&self) -> bool {

@@ -81,6 +81,10 @@ impl Script {
                 self.run("+tapless");
                 self.tell(SyncInput::ServerGone(TapObstacle::NoServer));
             }
+            "engine-ends" => {
+                self.tell(SyncInput::ServerGone(TapObstacle::NoTap("no engine".into())))
+            }
+            "engine-returns" => self.tell(SyncInput::ServerGone(TapObstacle::NoServer)),
             "give-up-point" => {
                 let is_given_up = self.core.give_up_point();
                 self.print(format!("point given up: {is_given_up}"));

@@ -143,7 +143,7 @@ async fn waiting_instance(group: &GroupSync) -> Option<InstanceId> {
     if has_process(group, &instance).await {
         return Some(instance);
     }
-    group.tell(SyncInput::ServerGone(TapObstacle::NoServer));
+    group.tell(SyncInput::ServerGone(TapObstacle::NotReady));
     None
 }
 
