@@ -67,8 +67,14 @@ impl EffectRouter {
             paths.is_proposing = true;
             return self.propose_own(now, Origin::Paths, Command::SetPaths { broken, avoided });
         }
-        if is_failing && now.mono >= paths.next_transfer && has_better_leader(state, &self.me.node)
-        {
+        let me = &self.me.node;
+        // Such a source cannot leave sync, and its lease ends before the path is listed (ADR 0102).
+        let holds_up_commits = state.placed_standbys().any(|(standby, place)| {
+            standby.sync.record.is_some()
+                && paths.judge.is_cut_from_leader(&place.source, me, &nodes)
+        });
+        let should_give_way = holds_up_commits || (is_failing && has_better_leader(state, me));
+        if should_give_way && now.mono >= paths.next_transfer {
             paths.next_transfer = now.mono.plus(TRANSFER_EVERY);
             return vec![deliver(Delivery::Raft(jaco_raft_core::Input::TransferLeadership))];
         }

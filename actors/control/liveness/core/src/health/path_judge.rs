@@ -13,6 +13,9 @@ use std::time::Duration;
 /// The time of failure that makes a path broken. The mesh resets a tunnel before that.
 const BROKEN_AFTER: Duration = Duration::from_secs(20);
 
+/// The time of failure within which the other voters would report a node that has died.
+const SUSPECTED_WITHIN: Duration = Duration::from_millis(1_500);
+
 /// The time for which a broken path must work without a gap.
 const MENDED_AFTER: Duration = Duration::from_secs(30);
 
@@ -113,6 +116,26 @@ impl PathJudge {
     /// Returns true if the path failed at the last judgement.
     pub fn is_failing(&self, path: &BrokenPath) -> bool {
         self.histories.get(path).is_some_and(|history| history.is_failing)
+    }
+
+    /// Returns true if the leader does not reach the daemon of a node, and each voter that could
+    /// succeed it does. That shows long before the path is listed.
+    pub fn is_cut_from_leader(&self, node: &NodeId, leader: &NodeId, nodes: &[&Node]) -> bool {
+        let path_from = |other| BrokenPath::new(other, node, PathTraffic::Control);
+        let history = self.histories.get(&path_from(leader));
+        if !history
+            .is_some_and(|history| history.is_failing && history.failed_for >= SUSPECTED_WITHIN)
+        {
+            return false;
+        }
+        let successors =
+            nodes.iter().filter(|voter| voter.voter && voter.id != *leader && voter.id != *node);
+        let reports =
+            Vec::from_iter(successors.filter_map(|voter| self.reports.get_key_value(&voter.id)));
+        !reports.is_empty()
+            && reports.into_iter().all(|(voter, report)| {
+                report.is_steady && !report.failures.contains(&path_from(voter))
+            })
     }
 
     /// Returns true if the node runs well, so that it is not itself the cause of a failed probe.

@@ -84,6 +84,24 @@ fn a_path_of_the_leader_is_listed_while_its_other_end_is_up() {
 }
 
 #[test]
+fn a_node_that_only_the_leader_misses_shows_within_seconds() {
+    for (seconds, heartbeats, is_cut) in [
+        (2, vec![missing(Control, "c"), well()], true),
+        (1, vec![missing(Control, "c"), well()], false),
+        (2, vec![missing(Control, "c"), missing(Control, "c")], false),
+        (2, vec![missing(Mesh, "c"), well(), well()], false),
+        (5, vec![missing(Control, "c")], false),
+    ] {
+        let mut leader = Leader::new();
+        leader.run(3, &[well(), well(), well()]);
+        leader.run(seconds, &heartbeats);
+        let found =
+            leader.judge.is_cut_from_leader(&"c".into(), &"a".into(), &leader.nodes.each_ref());
+        assert_eq!(found, is_cut, "{seconds} s of {heartbeats:?}");
+    }
+}
+
+#[test]
 fn a_dead_restarting_or_starved_node_breaks_no_path() {
     let starved = Heartbeat { impaired: true, ..well() };
     for heartbeats in [
