@@ -21,7 +21,7 @@ pub(super) struct Commits {
     pub(super) primary: Option<Site>,
     /// The primaries that a promotion in sync has left, while they are `retired` or `diverged`.
     pub(super) old_primaries: BTreeMap<Site, OldPrimary>,
-    /// The story has damaged the standby's log, so a promotion may fail.
+    /// The story has damaged the standby's log.
     pub(super) is_log_damaged: bool,
     has_been_in_sync: bool,
     tracked: Option<Arc<State>>,
@@ -203,10 +203,13 @@ pub(super) fn check_standby_each_second(world: &mut World) {
 /// Invariant 328, for a promotion of the group in sync that would follow a power cut of all hosts now.
 fn check_standby(world: &World) -> Result<(), String> {
     let Some(scenario) = &world.sync else { return Ok(()) };
+    // The receipt that shows damage may lose its last second with the power.
+    if scenario.commits.is_log_damaged {
+        return Ok(());
+    }
     let site = standby_site(world).ok_or("invariant 328: a group in sync has no standby")?;
     match standbys::trial_promotion(world, &site) {
         Ok(disk) => scenario.commits.check_all_in(&recover(&disk).unwrap_or_default(), &site),
-        Err(_) if scenario.commits.is_log_damaged => Ok(()),
         Err(fault) => Err(format!("invariant 328: {site} could not take over: {fault}")),
     }
 }

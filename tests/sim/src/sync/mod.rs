@@ -8,6 +8,7 @@
 //! servers   the servers in the containers
 //! commits   invariants 328, 329, 332 and 333
 //! waits     invariants 330 and 331
+//! script    the faults, commands and expectations that a script can have
 //! story     the scripts, of which each seed has one
 //! play      performs a script
 //! ```
@@ -15,6 +16,7 @@
 mod commits;
 mod play;
 mod postgres;
+mod script;
 mod servers;
 mod story;
 mod till;

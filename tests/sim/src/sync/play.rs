@@ -1,11 +1,11 @@
 //! Performs the script of a story, and checks the facts that it expects of a quiet seed.
 
 use super::commits::{role_of, standby_site};
-use super::story::{Actor, Blow, Fact, Line, Wish};
+use super::script::{Actor, Blow, Fact, Line, Wish};
 use super::waits::{longest_wait, primary_server};
 use super::{database, server_on, servers};
 use crate::backups::records;
-use crate::event::HostId;
+use crate::event::{Event, HostId};
 use crate::queue::{Micros, SECOND};
 use crate::requests::{Owner, RequestKind, start_request};
 use crate::standbys::{self, Site, move_to, power_on, promotion_of};
@@ -16,6 +16,7 @@ use jaco_model::entity::Role;
 use jaco_model::spec::Failover;
 use jaco_runtime_core::copy_at;
 use jaco_volumes_core::SyncPlan;
+use jaco_wiring::Delivery;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The unit's `RestartSec`.
@@ -155,6 +156,11 @@ impl Play {
                 world.boot_after(host, RESTART_DELAY);
             }
             Blow::Announcement => faults::announce_stop(world, host),
+            Blow::Shutdown => {
+                faults::announce_stop(world, host);
+                let leaving = Box::new(Delivery::Liveness(jaco_liveness_core::Input::Leaving));
+                world.after(0, Event::Deliver(world.host(host).current_incarnation(), leaving));
+            }
             Blow::EngineHang => world.hang_engine(host, 8 * SECOND),
             Blow::EngineEnd => {
                 world.stop_engine(host, FOREVER);
@@ -235,6 +241,7 @@ impl Play {
             Fact::OldPrimaryDiverged => {
                 role_of(world, state, &self.cast().primary) == Some(Role::Diverged)
             }
+            Fact::OldPrimaryReused => standby_site(world).as_ref() == Some(&self.cast().primary),
             Fact::OldPrimaryClean => is_clean(world, &self.cast().primary),
         }
     }

@@ -1,9 +1,10 @@
 //! The stories of the scenario. Each begins in sync, and is the script of one bad day with the result
 //! that the manual promises. `play` performs the scripts.
 
+use super::script::{Actor, Blow, Fact, Line, Wish};
 use super::{SYNC_SEEDS, Trouble};
 use crate::bug::Bug;
-use crate::queue::{Micros, SECOND};
+use crate::queue::SECOND;
 use crate::random::Random;
 use Actor::{Bystander, Primary, Standby};
 use Line::{Ask, Await, Keep, Plan, Recover, Strike};
@@ -13,7 +14,7 @@ use jaco_volumes_core::SyncPlan;
 pub(super) const N_STORIES: u64 = STORIES.len() as u64;
 
 /// The seeds take turns.
-const STORIES: [Story; 37] = [
+const STORIES: [Story; 40] = [
     Story::Takeover(Takeover::Loss(Blow::PowerCut)),
     Story::Takeover(Takeover::Suspicion),
     Story::Departure(Departure::StandbyLoss(Blow::PowerCut)),
@@ -51,6 +52,9 @@ const STORIES: [Story; 37] = [
     Story::LostMajority,
     Story::Rescue,
     Story::LateReports,
+    Story::Takeover(Takeover::DaemonStop),
+    Story::Takeover(Takeover::EngineLoss),
+    Story::Takeover(Takeover::Reuse),
 ];
 
 /// Waits until the group is in sync, also after a departure for slowness.
@@ -85,13 +89,18 @@ pub(super) enum Takeover {
     /// The primary counts as lost while its stream works, and learns of the switch while it runs.
     Suspicion,
     Shutdown,
+    /// `systemctl stop jaco`, after which the other nodes wait 30 s for a restart.
+    DaemonStop,
+    EngineLoss,
+    /// Only the node of the old primary can have the next standby.
+    Reuse,
     /// Neither a tap nor `exec` reaches the server.
     NoWayIn,
     /// All hosts lose their power, and that of the primary stays off.
     Blackout,
     /// The standby's last point has the setting that makes commits wait.
     AlterSystem,
-    /// A user starts a server on the old primary.
+    /// Like `Reuse`, but a user starts a server on the old primary.
     ForeignStart,
 }
 
@@ -121,95 +130,6 @@ pub(super) enum Refusal {
     LateWithdrawal,
 }
 
-/// A host, by its part at the beginning of the story.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Actor {
-    Primary,
-    Standby,
-    /// Another one, which is still on if there is such a one.
-    Bystander,
-}
-
-/// One line of a script.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Line {
-    /// Assigns the parts.
-    Cast,
-    Wait(Micros),
-    /// Waits for a fact. In a quiet seed it must come within this many seconds.
-    Await(Fact, u64),
-    /// In a quiet seed these facts must hold until the next such line.
-    Keep(&'static [Fact]),
-    Strike(Actor, Blow),
-    /// Ends all that has struck a host.
-    Recover(Actor),
-    /// Tells a daemon of its end.
-    Plan(Actor, SyncPlan),
-    Ask(Wish),
-    /// Loses the majority, and lets the standby's node rescue the cluster.
-    Rescue,
-}
-
-/// A fault of one host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Blow {
-    PowerCut,
-    Partition,
-    /// Only the link between the primary and its standby fails.
-    CutLink,
-    Stall,
-    /// The daemon is killed, and stays away.
-    DaemonEnd,
-    /// The daemon is killed, and systemd starts the next one.
-    DaemonCrash,
-    /// The daemon hands over its leadership, and announces its end.
-    Announcement,
-    EngineHang,
-    /// The engine and its containers end.
-    EngineEnd,
-    ServerEnd,
-    /// `docker run` starts a server on the primary's volume, and stops it.
-    ForeignStart,
-    DamagedLog,
-    Trouble(Trouble),
-}
-
-/// A command of a user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
-    Promote,
-    Update,
-    Apply(Failover),
-    MoveTo(Actor),
-    Restore,
-}
-
-/// A statement about the database, as compared with the beginning of the story.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fact {
-    InSync,
-    Recorded,
-    /// The state has no record, and commits do not wait.
-    Released,
-    LastPoint,
-    Promoting,
-    /// No promotion is under way, or planned.
-    NoTakeover,
-    Switched,
-    SamePrimary,
-    /// The same run of the server goes on, so no connection was cut.
-    SameServer,
-    /// The host of the first primary has no server.
-    ServerEnded,
-    /// No commit has waited for more seconds than this.
-    WaitsAtMost(u64),
-    /// No commit has waited for more than 5 s, or 10 s if the standby's node was the leader.
-    ShortWaits,
-    OldPrimaryDiverged,
-    /// The first primary is the standby, or has passed its check.
-    OldPrimaryClean,
-}
-
 impl Story {
     /// Returns `None` for a run of another scenario.
     pub(super) fn of(seed: u64, bug: Option<Bug>) -> Option<Story> {
@@ -232,7 +152,7 @@ impl Story {
             Story::NoLeader => 5,
             Story::LostMajority
             | Story::Rescue
-            | Story::Takeover(Takeover::Blackout)
+            | Story::Takeover(Takeover::Blackout | Takeover::Reuse | Takeover::ForeignStart)
             | Story::Departure(Departure::ThirdVoter) => 3,
             _ => 3 + random.weighted(&[12, 2, 1]),
         }
@@ -323,14 +243,13 @@ impl Takeover {
                 Strike(Primary, Blow::EngineHang),
                 Recover(Primary),
             ],
-            Takeover::Shutdown => vec![
-                Plan(Primary, SyncPlan::Stop),
-                Await(Fact::LastPoint, 30),
-                Strike(Primary, Blow::Announcement),
-                Line::Wait(SECOND),
-                Strike(Primary, Blow::PowerCut),
-                Await(Fact::Switched, 30),
-            ],
+            Takeover::Shutdown => planned_stop(Blow::Shutdown, Blow::PowerCut, TAKE_OVER),
+            Takeover::DaemonStop => {
+                planned_stop(Blow::Announcement, Blow::DaemonEnd, Await(Fact::Switched, 45))
+            }
+            Takeover::EngineLoss => {
+                vec![Strike(Primary, Blow::EngineEnd), Await(Fact::Switched, 30)]
+            }
             Takeover::NoWayIn => vec![
                 Strike(Primary, Blow::Trouble(Trouble::NoExec)),
                 Strike(Primary, Blow::Trouble(Trouble::NoAgent)),
@@ -354,14 +273,19 @@ impl Takeover {
                 Strike(Primary, Blow::PowerCut),
                 TAKE_OVER,
             ],
-            Takeover::ForeignStart => vec![
+            Takeover::Reuse | Takeover::ForeignStart => vec![
+                Strike(Bystander, Blow::EngineEnd),
+                wait(random, 12, 15),
                 Strike(Primary, Blow::PowerCut),
                 TAKE_OVER,
-                Strike(Primary, Blow::ForeignStart),
             ],
         };
+        if self == Takeover::ForeignStart {
+            lines.push(Strike(Primary, Blow::ForeignStart));
+        }
         let fate = match self {
             Takeover::Blackout | Takeover::ForeignStart => Fact::OldPrimaryDiverged,
+            Takeover::Reuse => Fact::OldPrimaryReused,
             _ => Fact::OldPrimaryClean,
         };
         lines.extend([wait(random, 0, 6), Recover(Primary), ENTER, Await(fate, 20)]);
@@ -471,6 +395,17 @@ impl Refusal {
         }
         lines
     }
+}
+
+fn planned_stop(announcement: Blow, end: Blow, takeover: Line) -> Vec<Line> {
+    vec![
+        Plan(Primary, SyncPlan::Stop),
+        Await(Fact::LastPoint, 30),
+        Strike(Primary, announcement),
+        Line::Wait(SECOND),
+        Strike(Primary, end),
+        takeover,
+    ]
 }
 
 fn wait(random: &mut Random, least: u64, most: u64) -> Line {

@@ -213,7 +213,11 @@ impl Supervisor {
         let server = server_on(world, self.host);
         let Some(server) = server.filter(|server| state.instances.contains_key(&server.instance))
         else {
-            return self.tell(world, SyncInput::ServerGone(TapObstacle::NoServer));
+            let obstacle = match world.host(self.host).engine.mode {
+                Mode::Up => TapObstacle::NoServer,
+                Mode::Hung | Mode::Down => TapObstacle::NoTap("the engine does not answer".into()),
+            };
+            return self.tell(world, SyncInput::ServerGone(obstacle));
         };
         let run = server.files.run().id;
         self.tell(world, SyncInput::ServerFound(server.instance.clone()));
