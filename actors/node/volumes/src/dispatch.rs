@@ -51,6 +51,7 @@ impl Volumes {
         let mut unstarted = vec![Work::Recover];
         loop {
             let state = states.borrow_and_update().clone();
+            self.moves.forget_ended(&state);
             let me = if *self.is_closing.borrow() { None } else { self.cluster.me() };
             if let Some(me) = &me {
                 unstarted.extend(next_work(&state, me, &running));

@@ -66,7 +66,8 @@ impl Moves {
         })
     }
 
-    fn set_markers(&self, id: u64, markers: Vec<IdleAgent>) {
+    /// A promotion in sync keeps its agents here too.
+    pub(crate) fn set_markers(&self, id: u64, markers: Vec<IdleAgent>) {
         self.lock().entry(id).or_default().markers = markers;
     }
 
@@ -84,7 +85,7 @@ impl Moves {
         self.senders.take(id).await
     }
 
-    fn forget_ended(&self, state: &State) {
+    pub(crate) fn forget_ended(&self, state: &State) {
         self.lock().retain(|id, _| state.open_operations().any(|open| open.id == *id));
     }
 

@@ -5,9 +5,11 @@ use crate::copies::{self, HostDirectory, recorded_copy, replaced_anonymous, take
 use crate::purpose::Purpose;
 use crate::standbys::{self, work};
 use crate::volumes::Volumes;
+use futures_util::future::join_all;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{DataOperation, VolumeCopy};
 use jaco_model::{ErrorCode, Fault};
+use jaco_runtime::Engine;
 use jaco_volumes_core::should_retry_promotion;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -50,9 +52,10 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
     copies::check_alone(&engine, &state, operation).await?;
     let anonymous = replaced_anonymous(&engine, &promoted).await?;
     if operation.takes_standby() {
-        let (settled, fingerprint) = tokio::join!(
+        let (settled, fingerprint, ()) = tokio::join!(
             standbys::settle_for_promotion(volumes, &state, operation),
             takeover::fingerprint_for_promotion(volumes, operation, &promoted),
+            start_markers(volumes, &engine, operation, &promoted),
         );
         let (data_as_of, log_as_of) = settled?;
         return Ok(DataReport::Settled {
@@ -66,6 +69,22 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
     let keys = Vec::from_iter(promoted.iter().map(|copy| &copy.key));
     work::close_before_promotion(volumes, &keys).await?;
     Ok(DataReport::Filled { operation: operation.id, anonymous })
+}
+
+/// Starts the agents that mark the copies after a switch in sync, because the services wait for
+/// those marks. One that fails to start is started again then.
+async fn start_markers(
+    volumes: &Volumes,
+    engine: &Engine,
+    operation: &DataOperation,
+    promoted: &[&VolumeCopy],
+) {
+    if volumes.state().record_of_promotion(operation).is_none() {
+        return;
+    }
+    let starts = promoted.iter().map(|copy| copies::start_marker(volumes, engine, copy));
+    let started = join_all(Vec::from_iter(starts)).await;
+    volumes.moves.set_markers(operation.id, started.into_iter().flatten().flatten().collect());
 }
 
 fn gone(host: &str, copy: &VolumeCopy) -> Fault {

@@ -141,7 +141,8 @@ async fn fingerprint(volumes: &Volumes, copies: &[&VolumeCopy]) -> Result<Option
         parts.push((copy.part.clone(), mounts.readable(agent_source(&engine, copy).await?)));
     }
     let agent = Agent::start(volumes, mounts, Task::Fingerprint(parts)).await?;
-    match agent.run(None, &()).await? {
+    agent.weight().raise().await;
+    match agent.run_promptly(|_| std::future::pending()).await? {
         Outcome::Fingerprint(found) => Ok(found),
         other => Err(unexpected(&other)),
     }

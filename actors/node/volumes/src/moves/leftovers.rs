@@ -93,7 +93,6 @@ pub(crate) async fn remove_leftovers(volumes: &Volumes) -> Infallible {
 }
 
 async fn remove_ended(volumes: &Volumes) -> Result<(), Fault> {
-    volumes.moves.forget_ended(&volumes.state());
     let is_needed =
         |label: &str| !label.starts_with(OWNER_PREFIX) || is_open_owner(&volumes.state(), label);
     volumes.engine().await?.retain_work_volumes(is_needed).await.map_err(engine_fault)
