@@ -6,6 +6,8 @@
 //!
 //! Each constant names a feature and gives its level. A cluster has level 1, or 5 to 8: levels 2 to
 //! 4 were never released, so their files can be read, but they have no rules of their own.
+//!
+//! Long because it is the one list of all features.
 
 use crate::command::ApplyDeployment;
 use crate::entity::{ClusterBackup, SecretKey};
