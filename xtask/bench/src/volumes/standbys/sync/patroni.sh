@@ -8,4 +8,7 @@ fi
 chown 999:999 /data /var/run/postgresql
 libraries=$(echo /debian/usr/lib/*-linux-gnu)
 export PYTHONHOME=/debian/usr PYTHONPATH=/debian/usr/lib/python3/dist-packages LD_LIBRARY_PATH="$libraries"
-exec setpriv --reuid 999 --regid 999 --clear-groups /debian/usr/bin/python3 /debian/usr/bin/patroni
+export PYTHONPYCACHEPREFIX=/data/pycache
+# As the first process, Patroni logs in a signal handler, which can deadlock.
+setpriv --reuid 999 --regid 999 --clear-groups /debian/usr/bin/python3 /debian/usr/bin/patroni &
+wait $!
