@@ -9,20 +9,21 @@ use jaco_model::command::DataReport;
 use jaco_model::entity::{DataOperation, VolumeCopy};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{Audit, Breach};
-use jaco_state::State;
+use jaco_state::{DataGroup, State};
 use jaco_volumes_core::standby_at;
 use jaco_wire::agent::{Outcome, Task};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The time for which a promotion waits for the fingerprint. Without one, the old primary diverges.
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The time for which a new standby waits until it can reuse an old primary.
+/// The time for which a new standby waits for the new server to serve, or the old one to stop.
 const REUSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns the fingerprint of the standby that a lossless promotion takes.
+/// Only ends the wait for a mark that keeps failing. A slow node would be slower still with a new copy.
+const MARK_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Returns the fingerprint of the standby that a lossless promotion takes. Without one, the old
+/// primary diverges.
 ///
 /// It may run while the copies are settled. The log changes no file that counts, and a journal that
 /// does can only make the old primary diverge.
@@ -34,10 +35,10 @@ pub(crate) async fn fingerprint_for_promotion(
     if !volumes.state().is_lossless(operation) {
         return None;
     }
-    match timeout(PROMOTION_TIMEOUT, fingerprint(volumes, copies)).await {
-        Ok(Ok(found)) => found,
-        failure => {
-            tracing::warn!(id = operation.id, ?failure, "cannot take the fingerprint of a standby");
+    match fingerprint(volumes, copies).await {
+        Ok(found) => found,
+        Err(fault) => {
+            tracing::warn!(id = operation.id, %fault, "cannot take the fingerprint of a standby");
             None
         }
     }
@@ -62,27 +63,47 @@ async fn check_due(volumes: &Volumes) -> Result<(), Fault> {
     result
 }
 
-/// Checks the old primaries again that a new standby may overwrite, because a user may have started
-/// a server on one since.
+/// Checks the old primaries that a new standby may overwrite, even if they have been checked. A user
+/// may have started a server on one since.
+///
+/// After any of the timeouts, the state gives the standby new copies instead.
 pub(crate) async fn check_before_reuse(volumes: &Volumes, standby: u64) -> Result<(), Fault> {
     let state = volumes.state();
     let group = standby_at(&state, standby).and_then(|(standby, _)| state.group(&standby.group));
     let Some(group) = group else { return Ok(()) };
-    let is_of_group = |set: &[&VolumeCopy]| set.iter().any(|copy| group.part_of(copy).is_some());
-    let is_ready = |state: &State| {
-        let sets = own_sets(volumes, state);
-        let mut candidates = sets.iter().filter(|set| is_of_group(set));
-        candidates.all(|set| is_checked(set) && state.is_group_serving(&group))
+    if sets_of_group(volumes, &state, &group).is_empty() {
+        return Ok(());
+    }
+    let _ = timeout(REUSE_TIMEOUT, volumes.until(|state| state.is_group_serving(&group))).await;
+    let are_marked = |state: &State| {
+        sets_of_group(volumes, state, &group).concat().iter().all(|copy| copy.is_marked)
     };
-    // After that time, the standby gets new copies.
-    let _ = timeout(REUSE_TIMEOUT, volumes.until(is_ready)).await;
+    let _ = timeout(MARK_TIMEOUT, volumes.until(are_marked)).await;
     let state = volumes.state();
-    for set in own_sets(volumes, &state) {
-        if is_of_group(&set) && is_checked(&set) {
+    for set in sets_of_group(volumes, &state, &group) {
+        if is_checked(&set) {
             check(volumes, &set).await?;
+        } else if is_due(&set)
+            && let Err(fault) = check(volumes, &set).await
+        {
+            tracing::info!(standby, %fault, "a standby cannot reuse an old primary yet");
+            let are_checked = |state: &State| {
+                sets_of_group(volumes, state, &group).iter().all(|set| is_checked(set))
+            };
+            let _ = timeout(REUSE_TIMEOUT, volumes.until(are_checked)).await;
         }
     }
     Ok(())
+}
+
+fn sets_of_group<'a>(
+    volumes: &Volumes,
+    state: &'a State,
+    group: &DataGroup,
+) -> Vec<Vec<&'a VolumeCopy>> {
+    let mut sets = own_sets(volumes, state);
+    sets.retain(|set| set.iter().any(|copy| group.part_of(copy).is_some()));
+    sets
 }
 
 fn own_sets<'a>(volumes: &Volumes, state: &'a State) -> Vec<Vec<&'a VolumeCopy>> {
@@ -107,7 +128,8 @@ async fn check(volumes: &Volumes, set: &[&VolumeCopy]) -> Result<(), Fault> {
             return Err(Fault::new(ErrorCode::InUse, message));
         }
     };
-    let copies = set.iter().map(|copy| copy.key.clone()).collect();
+    let copies: Vec<_> = set.iter().map(|copy| copy.key.clone()).collect();
+    tracing::info!(?copies, ?fingerprint, "an old primary was checked");
     volumes.report(DataReport::Checked { copies, fingerprint }).await
 }
 
