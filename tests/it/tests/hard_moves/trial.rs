@@ -144,6 +144,8 @@ impl Trial {
         let has_succeeded = ended["phase"] == "succeeded";
         let home = if has_succeeded { self.roles.new } else { self.roles.old };
         c.healthy(&[0, 1, 2])?;
+        // A node that was away may only now replace the container that the move has told to stop.
+        self.observer(c).ok(&["wait", "bank"])?;
         bank.is_whole_on(c, home).with_context(|| format!("after {ended:#}"))?;
         if let Some(ballast) = &self.ballast {
             ballast.is_on(c.node(home).host())?;
