@@ -37,6 +37,9 @@ struct Refresh {
     /// The age lacks the time for which the host was off.
     #[serde(default)]
     precedes_boot: bool,
+    /// The time that the log had reached when it last counted for all files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    credited_at_ms: Option<u64>,
 }
 
 /// One loss of the primary.
@@ -76,12 +79,14 @@ impl AgeNote {
             }
             _ => (written_at, UNNOTED),
         };
+        let log_lead = self.last.age_at(until).saturating_sub(self.last.log_age_at(until));
         let last = Refresh {
             arrived_at_ms: now.0,
             age: (self.last.age_at(until) + unnoted).into(),
             // The limit of the log is no longer than that time, and so holds for the noted age.
-            log_lead: (self.last.log_lead.std() + unnoted).into(),
+            log_lead: (log_lead + unnoted).into(),
             precedes_boot: true,
+            credited_at_ms: None,
             ..self.last
         };
         let loss = lost_since.map(|since| Loss { since, seen_at_ms: now.0 });
@@ -91,6 +96,15 @@ impl AgeNote {
 
 impl Refresh {
     fn age_at(self, time: Mono) -> Duration {
+        let of_files = self.files_age_at(time);
+        self.credited_at_ms.map_or(of_files, |credited| time.since(Mono(credited)).min(of_files))
+    }
+
+    fn log_age_at(self, time: Mono) -> Duration {
+        self.files_age_at(time).saturating_sub(self.log_lead.std()).min(self.age_at(time))
+    }
+
+    fn files_age_at(self, time: Mono) -> Duration {
         self.age.std() + time.since(Mono(self.arrived_at_ms))
     }
 }
@@ -113,14 +127,25 @@ impl Freshness {
             follows_log,
             log_lead: Millis(0),
             precedes_boot: false,
+            credited_at_ms: self.last.and_then(|last| last.credited_at_ms),
         });
     }
 
     /// Records that the log reaches `lead` beyond the time of the last refresh, but not beyond now.
     pub fn log_reached(&mut self, lead: Duration, now: Mono) {
-        let Some(age) = self.age(now) else { return };
-        if let Some(last) = &mut self.last {
-            last.log_lead = last.log_lead.max(lead.min(age).into());
+        if let Some(last) = &mut self.last
+            && !last.precedes_boot
+        {
+            last.log_lead = last.log_lead.max(lead.min(last.files_age_at(now)).into());
+        }
+    }
+
+    /// Makes the copies as young as their log is now.
+    pub(crate) fn credit_log(&mut self, now: Mono) {
+        if let Some(last) = &mut self.last
+            && !last.precedes_boot
+        {
+            last.credited_at_ms = now.0.checked_sub(Millis::from(last.log_age_at(now)).0);
         }
     }
 
@@ -129,6 +154,7 @@ impl Freshness {
         if let Some(last) = &mut self.last {
             last.age = (last.age.std() + shortfall).into();
             last.log_lead = Millis(0);
+            last.credited_at_ms = None;
         }
     }
 
@@ -193,15 +219,15 @@ impl Freshness {
     /// # Errors
     /// Fails if the standby was too old then, or if this daemon cannot tell.
     pub fn check_age_at_loss(&self, max_age: Duration, now: Mono) -> Result<(), Fault> {
-        let age = self.last.ok_or_else(Standby::unknown_age)?.age_at(self.written_until(now));
-        if let Some(Refresh { follows_log: true, log_lead, .. }) = self.last {
-            let log_age = age.saturating_sub(log_lead.std());
+        let last = self.last.ok_or_else(Standby::unknown_age)?;
+        let until = self.written_until(now);
+        if last.follows_log {
             let limit = max_age.min(StandbySpec::MAX_LOG_AGE.std());
-            if log_age > limit {
+            if last.log_age_at(until) > limit {
                 return Err(too_old("PostgreSQL's log", limit));
             }
         }
-        if age > max_age {
+        if last.age_at(until) > max_age {
             return Err(too_old("writes", max_age));
         }
         Ok(())

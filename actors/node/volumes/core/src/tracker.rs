@@ -15,6 +15,7 @@ use jaco_kit_core::{Backoff, Mono};
 use jaco_model::command::StandbyReport;
 use jaco_model::entity::{Standby, StandbyPhase};
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_state::State;
 use jaco_wire::agent::{StandbyNews, StandbyState};
 use std::time::Duration;
 
@@ -91,6 +92,18 @@ impl Tracker {
     pub fn log_reached(&mut self, time: WallMs, now: Mono) {
         let Some(as_of) = self.as_of else { return };
         self.freshness.log_reached(Duration::from_millis(time.0.saturating_sub(as_of.0)), now);
+    }
+
+    /// Lets the log count for all files of a group in sync to which only its server writes, unless
+    /// the refreshes fail. The time of the files stands still during a live point, however long.
+    pub fn credit_log(&mut self, state: &State, standby: &Standby, now: Mono) {
+        if let Some(record) = standby.sync.held()
+            && let Some(group) = state.group(&standby.group)
+            && !state.has_other_writers(&group, &record.service)
+            && self.fault().is_none()
+        {
+            self.freshness.credit_log(now);
+        }
     }
 
     /// Records that the source has listed the parts for new copies. Its earlier errors have ended.

@@ -47,7 +47,9 @@ async fn report_transitions(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> I
 fn next_report(state: &State, id: u64, held: &Mutex<Held>) -> Option<StandbyReport> {
     let (standby, _) = standby_at(state, id)?;
     let max_age = state.group(&standby.group)?.standby?.max_age;
-    lock(held).tracker.next_report(standby, max_age.std(), now())
+    let tracker = &mut lock(held).tracker;
+    tracker.credit_log(state, standby, now());
+    tracker.next_report(standby, max_age.std(), now())
 }
 
 async fn ask_source(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {

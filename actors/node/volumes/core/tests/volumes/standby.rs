@@ -6,7 +6,7 @@ use jaco_kit_core::Mono;
 use jaco_model::command::StandbyReport;
 use jaco_model::entity::{
     DataOperation, DataPhase, DataWork, Marker, PartKind, Role, Standby, StandbyPhase,
-    StandbyPlace, VolumeCopy,
+    StandbyPlace, SyncRecord, VolumeCopy,
 };
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_state::State;
@@ -348,4 +348,40 @@ fn an_ended_standby_is_settled_while_a_copy_may_be_promoted_and_none_is_in_use()
         }
         assert_eq!(needs_settling(&state, &keys), is_settled, "{first:?}, {second:?}");
     }
+}
+
+/// Returns whether a standby is stale after a live point of an hour, with log up to that second.
+fn is_stale_after_live_point(server: Option<&str>, fault: Option<Fault>, log_until: u64) -> bool {
+    let state = state_with_standby(&[]);
+    let mut standby = standby(StandbyPhase::Current);
+    standby.sync.record = server.map(|service| SyncRecord {
+        number: 1,
+        standby: ID,
+        server: state.instances.keys().next().expect("`db` is placed").clone(),
+        service: service.into(),
+        is_held: true,
+        has_last_point: false,
+        has_fresh_files: false,
+    });
+    let mut tracker = Tracker::new(ID, Mono(0));
+    refresh(&mut tracker, 0);
+    tracker.source_fault = fault;
+    let now = Mono(3_600_000);
+    tracker.log_reached(WallMs(log_until * 1_000), now);
+    tracker.credit_log(&state, &standby, now);
+    let point = StandbyState::Whole { time: WallMs(0), is_logged: true, log_time: None };
+    tracker.record(&StandbyNews { state: point, age: Some(Millis(now.0)) }, now);
+    let is_stale = tracker.freshness.is_stale(MAX_AGE, now) == Some(true);
+    assert_eq!(tracker.freshness.check_age_at_loss(MAX_AGE, now).is_err(), is_stale);
+    is_stale
+}
+
+#[test]
+fn a_long_live_point_does_not_age_a_standby_in_sync_that_has_only_postgresql() {
+    assert!(!is_stale_after_live_point(Some("db"), None, 3_599));
+    assert!(is_stale_after_live_point(Some("db"), None, 60), "its log has ended");
+    assert!(is_stale_after_live_point(Some("other"), None, 3_599), "`db` writes files");
+    assert!(is_stale_after_live_point(None, None, 3_599), "it is not in sync");
+    let fault = Fault::new(ErrorCode::PauseTooLong, "its other files get no point");
+    assert!(is_stale_after_live_point(Some("db"), Some(fault), 3_599));
 }
