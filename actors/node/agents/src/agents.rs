@@ -77,6 +77,7 @@ impl Agents {
             has_trusted_attributes: false,
             scratch: Some(scratch.to_owned()),
             beside: None,
+            confirms_commits: false,
         };
         self.engine().await?.start_agent(plan).await.map_err(engine_fault)
     }

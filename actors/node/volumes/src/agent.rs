@@ -101,6 +101,7 @@ impl IdleAgent {
             has_trusted_attributes: needs_trusted_attributes(volumes, task),
             scratch: None,
             beside,
+            confirms_commits: matches!(task, Task::Tap(_) | Task::KeepLog(_)),
         };
         let mut container = engine.start_agent(plan).await.map_err(engine_fault)?;
         let greeted = tokio::select! {

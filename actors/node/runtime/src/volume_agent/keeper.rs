@@ -210,6 +210,7 @@ fn body(
         has_trusted_attributes: false,
         scratch: None,
         beside: None,
+        confirms_commits: false,
     };
     let mut body = request::body(&plan, image, is_remapped, false);
     let host = body.host_config.get_or_insert_default();

@@ -76,10 +76,6 @@ impl PostgresProcess {
         host.pid_mode = Some(format!("container:{}", self.container));
         host.userns_mode.clone_from(&self.userns_mode);
         host.cap_add = None;
-        // Commits wait for a tap, so it yields to no service.
-        host.cpu_shares = None;
-        host.blkio_weight = None;
-        host.oom_score_adj = None;
         // The default profile lets a process reach only others with that profile.
         if self.has_own_profile {
             host.security_opt.get_or_insert_default().push("apparmor=unconfined".to_owned());

@@ -35,6 +35,8 @@ pub struct AgentPlan {
     pub scratch: Option<String>,
     /// The server whose tap the agent is.
     pub beside: Option<PostgresProcess>,
+    /// Commits wait for it, so it has the weights and the OOM score of a service.
+    pub confirms_commits: bool,
 }
 
 impl AgentPlan {
@@ -78,6 +80,7 @@ pub(super) fn body(
     if plan.has_trusted_attributes {
         capabilities.push("SYS_ADMIN");
     }
+    let has_weights = has_weights && !plan.confirms_commits;
     let host = HostConfig {
         mounts: Some(plan.mounts.iter().map(mount).collect()),
         tmpfs: plan.scratch.clone().map(|path| [(path, SCRATCH_OPTIONS.to_owned())].into()),
@@ -89,7 +92,7 @@ pub(super) fn body(
         cap_drop: texts(&["ALL"]),
         cap_add: texts(&capabilities),
         memory: Some(AgentPlan::MEMORY_MAX.cast_signed()),
-        oom_score_adj: Some(OOM_SCORE_ADJUSTMENT),
+        oom_score_adj: if plan.confirms_commits { None } else { Some(OOM_SCORE_ADJUSTMENT) },
         cpu_shares: if has_weights { Some(CPU_SHARES) } else { None },
         blkio_weight: if has_weights { Some(IO_WEIGHT) } else { None },
         ..HostConfig::default()
@@ -150,6 +153,7 @@ mod tests {
                 has_trusted_attributes: false,
                 scratch,
                 beside: None,
+                confirms_commits: false,
             };
             let host = body(&plan, "image", is_remapped, true).host_config.unwrap();
             assert_eq!((host.cap_drop.unwrap(), host.binds), (vec!["ALL".to_owned()], None));

@@ -61,9 +61,7 @@ impl LogStream<'_> {
         let state = self.volumes.state();
         let copies = Copies::of_standby(self.volumes, &state, self.place.id).await?;
         let (mounts, task) = copies.log_task().await?;
-        let agent = Agent::start(self.volumes, mounts, task).await?;
-        agent.weight().raise().await;
-        Ok(agent)
+        Agent::start(self.volumes, mounts, task).await
     }
 
     async fn serve(&self, socket: Socket) -> Fault {
