@@ -13,7 +13,7 @@ const WORDS: &[(&str, &str)] = &[
     ("AdviceResult", "fine to_do not_checked notice"),
     ("AdviceTopic", "voters alerts data_backups cluster_backup standbys entry"),
     ("CaEnvironment", "prod staging custom unknown"),
-    ("CaptureMethod", "pause stop live tar dump"),
+    ("CaptureMethod", "pause stop live tar postgres dump"),
     ("CertificateState", "pending staging renewing active failed expired"),
     (
         "CertificateStep",

@@ -237,6 +237,7 @@ open_enum! {
         Stop = "stop",
         Live = "live",
         Tar = "tar",
+        Postgres = "postgres",
         Dump = "dump",
     }
 }
