@@ -18,7 +18,7 @@ use crate::{Container, Stack, list, moves};
 #[derive(Debug)]
 pub struct Installation<'a> {
     pub site: &'a Site<'a>,
-    pub server: Ledger,
+    server: Ledger,
     pub writer: Writer,
 }
 
@@ -85,7 +85,7 @@ impl<'a> Installation<'a> {
 }
 
 /// Returns the only container of the deployment on a host.
-fn ledger_on(host: &Host) -> Result<Ledger> {
+pub fn ledger_on(host: &Host) -> Result<Ledger> {
     let container = Container::of_deployment(&host.engine(), "bank")?.pop();
     Ok(Ledger::in_container(host, &container.context("no container")?.id))
 }
