@@ -17,7 +17,7 @@ const BULK_LOAD: &str = "SELECT count(pg_logical_emit_message(true, 'load', \
 /// Takes each free connection with a client that commits for ten seconds.
 const CROWD: &str = "n=0; while [ $((n += 1)) -le 20 ]; do \
     echo 'SELECT lo_unlink(lo_create(0));' | \
-    pgbench -U postgres --no-vacuum --rate=5 --time=10 --file=- & done 2>&1; wait";
+    pgbench -U postgres --no-vacuum --rate=5 --time=10 --file=- postgres & done 2>&1; wait";
 
 #[test]
 fn a_standby_that_keeps_dying_holds_no_commit_and_is_not_promoted() -> Result<()> {
