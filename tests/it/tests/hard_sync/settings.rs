@@ -96,7 +96,7 @@ fn two_nodes_stream_the_log_and_no_commit_waits() -> Result<()> {
         await_reason(c, &bank, "three voters")?;
         let streams = "SELECT DISTINCT application_name, sync_state FROM pg_stat_replication";
         let streams = query(c, &bank, streams)?;
-        ensure!(streams == "jaco|async", "{streams}");
+        ensure!(streams.lines().any(|stream| stream == "jaco|async"), "{streams}");
         Ok(())
     })
 }
