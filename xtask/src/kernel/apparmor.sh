@@ -22,10 +22,14 @@ END
     slow_jaco volume backup shop/db
 }
 
-a_cluster_has_a_target() {
-    docker load --input /opt/postgres.tar
+the_image_loads() { docker load --input /opt/postgres.tar; }
+
+a_cluster_runs() {
     /opt/jaco-new install
     slow_jaco cluster init
+}
+
+it_has_a_target() {
     mkdir /srv/backups
     slow_jaco volume target add local dir://guest/srv/backups
 }
@@ -42,6 +46,7 @@ that_profile_permits_the_setting_and_the_reload() {
 
 a_tap_logs_in_beside_an_unconfined_server() { back_up_under unconfined; }
 
-run apparmor the_host_has_a_network a_cluster_has_a_target a_tap_logs_in_under_the_default_profile \
+run apparmor the_host_has_a_network the_image_loads a_cluster_runs it_has_a_target \
+    a_tap_logs_in_under_the_default_profile \
     that_profile_permits_the_setting_and_the_reload a_tap_logs_in_beside_an_unconfined_server \
     the_daemon_never_crashed
