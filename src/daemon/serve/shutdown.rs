@@ -100,7 +100,7 @@ impl Daemon {
         let member = if code == 0 { self.member() } else { None };
         let dns = member.and_then(|member| member.hub.dns());
         let volumes = self.content.volumes.close();
-        tokio::join!(self.hand_over(code), self.stop_proxies(end), volumes);
+        tokio::join!(self.hand_over(end), self.stop_proxies(end), volumes);
         // A holder without a successor has needed the address for the last requests.
         if end == End::Stop
             && let Some(member) = member
@@ -124,12 +124,16 @@ impl Daemon {
     }
 
     /// Announces the stop and transfers leadership. Does nothing unless the exit code is 0.
-    async fn hand_over(&self, code: u8) {
-        if code != 0 {
+    async fn hand_over(&self, end: End) {
+        if end.exit_code() != 0 {
             return;
         }
         let Some(member) = self.member() else { return };
-        if let Some(host_stops) = sd_notify::is_host_stopping(SYSTEMD_TIMEOUT).await {
+        // The peers wait for a daemon that announces a pause, and so would a database that has stopped.
+        let awaits_takeover = end == End::Stop && is_source_in_sync(&member.hub);
+        if let Some(host_stops) = sd_notify::is_host_stopping(SYSTEMD_TIMEOUT).await
+            && (host_stops || !awaits_takeover)
+        {
             member.hub.announce_stop(host_stops);
         }
         let voters = member.hub.state().nodes.values().filter(|node| node.voter).count();
@@ -161,6 +165,12 @@ impl Daemon {
             End::Restart | End::Exit(_) | End::Relaunch => proxy.finish_takeover().await,
         }
     }
+}
+
+fn is_source_in_sync(hub: &Hub) -> bool {
+    let state = hub.state();
+    let mut placed = state.placed_standbys();
+    placed.any(|(standby, place)| place.source == hub.node_id() && standby.sync.held().is_some())
 }
 
 #[cfg(test)]
