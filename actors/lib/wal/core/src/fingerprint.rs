@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `*.conf` of the server | its lines, without those of JACO |
 //! | `postmaster.opts`, which each start of the server writes | its size and its time |
-//! | any file outside the server's directories | its size and its time |
+//! | any file that is not the server's, also in its data directory | its size and its time |
 //!
 //! A copy has the times of its source, and they are only compared for equality. So no clock matters.
 
@@ -14,13 +14,31 @@ use crate::first_start::SYNCFS_FILE;
 use crate::layout::data_directory_of;
 use crate::settings::{FILE_BYTES_MAX, parse_line};
 use crate::sync_setting::without_sync_setting;
-use crate::timeline::SIGNAL_FILE;
+use crate::timeline::{DRAFT_FILE, SIGNAL_FILE};
 use blake3::Hasher;
 use jaco_model::Fault;
 use jaco_refresh::{EntryPath, Files, Kind, Listed};
 use std::collections::BTreeMap;
 
 const OPTIONS_FILE: &str = "postmaster.opts";
+
+/// Entries of a data directory that the server or a promotion writes.
+const SERVER_NAMES: [&str; 14] = [
+    "PG_VERSION",
+    "backup_label",
+    "backup_label.old",
+    "backup_manifest",
+    "base",
+    "current_logfiles",
+    "global",
+    DRAFT_FILE,
+    "log",
+    "postgresql.auto.conf.tmp",
+    "postmaster.pid",
+    SIGNAL_FILE,
+    "tablespace_map",
+    "tablespace_map.old",
+];
 
 type Entries = BTreeMap<EntryPath, Listed>;
 
@@ -32,13 +50,12 @@ pub fn fingerprint(files: &dyn Files) -> Result<Option<u64>, Fault> {
         Ok(())
     })?;
     let Some(data) = last_started(&entries) else { return Ok(None) };
-    let options = below(&data, OPTIONS_FILE);
-    let logged = logged_directories(&entries, data);
+    let of_server = server_paths(&entries, &data);
     let mut hasher = Hasher::new();
     for (path, listed) in &entries {
-        let is_inside = logged.iter().any(|directory| path.is_within(directory));
+        let is_inside = of_server.iter().any(|own| path.is_within(own));
         let is_configuration = path.name().is_some_and(|name| name.ends_with(b".conf"));
-        if is_inside && !is_configuration && *path != options {
+        if is_inside && !is_configuration {
             continue;
         }
         let content = match &listed.kind {
@@ -72,20 +89,30 @@ fn modified_at(listed: &Listed) -> (i64, u32) {
 }
 
 /// Finds the log and the tablespaces by their names, because links hold only in the replica.
-fn logged_directories(entries: &Entries, data: EntryPath) -> Vec<EntryPath> {
-    let has_own_log = entries.contains_key(&below(&below(&data, "pg_wal"), MARKS));
-    let links = below(&data, "pg_tblspc");
+fn server_paths(entries: &Entries, data: &EntryPath) -> Vec<EntryPath> {
+    let has_own_log = entries.contains_key(&below(&below(data, "pg_wal"), MARKS));
+    let links = below(data, "pg_tblspc");
     let has_tablespaces = entries.keys().any(|path| path.parent().as_ref() == Some(&links));
-    let mut directories = vec![data];
+    let is_own = |path: &&EntryPath| {
+        path.name().is_some_and(is_server_name) && path.parent().as_ref() == Some(data)
+    };
+    let mut paths = Vec::from_iter(entries.keys().filter(is_own).cloned());
     for listed in entries.values().filter(|listed| listed.kind == Kind::Directory) {
         let name = listed.path.name().unwrap_or_default();
         if name == MARKS.as_bytes() && !has_own_log {
-            directories.extend(listed.path.parent());
+            paths.extend(listed.path.parent());
         } else if name.starts_with(b"PG_1") && has_tablespaces {
-            directories.push(listed.path.clone());
+            paths.push(listed.path.clone());
         }
     }
-    directories
+    paths
+}
+
+/// Users keep dumps and keys in the data directory too, because it is often their only volume.
+fn is_server_name(name: &[u8]) -> bool {
+    SERVER_NAMES.iter().any(|own| own.as_bytes() == name)
+        || name.starts_with(b"pgsql_tmp")
+        || (name.starts_with(b"pg_") && !name.contains(&b'.'))
 }
 
 fn lines_of_user(text: &[u8]) -> Vec<u8> {
@@ -141,6 +168,8 @@ mod tests {
         for (name, text, is_equal) in [
             ("data/base/5/1259", "rows", true),
             ("data/postmaster.pid", "1", true),
+            ("data/pg_xact/0000", "commits", true),
+            ("data/backup_label", "start", true),
             ("fast/PG_15_202209061/5/16385", "rows", true),
             ("log/000000010000000000000002", "log", true),
             ("data/postgresql.auto.conf", "a = 1\n\ninclude_if_exists = 'recovery.signal'\n", true),
@@ -153,6 +182,8 @@ mod tests {
             ("data/conf.d/new.conf", "a = 2", false),
             ("data/postmaster.opts", "a = 1", false),
             ("dump.sql", "a = 2", false),
+            ("data/pg_dump.sql", "rows", false),
+            ("data/dumps/base", "rows", false),
             ("backup/global/pg_control", "new", false),
         ] {
             // The clock of the old primary may have been set back.

@@ -15,6 +15,7 @@ use jaco_refresh::{Change, Destination, EntryPath, Files, Kind, Listed, Metadata
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const SIGNAL_FILE: &str = "recovery.signal";
+pub(crate) const DRAFT_FILE: &str = "jaco-timeline.tmp";
 const INCLUDE: &[u8] = b"\ninclude_if_exists = 'recovery.signal'\n";
 
 /// The start of a `postgresql.auto.conf` that PostgreSQL has written, in every locale.
@@ -152,7 +153,7 @@ pub(crate) fn replace(
     bytes: &[u8],
     metadata: &Metadata,
 ) -> Result<(), Fault> {
-    let draft = below(data, "jaco-timeline.tmp");
+    let draft = below(data, DRAFT_FILE);
     copy.apply(&draft, &Change::Create(Kind::File))?;
     copy.apply(&draft, &Change::Write { offset: 0, bytes })?;
     copy.apply(&draft, &Change::Describe(metadata.clone()))?;
