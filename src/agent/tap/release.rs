@@ -27,7 +27,7 @@ pub(super) fn release(tap: &Tap) -> Result<(), TapObstacle> {
     if is_overtaken() {
         return Err(cancelled());
     }
-    if !setting.exists()? {
+    if !setting.may_be_in_force()? {
         return Ok(());
     }
     setting.lift()?;

@@ -4,7 +4,7 @@
 //!
 //! | the file | meaning |
 //! |---|---|
-//! | is absent | No commit waits. |
+//! | is absent | No commit waits, unless something else has removed the file. |
 //! | has the setting | The setting has not been lifted since it was written. |
 //! | is empty | The setting is lifted, but the server may still have it. |
 
@@ -17,6 +17,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::UNIX_EPOCH;
 
 const AUTO_FILE: &str = "postgresql.auto.conf";
@@ -30,19 +31,28 @@ pub(super) struct Setting {
     file: String,
     /// False once the include is removed. It is held while [`AUTO_FILE`] is changed.
     keeps_line: Mutex<bool>,
+    /// True if the file has had the setting since this tap last removed it.
+    was_written: AtomicBool,
 }
 
 impl Setting {
     pub(super) fn new(server: Server, file: String) -> Setting {
-        Setting { server, file, keeps_line: Mutex::new(true) }
+        Setting { server, file, keeps_line: Mutex::new(true), was_written: AtomicBool::new(false) }
     }
 
-    pub(super) fn exists(&self) -> Result<bool, TapObstacle> {
+    /// A server keeps the setting of a file that is gone until its next reload.
+    pub(super) fn may_be_in_force(&self) -> Result<bool, TapObstacle> {
+        Ok(self.was_written.load(SeqCst) || self.exists()?)
+    }
+
+    fn exists(&self) -> Result<bool, TapObstacle> {
         Ok(self.metadata()?.is_some())
     }
 
     pub(super) fn is_written(&self) -> Result<bool, TapObstacle> {
-        Ok(self.metadata()?.is_some_and(|file| file.len() > 0))
+        let is_written = self.metadata()?.is_some_and(|file| file.len() > 0);
+        self.was_written.fetch_or(is_written, SeqCst);
+        Ok(is_written)
     }
 
     /// Returns true if no process has read the file since [`Setting::lift`].
@@ -57,6 +67,7 @@ impl Setting {
         if self.is_written()? {
             return Ok(());
         }
+        self.was_written.store(true, SeqCst);
         self.with_file(|path| fs::write(path, sync_setting::line() + "\n"))
     }
 
@@ -67,6 +78,7 @@ impl Setting {
     }
 
     pub(super) fn remove(&self) -> Result<(), TapObstacle> {
+        self.was_written.store(false, SeqCst);
         self.with_file(|path| fs::remove_file(path))
     }
 

@@ -112,6 +112,17 @@ fn commits_are_released_without_a_login_and_without_a_tap() {
 }
 
 #[test]
+fn commits_are_released_after_a_cleaner_has_removed_the_file() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    tap.prove();
+    let client = trial.waiting_commit();
+    fs::remove_file(trial.task().setting_file.unwrap()).unwrap();
+    tap.release();
+    succeeds(client);
+}
+
+#[test]
 fn the_setting_stays_out_of_the_data() {
     let trial = Trial::start("");
     let original = trial.read(AUTO_FILE);
