@@ -47,10 +47,9 @@ pub(crate) async fn complete_rows<'a>(
             complete(shown, reading);
         }
         if let Some(figures) = figures
-            && let Some(view) = &mut shown.sync
             && let Some(group) = state.group(&standby.group)
         {
-            sync::complete(view, state, &group, figures);
+            sync::complete(shown, state, &group, figures);
         }
     });
     join_all(calls).await;

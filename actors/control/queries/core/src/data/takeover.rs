@@ -1,7 +1,9 @@
 //! The time that a standby would take to replace a primary that is lost now.
 //!
-//! Tested by `actors/edge/api/src/tests/sync.rs`.
+//! Tested by `actors/edge/api/src/tests/sync.rs` and the scheduler's `standbys/sync_outlook.rs`.
 
+use jaco_model::entity::StandbySync;
+use jaco_model::spec::StandbySpec;
 use jaco_model::{Millis, lease};
 use jaco_state::{DataGroup, State};
 
@@ -21,6 +23,20 @@ pub fn takeover_estimate(state: &State, group: &DataGroup, log_bytes: u64) -> Op
 pub fn takeover_wait(state: &State, group: &DataGroup) -> Option<Millis> {
     let for_node = state.standbys.get(&group.key)?.wait_for_node(state.effective_after(group)?);
     Some(Millis(for_node.0 + wait_for_writers(state, group).0))
+}
+
+/// Returns the wait that the files of other writers add at this age, which the state does not have.
+pub fn wait_for_old_files(state: &State, group: &DataGroup, age: Millis) -> Option<Millis> {
+    let standby = state.standbys.get(&group.key)?;
+    let server = &standby.sync.held()?.service;
+    if age <= StandbySync::MAX_FILES_AGE || !state.has_other_writers(group, server) {
+        return None;
+    }
+    let for_node = standby.wait_for_node(state.effective_after(group)?);
+    if for_node >= StandbySpec::AFTER {
+        return None;
+    }
+    Some(Millis(StandbySpec::AFTER.0 - for_node.0))
 }
 
 /// Returns the time that a promotion in sync gives to the services that its fence does not stop.

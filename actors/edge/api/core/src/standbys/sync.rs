@@ -3,10 +3,11 @@
 //! Tested by `actors/edge/api/src/tests/sync.rs`.
 
 use super::members;
-use jaco_endpoints::view::SyncView;
+use jaco_endpoints::view::{StandbyView, SyncView};
+use jaco_model::Millis;
 use jaco_model::name::repository;
 use jaco_model::spec::ServiceSpec;
-use jaco_queries::takeover_estimate;
+use jaco_queries::{takeover_estimate, wait_for_old_files};
 use jaco_reports::sync_hindrance;
 use jaco_state::{DataGroup, State};
 
@@ -39,11 +40,14 @@ pub(super) fn view(state: &State, group: &DataGroup) -> Option<SyncView> {
     Some(SyncView { in_sync: true, has_other_files, ..SyncView::default() })
 }
 
-/// Adds the measured figures, and the estimate that follows from them.
-pub fn complete(shown: &mut SyncView, state: &State, group: &DataGroup, reading: SyncReading) {
+/// Adds the measured figures, and the estimate that follows from them and the standby's age.
+pub fn complete(standby: &mut StandbyView, state: &State, group: &DataGroup, reading: SyncReading) {
+    let Some(shown) = &mut standby.sync else { return };
+    let for_files = standby.age_ms.and_then(|age| wait_for_old_files(state, group, Millis(age)));
     shown.commit_delay_us = reading.commit_delay_us;
     shown.log_bytes = Some(reading.log_bytes);
-    shown.takeover_ms = takeover_estimate(state, group, reading.log_bytes).map(|time| time.0);
+    shown.takeover_ms = takeover_estimate(state, group, reading.log_bytes)
+        .map(|time| time.0 + for_files.unwrap_or_default().0);
 }
 
 pub(crate) fn has_only_postgres(state: &State, group: &DataGroup) -> bool {

@@ -18,11 +18,11 @@ mod settling;
 pub use settling::settled;
 
 use crate::placement::allocations::Allocations;
-use jaco_model::entity::DataPhase;
+use jaco_model::entity::{DataPhase, StandbySync};
 use jaco_model::prose::list;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, NodeName};
-use jaco_queries::{interrupted_services, lasting_services};
+use jaco_model::{DeploymentName, Millis, NodeName};
+use jaco_queries::{interrupted_services, lasting_services, wait_for_old_files};
 use jaco_state::{DataGroup, State};
 use jaco_views::SurvivalView;
 use loss::{Outcome, Recovery};
@@ -184,6 +184,14 @@ fn limits(state: &State, name: &DeploymentName, outage_seconds: u64) -> Option<S
         && let Some(grace) = state.cluster.as_ref()?.settings.get("reschedule_grace")
     {
         limits.push(format!("reschedule_grace adds up to {grace}"));
+    }
+    let groups = state.standbys_of(name).filter_map(|standby| state.group(&standby.group));
+    let waits = groups.filter_map(|group| wait_for_old_files(state, &group, Millis(u64::MAX)));
+    if outage_seconds > 0
+        && let Some(wait) = waits.max()
+    {
+        let age = StandbySync::MAX_FILES_AGE;
+        limits.push(format!("other files over {age} old add up to {}s", wait.0 / 1_000));
     }
     if limits.is_empty() { None } else { Some(limits.join("; ")) }
 }

@@ -5,7 +5,8 @@ use super::sync::SYNC;
 use jaco_model::command::SyncReport;
 use jaco_model::entity::OutOfSync;
 use jaco_model::view::ProblemKind::StandbyNotInSync;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_queries::wait_for_old_files;
 
 fn out_of_sync() -> Cluster {
     let mut cluster = Cluster::in_sync(SYNC);
@@ -37,6 +38,21 @@ fn the_verdict_follows_the_record_and_is_what_the_loss_then_does() {
 fn another_writer_adds_its_lease_to_the_verdict() {
     let cluster = Cluster::in_sync(&format!("{SYNC}; web volume=data"));
     assert_eq!(cluster.verdict().summary, "Survives any host: back in about 30s");
+    assert_eq!(cluster.verdict().hint.as_deref(), Some("other files over 10s old add up to 117s"));
+}
+
+#[test]
+fn only_the_old_files_of_another_writer_add_a_wait() {
+    let wait = |services: &str, age_seconds| {
+        let cluster = Cluster::in_sync(services);
+        let state = &cluster.world.state;
+        let group = state.group(state.standbys.keys().next().unwrap()).unwrap();
+        wait_for_old_files(state, &group, Millis::secs(age_seconds))
+    };
+    let with_writer = format!("{SYNC}; web volume=data");
+    assert_eq!(wait(&with_writer, 10), None);
+    assert_eq!(wait(&with_writer, 11), Some(Millis::secs(117)));
+    assert_eq!(wait(SYNC, 11), None);
 }
 
 #[test]
