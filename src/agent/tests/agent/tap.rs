@@ -103,12 +103,29 @@ fn commits_are_released_without_a_login_and_without_a_tap() {
     tap.prove();
     let client = trial.waiting_commit();
     trial.server.sql(&["ALTER SYSTEM SET work_mem = '5MB'"]);
-    let task = trial.task();
-    let script = include_str!("../../../../actors/node/volumes/src/tap/release.sh");
-    let arguments = [task.pid.to_string(), task.setting_file.unwrap(), sync_setting::line()];
-    succeeds(Command::new("sh").args(["-c", script, "sh"]).args(arguments).spawn().unwrap());
+    release_by_script(trial.task());
     succeeds(client);
     trial.until_prints("SHOW work_mem", "5MB");
+}
+
+#[test]
+fn the_script_releases_a_server_that_has_lost_its_settings_file() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    tap.prove();
+    let client = trial.waiting_commit();
+    fs::remove_file(format!("/proc/{}/cwd/postgresql.auto.conf", trial.task().pid)).unwrap();
+    release_by_script(trial.task());
+    succeeds(client);
+}
+
+fn release_by_script(task: TapTask) {
+    let script = include_str!("../../../../actors/node/volumes/src/tap/release.sh");
+    let arguments =
+        [task.pid.to_string(), task.setting_file.expect("a file"), sync_setting::line()];
+    succeeds(
+        Command::new("sh").args(["-c", script, "sh"]).args(arguments).spawn().expect("a shell"),
+    );
 }
 
 #[test]

@@ -3,6 +3,9 @@
 set -e
 : >"$2"
 settings=/proc/$1/cwd/postgresql.auto.conf
+if [ ! -e "$settings" ]; then
+    settings=/dev/null
+fi
 others=
 is_copied=false
 while IFS= read -r line || [ -n "$line" ]; do
