@@ -18,6 +18,10 @@ fn postgresql_is_restored_by_each_recipe_in_each_layout() -> Result<()> {
             shop.restores_a_new_backup(c, "1").context("a live point")?;
             backup_has_database_in(c, &shop, directory)?;
 
+            shop.apply_recipe(c, &base_backup_recipe(shop.server))?;
+            shop.restores_a_new_backup(c, "1").context("pg_basebackup")?;
+            backup_has_database_in(c, &shop, directory)?;
+
             shop.add_order(c, 2)?;
             shop.apply_recipe(c, &recipes.settings(&["backup"])?)?;
             shop.restores_a_new_backup(c, "1 2").context("the files")?;
