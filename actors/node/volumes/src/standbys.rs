@@ -11,8 +11,10 @@
 //!
 //! `history` has the files that name a source's data, and `halt` reports a source that cannot serve.
 //! `work` settles the copies and removes the work files once they are no standby any more. `age`
-//! passes the age of a standby on to the next daemon. `sync` makes commits wait for a standby. With `sync`, `log_stream` takes the log beside
-//! the maintenance, until `fence` ends both.
+//! passes the age of a standby on to the next daemon.
+//!
+//! With `standby: sync`, the source runs `sync`, which makes commits wait, and `live_points`. The
+//! standby's node takes the log in `log_stream`, until `fence` ends that for a promotion.
 
 mod age;
 mod calls;
