@@ -7,12 +7,14 @@ const SEEDS_MAX: u64 = 30;
 
 /// The seed at which the search for a bug starts, if not at 1. A run that finds nothing is the longest.
 ///
-/// An outdated entry only costs time. The test prints the seeds that have found the bugs.
+/// Most outdated entries only cost time. The test prints the seeds that have found the bugs.
 const FIRST_SEEDS: &[(Bug, u64)] = &[
     (Bug::AckBeforeFsync, 9),
     (Bug::MessagesEarly, 10),
     (Bug::TokenTwice, 3),
     (Bug::UnrecordedData, 5),
+    // With seed 1, it keeps the group out of sync before a commit can be lost.
+    (Bug::UnnumberedReports, 2),
 ];
 
 /// Returns a seed that finds the bug, and the violation.
