@@ -6,6 +6,8 @@ use futures_util::FutureExt;
 use jaco_peers::transport::{CallError, Limits, Transport};
 use jaco_raft_core::eraftpb::MessageType;
 use jaco_wire::peer::{Method, Refusal};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{
     Ca, Node, TIMEOUT, cluster, eventually, message, node_id, share_roster, snapshot,
@@ -256,11 +258,23 @@ async fn a_peer_that_comes_back_is_found_again() {
 #[tokio::test]
 async fn a_full_queue_drops_the_newest_and_says_so() {
     let ca = Ca::new();
-    let small = |config: &mut jaco_peers::transport::Config| config.limits.queue_messages = 10;
+    let small = |config: &mut jaco_peers::transport::Config| {
+        config.limits.queue_messages = 10;
+        config.limits.report_interval = TIMEOUT;
+    };
     let nodes = [Node::start_with(1, ca.issue(1), small), Node::start(2, ca.issue(2))];
-    share_roster(&nodes);
+    // The queue drains once there is a connection, so the relay starts after the last message.
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut receiver = nodes[1].entry();
+    receiver.address = relay.local_addr().unwrap().to_string();
+    nodes[0].peers.set_roster(vec![receiver]);
+    nodes[1].peers.set_roster(vec![nodes[0].entry()]);
     let many = (0..100).map(|index| message(MessageType::MsgAppend, 1, 2, index)).collect();
     nodes[0].peers.send(many);
+
+    let (mut incoming, _) = relay.accept().await.unwrap();
+    let mut outgoing = TcpStream::connect(nodes[1].peers.local_addr()).await.unwrap();
+    tokio::spawn(async move { copy_bidirectional(&mut incoming, &mut outgoing).await });
     let handler = nodes[1].handler.clone();
     eventually("ten messages", || (handler.messages.lock().unwrap().len() == 10).then_some(()))
         .await;
@@ -268,7 +282,7 @@ async fn a_full_queue_drops_the_newest_and_says_so() {
     assert_eq!(indexes, (0..10).collect::<Vec<_>>());
     assert_eq!(nodes[0].peers.counters().dropped_messages, 90);
     let reported = nodes[0].handler.unreachable.lock().unwrap().get(&2).copied();
-    assert!(reported.is_some_and(|times| times <= 2), "{reported:?}: once in 100 ms");
+    assert_eq!(reported, Some(1));
 }
 
 #[tokio::test]
