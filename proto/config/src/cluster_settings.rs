@@ -15,7 +15,7 @@ pub type Settings = BTreeMap<String, String>;
 
 /// The plain keys that override those of a node. The flag is true if a change takes effect without
 /// a restart.
-const CLUSTER_KEYS: [(&str, bool); 22] = [
+const CLUSTER_KEYS: [(&str, bool); 25] = [
     ("acme_ca", true),
     ("acme_email", true),
     ("acme_enabled", true),
@@ -35,6 +35,9 @@ const CLUSTER_KEYS: [(&str, bool); 22] = [
     ("ingress.probes", true),
     ("ingress.proxy_protocol", false),
     ("ingress.trusted_proxies", false),
+    ("logs.driver", true),
+    ("logs.max_age", true),
+    ("logs.max_size", true),
     ("raft_tick", false),
     ("rebalance", true),
     ("reschedule_grace", true),
@@ -234,6 +237,9 @@ notify: {ops: {type: slack, url: http://a}, own: {type: ntfy, url: http://b}}";
         assert!(invalid("raft_tick", "2h").message.starts_with("raft_tick: "));
         assert!(invalid("entry.address", "192.0.2.5/24").message.contains("prefix length"));
         assert!(invalid("entry.command", "/bin/true").message.contains("per-node setting"));
+        assert!(invalid("logs.driver", "journald").message.contains("json-file, host"));
+        assert!(invalid("logs.max_age", "14").message.contains("a duration"));
+        assert!(invalid("logs.max_size", "-1GB").message.contains("a size"));
         assert!(invalid("data_dir", "/x").message.contains("per-node setting"));
         assert_eq!(invalid("acme_emial", "x").detail("suggestion"), Some("acme_email"));
     }

@@ -84,7 +84,9 @@ pub(crate) struct Key {
 impl Key {
     /// Returns true if all nodes must agree on the value, so that only `cluster set` may set it.
     pub(crate) fn is_cluster_only(&self) -> bool {
-        matches!(self.kind, Kind::Domain | Kind::Entry) || self.path == "ingress.probes"
+        matches!(self.kind, Kind::Domain | Kind::Entry)
+            || self.path == "ingress.probes"
+            || self.path.starts_with("logs.")
     }
 
     pub(crate) fn is_reserved(&self) -> bool {
@@ -155,6 +157,9 @@ const USED: &[Key] = &[
     key("listen_addr", Kind::HostPort, "0.0.0.0:7000"),
     key("log_format", Kind::Enum(&["auto", "journald", "json", "text"]), "auto"),
     key("log_level", Kind::Levels, "info"),
+    key("logs.driver", Kind::Enum(&["json-file", "host"]), "json-file"),
+    key("logs.max_age", Kind::Duration(0, 3_650 * DAY), "14d"),
+    key("logs.max_size", Kind::Size, "1GB"),
     key("metrics.enabled", Kind::Bool, "true"),
     key("metrics.listen", Kind::PrivatePort, ""),
     key("node_labels", Kind::Map, "{}"),

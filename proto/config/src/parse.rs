@@ -4,6 +4,7 @@ use crate::keys::Kind;
 use figment::value::{Dict, Value};
 use ipnet::IpNet;
 use jaco_manifest::parse_duration;
+use jaco_model::ByteSize;
 use jaco_model::entity::Ipam;
 use jaco_model::spec::parse_host_address;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -113,25 +114,9 @@ fn duration(text: &str, low: u64, high: u64) -> Result<Value, String> {
     Err(format!("expected a duration from {low} to {high}"))
 }
 
-/// Parses a size into bytes. `MB` is 10^6 and `MiB` is 2^20, unlike in compose files, where every
-/// unit is a power of 1024.
 fn size(text: &str) -> Result<Value, String> {
-    const UNITS: [(&str, u64); 9] = [
-        ("KiB", 1 << 10),
-        ("MiB", 1 << 20),
-        ("GiB", 1 << 30),
-        ("TiB", 1 << 40),
-        ("kB", 1_000),
-        ("MB", 1_000_000),
-        ("GB", 1_000_000_000),
-        ("TB", 1_000_000_000_000),
-        ("", 1),
-    ];
-    let bytes = UNITS.iter().find_map(|(unit, factor)| {
-        let number = text.strip_suffix(unit)?.trim_end();
-        number.parse::<u64>().ok()?.checked_mul(*factor)
-    });
-    bytes.map(Value::from).ok_or_else(|| "expected a size such as 10MB or 2GiB".to_owned())
+    let size = ByteSize::parse(text).ok_or("expected a size such as 10MB or 2GiB")?;
+    Ok(Value::from(size.0))
 }
 
 /// Empty means not set.

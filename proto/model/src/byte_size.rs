@@ -1,10 +1,33 @@
-//! [`ByteSize`]: an amount of data, as messages print it.
+//! [`ByteSize`]: an amount of data, as settings give it and messages print it.
 
 use std::fmt;
 
 /// A number of bytes. It is displayed rounded, in decimal units: `512 B`, `48 MB`, `1.3 GB`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ByteSize(pub u64);
+
+impl ByteSize {
+    /// Parses a setting. `MB` is 10^6 and `MiB` is 2^20, unlike in compose files, where every unit
+    /// is a power of 1024.
+    pub fn parse(text: &str) -> Option<ByteSize> {
+        const UNITS: [(&str, u64); 9] = [
+            ("KiB", 1 << 10),
+            ("MiB", 1 << 20),
+            ("GiB", 1 << 30),
+            ("TiB", 1 << 40),
+            ("kB", 1_000),
+            ("MB", 1_000_000),
+            ("GB", 1_000_000_000),
+            ("TB", 1_000_000_000_000),
+            ("", 1),
+        ];
+        let bytes = UNITS.iter().find_map(|(unit, factor)| {
+            let number = text.strip_suffix(unit)?.trim_end();
+            number.parse::<u64>().ok()?.checked_mul(*factor)
+        });
+        bytes.map(ByteSize)
+    }
+}
 
 impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -332,6 +332,9 @@ pub const FORMER_STANDBYS: u32 = 8;
 /// [`crate::spec::Capture::Postgres`].
 pub const SYNC: u32 = 8;
 
+/// Every node obeys the settings `logs.*`.
+pub const LOG_SETTINGS: u32 = 8;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 5] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7), ((0, 8, 0), 8)];
@@ -384,10 +387,13 @@ pub fn first_version(level: u32) -> String {
     known.map(|((major, minor, patch), _)| format!("v{major}.{minor}.{patch}")).unwrap_or_default()
 }
 
-/// Returns the feature that a secret setting or a key of the cluster's backup schedule needs.
+/// Returns the feature that a secret setting, or a key of the backup schedule or of logs, needs.
 pub fn needed_by_setting(key: &str) -> Option<Feature> {
     if ClusterBackup::KEYS.contains(&key) {
         return Some(Feature { level: CLUSTER_BACKUPS, name: "a backup schedule for the cluster" });
+    }
+    if key.starts_with("logs.") {
+        return Some(Feature { level: LOG_SETTINGS, name: "a setting for logs" });
     }
     let name = match SecretKey::parse(key)? {
         SecretKey::Channel(_) => "an alert channel for the cluster",
