@@ -2,7 +2,7 @@
 
 use crate::VolumeNames;
 use futures_util::future::{join_all, try_join};
-use jaco_api_core::{ComposeVolume, Inventory, InventoryRequest, LeftVolume};
+use jaco_api_core::{ComposeVolume, Inventory, InventoryRequest, LeftVolume, LogDrivers};
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
 use jaco_peers::rpc::{Call, Method};
@@ -53,6 +53,10 @@ impl TakeInventory {
             let in_use = engine()?.is_volume_in_use(&location).await.map_err(docker_error)?;
             found.volumes.extend(in_use.map(|in_use| (name, in_use)));
         }
+        if let Some(containers) = request.log_drivers_of {
+            let drivers = log_drivers(engine()?, containers).await;
+            found.log_drivers = Some(drivers.map_err(docker_error)?);
+        }
         if request.lists_privileged_volumes {
             found.privileged_volumes =
                 engine()?.privileged_volumes().await.map_err(docker_error)?;
@@ -80,6 +84,20 @@ impl TakeInventory {
         }
         Ok(found)
     }
+}
+
+async fn log_drivers(
+    engine: &Engine,
+    containers: BTreeSet<String>,
+) -> Result<LogDrivers, EngineFault> {
+    let default = engine.default_log_driver().await?;
+    let mut differing = BTreeSet::new();
+    for container in containers {
+        if engine.log_driver_of(&container).await?.is_some_and(|driver| driver != default) {
+            differing.insert(container);
+        }
+    }
+    Ok(LogDrivers { default, differing })
 }
 
 fn reported(volume: jaco_runtime::LeftVolume) -> LeftVolume {

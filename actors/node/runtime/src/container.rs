@@ -100,6 +100,9 @@ impl Engine {
         let rejected = |reason: String| EngineFault { op: "create", reason, retry: false };
         let mut request = create_request(plan, self.api(), &image)
             .map_err(|error| rejected(error.to_string()))?;
+        if plan.uses_host_log_driver {
+            self.use_default_log_driver(&mut request).await?;
+        }
         self.bind_files(&mut request, plan, files).await?;
         self.require_volumes(&plan.required_volumes).await?;
         require_directories(&plan.required_directories).await?;

@@ -34,6 +34,7 @@ mod lease_watchdog;
 mod left_volumes;
 mod load_sampler;
 mod locks;
+mod log_driver;
 mod logs;
 mod member;
 mod meters;

@@ -20,6 +20,7 @@ pub use access::readable::{check_run_output, own_content};
 pub use cluster::broken_paths::{avoided_nodes, broken_paths, ends_to_avoid, has_better_leader};
 pub use cluster::drain::{obstacle_to_move, work_on};
 pub use cluster::fitness::{forwarding_targets, is_container_address, is_delayed_by_node};
+pub use cluster::log_driver::{prefers_host_log_driver, uses_host_log_driver};
 pub use cluster::quorum::{quorum_lost, reaches_majority};
 pub use cluster::recovery::{
     audited, content_names, content_users, due_cluster_backup, timetable, user_commands_after,

@@ -7,12 +7,16 @@ mod alerts;
 mod cluster_backup;
 mod data_backups;
 mod entry;
+mod logs;
 mod standbys;
 mod sync;
 #[cfg(test)]
 mod tests;
 mod voters;
 
+pub use logs::log_drivers_request;
+
+use crate::LogDrivers;
 use crate::standbys::sync::SyncReading;
 use jaco_endpoints::view::{Advice, AdviceResult, AdviceTopic, BackupRow};
 use jaco_model::entity::GroupKey;
@@ -33,6 +37,8 @@ pub struct Observed {
     pub lacks_leader: bool,
     /// The alert channels of each node that has answered.
     pub channels: BTreeMap<NodeId, Channels>,
+    /// The log drivers of each node that has answered.
+    pub log_drivers: BTreeMap<NodeId, LogDrivers>,
     /// The nodes that back up the cluster on a schedule.
     pub schedules: Vec<BackupRow>,
     /// The figures of each group in sync whose node has answered.
@@ -56,6 +62,7 @@ pub fn advise(state: &State, observed: &Observed) -> Vec<Advice> {
     advice.extend(standbys::advise(state));
     advice.extend(sync::advise(state, &observed.sync));
     advice.push(entry::advise(state, observed.now));
+    advice.extend(logs::advise(state, &observed.log_drivers));
     if observed.lacks_leader {
         return advice.into_iter().map(without_leader).collect();
     }

@@ -30,6 +30,8 @@ pub struct InventoryRequest {
     pub lists_privileged_volumes: bool,
     /// Requests [`Inventory::left_volumes`] for the deployment of this name.
     pub left_by: Option<String>,
+    /// Requests [`Inventory::log_drivers`] for the containers of these names.
+    pub log_drivers_of: Option<BTreeSet<String>>,
 }
 
 /// A node's response to an [`InventoryRequest`].
@@ -54,6 +56,17 @@ pub struct Inventory {
     /// The volumes that any cluster has made for the deployment, and the requested ones with their
     /// copies. Those that the state records as copies are left out.
     pub left_volumes: Vec<LeftVolume>,
+    /// `None` from an older daemon.
+    pub log_drivers: Option<LogDrivers>,
+}
+
+/// The log drivers on one node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LogDrivers {
+    /// The engine's default.
+    pub default: String,
+    /// The requested containers that have another driver.
+    pub differing: BTreeSet<String>,
 }
 
 /// A volume of a docker compose project.

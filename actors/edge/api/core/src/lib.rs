@@ -61,7 +61,9 @@ pub use facts::{
     LayoutQuery, ListPurpose, Need, Pull, Undecided,
 };
 pub use history::describe_changes;
-pub use inventory::{ComposeVolume, Inventories, Inventory, InventoryRequest, LeftVolume, Search};
+pub use inventory::{
+    ComposeVolume, Inventories, Inventory, InventoryRequest, LeftVolume, LogDrivers, Search,
+};
 pub use plan::{Scenario, plan};
 pub use privilege::drop_host_claim;
 pub use project::{Home, is_on_host};

@@ -6,8 +6,9 @@ use crate::server::backend::ChannelDigests;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
-use futures_util::future::join_all;
-use jaco_api_core::advice::{Channels, Observed, advise};
+use futures_util::future::{join, join_all};
+use jaco_api_core::LogDrivers;
+use jaco_api_core::advice::{Channels, Observed, advise, log_drivers_request};
 use jaco_api_core::standbys::sync::SyncReading;
 use jaco_endpoints::GetAdvice;
 use jaco_endpoints::view::Advice;
@@ -20,13 +21,17 @@ use std::sync::Arc;
 impl Handle for GetAdvice {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<Advice>> {
         let state = api.with_own_defects(api.state()?);
-        let channels =
-            if state.is_partial() { BTreeMap::new() } else { channels(&api, &state).await };
+        let (channels, log_drivers) = if state.is_partial() {
+            (BTreeMap::new(), BTreeMap::new())
+        } else {
+            join(channels(&api, &state), log_drivers(&api, &state)).await
+        };
         let observed = Observed {
             now: api.backend.cluster_time(),
             suspects: api.backend.peer_reachability().suspects,
             lacks_leader: api.missing_leader().is_some(),
             channels,
+            log_drivers,
             sync: sync_readings(&api, &state).await,
             schedules: backup_rows(&api, &state, &request.caller),
         };
@@ -39,6 +44,14 @@ async fn sync_readings(api: &Api, state: &State) -> BTreeMap<GroupKey, SyncReadi
         Some((standby.group.clone(), read_sync(api, standby).await?))
     });
     join_all(calls).await.into_iter().flatten().collect()
+}
+
+async fn log_drivers(api: &Api, state: &State) -> BTreeMap<NodeId, LogDrivers> {
+    let nodes = Vec::from_iter(state.nodes.values().filter(|node| node.status != NodeStatus::Down));
+    let ask = |node: &NodeId| api.backend.inventory(node, &log_drivers_request(state, node));
+    let replies = join_all(nodes.iter().map(|node| ask(&node.id))).await;
+    let answers = nodes.iter().zip(replies);
+    answers.filter_map(|(node, reply)| Some((node.id.clone(), reply.ok()?.log_drivers?))).collect()
 }
 
 /// Asks all nodes that are not down for their alert channels, and returns the answers.

@@ -310,6 +310,8 @@ pub struct ContainerPlan {
     pub keeps_anonymous_volumes: bool,
     /// The container starts only with a client, and its input ends with that client's.
     pub is_attached: bool,
+    /// The engine's default log driver takes the place of the spec's, unless they are the same.
+    pub uses_host_log_driver: bool,
     /// Networks in attach order.
     pub endpoints: Vec<Endpoint>,
     /// Container whose network namespace is shared, for `network_mode: service:`.

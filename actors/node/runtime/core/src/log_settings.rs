@@ -1,29 +1,22 @@
-//! The cluster's settings `logs.*`: the limits of kept logs, and the log driver of new containers.
+//! The cluster's limits for kept logs.
 
 use jaco_manifest::parse_duration;
-use jaco_model::spec::Logging;
 use jaco_model::{ByteSize, Millis};
 use jaco_state::State;
 use std::collections::BTreeMap;
 
-/// The values of `logs.*`.
+/// The values of `logs.max_age` and `logs.max_size`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSettings {
     /// The age at which a kept log is removed. With 0, none is kept.
     pub max_age: Millis,
     /// The most that the kept logs of one node take on its disk. With 0, none is kept.
     pub max_bytes: u64,
-    /// True for `logs.driver=host`.
-    pub prefers_host_driver: bool,
 }
 
 impl Default for LogSettings {
     fn default() -> LogSettings {
-        LogSettings {
-            max_age: Millis::secs(14 * 24 * 3_600),
-            max_bytes: 1_000_000_000,
-            prefers_host_driver: false,
-        }
+        LogSettings { max_age: Millis::secs(14 * 24 * 3_600), max_bytes: 1_000_000_000 }
     }
 }
 
@@ -42,14 +35,7 @@ impl LogSettings {
         LogSettings {
             max_age: text("logs.max_age").and_then(parse_duration).unwrap_or(default.max_age),
             max_bytes: max_size.map_or(default.max_bytes, |size| size.0),
-            prefers_host_driver: text("logs.driver") == Some("host"),
         }
-    }
-
-    /// Returns true if the engine chooses the driver of a new container. A spec does not record
-    /// whether its `logging` was written, so one that spells out the default counts as none.
-    pub(crate) fn uses_host_driver(&self, logging: &Logging) -> bool {
-        self.prefers_host_driver && *logging == Logging::default()
     }
 }
 
@@ -67,14 +53,5 @@ mod tests {
         assert_eq!(parse(&[("logs.max_age", "14d"), ("logs.max_size", "1GB")]), parse(&[]));
         let settings = parse(&[("logs.max_age", "0"), ("logs.max_size", "2MiB")]);
         assert_eq!((settings.max_age, settings.max_bytes), (Millis(0), 2 << 20));
-    }
-
-    #[test]
-    fn the_host_chooses_only_for_a_service_that_has_not() {
-        let own = Logging { options: BTreeMap::new(), ..Logging::default() };
-        let host = parse(&[("logs.driver", "host")]);
-        assert!(host.uses_host_driver(&Logging::default()));
-        assert!(!host.uses_host_driver(&own));
-        assert!(!parse(&[]).uses_host_driver(&Logging::default()));
     }
 }

@@ -12,7 +12,7 @@ use jaco_model::spec::{
 };
 use jaco_model::{ClusterId, DeploymentName, NodeId};
 use jaco_model::{level, name};
-use jaco_queries::{expects_data, task_of};
+use jaco_queries::{expects_data, task_of, uses_host_log_driver};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -76,6 +76,7 @@ pub(crate) fn container(
             && instance.run.is_none()
             && !service.has_explicit_start_first(),
         is_attached: instance.run.as_ref().is_some_and(|run| run.attached),
+        uses_host_log_driver: uses_host_log_driver(state, service),
         service: instance.service.clone(),
         labels: container_labels(cluster, state, instance, spec),
         mounts,

@@ -192,6 +192,7 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
         guarded_volumes: Vec::new(),
         anonymous_options: BTreeMap::new(),
         is_attached: false,
+        uses_host_log_driver: false,
         instance: "shop-web-0.g3".parse().unwrap(),
         image: "sha256:abc".to_owned(),
         spec: Arc::new(spec),

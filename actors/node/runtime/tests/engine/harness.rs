@@ -211,6 +211,7 @@ pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
     ]);
     ContainerPlan {
         is_attached: false,
+        uses_host_log_driver: false,
         required_volumes: Vec::new(),
         required_directories: Vec::new(),
         device_volumes: Vec::new(),

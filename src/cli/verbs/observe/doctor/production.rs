@@ -165,7 +165,7 @@ This cluster is not ready for
     #[test]
     fn one_cause_for_all_topics_is_printed_once() {
         let production = Production::new(unchecked("the daemon is too old"), &[]);
-        assert_eq!(production.advice.len(), 6);
+        assert_eq!(production.advice.len(), 7);
         assert_eq!(production.text(&[], None).matches("Not checked: ").count(), 1);
     }
 }

@@ -1,6 +1,7 @@
 //! Plays the scripts in `testdata/advice`. Each block starts with a cluster of the node `a`.
 
-use super::{Observed, advise};
+use super::{Observed, advise, log_drivers_request};
+use crate::LogDrivers;
 use crate::testing::{cluster, commit};
 use jaco_endpoints::view::{Advice, BackupRow};
 use jaco_fixtures::{self as fixtures, golden};
@@ -8,8 +9,8 @@ use jaco_manifest::{Input, compile, parse_document};
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::Command;
 use jaco_model::entity::{
-    BackupTarget, ClusterMeta, EntryHost, EntryReport, Failures, GroupRecord, Node, NodeStatus,
-    PathTraffic, Standby, StandbyPhase, StandbyPlace, Volume,
+    BackupTarget, ClusterMeta, EntryHost, EntryReport, Failures, GroupRecord, InstanceState, Node,
+    NodeStatus, PathTraffic, Standby, StandbyPhase, StandbyPlace, Volume,
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
@@ -152,6 +153,10 @@ impl World {
                 let channels = self.observed.channels.entry(NodeId::new(*host)).or_default();
                 channels.unreadable.insert((*name).to_owned());
             }
+            ["set", key, value] => {
+                self.cluster().settings.insert((*key).to_owned(), (*value).to_owned());
+            }
+            ["log-driver", host, driver] => self.change_log_driver(host, driver),
             ["entry", address, hosts @ ..] => self.set_entry(address, hosts),
             ["standby", host, phase] => self.place_standby(host, phase),
             _ => self.change_backups(words),
@@ -203,6 +208,17 @@ impl World {
             }),
             _ => panic!("unknown command {words:?}"),
         }
+    }
+
+    /// Starts all instances, and then gives the engine of `host` another default.
+    fn change_log_driver(&mut self, host: &str, driver: &str) {
+        for id in Vec::from_iter(self.state.instances.keys().cloned()) {
+            Arc::make_mut(&mut self.state.instances[&id]).status.state = InstanceState::Running;
+        }
+        let node = NodeId::new(host);
+        let differing = log_drivers_request(&self.state, &node).log_drivers_of.expect("names");
+        let drivers = LogDrivers { default: driver.to_owned(), differing };
+        self.observed.log_drivers.insert(node, drivers);
     }
 
     /// Gives `shop/db`, which is on `a`, a standby.
