@@ -63,6 +63,7 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
             data_as_of,
             log_as_of,
             fingerprint,
+            silence: volumes.standbys.silence(&state, operation),
             anonymous,
         });
     }

@@ -47,8 +47,8 @@ use crate::volumes::Volumes;
 use calls::{FeedStandby, FeedStatus, GetFeed, GetStandby, ListStandbyParts};
 use jaco_kit::Clock;
 use jaco_kit_core::Mono;
-use jaco_model::entity::GroupKey;
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::entity::{DataOperation, GroupKey};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_peers::rpc::Handlers;
 use jaco_state::State;
 use jaco_volumes_core::{Cadence, LiveCadence, Tracker, standby_at};
@@ -84,6 +84,8 @@ struct Held {
     log_obstacle: Option<String>,
     /// The time that the log of its point has reached.
     log_time: Option<WallMs>,
+    /// No frame of the log has arrived since this time, also at an earlier daemon.
+    silent_since: Mono,
     /// The error of the log's agent, until one confirms log again.
     log_fault: Option<Fault>,
     /// As in [`StandbyStatus::held_back`].
@@ -110,11 +112,18 @@ impl Standbys {
                 progress: None,
                 log_obstacle: None,
                 log_time: None,
+                silent_since: now(),
                 log_fault: None,
                 held_back: None,
             }))
         };
         lock(&self.held).entry(id).or_insert_with(new).clone()
+    }
+
+    /// Returns the time since the last frame of the log, for a promotion in sync past its fence.
+    pub(crate) fn silence(&self, state: &State, operation: &DataOperation) -> Option<Millis> {
+        let held = self.held(state.record_of_promotion(operation)?.standby);
+        Some(now().since(lock(&held).silent_since).into())
     }
 
     fn feed(&self, group: &GroupKey) -> Arc<Feed> {

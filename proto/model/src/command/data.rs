@@ -6,7 +6,7 @@ use crate::entity::{
     Part, RestoreOptions, Role,
 };
 use crate::level::{self, Feature};
-use crate::{DeploymentName, Fault, NodeId, ServiceName, WallMs};
+use crate::{DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
 const STANDBY: Feature = Feature { level: level::STANDBYS, name: "a standby" };
@@ -219,6 +219,9 @@ pub enum DataReport {
         /// As in [`crate::entity::PromoteWork::fingerprint`]. Only a promotion in sync has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         fingerprint: Option<u64>,
+        /// As in [`crate::entity::PromoteWork::silence`]. Only a promotion in sync has one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        silence: Option<Millis>,
         anonymous: Vec<(Part, String)>,
     },
     /// From the primary's node of a group with a standby: no process of the group runs and the engine

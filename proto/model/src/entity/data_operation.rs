@@ -1,7 +1,7 @@
 //! Backups, restores, promotions and moves of data groups that are in progress, or have just ended.
 
 use super::{Backup, CopyKey, GroupKey, MoveWork, Part};
-use crate::{Fault, NodeId, ServiceName, WallMs};
+use crate::{Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// One backup, restore, promotion or move. A group has at most one that has not ended.
@@ -212,6 +212,10 @@ pub struct PromoteWork {
     /// The digest of the standby's files whose changes no log has, from the phase `stopping` on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<u64>,
+    /// The least time before the phase `stopping` in which the standby has received no beat, and so
+    /// has renewed no lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silence: Option<Millis>,
     /// As in [`RestoreWork::member`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<ServiceName>,

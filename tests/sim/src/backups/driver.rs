@@ -311,6 +311,8 @@ fn confirm_promotion(
             data_as_of,
             log_as_of: None,
             fingerprint: standbys::fingerprint_for(world, host, state, operation),
+            // Only the switch of a group with other writers depends on it.
+            silence: None,
             anonymous,
         });
     }

@@ -21,8 +21,7 @@ pub fn takeover_estimate(state: &State, group: &DataGroup, log_bytes: u64) -> Op
 
 /// Returns the time for which the leader would wait before the switch.
 pub fn takeover_wait(state: &State, group: &DataGroup) -> Option<Millis> {
-    let for_node = state.standbys.get(&group.key)?.wait_for_node(state.effective_after(group)?);
-    Some(Millis(for_node.0 + wait_for_writers(state, group).0))
+    Some(Millis(wait_for_node(state, group)?.0 + wait_for_writers(state, group).0))
 }
 
 /// Returns the wait that the files of other writers add at this age, which the state does not have.
@@ -32,19 +31,25 @@ pub fn wait_for_old_files(state: &State, group: &DataGroup, age: Millis) -> Opti
     if age <= StandbySync::MAX_FILES_AGE || !state.has_other_writers(group, server) {
         return None;
     }
-    let for_node = standby.wait_for_node(state.effective_after(group)?);
-    if for_node >= StandbySpec::AFTER {
+    let usual = takeover_wait(state, group)?;
+    if usual >= StandbySpec::AFTER {
         return None;
     }
-    Some(Millis(StandbySpec::AFTER.0 - for_node.0))
+    Some(Millis(StandbySpec::AFTER.0 - usual.0))
 }
 
 /// Returns the time that a promotion in sync gives to the services that its fence does not stop.
+/// Their lease runs out beside the wait for their node.
 pub fn wait_for_writers(state: &State, group: &DataGroup) -> Millis {
     match state.sync_record(&group.key) {
         Some(record) if record.is_held && state.has_other_writers(group, &record.service) => {
-            lease::FAIL_OVER_AFTER.into()
+            let for_node = wait_for_node(state, group).unwrap_or_default();
+            lease::FAIL_OVER_AFTER.saturating_sub(for_node.std()).into()
         }
         Some(_) | None => Millis(0),
     }
+}
+
+fn wait_for_node(state: &State, group: &DataGroup) -> Option<Millis> {
+    Some(state.standbys.get(&group.key)?.wait_for_node(state.effective_after(group)?))
 }

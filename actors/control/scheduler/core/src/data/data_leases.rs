@@ -4,7 +4,8 @@
 //! beginning of the promotion. So it runs beside `standby.after`.
 //!
 //! With `sync`, the standby's confirmations renew a shorter lease. Its time counts from the visit in
-//! which this leader first saw the phase `stopping`, which follows the fence (ADR 0103).
+//! which this leader first saw the phase `stopping`, which follows the fence. The silence that the
+//! standby has reported is a part of that time (ADR 0103).
 //!
 //! A node that is up goes on renewing its lease. No wait helps there: it stops the containers when
 //! it learns of the switch.
@@ -23,7 +24,7 @@ use jaco_state::{DataGroup, State};
 /// Starts or keeps the timers of a deployment's leases on nodes that are down.
 pub(crate) fn keep_timers(state: &State, deployment: &DeploymentName, timers: &mut VisitTimers) {
     for instance in state.instances_in(deployment) {
-        expiry(state, instance, timers);
+        down_since(state, instance, timers);
     }
 }
 
@@ -35,8 +36,8 @@ pub(crate) fn await_expiry(
     timers: &mut VisitTimers,
     revisit: &mut Revisit,
 ) -> bool {
-    let last = instances.iter().filter_map(|instance| expiry(state, instance, timers)).max();
-    let Some(last) = last else { return false };
+    let down = instances.iter().filter_map(|instance| down_since(state, instance, timers)).max();
+    let Some(down) = down else { return false };
     if state.is_lossless(operation) {
         // The fence keeps the old server from acknowledging a commit.
         return false;
@@ -45,11 +46,14 @@ pub(crate) fn await_expiry(
     let standby = state.standbys.get(&operation.group);
     if standby.is_none_or(|standby| standby.sync.record.is_none() && !standby.sync.has_been_in_sync)
     {
-        return revisit.wait_until(last);
+        return revisit.wait_until(down.plus(DataLease::SWITCH_AFTER));
     }
-    let after_fence = timers.fenced_since(operation.id).plus(lease::FAIL_OVER_AFTER);
+    let silence = operation.as_promotion().and_then(|work| work.silence).unwrap_or_default();
+    let remaining = lease::FAIL_OVER_AFTER.saturating_sub(silence.std());
+    let after_last_beat = timers.fenced_since(operation.id).plus(remaining);
     let has_short_lease = state.record_of_promotion(operation).is_some();
-    revisit.wait_until(if has_short_lease { after_fence } else { after_fence.max(last) })
+    let term = if has_short_lease { lease::FAIL_OVER_AFTER } else { DataLease::SWITCH_AFTER };
+    revisit.wait_until(after_last_beat.max(down.plus(term)))
 }
 
 /// Returns true while the containers of a removed node may still run under their lease. The removal
@@ -65,10 +69,10 @@ pub(crate) fn await_removed_node(state: &State, group: &DataGroup, revisit: &mut
         && revisit.wait_until_cluster_time(lost.since.after(DataLease::SWITCH_AFTER.into()))
 }
 
-fn expiry(state: &State, instance: &Instance, timers: &mut VisitTimers) -> Option<Mono> {
+fn down_since(state: &State, instance: &Instance, timers: &mut VisitTimers) -> Option<Mono> {
     if !instance.status.holds_data_lease() || state.is_alive(&instance.node) {
         return None;
     }
     let epoch = state.nodes.get(&instance.node).map(|node| node.liveness_epoch);
-    Some(timers.down_since(&instance.node, epoch).plus(DataLease::SWITCH_AFTER))
+    Some(timers.down_since(&instance.node, epoch))
 }

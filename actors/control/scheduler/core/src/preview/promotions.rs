@@ -129,6 +129,7 @@ fn settlement(state: &State, group: &GroupKey) -> Option<Command> {
         data_as_of: state.cluster_time(),
         log_as_of: None,
         fingerprint: None,
+        silence: None,
         anonymous: Vec::new(),
     };
     Some(report_of(&operation.node, settled))

@@ -67,6 +67,7 @@ impl World {
                     data_as_of,
                     log_as_of: None,
                     fingerprint: None,
+                    silence: None,
                     anonymous: Vec::new(),
                 };
                 self.send(Command::ReportData { node, report: Box::new(report) });
@@ -203,6 +204,7 @@ fn after_promotion(feature_level: u32, log_as_of: Option<WallMs>) -> World {
         data_as_of: FILES_AS_OF,
         log_as_of,
         fingerprint: None,
+        silence: None,
         anonymous: Vec::new(),
     };
     world.send(Command::ReportData { node: "n3".into(), report: Box::new(report) });

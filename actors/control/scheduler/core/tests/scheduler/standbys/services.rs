@@ -70,6 +70,7 @@ fn a_job_runs_again_if_the_standby_lacks_its_work_unless_the_user_skips_it() {
                 data_as_of,
                 log_as_of: None,
                 fingerprint: None,
+                silence: None,
                 anonymous: Vec::new(),
             };
             cluster.world.send(fixtures::report(&cluster.world.node_id("b"), settled)).unwrap();

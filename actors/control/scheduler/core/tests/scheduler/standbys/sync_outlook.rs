@@ -37,8 +37,8 @@ fn the_verdict_follows_the_record_and_is_what_the_loss_then_does() {
 #[test]
 fn another_writer_adds_its_lease_to_the_verdict() {
     let cluster = Cluster::in_sync(&format!("{SYNC}; web volume=data"));
-    assert_eq!(cluster.verdict().summary, "Survives any host: back in about 30s");
-    assert_eq!(cluster.verdict().hint.as_deref(), Some("other files over 10s old add up to 117s"));
+    assert_eq!(cluster.verdict().summary, "Survives any host: back in about 27s");
+    assert_eq!(cluster.verdict().hint.as_deref(), Some("other files over 10s old add up to 103s"));
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn only_the_old_files_of_another_writer_add_a_wait() {
     };
     let with_writer = format!("{SYNC}; web volume=data");
     assert_eq!(wait(&with_writer, 10), None);
-    assert_eq!(wait(&with_writer, 11), Some(Millis::secs(117)));
+    assert_eq!(wait(&with_writer, 11), Some(Millis::secs(103)));
     assert_eq!(wait(SYNC, 11), None);
 }
 

@@ -6,6 +6,7 @@ use super::sync::SYNC;
 use crate::world::data;
 use crate::world::standbys::FINGERPRINT;
 use jaco_fixtures::data as fixtures;
+use jaco_model::Millis;
 use jaco_model::command::{Command, DataReport, StandbyReport, SyncReport};
 use std::time::Duration;
 
@@ -91,6 +92,34 @@ fn other_writers_need_fresh_files_and_the_lease_from_the_fence() {
         }
         assert_eq!(seconds_until_switch(&mut cluster), expected);
         assert_eq!(cluster.copies()[0], "a.0 diverged");
+    }
+}
+
+#[test]
+fn the_lease_of_other_writers_counts_from_the_last_beat_or_the_loss_if_that_is_later() {
+    for (silent_seconds, expected) in [(0, 17), (2, 15), (60, 14)] {
+        let mut cluster = Cluster::in_sync("db volume=data standby=sync; web volume=data");
+        declare(&mut cluster, 0, false);
+        let group = database(&cluster);
+        let lost_since = cluster.world.state.lost_primary(&group).unwrap().since;
+        report(&mut cluster, StandbyReport::FreshFiles { lost_since });
+        cluster.world.pass();
+        cluster.world.advance(Duration::from_secs(3));
+        // The first pass may only advance the cluster's time.
+        cluster.world.pass();
+        cluster.world.pass();
+        let promotion = cluster.world.state.open_operation(&group.key).unwrap();
+        let settled = DataReport::Settled {
+            operation: promotion.id,
+            data_as_of: lost_since,
+            log_as_of: None,
+            fingerprint: None,
+            silence: Some(Millis::secs(silent_seconds)),
+            anonymous: Vec::new(),
+        };
+        let command = fixtures::report(&promotion.node, settled);
+        cluster.world.send(command).unwrap();
+        assert_eq!(seconds_until_switch(&mut cluster), expected);
     }
 }
 

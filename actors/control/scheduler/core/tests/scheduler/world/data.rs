@@ -192,6 +192,7 @@ fn next_report(
                 data_as_of,
                 log_as_of: None,
                 fingerprint: work.sync_record.and(Some(super::standbys::FINGERPRINT)),
+                silence: None,
                 anonymous: Vec::new(),
             })
         }

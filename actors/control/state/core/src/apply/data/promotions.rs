@@ -84,6 +84,7 @@ pub(super) fn checked_work(
         lost: None,
         sync_record: None,
         fingerprint: None,
+        silence: None,
         member: None,
     };
     if takes_standby {

@@ -16,7 +16,7 @@ use jaco_model::entity::{
     DataOperation, DataPhase, DataWork, GroupKey, NodeStatus, Part, PromoteWork, PromotionCause,
     Role, Standby,
 };
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 
 impl State {
     /// Checks that the standby of a group whose primary is lost can be promoted. Returns its node and
@@ -94,12 +94,13 @@ pub(super) fn settled(
     data_as_of: WallMs,
     log_as_of: Option<WallMs>,
     fingerprint: Option<u64>,
+    silence: Option<Millis>,
     anonymous: &[(Part, String)],
 ) {
     let Some(work) = operation.as_promotion().filter(|work| work.takes_standby) else { return };
     set_time(tx, &work.copies, data_as_of);
-    let work =
-        DataWork::Promote(PromoteWork { data_as_of, log_as_of, fingerprint, ..work.clone() });
+    let work = PromoteWork { data_as_of, log_as_of, fingerprint, silence, ..work.clone() };
+    let work = DataWork::Promote(work);
     restores::filled(tx, &DataOperation { work, ..operation.clone() }, anonymous);
 }
 
