@@ -52,6 +52,9 @@ pub struct LogConfirmation {
     /// The start of the copies' point, if this log continues it. Without one, a promotion would
     /// lack these bytes, so they must release no commit.
     pub point: Option<u64>,
+    /// It continues no point because the log since the last one took too much of the disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_point_overdue: bool,
     /// The number of the last [`LogFrame::Beat`].
     pub beat: Option<u64>,
     /// The time that the log of the copies' point has reached.

@@ -203,13 +203,11 @@ pub(super) fn check_standby_each_second(world: &mut World) {
 /// Invariant 328, for a promotion of the group in sync that would follow a power cut of all hosts now.
 fn check_standby(world: &World) -> Result<(), String> {
     let Some(scenario) = &world.sync else { return Ok(()) };
-    // The receipt that shows damage may lose its last second with the power.
-    if scenario.commits.is_log_damaged {
-        return Ok(());
-    }
     let site = standby_site(world).ok_or("invariant 328: a group in sync has no standby")?;
     match standbys::trial_promotion(world, &site) {
         Ok(disk) => scenario.commits.check_all_in(&recover(&disk).unwrap_or_default(), &site),
+        // Damage may prevent the promotion, but must not make it lose a commit.
+        Err(_) if scenario.commits.is_log_damaged => Ok(()),
         Err(fault) => Err(format!("invariant 328: {site} could not take over: {fault}")),
     }
 }

@@ -8,6 +8,7 @@ mod lay;
 mod log;
 mod point;
 mod receipt;
+mod sectors;
 mod span;
 mod store;
 
@@ -15,6 +16,7 @@ pub use frame::encode_frame;
 pub use log::{LaidLog, StreamedLog};
 pub use point::StreamedPoint;
 pub use receipt::Receipt;
+pub(crate) use sectors::SECTOR_BYTES;
 pub use store::{Received, StreamStore};
 
 use jaco_model::Fault;
@@ -30,7 +32,7 @@ pub trait StreamFiles {
     /// Creates a piece without records, whose name is durable.
     fn create(&mut self, number: u64) -> Result<(), Fault>;
 
-    /// Adds to the records of the piece that was created last.
+    /// Adds sectors to the piece that was created last.
     fn append(&mut self, bytes: &[u8]) -> Result<(), Fault>;
 
     /// Makes the contents of a piece durable.

@@ -180,7 +180,11 @@ impl Synchronizer {
             }
         } else if self.server.has_tap() {
             // The last point of a server that has ended needs no log.
-            self.leave(OutOfSync::LogGap);
+            self.leave(if log.is_point_overdue {
+                reports::overdue_point()
+            } else {
+                OutOfSync::LogGap
+            });
         }
     }
 
@@ -302,7 +306,8 @@ impl Synchronizer {
             let server = self.server.instance()?.clone();
             return Some(SyncReport::Wanted { standby: self.terms.standby?, server });
         }
-        reports::hindrance(&self.terms, &self.server).map(|reason| SyncReport::Hindered { reason })
+        reports::hindrance(&self.terms, &self.server, &self.progress)
+            .map(|reason| SyncReport::Hindered { reason })
     }
 
     fn may_release(&self) -> bool {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default)]
 pub struct MemoryPieces {
     pub(crate) files: BTreeMap<u64, Vec<u8>>,
-    synced_bytes: BTreeMap<u64, usize>,
+    pub(super) synced_bytes: BTreeMap<u64, usize>,
     appending: u64,
 }
 

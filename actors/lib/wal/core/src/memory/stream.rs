@@ -1,7 +1,9 @@
 //! The files of a streamed log in memory, which can lose what was not synced.
 
 use super::MemoryPieces;
+use crate::stream::SECTOR_BYTES;
 use crate::{Pieces, StreamFiles};
+use jaco_kit_core::hash::splitmix64;
 use jaco_model::{ErrorCode, Fault};
 
 /// The files of a [`crate::StreamStore`].
@@ -10,17 +12,28 @@ pub struct MemoryStream {
     pub(crate) pieces: MemoryPieces,
     pub(crate) receipt: Vec<u8>,
     synced_receipt: Vec<u8>,
-    pub is_full: bool,
-    /// The syncs of pieces.
-    pub n_syncs: u64,
+    /// The most bytes of all pieces.
+    pub capacity: Option<u64>,
+    /// The syncs of pieces and of the receipt.
+    pub(crate) n_syncs: u64,
+    /// All further syncs fail, as if the power had gone during the first of them.
+    pub(crate) n_syncs_max: Option<u64>,
 }
 
 impl MemoryStream {
-    /// Cuts the power. The seed decides how much of the unsynced writes survives.
-    pub fn crash(&mut self, seed: u64) {
-        self.pieces.crash(seed);
+    /// Cuts the power. The seed decides which of the unsynced sectors survive.
+    pub fn crash(&mut self, mut seed: u64) {
         if seed.is_multiple_of(2) {
             self.receipt.clone_from(&self.synced_receipt);
+        }
+        self.pieces.crash(seed);
+        for (number, piece) in &mut self.pieces.files {
+            let synced = self.pieces.synced_bytes.get(number).copied().unwrap_or(0);
+            for sector in piece.chunks_mut(SECTOR_BYTES).skip(synced / SECTOR_BYTES) {
+                if splitmix64(&mut seed).is_multiple_of(3) {
+                    sector.fill(0);
+                }
+            }
         }
     }
 
@@ -29,6 +42,18 @@ impl MemoryStream {
         if let Some(byte) = self.pieces.files.values_mut().flatten().next_back() {
             *byte ^= 1;
         }
+    }
+
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.pieces.files.values().map(|piece| piece.len() as u64).sum()
+    }
+
+    fn begin_sync(&mut self) -> Result<(), Fault> {
+        if self.n_syncs_max == Some(self.n_syncs) {
+            return Err(Fault::new(ErrorCode::StorageFailed, "the power is gone"));
+        }
+        self.n_syncs += 1;
+        Ok(())
     }
 }
 
@@ -50,7 +75,7 @@ impl StreamFiles for MemoryStream {
     }
 
     fn sync(&mut self, number: u64) -> Result<(), Fault> {
-        self.n_syncs += 1;
+        self.begin_sync()?;
         self.pieces.sync(number)
     }
 
@@ -58,8 +83,8 @@ impl StreamFiles for MemoryStream {
         self.pieces.remove(number)
     }
 
-    fn check_room(&mut self, _: u64) -> Result<(), Fault> {
-        if self.is_full {
+    fn check_room(&mut self, bytes: u64) -> Result<(), Fault> {
+        if self.capacity.is_some_and(|capacity| self.used_bytes() + bytes > capacity) {
             return Err(Fault::new(ErrorCode::NoSpace, "the disk is full"));
         }
         Ok(())
@@ -75,6 +100,7 @@ impl StreamFiles for MemoryStream {
     }
 
     fn sync_receipt(&mut self) -> Result<(), Fault> {
+        self.begin_sync()?;
         self.synced_receipt.clone_from(&self.receipt);
         Ok(())
     }

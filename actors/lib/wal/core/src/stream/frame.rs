@@ -30,11 +30,11 @@ pub(super) fn take_record<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<(T, V
 }
 
 /// Returns the header of a piece, and its chunks of log up to the first damage.
-pub(super) fn read_piece(mut piece: &[u8]) -> Option<(Header, impl Iterator<Item = Vec<u8>>)> {
-    let (header, _) = take_record::<Header>(&mut piece)?;
+pub(super) fn read_records(mut records: &[u8]) -> Option<(Header, impl Iterator<Item = Vec<u8>>)> {
+    let (header, _) = take_record::<Header>(&mut records)?;
     let mut position = header.start;
     let chunks = std::iter::from_fn(move || {
-        let (frame, bytes) = take_record::<LogFrame>(&mut piece)?;
+        let (frame, bytes) = take_record::<LogFrame>(&mut records)?;
         if frame != (LogFrame::Log { start: position }) {
             return None;
         }

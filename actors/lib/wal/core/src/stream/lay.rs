@@ -1,6 +1,7 @@
 //! Writes a span into the `pg_wal` of a live point, which has no segment of its own.
 
-use super::frame::read_piece;
+use super::frame::read_records;
+use super::sectors::StoredPiece;
 use super::span::Span;
 use super::{StreamFiles, StreamedPoint};
 use crate::archive;
@@ -30,8 +31,8 @@ pub(super) fn write_segments(
         gathered: Vec::new(),
     };
     for piece in &span.pieces[span.n_pieces_before(point)..] {
-        let stored = files.read(piece.number)?;
-        let (_, chunks) = read_piece(&stored).ok_or_else(changed_on_disk)?;
+        let stored = StoredPiece::decode(piece.number, &files.read(piece.number)?);
+        let (_, chunks) = read_records(&stored.records).ok_or_else(changed_on_disk)?;
         let mut start = piece.start;
         for bytes in chunks {
             segments.gather(start, &bytes)?;

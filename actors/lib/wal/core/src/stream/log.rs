@@ -1,6 +1,7 @@
 //! [`StreamedLog`]: reads the pieces of a standby, and gives them to a promotion.
 
-use super::frame::{Header, read_piece};
+use super::frame::{Header, read_records};
+use super::sectors::StoredPiece;
 use super::span::{Piece, Span};
 use super::{Receipt, StreamFiles, StreamedPoint, lay};
 use crate::files::read;
@@ -8,7 +9,8 @@ use crate::geometry::SYSTEM;
 use jaco_model::{Fault, WallMs};
 use jaco_refresh::{Destination, Files};
 
-/// The sound log in the files of a standby. A store may write to them meanwhile.
+/// The sound log in the files of a standby. If a store writes to them meanwhile, it may count as
+/// incomplete.
 #[derive(Clone, Debug)]
 pub struct StreamedLog {
     /// The oldest comes first.
@@ -33,9 +35,13 @@ impl StreamedLog {
         let mut log = StreamedLog { spans: Vec::new(), receipt: Receipt::read(files)? };
         let mut numbers = files.numbers()?;
         numbers.sort_unstable();
-        for number in numbers {
-            let piece = files.read(number)?;
-            let Some((header, chunks)) = read_piece(&piece) else { continue };
+        for &number in &numbers {
+            let piece = StoredPiece::decode(number, &files.read(number)?);
+            // The receipt was synced after each earlier piece, and shows whether that lacks log.
+            if piece.is_damaged && numbers.last() == Some(&number) {
+                log.receipt.confirmed = None;
+            }
+            let Some((header, chunks)) = read_records(&piece.records) else { continue };
             let span = log.add_piece(number, &header);
             chunks.for_each(|bytes| span.extend(&bytes));
         }

@@ -1,7 +1,7 @@
 //! [`Receipt`]: the end of the log that a standby has confirmed.
 //!
-//! In the pieces alone, damage to the last records looks like a write that was never confirmed. The
-//! receipt is written before each confirmation and synced each second, so it never claims too much.
+//! The pieces alone cannot show that their end is missing. The receipt is written before each
+//! confirmation, and synced after each beat and around the start of a piece.
 
 use super::StreamFiles;
 use super::frame::take_record;
@@ -16,6 +16,7 @@ const RECEIPT_BYTES: usize = 256;
 /// The claims that a standby has made about its log.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Receipt {
+    /// The standby has confirmed no log after it. `None` if damage has left that unknown.
     pub(super) confirmed: Option<RunPosition>,
     /// The log of the copies' point up to this position has each commit before this time.
     pub(super) reached: Option<(RunPosition, WallMs)>,
@@ -51,6 +52,11 @@ impl Receipt {
         let mut bytes = pack(self, &[]);
         bytes.resize(RECEIPT_BYTES, 0);
         files.write_receipt(&bytes)
+    }
+
+    pub(super) fn write_durably(&self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
+        self.write(files)?;
+        files.sync_receipt()
     }
 }
 

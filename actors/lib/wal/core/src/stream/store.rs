@@ -2,15 +2,21 @@
 
 use super::frame::{Header, encode_frame, take_record};
 use super::receipt::RunPosition;
+use super::sectors::OpenPiece;
 use super::span::Span;
 use super::{StreamFiles, StreamedLog, StreamedPoint};
 use crate::geometry::Geometry;
 use crate::message::{pack, unexpected_message};
-use jaco_model::{Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{LogConfirmation, LogFrame, LogResume, ServerRun};
 
 /// A point that is still on the network may need the span before the present one.
 const RECENT_SPANS: usize = 2;
+
+/// A span ends unless the disk has room for this many more of its size.
+const ROOM_IN_SPANS: u64 = 2;
+/// A span of fewer pieces never ends for its size, because the log between two points may need them.
+const LONG_SPAN_PIECES: usize = 64;
 
 /// The only writer of a standby's streamed log. It is useless after an error.
 ///
@@ -30,14 +36,8 @@ pub struct StreamStore {
     beat: Option<u64>,
     /// The next confirmation syncs the receipt, as after each beat.
     is_receipt_due: bool,
-}
-
-/// The piece to which records are added.
-#[derive(Clone, Copy, Debug)]
-struct OpenPiece {
-    number: u64,
-    bytes: usize,
-    is_synced: bool,
+    /// As in [`LogConfirmation::is_point_overdue`].
+    is_point_overdue: bool,
 }
 
 /// The effect of a frame.
@@ -54,6 +54,8 @@ impl StreamStore {
     /// Reads and syncs the pieces of earlier stores. New ones get about `piece_bytes`.
     pub fn open(files: &mut dyn StreamFiles, piece_bytes: usize) -> Result<StreamStore, Fault> {
         let log = StreamedLog::read(files)?;
+        // The only sign of damage may be a piece that is removed below.
+        log.receipt.write_durably(files)?;
         let numbers = files.numbers()?;
         for number in &numbers {
             let mut sound = log.spans.iter().flat_map(|span| &span.pieces);
@@ -73,6 +75,7 @@ impl StreamStore {
             position: None,
             beat: None,
             is_receipt_due: false,
+            is_point_overdue: false,
         })
     }
 
@@ -116,10 +119,13 @@ impl StreamStore {
         if std::mem::take(&mut self.is_receipt_due) {
             files.sync_receipt()?;
         }
+        let point = self.continued_point().map(|point| point.start);
+        self.is_point_overdue &= point.is_none();
         Ok(Some(LogConfirmation {
             start: self.log.last_span().start(),
             end: end.position,
-            point: self.continued_point().map(|point| point.start),
+            point,
+            is_point_overdue: self.is_point_overdue,
             beat: self.beat,
             time: self.log.receipt.time(),
         }))
@@ -128,7 +134,7 @@ impl StreamStore {
     /// Removes the log that no point can use. The copies must have no journal, whose point may need
     /// any span.
     pub fn trim(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
-        let own = self.point.as_ref().and_then(|point| self.log.span_of(point));
+        let own = self.span_of_point();
         let first_recent = self.log.spans.len().saturating_sub(RECENT_SPANS).max(own.unwrap_or(0));
         for (index, span) in self.log.spans.iter_mut().enumerate() {
             let n_useless = match &self.point {
@@ -156,8 +162,16 @@ impl StreamStore {
             self.position = None;
             return Ok(Received::OlderSource);
         }
+        let is_end_unknown = self.log.receipt.confirmed.is_none();
+        if is_end_unknown {
+            // The standby cannot have confirmed more than the server has written.
+            self.log.receipt.confirm(RunPosition { run: run.id, position: written });
+        }
         if self.log.spans.last().map(Span::resume) != Some(LogResume { run, from: start }) {
             self.create_piece(Header { run, start, continues: false }, files)?;
+        } else if is_end_unknown {
+            // A damaged piece counts for as long as it is the last one.
+            self.create_next_piece(files)?;
         }
         self.position = Some(start);
         self.is_receipt_due = true;
@@ -166,8 +180,7 @@ impl StreamStore {
 
     /// A server streams only log that is on its disk, so each later run has at least as much.
     fn is_ahead_of(&self, run: &ServerRun, written: u64) -> bool {
-        let own = self.point.as_ref().and_then(|point| self.log.span_of(point));
-        own.map(|index| &self.log.spans[index]).is_some_and(|span| {
+        self.span_of_point().map(|index| &self.log.spans[index]).is_some_and(|span| {
             span.run.id != run.id && span.geometry() == Geometry::of_run(run) && span.end > written
         })
     }
@@ -220,41 +233,69 @@ impl StreamStore {
         files: &mut dyn StreamFiles,
     ) -> Result<(), Fault> {
         files.check_room(record.len() as u64)?;
-        if self.appending.is_none_or(|piece| piece.bytes + record.len() > self.piece_bytes) {
-            let span = self.log.last_span();
-            let header = Header { run: span.run, start: span.end, continues: true };
-            self.create_piece(header, files)?;
+        if self.appending.as_ref().is_none_or(|piece| piece.bytes_with(record) > self.piece_bytes) {
+            if self.is_span_too_long(files)? {
+                self.end_span(files)?;
+            } else {
+                self.create_next_piece(files)?;
+            }
         }
-        self.write_record(record, files)?;
+        self.appending.as_mut().expect("a piece was just created").add(record);
         self.log.last_span().extend(bytes);
         Ok(())
     }
 
+    fn is_span_too_long(&self, files: &mut dyn StreamFiles) -> Result<bool, Fault> {
+        let n_pieces = self.log.spans.last().map_or(0, |span| span.pieces.len());
+        if n_pieces < LONG_SPAN_PIECES {
+            return Ok(false);
+        }
+        match files.check_room(ROOM_IN_SPANS * n_pieces as u64 * self.piece_bytes as u64) {
+            Ok(()) => Ok(false),
+            Err(fault) if fault.code == ErrorCode::NoSpace => Ok(true),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    /// The stream goes on in a span that can be trimmed, because no point succeeds without it.
+    fn end_span(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
+        self.is_point_overdue = true;
+        let Span { run, end, .. } = *self.log.last_span();
+        self.create_piece(Header { run, start: end, continues: false }, files)
+    }
+
+    fn create_next_piece(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
+        let Span { run, end, .. } = *self.log.last_span();
+        // After a power cut, the receipt may lack the last confirmations.
+        self.log.receipt.confirm(RunPosition { run: run.id, position: end });
+        self.create_piece(Header { run, start: end, continues: true }, files)
+    }
+
     fn create_piece(&mut self, header: Header, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         self.sync_piece(files)?;
+        self.log.receipt.write_durably(files)?;
         let number = self.next_number;
         self.next_number += 1;
         files.create(number)?;
-        self.appending = Some(OpenPiece { number, bytes: 0, is_synced: true });
+        self.appending = Some(OpenPiece::new(number, pack(&header, &[])));
         self.log.add_piece(number, &header);
-        self.write_record(&pack(&header, &[]), files)
-    }
-
-    fn write_record(&mut self, record: &[u8], files: &mut dyn StreamFiles) -> Result<(), Fault> {
-        let piece = self.appending.as_mut().expect("a piece is created before it is written");
-        piece.bytes += record.len();
-        piece.is_synced = false;
-        files.append(record)
+        // Only the receipt can show that a whole piece is gone.
+        self.is_receipt_due = true;
+        Ok(())
     }
 
     fn sync_piece(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
-        if let Some(piece) = &mut self.appending
-            && !piece.is_synced
-        {
-            files.sync(piece.number)?;
-            piece.is_synced = true;
+        let Some(piece) = &mut self.appending else { return Ok(()) };
+        let sectors = piece.take_sectors();
+        if sectors.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        files.append(&sectors)?;
+        files.sync(piece.number)
+    }
+
+    fn span_of_point(&self) -> Option<usize> {
+        self.log.span_of(self.point.as_ref()?)
     }
 
     fn end_of_stream(&self) -> Option<RunPosition> {

@@ -1,8 +1,11 @@
 //! A streamed log on a standby: what it confirms, and what a promotion gets of it.
 
+mod damage;
+
 use super::server;
 use crate::memory::MemoryStream;
 use crate::memory::server::{GEOMETRY, segment_path};
+use crate::stream::SECTOR_BYTES;
 use crate::{LaidLog, Received, StreamStore, StreamedLog, StreamedPoint, encode_frame};
 use jaco_kit_core::hash::{mix, splitmix64};
 use jaco_model::{ErrorCode, Fault, WallMs};
@@ -11,7 +14,7 @@ use jaco_wire::agent::{LogConfirmation, LogFrame, ServerRun};
 use std::ops::Range;
 
 const SEGMENT: u64 = GEOMETRY.segment_bytes;
-const PIECE_BYTES: usize = 700;
+const PIECE_BYTES: usize = 6 * SECTOR_BYTES;
 /// The start of the first stream, and the end of its point.
 const START: u64 = 8 * SEGMENT;
 const POINT_END: u64 = START + 100;
@@ -40,13 +43,15 @@ struct Standby {
     files: MemoryStream,
     /// The position of the source's next byte.
     sent: u64,
+    /// The end of the log that the source has sent in any stream.
+    written: u64,
 }
 
 impl Standby {
     fn with_point() -> Standby {
         let mut files = MemoryStream::default();
         let store = StreamStore::open(&mut files, PIECE_BYTES).unwrap();
-        let mut standby = Standby { store, files, sent: 0 };
+        let mut standby = Standby { store, files, sent: 0, written: 0 };
         standby.begin(RUN, START);
         standby.send(POINT_END - START);
         assert_eq!(standby.confirm().point, None);
@@ -61,13 +66,38 @@ impl Standby {
     fn begin(&mut self, run: ServerRun, start: u64) -> Received {
         self.store.connect();
         self.sent = start;
-        self.receive(LogFrame::Begin { run, start, written: start }, &[]).unwrap()
+        let written = if run == RUN { self.written.max(start) } else { start };
+        self.receive(LogFrame::Begin { run, start, written }, &[]).unwrap()
     }
 
     fn send(&mut self, length: u64) {
+        self.try_send(length).unwrap();
+    }
+
+    fn try_send(&mut self, length: u64) -> Result<Received, Fault> {
         let start = self.sent;
         self.sent += length;
-        self.receive(LogFrame::Log { start }, &log(start..self.sent)).unwrap();
+        self.written = self.written.max(self.sent);
+        self.receive(LogFrame::Log { start }, &log(start..self.sent))
+    }
+
+    fn commit(&mut self, length: u64) -> LogConfirmation {
+        self.send(length);
+        self.confirm()
+    }
+
+    /// Takes log until the power goes during a sync. Returns the last confirmed position, if any.
+    fn lose_power_after(&mut self, n_syncs: u64, seed: u64) -> Option<u64> {
+        self.files.n_syncs_max = Some(self.files.n_syncs + n_syncs);
+        let mut confirmed = None;
+        while self.try_send(seed % PIECE_BYTES as u64 + 1).is_ok()
+            && let Ok(Some(confirmation)) = self.store.confirm(&mut self.files)
+        {
+            confirmed = Some(confirmation.end);
+        }
+        self.files.n_syncs_max = None;
+        self.files.crash(seed);
+        confirmed
     }
 
     fn beat(&mut self, number: u64) {
@@ -120,7 +150,10 @@ fn no_confirmed_byte_is_lost_in_any_order_of_crashes_streams_and_points() {
         for step in 0..60 {
             match random(12) {
                 0 => {
-                    standby.files.crash(random(1_000));
+                    let last = standby.lose_power_after(random(4), random(10_000));
+                    confirmed = confirmed.max(last.unwrap_or(0));
+                    let laid = standby.promote().unwrap();
+                    assert!(laid.is_complete && laid.end >= confirmed, "{seed}");
                     standby.restart();
                 }
                 1 => standby.restart(),
@@ -173,10 +206,10 @@ fn a_piece_that_a_crash_has_left_without_a_record_stops_no_stream() {
 #[test]
 fn the_stream_continues_without_a_gap_after_a_full_disk() {
     let mut standby = Standby::with_point();
-    standby.files.is_full = true;
+    standby.files.capacity = Some(0);
     let fault = standby.receive(LogFrame::Log { start: POINT_END }, &[1]).unwrap_err();
     assert_eq!(fault.code, ErrorCode::NoSpace);
-    standby.files.is_full = false;
+    standby.files.capacity = None;
     standby.restart();
     standby.send(SEGMENT);
     assert_eq!(standby.confirm().end, standby.promote().unwrap().end);
@@ -188,50 +221,36 @@ fn waiting_frames_share_one_sync_and_idle_streams_add_no_log() {
     standby.files.n_syncs = 0;
     (0..3).for_each(|_| standby.send(5));
     standby.confirm();
+    assert_eq!(standby.files.n_syncs, 1);
     let pieces = standby.files.pieces.files.clone();
     standby.resume();
     standby.beat(1);
     standby.confirm();
-    assert_eq!(standby.files.n_syncs, 1);
     assert_eq!(standby.files.pieces.files, pieces);
 }
 
 #[test]
-fn damage_to_any_byte_or_file_is_noticed() {
-    let mut sound = Standby::with_point();
-    (0..6).for_each(|_| sound.send(90));
-    sound.beat(1);
-    sound.confirm();
-    let is_noticed = |standby: &Standby| {
-        standby.promote().is_none_or(|laid| !laid.is_complete && laid.time.is_none())
-    };
-    assert!(!is_noticed(&sound) && sound.files.pieces.files.len() > 2);
-    for (number, piece) in &sound.files.pieces.files {
-        for offset in 0..piece.len() {
-            let mut standby = sound.clone();
-            standby.files.pieces.files.get_mut(number).unwrap()[offset] ^= 1;
-            assert!(is_noticed(&standby), "{number} {offset}");
-        }
-        let mut standby = sound.clone();
-        standby.files.pieces.files.remove(number);
-        assert!(is_noticed(&standby), "{number}");
-    }
-    sound.files.receipt.clear();
-    assert!(is_noticed(&sound));
-}
-
-#[test]
-fn a_damaged_end_counts_until_the_source_has_sent_it_again() {
+fn a_log_without_points_leaves_room_and_takes_the_next_point() {
+    let capacity = 600 * PIECE_BYTES as u64;
     let mut standby = Standby::with_point();
-    standby.send(SEGMENT);
-    standby.confirm();
-    standby.files.damage();
-    standby.restart();
-    for is_complete in [false, true] {
-        standby.send(SEGMENT - 1);
-        standby.confirm();
-        assert_eq!(standby.promote().unwrap().is_complete, is_complete);
+    standby.files.capacity = Some(capacity);
+    let mut released = 0;
+    while standby.sent < 2 * capacity {
+        let confirmation = standby.commit(1_300);
+        standby.trim();
+        assert!(standby.files.used_bytes() < capacity * 3 / 4);
+        assert_eq!(confirmation.is_point_overdue, confirmation.point.is_none());
+        if confirmation.point.is_some() {
+            released = confirmation.end;
+        }
     }
+    assert!((capacity / 4..capacity / 3).contains(&released));
+    assert_eq!(standby.promote().unwrap().end, released);
+
+    standby.store.point = Some(point(RUN.id, standby.sent - 1, standby.sent));
+    standby.trim();
+    assert!(!standby.confirm().is_point_overdue);
+    assert!(standby.promote().unwrap().is_complete && standby.files.pieces.files.len() <= 2);
 }
 
 #[test]
@@ -265,7 +284,7 @@ fn trimming_keeps_the_log_of_the_point_and_of_one_that_may_arrive() {
         standby.trim();
     }
     assert_eq!(Vec::from_iter(standby.files.pieces.files.keys().copied()), [0, 3, 4]);
-    (0..40).for_each(|_| standby.send(100));
+    (0..160).for_each(|_| standby.send(100));
     standby.store.point = Some(point(5, standby.sent - 1, standby.sent));
     standby.trim();
     assert!(standby.files.pieces.files.len() <= 3);

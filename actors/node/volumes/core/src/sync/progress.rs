@@ -130,6 +130,10 @@ impl Progress {
             || self.waiting.front().is_some_and(|(_, wait)| *wait >= WAIT_MAX)
     }
 
+    pub(super) fn is_point_overdue(&self) -> bool {
+        self.confirmed.is_some_and(|log| log.is_point_overdue)
+    }
+
     pub(super) fn has_kept_up(&self, now: Mono) -> bool {
         let recent = self.departures.iter().filter(|at| now.since(**at) < DEPARTURE_COUNTS_FOR);
         let n_departures = u32::try_from(recent.count()).unwrap_or(u32::MAX);

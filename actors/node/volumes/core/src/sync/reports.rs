@@ -1,6 +1,7 @@
 //! [`Reports`]: the times at which a source reports, and the reasons that it gives users.
 
 use super::SyncTerms;
+use super::progress::Progress;
 use super::server::Server;
 use jaco_kit_core::Mono;
 use jaco_model::command::SyncReport;
@@ -39,11 +40,16 @@ impl Reports {
 }
 
 /// Returns the reason that the state should have instead of its own. That of a departure stays.
-pub(super) fn hindrance(terms: &SyncTerms, server: &Server) -> Option<OutOfSync> {
+pub(super) fn hindrance(
+    terms: &SyncTerms,
+    server: &Server,
+    progress: &Progress,
+) -> Option<OutOfSync> {
     let was_unfit = matches!(terms.reason, Some(OutOfSync::Unfit(_)));
     let reason = match server.obstacle() {
         Some(TapObstacle::NoServer) if !terms.is_serving => return None,
         Some(obstacle) => unfit(obstacle),
+        None if progress.is_point_overdue() => overdue_point(),
         None if was_unfit && server.sound_check().is_some() => OutOfSync::CatchingUp,
         None => return None,
     };
@@ -76,6 +82,14 @@ pub(super) fn lifted_setting() -> OutOfSync {
 
 pub(super) fn late_proof() -> OutOfSync {
     with_hint("PostgreSQL did not begin to wait for its standby in time", "JACO tries again")
+}
+
+pub(super) fn overdue_point() -> OutOfSync {
+    with_hint(
+        "the log since the last copy of its files has taken a third of the standby's free space",
+        "it returns to sync with the next copy; remove the cause if `jaco status` shows that copies \
+         fail, or make room on the standby's node",
+    )
 }
 
 fn with_hint(message: &str, hint: &str) -> OutOfSync {

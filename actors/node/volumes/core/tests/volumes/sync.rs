@@ -133,7 +133,14 @@ impl Script {
             self.confirmed = self.written;
         }
         let point = (!self.has("pointless")).then_some(self.point);
-        let log = LogConfirmation { start: 0, end: self.confirmed, point, beat: None, time: None };
+        let log = LogConfirmation {
+            start: 0,
+            end: self.confirmed,
+            point,
+            is_point_overdue: self.has("long-log"),
+            beat: None,
+            time: None,
+        };
         self.tell(SyncInput::Confirmed { standby: 1, run: self.check().run, log, beat_sent: None });
     }
 

@@ -20,7 +20,7 @@ use jaco_wal::{Received, StreamStore};
 use jaco_wire::agent::LogConfirmation;
 
 /// A piece has a few commits.
-const PIECE_BYTES: usize = 1_000;
+const PIECE_BYTES: usize = 4_096;
 
 const SILENCE_MAX: Micros = 10 * SECOND;
 
@@ -84,7 +84,7 @@ impl LogAgent {
         }
         let engine = &mut world.host_mut(host).engine;
         let files = engine.notes.stream_mut(&self.copy.volume)?;
-        files.is_full = is_full;
+        files.capacity = is_full.then_some(0);
         let Some((mut store, engine_start)) = self.running.take() else {
             if engine.mode == Mode::Up {
                 self.running = Some((StreamStore::open(files, PIECE_BYTES)?, engine.started_at_ms));
