@@ -84,6 +84,10 @@ impl Handler for PeerServerDeps {
     ) -> ByteStream {
         self.handlers.serve_stream(from, method, payload, input)
     }
+
+    fn stream_runtime(&self, method: Method) -> Option<tokio::runtime::Handle> {
+        self.handlers.stream_runtime(method)
+    }
 }
 
 /// Passes join API requests to the main thread.

@@ -6,7 +6,7 @@
 use super::standby_agent::with_standby_advice;
 use super::wal::{PIECE_BYTES, StreamDirectory, streamed_point};
 use super::work;
-use crate::daemon::{Connection, Daemon};
+use crate::daemon::{Connection, Daemon, Frames};
 use jaco_kit::Stopwatch;
 use jaco_model::Fault;
 use jaco_refresh::{History, Ledger};
@@ -61,8 +61,9 @@ impl LogAgent<'_> {
         self.follow_ledger()?;
         pipe.send(&Request::Pipe, &[])?;
         reply(pipe, LogReply::Ready(self.store.connect()));
+        let mut frames = pipe.frames();
         loop {
-            if let Some(ending) = self.take_waiting_frames(pipe)? {
+            if let Some(ending) = self.take_waiting_frames(&mut frames)? {
                 return Ok(ending);
             }
             if self.since_ledger.elapsed() >= LEDGER_INTERVAL {
@@ -74,17 +75,17 @@ impl LogAgent<'_> {
         }
     }
 
-    /// Waits for the first one.
-    fn take_waiting_frames(&mut self, pipe: &Connection) -> Result<Option<Ending>, Fault> {
+    /// Waits for a frame, and also takes those that have arrived behind it.
+    fn take_waiting_frames(&mut self, frames: &mut Frames<'_>) -> Result<Option<Ending>, Fault> {
         for _ in 0..FRAMES_PER_SYNC_MAX {
-            let Ok(((), frame)) = pipe.receive() else { return Ok(Some(Ending::Closed)) };
+            let Ok(((), frame)) = frames.receive() else { return Ok(Some(Ending::Closed)) };
             match self.store.receive(&frame, &mut self.files)? {
                 Received::Taken => {}
                 // On a full disk, only this makes room for the stream.
                 Received::Begun => self.follow_ledger()?,
                 Received::OlderSource => return Ok(Some(Ending::OlderSource)),
             }
-            if !pipe.has_input() {
+            if !frames.has_input() {
                 break;
             }
         }

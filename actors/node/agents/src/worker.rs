@@ -50,6 +50,11 @@ impl Worker {
         stream::once(started).try_flatten().boxed()
     }
 
+    /// Returns `None` before the first use.
+    pub fn runtime(&self) -> Option<Handle> {
+        self.0.get().cloned()
+    }
+
     async fn start_task<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,

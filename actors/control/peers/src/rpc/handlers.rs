@@ -7,6 +7,7 @@ use futures_util::future::{BoxFuture, ready};
 use futures_util::{FutureExt, StreamExt};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_wire::peer::Method;
+use tokio::runtime::Handle;
 
 use crate::rpc::call::{Call, DecodeError, Items, StreamCall};
 use crate::rpc::faults::{decode_items, encode};
@@ -16,6 +17,7 @@ type Reply = BoxFuture<'static, CallResult>;
 type CallHandler = dyn Fn(NodeId, Vec<u8>) -> Result<Reply, DecodeError> + Send + Sync;
 type StreamHandler =
     dyn Fn(NodeId, Vec<u8>, ByteStream) -> Result<ByteStream, DecodeError> + Send + Sync;
+type FindRuntime = dyn Fn() -> Option<Handle> + Send + Sync;
 
 /// The handlers of one node. Each gets its context, the authenticated caller and the request.
 ///
@@ -24,6 +26,7 @@ type StreamHandler =
 pub struct Handlers {
     calls: BTreeMap<Method, Vec<Box<CallHandler>>>,
     streams: BTreeMap<Method, Box<StreamHandler>>,
+    runtimes: BTreeMap<Method, Box<FindRuntime>>,
 }
 
 impl Handlers {
@@ -54,6 +57,19 @@ impl Handlers {
             Ok(handler(context.clone(), from, C::decode(payload)?, input).map(encode).boxed())
         };
         self.streams.insert(C::METHOD, Box::new(erased));
+    }
+
+    /// Has the connections of a stream served by the event loop that uses its items, whether this
+    /// node calls or is called. An item then wakes one thread, and waits for no other stream.
+    pub fn run_stream_on<C: StreamCall>(
+        &mut self,
+        runtime: impl Fn() -> Option<Handle> + Send + Sync + 'static,
+    ) {
+        self.runtimes.insert(C::METHOD, Box::new(runtime));
+    }
+
+    pub fn stream_runtime(&self, method: Method) -> Option<Handle> {
+        self.runtimes.get(&method)?()
     }
 
     /// Runs the first handler of the method that decodes the request.

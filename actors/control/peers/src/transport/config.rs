@@ -127,6 +127,11 @@ pub trait Handler: Send + Sync + 'static {
         rejoining().into_stream()
     }
 
+    /// Returns the event loop for the streams of a method, if that is not the transport's own.
+    fn stream_runtime(&self, _: Method) -> Option<tokio::runtime::Handle> {
+        None
+    }
+
     /// Reports that a peer rejected our hello, or that we rejected the peer's for its lineage.
     /// `epoch` is the peer's epoch.
     fn refused(&self, _node: &NodeId, _why: Refusal, _epoch: u64) {}

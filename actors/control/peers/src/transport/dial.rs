@@ -33,10 +33,11 @@ impl Connection {
         Connection { reader: FrameReader::new(read), writer: FrameWriter::new(write), id }
     }
 
-    /// Sets the socket options of a stream.
+    /// Sets the socket options of a stream, which the present thread will serve.
     pub(super) fn for_stream(mut self) -> io::Result<Connection> {
-        let stream = self.reader.stream.unsplit(self.writer.stream);
+        let mut stream = self.reader.stream.unsplit(self.writer.stream);
         stream.get_ref().0.set_stream_options()?;
+        stream.get_mut().0.move_to_this_thread()?;
         (self.reader.stream, self.writer.stream) = tokio::io::split(stream);
         Ok(self)
     }

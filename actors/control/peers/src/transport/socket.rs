@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -78,6 +79,12 @@ impl LimitedSocket {
     pub(super) fn set_stream_options(&self) -> io::Result<()> {
         sockopt::set_tcp_user_timeout(&self.socket, 0)?;
         socket2::SockRef::from(&self.socket).set_tcp_notsent_lowat(STREAM_UNSENT_BYTES)
+    }
+
+    /// Otherwise each packet would first wake the thread that has accepted the connection.
+    pub(super) fn move_to_this_thread(&mut self) -> io::Result<()> {
+        self.socket = TcpStream::from_std(self.socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 }
 

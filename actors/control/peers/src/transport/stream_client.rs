@@ -53,7 +53,9 @@ pub(super) fn open(
     let permit = permit.ok_or(CallError::TooMany)?;
     let request = Request { id: 0, method: method.number(), payload, timeout_ms: 0 };
     let (sender, output) = stream::queue();
-    let task = shared.stream_runtime.spawn(task::isolated("outgoing-stream", {
+    let own_runtime = shared.handler.stream_runtime(method);
+    let runtime = own_runtime.as_ref().unwrap_or(&shared.stream_runtime);
+    let task = runtime.spawn(task::isolated("outgoing-stream", {
         let shared = shared.clone();
         let peer = peer.clone();
         async move {

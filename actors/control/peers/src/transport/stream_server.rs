@@ -4,7 +4,7 @@ use jaco_kit::task;
 use std::sync::Arc;
 
 use futures_util::StreamExt;
-use jaco_wire::peer::{Frame, Method};
+use jaco_wire::peer::{Frame, Method, Request};
 
 use crate::transport::call_error::CallError;
 use crate::transport::dial::Connection;
@@ -12,25 +12,31 @@ use crate::transport::frames::ConnectionError;
 use crate::transport::shared::Shared;
 use crate::transport::stream;
 
-/// Runs the stream on the streams' thread until the caller closes the connection.
+/// Runs the stream on the thread for its method until the caller closes the connection.
 pub(super) async fn serve(
     shared: &Arc<Shared>,
-    connection: Connection,
+    mut connection: Connection,
 ) -> Result<(), ConnectionError> {
-    let connection = connection.for_stream().map_err(ConnectionError::Io)?;
-    let task = shared
-        .stream_runtime
-        .spawn(task::awaited("incoming-stream", run(shared.clone(), connection)));
+    let header = connection.reader.next_within(shared.config.limits.handshake_timeout).await?;
+    let Frame::OpenStream(request) = header else {
+        return Err(ConnectionError::UnexpectedFrame("expected the header of a stream"));
+    };
+    let method = Method::from_number(request.method);
+    let own_runtime = method.and_then(|method| shared.handler.stream_runtime(method));
+    let runtime = own_runtime.as_ref().unwrap_or(&shared.stream_runtime);
+    let running = run(shared.clone(), connection, request);
+    let task = runtime.spawn(task::awaited("incoming-stream", running));
     let _abort = task::AbortOnDrop::of(&task);
     task.await.unwrap_or(Err(ConnectionError::Closed))
 }
 
-async fn run(shared: Arc<Shared>, connection: Connection) -> Result<(), ConnectionError> {
-    let Connection { mut reader, mut writer, id } = connection;
-    let header = reader.next_within(shared.config.limits.handshake_timeout).await?;
-    let Frame::OpenStream(request) = header else {
-        return Err(ConnectionError::UnexpectedFrame("expected the header of a stream"));
-    };
+async fn run(
+    shared: Arc<Shared>,
+    connection: Connection,
+    request: Request,
+) -> Result<(), ConnectionError> {
+    let Connection { mut reader, mut writer, id } =
+        connection.for_stream().map_err(ConnectionError::Io)?;
     let (sender, input) = stream::queue();
     let output = match Method::from_number(request.method) {
         Some(method) => shared.handler.stream(id.node_id, method, request.payload, input.boxed()),

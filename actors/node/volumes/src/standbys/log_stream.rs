@@ -12,10 +12,11 @@ use jaco_model::Fault;
 use jaco_model::entity::StandbyPlace;
 use jaco_peers::rpc::{Items, Raw};
 use jaco_wire::agent::{LogConfirmation, LogReply, Outcome, Request, StandbyState, encode};
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{sleep, timeout};
 
@@ -25,13 +26,14 @@ const CALL_DELAY: Duration = Duration::from_millis(200);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// The log of one standby.
-pub(super) struct LogStream<'a> {
-    pub(super) volumes: &'a Volumes,
-    pub(super) place: &'a StandbyPlace,
-    pub(super) held: &'a Arc<Mutex<Held>>,
+#[derive(Clone)]
+pub(super) struct LogStream {
+    pub(super) volumes: Volumes,
+    pub(super) place: StandbyPlace,
+    pub(super) held: Arc<Mutex<Held>>,
 }
 
-impl LogStream<'_> {
+impl LogStream {
     /// Confirms log until `ended`, or returns the state of copies that have diverged.
     pub(super) async fn run(
         &self,
@@ -43,11 +45,12 @@ impl LogStream<'_> {
             () = &mut ended => return Ok(None),
             started = self.start_agent() => started?,
         };
+        let worker = &self.volumes.standbys.sync.worker;
         let serve = |socket| async move {
             tokio::select! {
                 biased;
                 () = ended => Ok(Outcome::Done),
-                fault = self.serve(socket) => Err(fault),
+                Err(fault) = worker.run(self.clone().serve(socket)) => Err(fault),
             }
         };
         match agent.run_with(serve).await? {
@@ -59,17 +62,14 @@ impl LogStream<'_> {
 
     async fn start_agent(&self) -> Result<Agent, Fault> {
         let state = self.volumes.state();
-        let copies = Copies::of_standby(self.volumes, &state, self.place.id).await?;
+        let copies = Copies::of_standby(&self.volumes, &state, self.place.id).await?;
         let (mounts, task) = copies.log_task().await?;
-        Agent::start(self.volumes, mounts, task).await
+        Agent::start(&self.volumes, mounts, task).await
     }
 
-    async fn serve(&self, socket: Socket) -> Fault {
+    async fn serve(self, socket: Socket) -> Result<Infallible, Fault> {
         loop {
-            let mut pipe = match socket.accept().await {
-                Ok(pipe) => pipe,
-                Err(fault) => return fault,
-            };
+            let mut pipe = socket.accept().await?;
             if let Ok((Request::Pipe, _)) = pipe.receive().await
                 && let Err(fault) = self.relay(pipe).await
             {
@@ -81,7 +81,7 @@ impl LogStream<'_> {
 
     async fn relay(&self, pipe: Connection) -> Result<(), Fault> {
         let (from_agent, to_agent) = pipe.into_stream().into_split();
-        let held = Arc::clone(self.held);
+        let held = Arc::clone(&self.held);
         let replies = replies(from_agent).inspect_ok(move |reply| record(&held, reply));
         let call = StreamLog { standby: self.place.id };
         let frames = self.volumes.cluster.rpc().duplex(&self.place.source, call, replies.boxed());
@@ -92,11 +92,11 @@ impl LogStream<'_> {
 }
 
 fn replies(agent: OwnedReadHalf) -> Items<LogReply> {
-    let next = |mut connection: Connection<OwnedReadHalf>| async move {
+    let next = |mut connection: Connection<BufReader<OwnedReadHalf>>| async move {
         let (reply, _) = connection.receive::<LogReply>().await.ok()?;
         Some((Ok(reply), connection))
     };
-    stream::unfold(Connection::over(agent), next).boxed()
+    stream::unfold(Connection::over(BufReader::new(agent)), next).boxed()
 }
 
 fn record(held: &Mutex<Held>, reply: &LogReply) {

@@ -210,7 +210,11 @@ impl Maintenance<'_> {
                 () = is_withdrawn => {}
             }
         };
-        let stream = LogStream { volumes: self.volumes, place, held: &self.held };
+        let stream = LogStream {
+            volumes: self.volumes.clone(),
+            place: place.clone(),
+            held: Arc::clone(&self.held),
+        };
         let Some(found) = stream.run(ended).await? else { return Ok(()) };
         self.report(self.ending(found)?).await?;
         Err(changed())

@@ -46,7 +46,7 @@ pub(super) struct SyncGroups {
     groups: Mutex<BTreeMap<GroupKey, Weak<GroupSync>>>,
     plan: watch::Sender<SyncPlan>,
     /// A thread of its own, so that no commit waits for the data of a point or a backup.
-    worker: Worker,
+    pub(super) worker: Worker,
     turns: Turns,
 }
 

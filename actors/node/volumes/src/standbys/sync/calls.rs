@@ -116,6 +116,8 @@ pub(in crate::standbys) fn register(volumes: &Volumes, handlers: &mut Handlers) 
         }
         Ok(())
     });
+    let worker = volumes.standbys.sync.worker.clone();
+    handlers.run_stream_on::<StreamLog>(move || worker.runtime());
     handlers.stream(volumes.clone(), |volumes, caller, call: StreamLog, input| {
         volumes.standbys.sync.worker.clone().stream(|output| async move {
             let served = relay::serve(&volumes, &caller, call.standby, output, input).await;
