@@ -20,7 +20,7 @@ use jaco_wire::agent::{TapNews, TapObstacle, TapOrder, TapReply, TapTask};
 use server::Server;
 use setting::Setting;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::park_timeout;
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ struct Tap {
 pub(crate) fn run(daemon: &Daemon, task: &TapTask) -> Result<(), Fault> {
     let server = Server::reach(task)?;
     let tap = Arc::new(Tap {
-        setting: task.setting_file.clone().map(|file| Setting::new(server.clone(), file)),
+        setting: Setting::of(&server, task)?,
         server: server.clone(),
         shall_commits_wait: AtomicBool::new(false),
         turn: Mutex::default(),
@@ -113,10 +113,6 @@ fn send(daemon: &Connection, news: TapNews, payload: &[u8]) -> Result<(), TapObs
 fn send_obstacle(daemon: &Connection, obstacle: TapObstacle) {
     // A daemon that has closed the connection needs no reason.
     let _ = daemon.send(&TapReply::Err(obstacle), &[]);
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn cancelled() -> TapObstacle {

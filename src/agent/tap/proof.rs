@@ -5,7 +5,8 @@
 
 use super::checks::{check, require_run};
 use super::session::Session;
-use super::{Tap, lock, send};
+use super::{Tap, send};
+use crate::backend::locked;
 use crate::daemon::Connection;
 use jaco_kit::Stopwatch;
 use jaco_wal::protocol::{self, ServerMessage, SessionKind, malformed, parse_position};
@@ -24,7 +25,7 @@ const HOLD_TIMEOUT: Duration = Duration::from_millis(500);
 const OBSERVE_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) fn prove(tap: &Tap, daemon: &Connection, run: ServerRun) -> Result<(), TapObstacle> {
-    let turn = lock(&tap.turn);
+    let turn = locked(&tap.turn);
     let is_wanted = || tap.shall_commits_wait.load(SeqCst);
     require_run(&tap.server, run)?;
     let checked = check(tap, &mut Session::open(&tap.server, SessionKind::Checks, &is_wanted)?)?;
@@ -59,7 +60,7 @@ fn attempt(
     let question =
         format!("SELECT wait_event, pg_current_wal_flush_lsn() FROM pg_stat_get_activity({pid})");
     committer.set_poll_timeout(OBSERVE_INTERVAL)?;
-    let hold = lock(&tap.acknowledging);
+    let hold = locked(&tap.acknowledging);
     let held = Stopwatch::start();
     committer.send(&protocol::query(COMMIT))?;
     while held.elapsed() < HOLD_TIMEOUT {

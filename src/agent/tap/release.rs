@@ -7,7 +7,8 @@
 use super::checks::identify;
 use super::server::Server;
 use super::session::{IsWanted, Session};
-use super::{Tap, cancelled, lock};
+use super::{Tap, cancelled};
+use crate::backend::locked;
 use jaco_kit::Stopwatch;
 use jaco_wal::protocol::{ServerMessage, SessionKind, acknowledgement};
 use jaco_wire::agent::TapObstacle;
@@ -21,7 +22,7 @@ const READ_TIME: Duration = Duration::from_millis(10);
 const CHECKPOINTER_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) fn release(tap: &Tap) -> Result<(), TapObstacle> {
-    let _turn = lock(&tap.turn);
+    let _turn = locked(&tap.turn);
     let setting = tap.setting()?;
     let is_overtaken = || tap.shall_commits_wait.load(SeqCst);
     if is_overtaken() {

@@ -1,6 +1,7 @@
 //! The file in the replica that makes commits wait, and its include in `postgresql.auto.conf`.
 //!
-//! The file is the only state that a tap leaves to its successor.
+//! The file is the only state that a tap leaves to its successor. Anything in the replica can remove
+//! it, so the daemon also tells a new tap whether commits may wait.
 //!
 //! | the file | meaning |
 //! |---|---|
@@ -8,10 +9,13 @@
 //! | has the setting | The setting has not been lifted since it was written. |
 //! | is empty | The setting is lifted, but the server may still have it. |
 
+use super::failed;
 use super::server::{Server, read};
-use super::{failed, lock};
+use crate::backend::locked;
+use crate::entry::defect;
+use jaco_model::Fault;
 use jaco_wal::{sync_setting, without_sync_setting};
-use jaco_wire::agent::TapObstacle;
+use jaco_wire::agent::{TapObstacle, TapTask};
 use std::fs::{self, File, FileTimes, Metadata};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -31,13 +35,25 @@ pub(super) struct Setting {
     file: String,
     /// False once the include is removed. It is held while [`AUTO_FILE`] is changed.
     keeps_line: Mutex<bool>,
-    /// True if the file has had the setting since this tap last removed it.
+    /// True if the file may have had the setting since the last release.
     was_written: AtomicBool,
 }
 
 impl Setting {
-    pub(super) fn new(server: Server, file: String) -> Setting {
-        Setting { server, file, keeps_line: Mutex::new(true), was_written: AtomicBool::new(false) }
+    /// Returns `None` for the tap of a backup. Refuses a file whose include would pass for the
+    /// user's, because nothing would take that out of the data again.
+    pub(super) fn of(server: &Server, task: &TapTask) -> Result<Option<Setting>, Fault> {
+        let Some(file) = task.setting_file.clone() else { return Ok(None) };
+        let include = sync_setting::with_include(b"", &file);
+        if without_sync_setting(&include) != Some(Vec::new()) {
+            return Err(defect(&format!("{file:?} is not the name of a tap's file")));
+        }
+        Ok(Some(Setting {
+            server: server.clone(),
+            file,
+            keeps_line: Mutex::new(true),
+            was_written: AtomicBool::new(task.may_commits_wait),
+        }))
     }
 
     /// A server keeps the setting of a file that is gone until its next reload.
@@ -61,7 +77,7 @@ impl Setting {
     }
 
     pub(super) fn write(&self) -> Result<(), TapObstacle> {
-        *lock(&self.keeps_line) = true;
+        *locked(&self.keeps_line) = true;
         self.mend()?;
         // Commits would not wait if the server read the file while it is written again.
         if self.is_written()? {
@@ -71,25 +87,30 @@ impl Setting {
         self.with_file(|path| fs::write(path, sync_setting::line() + "\n"))
     }
 
-    /// Empties the file, which also works on a full disk.
+    /// Empties the file, which also works on a full disk. One that is absent has no setting, and is
+    /// created only for [`Setting::is_unread`].
     pub(super) fn lift(&self) -> Result<(), TapObstacle> {
         let unread = FileTimes::new().set_accessed(UNIX_EPOCH);
-        self.with_file(|path| File::create(path)?.set_times(unread))
+        let emptied = self.with_file(|path| File::create(path)?.set_times(unread));
+        if self.exists()? { emptied } else { Ok(()) }
     }
 
     pub(super) fn remove(&self) -> Result<(), TapObstacle> {
         self.was_written.store(false, SeqCst);
+        if !self.exists()? {
+            return Ok(());
+        }
         self.with_file(|path| fs::remove_file(path))
     }
 
     pub(super) fn remove_line(&self) -> Result<(), TapObstacle> {
-        *lock(&self.keeps_line) = false;
+        *locked(&self.keeps_line) = false;
         self.mend()
     }
 
     /// Gives [`AUTO_FILE`] the include, and takes out the setting that `ALTER SYSTEM` has copied.
     pub(super) fn mend(&self) -> Result<(), TapObstacle> {
-        let keeps_line = lock(&self.keeps_line);
+        let keeps_line = locked(&self.keeps_line);
         let unchangeable = |error| failed(&format!("change {AUTO_FILE}"), error);
         loop {
             let old = self.read_auto_file().map_err(unchangeable)?;
@@ -106,11 +127,14 @@ impl Setting {
             if new == old {
                 return Ok(());
             }
-            let is_replaced = self.replace_auto_file(&old, &new).map_err(unchangeable)?;
-            if is_replaced && sync_setting::is_copied_into(&old) && !self.exists()? {
+            if !self.replace_auto_file(&old, &new).map_err(unchangeable)? {
+                continue;
+            }
+            if sync_setting::is_copied_into(&old) && !self.exists()? {
                 // The server may have started with that copy, and would wait for ever.
                 self.server.reload()?;
             }
+            return Ok(());
         }
     }
 
@@ -149,5 +173,27 @@ impl Setting {
     fn with_file<T>(&self, call: impl FnOnce(&Path) -> io::Result<T>) -> Result<T, TapObstacle> {
         let result = self.server.in_replica(Path::new(&self.file)).and_then(|path| call(&path));
         result.map_err(|error| failed(&format!("use {}", self.file), error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_whose_include_would_stay_in_the_data_is_refused() {
+        let is_accepted = |file: &str| {
+            let task = TapTask {
+                pid: std::process::id(),
+                user: String::new(),
+                user_file: None,
+                setting_file: Some(file.to_owned()),
+                may_commits_wait: false,
+            };
+            Setting::of(&Server::reach(&task).unwrap(), &task).is_ok()
+        };
+        assert!(is_accepted(&sync_setting::file_of(&"db.g1".parse().unwrap())));
+        assert!(!is_accepted("/dev/shm/other.conf"));
+        assert!(!is_accepted("/dev/shm/jaco-sync-1'\n.conf"));
     }
 }

@@ -2,7 +2,8 @@
 
 use super::checks::identify;
 use super::session::{Session, new_slot_name, offer};
-use super::{Tap, lock, send};
+use super::{Tap, send};
+use crate::backend::locked;
 use crate::daemon::Connection;
 use jaco_kit::Stopwatch;
 use jaco_wal::protocol::{self, ServerMessage, SessionKind, malformed};
@@ -122,7 +123,7 @@ impl Stream<'_> {
     }
 
     fn acknowledge(&self) {
-        let _acknowledging = lock(&self.tap.acknowledging);
+        let _acknowledging = locked(&self.tap.acknowledging);
         offer(&self.socket, &protocol::acknowledgement(self.confirmed.load(SeqCst)));
     }
 

@@ -22,7 +22,9 @@ use tokio::sync::{Mutex, mpsc, watch};
 /// The work for which a tap is started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TapUse {
-    Standby,
+    Standby {
+        may_commits_wait: bool,
+    },
     /// It changes no setting and has no stream, so it can run beside the tap of a standby.
     Backup,
 }

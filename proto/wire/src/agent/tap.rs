@@ -20,6 +20,8 @@ pub struct TapTask {
     /// The file in the replica that makes commits wait. The tap of a backup has none: it changes
     /// no setting, and has no stream.
     pub setting_file: Option<String>,
+    /// An earlier tap may have left the setting in force, even if that file is gone.
+    pub may_commits_wait: bool,
 }
 
 /// One run of a server with one set of tablespaces. Positions compare only within a run.

@@ -137,6 +137,24 @@ fn commits_are_released_after_a_cleaner_has_removed_the_file() {
     fs::remove_file(trial.task().setting_file.unwrap()).unwrap();
     tap.release();
     succeeds(client);
+
+    tap.prove();
+    let client = trial.waiting_commit();
+    fs::remove_file(trial.task().setting_file.unwrap()).unwrap();
+    trial.tap_with(TapTask { may_commits_wait: true, ..trial.task() }).release();
+    succeeds(client);
+}
+
+/// A replica with `ipc: none` has no `/dev/shm`.
+#[test]
+fn a_file_that_cannot_be_created_fails_the_proof_but_no_release() {
+    let trial = Trial::start("");
+    let file = trial.server.data.join("absent/jaco-sync-1.conf");
+    let task = TapTask { setting_file: Some(file.display().to_string()), ..trial.task() };
+    let tap = trial.tap_with(task.clone());
+    assert!(tap.order(TapOrder::Prove(tap.check().run)).next().is_err());
+    tap.release();
+    release_by_script(task);
 }
 
 #[test]

@@ -83,8 +83,23 @@ fn a_server_that_cannot_have_sync_gives_the_reason() -> Result<()> {
         ensure!(query(c, &bank, &format!("SHOW {SETTING}"))? == "own");
         query(c, &bank, "ALTER SYSTEM RESET ALL; SELECT pg_reload_conf()")?;
         sync::await_entry(c)?;
-        bank.is_whole_on(c, PRIMARY)
+        bank.is_whole_on(c, PRIMARY)?;
+        a_second_server_ends_sync(c, &bank)?;
+
+        bank.compose["services"]["db"]["command"] = json!(["sleep", "infinity"]);
+        bank.compose["services"]["db"]["stop_signal"] = json!("SIGKILL");
+        bank.apply(c)?;
+        await_reason(c, &bank, "use `standby: auto` for other data").map(drop)
     })
+}
+
+/// No change of the state shows its start.
+fn a_second_server_ends_sync(c: &Cluster, bank: &Bank) -> Result<()> {
+    let replica = c.node(PRIMARY).container(bank.name(), "db")?.id;
+    let script = format!("PORT=6543 exec /ledger serve {DATA}/second");
+    c.node(PRIMARY).host().run_docker(&["exec", "--detach", &replica, "sh", "-c", &script])?;
+    await_reason(c, bank, "`data: separate`")?;
+    bank.writer().await_more().map(drop)
 }
 
 #[test]

@@ -112,7 +112,11 @@ impl Synchronizer {
             SyncInput::CaughtUp => self.has_caught_up = true,
             SyncInput::Plan(plan) => self.plan = plan,
             SyncInput::StandbyLeaves => self.leave(OutOfSync::DaemonRestart),
-            SyncInput::ServerFound(instance) => self.server.found(instance),
+            SyncInput::ServerFound(instance) => {
+                let record = self.terms.record.as_ref();
+                let is_recorded = record.is_some_and(|record| record.server == instance);
+                self.server.found(instance, is_recorded);
+            }
             SyncInput::ServerGone(obstacle) => self.server.gone(obstacle),
             SyncInput::TapStarted => self.server.tap_started(),
             SyncInput::TapEnded(obstacle) => self.server.tap_ended(obstacle),

@@ -1,7 +1,9 @@
 # Lets the commits of a server return without a tap. It runs in the replica, and needs only a shell.
 # The arguments are the server's process, the included file, and the setting in it.
 set -e
-: >"$2"
+if [ -e "$2" ]; then
+    : >"$2"
+fi
 settings=/proc/$1/cwd/postgresql.auto.conf
 if [ ! -e "$settings" ]; then
     settings=/dev/null

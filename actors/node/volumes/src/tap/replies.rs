@@ -63,11 +63,11 @@ impl Orders {
 }
 
 pub(super) fn lost() -> TapObstacle {
-    TapObstacle::NoTap("the agent beside PostgreSQL has ended".to_owned())
+    TapObstacle::NoTap("the container that reads the log has ended".to_owned())
 }
 
 pub(super) fn out_of_turn() -> TapObstacle {
-    TapObstacle::NoTap("the agent beside PostgreSQL has sent an unexpected message".to_owned())
+    TapObstacle::NoTap("the container that reads the log has sent an unexpected message".to_owned())
 }
 
 #[cfg(test)]

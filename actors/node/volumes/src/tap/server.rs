@@ -8,10 +8,6 @@ use jaco_runtime::PostgresProcess;
 use jaco_state::DataGroup;
 use jaco_wal::sync_setting;
 use jaco_wire::agent::{TapObstacle, TapTask};
-use std::time::Duration;
-use tokio::time::timeout;
-
-const EXEC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One start of a server. The status of its instance does not count for equality.
 #[derive(Clone, Debug)]
@@ -67,9 +63,10 @@ impl Server {
             user_file: if named.is_none() { self.process.user_file.clone() } else { None },
             user: named.unwrap_or_else(|| "postgres".to_owned()),
             setting_file: match purpose {
-                TapUse::Standby => Some(sync_setting::file_of(&self.instance.id)),
+                TapUse::Standby { .. } => Some(sync_setting::file_of(&self.instance.id)),
                 TapUse::Backup => None,
             },
+            may_commits_wait: matches!(purpose, TapUse::Standby { may_commits_wait: true }),
         }
     }
 
@@ -95,11 +92,6 @@ impl Server {
             while output.next().await?.is_some() {}
             Ok::<(), Fault>(())
         };
-        let result = timeout(EXEC_TIMEOUT, run).await.map_err(|_| no_answer())?;
-        result.map_err(|fault| TapObstacle::Failed(fault.message))
+        run.await.map_err(|fault| TapObstacle::Failed(fault.message))
     }
-}
-
-fn no_answer() -> TapObstacle {
-    TapObstacle::Failed("the replica or Docker has not answered within 5 seconds".to_owned())
 }

@@ -46,6 +46,7 @@ impl Trial {
             user: "test".to_owned(),
             user_file: None,
             setting_file: Some(self.root.path().join("jaco-sync-1.conf").display().to_string()),
+            may_commits_wait: false,
         }
     }
 

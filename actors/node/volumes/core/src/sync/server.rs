@@ -89,9 +89,10 @@ impl Server {
         }
     }
 
-    pub(super) fn found(&mut self, instance: InstanceId) {
+    /// A server that the record names may only have seemed gone, and still have the setting.
+    pub(super) fn found(&mut self, instance: InstanceId, is_recorded: bool) {
         if self.instance() != Some(&instance) {
-            *self = Server::new(self.may_commits_wait);
+            *self = Server::new(self.may_commits_wait || is_recorded);
             self.presence = Presence::Tapless(instance);
         }
     }

@@ -81,6 +81,7 @@ impl Script {
                 self.run("+tapless");
                 self.tell(SyncInput::ServerGone(TapObstacle::NoServer));
             }
+            "server-found" => self.tell(SyncInput::ServerFound(server())),
             "engine-ends" => {
                 self.tell(SyncInput::ServerGone(TapObstacle::NoTap("no engine".into())))
             }

@@ -23,6 +23,10 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 const URGENT_RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
 /// After the crash of a backend, a server cannot be found for a moment, and keeps its setting.
 const SEARCHES_MAX: u32 = 20;
+/// The bounds of the time between two searches for a second server. One may start long after its
+/// replica, as after `initdb`.
+const SEARCH_DELAY: Duration = Duration::from_secs(1);
+const SEARCH_DELAY_MAX: Duration = Duration::from_secs(60);
 
 const CHECK_WITHIN: Duration = Duration::from_secs(1);
 /// The checks that a tap may miss while commits wait for it.
@@ -63,7 +67,8 @@ async fn run_tap(group: &GroupSync) -> TapObstacle {
         let spec = state.standby_spec_of(&group.key.deployment, &group.key.service);
         spec.is_some_and(|spec| spec.is_sync() && spec.user != user)
     };
-    let obstacle = match Tap::start(&group.volumes, &server, TapUse::Standby).await {
+    let purpose = TapUse::Standby { may_commits_wait: group.core().may_commits_wait() };
+    let obstacle = match Tap::start(&group.volumes, &server, purpose).await {
         Ok(tap) => {
             let running = RunningTap { handle: tap.clone(), streamed: AtomicU64::new(0) };
             group.tap.send_replace(Some(Arc::new(running)));
@@ -170,8 +175,11 @@ async fn pass_checks_on(group: &GroupSync, tap: &Tap) -> Result<Infallible, TapO
 /// Completes once the group has got a second server, and has left sync for that reason.
 async fn until_second_server(group: &GroupSync) {
     let mut seen = Vec::new();
+    let mut n_searches = 0;
     loop {
-        group.volumes.until(|state| replicas(group, state) != seen).await;
+        let has_changed = group.volumes.until(|state| replicas(group, state) != seen);
+        let delay = doubled(SEARCH_DELAY, n_searches, SEARCH_DELAY_MAX);
+        n_searches = if timeout(delay, has_changed).await.is_ok() { 0 } else { n_searches + 1 };
         seen = replicas(group, &group.volumes.state());
         let Some(data_group) = group.volumes.state().group(&group.key) else { continue };
         if Server::find(&group.volumes, &data_group).await == Err(TapObstacle::SeveralServers) {
