@@ -137,7 +137,8 @@ impl Inner {
             Io::LoadSnapshot(at) => self.disk.load_snapshot(at),
             Io::Runtime(effect) => self.run_on_engine(effect),
             Io::Applied(entry) => self.trace_entry(&entry),
-            Io::SetKillList(list) => self.set_kill_list(list),
+            Io::SetKillList(list) => self.tell_watchdog(list, Watchdog::set),
+            Io::AmendKillList(list) => self.tell_watchdog(list, Watchdog::amend),
             Io::Netmesh(effect) => self.netmesh(effect),
             Io::Firewall(effect) => {
                 if let Some(driver) = &self.drivers.firewall {
@@ -208,11 +209,15 @@ impl Inner {
         self.tell_proxy_if_alone();
     }
 
-    fn set_kill_list(&self, list: BTreeMap<String, Mono>) {
+    fn tell_watchdog(
+        &self,
+        list: BTreeMap<String, Mono>,
+        store: impl FnOnce(&Watchdog, &BTreeMap<String, u64>) -> std::io::Result<()>,
+    ) {
         // The watchdog is another process, so convert the deadlines to time since boot.
         let start = Clock::since_boot().saturating_sub(self.clock.mono().0);
         let list = list.into_iter().map(|(container, at)| (container, start + at.0)).collect();
-        if let Err(error) = self.watchdog.set(&list) {
+        if let Err(error) = store(&self.watchdog, &list) {
             tracing::error!(%error, "no lease watchdog: only the daemon can stop singletons");
         }
     }

@@ -246,7 +246,10 @@ impl Inner {
     #[expect(clippy::too_many_lines, reason = "one short arm for each effect")]
     async fn execute(&self, effect: Effect) -> Option<Input> {
         Some(match effect {
-            Effect::LocalAddresses(_) | Effect::SetKillList(_) | Effect::NotifyHolder { .. } => {
+            Effect::LocalAddresses(_)
+            | Effect::SetKillList(_)
+            | Effect::AmendKillList(_)
+            | Effect::NotifyHolder { .. } => {
                 return None;
             }
             Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },

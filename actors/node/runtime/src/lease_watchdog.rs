@@ -63,6 +63,13 @@ impl Watchdog {
         self.resume()
     }
 
+    /// Like [`Watchdog::set`], but the other containers keep their deadlines.
+    pub fn amend(&self, amendment: &KillList) -> io::Result<()> {
+        let mut list = self.kill_list()?;
+        list.extend(amendment.clone());
+        self.set(&list)
+    }
+
     /// Starts the watchdog process if there are deadlines and it is not running.
     pub fn resume(&self) -> io::Result<()> {
         if !self.list_path().try_exists()? && self.notes().all().is_empty() {

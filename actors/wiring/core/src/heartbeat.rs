@@ -42,6 +42,7 @@ impl EffectRouter {
         steps.extend(self.record_peer_progress(from, heartbeat));
         steps.extend(self.compare_checkpoint(from, heartbeat));
         steps.extend(self.observe_health(now, from, heartbeat));
+        steps.extend(self.resume_sync_without_leader(from, heartbeat));
         steps.extend(heartbeat.load.as_deref().map(|load| send_load(from, load)));
         steps
     }

@@ -5,6 +5,7 @@
 use crate::router::{EffectRouter, deliver};
 use crate::step::{CallId, Delivery, Io, Step};
 use jaco_kit_core::{Mono, Now, OpId};
+use jaco_liveness_core::Heartbeat;
 use jaco_model::{Fault, NodeId};
 use std::time::Duration;
 
@@ -191,12 +192,45 @@ impl EffectRouter {
         let waited = self.leader.is_none() && now.mono.since(self.started) >= LEADER_WAIT;
         // A joining node has no local state to fall back on.
         if waited && self.state.cluster.is_some() && !self.is_stale {
-            self.is_stale = true;
-            let mut steps = Vec::from(notify_stale(true));
-            steps.extend(self.publish_all());
-            return steps;
+            return self.publish_as_stale();
         }
         self.request_catch_up(now)
+    }
+
+    /// Ends the wait for a leader if commits depend on this node and on a peer that reaches no
+    /// majority. Their server's lease would end before [`LEADER_WAIT`] (ADR 0102).
+    pub(crate) fn resume_sync_without_leader(
+        &mut self,
+        peer: &NodeId,
+        heartbeat: &Heartbeat,
+    ) -> Vec<Step> {
+        if self.has_caught_up() || self.leader.is_some() || !self.shares_sync_record(peer) {
+            return Vec::new();
+        }
+        let voters = Vec::from_iter(self.state.nodes.values().filter(|node| node.voter));
+        // The peer may still suspect this node, which has just started.
+        let is_reached =
+            |node: &NodeId| *node == self.me.node || !heartbeat.suspects.contains(node);
+        let n_reached = voters.iter().filter(|voter| is_reached(&voter.id)).count();
+        if 2 * n_reached > voters.len() {
+            return Vec::new();
+        }
+        self.publish_as_stale()
+    }
+
+    /// Returns true if this node and `peer` have the primary and the standby of a group with a record.
+    fn shares_sync_record(&self, peer: &NodeId) -> bool {
+        self.state.placed_standbys().any(|(standby, place)| {
+            let nodes = [&place.source, &place.node];
+            standby.sync.record.is_some() && nodes.contains(&peer) && nodes.contains(&&self.me.node)
+        })
+    }
+
+    fn publish_as_stale(&mut self) -> Vec<Step> {
+        self.is_stale = true;
+        let mut steps = Vec::from(notify_stale(true));
+        steps.extend(self.publish_all());
+        steps
     }
 
     fn catch_up_until(&mut self, index: u64) -> Vec<Step> {

@@ -229,6 +229,9 @@ impl EffectRouter {
                 self.request_read_index(now, Reader::Lease(op))
             }
             jaco_runtime_core::Effect::SetKillList(list) => vec![Step::Io(Io::SetKillList(list))],
+            jaco_runtime_core::Effect::AmendKillList(list) => {
+                vec![Step::Io(Io::AmendKillList(list))]
+            }
             other => vec![Step::Io(Io::Runtime(other))],
         }
     }

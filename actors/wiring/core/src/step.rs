@@ -47,6 +47,8 @@ pub enum Io {
     Runtime(jaco_runtime_core::Effect),
     /// Set the watchdog's kill deadline per container. Must take effect before the next step.
     SetKillList(BTreeMap<String, Mono>),
+    /// Like `SetKillList`, but the other containers keep their deadlines.
+    AmendKillList(BTreeMap<String, Mono>),
     Membership(jaco_membership_core::Effect),
     Netmesh(jaco_netmesh_core::Effect),
     Firewall(jaco_firewall_core::Effect),

@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use jaco_it::moves::{agents, server};
-use jaco_it::standbys;
 use jaco_it::sync::{self, HOLDER, Loss, NODES, PRIMARY, THIRD, is_in_sync};
-use jaco_lab::ledger::Chore;
+use jaco_it::{pause, standbys, with_cluster};
+use jaco_lab::ledger::{Chore, Database};
 use jaco_lab::{ContainerProcess, until_every};
 
 use crate::{await_departure, commits_through, in_sync, query, survives};
 
 /// Lists the processes that serve the client.
 const SESSIONS: &str = "SELECT pid FROM pg_stat_activity WHERE client_addr <> '127.0.0.1'";
+
+/// A lease that nothing renews has killed its server after this time.
+const LEASE_END: Duration = Duration::from_secs(16);
 
 #[test]
 fn daemons_and_agents_restart_without_cutting_a_connection() -> Result<()> {
@@ -41,6 +44,32 @@ fn daemons_and_agents_restart_without_cutting_a_connection() -> Result<()> {
         }
         ensure!(query(c, bank, SESSIONS)? == sessions, "the client has lost its connection");
         survives(c, bank, Loss::PowerCut)
+    })
+}
+
+#[test]
+fn without_a_leader_commits_wait_only_for_the_next_daemon() -> Result<()> {
+    with_cluster("sync-leaderless", 5, 5, |c| {
+        let bank = sync::open(c, Database::Postgres)?;
+        let standby = sync::await_entry(c)?;
+        let holder = (0..5).find(|node| standby["node"] == c.node(*node).name());
+        let pair = [PRIMARY, holder.context("the standby is on no node")?];
+        let sessions = query(c, &bank, SESSIONS)?;
+        for node in (0..5).filter(|node| !pair.contains(node)) {
+            c.node_mut(node).daemon().kill()?;
+        }
+        for node in pair {
+            commits_through(&bank, &format!("a restart of {}", c.node(node).name()), || {
+                c.node_mut(node).daemon().stop()?;
+                c.node_mut(node).daemon().start_again()
+            })?;
+        }
+        pause(LEASE_END);
+        bank.writer().await_more()?;
+        ensure!(query(c, &bank, SESSIONS)? == sessions, "the client has lost its connection");
+        let names = query(c, &bank, "SHOW synchronous_standby_names")?;
+        ensure!(names.contains("jaco"), "commits were released without a withdrawal");
+        Ok(())
     })
 }
 

@@ -72,7 +72,7 @@ pub(super) enum Story {
     Stall,
     DaemonCrash(Actor),
     AgentCrash(Actor),
-    /// All nodes fail at once but the primary's and the standby's.
+    /// All nodes fail at once but the primary's and the standby's, whose daemons then restart.
     NoLeader,
     /// All nodes fail at once but the primary's.
     LostMajority,
@@ -199,6 +199,11 @@ impl Story {
                 Strike(Bystander, Blow::PowerCut),
                 Strike(Bystander, Blow::PowerCut),
                 wait(random, 20, 25),
+                Keep(&[Fact::SameServer, Fact::InSync, Fact::WaitsAtMost(10)]),
+                Strike(Primary, Blow::DaemonCrash),
+                wait(random, 16, 20),
+                Strike(Standby, Blow::DaemonCrash),
+                wait(random, 16, 20),
                 Strike(Primary, Blow::ServerEnd),
                 Keep(&[Fact::ServerEnded]),
                 wait(random, 5, 10),

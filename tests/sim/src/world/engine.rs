@@ -104,9 +104,15 @@ impl World {
     }
 
     pub(crate) fn set_kill_list(&mut self, host: HostId, now: Now, list: BTreeMap<String, Mono>) {
+        self.host_mut(host).kill_list.clear();
+        self.amend_kill_list(host, now, list);
+    }
+
+    pub(crate) fn amend_kill_list(&mut self, host: HostId, now: Now, list: BTreeMap<String, Mono>) {
         let true_time = |at: Mono| self.now + at.0.saturating_sub(now.mono.0) * MILLI;
-        let list = list.into_iter().map(|(container, at)| (container, true_time(at))).collect();
-        self.host_mut(host).kill_list = list;
+        let list =
+            Vec::from_iter(list.into_iter().map(|(container, at)| (container, true_time(at))));
+        self.host_mut(host).kill_list.extend(list);
     }
 
     /// Kills the containers whose lease has expired, whatever daemons and engines do.

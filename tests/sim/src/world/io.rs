@@ -47,6 +47,7 @@ impl World {
                 self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
             }
             Io::Runtime(effect) => self.send_engine_op(incarnation, effect),
+            Io::AmendKillList(list) => self.amend_kill_list(host, now, list),
             Io::SetKillList(list) => self.set_kill_list(host, now, list),
             Io::Reply { call_id, index, result } => answer(self, host, call_id, index, result),
             Io::ReplyToRead { call_id, result } => answer_read(self, host, call_id, result),

@@ -425,10 +425,12 @@ impl RuntimeCore {
     }
 
     fn update_kill_list(&mut self) -> Option<Effect> {
-        if self.may_be_stale {
-            return None;
+        if !self.may_be_stale
+            && let Some(list) = self.lease.kill_list(&self.tasks)
+        {
+            return self.published.update_kill_list(list);
         }
-        self.published.update_kill_list(self.lease.kill_list(&self.tasks)?)
+        self.published.amend_kill_list(self.lease.confirmed_deadlines(&self.tasks))
     }
 }
 

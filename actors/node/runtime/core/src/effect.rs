@@ -32,6 +32,8 @@ pub enum Effect {
     /// Replace the watchdog's list of containers and the times to kill them, which holds even if
     /// the daemon and the engine are down. There is no response.
     SetKillList(BTreeMap<String, Mono>),
+    /// Like `SetKillList`, but the other containers keep the times of the previous daemon.
+    AmendKillList(BTreeMap<String, Mono>),
     /// Tell the driver about the hold with this number. There is no response.
     NotifyHolder { hold: u64, notice: HoldNotice },
     /// List this cluster's containers, networks and volumes.
@@ -200,9 +202,10 @@ impl Effect {
     /// The id that the response will carry, or `None` if there is no response.
     pub fn op(&self) -> Option<OpId> {
         match self {
-            Effect::LocalAddresses(_) | Effect::SetKillList(_) | Effect::NotifyHolder { .. } => {
-                None
-            }
+            Effect::LocalAddresses(_)
+            | Effect::SetKillList(_)
+            | Effect::AmendKillList(_)
+            | Effect::NotifyHolder { .. } => None,
             Effect::Propose { op, .. }
             | Effect::RenewLease { op }
             | Effect::Observe { op }

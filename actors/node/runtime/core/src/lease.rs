@@ -85,6 +85,16 @@ impl Lease {
         }
         Some(list)
     }
+
+    /// The part of that list which standbys have renewed. It needs no leader and no current state.
+    pub(crate) fn confirmed_deadlines(self, tasks: &Tasks) -> BTreeMap<String, Mono> {
+        let confirmed = tasks.iter().filter(|task| task.lease().confirmed.is_some());
+        let deadlines = confirmed.filter_map(|task| {
+            let (renewed, after) = task.lease().kill_term(task.assignment(), self)?;
+            Some((task.status().container_id?, renewed?.plus(after)))
+        });
+        deadlines.collect()
+    }
 }
 
 /// The dependence of one instance on the lease.

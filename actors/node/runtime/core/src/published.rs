@@ -13,11 +13,12 @@ pub(crate) struct Published {
     /// The container addresses; `None` if a predecessor of this core sent them.
     addresses: Option<BTreeMap<InstanceId, BTreeMap<String, String>>>,
     kill_list: Option<BTreeMap<String, Mono>>,
+    amendment: BTreeMap<String, Mono>,
 }
 
 impl Published {
     pub(crate) fn new() -> Published {
-        Published { addresses: Some(BTreeMap::new()), kill_list: None }
+        Published { addresses: Some(BTreeMap::new()), kill_list: None, amendment: BTreeMap::new() }
     }
 
     /// Takes note that the addresses of a predecessor are in force.
@@ -55,5 +56,14 @@ impl Published {
         }
         self.kill_list = Some(list.clone());
         Some(Effect::SetKillList(list))
+    }
+
+    pub(crate) fn amend_kill_list(&mut self, amendment: BTreeMap<String, Mono>) -> Option<Effect> {
+        if self.amendment == amendment {
+            return None;
+        }
+        self.kill_list = None;
+        self.amendment.clone_from(&amendment);
+        Some(Effect::AmendKillList(amendment))
     }
 }

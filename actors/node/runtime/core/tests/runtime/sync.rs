@@ -65,6 +65,17 @@ fn confirmations_renew_the_lease_and_outlast_the_record() {
     assert!(running(&script.world).is_empty());
 }
 
+#[test]
+fn a_daemon_that_starts_without_a_leader_renews_only_what_a_standby_confirms() {
+    let mut script = in_sync();
+    play(&mut script, "fail lease 999; daemon restart; doubt on");
+    script.world.kill_list.insert("unknown".to_owned(), Mono(1));
+    confirm_for(&mut script, RECORD, 60);
+    let world = &script.world;
+    assert_eq!(world.kill_list[running(world)[0]], Mono(world.now + 14_000));
+    assert_eq!(world.kill_list["unknown"], Mono(1));
+}
+
 /// In sorintlab/stolon#514, a restart shows commits that the standby lacks, and a failover loses them.
 #[test]
 fn a_server_starts_again_only_after_the_withdrawal() {

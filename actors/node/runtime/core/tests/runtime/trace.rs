@@ -17,7 +17,7 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
         }
         Effect::Terminate { container, by_force: false, .. } => format!("SIGTERM {container}"),
         Effect::Terminate { container, by_force: true, .. } => format!("SIGKILL {container}"),
-        Effect::SetKillList(list) => {
+        Effect::SetKillList(list) | Effect::AmendKillList(list) => {
             let line = |(id, at): (_, &jaco_kit_core::Mono)| {
                 stamped(now, &format!("watchdog kills {id} in {} ms", at.0.saturating_sub(now)))
             };

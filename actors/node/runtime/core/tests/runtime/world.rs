@@ -264,6 +264,7 @@ impl World {
     fn check_effect(&mut self, effect: &Effect) {
         match effect {
             Effect::Propose { .. } => self.proposals += 1,
+            Effect::AmendKillList(list) => self.kill_list.extend(list.clone()),
             Effect::SetKillList(list) => self.kill_list.clone_from(list),
             Effect::Create { op, plan } => {
                 self.creations.insert(*op);
