@@ -22,14 +22,30 @@ pub(super) fn serve(tap: &Tap, daemon: &Connection, run: ServerRun) -> Result<()
     let [start] = session.row(&format!("SELECT {start_call}"))?;
     send(daemon, TapNews::BackupBegun(parse_position(&start)?), &[])?;
 
+    let kept = keep_until_order(tap, daemon, session);
     let Ok((TapOrder::EndBackup, _)) = daemon.receive() else { return Err(cancelled()) };
-    let [end, label, tablespace_map] = session.row(&format!("SELECT * FROM {stop_call}"))?;
+    let mut session = kept?;
+    let [end, label] = session.row(&format!("SELECT lsn, labelfile FROM {stop_call}"))?;
     require_run(&tap.server, run)?;
-    let ended = BackupEnd { end: parse_position(&end)?, label, tablespace_map };
+    let ended = BackupEnd { end: parse_position(&end)?, label };
     send(daemon, TapNews::BackupEnded(ended), &[])?;
     // The slot lasts until the daemon closes the connection.
-    let _ = daemon.receive::<TapOrder>();
-    Ok(())
+    keep_until_order(tap, daemon, session).map(drop)
+}
+
+/// Ends the session early if the server stops, because a smart shutdown would wait for it.
+fn keep_until_order<'a>(
+    tap: &Tap,
+    daemon: &Connection,
+    mut session: Session<'a>,
+) -> Result<Session<'a>, TapObstacle> {
+    while !daemon.has_input() {
+        if tap.server.is_stopping() {
+            return Err(TapObstacle::NotReady);
+        }
+        session.poll()?;
+    }
+    Ok(session)
 }
 
 /// Returns the start and the stop of a backup that is not exclusive, makes its checkpoint at once, and

@@ -118,8 +118,6 @@ pub struct BackupEnd {
     pub end: u64,
     /// The content of `backup_label`.
     pub label: String,
-    /// The content of `tablespace_map`. Empty without tablespaces.
-    pub tablespace_map: String,
 }
 
 /// A reason why a tap cannot do its work. Its text completes "not in sync, because".

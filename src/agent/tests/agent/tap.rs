@@ -319,3 +319,16 @@ fn a_backup_outlasts_the_users_timeouts_and_needs_no_archive() {
     trial.until_prints(SLOTS, "0");
     assert_eq!(trial.read(AUTO_FILE), settings);
 }
+
+#[test]
+fn a_backup_does_not_hold_up_a_smart_shutdown() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    let backup = tap.order(TapOrder::BeginBackup(tap.check().run));
+    backup.next().unwrap();
+    let mut stop = command("pg_ctl");
+    stop.args(["stop", "-s", "-m", "smart", "-D"]).arg(&trial.server.data);
+    succeeds(stop.spawn().unwrap());
+    backup.send(TapOrder::EndBackup);
+    assert_eq!(backup.next(), Err(TapObstacle::NotReady));
+}

@@ -53,7 +53,7 @@ impl LivePoint {
         let Some(Begun { run, session, .. }) = &mut *self.0.lock().await else {
             return Err(unexpected(&Request::EndLivePoint));
         };
-        let BackupEnd { end, label, .. } = session.end().await.map_err(hindered)?;
+        let BackupEnd { end, label } = session.end().await.map_err(interrupted)?;
         Ok(LivePointLog { run: *run, start: session.start, end, label })
     }
 
@@ -90,6 +90,14 @@ fn hindered(obstacle: TapObstacle) -> Fault {
         format!("`capture: postgres` has failed, because {obstacle}"),
     )
     .with("hint", "`capture: pause` needs nothing of the server")
+}
+
+fn interrupted(obstacle: TapObstacle) -> Fault {
+    if obstacle != TapObstacle::NotReady {
+        return hindered(obstacle);
+    }
+    Fault::new(ErrorCode::BackupFailed, "PostgreSQL has ended the session of the backup")
+        .with("hint", "try again; if the server has not stopped, raise `max_slot_wal_keep_size`")
 }
 
 fn other_writers(server: &ServiceName) -> Fault {

@@ -134,7 +134,7 @@ impl<'a> LivePoints<'a> {
         let point = lock(&self.last).attempt.as_mut().and_then(|attempt| attempt.point.take());
         let point = point.ok_or_else(|| unexpected(&Request::EndLivePoint))?;
         let LivePoint { run, start, .. } = point;
-        let BackupEnd { end, label, .. } = point.finish().await?;
+        let BackupEnd { end, label } = point.finish().await?;
         if let Some(attempt) = &mut lock(&self.last).attempt {
             attempt.log.end = end;
             attempt.has_log = true;
