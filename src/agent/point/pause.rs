@@ -169,8 +169,7 @@ fn too_long(verb: &str, limit: Millis, bytes: u64) -> Fault {
          of those that change",
         mebibytes(bytes)
     );
-    let hint = "use `capture: postgres` for PostgreSQL, `capture: {tar: …}` or `backup.dump`, \
-                put the volumes on XFS or btrfs, or \
+    let hint = "use `capture: {tar: …}` or `backup.dump`, put the volumes on XFS or btrfs, or \
                 raise `max_pause`";
     Fault::new(ErrorCode::PauseTooLong, message).with("bytes", bytes).with("hint", hint)
 }

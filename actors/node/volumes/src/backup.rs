@@ -209,11 +209,12 @@ async fn back_up(
     };
     let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;
     let outcome = tokio::select! {
-        outcome = agent.run(Some(&*store), &session) => outcome?,
+        outcome = agent.run(Some(&*store), &session) => outcome,
         fault = session.live_point.until_log_is_too_long() => return Err(fault),
         never = session.report_phases() => match never {},
     };
-    match outcome {
+    let advise = |fault| live_point::with_advice(fault, &group.capture, state.feature_level());
+    match outcome.map_err(advise)? {
         Outcome::BackedUp(backup, maintenance) => Ok(Stored { backup, maintenance }),
         other => Err(unexpected(&other)),
     }

@@ -3,7 +3,8 @@
 use crate::agent::unexpected;
 use crate::tap::{BackupSession, Checks, Server, Tap, TapUse};
 use crate::volumes::Volumes;
-use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_model::spec::Capture;
+use jaco_model::{ErrorCode, Fault, ServiceName, level};
 use jaco_state::DataGroup;
 use jaco_wire::agent::{Answer, BackupEnd, LivePointLog, Request, ServerRun, TapObstacle};
 use std::time::Duration;
@@ -84,6 +85,17 @@ async fn ready_run(checks: &mut Checks) -> Result<ServerRun, TapObstacle> {
     }
 }
 
+/// Adds `capture: postgres` to the remedies for a long pause, if the user can change to it.
+pub(super) fn with_advice(fault: Fault, capture: &Capture, feature_level: u32) -> Fault {
+    let is_possible = feature_level >= level::SYNC && *capture != Capture::Postgres;
+    if fault.code != ErrorCode::PauseTooLong || !is_possible {
+        return fault;
+    }
+    let Some(remedies) = fault.detail("hint") else { return fault };
+    let hint = format!("for PostgreSQL, use `capture: postgres`; otherwise {remedies}");
+    fault.with("hint", hint)
+}
+
 fn hindered(obstacle: TapObstacle) -> Fault {
     Fault::new(
         ErrorCode::BackupFailed,
@@ -113,4 +125,21 @@ fn log_too_long() -> Fault {
     let message = "the log that PostgreSQL keeps for the backup has taken half of its disk's room";
     Fault::new(ErrorCode::NoSpace, message)
         .with("hint", "check the target, make room on the node, or back up at a quieter time")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_live_point_is_advised_only_for_a_long_pause_that_it_can_replace() {
+        let is_advised = |code, capture, feature_level| {
+            let fault = Fault::new(code, "it failed").with("hint", "raise `max_pause`");
+            with_advice(fault.clone(), &capture, feature_level) != fault
+        };
+        assert!(is_advised(ErrorCode::PauseTooLong, Capture::default(), level::SYNC));
+        assert!(!is_advised(ErrorCode::PauseTooLong, Capture::default(), level::SYNC - 1));
+        assert!(!is_advised(ErrorCode::PauseTooLong, Capture::Postgres, level::SYNC));
+        assert!(!is_advised(ErrorCode::NoSpace, Capture::default(), level::SYNC));
+    }
 }

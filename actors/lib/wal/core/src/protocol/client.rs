@@ -8,6 +8,9 @@ pub const TERMINATE: &[u8] = b"X\0\0\0\x04";
 
 const PROTOCOL_VERSION: u32 = 3 << 16;
 
+/// A backup without `sync` has no `standby.user`.
+const NAME_A_SUPERUSER: &str = "name a superuser in `standby.user` or `POSTGRES_USER`";
+
 /// The limits of the user that would end a session, each with the first version that has it.
 const TIMEOUTS: [(&str, u32); 5] = [
     ("statement_timeout", 13),
@@ -80,8 +83,8 @@ impl Login {
         let remedy = match code {
             "57P01" | "57P02" | "57P03" => return TapObstacle::NotReady,
             "58P01" if self.kind == SessionKind::Stream => return TapObstacle::Gap,
-            "28000" => &format!("name a superuser in `standby.user`, or {}", self.line_to_add()),
-            "42501" => "name a superuser in `standby.user`",
+            "28000" => &format!("{NAME_A_SUPERUSER}, or {}", self.line_to_add()),
+            "42501" => NAME_A_SUPERUSER,
             "3D000" => "create the database `postgres`",
             "53300" if is_sql => "raise `max_connections`",
             "53300" => "raise `max_wal_senders` by 4, with a `wal_level` above `minimal`",
