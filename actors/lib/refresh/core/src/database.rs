@@ -25,6 +25,12 @@ const EMPTIED: [&[u8]; 7] = [
     b"pg_subtrans",
 ];
 
+/// The endings of settings, and of the files for TLS without which they keep a server from starting.
+const CONFIGURATION: [&[u8]; 5] = [b".conf", b".crl", b".crt", b".key", b".pem"];
+
+/// The files that each checkpoint rewrites, and whose checksums a server verifies before it recovers.
+const CHECKSUMMED: [&[u8]; 2] = [b"pg_control", b"replorigin_checkpoint"];
+
 /// The limits of [`read_untorn`].
 const UNTORN_BYTES_MAX: usize = 4 << 20;
 const UNTORN_ATTEMPTS: usize = 10;
@@ -85,17 +91,21 @@ impl Database {
     }
 
     pub(crate) fn is_configuration(&self, path: &EntryPath) -> bool {
-        path.name().is_some_and(|name| name.ends_with(b".conf")) && self.contains(path)
+        let (Some(parent), Some(name)) = (path.parent(), path.name()) else { return false };
+        let has_ending = CONFIGURATION.iter().any(|ending| name.ends_with(ending));
+        // A file such as PGroonga's `base/5/pgrn.conf` is data, and must stay with its neighbours.
+        has_ending && self.contains(path) && !has_relations(&parent)
     }
 
     /// Returns true for a file that no recovery repairs if it changes while it is read.
     pub fn must_be_untorn(&self, path: &EntryPath) -> bool {
-        self.is_configuration(path) || (path.name() == Some(b"pg_control") && self.contains(path))
+        let has_checksum = path.name().is_some_and(|name| CHECKSUMMED.contains(&name));
+        self.is_configuration(path) || (has_checksum && self.contains(path))
     }
 }
 
 /// Returns true for a directory such as `base/5`, or `PG_16_202307071/5` in a tablespace.
-fn has_relations(directory: &EntryPath) -> bool {
+pub(crate) fn has_relations(directory: &EntryPath) -> bool {
     let names = Vec::from_iter(directory.names());
     let [.., tablespace, database] = names[..] else { return false };
     (tablespace == b"base" || tablespace.starts_with(b"PG_"))

@@ -2,8 +2,7 @@
 //!
 //! A standby has the architecture of its source, so numbers are in the native byte order.
 
-use jaco_wire::agent::LivePointLog;
-use jaco_wire::agent::ServerRun;
+use jaco_wire::agent::{LivePointLog, ServerRun};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -86,12 +85,7 @@ impl Geometry {
 
 /// Returns the names of the segments that a live point needs, or none for a log that cannot exist.
 pub fn segment_names(log: &LivePointLog) -> impl Iterator<Item = String> + use<> {
-    let geometry = Geometry {
-        system: log.run.system,
-        timeline: log.run.timeline,
-        page_bytes: log.run.page_bytes,
-        segment_bytes: log.run.segment_bytes,
-    };
+    let geometry = Geometry::of_run(&log.run);
     let addresses = if geometry.is_valid() { geometry.segment(log.start)..log.end } else { 0..0 };
     let step = geometry.segment_bytes.max(1) as usize;
     addresses.step_by(step).map(move |address| geometry.name(address))

@@ -1,5 +1,6 @@
 //! Compares a listing of the source with the index of its standby, without reading a file.
 
+use crate::database::has_relations;
 use crate::index::{Entry, Index};
 use crate::listing::Listing;
 use crate::{EntryPath, Kind, Listed};
@@ -111,13 +112,10 @@ fn is_replication_slot(path: &EntryPath) -> bool {
 /// Returns true for an entry in the directory of a database that PostgreSQL has not named, such as
 /// `base/5/pgrn` of PGroonga. A recovery does not write such files.
 fn is_of_extension(path: &EntryPath) -> bool {
-    let names = Vec::from_iter(path.names());
-    let [.., tablespace, database, name] = names[..] else { return false };
-    let is_in_database = (tablespace == b"base" || tablespace.starts_with(b"PG_"))
-        && database.iter().all(u8::is_ascii_digit);
+    let (Some(parent), Some(name)) = (path.parent(), path.name()) else { return false };
     // The name of a relation begins with its number, or if it is temporary with `t` and a number.
     let is_relation = matches!(name, [b'0'..=b'9', ..] | [b't', b'0'..=b'9', ..]);
-    is_in_database && !is_relation && !name.starts_with(b"pg_") && name != b"PG_VERSION"
+    has_relations(&parent) && !is_relation && !name.starts_with(b"pg_") && name != b"PG_VERSION"
 }
 
 /// Returns a digest that differs if any entry of a settled listing has changed.

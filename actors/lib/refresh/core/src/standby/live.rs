@@ -36,8 +36,8 @@ pub(super) fn need(index: &Index, listing: &Listing, database: &Database) -> Nee
     if has_link || database.directories().any(|path| index.kind(path) != Some(&Kind::Directory)) {
         return Need::All;
     }
-    let is_unlogged = |path| !database.contains(path) || database.is_configuration(path);
-    if differing(index, listing).any(is_unlogged) { Need::Files } else { Need::Nothing }
+    let is_missing_in_log = |path| !database.contains(path) || database.is_configuration(path);
+    if differing(index, listing).any(is_missing_in_log) { Need::Files } else { Need::Nothing }
 }
 
 /// The second stage of a point.
@@ -92,7 +92,8 @@ impl Stage<'_> {
     fn read(&mut self, listing: Listing) -> Result<Outgoing, Fault> {
         for (path, entry) in &mut self.index.entries {
             if listing.get(path).is_none() {
-                // A rename could not be applied again if its file is removed below.
+                // The plan then has no renames. One could not be applied again after the removal of
+                // a file that has vanished.
                 entry.origin.inode = 0;
             }
         }
@@ -105,9 +106,9 @@ impl Stage<'_> {
         let mut outgoing = Outgoing::plan(self.index, listing, self.source, self.pipe)?;
         outgoing.read(self.index, PassKind::Live, &Deferred::new(), self.source, self.pipe)?;
         for listed in &fragile {
-            self.mend(listed)?;
+            self.resend_if_changed(listed)?;
         }
-        // Such a copy may have only zeros, and one in `pg_twophase` would stop the recovery.
+        // The copy of a new file that has vanished has zeros, which in `pg_twophase` stop a recovery.
         for listed in &new {
             if self.source.open(&listed.path)?.is_none() {
                 self.send(&listed.path, [Change::Remove])?;
@@ -117,8 +118,7 @@ impl Stage<'_> {
         Ok(outgoing)
     }
 
-    /// Sends a file again that may have changed while it was read.
-    fn mend(&mut self, listed: &Listed) -> Result<(), Fault> {
+    fn resend_if_changed(&mut self, listed: &Listed) -> Result<(), Fault> {
         let stamp = self.source.open(&listed.path)?.map(|file| file.stamp()).transpose()?;
         if listed.is_still && stamp == Some(listed.stamp) {
             return Ok(());

@@ -368,11 +368,11 @@ impl SourceSide {
 
     /// Compares a listing of [`crate::Selection::lasting`], for a database whose log is streamed.
     pub fn need(&self, listing: &Listing, database: &Database) -> Result<Need, Fault> {
-        if !self.may_be_confirmed() {
+        if !self.is_whole() {
             return Ok(Need::All);
         }
         let need = live::need(self.index()?, listing, database);
-        Ok(if self.has_foreign_change { need.max(Need::Database) } else { need })
+        Ok(if self.has_foreign_change || self.is_full { need.max(Need::Database) } else { need })
     }
 
     /// Returns the positions of the parts in which more than a directory may differ from the standby.

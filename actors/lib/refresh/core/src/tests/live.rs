@@ -156,6 +156,40 @@ fn the_database_and_the_other_files_advance_apart() {
 }
 
 #[test]
+fn a_key_travels_with_the_settings_and_the_data_of_an_extension_does_not() {
+    let mut group = group();
+    point(&mut group, Need::All, None, 2).unwrap();
+    let names = ["db/postgresql.conf", "db/server.key", "db/base/5/pgrn.conf"];
+    for name in names {
+        write(&mut group.source, name, b"new");
+    }
+    point(&mut group, Need::Files, None, 3).unwrap();
+    assert_eq!(names.map(|name| copied(&group, name)), [Some("new"), Some("new"), None]);
+}
+
+#[test]
+fn a_file_with_a_checksum_is_not_cut_to_its_listed_size() {
+    let origins = "db/pg_logical/replorigin_checkpoint";
+    let mut group = group();
+    create(&mut group.source, origins, b"one");
+    let mut later = group.source.clone();
+    write(&mut later, origins, b"one and two");
+    point(&mut group, Need::All, Some(&later), 2).unwrap();
+    assert_eq!(copied(&group, origins), Some("one and two"));
+}
+
+#[test]
+fn the_weekly_reading_of_the_database_does_not_wait_for_the_other_files() {
+    let next_week = 8 * 24 * 3_600_000;
+    let mut group = group();
+    point(&mut group, Need::All, None, 2).unwrap();
+    group.agents.prepare(&mut group.copy, WallMs(next_week)).unwrap();
+    assert_eq!(need(&group), Need::Database);
+    point(&mut group, Need::Database, None, next_week).unwrap();
+    assert_eq!(need(&group), Need::Files);
+}
+
+#[test]
 fn a_changed_copy_needs_a_live_point_also_after_a_point_of_the_files() {
     let mut group = group();
     group.copy.tick();
