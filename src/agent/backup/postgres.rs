@@ -11,7 +11,7 @@ use crate::daemon::Daemon;
 use crate::point::{Entry, Part, Stat, Tree};
 use crate::refresh::Replica;
 use jaco_model::{ErrorCode, Fault};
-use jaco_refresh::{Database, EntryPath, read_untorn};
+use jaco_refresh::{Database, DatabaseStamps, EntryPath, read_untorn};
 use jaco_wal::{Obstacle, Source, segment_names};
 use jaco_wire::agent::{LivePointLog, Place};
 use rustic_core::repofile::Node;
@@ -26,6 +26,7 @@ use std::sync::{Arc, Mutex};
 pub(super) struct ServerFiles {
     replica: Replica,
     database: Database,
+    stamps: DatabaseStamps,
     /// The parts that are directories, by [`EntryPath::part`].
     trees: Vec<Arc<Tree>>,
     /// The nodes of the last live pass over each part.
@@ -51,7 +52,14 @@ impl ServerFiles {
             Err(Obstacle::NotRunning) => return Ok(None),
             Err(obstacle) => return Err(no_live_point(&obstacle)),
         };
-        Ok(Some(Arc::new(ServerFiles { replica, database, trees, nodes: Mutex::default() })))
+        let stamps = DatabaseStamps::of(replica.files(), &database)?;
+        Ok(Some(Arc::new(ServerFiles {
+            replica,
+            database,
+            stamps,
+            trees,
+            nodes: Mutex::default(),
+        })))
     }
 
     /// Like [`items::settled`], without the entries that a live point omits.
@@ -124,7 +132,7 @@ impl ServerFiles {
         let (tree, directory) = self.in_backup(&self.database.log);
         let (_, label) = self.in_backup(&self.database.entry("backup_label"));
         let mut items = Vec::new();
-        let mut model = None;
+        let mut last_segment = None;
         for name in segment_names(log) {
             let path = directory.join(&name);
             let (_, stat) = tree.open_file(&path)?.ok_or_else(log_reused)?;
@@ -137,9 +145,10 @@ impl ServerFiles {
             let path = entry.path.clone();
             let open = move || Ok(tree.open_file(&path)?.map(|(file, _)| file));
             items.push(Item::new(&entry, false, Content::sized(stat.size, open)));
-            model = Some(entry);
+            last_segment = Some(entry);
         }
-        let entry = Entry { path: label, ..model.ok_or_else(log_reused)? };
+        // The label needs the owner and the mode of the server's files.
+        let entry = Entry { path: label, ..last_segment.ok_or_else(log_reused)? };
         items.push(Item::with_bytes(entry, log.label.clone().into_bytes()));
         Ok(items)
     }
@@ -151,6 +160,7 @@ impl ServerFiles {
         for name in segment_names(log) {
             tree.open_file(&directory.join(name))?.ok_or_else(log_reused)?;
         }
+        self.stamps.check_unmoved(self.replica.files(), &self.database)?;
         match self.replica.layout() {
             Ok(layout) if layout.database() == self.database => Ok(()),
             Ok(_) => Err(no_live_point(&Obstacle::TablespacesChanged)),
@@ -180,11 +190,13 @@ impl ServerFiles {
 }
 
 fn no_live_point(obstacle: &Obstacle) -> Fault {
-    Fault::new(
-        ErrorCode::BackupFailed,
-        format!("`capture: postgres` has failed, because {obstacle}"),
-    )
-    .with("hint", "it needs one running server of PostgreSQL; use `capture: pause` for other data")
+    let hint = match obstacle {
+        Obstacle::NoDatabase | Obstacle::SeveralServers => "use `capture: pause` for such data",
+        Obstacle::Outside(_) => "keep `pg_wal` and each tablespace on a volume",
+        _ => "try again",
+    };
+    let message = format!("`capture: postgres` has failed, because {obstacle}");
+    Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
 }
 
 fn omitted(path: &Path) -> Fault {

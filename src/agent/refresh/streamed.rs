@@ -5,7 +5,7 @@ use crate::daemon::Daemon;
 use crate::entry::defect;
 use jaco_kit::Stopwatch;
 use jaco_model::Fault;
-use jaco_refresh::{Database, Files, Listing, Need, Scope, Selection};
+use jaco_refresh::{Database, DatabaseStamps, Files, Listing, Need, Scope, Selection};
 use jaco_wal::{Layout, Obstacle, StreamedPoint};
 use jaco_wire::agent::{Answer, Finding, LivePointLog, LogState, LogStream, Request};
 
@@ -66,8 +66,8 @@ struct FlowingLook<'a, 'agent, 'order> {
 }
 
 impl FlowingLook<'_, '_, '_> {
-    fn perform(&mut self, has_point: bool, is_live: bool) -> Result<Finding, Fault> {
-        self.tell(has_point, false);
+    fn perform(&mut self, has_point: bool, is_live_point_due: bool) -> Result<Finding, Fault> {
+        self.set_log_state(has_point, false);
         self.agent.source.reset_flush_counts();
         if !self.agent.side.is_whole() && !self.agent.has_filled {
             return self.agent.fill(self.look.order.now, Some(&self.database));
@@ -81,25 +81,28 @@ impl FlowingLook<'_, '_, '_> {
         let listing = Listing::of(&Selection::lasting(&self.agent.source, &self.database))?;
         let need = self.agent.side.need(&listing, &self.database)?;
         self.agent.note_listing(since.elapsed());
-        self.tell(has_point, need >= Need::Database);
-        if !is_live && (!has_point || need >= Need::Database) {
+        self.set_log_state(has_point, need >= Need::Database);
+        if !is_live_point_due && (!has_point || need >= Need::Database) {
             return Ok(Finding::Busy);
         }
-        if !is_live && need == Need::Nothing {
+        if !is_live_point_due && need == Need::Nothing {
             return self.agent.confirm(Scope::Unlogged, self.look.start);
         }
         if !self.look.is_prepared {
             self.agent.prepare(self.look.order.now)?;
         }
-        let sent =
-            if is_live { self.live_point(&listing, need) } else { self.files_point(&listing) };
+        let sent = if is_live_point_due {
+            self.live_point(&listing, need)
+        } else {
+            self.files_point(&listing)
+        };
         match sent {
             Ok(finding) => self.agent.await_answer().map(|()| finding),
             Err(fault) => self.agent.side.abort(self.agent.peer).map(|()| Finding::Failed(fault)),
         }
     }
 
-    fn tell(&mut self, has_point: bool, is_point_due: bool) {
+    fn set_log_state(&mut self, has_point: bool, is_point_due: bool) {
         let obstacle = if has_point { None } else { Some(Obstacle::AwaitsPoint.to_string()) };
         self.agent.streamed.state = Some(LogState { is_point_due, obstacle });
     }
@@ -129,16 +132,18 @@ impl FlowingLook<'_, '_, '_> {
         }
         self.look.end_effort();
         let SourceAgent { side, source, peer, daemon, .. } = &mut *self.agent;
+        let stamps = DatabaseStamps::of(source, &self.database)?;
         daemon.call(&Request::BeginLivePoint, &[])?;
         let mut name = None;
         let mut stop = || {
+            stamps.check_unmoved(source, &self.database)?;
             let LivePointLog { start, end, label, .. } = end_live_point(daemon)?;
             name = Some(StreamedPoint::new(self.run, start, end, &self.layout).name());
             Ok(label.into_bytes())
         };
         side.send_database(&self.database, source, &mut stop, *peer)?;
         self.seal(moment, name)?;
-        self.tell(true, false);
+        self.set_log_state(true, false);
         Ok(finding)
     }
 

@@ -12,6 +12,7 @@
 mod blocks;
 mod change;
 mod database;
+mod database_stamps;
 mod files;
 mod history;
 mod index;
@@ -33,6 +34,7 @@ mod work;
 pub use blocks::BLOCK_BYTES;
 pub use change::{Change, Kind, Metadata, Xattr};
 pub use database::{Database, Selection, read_untorn};
+pub use database_stamps::DatabaseStamps;
 pub use files::{Destination, Files, OpenFile, Pipe, WorkFile};
 pub use history::{History, HistoryFiles, RootId};
 pub use listing::{DATA_BYTES_MAX, FILES_MAX, Listed, Listing, Stamp, check_limits, largest_entry};

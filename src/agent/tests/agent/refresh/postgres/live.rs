@@ -11,6 +11,8 @@ use jaco_wire::agent::{
 };
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::{MetadataExt, chown, symlink};
+use std::path::Path;
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -74,6 +76,15 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Like [`Session::answer`], and runs the statements once the backup has begun.
+    fn answer_and_run(&mut self, request: &Request, statements: &[&str]) -> Option<Answer> {
+        let answer = self.answer(request);
+        if matches!(request, Request::BeginLivePoint) {
+            self.server.sql(statements);
+        }
+        answer
+    }
+
     fn ask(&mut self, query: &str) -> String {
         writeln!(self.psql.stdin.as_mut().expect("it is piped"), "{query};").expect("psql runs");
         let output = BufReader::new(self.psql.stdout.as_mut().expect("it is piped"));
@@ -88,13 +99,27 @@ impl Drop for Session<'_> {
     }
 }
 
-/// Returns a server with an unlogged table and a slot.
+/// Returns a server with a slot, and with `t` and an unlogged table in a tablespace of another volume.
 fn trial() -> Trial {
     let trial = Trial::unfilled(SETTINGS, Nodes::start_with_log);
+    add_tablespace(&trial.server, "space", &trial.nodes.path("old/empty/space"));
+    // A relative link is valid in the copy too, which here has another path.
+    let oid = trial.server.sql(&["SELECT oid FROM pg_tablespace WHERE spcname = 'space'"]);
+    let link = trial.server.data.join("pg_tblspc").join(oid);
+    fs::remove_file(&link).expect("the server has made it");
+    symlink("../../../../empty/space", link).expect("the path is free");
+    trial.server.sql(&["ALTER TABLE t SET TABLESPACE space"]);
     trial.server.insert(2, 3_000);
     let slot = "SELECT pg_create_physical_replication_slot('own')";
-    trial.server.sql(&["CREATE UNLOGGED TABLE cache AS SELECT 1 AS n", slot]);
+    trial.server.sql(&["CREATE UNLOGGED TABLE cache TABLESPACE space AS SELECT 1 AS n", slot]);
     trial
+}
+
+fn add_tablespace(server: &Server, name: &str, directory: &Path) {
+    let owner = server.data.metadata().expect("it exists").uid();
+    fs::create_dir(directory).expect("the path is free");
+    chown(directory, Some(owner), None).expect("it is the test's");
+    server.sql(&[&format!("CREATE TABLESPACE {name} LOCATION '{}'", directory.display())]);
 }
 
 /// Repeats `disturb` in another thread during `work`, which also ends it by a panic.
@@ -206,13 +231,16 @@ fn back_up(
 }
 
 fn restore(daemon: &TestDaemon, nodes: &Nodes, backup: String) {
-    let directory = nodes.path("new/data");
-    let _ = fs::remove_dir_all(&directory);
+    let places = ["data", "empty"].map(|key| {
+        let directory = nodes.path("new").join(key);
+        let _ = fs::remove_dir_all(&directory);
+        RestoredPlace { saved: part(key), directory, pgdata: None }
+    });
     let task = RestoreTask {
         repository: repository(true),
         backup,
         marks: Vec::new(),
-        places: vec![RestoredPlace { saved: part("data"), directory, pgdata: None }],
+        places: places.into(),
         id_shifts: IdShifts::default(),
     };
     daemon.run(Task::Restore(task)).expect("the restore succeeds");
@@ -237,6 +265,49 @@ fn a_backup_of_a_busy_server_has_its_log_and_one_of_a_stopped_server_has_all() {
     stop(server);
     restore(&daemon, nodes, id_of(back_up(&daemon, nodes, |_| None)));
     assert_eq!(recovered(nodes), "5000 1 1");
+}
+
+#[test]
+fn a_database_that_moves_fails_a_point_and_a_backup_but_one_that_is_dropped_does_not() {
+    let mut trial = with_first_point();
+    let order = flowing(&mut trial, true, true);
+    let Trial { server, nodes, agents, .. } = &trial;
+    server.sql(&["CREATE DATABASE shop"]);
+    let mut session = Session::open(server);
+    let moving = ["ALTER DATABASE shop SET TABLESPACE space"];
+    let answer =
+        |request: &Request| Ok(session.answer_and_run(request, &moving).unwrap_or(Answer::Done));
+    let finding = agents.look_answering(&order, &[], |_| Ok(()), answer);
+    let Ok(Finding::Failed(fault)) = finding else { panic!("{finding:?}") };
+    assert!(fault.message.contains("another tablespace"), "{fault}");
+
+    let daemon = TestDaemon::new();
+    let back_up_during = |statements: &[&str]| {
+        let mut session = Session::open(server);
+        back_up(&daemon, nodes, |request| session.answer_and_run(request, statements))
+    };
+    let backup = back_up_during(&["ALTER DATABASE shop SET TABLESPACE pg_default"]);
+    assert_eq!(backup.unwrap_err().message, fault.message);
+    let backup = back_up_during(&["DROP DATABASE shop", "CREATE DATABASE blog TABLESPACE space"]);
+    restore(&daemon, nodes, id_of(backup));
+    assert_eq!(recovered(nodes), "5000 0 0");
+}
+
+#[test]
+fn a_tablespace_outside_the_volumes_fails_a_backup_also_if_it_comes_meanwhile() {
+    let Trial { server, nodes, .. } = &trial();
+    let daemon = TestDaemon::new();
+    let mut session = Session::open(server);
+    let meanwhile = back_up(&daemon, nodes, |request| {
+        if matches!(request, Request::EndLivePoint) {
+            add_tablespace(server, "outside", &nodes.path("outside"));
+        }
+        session.answer(request)
+    });
+    for backup in [meanwhile, back_up(&daemon, nodes, |_| None)] {
+        let fault = backup.unwrap_err();
+        assert!(fault.detail("hint").unwrap().contains("each tablespace on a volume"), "{fault}");
+    }
 }
 
 #[test]
