@@ -39,6 +39,56 @@ fn postgresql_is_restored_by_each_recipe_in_each_layout() -> Result<()> {
 }
 
 #[test]
+fn a_live_point_is_refused_with_a_remedy_and_then_restores_a_tablespace() -> Result<()> {
+    with_cluster("recipe-live", 1, 1, |c| {
+        add_target(c)?;
+        Server::Postgres18.import(c)?;
+        let mut shop = Shop::new("shop", Server::Postgres18)?;
+        shop.service["x-jaco"] = json!({ "capture": "postgres", "backup": { "to": "offsite" } });
+        shop.open(c)?;
+
+        admit_replication_by(c, &shop, "scram-sha-256")?;
+        backup_is_refused(c, "at the top of pg_hba.conf")?;
+        admit_replication_by(c, &shop, "trust")?;
+
+        let each_slot = |call| format!("SELECT {call}('own' || generate_series(1, 10))");
+        shop.ask(c, &each_slot("pg_create_physical_replication_slot"))?;
+        backup_is_refused(c, "raise `max_replication_slots`")?;
+        shop.ask(c, &each_slot("pg_drop_replication_slot"))?;
+
+        let space = "/var/lib/postgresql/space";
+        shop.exec(c, &["sh", "-c", &format!("mkdir {space} && chown 999 {space}")])?;
+        shop.ask(c, &format!("CREATE TABLESPACE space LOCATION '{space}'"))?;
+        shop.ask(c, "ALTER TABLE orders SET TABLESPACE space")?;
+        let id = shop.back_up(c)?;
+        shop.restores(c, &format!("--at {id} --overwrite"), "1")?;
+        shop.restores(c, &format!("--at {id}"), "1")?;
+
+        // No compose file shows that this service writes, to the `VOLUME` of its image.
+        let mut writer = shop.server.service();
+        writer["volumes"] = json!(["data:/mnt:ro"]);
+        writer["entrypoint"] = json!(["sleep", "infinity"]);
+        writer["stop_signal"] = json!("SIGKILL");
+        let file = json!({ "services": { "writer": writer } });
+        std::fs::write(shop.operator.dir().join("writer.yaml"), file.to_string())?;
+        shop.run(c, "jaco apply -f compose.yaml -f writer.yaml")?;
+        backup_is_refused(c, "another service than db writes")
+    })
+}
+
+fn admit_replication_by(c: &Cluster, shop: &Shop, method: &str) -> Result<()> {
+    let lines = format!("local replication all {method}\nlocal all all trust");
+    shop.exec(c, &["sh", "-c", &format!("echo '{lines}' >$PGDATA/pg_hba.conf")])?;
+    shop.ask(c, "SELECT pg_reload_conf()").map(drop)
+}
+
+fn backup_is_refused(c: &Cluster, text: &str) -> Result<()> {
+    let error = c.node(0).json(&["volume", "backup", "shop/db"])?.exits(1)?.error()?;
+    ensure!(error["code"] == "backup_failed" && error.to_string().contains(text), "{error:#}");
+    Ok(())
+}
+
+#[test]
 fn a_base_backup_of_release_0_7_is_restored_in_each_layout() -> Result<()> {
     with_cluster_of(&Release::FOURTH.binary()?, "recipe-7", 1, 1, |c| {
         let mut backups = Vec::new();
