@@ -149,6 +149,10 @@ impl<'a> DataUse<'a> {
         self.storage == Storage::Node
     }
 
+    pub fn is_writable_part(&self) -> bool {
+        self.is_part() && self.is_writable
+    }
+
     fn into_part(self) -> Option<(Part, DataSource)> {
         if !self.is_part() {
             return None;

@@ -6,7 +6,6 @@ use crate::chain::BrokenLink;
 use crate::checks::Context;
 use jaco_model::Millis;
 use jaco_model::entity::Standby;
-use jaco_model::spec::StandbySpec;
 use jaco_model::view::ProblemKind;
 use jaco_reports::{SyncHindrance, sync_hindrance};
 use jaco_state::{DataGroup, NoLease, NoSync, State};
@@ -41,7 +40,7 @@ fn is_excused(state: &State, group: &DataGroup) -> bool {
 
 /// Words the end of the problem. A standby that is being filled anew leaves the outcome open.
 pub(crate) fn outcome(state: &State, group: &DataGroup) -> Option<&'static str> {
-    if !group.standby.as_ref().is_some_and(StandbySpec::is_sync) {
+    if !group.wants_sync() {
         return Some("no longer asks for `sync`");
     }
     if is_excused(state, group) {

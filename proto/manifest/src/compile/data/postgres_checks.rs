@@ -97,5 +97,5 @@ pub(super) fn check_capture(
 }
 
 fn writes_data(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
-    declared_data(spec, service).iter().any(|used| used.is_part() && used.is_writable)
+    declared_data(spec, service).iter().any(|used| used.is_writable_part())
 }

@@ -14,7 +14,6 @@ use crate::standbys::{Milestone, Site, count, data};
 use crate::sync::server_on;
 use crate::world::World;
 use jaco_kit_core::Mono;
-use jaco_model::spec::StandbySpec;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_refresh::memory::Messages;
 use jaco_refresh::{
@@ -299,7 +298,7 @@ fn begin_look(
 ) -> Result<Option<Look>, Fault> {
     let every = agent.group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std);
     let is_whole = state.whole_standby(&agent.group.key).is_some();
-    let is_streamed = agent.group.standby.as_ref().is_some_and(StandbySpec::is_sync);
+    let is_streamed = agent.group.wants_sync();
     let may_capture = !is_streamed || server_on(world, agent.source.host).is_none();
     let around = Circumstances { every, is_whole, may_capture, is_pause: true };
     let round = match feed.cadence.next(around, since_boot(world)) {

@@ -18,7 +18,7 @@ pub struct SyncHindrance {
 
 /// Returns `None` if the group is in sync, or does not ask for that.
 pub fn sync_hindrance(state: &State, group: &DataGroup) -> Option<SyncHindrance> {
-    if !group.standby.as_ref()?.is_sync() || state.is_in_sync(&group.key) {
+    if !group.wants_sync() || state.is_in_sync(&group.key) {
         return None;
     }
     let sync = &state.standbys.get(&group.key)?.sync;

@@ -15,7 +15,7 @@ pub(super) fn warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
             let is_new = state.volumes_named(&volume.name).next().is_none()
                 && current.is_none_or(|record| !record.spec.volumes.contains_key(key));
             let is_unspecified = !volume.external && !volume.per_replica;
-            if is_new && is_unspecified && used.is_part() && used.is_writable {
+            if is_new && is_unspecified && used.is_writable_part() {
                 warnings.push(warning(service, key));
             }
         }

@@ -134,8 +134,7 @@ fn unhealthy_in_pauses(state: &State, group: &DataGroup) -> Option<Warning> {
         let healthcheck = service.container.healthcheck.as_ref();
         healthcheck.is_some_and(|check| check.test != HealthcheckTest::Disabled)
     })?;
-    let has_live_points =
-        group.standby.as_ref()?.is_sync() && sync::has_only_postgres(state, group);
+    let has_live_points = group.wants_sync() && sync::has_only_postgres(state, group);
     if has_live_points || !matches!(group.capture.for_standby(), Capture::Pause { .. }) {
         return None;
     }
@@ -163,7 +162,7 @@ fn lease(state: &State, group: &DataGroup) -> Option<Warning> {
 }
 
 fn sync_for_mysql(state: &State, group: &DataGroup) -> Option<Warning> {
-    if !group.standby.as_ref()?.is_sync() {
+    if !group.wants_sync() {
         return None;
     }
     let message = format!(

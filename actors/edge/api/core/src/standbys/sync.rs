@@ -23,7 +23,7 @@ pub struct SyncReading {
 }
 
 pub(super) fn view(state: &State, group: &DataGroup) -> Option<SyncView> {
-    if !group.standby.as_ref()?.is_sync() {
+    if !group.wants_sync() {
         return None;
     }
     if let Some(hindrance) = sync_hindrance(state, group) {

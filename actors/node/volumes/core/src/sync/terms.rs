@@ -1,7 +1,6 @@
 //! [`SyncTerms`]: the facts of a state that a group's sync depends on.
 
 use jaco_model::entity::{Desired, GroupKey, Instance, InstanceState, OutOfSync, SyncRecord};
-use jaco_model::spec::StandbySpec;
 use jaco_model::{InstanceId, NodeId};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
@@ -46,7 +45,7 @@ impl SyncTerms {
         };
         let instances = state.group_instances(&group);
         SyncTerms {
-            is_wanted: wants_sync(&group),
+            is_wanted: group.wants_sync(),
             is_allowed: state.why_no_sync(&group).is_none(),
             standby: standby.place.as_ref().map(|place| place.id),
             record: standby.sync.record.clone(),
@@ -66,14 +65,10 @@ impl SyncTerms {
 /// Returns the groups on `me` that have `sync`, or still have a record.
 pub fn synchronized_groups(state: &State, me: &NodeId) -> Vec<GroupKey> {
     let groups = state.standbys.keys().filter_map(|key| own_group(state, me, key));
-    let due = groups.filter(|group| wants_sync(group) || state.sync_record(&group.key).is_some());
+    let due = groups.filter(|group| group.wants_sync() || state.sync_record(&group.key).is_some());
     due.map(|group| group.key).collect()
 }
 
 fn own_group(state: &State, me: &NodeId, key: &GroupKey) -> Option<DataGroup> {
     state.group(key).filter(|group| group.node.as_ref() == Some(me))
-}
-
-fn wants_sync(group: &DataGroup) -> bool {
-    group.standby.as_ref().is_some_and(StandbySpec::is_sync)
 }

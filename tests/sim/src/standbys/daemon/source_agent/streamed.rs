@@ -9,7 +9,6 @@ use crate::standbys::{Milestone, count};
 use crate::sync::{server_on, with_server};
 use crate::world::World;
 use jaco_model::Fault;
-use jaco_model::spec::StandbySpec;
 use jaco_refresh::{Database, Files, Listing, Need, Scope, Selection};
 use jaco_volumes_core::{LogExtent, SyncInput};
 use jaco_wal::{Layout, StreamedPoint};
@@ -52,7 +51,7 @@ pub(super) fn begin(
         return Ok(None);
     }
     let busy = Ok(Some(Stage::End(Finding::Busy)));
-    if !agent.group.standby.as_ref().is_some_and(StandbySpec::is_sync) {
+    if !agent.group.wants_sync() {
         let may_be_plain = with_supervisor(world, agent.source.host, |_, supervisor| {
             supervisor.core.give_up_point()
         });

@@ -41,7 +41,7 @@ pub(super) fn reconcile(tx: &mut Tx<'_>) {
             }
         }
         for group in wanting {
-            standby_promotions::on_node_return(tx, group);
+            standby_promotions::fail_if_outdated(tx, group);
             reconcile_group(tx, group);
             sync::reconcile(tx, group);
         }

@@ -104,8 +104,8 @@ pub(super) fn settled(
     restores::filled(tx, &DataOperation { work, ..operation.clone() }, anonymous);
 }
 
-/// Fails the promotion of a group whose primary has returned, or has left sync.
-pub(super) fn on_node_return(tx: &mut Tx<'_>, group: &DataGroup) {
+/// Fails the promotion of a group that has its primary back, or has left sync.
+pub(super) fn fail_if_outdated(tx: &mut Tx<'_>, group: &DataGroup) {
     let open = tx.state.open_operation(&group.key).filter(|open| open.phase < DataPhase::Switched);
     if let Some(operation) = open.cloned()
         && let Err(fault) = check_still_lost(tx.state, group, &operation)

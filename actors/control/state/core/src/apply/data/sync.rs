@@ -17,7 +17,6 @@ use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::data::data_group::DataGroup;
 use jaco_model::command::SyncReport;
 use jaco_model::entity::{DataOperation, GroupKey, OutOfSync, StandbySync, SyncRecord};
-use jaco_model::spec::StandbySpec;
 use jaco_model::{InstanceId, NodeId, WallMs};
 
 pub(super) fn on_report(tx: &mut Tx<'_>, node: &NodeId, key: &GroupKey, report: &SyncReport) {
@@ -44,7 +43,7 @@ pub(super) fn on_report(tx: &mut Tx<'_>, node: &NodeId, key: &GroupKey, report: 
         SyncReport::Withdrawn { number, reason } if is_present(number) => {
             leave(tx, key, reason.clone());
         }
-        SyncReport::Hindered { reason } if wants_sync(&group) && !tx.state.is_in_sync(key) => {
+        SyncReport::Hindered { reason } if group.wants_sync() && !tx.state.is_in_sync(key) => {
             change(tx, key, |sync| sync.reason = Some(reason.clone()));
         }
         _ => {}
@@ -118,7 +117,7 @@ pub(super) fn on_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
     let key = &operation.group;
     leave(tx, key, OutOfSync::NewStandby);
     let answers_loss = operation.as_promotion().is_some_and(|work| work.lost.is_some());
-    if answers_loss && tx.state.group(key).as_ref().is_some_and(wants_sync) {
+    if answers_loss && tx.state.group(key).as_ref().is_some_and(DataGroup::wants_sync) {
         let now = tx.now;
         change(tx, key, |sync| sync.promoted_at = Some(now));
     }
@@ -143,7 +142,7 @@ pub(super) fn reconcile(tx: &mut Tx<'_>, group: &DataGroup) {
     }
     let now = tx.now;
     change(tx, key, |sync| {
-        if wants_sync(group) {
+        if group.wants_sync() {
             sync.since.get_or_insert(now);
         } else if sync.record.is_none() {
             *sync = StandbySync::NONE;
@@ -160,10 +159,6 @@ fn why_void(tx: &Tx<'_>, group: &DataGroup, record: &SyncRecord) -> Option<OutOf
         return Some(OutOfSync::ServerStart);
     }
     None
-}
-
-fn wants_sync(group: &DataGroup) -> bool {
-    group.standby.as_ref().is_some_and(StandbySpec::is_sync)
 }
 
 fn change_record(tx: &mut Tx<'_>, key: &GroupKey, edit: impl FnOnce(&mut SyncRecord)) {

@@ -36,6 +36,13 @@ impl NoSync {
     }
 }
 
+impl DataGroup {
+    /// Returns true if the group has `standby: sync`, whether it is in sync or not.
+    pub fn wants_sync(&self) -> bool {
+        self.standby.as_ref().is_some_and(StandbySpec::is_sync)
+    }
+}
+
 impl State {
     /// Returns the record of a group, whether it is held or not.
     pub fn sync_record(&self, key: &GroupKey) -> Option<&SyncRecord> {
@@ -50,7 +57,7 @@ impl State {
     /// Returns `None` if the group may enter sync, or stay in it. Neither the age of its standby
     /// nor the loss of its primary is a reason.
     pub fn why_no_sync(&self, group: &DataGroup) -> Option<NoSync> {
-        if !group.standby.as_ref().is_some_and(StandbySpec::is_sync) {
+        if !group.wants_sync() {
             return Some(NoSync::NotWanted);
         }
         if self.is_paused() {
@@ -119,7 +126,7 @@ impl State {
         let Some(revision) = self.current(&group.key.deployment) else { return false };
         let writes = |service: &ServiceSpec| {
             revision.with_anonymous_volumes.contains(&service.name)
-                || declared_data(&revision.spec, service).iter().any(is_written_part)
+                || declared_data(&revision.spec, service).iter().any(DataUse::is_writable_part)
         };
         let others = group.services.iter().filter(|name| *name != server);
         others.filter_map(|name| revision.spec.services.get(name)).any(writes)
@@ -129,8 +136,4 @@ impl State {
 /// The promotion that answers a loss needs the record until its switch.
 fn ends_sync(operation: &DataOperation) -> bool {
     operation.replaces_data() && operation.as_promotion().is_none_or(|work| work.lost.is_none())
-}
-
-fn is_written_part(data: &DataUse<'_>) -> bool {
-    data.is_part() && data.is_writable
 }
