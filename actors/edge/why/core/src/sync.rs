@@ -4,16 +4,16 @@
 
 use crate::chain::BrokenLink;
 use crate::checks::Context;
-use jaco_model::Millis;
 use jaco_model::entity::Standby;
 use jaco_model::view::ProblemKind;
+use jaco_model::{Millis, WallMs};
 use jaco_reports::{SyncHindrance, sync_hindrance};
-use jaco_state::{DataGroup, NoLease, NoSync, State};
+use jaco_state::{DataGroup, NoLease, State};
 
 /// A restart or a bulk load ends sync for less than this.
 const ALERT_AFTER: Millis = Millis::secs(300);
 
-/// The time that a standby gets to enter sync once it is whole.
+/// The time that a group gets to enter sync once it can.
 const ENTERING: Millis = Millis::secs(60);
 
 /// Returns the finding of `standby_not_in_sync`.
@@ -24,7 +24,9 @@ pub(crate) fn overdue(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> 
     if is_filling || is_excused(cx.state, group) || cx.observed.now < since.after(ALERT_AFTER) {
         return None;
     }
-    if standby.whole().is_some_and(|place| cx.observed.now < place.changed_at.after(ENTERING)) {
+    if able_since(cx.state, group, standby)
+        .is_some_and(|time| cx.observed.now < time.after(ENTERING))
+    {
         return None;
     }
     let finding = format!("{} has not been in sync since {since}: {reason}", group.key);
@@ -32,10 +34,15 @@ pub(crate) fn overdue(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> 
 }
 
 fn is_excused(state: &State, group: &DataGroup) -> bool {
-    matches!(
-        state.why_no_sync(group),
-        Some(NoSync::Stopped | NoSync::NoPromotion(NoLease::FewVoters))
-    )
+    state.is_group_stopped(group) || state.why_no_lease_is_needed(group) == Some(NoLease::FewVoters)
+}
+
+/// Returns the time since which the group has its whole standby, its services and the voters.
+fn able_since(state: &State, group: &DataGroup, standby: &Standby) -> Option<WallMs> {
+    let filled_at = standby.whole().map(|place| place.changed_at);
+    let started_at = state.group_instances(group).iter().map(|instance| instance.created_at).min();
+    let joined_at = state.nodes.values().filter(|node| node.voter).map(|node| node.joined_at).max();
+    filled_at.max(started_at).max(joined_at)
 }
 
 /// Words the end of the problem. A standby that is being filled anew leaves the outcome open.

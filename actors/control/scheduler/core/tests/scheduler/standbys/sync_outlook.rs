@@ -5,7 +5,7 @@ use super::sync::SYNC;
 use jaco_model::command::SyncReport;
 use jaco_model::entity::OutOfSync;
 use jaco_model::view::ProblemKind::StandbyNotInSync;
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_queries::wait_for_old_files;
 
 fn out_of_sync() -> Cluster {
@@ -95,4 +95,31 @@ fn two_voters_raise_no_alert_and_a_lost_one_has_its_own() {
     assert!(cluster.is_consequence(StandbyNotInSync));
     cluster.world.change_node("c", |node| node.voter = false);
     assert_eq!(cluster.problem(StandbyNotInSync), None);
+    cluster.data("target");
+    cluster.data("restore db a data");
+    assert_eq!(cluster.problem(StandbyNotInSync), None);
+}
+
+#[test]
+fn a_group_that_was_stopped_or_lacked_a_voter_gets_a_minute_to_enter_sync() {
+    let excuses: [fn(&mut Cluster); 2] = [
+        |cluster| {
+            cluster.apply(&format!("{SYNC} replicas=0"));
+            cluster.wait(600);
+            cluster.apply(SYNC);
+        },
+        |cluster| {
+            cluster.wait(600);
+            let now = WallMs(cluster.world.clock().wall.0);
+            cluster.world.change_node("c", |node| node.joined_at = now);
+        },
+    ];
+    for excuse in excuses {
+        let mut cluster = out_of_sync();
+        excuse(&mut cluster);
+        cluster.wait(30);
+        assert_eq!(cluster.problem(StandbyNotInSync), None);
+        cluster.wait(31);
+        assert!(cluster.problem(StandbyNotInSync).is_some());
+    }
 }
