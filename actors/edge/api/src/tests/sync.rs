@@ -99,16 +99,17 @@ async fn the_advice_names_a_high_price_and_a_group_out_of_sync() {
 #[actix_web::test]
 async fn sync_is_suggested_only_where_it_would_work() {
     let server = whole().await;
-    let is_suggested = async |image: &str| {
+    let is_suggested = async |image: &str, standby: &str| {
         let compose =
-            SHOP.replace("manual", "auto").replace("image: db", &format!("image: '{image}'"));
+            SHOP.replace("manual", standby).replace("image: db", &format!("image: '{image}'"));
         runs::apply(&server, &compose).await;
         advice(&server, AdviceResult::Notice).await.contains("With `standby: sync`")
     };
-    assert!(!is_suggested("postgres/exporter").await);
-    assert!(is_suggested("postgres:17").await);
+    assert!(!is_suggested("postgres/exporter", "auto").await);
+    assert!(is_suggested("postgres:17", "auto").await);
+    assert!(!is_suggested("postgres:17", "{failover: auto, log: false}").await);
     change_node(&server, "c", |node| node.voter = false);
-    assert!(!is_suggested("postgres:17").await);
+    assert!(!is_suggested("postgres:17", "auto").await);
 }
 
 #[actix_web::test]

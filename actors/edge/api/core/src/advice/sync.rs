@@ -7,7 +7,7 @@ use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Standbys;
 use jaco_model::entity::GroupKey;
 use jaco_model::prose::list;
-use jaco_model::spec::{Capture, StandbySpec};
+use jaco_model::spec::Capture;
 use jaco_model::{Millis, level};
 use jaco_queries::{takeover_estimate, takeover_wait};
 use jaco_state::{DataGroup, State};
@@ -70,7 +70,7 @@ fn slow_commits(group: &DataGroup, delay_us: u64) -> Option<Advice> {
 
 fn suggestion(state: &State, groups: &[DataGroup]) -> Option<Advice> {
     let suits_sync = |group: &&DataGroup| {
-        group.standby.as_ref().is_some_and(StandbySpec::is_auto)
+        group.standby.as_ref().is_some_and(|standby| standby.is_auto() && standby.log)
             && matches!(group.capture, Capture::Pause { .. } | Capture::Postgres)
             && state.why_no_lease_is_needed(group).is_none()
             && has_only_postgres(state, group)
