@@ -2,6 +2,7 @@
 //!
 //! A pattern for other files, such as `*.map`, would otherwise leave a database that does not open.
 
+use jaco_wal::RUN_FLAG;
 use std::ffi::OsStr;
 use std::path::Path;
 
@@ -58,7 +59,7 @@ pub(crate) fn is_needed_by_postgres(
 fn is_needed_entry(entry: &Path) -> bool {
     if NEEDED_EMPTY.iter().any(|name| entry.starts_with(name)) {
         // A replication slot may be missing, but not a part of one.
-        return entry.iter().count() != 2;
+        return entry.iter().count() != 2 || entry == Path::new(RUN_FLAG);
     }
     entry.as_os_str().is_empty() || NEEDED.iter().any(|name| entry.starts_with(name))
 }
@@ -86,6 +87,7 @@ mod tests {
             "db/base/5/pg_filenode.map",
             "db/pg_notify",
             "db/pg_replslot/a/state",
+            "db/pg_replslot/jaco-run.tmp",
             "PG_16_202307071/5/pg_filenode.map",
         ] {
             assert!(is_needed(path), "{path}");

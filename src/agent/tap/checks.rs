@@ -5,10 +5,13 @@ use super::session::Session;
 use super::{CHECK_INTERVAL, Tap, send, send_obstacle};
 use crate::daemon::Connection;
 use jaco_kit::Stopwatch;
+use jaco_wal::RUN_FLAG;
 use jaco_wal::protocol::{SessionKind, malformed, parse_position, parse_size};
 use jaco_wal::sync_setting::STANDBY_NAMES;
 use jaco_wire::agent::{ServerCheck, ServerRun, TapNews, TapObstacle};
 use std::convert::Infallible;
+use std::fs::{self, File};
+use std::io;
 use std::thread::park_timeout;
 use std::time::Duration;
 
@@ -42,6 +45,10 @@ fn watch_in_one_session(tap: &Tap, daemon: &Connection) -> Result<Infallible, Ta
     let mut session = Session::open(&tap.server, SessionKind::Checks, &is_wanted)?;
     loop {
         mend_setting(tap);
+        if tap.setting.is_some() {
+            // Without the flag, the copy only diverges after a promotion.
+            let _ = create_run_flag(&tap.server);
+        }
         send(daemon, TapNews::Checked(check(tap, &mut session)?), &[])?;
         park_timeout(CHECK_INTERVAL);
     }
@@ -52,6 +59,13 @@ fn mend_setting(tap: &Tap) {
         // A file that cannot be written does not hinder the stream. A proof reports it.
         let _ = setting.mend();
     }
+}
+
+/// Fails if it exists. The recovery from the crash of a backend removes it too, so each check tries.
+fn create_run_flag(server: &Server) -> io::Result<()> {
+    let flag = server.in_data(RUN_FLAG);
+    fs::create_dir(&flag)?;
+    File::open(flag.join(".."))?.sync_all()
 }
 
 pub(super) fn check(tap: &Tap, session: &mut Session<'_>) -> Result<ServerCheck, TapObstacle> {

@@ -3,6 +3,7 @@
 mod trial;
 
 use crate::refresh::postgres::command;
+use jaco_wal::RUN_FLAG;
 use jaco_wal::protocol::position_text;
 use jaco_wal::sync_setting::{self, STANDBY_NAMES};
 use jaco_wire::agent::{TapNews, TapObstacle, TapOrder, TapTask};
@@ -331,4 +332,29 @@ fn a_backup_does_not_hold_up_a_smart_shutdown() {
     succeeds(stop.spawn().unwrap());
     backup.send(TapOrder::EndBackup);
     assert_eq!(backup.next(), Err(TapObstacle::NotReady));
+}
+
+#[test]
+fn the_flag_of_a_run_outlasts_its_end_but_no_session_of_a_single_user() {
+    for mode in ["fast", "immediate"] {
+        let trial = Trial::start("");
+        let data = &trial.server.data;
+        trial.tap().check();
+        succeeds(
+            command("pg_ctl").args(["stop", "-s", "-m", mode, "-D"]).arg(data).spawn().unwrap(),
+        );
+        assert!(data.join(RUN_FLAG).exists(), "{mode}");
+        let single =
+            command("postgres").args(["--single", "-D"]).arg(data).arg("postgres").output();
+        assert!(!data.join(RUN_FLAG).exists(), "{mode}: {single:?}");
+    }
+}
+
+#[test]
+fn another_version_is_an_obstacle() {
+    let trial = Trial::start("");
+    for version in ["12\n", "19\n"] {
+        fs::write(trial.server.data.join("PG_VERSION"), version).unwrap();
+        assert_eq!(trial.tap().order(TapOrder::Watch).next(), Err(TapObstacle::UnknownVersion));
+    }
 }

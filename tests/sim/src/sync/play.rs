@@ -171,7 +171,9 @@ impl Play {
                     world.end_process(host, container, 1);
                 }
             }
-            Blow::ForeignStart => drop(servers::open_volume(world, &self.cast().primary)),
+            Blow::ForeignStart(start) => {
+                drop(servers::open_volume(world, &self.cast().primary, start))
+            }
             Blow::DamagedLog => damage_log(world, &self.cast().standby),
             Blow::Trouble(trouble) => {
                 if let Some(scenario) = &mut world.sync {

@@ -9,7 +9,7 @@ use jaco_model::{ErrorCode, Fault, InstanceId};
 use jaco_refresh::memory::Disk;
 use jaco_refresh::{Change, Kind};
 use jaco_wal::memory::Server;
-use jaco_wal::{sync_setting, without_sync_setting};
+use jaco_wal::{RUN_FLAG, sync_setting, without_sync_setting};
 use jaco_wire::agent::ServerCheck;
 use std::collections::VecDeque;
 
@@ -37,6 +37,14 @@ pub(crate) struct Postgres {
     /// The position up to which commits may return.
     released: u64,
     unanswered: VecDeque<Commit>,
+}
+
+/// A way to start a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    Ordinary,
+    /// `postgres --single`.
+    SingleUser,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -116,6 +124,9 @@ impl Postgres {
         if has_setting_in_data(&self.files.disk) {
             self.include_setting()?;
         }
+        if self.files.disk.read(&path(RUN_FLAG)).is_none() {
+            self.files.disk.change(&path(RUN_FLAG), &Change::Create(Kind::Directory))?;
+        }
         Ok(ServerCheck {
             run: self.files.run(),
             directory: "/data".to_owned(),
@@ -165,17 +176,21 @@ impl Postgres {
 }
 
 /// Recovers the database on a disk, or creates one. The time tells the run from all others.
-pub(super) fn open_database(mut disk: Disk, now: Micros) -> Result<Server, Fault> {
+pub(super) fn open_database(mut disk: Disk, start: Start, now: Micros) -> Result<Server, Fault> {
     if disk.read(&path("global")).is_none() {
         disk = Server::new(disk)?.disk;
         disk.change(&path("pg_wal/archive_status"), &Change::Create(Kind::Directory))?;
+        disk.change(&path("pg_replslot"), &Change::Create(Kind::Directory))?;
         disk.write(&path("PG_VERSION"), 0, b"18\n")?;
         disk.write(&path(SETTINGS), 0, OWN_SETTING.as_bytes())?;
     }
     disk.change(&path("backup_label"), &Change::Remove)?;
-    // The size stands for the time of the start, because each disk has a clock of its own.
-    let size = disk.read(&path(OPTIONS)).unwrap_or_default().len();
-    disk.write(&path(OPTIONS), size as u64, b" ")?;
+    disk.change(&path(RUN_FLAG), &Change::Remove)?;
+    if start == Start::Ordinary {
+        // The size stands for the time of the start, because each disk has a clock of its own.
+        let size = disk.read(&path(OPTIONS)).unwrap_or_default().len();
+        disk.write(&path(OPTIONS), size as u64, b" ")?;
+    }
     Server::reopen(disk, now)
         .ok_or_else(|| Fault::new(ErrorCode::StorageFailed, "the database does not recover"))
 }

@@ -1,6 +1,7 @@
 //! The lines of which the script of a story consists.
 
 use super::Trouble;
+use super::postgres::Start;
 use crate::queue::Micros;
 use jaco_model::spec::Failover;
 use jaco_volumes_core::SyncPlan;
@@ -55,7 +56,7 @@ pub(super) enum Blow {
     EngineEnd,
     ServerEnd,
     /// `docker run` starts a server on the primary's volume, and stops it.
-    ForeignStart,
+    ForeignStart(Start),
     DamagedLog,
     Trouble(Trouble),
 }

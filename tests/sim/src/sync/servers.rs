@@ -1,6 +1,6 @@
 //! Runs a [`Postgres`] in each container, for as long as that has a process.
 
-use super::postgres::{Postgres, open_database};
+use super::postgres::{Postgres, Start, open_database};
 use super::{Trouble, commits, has_trouble};
 use crate::engine::empty_volume;
 use crate::event::HostId;
@@ -21,7 +21,7 @@ pub(crate) fn start_server(world: &mut World, host: HostId, container: &str) {
         return;
     };
     let site = Site { host, volume };
-    let Some(files) = open_volume(world, &site) else { return };
+    let Some(files) = open_volume(world, &site, Start::Ordinary) else { return };
     let mut server = Postgres::new(site, facts.id, instance, files);
     server.files.disk = empty_volume(0);
     if let Some(scenario) = &mut world.sync {
@@ -30,8 +30,8 @@ pub(crate) fn start_server(world: &mut World, host: HostId, container: &str) {
 }
 
 /// Changes a volume as the start of a server does.
-pub(super) fn open_volume(world: &mut World, site: &Site) -> Option<Server> {
-    match open_database(disk_of(world, site)?.clone(), world.now) {
+pub(super) fn open_volume(world: &mut World, site: &Site, start: Start) -> Option<Server> {
+    match open_database(disk_of(world, site)?.clone(), start, world.now) {
         Ok(files) => {
             world.host_mut(site.host).engine.files.insert(site.volume.clone(), files.disk.clone());
             commits::note_start(world, site, &files.writes);

@@ -1,6 +1,7 @@
 //! The stories of the scenario. Each begins in sync, and is the script of one bad day with the result
 //! that the manual promises. `play` performs the scripts.
 
+use super::postgres::Start;
 use super::script::{Actor, Blow, Fact, Line, Wish};
 use super::{SYNC_SEEDS, Trouble};
 use crate::bug::Bug;
@@ -14,7 +15,7 @@ use jaco_volumes_core::SyncPlan;
 pub(super) const N_STORIES: u64 = STORIES.len() as u64;
 
 /// The seeds take turns.
-const STORIES: [Story; 40] = [
+const STORIES: [Story; 41] = [
     Story::Takeover(Takeover::Loss(Blow::PowerCut)),
     Story::Takeover(Takeover::Suspicion),
     Story::Departure(Departure::StandbyLoss(Blow::PowerCut)),
@@ -25,7 +26,7 @@ const STORIES: [Story; 40] = [
     Story::Takeover(Takeover::NoWayIn),
     Story::Takeover(Takeover::Blackout),
     Story::Takeover(Takeover::AlterSystem),
-    Story::Takeover(Takeover::ForeignStart),
+    Story::Takeover(Takeover::ForeignStart(Start::Ordinary)),
     Story::Departure(Departure::StandbyLoss(Blow::CutLink)),
     Story::Departure(Departure::StandbyLoss(Blow::Trouble(Trouble::SlowStream))),
     Story::Departure(Departure::StandbyLoss(Blow::Trouble(Trouble::NoRoom))),
@@ -55,6 +56,7 @@ const STORIES: [Story; 40] = [
     Story::Takeover(Takeover::DaemonStop),
     Story::Takeover(Takeover::EngineLoss),
     Story::Takeover(Takeover::Reuse),
+    Story::Takeover(Takeover::ForeignStart(Start::SingleUser)),
 ];
 
 /// Waits until the group is in sync, also after a departure for slowness.
@@ -101,7 +103,7 @@ pub(super) enum Takeover {
     /// The standby's last point has the setting that makes commits wait.
     AlterSystem,
     /// Like `Reuse`, but a user starts a server on the old primary.
-    ForeignStart,
+    ForeignStart(Start),
 }
 
 /// A story in which the group leaves sync and goes on.
@@ -152,7 +154,7 @@ impl Story {
             Story::NoLeader => 5,
             Story::LostMajority
             | Story::Rescue
-            | Story::Takeover(Takeover::Blackout | Takeover::Reuse | Takeover::ForeignStart)
+            | Story::Takeover(Takeover::Blackout | Takeover::Reuse | Takeover::ForeignStart(_))
             | Story::Departure(Departure::ThirdVoter) => 3,
             _ => 3 + random.weighted(&[12, 2, 1]),
         }
@@ -165,7 +167,7 @@ impl Story {
             Story::Rescue
                 | Story::Refusal(Refusal::DamagedLog)
                 | Story::Takeover(
-                    Takeover::Blackout | Takeover::ForeignStart | Takeover::AlterSystem
+                    Takeover::Blackout | Takeover::ForeignStart(_) | Takeover::AlterSystem
                 )
         )
     }
@@ -278,18 +280,18 @@ impl Takeover {
                 Strike(Primary, Blow::PowerCut),
                 TAKE_OVER,
             ],
-            Takeover::Reuse | Takeover::ForeignStart => vec![
+            Takeover::Reuse | Takeover::ForeignStart(_) => vec![
                 Strike(Bystander, Blow::EngineEnd),
                 wait(random, 12, 15),
                 Strike(Primary, Blow::PowerCut),
                 TAKE_OVER,
             ],
         };
-        if self == Takeover::ForeignStart {
-            lines.push(Strike(Primary, Blow::ForeignStart));
+        if let Takeover::ForeignStart(start) = self {
+            lines.push(Strike(Primary, Blow::ForeignStart(start)));
         }
         let fate = match self {
-            Takeover::Blackout | Takeover::ForeignStart => Fact::OldPrimaryDiverged,
+            Takeover::Blackout | Takeover::ForeignStart(_) => Fact::OldPrimaryDiverged,
             Takeover::Reuse => Fact::OldPrimaryReused,
             _ => Fact::OldPrimaryClean,
         };

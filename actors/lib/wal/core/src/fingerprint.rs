@@ -3,7 +3,7 @@
 //! | file | counts by |
 //! |---|---|
 //! | `*.conf` of the server | its lines, without those of JACO |
-//! | `postmaster.opts`, which each start of the server writes | its size and its time |
+//! | `postmaster.opts`, which each ordinary start writes | its size and its time |
 //! | any file that is not the server's, also in its data directory | its size and its time |
 //!
 //! A copy has the times of its source, and they are only compared for equality. So no clock matters.
@@ -20,12 +20,19 @@ use jaco_model::Fault;
 use jaco_refresh::{EntryPath, Files, Kind, Listed};
 use std::collections::BTreeMap;
 
+/// An empty directory that the tap keeps. Each start removes it as a half-made slot, also one by
+/// `postgres --single`, which writes no `postmaster.opts`.
+pub const RUN_FLAG: &str = "pg_replslot/jaco-run.tmp";
+
+/// A live point has this file in place of the flag, and each start renames it.
+const LABEL_FILE: &str = "backup_label";
+
 const OPTIONS_FILE: &str = "postmaster.opts";
 
 /// Entries of a data directory that the server or a promotion writes.
 const SERVER_NAMES: [&str; 14] = [
     "PG_VERSION",
-    "backup_label",
+    LABEL_FILE,
     "backup_label.old",
     "backup_manifest",
     "base",
@@ -42,7 +49,7 @@ const SERVER_NAMES: [&str; 14] = [
 
 type Entries = BTreeMap<EntryPath, Listed>;
 
-/// Returns `None` for a copy in which no server has run.
+/// Returns `None` unless the last server in the copy has had a tap.
 pub fn fingerprint(files: &dyn Files) -> Result<Option<u64>, Fault> {
     let mut entries = Entries::new();
     files.list(&mut |listed| {
@@ -50,6 +57,9 @@ pub fn fingerprint(files: &dyn Files) -> Result<Option<u64>, Fault> {
         Ok(())
     })?;
     let Some(data) = last_started(&entries) else { return Ok(None) };
+    if ![RUN_FLAG, LABEL_FILE].iter().any(|name| entries.contains_key(&below(&data, name))) {
+        return Ok(None);
+    }
     let of_server = server_paths(&entries, &data);
     let mut hasher = Hasher::new();
     for (path, listed) in &entries {
@@ -156,15 +166,16 @@ mod tests {
         disk.change(&path, &Change::Describe(metadata)).unwrap();
     }
 
-    fn copy_on(host: u64) -> Disk {
+    fn copy_on(host: u64, flag: &str) -> Disk {
         let mut disk = Disk::new(host, &["db"]);
         SERVER.iter().for_each(|name| write(&mut disk, name, "a = 1", 100));
+        write(&mut disk, &format!("data/{flag}"), "", 100);
         disk
     }
 
     #[test]
     fn only_changes_that_no_log_has_change_the_fingerprint() {
-        let of_standby = fingerprint(&copy_on(1)).unwrap();
+        let of_standby = fingerprint(&copy_on(1, LABEL_FILE)).unwrap();
         for (name, text, is_equal) in [
             ("data/base/5/1259", "rows", true),
             ("data/postmaster.pid", "1", true),
@@ -188,7 +199,7 @@ mod tests {
         ] {
             // The clock of the old primary may have been set back.
             for time in [50, 150] {
-                let mut old = copy_on(2);
+                let mut old = copy_on(2, RUN_FLAG);
                 write(&mut old, name, text, time);
                 assert_eq!(fingerprint(&old).unwrap() == of_standby, is_equal, "{name}: {text}");
             }
@@ -196,7 +207,8 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_without_a_server_has_no_fingerprint() {
+    fn a_copy_without_a_server_or_with_a_later_one_has_no_fingerprint() {
+        assert_eq!(fingerprint(&copy_on(1, "backup_label.old")), Ok(None));
         assert_eq!(fingerprint(&Disk::new(1, &["db"])), Ok(None));
     }
 }
