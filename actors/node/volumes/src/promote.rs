@@ -5,16 +5,20 @@ use crate::copies::{self, HostDirectory, recorded_copy, replaced_anonymous, take
 use crate::purpose::Purpose;
 use crate::standbys::{self, work};
 use crate::volumes::Volumes;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join, join_all, select};
 use jaco_model::command::DataReport;
 use jaco_model::entity::{DataOperation, VolumeCopy};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::Engine;
 use jaco_volumes_core::should_retry_promotion;
+use std::pin::pin;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// The longest time for which a standby that is ready waits for its fingerprint.
+const FINGERPRINT_GRACE: Duration = Duration::from_secs(10);
 
 /// Returns the report that lets the services stop.
 pub(crate) async fn confirm(
@@ -52,11 +56,12 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
     copies::check_alone(&engine, &state, operation).await?;
     let anonymous = replaced_anonymous(&engine, &promoted).await?;
     if operation.takes_standby() {
-        let (settled, fingerprint, ()) = tokio::join!(
+        let preparation = join(
             standbys::settle_for_promotion(volumes, &state, operation),
-            takeover::fingerprint_for_promotion(volumes, operation, &promoted),
             start_markers(volumes, &engine, operation, &promoted),
         );
+        let fingerprint = takeover::fingerprint_for_promotion(volumes, operation, &promoted);
+        let ((settled, ()), fingerprint) = with_fingerprint(preparation, fingerprint).await;
         let (data_as_of, log_as_of) = settled?;
         return Ok(DataReport::Settled {
             operation: operation.id,
@@ -70,6 +75,23 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
     let keys = Vec::from_iter(promoted.iter().map(|copy| &copy.key));
     work::close_before_promotion(volumes, &keys).await?;
     Ok(DataReport::Filled { operation: operation.id, anonymous })
+}
+
+/// Runs both at once, and gives up a late fingerprint, which only decides the old primary's fate.
+async fn with_fingerprint<T>(
+    preparation: impl Future<Output = T>,
+    fingerprint: impl Future<Output = Option<u64>>,
+) -> (T, Option<u64>) {
+    match select(pin!(preparation), pin!(fingerprint)).await {
+        Either::Left((prepared, fingerprint)) => {
+            let found = timeout(FINGERPRINT_GRACE, fingerprint).await.unwrap_or_else(|_| {
+                tracing::warn!("a standby is promoted without its fingerprint, which is late");
+                None
+            });
+            (prepared, found)
+        }
+        Either::Right((found, preparation)) => (preparation.await, found),
+    }
 }
 
 /// Starts the agents that mark the copies after a switch in sync, because the services wait for
@@ -95,4 +117,20 @@ fn gone(host: &str, copy: &VolumeCopy) -> Fault {
         copy.key.name, copy.key.number
     );
     Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fingerprint_delays_a_promotion_by_ten_seconds_at_most() {
+        let seconds = Duration::from_secs;
+        for (length, expected, end) in [(1, Some(7), 60), (65, Some(7), 65), (3_600, None, 70)] {
+            let fingerprint = sleep(seconds(length)).map(|()| Some(7));
+            let both = with_fingerprint(sleep(seconds(60)), fingerprint);
+            assert_eq!(timeout(seconds(end + 1), both).await, Ok(((), expected)), "{length}");
+        }
+    }
 }

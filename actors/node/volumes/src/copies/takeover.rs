@@ -22,6 +22,9 @@ const REUSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Only ends the wait for a mark that keeps failing. A slow node would be slower still with a new copy.
 const MARK_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// The time after which an old primary without a fingerprint diverges, so that a standby can be filled.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// Returns the fingerprint of the standby that a lossless promotion takes. Without one, the old
 /// primary diverges.
 ///
@@ -120,7 +123,7 @@ fn is_checked(set: &[&VolumeCopy]) -> bool {
 
 async fn check(volumes: &Volumes, set: &[&VolumeCopy]) -> Result<(), Fault> {
     let fingerprint = match running_writer(volumes, set).await? {
-        None => fingerprint(volumes, set).await?,
+        None => timeout(CHECK_TIMEOUT, fingerprint(volumes, set)).await.unwrap_or(Ok(None))?,
         Some(_) if is_checked(set) => None,
         // After a short partition, the old server may still be stopping.
         Some(container) => {
