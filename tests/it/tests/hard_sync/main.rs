@@ -7,6 +7,7 @@ mod installations;
 mod layouts;
 mod losses;
 mod restarts;
+mod restores;
 mod settings;
 
 use anyhow::{Context, Result};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::{Bank, FIRST_VOLUME, Storage, copy_entries};
 use jaco_it::sync::{self, HOLDER, PRIMARY, THIRD, is_in_sync, with_three_nodes};
-use jaco_it::{Cluster, jaco_binary, standbys, with_cluster};
+use jaco_it::{Cluster, Stack, jaco_binary, standbys, with_cluster};
 use jaco_lab::ledger::{DATA, Database, Ledger};
 use jaco_lab::until;
 use serde_json::{Value, json};
@@ -100,6 +100,37 @@ fn a_second_server_ends_sync(c: &Cluster, bank: &Bank) -> Result<()> {
     c.node(PRIMARY).host().run_docker(&["exec", "--detach", &replica, "sh", "-c", &script])?;
     await_reason(c, bank, "`data: separate`")?;
     bank.writer().await_more().map(drop)
+}
+
+#[test]
+fn two_servers_or_none_are_never_in_sync() -> Result<()> {
+    with_three_nodes(&jaco_binary()?, "sync-unfit", |c| {
+        let node = c.node(PRIMARY);
+        let database = Database::Postgres;
+        database.import(c.lab())?;
+        let mut idle = database.client(node.name());
+        idle["deploy"] = json!({});
+        idle["volumes"] = json!(["one:/one", "two:/two"]);
+        let servers = json!({ "one": database.server("one"), "two": database.server("two") });
+        for (name, services, remedy) in [
+            ("twins", servers, "give each server `data: separate`"),
+            ("files", json!({ "idle": idle }), "use `standby: auto` for other data"),
+        ] {
+            let compose = json!({
+                "x-jaco": { "standby": "sync" },
+                "services": services,
+                "volumes": { "one": {}, "two": {} },
+            });
+            node.ok(&["apply", &Stack::new(name, compose)?.path()])?;
+            let status = || node.jaco(&["status", name]);
+            until(remedy, standbys::TIMEOUT, || {
+                let shown = status()?.stdout;
+                Ok((shown.contains(remedy) && shown.contains("acts as auto")).then_some(()))
+            })
+            .with_context(|| format!("{:#?}", status()))?;
+        }
+        Ok(())
+    })
 }
 
 #[test]

@@ -35,10 +35,10 @@ const STORIES: [Story; 41] = [
     Story::Departure(Departure::DaemonRestart(Standby)),
     Story::Departure(Departure::NoTap),
     Story::Departure(Departure::ServerEnd),
-    Story::Departure(Departure::Command(Wish::Update)),
-    Story::Departure(Departure::Command(Wish::MoveTo(Standby))),
-    Story::Departure(Departure::Command(Wish::MoveTo(Bystander))),
-    Story::Departure(Departure::Command(Wish::Restore)),
+    Story::Departure(Departure::Update),
+    Story::Departure(Departure::Switch(Wish::MoveTo(Standby))),
+    Story::Departure(Departure::Switch(Wish::MoveTo(Bystander))),
+    Story::Departure(Departure::Switch(Wish::Restore)),
     Story::Departure(Departure::Manual),
     Story::Refusal(Refusal::SecondLoss),
     Story::Refusal(Refusal::EarlyReturn),
@@ -91,7 +91,7 @@ pub(super) enum Takeover {
     /// The primary counts as lost while its stream works, and learns of the switch while it runs.
     Suspicion,
     Shutdown,
-    /// `systemctl stop jaco`, after which the other nodes wait 30 s for a restart.
+    /// `systemctl stop jaco`, which a source in sync does not announce.
     DaemonStop,
     EngineLoss,
     /// Only the node of the old primary can have the next standby.
@@ -116,7 +116,9 @@ pub(super) enum Departure {
     DaemonRestart(Actor),
     NoTap,
     ServerEnd,
-    Command(Wish),
+    Update,
+    /// A move or a restore, whose switch follows the departure.
+    Switch(Wish),
     /// An apply takes `sync` away, and the source's daemon crashes at about that time.
     Manual,
 }
@@ -250,10 +252,8 @@ impl Takeover {
                 Strike(Primary, Blow::EngineHang),
                 Recover(Primary),
             ],
-            Takeover::Shutdown => planned_stop(Blow::Shutdown, Blow::PowerCut, TAKE_OVER),
-            Takeover::DaemonStop => {
-                planned_stop(Blow::Announcement, Blow::DaemonEnd, Await(Fact::Switched, 45))
-            }
+            Takeover::Shutdown => planned_stop(&[Blow::Shutdown, Blow::PowerCut]),
+            Takeover::DaemonStop => planned_stop(&[Blow::DaemonEnd]),
             Takeover::EngineLoss => {
                 vec![Strike(Primary, Blow::EngineEnd), Await(Fact::Switched, 30)]
             }
@@ -346,9 +346,14 @@ impl Departure {
             Departure::ServerEnd => {
                 vec![Keep(&[Fact::SamePrimary]), Strike(Primary, Blow::ServerEnd), LEAVE, ENTER]
             }
-            Departure::Command(wish) => {
-                vec![Ask(wish), Await(Fact::Released, 30), wait(random, 0, 30)]
-            }
+            Departure::Update => vec![Ask(Wish::Update), Await(Fact::Released, 30), ENTER],
+            Departure::Switch(wish) => vec![
+                Keep(&[Fact::SamePrimary]),
+                Ask(wish),
+                LEAVE,
+                Keep(&[]),
+                Await(Fact::Switched, 60),
+            ],
             Departure::Manual => vec![
                 Keep(&[Fact::SameServer]),
                 Ask(Wish::Apply(Failover::Manual)),
@@ -404,15 +409,13 @@ impl Refusal {
     }
 }
 
-fn planned_stop(announcement: Blow, end: Blow, takeover: Line) -> Vec<Line> {
-    vec![
-        Plan(Primary, SyncPlan::Stop),
-        Await(Fact::LastPoint, 30),
-        Strike(Primary, announcement),
-        Line::Wait(SECOND),
-        Strike(Primary, end),
-        takeover,
-    ]
+fn planned_stop(blows: &[Blow]) -> Vec<Line> {
+    let mut lines = vec![Plan(Primary, SyncPlan::Stop), Await(Fact::LastPoint, 30)];
+    for blow in blows {
+        lines.extend([Line::Wait(SECOND), Strike(Primary, *blow)]);
+    }
+    lines.push(TAKE_OVER);
+    lines
 }
 
 fn wait(random: &mut Random, least: u64, most: u64) -> Line {
