@@ -87,12 +87,17 @@ pub fn request(c: &Cluster, bank: &mut Bank) -> Result<()> {
 
 /// Waits until the cluster's only standby is in sync, and returns it as `status` has it.
 pub fn await_entry(c: &Cluster) -> Result<Value> {
-    await_entry_by(|| c.node(THIRD).api().get("/v1/status"))
+    await_entry_within(c, ENTRY_TIMEOUT)
 }
 
-fn await_entry_by(status: impl Fn() -> Result<Value>) -> Result<Value> {
+/// Like [`await_entry`], for a large database.
+pub fn await_entry_within(c: &Cluster, timeout: Duration) -> Result<Value> {
+    await_entry_by(timeout, || c.node(THIRD).api().get("/v1/status"))
+}
+
+fn await_entry_by(timeout: Duration, status: impl Fn() -> Result<Value>) -> Result<Value> {
     let mut standby = Value::Null;
-    until_every("the entry into sync", ENTRY_TIMEOUT, POLL_INTERVAL, || {
+    until_every("the entry into sync", timeout, POLL_INTERVAL, || {
         standby = status().unwrap_or_default()["deployments"][0]["standbys"][0].clone();
         Ok(is_in_sync(&standby).then(|| standby.clone()))
     })

@@ -8,7 +8,7 @@ use jaco_lab::ledger::{Database, Ledger, Writer};
 use jaco_lab::{Host, Lab, LabOptions};
 use serde_json::json;
 
-use super::{HOLDER, PRIMARY, THIRD, await_entry_by, longest_wait};
+use super::{ENTRY_TIMEOUT, HOLDER, PRIMARY, THIRD, await_entry_by, longest_wait};
 use crate::bank::{self, Storage};
 use crate::release::Publisher;
 use crate::site::{Site, shell};
@@ -80,7 +80,7 @@ impl<'a> Installation<'a> {
     }
 
     fn await_entry(&self) -> Result<()> {
-        await_entry_by(|| self.site.jaco("status")?.json()).map(drop)
+        await_entry_by(ENTRY_TIMEOUT, || self.site.jaco("status")?.json()).map(drop)
     }
 }
 

@@ -6,13 +6,17 @@ mod patroni;
 mod template;
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Result;
-use jaco_lab::ensure_tools;
-use jaco_lab::ledger::Database;
+use jaco_lab::ledger::{Database, Ledger};
+use jaco_lab::{ensure_tools, until_every};
 
 use super::Scale;
 use crate::{Figure, Goal, Reporter};
+
+/// Timeout for a peer's replica to be made or rewound.
+const PEER_LIMIT: Duration = Duration::from_secs(300);
 
 /// A row of figures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,4 +74,10 @@ pub(in crate::volumes) fn measure(
 
 fn count(name: &'static str, count: usize, goal: Goal) -> Figure {
     Figure::new(name, count as f64, "", goal)
+}
+
+fn await_row(server: &Ledger, query: &str, row: &str) -> Result<()> {
+    until_every(query, PEER_LIMIT, Duration::from_secs(1), || {
+        Ok((server.query(query)?.trim() == row).then_some(()))
+    })
 }

@@ -14,7 +14,7 @@ use jaco_lab::until_every;
 
 use super::losses::{POINT_BYTES, write_log};
 use super::template::Template;
-use super::{Options, count};
+use super::{Options, await_row, count};
 use crate::measure::{now, sleep};
 use crate::volumes::ledgers::pauses_of;
 use crate::{Figure, Goal};
@@ -48,8 +48,8 @@ const PEER: &str = "peer";
 pub(super) fn beside_receivewal(options: Options<'_>) -> Result<Vec<Figure>> {
     let template = Template::fill(Database::Postgres, options.megabytes())?;
     with_three_nodes(options.binary, "bench-sync-commits", |c| {
-        let peer = start_peer(c, &template)?;
         let mut bank = template.open(c)?;
+        let peer = start_peer(c, &template)?;
         let began = now();
         sync::request(c, &mut bank)?;
         sync::await_entry(c)?;
@@ -71,11 +71,14 @@ pub(super) fn beside_receivewal(options: Options<'_>) -> Result<Vec<Figure>> {
     })
 }
 
+/// The hosts must have the image.
 fn start_peer(c: &Cluster, template: &Template) -> Result<Ledger> {
     let primary = c.node(PRIMARY).host();
     let volume = primary.data_dir().join(PEER);
     bank::copy_entries(&template.volume(), &volume)?;
-    let run = ["run", "--detach", "--network=host", "--restart=always", "--name", PEER];
+    rustix::fs::sync();
+    let run =
+        ["run", "--detach", "--pull=never", "--network=host", "--restart=always", "--name", PEER];
     let image = Database::Postgres.image();
     let mount = format!("--volume={}:{DATA}", volume.display());
     primary.run_docker(&[&run[..], &[&mount, "--env=MAX_WAL_SIZE=1GB", image]].concat())?;
@@ -84,6 +87,7 @@ fn start_peer(c: &Cluster, template: &Template) -> Result<Ledger> {
     let source = format!("--dbname=postgres://postgres@{}:{PORT}", primary.address());
     let receiver = ["--volume", DATA, image, "pg_receivewal", "--synchronous", "-D", DATA, &source];
     c.node(HOLDER).host().run_docker(&[&run[..], &receiver[..]].concat())?;
+    await_row(&server, "SELECT sync_state FROM pg_stat_replication", "sync")?;
     Ok(server)
 }
 
@@ -161,11 +165,13 @@ fn stall_until_promotion(c: &Cluster, bank: &Bank, n_stalls_max: usize) -> Resul
     let mut n_in_sync = 0;
     let mut is_promoted = false;
     while n_stalls < n_stalls_max && !is_promoted {
-        n_in_sync += usize::from(sync::is_in_sync(&standbys::view(c.node(THIRD), bank)?));
+        let was_in_sync = sync::is_in_sync(&standbys::view(c.node(THIRD), bank)?);
+        n_in_sync += usize::from(was_in_sync);
         n_stalls += 1;
         sync::stall(c, STALL)?;
         sleep(STALL_INTERVAL - STALL);
         is_promoted = standbys::runs_on(c.node(HOLDER), bank)?;
+        eprintln!("stall {n_stalls}: began in sync: {was_in_sync}, promoted: {is_promoted}");
     }
     bank.is_whole_on(c, if is_promoted { HOLDER } else { PRIMARY })?;
     Ok(vec![
@@ -176,5 +182,6 @@ fn stall_until_promotion(c: &Cluster, bank: &Bank, n_stalls_max: usize) -> Resul
 }
 
 fn wait(name: &'static str, time: Duration, goal_seconds: f64) -> Figure {
+    eprintln!("{name}: {time:.2?}");
     Figure::new(name, time.as_secs_f64(), "s", Goal::AtMost(goal_seconds))
 }

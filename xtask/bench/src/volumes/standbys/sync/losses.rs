@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::bank::Bank;
 use jaco_it::sync::{self, Loss, NODES, PRIMARY, Takeover, with_three_nodes};
 use jaco_it::{Cluster, Random, sites, unix_ms};
@@ -41,6 +41,12 @@ pub(in crate::volumes) const GITEA_METHOD: &str = "Gitea and PostgreSQL run as i
 /// A point is due after this much log.
 pub(super) const POINT_BYTES: u64 = 128 << 20;
 
+/// Timeout for the first point of the largest database.
+const FILL_LIMIT: Duration = Duration::from_secs(1200);
+
+/// A part gives up after this many failed rounds.
+const FAILURES_MAX: usize = 3;
+
 /// One loss of a host.
 #[derive(Debug)]
 struct Round {
@@ -53,7 +59,7 @@ pub(super) fn of_version(database: Database, options: Options<'_>) -> Result<Vec
     let n_cuts = options.rounds(if database == Database::Postgres { 6 } else { 2 }) as usize;
     let n_partitions = n_cuts / 3;
     let template = Template::fill(database, options.megabytes())?;
-    let takeovers = side_by_side(options, n_cuts + n_partitions, |c, number| {
+    let (takeovers, failures) = side_by_side(options, n_cuts + n_partitions, |c, number| {
         let loss = if number % 4 == 3 { Loss::Partition } else { Loss::PowerCut };
         let bank = enter(c, &template, number)?;
         Ok(lose_host(c, &bank, loss)?.takeover)
@@ -62,6 +68,7 @@ pub(super) fn of_version(database: Database, options: Options<'_>) -> Result<Vec
         template.size(),
         count("power cuts", n_cuts, Goal::None),
         count("partitions", n_partitions, Goal::None),
+        failures,
     ];
     figures.extend(figures_of(&takeovers, Goal::AtMost(15.0), Goal::AtMost(20.0)));
     Ok(figures)
@@ -71,13 +78,16 @@ pub(super) fn beside_patroni(options: Options<'_>) -> Result<Vec<Figure>> {
     let n_cuts = options.rounds(1) as usize;
     let template = Template::fill(Database::Postgres, options.megabytes())?;
     let peers = patroni::lose_hosts(&template, n_cuts)?;
-    let rounds = side_by_side(options, n_cuts, |c, number| {
+    let (rounds, failures) = side_by_side(options, n_cuts, |c, number| {
         let bank = enter(c, &template, number)?;
-        Ok((lose_host(c, &bank, Loss::PowerCut)?.takeover, Loss::PowerCut.repair(c)?))
+        let takeover = lose_host(c, &bank, Loss::PowerCut)?.takeover;
+        let until_in_sync = Loss::PowerCut.repair(c)?;
+        eprintln!("in sync {until_in_sync:.1?} after the old host's return");
+        Ok((takeover, until_in_sync))
     })?;
     let (takeovers, returns): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
     let longest_return = highest_of(&returns, Duration::as_secs_f64);
-    let mut figures = vec![template.size(), count("power cuts", n_cuts, Goal::None)];
+    let mut figures = vec![template.size(), count("power cuts", n_cuts, Goal::None), failures];
     for (peer, peer_takeovers) in peers {
         let ours = figures_of(&takeovers, Goal::AtMost(15.0), Goal::AtMost(20.0));
         let theirs = figures_of(&peer_takeovers, Goal::None, Goal::None);
@@ -93,7 +103,8 @@ pub(super) fn beside_patroni(options: Options<'_>) -> Result<Vec<Figure>> {
 pub(super) fn of_large_database(options: Options<'_>) -> Result<Vec<Figure>> {
     let megabytes = options.megabytes.unwrap_or(10 * options.scale.postgres_megabytes);
     let template = Template::fill(Database::Postgres, megabytes)?;
-    let rounds = side_by_side(options, options.rounds.unwrap_or(1) as usize, |c, number| {
+    let n_cuts = options.rounds.unwrap_or(1) as usize;
+    let (rounds, failures) = side_by_side(options, n_cuts, |c, number| {
         let bank = enter(c, &template, number)?;
         lose_host(c, &bank, Loss::PowerCut)
     })?;
@@ -102,7 +113,7 @@ pub(super) fn of_large_database(options: Options<'_>) -> Result<Vec<Figure>> {
         let ratio = round.takeover.outage.div_duration_f64(round.estimate);
         ratio.max(ratio.recip())
     });
-    let mut figures = vec![template.size(), count("power cuts", rounds.len(), Goal::None)];
+    let mut figures = vec![template.size(), count("power cuts", n_cuts, Goal::None), failures];
     figures.extend(figures_of(&takeovers, Goal::None, Goal::None));
     figures.push(Figure::new("factor by which the estimate is off", error, "", Goal::AtMost(2.0)));
     Ok(figures)
@@ -123,26 +134,41 @@ pub(super) fn of_gitea(options: Options<'_>) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Runs each numbered round on a new cluster, and returns the results in any order.
+/// Runs each numbered round on a new cluster. Returns the results in any order, and the figure of
+/// the rounds that have failed, so that one failure does not cost the samples of an hour.
 fn side_by_side<T: Send>(
     options: Options<'_>,
     n_rounds: usize,
     round: impl Fn(&mut Cluster, usize) -> Result<T> + Sync,
-) -> Result<Vec<T>> {
+) -> Result<(Vec<T>, Figure)> {
     let next = AtomicUsize::new(0);
-    let work = || -> Result<Vec<T>> {
-        let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        let run = |number| with_three_nodes(options.binary, "bench-sync", |c| round(c, number));
-        numbers.take_while(|number| *number < n_rounds).map(run).collect()
-    };
-    thread::scope(|scope| {
-        let workers = Vec::from_iter((0..options.labs).map(|_| scope.spawn(work)));
+    let n_failed = AtomicUsize::new(0);
+    let work = || {
         let mut results = Vec::new();
-        for worker in workers {
-            results.extend(worker.join().map_err(|_| anyhow!("a round panicked"))??);
+        loop {
+            let number = next.fetch_add(1, Ordering::Relaxed);
+            if number >= n_rounds || n_failed.load(Ordering::Relaxed) >= FAILURES_MAX {
+                return results;
+            }
+            match with_three_nodes(options.binary, "bench-sync", |c| round(c, number)) {
+                Ok(result) => results.push(result),
+                Err(error) => {
+                    eprintln!("round {number} has failed: {error}");
+                    n_failed.fetch_add(1, Ordering::Relaxed);
+                }
+            }
         }
-        Ok(results)
-    })
+    };
+    let mut results = Vec::new();
+    thread::scope(|scope| -> Result<()> {
+        for worker in Vec::from_iter((0..options.labs).map(|_| scope.spawn(work))) {
+            results.extend(worker.join().map_err(|_| anyhow!("a round panicked"))?);
+        }
+        Ok(())
+    })?;
+    let n_failed = n_failed.into_inner();
+    ensure!(n_failed < FAILURES_MAX.min(n_rounds), "{n_failed} rounds have failed");
+    Ok((results, count("rounds that have failed", n_failed, Goal::AtMost(0.0))))
 }
 
 fn enter(c: &mut Cluster, template: &Template, number: usize) -> Result<Bank> {
@@ -154,6 +180,7 @@ fn enter(c: &mut Cluster, template: &Template, number: usize) -> Result<Bank> {
     }
     let mut bank = template.open(c)?;
     sync::request(c, &mut bank)?;
+    sync::await_entry_within(c, FILL_LIMIT)?;
     Ok(bank)
 }
 

@@ -8,17 +8,15 @@ use jaco_it::bank::copy_entries;
 use jaco_it::sync::{Takeover, await_outage};
 use jaco_it::{Random, Run, unix_ms};
 use jaco_lab::ledger::{DATA, Database, FILES, Ledger, Writer};
-use jaco_lab::{Host, Lab, LabOptions, unpack_packages, until_every};
+use jaco_lab::{Host, Lab, LabOptions, unpack_packages};
 use serde_json::{Value, json};
 
+use super::await_row;
 use super::template::Template;
 use crate::measure::{now, sleep};
 use crate::volumes::ledgers::Hosts;
 
 const PACKAGES: [&str; 3] = ["patroni", "python3-etcd", "etcd-server"];
-
-/// Timeout for a replica to be made or rewound.
-const LIMIT: Duration = Duration::from_secs(300);
 
 /// The time between two rounds of Patroni. The cuts are spread over it.
 const LOOP_WAIT_MS: u64 = 10_000;
@@ -180,10 +178,4 @@ impl Mode {
     fn ledger(&self, host: &Host) -> Ledger {
         Ledger::in_container(host, self.name)
     }
-}
-
-fn await_row(server: &Ledger, query: &str, row: &str) -> Result<()> {
-    until_every(query, LIMIT, Duration::from_secs(1), || {
-        Ok((server.query(query)?.trim() == row).then_some(()))
-    })
 }

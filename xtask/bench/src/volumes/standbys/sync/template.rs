@@ -36,8 +36,14 @@ impl Template {
             &mount,
             image,
         ])?;
-        Ledger::in_container(host, CONTAINER).fill(megabytes)?;
+        let server = Ledger::in_container(host, CONTAINER);
+        // The server stops cleanly, so it needs no protection from a crash.
+        server.query("ALTER SYSTEM SET fsync = off; ALTER SYSTEM SET full_page_writes = off")?;
+        server.query("SELECT pg_reload_conf()")?;
+        server.fill(megabytes)?;
+        server.query("ALTER SYSTEM RESET ALL; SELECT pg_reload_conf()")?;
         host.run_docker(&["stop", "--time=120", CONTAINER])?;
+        eprintln!("{megabytes} MB are filled");
         Ok(template)
     }
 
