@@ -10,7 +10,7 @@ use crate::daemon::{Connection, Daemon, Frames};
 use jaco_kit::Stopwatch;
 use jaco_model::Fault;
 use jaco_refresh::{History, Ledger};
-use jaco_wal::{Receipt, Received, StreamStore};
+use jaco_wal::{Received, StreamStore, Watermark};
 use jaco_wire::agent::{LogReply, Request, StandbyState};
 use std::path::Path;
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl LogAgent<'_> {
 
     fn run(mut self, daemon: &Daemon) -> Result<StandbyState, Fault> {
         while self.take_stream(&daemon.connect()?)? == Ending::Closed {}
-        let reached = Receipt::read(&self.files)?.time().unwrap_or_default();
+        let reached = Watermark::read(&self.files)?.time().unwrap_or_default();
         let time = self.ledger.point().map_or(reached, |point| point.time_with_log(reached));
         let log_time = (reached > time).then_some(reached);
         Ok(StandbyState::Diverged { time, log_time, reason: History::older_data() })

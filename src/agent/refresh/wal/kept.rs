@@ -11,7 +11,7 @@ use crate::refresh::peer::{self, Peer};
 use crate::refresh::start_thread;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_refresh::{History, Ledger};
-use jaco_wal::{Receipt, Store, StreamedLog, StreamedPoint};
+use jaco_wal::{Store, StreamedLog, StreamedPoint, Watermark};
 use jaco_wire::agent::{Request, StandbyState};
 use std::cell::Cell;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub(in crate::refresh) struct KeptLog {
     /// The number of items that were taken from it.
     n_awaited: Cell<u64>,
     streamed: StreamDirectory,
-    /// The time of the last sound receipt. One may be read while it is written.
+    /// The time of the last sound watermark. One may be read while it is written.
     streamed_time: Cell<Option<WallMs>>,
 }
 
@@ -181,7 +181,7 @@ impl KeptLog {
             return locked(&self.shared).store.time(name(ledger)?);
         }
         // A failure leaves the standby older than it is.
-        let time = Receipt::read(&self.streamed).ok().and_then(|receipt| receipt.time());
+        let time = Watermark::read(&self.streamed).ok().and_then(|watermark| watermark.time());
         self.streamed_time.set(time.or(self.streamed_time.get()));
         self.streamed_time.get()
     }

@@ -20,7 +20,7 @@ pub(in crate::refresh) const PIECE_BYTES: usize = 4 << 20;
 const ZEROS: [u8; 4096] = [0; 4096];
 
 const DIRECTORY: &str = "stream";
-const RECEIPT: &str = "receipt";
+const WATERMARK: &str = "watermark";
 const SPARE: &str = "spare";
 
 /// The directory of the pieces. Only the log's agent writes to it.
@@ -33,7 +33,7 @@ pub(in crate::refresh) struct StreamDirectory {
 struct Writer {
     /// It holds the lock.
     directory: File,
-    receipt: File,
+    watermark: File,
     /// The piece that was created last, with its number.
     appending: Option<(u64, File)>,
     /// Asks the thread for a further spare piece.
@@ -50,7 +50,7 @@ impl StreamDirectory {
     pub(in crate::refresh) fn lock(work: &Path) -> Result<StreamDirectory, Fault> {
         let path = work.join(DIRECTORY);
         let directory = open_locked(&path).map_err(failed("open"))?;
-        let receipt = open_for_writing(&path.join(RECEIPT))?;
+        let watermark = open_for_writing(&path.join(WATERMARK))?;
         directory.sync_all().map_err(failed("sync"))?;
         let (orders, ordered) = mpsc::channel();
         let (filled, spares) = mpsc::channel();
@@ -58,7 +58,7 @@ impl StreamDirectory {
         start_thread("spare", move || {
             while filled.send(fill(&spare)).is_ok() && ordered.recv().is_ok() {}
         })?;
-        let writer = Writer { directory, receipt, appending: None, orders, spares };
+        let writer = Writer { directory, watermark, appending: None, orders, spares };
         Ok(StreamDirectory { path, writer: Some(writer) })
     }
 
@@ -147,16 +147,16 @@ impl StreamFiles for StreamDirectory {
         check_room(&self.writer().directory, SHOWN, bytes)
     }
 
-    fn read_receipt(&self) -> Result<Vec<u8>, Fault> {
-        or_empty(fs::read(self.path.join(RECEIPT)))
+    fn read_watermark(&self) -> Result<Vec<u8>, Fault> {
+        or_empty(fs::read(self.path.join(WATERMARK)))
     }
 
-    fn write_receipt(&mut self, bytes: &[u8]) -> Result<(), Fault> {
-        self.writer().receipt.write_all_at(bytes, 0).map_err(failed("write"))
+    fn write_watermark(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+        self.writer().watermark.write_all_at(bytes, 0).map_err(failed("write"))
     }
 
-    fn sync_receipt(&mut self) -> Result<(), Fault> {
-        self.writer().receipt.sync_data().map_err(failed("sync"))
+    fn sync_watermark(&mut self) -> Result<(), Fault> {
+        self.writer().watermark.sync_data().map_err(failed("sync"))
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use jaco_peers::rpc::{Handlers, Raw, StreamCall};
 use jaco_peers::tls::{Roster, RosterEntry, peer_server_config};
 use jaco_peers::transport::{ByteStream, CallError, CallResult, Config, Transport};
 use jaco_wire::peer::{Frame, Hello, Method, Outcome, Purpose, Refusal, Request};
@@ -51,6 +52,34 @@ async fn both_sides_send_and_the_handler_goes_on_after_the_callers_end() {
     }
     drop(input);
     assert_eq!(output.collect::<Vec<_>>().await, [Ok(b"bye".to_vec())]);
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Echo;
+
+impl StreamCall for Echo {
+    const METHOD: Method = Method::Ping;
+    type Input = Raw;
+    type Output = Raw;
+}
+
+#[tokio::test]
+async fn both_ends_run_on_the_event_loop_of_their_method() {
+    let thread = || format!("{:?}", std::thread::current().id()).into_bytes();
+    let runtime = tokio::runtime::Handle::current();
+    let mut handlers = Handlers::default();
+    handlers.run_stream_on::<Echo>(move || Some(runtime.clone()));
+    handlers.stream((), move |(), _, _: Echo, input| {
+        input.chain(stream::once(async move { Ok(Raw(thread())) })).boxed()
+    });
+    let handlers = Arc::new(handlers);
+    let (_ca, nodes) = cluster(2);
+    for node in &nodes {
+        node.handler.typed.set(handlers.clone()).unwrap();
+    }
+    let input = stream::once(async move { Ok(thread()) }).boxed();
+    let output = nodes[0].peers.stream(&node_id(2), Echo::METHOD, b"null".to_vec(), input);
+    assert_eq!(output.collect::<Vec<_>>().await, [Ok(thread()), Ok(thread())]);
 }
 
 #[tokio::test]

@@ -210,6 +210,10 @@ impl Handler for RecordingHandler {
         }
     }
 
+    fn stream_runtime(&self, method: Method) -> Option<tokio::runtime::Handle> {
+        self.typed.get()?.stream_runtime(method)
+    }
+
     /// `Ping` echoes and `Forward` keeps its input. The others yield the number of items given in the
     /// payload, large ones for `ReadChunks`; then `Status` hangs and `Pull` fails.
     fn stream(

@@ -41,7 +41,8 @@ pub use obstacle::Obstacle;
 pub use sender::{ROUND_INTERVAL, Round, Sender};
 pub use store::Store;
 pub use stream::{
-    LaidLog, Receipt, Received, StreamFiles, StreamStore, StreamedLog, StreamedPoint, encode_frame,
+    LaidLog, Received, StreamFiles, StreamStore, StreamedLog, StreamedPoint, Watermark,
+    encode_frame,
 };
 pub use sync_setting::without_sync_setting;
 pub use timeline::request_new_timeline;

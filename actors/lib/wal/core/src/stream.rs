@@ -7,17 +7,17 @@ mod frame;
 mod lay;
 mod log;
 mod point;
-mod receipt;
 mod sectors;
 mod span;
 mod store;
+mod watermark;
 
 pub use frame::encode_frame;
 pub use log::{LaidLog, StreamedLog};
 pub use point::StreamedPoint;
-pub use receipt::Receipt;
 pub(crate) use sectors::SECTOR_BYTES;
 pub use store::{Received, StreamStore};
+pub use watermark::Watermark;
 
 use jaco_model::Fault;
 
@@ -43,11 +43,11 @@ pub trait StreamFiles {
     /// Fails with `no_space` unless the log may grow by this much.
     fn check_room(&mut self, bytes: u64) -> Result<(), Fault>;
 
-    /// Returns no bytes if the [`Receipt`] is absent.
-    fn read_receipt(&self) -> Result<Vec<u8>, Fault>;
+    /// Returns no bytes if the [`Watermark`] is absent.
+    fn read_watermark(&self) -> Result<Vec<u8>, Fault>;
 
-    /// Overwrites the receipt, which has a fixed length below that of a sector.
-    fn write_receipt(&mut self, bytes: &[u8]) -> Result<(), Fault>;
+    /// Overwrites the watermark, which has a fixed length below that of a sector.
+    fn write_watermark(&mut self, bytes: &[u8]) -> Result<(), Fault>;
 
-    fn sync_receipt(&mut self) -> Result<(), Fault>;
+    fn sync_watermark(&mut self) -> Result<(), Fault>;
 }

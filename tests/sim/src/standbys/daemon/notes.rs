@@ -16,7 +16,7 @@ use jaco_refresh::{Destination, History, Inheritance, Ledger, WorkFile};
 use jaco_state::State;
 use jaco_volumes_core::{AgeRecord, Fence, is_misjudged, needs_settling};
 use jaco_wal::memory::{MemoryPieces, MemoryStream};
-use jaco_wal::{Receipt, Store};
+use jaco_wal::{Store, Watermark};
 use jaco_wire::agent::StandbyState;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +82,7 @@ impl Notes {
     }
 
     pub(super) fn streamed_time(&self, first: &str) -> Option<WallMs> {
-        Receipt::read(self.stream(first)?).ok()?.time()
+        Watermark::read(self.stream(first)?).ok()?.time()
     }
 
     pub(crate) fn lose_unsynced_log(&mut self, seed: u64) {

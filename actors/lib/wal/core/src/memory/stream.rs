@@ -10,11 +10,11 @@ use jaco_model::{ErrorCode, Fault};
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStream {
     pub(crate) pieces: MemoryPieces,
-    pub(crate) receipt: Vec<u8>,
-    synced_receipt: Vec<u8>,
+    pub(crate) watermark: Vec<u8>,
+    synced_watermark: Vec<u8>,
     /// The most bytes of all pieces.
     pub capacity: Option<u64>,
-    /// The syncs of pieces and of the receipt.
+    /// The syncs of pieces and of the watermark.
     pub(crate) n_syncs: u64,
     /// All further syncs fail, as if the power had gone during the first of them.
     pub(crate) n_syncs_max: Option<u64>,
@@ -24,7 +24,7 @@ impl MemoryStream {
     /// Cuts the power. The seed decides which of the unsynced sectors survive.
     pub fn crash(&mut self, mut seed: u64) {
         if seed.is_multiple_of(2) {
-            self.receipt.clone_from(&self.synced_receipt);
+            self.watermark.clone_from(&self.synced_watermark);
         }
         self.pieces.crash(seed);
         for (number, piece) in &mut self.pieces.files {
@@ -90,18 +90,18 @@ impl StreamFiles for MemoryStream {
         Ok(())
     }
 
-    fn read_receipt(&self) -> Result<Vec<u8>, Fault> {
-        Ok(self.receipt.clone())
+    fn read_watermark(&self) -> Result<Vec<u8>, Fault> {
+        Ok(self.watermark.clone())
     }
 
-    fn write_receipt(&mut self, bytes: &[u8]) -> Result<(), Fault> {
-        self.receipt = bytes.to_vec();
+    fn write_watermark(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+        self.watermark = bytes.to_vec();
         Ok(())
     }
 
-    fn sync_receipt(&mut self) -> Result<(), Fault> {
+    fn sync_watermark(&mut self) -> Result<(), Fault> {
         self.begin_sync()?;
-        self.synced_receipt.clone_from(&self.receipt);
+        self.synced_watermark.clone_from(&self.watermark);
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use super::frame::{Header, read_records};
 use super::sectors::StoredPiece;
 use super::span::{Piece, Span};
-use super::{Receipt, StreamFiles, StreamedPoint, lay};
+use super::{StreamFiles, StreamedPoint, Watermark, lay};
 use crate::files::read;
 use crate::geometry::SYSTEM;
 use jaco_model::{Fault, WallMs};
@@ -15,7 +15,7 @@ use jaco_refresh::{Destination, Files};
 pub struct StreamedLog {
     /// The oldest comes first.
     pub(super) spans: Vec<Span>,
-    pub(super) receipt: Receipt,
+    pub(super) watermark: Watermark,
 }
 
 /// The log that a live point has got.
@@ -31,15 +31,15 @@ pub struct LaidLog {
 
 impl StreamedLog {
     pub fn read(files: &dyn StreamFiles) -> Result<StreamedLog, Fault> {
-        // The receipt comes first, because a store writes it last.
-        let mut log = StreamedLog { spans: Vec::new(), receipt: Receipt::read(files)? };
+        // The watermark comes first, because a store writes it last.
+        let mut log = StreamedLog { spans: Vec::new(), watermark: Watermark::read(files)? };
         let mut numbers = files.numbers()?;
         numbers.sort_unstable();
         for &number in &numbers {
             let piece = StoredPiece::decode(number, &files.read(number)?);
-            // The receipt was synced after each earlier piece, and shows whether that lacks log.
+            // The watermark was synced after each earlier piece, and shows whether that lacks log.
             if piece.is_damaged && numbers.last() == Some(&number) {
-                log.receipt.confirmed = None;
+                log.watermark.confirmed = None;
             }
             let Some((header, chunks)) = read_records(&piece.records) else { continue };
             let span = log.add_piece(number, &header);
@@ -59,11 +59,11 @@ impl StreamedLog {
         let Some(index) = self.span_of(point) else { return Ok(None) };
         let span = &self.spans[index];
         lay::write_segments(span, point, files, copy)?;
-        let reached = self.receipt.reached.filter(|(position, _)| position.is_reached_by(span));
+        let reached = self.watermark.reached.filter(|(position, _)| position.is_reached_by(span));
         Ok(Some(LaidLog {
             end: span.end,
             time: reached.map(|(_, time)| time),
-            is_complete: self.receipt.confirmed.is_some_and(|end| end.is_reached_by(span)),
+            is_complete: self.watermark.confirmed.is_some_and(|end| end.is_reached_by(span)),
         }))
     }
 

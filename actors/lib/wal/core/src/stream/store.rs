@@ -1,9 +1,9 @@
 //! [`StreamStore`]: takes the frames of streams, and confirms only what is on the disk.
 
 use super::frame::{Header, encode_frame, take_record};
-use super::receipt::RunPosition;
 use super::sectors::OpenPiece;
 use super::span::Span;
+use super::watermark::RunPosition;
 use super::{StreamFiles, StreamedLog, StreamedPoint};
 use crate::geometry::Geometry;
 use crate::message::{pack, unexpected_message};
@@ -34,8 +34,8 @@ pub struct StreamStore {
     /// The position of the stream's next byte, once it has begun.
     position: Option<u64>,
     beat: Option<u64>,
-    /// The next confirmation syncs the receipt, as after each beat.
-    is_receipt_due: bool,
+    /// The next confirmation syncs the watermark, as after each beat.
+    is_watermark_due: bool,
     /// As in [`LogConfirmation::is_point_overdue`].
     is_point_overdue: bool,
 }
@@ -54,8 +54,10 @@ impl StreamStore {
     /// Reads and syncs the pieces of earlier stores. New ones get about `piece_bytes`.
     pub fn open(files: &mut dyn StreamFiles, piece_bytes: usize) -> Result<StreamStore, Fault> {
         let log = StreamedLog::read(files)?;
-        // The only sign of damage may be a piece that is removed below.
-        log.receipt.write_durably(files)?;
+        if log.watermark.confirmed.is_none() {
+            // The only sign of damage may be a piece that is removed below.
+            log.watermark.write_durably(files)?;
+        }
         let numbers = files.numbers()?;
         for number in &numbers {
             let mut sound = log.spans.iter().flat_map(|span| &span.pieces);
@@ -74,7 +76,7 @@ impl StreamStore {
             appending: None,
             position: None,
             beat: None,
-            is_receipt_due: false,
+            is_watermark_due: false,
             is_point_overdue: false,
         })
     }
@@ -114,10 +116,10 @@ impl StreamStore {
     ) -> Result<Option<LogConfirmation>, Fault> {
         let Some(end) = self.end_of_stream() else { return Ok(None) };
         self.sync_piece(files)?;
-        self.log.receipt.confirm(end);
-        self.log.receipt.write(files)?;
-        if std::mem::take(&mut self.is_receipt_due) {
-            files.sync_receipt()?;
+        self.log.watermark.confirm(end);
+        self.log.watermark.write(files)?;
+        if std::mem::take(&mut self.is_watermark_due) {
+            files.sync_watermark()?;
         }
         let point = self.continued_point().map(|point| point.start);
         self.is_point_overdue &= point.is_none();
@@ -127,7 +129,7 @@ impl StreamStore {
             point,
             is_point_overdue: self.is_point_overdue,
             beat: self.beat,
-            time: self.log.receipt.time(),
+            time: self.log.watermark.time(),
         }))
     }
 
@@ -162,10 +164,10 @@ impl StreamStore {
             self.position = None;
             return Ok(Received::OlderSource);
         }
-        let is_end_unknown = self.log.receipt.confirmed.is_none();
+        let is_end_unknown = self.log.watermark.confirmed.is_none();
         if is_end_unknown {
             // The standby cannot have confirmed more than the server has written.
-            self.log.receipt.confirm(RunPosition { run: run.id, position: written });
+            self.log.watermark.confirm(RunPosition { run: run.id, position: written });
         }
         if self.log.spans.last().map(Span::resume) != Some(LogResume { run, from: start }) {
             self.create_piece(Header { run, start, continues: false }, files)?;
@@ -174,7 +176,7 @@ impl StreamStore {
             self.create_next_piece(files)?;
         }
         self.position = Some(start);
-        self.is_receipt_due = true;
+        self.is_watermark_due = true;
         Ok(Received::Begun)
     }
 
@@ -218,11 +220,11 @@ impl StreamStore {
 
     fn take_beat(&mut self, number: u64, time: Option<WallMs>) {
         self.beat = Some(number);
-        self.is_receipt_due = true;
+        self.is_watermark_due = true;
         if let Some(reached) = self.end_of_stream().zip(time)
             && self.continued_point().is_some()
         {
-            self.log.receipt.reached = Some(reached);
+            self.log.watermark.reached = Some(reached);
         }
     }
 
@@ -266,21 +268,21 @@ impl StreamStore {
 
     fn create_next_piece(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         let Span { run, end, .. } = *self.log.last_span();
-        // After a power cut, the receipt may lack the last confirmations.
-        self.log.receipt.confirm(RunPosition { run: run.id, position: end });
+        // After a power cut, the watermark may lack the last confirmations.
+        self.log.watermark.confirm(RunPosition { run: run.id, position: end });
         self.create_piece(Header { run, start: end, continues: true }, files)
     }
 
     fn create_piece(&mut self, header: Header, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         self.sync_piece(files)?;
-        self.log.receipt.write_durably(files)?;
+        self.log.watermark.write_durably(files)?;
         let number = self.next_number;
         self.next_number += 1;
         files.create(number)?;
         self.appending = Some(OpenPiece::new(number, pack(&header, &[])));
         self.log.add_piece(number, &header);
-        // Only the receipt can show that a whole piece is gone.
-        self.is_receipt_due = true;
+        // Only the watermark can show that a whole piece is gone.
+        self.is_watermark_due = true;
         Ok(())
     }
 

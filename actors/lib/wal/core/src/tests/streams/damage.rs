@@ -1,4 +1,4 @@
-//! Damage to a streamed log, also together with a power cut that takes the last receipts.
+//! Damage to a streamed log, also together with a power cut that takes the last watermarks.
 
 use super::{SECTOR_BYTES, Standby};
 
@@ -6,7 +6,7 @@ use super::{SECTOR_BYTES, Standby};
 const COMMIT_BYTES: u64 = 200;
 const LAST_PIECE: u64 = 2;
 
-/// Returns a standby whose last piece has four commits. Its synced receipt has the first of them.
+/// Returns a standby whose last piece has four commits. Its synced watermark has the first of them.
 fn busy_standby() -> Standby {
     let mut standby = Standby::with_point();
     while !standby.files.pieces.files.contains_key(&LAST_PIECE) {
@@ -47,7 +47,7 @@ fn a_changed_byte_or_a_missing_file_is_noticed_after_a_power_cut() {
         standby.files.pieces.files.remove(&number);
         assert!(!is_complete(&standby), "{number}");
     }
-    sound.files.receipt.clear();
+    sound.files.watermark.clear();
     assert!(!is_complete(&sound));
 }
 

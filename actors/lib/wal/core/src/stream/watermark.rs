@@ -1,6 +1,6 @@
-//! [`Receipt`]: the end of the log that a standby has confirmed.
+//! [`Watermark`]: the end of the log that a standby has confirmed.
 //!
-//! The pieces alone cannot show that their end is missing. The receipt is written before each
+//! The pieces alone cannot show that their end is missing. The watermark is written before each
 //! confirmation, and synced after each beat and around the start of a piece.
 
 use super::StreamFiles;
@@ -11,11 +11,11 @@ use jaco_model::{Fault, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// It fits into one sector, which a disk writes whole or not at all.
-const RECEIPT_BYTES: usize = 256;
+const WATERMARK_BYTES: usize = 256;
 
 /// The claims that a standby has made about its log.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct Receipt {
+pub struct Watermark {
     /// The standby has confirmed no log after it. `None` if damage has left that unknown.
     pub(super) confirmed: Option<RunPosition>,
     /// The log of the copies' point up to this position has each commit before this time.
@@ -29,11 +29,11 @@ pub(super) struct RunPosition {
     pub(super) position: u64,
 }
 
-impl Receipt {
+impl Watermark {
     /// One that is absent or damaged vouches for no log.
-    pub fn read(files: &dyn StreamFiles) -> Result<Receipt, Fault> {
-        let record = take_record::<Receipt>(&mut files.read_receipt()?.as_slice());
-        Ok(record.map(|(receipt, _)| receipt).unwrap_or_default())
+    pub fn read(files: &dyn StreamFiles) -> Result<Watermark, Fault> {
+        let record = take_record::<Watermark>(&mut files.read_watermark()?.as_slice());
+        Ok(record.map(|(watermark, _)| watermark).unwrap_or_default())
     }
 
     /// Returns the time that the log of the copies' point has reached. It may be before that point.
@@ -50,13 +50,13 @@ impl Receipt {
 
     pub(super) fn write(&self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         let mut bytes = pack(self, &[]);
-        bytes.resize(RECEIPT_BYTES, 0);
-        files.write_receipt(&bytes)
+        bytes.resize(WATERMARK_BYTES, 0);
+        files.write_watermark(&bytes)
     }
 
     pub(super) fn write_durably(&self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         self.write(files)?;
-        files.sync_receipt()
+        files.sync_watermark()
     }
 }
 
@@ -71,9 +71,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_receipt_fits() {
+    fn the_longest_watermark_fits() {
         let end = RunPosition { run: u64::MAX, position: u64::MAX };
-        let receipt = Receipt { confirmed: Some(end), reached: Some((end, WallMs(u64::MAX))) };
-        assert!(pack(&receipt, &[]).len() <= RECEIPT_BYTES);
+        let watermark = Watermark { confirmed: Some(end), reached: Some((end, WallMs(u64::MAX))) };
+        assert!(pack(&watermark, &[]).len() <= WATERMARK_BYTES);
     }
 }
