@@ -1,0 +1,6 @@
+//! The logs of removed containers, and the log drivers of hosts.
+
+mod drivers;
+mod faults;
+mod history;
+mod shop;
