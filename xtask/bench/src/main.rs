@@ -19,6 +19,7 @@ mod follow;
 mod images;
 mod ingress;
 mod inside;
+mod logs;
 mod measure;
 mod mesh;
 mod netns;
@@ -66,6 +67,7 @@ enum Suite {
     Ingress(ingress::Ingress),
     IngressHost(ingress::ProxyProcess),
     Inside(inside::Inside),
+    Logs(logs::Logs),
     Mesh(mesh::Mesh),
     Raft(raft::Raft),
     Recovery(raft::recovery::Recovery),
@@ -87,6 +89,7 @@ fn main() -> ExitCode {
         Suite::Ingress(suite) => suite.run(write),
         Suite::IngressHost(suite) => suite.run(),
         Suite::Inside(suite) => suite.run(write),
+        Suite::Logs(suite) => suite.run(write),
         Suite::Mesh(suite) => suite.run(write),
         Suite::Raft(suite) => suite.run(write),
         Suite::Recovery(suite) => suite.run(write),
