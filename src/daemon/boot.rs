@@ -224,6 +224,10 @@ fn start_engine(
         images: Some(options.content.images.clone()),
     };
     let engine = DriverHandle::spawn(config, cluster, mailbox.sender());
+    engine.log_store().follow(options.channels.state.subscribe());
+    let driver = engine.clone();
+    let sweep = move || driver.clone().sweep_logs();
+    task::spawn_local(task::restarting(Branch::Node, "kept-logs", sweep));
     // A process becomes a member at most once, so the cell is still empty.
     let _ = options.engine.set(engine.clone());
     engine

@@ -335,6 +335,9 @@ pub const SYNC: u32 = 8;
 /// Every node obeys the settings `logs.*`.
 pub const LOG_SETTINGS: u32 = 8;
 
+/// The state records each deletion with volumes, by which nodes remove kept logs.
+pub const LOG_ERASURES: u32 = 8;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 5] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7), ((0, 8, 0), 8)];

@@ -9,6 +9,7 @@ use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
 use crate::inspect::{container_facts, parse_rfc3339_ms};
+use crate::kept_logs::{LogStore, keep_container_log};
 use crate::runs::{note_restart, restarts_file};
 use crate::terminal::console_size;
 use crate::waiting_shell::WaitingShell;
@@ -274,14 +275,23 @@ impl Engine {
         }
     }
 
-    /// Removes a stopped container and its anonymous volumes.
-    pub(crate) async fn remove(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
+    /// Removes a stopped container and its anonymous volumes, and keeps its log.
+    pub(crate) async fn remove(
+        &self,
+        container: &str,
+        files: &Files,
+        logs: &LogStore,
+    ) -> Result<(), EngineFault> {
         let found = self.inspect_container(container).await.unwrap_or_default();
         let name = found.name.as_deref().map(|name| name.trim_start_matches('/'));
-        if let Some(name) = name {
-            let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
-            files.saved_logs().save(self, name, labels.contains_key(Label::Run.key())).await;
-        }
+        let labels = found.config.as_ref().and_then(|config| config.labels.as_ref());
+        let is_run = labels.is_some_and(|labels| labels.contains_key(Label::Run.key()));
+        let save_last_lines = async {
+            if let Some(name) = name {
+                files.saved_logs().save(self, name, is_run).await;
+            }
+        };
+        tokio::join!(save_last_lines, Box::pin(keep_container_log(logs, self, container, &found)));
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
         let removed = self.command_client().remove_container(container, Some(options)).await;
         ignore_not_found("remove", removed)?;

@@ -8,6 +8,7 @@ use crate::error::last_512;
 use crate::files::{Content, Files};
 use crate::hold::Holds;
 use crate::image::{ImageSources, ImageUser, PullTable, WantedImage};
+use crate::kept_logs::LogStore;
 use crate::lease_watchdog::Watchdog;
 use crate::logs::{LogQuery, LogStream};
 use crate::meters::{self, Request};
@@ -95,6 +96,7 @@ impl DriverHandle {
             engine,
             socket,
             pulls: PullTable::new(config.images.clone()),
+            log_store: LogStore::new(config.files.join("kept-logs")),
             config,
             cluster_id,
             cut_inputs: files.noted_inputs(),
@@ -155,6 +157,11 @@ impl DriverHandle {
         query: &LogQuery,
     ) -> Option<(LogStream, bool)> {
         self.saved_logs().read(&instance.to_string(), query).await
+    }
+
+    /// The whole logs of removed containers.
+    pub fn log_store(&self) -> &LogStore {
+        &self.inner.log_store
     }
 
     /// Removes the saved logs of all runs but those of these instances.
@@ -236,6 +243,7 @@ struct Inner {
     /// The runs whose input an earlier daemon has left open.
     cut_inputs: Vec<InstanceId>,
     files: Files,
+    log_store: LogStore,
     clients: Clients,
     commands: Commands,
     holds: Arc<Holds>,
@@ -311,8 +319,9 @@ impl Inner {
                 Input::Finished { op, result: request.await }
             }
             Effect::Remove { op, container } => {
-                let request =
-                    async { self.engine("remove")?.remove(&container, &self.files).await };
+                let request = async {
+                    self.engine("remove")?.remove(&container, &self.files, &self.log_store).await
+                };
                 Input::Finished { op, result: request.await }
             }
             Effect::Inspect { op, container } => {

@@ -30,6 +30,7 @@ mod hold;
 mod host_paths;
 mod image;
 mod inspect;
+mod kept_logs;
 mod lease_watchdog;
 mod left_volumes;
 mod load_sampler;
@@ -77,10 +78,12 @@ pub use image::{
     Archive, ArchiveReader, ImageSources, ImageUser, Lookup, PullProgress, PullTable,
     ResolvedImage, WantedImage, check_archive, check_layers, pin_of,
 };
+pub use jaco_runtime_core::kept_logs::{Gap, GapCause, KeptLog, KeptRun, Span};
 pub use jaco_runtime_core::{
     EngineFault, HoldKind, PullFault, PullReason, Writer, guarded_options, recorded_volumes,
     volume_location,
 };
+pub use kept_logs::{KeptItem, KeptStream, LineFilter, LogStore, format_time};
 pub use lease_watchdog::Watchdog;
 pub use left_volumes::LeftVolume;
 pub use load_sampler::{HostCounters, LoadSampler};

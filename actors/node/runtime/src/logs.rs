@@ -150,7 +150,8 @@ impl Engine {
             let files: u32 =
                 found.host_config?.log_config?.config?.get("max-file")?.parse().ok()?;
             let path = format!("{}.{}", found.log_path?, files.checked_sub(1)?);
-            tokio::fs::try_exists(path).await.ok()
+            let is_compressed = tokio::fs::try_exists(format!("{path}.gz")).await.ok()?;
+            Some(is_compressed || tokio::fs::try_exists(path).await.ok()?)
         };
         oldest.await == Some(true)
     }
@@ -283,7 +284,7 @@ where
 }
 
 /// Reassembles lines from the engine's pieces.
-struct Assembler {
+pub(crate) struct Assembler {
     since_ns: u64,
     until_ns: u64,
     /// The unfinished line of standard output and of standard error.
@@ -293,7 +294,7 @@ struct Assembler {
 }
 
 impl Assembler {
-    fn new(query: &LogQuery) -> Assembler {
+    pub(crate) fn new(query: &LogQuery) -> Assembler {
         let ns = |at: WallMs| at.0.saturating_mul(1_000_000);
         Assembler {
             since_ns: query.since.map_or(0, ns),
@@ -317,6 +318,10 @@ impl Assembler {
     /// Adds a piece: a timestamp, a space and text. A trailing newline completes the line.
     fn piece(&mut self, source: LogSource, piece: &[u8]) {
         let Some((ts_ns, text)) = split_time(piece) else { return };
+        self.add(source, ts_ns, text);
+    }
+
+    pub(crate) fn add(&mut self, source: LogSource, ts_ns: u64, text: &[u8]) {
         // All pieces of a line have the same timestamp. A different one means that the process
         // exited in the middle of the line.
         if self.open[source as usize].as_ref().is_some_and(|(open_ns, _)| *open_ns != ts_ns) {
@@ -346,7 +351,12 @@ impl Assembler {
         self.piece(LogSource::Stdout, &text[begin..]);
     }
 
-    fn end(&mut self) {
+    /// Takes the lines that are complete.
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = LogLine> {
+        self.ready.drain(..)
+    }
+
+    pub(crate) fn end(&mut self) {
         self.ended = true;
         self.flush(LogSource::Stdout);
         self.flush(LogSource::Stderr);
@@ -367,13 +377,18 @@ impl Assembler {
 fn split_time(piece: &[u8]) -> Option<(u64, &[u8])> {
     let blank = piece.iter().take(40).position(|byte| *byte == b' ')?;
     let time = std::str::from_utf8(&piece[..blank]).ok()?;
+    Some((parse_time_ns(time)?, &piece[blank + 1..]))
+}
+
+/// Parses RFC 3339 into nanoseconds since the Unix epoch.
+pub(crate) fn parse_time_ns(time: &str) -> Option<u64> {
     let ms = parse_rfc3339_ms(time)?;
     // The milliseconds are in `ms`; the six digits after them are left.
     let fraction = time.split_once('.').map_or("", |(_, fraction)| fraction);
     let digits = fraction.bytes().take_while(u8::is_ascii_digit).skip(3).take(6);
     let weights = [100_000, 10_000, 1_000, 100, 10, 1];
     let below: u64 = digits.zip(weights).map(|(digit, w)| u64::from(digit - b'0') * w).sum();
-    Some((ms.checked_mul(1_000_000)?.checked_add(below)?, &piece[blank + 1..]))
+    ms.checked_mul(1_000_000)?.checked_add(below)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The last log lines of removed containers, kept on their node.
+//! The last log lines of removed containers, which explain a failure also where retention has
+//! dropped the whole log of `kept_logs`.
 //!
 //! The logs of runs are longer, and stay in a directory of their own until their history ends.
 
@@ -82,16 +83,15 @@ impl SavedLogs {
     /// Removes the logs of all runs but those of these instances.
     pub(crate) async fn retain_runs(&self, kept: BTreeSet<InstanceId>) {
         let directory = self.runs();
-        task::blocking(move || {
-            for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-                let instance = entry.file_name().to_str().and_then(|name| name.parse().ok());
-                if instance.is_some_and(|id: InstanceId| !kept.contains(&id)) {
-                    // The next call tries again.
-                    let _ = fs::remove_file(entry.path());
-                }
-            }
-        })
-        .await;
+        task::blocking(move || remove_files(&directory, |id| !kept.contains(id))).await;
+    }
+
+    /// Removes the lines of an instance, and of the earlier ones of its replica.
+    pub(crate) async fn remove_up_to(&self, last: &InstanceId) {
+        let directory = self.0.clone();
+        let last = last.clone();
+        let is_unwanted = move |id: &InstanceId| id.replica == last.replica && *id <= last;
+        task::blocking(move || remove_files(&directory, is_unwanted)).await;
     }
 
     fn runs(&self) -> PathBuf {
@@ -135,6 +135,16 @@ impl SavedLogs {
 
 fn failing(error: LogError) -> LogStream {
     Box::pin(stream::iter([Err::<LogLine, _>(error)]))
+}
+
+fn remove_files(directory: &Path, is_unwanted: impl Fn(&InstanceId) -> bool) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let instance = entry.file_name().to_str().and_then(|name| name.parse().ok());
+        if instance.as_ref().is_some_and(&is_unwanted) {
+            // Another removal may have been faster.
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }
 
 /// Removes the oldest files, so that one more fits.

@@ -12,7 +12,7 @@ mod settings;
 use crate::record::{AuditLine, Counter, RequestRecord};
 use crate::state_hash::{DigestSum, forget_text, keep_facts};
 use crate::store::{Entity, Stored, Table, Visit, index_insert, index_remove};
-use crate::{ServiceKey, State};
+use crate::{LogErasure, ServiceKey, State};
 use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
@@ -130,6 +130,8 @@ entities! {
     Follow: 58, "follows", 8, follows[DeploymentName] = |follow| follow.deployment.clone();
     ImageFollow: 59, "image_follows", 8,
         image_follows[DeploymentName] = |follow| follow.deployment.clone();
+    LogErasure: 60, "log_erasures", 8,
+        log_erasures[DeploymentName] = |erasure| erasure.deployment.clone();
 }
 
 impl Entity for ScopeRecord {}

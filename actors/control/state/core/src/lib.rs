@@ -15,6 +15,7 @@ mod state;
 
 mod entities;
 mod free_blocks;
+mod log_erasure;
 mod record;
 mod state_hash;
 mod store;
@@ -31,6 +32,7 @@ pub use apply::{Applied, apply, apply_members, require_scope};
 pub use free_blocks::FreeBlocks;
 pub use injected_bugs::{InjectedBug, inject_bug, is_injected};
 pub use invariants::Violation;
+pub use log_erasure::{LogErasure, StatePosition};
 pub use lookups::acme_budget::{AcmeBudget, acme_budget, budget_warnings};
 pub use lookups::indexes::last_apply_at;
 pub use record::{AuditLine, Counter, RequestRecord};

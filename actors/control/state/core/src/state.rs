@@ -1,6 +1,7 @@
 //! [`State`]: all entities, their indexes and basic lookups.
 
 use crate::free_blocks::FreeBlocks;
+use crate::log_erasure::LogErasure;
 use crate::record::{AuditLine, Counter, RequestRecord};
 use crate::state_hash::DigestSum;
 use imbl::{OrdMap, OrdSet};
@@ -124,6 +125,8 @@ pub struct State {
     pub secret_settings: OrdMap<String, Arc<SecretSetting>>,
     /// Has one record while the cluster has a backup schedule.
     pub cluster_backups: OrdMap<(), Arc<ClusterBackup>>,
+    /// The latest deployments that were deleted with their volumes.
+    pub log_erasures: OrdMap<DeploymentName, Arc<LogErasure>>,
     /// Index: runs by service, oldest first.
     pub(crate) runs_by_service: OrdMap<ServiceKey, OrdSet<(u64, RunId)>>,
     /// Index: the runs that have not ended, oldest first.

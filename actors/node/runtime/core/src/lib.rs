@@ -24,6 +24,7 @@ mod hold;
 mod host_network;
 mod input;
 mod job;
+pub mod kept_logs;
 mod labels;
 mod lease;
 mod log_settings;

@@ -21,6 +21,7 @@ mod golden;
 mod hashing;
 mod incidents;
 mod limits;
+mod log_erasures;
 mod members;
 mod mounts;
 mod moves;

@@ -381,7 +381,11 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     if !tx.state.services_with_replicas(name).is_empty() {
         return Err(stale(format!("deployment {name} still has replicas")));
     }
+    let with_volumes = deployment.deleting == Some(true);
     runs::purge(tx, name)?;
+    if with_volumes {
+        tx.state.erase_logs(name);
+    }
     let numbers: Vec<Revision> = kept_revisions(tx.state, name).collect();
     for number in numbers {
         tx.state.take::<RevisionRecord>(&(name.clone(), number));

@@ -1,0 +1,26 @@
+//! The logs of removed containers, as compressed files on their node (ADR 0104).
+//!
+//! | step | file | when |
+//! |---|---|---|
+//! | copy the engine's log as it is | `save`, `source` | before the container's removal |
+//! | turn the copy into compressed parts | `pack`, `part` | after the rollout, or for a reader |
+//! | select lines | `read`, `filter` | for `jaco logs` |
+//! | remove what the core's retention names | `sweep` | every few seconds |
+
+mod directory;
+mod filter;
+mod pack;
+mod part;
+mod read;
+mod save;
+mod source;
+mod store;
+mod sweep;
+#[cfg(test)]
+mod tests;
+
+pub use filter::LineFilter;
+pub use part::format_time;
+pub use read::{KeptItem, KeptStream};
+pub(crate) use save::keep_container_log;
+pub use store::LogStore;
