@@ -132,3 +132,12 @@ fn the_gap_of_a_run_does_not_pass_to_other_readers() {
     let run = KeptLog { run: Some(KeptRun::unknown("shop-s0.run1".into())), ..log(0, 0, &[9]) };
     assert_eq!(retained(&[run, log(1, 0, &[9])], LogSettings::default(), u64::MAX, 1).len(), 2);
 }
+
+#[test]
+fn packing_waits_for_a_pause_but_not_for_ever() {
+    let at = |seconds: u64| WallMs(seconds * 1_000);
+    assert!(!is_time_to_pack(at(100), at(150), at(159)));
+    assert!(is_time_to_pack(at(100), at(150), at(160)));
+    assert!(is_time_to_pack(at(100), at(219), at(220)));
+    assert!(is_time_to_pack(at(100), at(150), at(50)));
+}
