@@ -22,8 +22,7 @@ use jaco_endpoints::view::{
 };
 use jaco_images::{Images, Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{
-    Inventory, InventoryRequest, LogEntries, MeasureUsage, RecallUsage, Selection, TakeInventory,
-    Usages,
+    Inventory, InventoryRequest, LogNodes, MeasureUsage, RecallUsage, TakeInventory, Usages,
 };
 use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_kit::{Branch, Clock, Supervisor, task};
@@ -400,8 +399,8 @@ impl Backend for DaemonBackend {
         Box::pin(jaco_inspect::check_listeners(self.channels.rpc.clone(), nodes, listeners))
     }
 
-    fn logs(&self, instance: &Instance, host: &str, selection: Selection) -> LogEntries {
-        jaco_inspect::logs(&self.channels.rpc, instance, host, selection)
+    fn logs(&self) -> Arc<dyn LogNodes> {
+        Arc::new(self.channels.rpc.clone())
     }
 
     fn session(&self, instance: &Instance, work: Work, input: ByteStream) -> ByteStream {

@@ -6,7 +6,8 @@ use crate::hub::{
     ReadFollowPolls, StatusChannels,
 };
 use jaco_inspect::{
-    CheckListeners, CollectFacts, MeasureUsage, ReadLogs, RecallUsage, TakeInventory, VolumeNames,
+    CheckListeners, CollectFacts, ListKeptLogs, MeasureUsage, ReadLogs, RecallUsage, SearchLog,
+    TakeInventory, VolumeNames,
 };
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, InstanceId, NodeId};
@@ -53,6 +54,8 @@ pub(crate) fn table(
         call.serve(engine, VolumeNames { state: &state, node: &me }).await
     });
     handlers.stream(engine.clone(), |driver, _, call: ReadLogs, _| call.serve(driver));
+    handlers.stream(engine.clone(), |driver, _, call: ListKeptLogs, _| call.serve(driver));
+    handlers.stream(engine.clone(), |driver, _, call: SearchLog, _| call.serve(driver));
     let polls = (channels.follows.clone(), channels.tag_checks.subscribe());
     handlers.call(polls, |(driver, tags), _, ReadFollowPolls| async move {
         Ok(LastPolls { branches: driver.polls(), tags: tags.borrow().clone() })

@@ -33,7 +33,10 @@ pub use changes::{ChangeKind, ChangesQuery, FieldChange};
 pub use copy::{CopyRequest, CopySource, CopyTarget, PathKind, names_directory, no_such_directory};
 pub use endpoint::{Endpoint, Visit};
 pub use events::{EventKind, EventPage, EventView, EventsQuery};
-pub use logs::{LogCursor, LogEvent, LogPosition, LogPositions, LogsRequest};
+pub use logs::{
+    HistoryLine, HistoryPosition, LogCursor, LogEvent, LogHistory, LogPosition, LogPositions,
+    LogsRequest,
+};
 pub use notify::{ChannelKind, ChannelResult, ChannelTestRequest, ChannelTestView};
 pub use query::*;
 pub use request::{Body, Chunk, Chunks, Request, bad_request, invalid_field, not_found};

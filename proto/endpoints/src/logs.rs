@@ -24,6 +24,41 @@ pub struct LogsRequest {
     pub previous: bool,
     /// Continues a followed stream: the last position that it has sent for each instance.
     pub resume: Option<LogPositions>,
+    /// Send only those of the selected lines that match this regular expression.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub grep: Option<String>,
+    /// Also read the kept logs of removed containers, from all nodes; `{}` in a new request. The
+    /// targets may then be gone, and `tail` counts across the logs of a series.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<LogHistory>,
+}
+
+/// The part of the history that a client already has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct LogHistory {
+    /// The position of the last line of each series.
+    pub positions: BTreeMap<String, HistoryPosition>,
+    /// The stream has sent `history_end`.
+    pub ended: bool,
+}
+
+/// A line of the history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryLine {
+    pub line: LogLine,
+    pub instance: String,
+    /// Names the logs that are read one after the other: those of a replica, or of a service's runs.
+    pub series: String,
+    pub position: HistoryPosition,
+}
+
+/// The place of a line in its series.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryPosition {
+    /// The placement of the line's instance, in milliseconds since the Unix epoch.
+    pub placed_at: u64,
+    pub cursor: LogCursor,
 }
 
 /// Positions by instance.
@@ -59,6 +94,10 @@ pub struct LogCursor {
 pub enum LogEvent {
     /// A line, and the position after it.
     Line { line: LogLine, instance: String, cursor: LogCursor },
+    /// A line that was written before a request with `history`. Followed logs have `line` instead.
+    HistoryLine(HistoryLine),
+    /// The history is complete, and the followed logs come next.
+    HistoryEnd {},
     /// Positions that have changed without a line. This is the first event of a followed stream,
     /// and is sent every few seconds, even if it is empty.
     Positions(LogPositions),

@@ -166,6 +166,10 @@ numbers! {
         ConnectBack = 48,
         /// Read a retired or diverged copy, or run a command on a clone of it (a stream).
         OpenCopy = 49,
+        /// List the logs that the peer keeps of removed containers (a stream).
+        ListKeptLogs = 50,
+        /// Read or count selected lines of a present or kept log (a stream).
+        SearchLog = 51,
     }
 }
 

@@ -6,16 +6,20 @@ use crate::connect::transfer::is_unknown_endpoint;
 use crate::output::eprint_line;
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{LogItem, LogLine};
-use jaco_endpoints::{GetLogs, LogEvent, LogPosition, LogsQuery, LogsRequest, StreamLogs};
+use jaco_endpoints::{
+    GetLogs, HistoryLine, LogEvent, LogHistory, LogPosition, LogsQuery, LogsRequest, StreamLogs,
+};
+use jaco_model::ErrorCode;
 
 /// Passes each line to `show`, and reports on standard error what cannot be read.
 pub async fn read(
     globals: &Globals,
     client: &Client,
-    request: LogsRequest,
+    mut request: LogsRequest,
     show: impl Fn(LogLine),
 ) -> Outcome {
-    let mut events = match client.lines(StreamLogs { body: request.clone() }).await {
+    let opened = client.lines(StreamLogs { body: request.clone() }).await;
+    let mut events = match or_without_history(client, &mut request, opened).await {
         Err(failure) if is_unknown_endpoint(&failure) => {
             return read_once(client, request, &show).await;
         }
@@ -29,9 +33,35 @@ pub async fn read(
             Err(cause) if stream.request.follow => cause,
             Err(failure) => return Err(failure),
         };
-        events =
-            stream.connection.reopen(cause, StreamLogs { body: stream.request.clone() }).await?;
+        let opened =
+            stream.connection.reopen(cause, StreamLogs { body: stream.request.clone() }).await;
+        events = or_without_history(client, &mut stream.request, opened).await?;
     }
+}
+
+/// Repeats a request without the fields that a daemon before 0.8 has refused. The lines are then
+/// not filtered by `grep`.
+async fn or_without_history<'a>(
+    client: &'a Client,
+    request: &mut LogsRequest,
+    opened: Result<Lines<'a, LogEvent>, Failure>,
+) -> Result<Lines<'a, LogEvent>, Failure> {
+    let is_too_old = opened.as_ref().is_err_and(|failure| failure.is(ErrorCode::VersionSkew));
+    if !is_too_old || request.history.is_none() {
+        return opened;
+    }
+    request.history = None;
+    request.grep = None;
+    let events = client.lines(StreamLogs { body: request.clone() }).await?;
+    warn_of_missing_history(client);
+    Ok(events)
+}
+
+fn warn_of_missing_history(client: &Client) {
+    let server = client.server();
+    warn(&format!(
+        "lines of removed containers may be missing: the daemon at {server} is too old to read them; upgrade it"
+    ));
 }
 
 /// A stream of logs, across its connections.
@@ -56,6 +86,14 @@ impl<'a> Stream<'a> {
                     positions.insert(instance, LogPosition::After(cursor));
                     show(line);
                 }
+                LogEvent::HistoryLine(HistoryLine { line, series, position, .. }) => {
+                    self.request.history.get_or_insert_default().positions.insert(series, position);
+                    show(line);
+                }
+                LogEvent::HistoryEnd {} => {
+                    self.request.history =
+                        Some(LogHistory { ended: true, ..LogHistory::default() });
+                }
                 LogEvent::Positions(new) => self.request.resume.get_or_insert_default().extend(new),
                 LogEvent::Gap(fault) | LogEvent::Interrupted(fault) => warn(&fault.message),
                 LogEvent::Resumed(message) => warn(&message),
@@ -77,10 +115,13 @@ impl<'a> Stream<'a> {
 
 /// Reads from a daemon before 0.6, which takes one target and cannot resume.
 async fn read_once(client: &Client, request: LogsRequest, show: impl Fn(LogLine)) -> Outcome {
-    let LogsRequest { targets, follow, since, until, tail, previous, .. } = request;
+    let LogsRequest { targets, follow, since, until, tail, previous, history, .. } = request;
     let [target] = targets.try_into().map_err(|_| too_old(client, "take several targets"))?;
     let query = LogsQuery { target, follow, since, until, tail, previous };
     let mut items = client.lines(GetLogs { query }).await?;
+    if history.is_some() {
+        warn_of_missing_history(client);
+    }
     if follow {
         warn(&format!("{} is too old to follow logs through restarts", client.server()));
     }

@@ -4,6 +4,7 @@
 //! Long because the daemon answers every call of the backend.
 
 mod link;
+mod logs;
 
 use crate::server::backend::{
     Backend, BoxFuture, ByteStream, DataSizes, Membership, PeerReachability, StandbyReading,
@@ -19,7 +20,7 @@ use jaco_endpoints::view::{
 };
 use jaco_fixtures as fixtures;
 use jaco_images::{Images, Lookup, ResolvedImage, WantedImage};
-use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
+use jaco_inspect::{Inventory, InventoryRequest, LogNodes, MeasureUsage, Usages};
 use jaco_inspect_core::{Excerpt, ExcerptRequest, UsageRing};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
@@ -37,6 +38,7 @@ use jaco_peers::rpc::{Handlers, Rpc};
 use jaco_state::State;
 use jaco_why::{Listener, ListenerAnswers, ListenerStatus};
 use link::Link;
+use logs::TestLogs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::net::IpAddr;
@@ -73,6 +75,7 @@ pub(crate) struct TestDaemon {
     /// The failure of each list of a repository.
     pub(crate) repository_faults: Mutex<BTreeMap<String, Fault>>,
     pub(crate) rings: Mutex<BTreeMap<NodeId, UsageRing>>,
+    pub(crate) logs: Arc<TestLogs>,
     pub(crate) disks: Mutex<Disks>,
     /// The number of consistent reads.
     pub(crate) reads: AtomicUsize,
@@ -123,6 +126,7 @@ impl TestDaemon {
             unreadable_snapshots: Mutex::default(),
             repository_faults: Mutex::default(),
             rings: Mutex::default(),
+            logs: Arc::default(),
             disks: Mutex::default(),
             reads: AtomicUsize::default(),
         })
@@ -453,16 +457,8 @@ impl Backend for TestDaemon {
         Box::pin(ready(nodes.into_iter().map(answer).collect::<ListenerAnswers>()))
     }
 
-    /// Each log has one line, which is the id of its instance.
-    fn logs(&self, instance: &Instance, host: &str, _: Selection) -> LogEntries {
-        let entry = serde_json::json!({
-            "ts": "2026-01-01T00:00:00.000000000Z",
-            "replica": instance.id.replica,
-            "host": host,
-            "stream": "stdout",
-            "line": instance.id,
-        });
-        Box::pin(futures_util::stream::iter([Ok(serde_json::from_value(entry).unwrap())]))
+    fn logs(&self) -> Arc<dyn LogNodes> {
+        self.logs.clone()
     }
 
     fn session(&self, _: &Instance, _: jaco_sessions::Work, input: ByteStream) -> ByteStream {

@@ -13,6 +13,7 @@ mod follows;
 mod guards;
 mod history;
 mod jobs;
+mod kept_logs;
 mod matrix;
 mod monitoring;
 mod move_views;

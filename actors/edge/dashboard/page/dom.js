@@ -14,7 +14,8 @@ const drawn = new WeakMap();
 
 /**
  * Describes an element. The attribute `key` identifies it among its siblings, `on…` are event
- * handlers, and `false`, `null` and `undefined` omit an attribute or a child.
+ * handlers, and `false`, `null` and `undefined` omit an attribute or a child. `initial` sets the
+ * value of a field only when it changes, so that a redraw keeps what is being typed.
  * @param {string} selector A tag with optional classes, such as `p.note`.
  * @param {Attributes} [attributes]
  * @param {Child[]} children
@@ -96,6 +97,7 @@ function update(element, { attributes, children }, before) {
       // The user changes the property, which then no longer follows the attribute.
       if (Reflect.get(element, name) !== value) Reflect.set(element, name, value);
     } else if (name === "key" || value === before?.attributes[name]) continue;
+    else if (name === "initial") Reflect.set(element, "value", value);
     else if (name.startsWith("on")) Reflect.set(element, name, value ?? null);
     else if (value === false || value === null || value === undefined)
       element.removeAttribute(name);

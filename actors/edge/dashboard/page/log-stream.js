@@ -1,7 +1,8 @@
 // Receives the lines of logs into a bounded buffer, and resumes without repeating any.
 
-/** @import { LogEvent, LogPosition } from "jaco-api" */
+/** @import { HistoryPosition, LogEvent, LogLine, LogPosition } from "jaco-api" */
 /** @import { Resource } from "./live.js" */
+/** @import { Selection } from "./log-selection.js" */
 import { lines } from "./api.js";
 import { redraw, sustain } from "./live.js";
 
@@ -22,20 +23,29 @@ const ESCAPES =
   /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-~]|[^\P{Cc}\t]/gu;
 
 /**
- * @param {{ targets: string[], tail: number, previous: boolean }} selection
+ * The fields of a request that continue a stream.
+ * @typedef {object} Place
+ * @property {Record<string, LogPosition>} [resume]
+ * @property {{ positions: Record<string, HistoryPosition>, ended: boolean }} history
+ */
+
+/** @type {() => Place} */
+const start = () => ({ history: { positions: {}, ended: false } });
+
+/**
+ * @param {Selection & { targets: string[], tail: number | undefined, previous: boolean }} selection
  * @param {AbortSignal} owner
  */
 export function openLog(selection, owner) {
   /** @type {Log} */
   const log = { received: 0, hasEnded: false };
-  const follow = !selection.previous;
-  /** @type {Record<string, LogPosition> | undefined} */
-  let resume;
+  const follow = !selection.previous && (selection.until ?? Infinity) > Date.now();
+  let place = start();
   let heardAt = 0;
   sustain(log, owner, async (signal) => {
-    if (!log.data || Date.now() - heardAt > MAX_PAUSE_MS) resume = undefined;
-    let startsOver = !resume;
-    for await (const item of lines("/v1/logs/stream", signal, { ...selection, follow, resume })) {
+    if (!follow || !log.data || Date.now() - heardAt > MAX_PAUSE_MS) place = start();
+    let startsOver = !place.resume;
+    for await (const item of lines("/v1/logs/stream", signal, { ...selection, follow, ...place })) {
       const event = /** @type {LogEvent} */ (item);
       if (startsOver || log.fault || event === "end") redraw();
       if (startsOver) log.data = [];
@@ -46,21 +56,38 @@ export function openLog(selection, owner) {
         log.hasEnded = true;
         return "done";
       }
-      if ("line" in event) {
-        const { line, instance, cursor } = event.line;
-        if (resume) resume[instance] = { after: cursor };
-        add(log, Date.parse(line.ts), line.replica, line.stream, line.line);
-      } else if ("positions" in event) {
-        resume = { ...resume, ...event.positions };
-      } else {
-        for (const it of Object.values(event)) {
-          add(log, Date.now(), "jaco", "notice", typeof it === "string" ? it : it.message);
-        }
-      }
+      receive(log, place, event);
     }
     throw new Error("the stream has ended");
   });
   return log;
+}
+
+/**
+ * @param {Log} log
+ * @param {Place} place
+ * @param {Exclude<LogEvent, "end">} event
+ */
+function receive(log, place, event) {
+  /** @param {LogLine} line */
+  const show = (line) => add(log, Date.parse(line.ts), line.replica, line.stream, line.line);
+  if ("line" in event) {
+    const { line, instance, cursor } = event.line;
+    if (place.resume) place.resume[instance] = { after: cursor };
+    show(line);
+  } else if ("history_line" in event) {
+    const { line, series, position } = event.history_line;
+    place.history.positions[series] = position;
+    show(line);
+  } else if ("history_end" in event) {
+    place.history = { positions: {}, ended: true };
+  } else if ("positions" in event) {
+    place.resume = { ...place.resume, ...event.positions };
+  } else {
+    for (const notice of Object.values(event)) {
+      add(log, Date.now(), "jaco", "notice", typeof notice === "string" ? notice : notice.message);
+    }
+  }
 }
 
 /**

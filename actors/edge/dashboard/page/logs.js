@@ -8,6 +8,7 @@ import { announce, h } from "./dom.js";
 import { targets } from "./events.js";
 import { clock, count, shell } from "./format.js";
 import { drawNow, keep, redraw } from "./live.js";
+import { flagsOf, literally, selection, selectionForm } from "./log-selection.js";
 import { KEPT_LINES, openLog } from "./log-stream.js";
 import { commands, empty, glyph, heading, link, loaded, note } from "./parts.js";
 import { anyOf, choice, search } from "./table.js";
@@ -32,14 +33,19 @@ export function logsView(overview) {
   const [target, previous] = [filter("target"), Boolean(filter("previous"))];
   const which = choice("target", "Deployment or service", anyOf("Choose…", targets(overview)));
   if (!target) return [heading("Logs", { actions: which }), chooser(overview)];
-  const reader = keep(`log ${String(previous)} ${target}`, (owner) => {
-    const log = openLog({ targets: [target], tail: tailOf(overview, target), previous }, owner);
+  const selected = selection();
+  const reader = keep(`log ${JSON.stringify([previous, target, selected])}`, (owner) => {
+    // A selection fills the buffer, so that the toolbar shows when it has more lines.
+    const lines = flagsOf(selected).length > 0 ? KEPT_LINES : tailOf(overview, target);
+    // A tail is taken before the search, which would then miss the earlier lines.
+    const tail = selected.grep ? undefined : lines;
+    const log = openLog({ targets: [target], tail, previous, ...selected }, owner);
     // Lines wrap anew, so the end moves.
     addEventListener("resize", drawNow, { signal: owner });
     return /** @type {Reader} */ ({ log, held: undefined, top: 0, current: undefined });
   });
   const when = choice("previous", "Run", [
-    ["", "Current run"],
+    ["", "All runs"],
     ["1", "Before the last restart"],
   ]);
   if (!reader.held && selectionInLog()) hold(reader, true);
@@ -64,11 +70,12 @@ export function logsView(overview) {
       all.map((line) => draw(line, pattern, line === reader.current)),
       all.length === 0 && empty(reader.log.hasEnded ? "The log is empty" : "No lines yet"),
     );
+  const whole = previous ? shell`jaco logs -p ${target}` : shell`jaco logs -f ${target}`;
   return [
     heading("Logs", { actions: [which, when] }),
-    h("div.panel", {}, toolbar(reader, found, all.length), loaded(reader.log, pane)),
+    h("div.panel", {}, selectionForm(), toolbar(reader, found, all.length), loaded(reader.log, pane)),
     commands({
-      "The whole log": previous ? shell`jaco logs -p ${target}` : shell`jaco logs -f ${target}`,
+      "The whole log": [whole, ...flagsOf(selected)].join(" "),
       "Only matching lines": shell`jaco logs --grep ${needle ? `(?i)${literally(needle)}` : "PATTERN"} ${target}`,
     }),
   ];
@@ -95,14 +102,6 @@ function tailOf({ deployments }, target) {
     .filter((it) => !service || it.name === service)
     .flatMap((it) => it.replicas);
   return Math.ceil(KEPT_LINES / 2 / Math.max(1, replicas.length));
-}
-
-/**
- * Returns a regular expression that matches a text literally.
- * @param {string} text
- */
-function literally(text) {
-  return text.replace(/[\\^$.*+?()[\]{}|-]/g, "\\$&");
 }
 
 /**

@@ -19,10 +19,12 @@ mod why;
 pub use facts::FactSources;
 pub use inventory::TakeInventory;
 pub use jaco_api_core::{Inventory, InventoryRequest};
-pub use jaco_runtime::LogQuery;
+pub use jaco_runtime::{KeptRun, LineFilter, LogQuery};
 pub use listeners::{CheckListeners, ListenerSources, check_listeners, responsive_nodes};
 pub use logs::{
-    LogEntries, LogEntry, LogReader, LogSubject, OpenLog, Reach, ReadLogs, Selection, gap, logs,
+    Found, HistoryReader, LineSelection, ListKeptLogs, ListedLog, LogEntries, LogEntry, LogKey,
+    LogNodes, LogReader, LogSubject, MissingLines, OpenLog, Reach, ReadLogs, Role, SearchLog,
+    Selection, Source, Sources, gap,
 };
 pub use proxies::proxy_view;
 pub use returned_data::take_back_data;

@@ -1,19 +1,33 @@
-//! Streams the logs of a container from the engine of its node.
+//! Streams the logs of a container from its node: from the engine, or from what the node has kept.
 
 mod continuity;
 mod cursor;
+mod history;
+mod kept;
+mod nodes;
 mod reader;
+mod search;
 
+pub use history::{HistoryReader, Role, Source, Sources};
+pub use kept::{ListKeptLogs, ListedLog, LogKey};
+pub use nodes::LogNodes;
 pub use reader::{LogReader, LogSubject, OpenLog, Reach, gap};
+pub use search::{Found, LineSelection, MissingLines, SearchLog};
 
-use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use futures_util::{StreamExt, TryFutureExt};
 use jaco_endpoints::view::{LogLine, OutputStream};
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault, ReplicaId, WallMs};
-use jaco_peers::rpc::{Empty, Items, Method, Rpc, StreamCall};
-use jaco_runtime::{DriverHandle, LogError, LogQuery, LogSource};
+use jaco_peers::rpc::{Empty, Items, Method, StreamCall};
+use jaco_runtime::format_time as rfc3339;
+use jaco_runtime::{
+    DriverHandle, Engine, GapCause, KeptItem, KeptLog, KeptStream, LogError, LogQuery, LogSource,
+    LogStream, Span,
+};
 use serde::{Deserialize, Serialize};
+use std::future::ready;
 use std::ops::Not;
+use std::sync::Arc;
 
 /// Selects lines of an instance's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,11 +35,13 @@ pub struct Selection {
     pub query: LogQuery,
     /// Only the container's last run that has ended.
     pub is_ended_run: bool,
+    /// A removed container is read from its kept log, instead of its last lines.
+    pub reads_kept: bool,
 }
 
 impl Selection {
     fn tail(tail: Option<u64>) -> Selection {
-        Selection { query: LogQuery { tail, ..LogQuery::default() }, is_ended_run: false }
+        Selection { query: LogQuery { tail, ..LogQuery::default() }, ..Selection::default() }
     }
 }
 
@@ -53,6 +69,8 @@ pub struct ReadLogs {
     tail: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ended_run: Option<EndedRun>,
+    #[serde(default, skip_serializing_if = "Not::not")]
+    reads_kept: bool,
 }
 
 /// Asks for the last ended run. Its bound replaces that of the request, which is an estimate for
@@ -68,21 +86,19 @@ impl StreamCall for ReadLogs {
     type Output = LogEntry;
 }
 
-/// Streams the logs of an instance on any node. If they cannot be opened, yields a single error.
-pub fn logs(rpc: &Rpc, instance: &Instance, host: &str, selection: Selection) -> LogEntries {
-    let request = ReadLogs::new(instance, host, selection);
-    let host = host.to_owned();
-    let explain = move |fault: Fault| {
-        if fault.code != ErrorCode::TooManyRequests {
-            return fault;
-        }
-        let message = format!(
-            "this node already reads too many logs from {host}; \
-             end other `jaco logs --follow` commands, or run this one on {host}"
-        );
-        Fault::new(fault.code, message)
-    };
-    rpc.stream(&instance.node, request).map_err(explain).boxed()
+/// A log as its node has found it.
+enum Opened {
+    Engine {
+        lines: LogStream,
+        /// The time of the log's first line, if earlier lines of the selection may be gone.
+        rotated_before_ns: Option<u64>,
+    },
+    Kept(Arc<KeptLog>),
+    /// The end of a log, with no record of what came before it.
+    LastLines {
+        lines: LogStream,
+        is_cut: bool,
+    },
 }
 
 impl ReadLogs {
@@ -95,43 +111,138 @@ impl ReadLogs {
         let until = until.into_iter().chain(restart).min();
         let instance = instance.clone();
         let host = host.to_owned();
-        ReadLogs { instance, host, follow, since, until, tail, ended_run }
+        let reads_kept = selection.reads_kept;
+        ReadLogs { instance, host, follow, since, until, tail, ended_run, reads_kept }
     }
 
-    /// Reads the lines from this node's engine.
+    /// Reads the lines on this node.
     pub fn serve(self, driver: DriverHandle) -> LogEntries {
-        let ReadLogs { instance, host, follow, since, until, tail, ended_run } = self;
-        let mut query = LogQuery { follow, since, until, tail };
         let opened = async move {
-            let Instance { id, status, .. } = instance;
-            let container = status.container_id.unwrap_or_else(|| id.to_string());
-            let engine = driver.connected_engine().await.ok_or_else(|| {
-                Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
-                    .with_engine_operation("logs")
-            })?;
-            if let Some(EndedRun { until }) = ended_run {
-                let narrowed = driver.ended_run(&engine, &container, LogQuery { until, ..query });
-                query = engine
-                    .unless_stalled(&container, narrowed)
-                    .await
-                    .map_err(|error| fault(&error))?;
-            }
-            let is_whole = since.is_none() && tail.is_none();
-            let (lines, mut is_cut) = match engine.logs(&container, query.clone()).await {
-                Ok(lines) => (lines, is_whole && engine.has_rotated_log(&container).await),
-                // The driver may have saved the logs before it removed the container.
-                Err(error @ LogError::Missing(_)) => {
-                    driver.kept_logs(&id, &query).await.ok_or_else(|| fault(&error))?
+            let opened = self.open(&driver).await?;
+            let replica = self.instance.id.replica.clone();
+            Ok(match opened {
+                Opened::Engine { lines, rotated_before_ns } => {
+                    entries(lines, rotated_before_ns.is_some(), replica, self.host)
                 }
-                Err(error) => return Err(fault(&error)),
-            };
-            Ok(lines.map(move |line| {
-                let line = view(line.map_err(|error| fault(&error))?, &id.replica, &host);
-                Ok(LogEntry { line, is_cut: std::mem::take(&mut is_cut) })
-            }))
+                Opened::Kept(log) => {
+                    let items = driver.log_store().read(&log, &self.query(), None);
+                    kept_entries(items, replica, self.host)
+                }
+                Opened::LastLines { lines, is_cut } => entries(lines, is_cut, replica, self.host),
+            })
         };
         opened.try_flatten_stream().boxed()
     }
+
+    fn query(&self) -> LogQuery {
+        LogQuery { follow: self.follow, since: self.since, until: self.until, tail: self.tail }
+    }
+
+    async fn open(&self, driver: &DriverHandle) -> Result<Opened, Fault> {
+        if let Some(kept) = self.open_kept(driver).await {
+            return Ok(kept);
+        }
+        let opened = self.open_engine(driver).await;
+        // A log is kept before its container is removed. If it still is not, the engine had all of it.
+        self.open_kept(driver).await.map_or(opened, Ok)
+    }
+
+    async fn open_kept(&self, driver: &DriverHandle) -> Option<Opened> {
+        if !self.reads_kept {
+            return None;
+        }
+        let log = LogKey::of(&self.instance).find(driver).await?;
+        // The last lines can outlast the kept log, as those of a monthly run do.
+        if kept::has_no_lines(&log)
+            && let Some(last_lines) = self.open_last_lines(driver, &self.query()).await
+        {
+            return Some(last_lines);
+        }
+        Some(Opened::Kept(log))
+    }
+
+    async fn open_engine(&self, driver: &DriverHandle) -> Result<Opened, Fault> {
+        let Instance { id, status, .. } = &self.instance;
+        let container = status.container_id.clone().unwrap_or_else(|| id.to_string());
+        let engine = driver.connected_engine().await.ok_or_else(|| {
+            Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
+                .with_engine_operation("logs")
+        })?;
+        let mut query = self.query();
+        if let Some(EndedRun { until }) = self.ended_run {
+            let narrowed = driver.ended_run(&engine, &container, LogQuery { until, ..query });
+            query =
+                engine.unless_stalled(&container, narrowed).await.map_err(|error| fault(&error))?;
+        }
+        let mut rotated_before_ns = None;
+        if self.reads_kept && self.tail.is_none() {
+            // This comes first, because an engine may make a second read wait for an open one.
+            let found =
+                engine.unless_stalled(&container, self.find_rotation(&engine, &container, &query));
+            rotated_before_ns = found.await.map_err(|error| fault(&error))?;
+        }
+        match engine.logs(&container, query.clone()).await {
+            Ok(lines) if self.reads_kept => Ok(Opened::Engine { lines, rotated_before_ns }),
+            Ok(lines) => {
+                let is_whole = self.since.is_none() && self.tail.is_none();
+                let is_cut = is_whole && engine.has_rotated_log(&container).await;
+                Ok(Opened::LastLines { lines, is_cut })
+            }
+            // The driver may have saved the logs before it removed the container.
+            Err(error @ LogError::Missing(_)) => {
+                self.open_last_lines(driver, &query).await.ok_or_else(|| fault(&error))
+            }
+            Err(error) => Err(fault(&error)),
+        }
+    }
+
+    async fn open_last_lines(&self, driver: &DriverHandle, query: &LogQuery) -> Option<Opened> {
+        let (lines, is_cut) = driver.kept_logs(&self.instance.id, query).await?;
+        Some(Opened::LastLines { lines, is_cut })
+    }
+
+    /// Returns the time of the log's first line, if `query` may have selected lines before it.
+    async fn find_rotation(
+        &self,
+        engine: &Engine,
+        container: &str,
+        query: &LogQuery,
+    ) -> Option<u64> {
+        if !engine.has_rotated_log(container).await {
+            return None;
+        }
+        let mut lines = engine.logs(container, LogQuery::default()).await.ok()?;
+        let last_ns = lines.next().await?.ok()?.ts_ns;
+        let rotated = Span { last_ns, ..Span::between(Some(self.instance.created_at), None) };
+        rotated.overlaps(Span::between(query.since, query.until)).then_some(rotated.last_ns)
+    }
+}
+
+fn entries(lines: LogStream, mut is_cut: bool, replica: ReplicaId, host: String) -> LogEntries {
+    let entries = lines.map(move |line| {
+        let line = view(line.map_err(|error| fault(&error))?, &replica, &host);
+        Ok(LogEntry { line, is_cut: std::mem::take(&mut is_cut) })
+    });
+    entries.boxed()
+}
+
+/// Gives a follower the rest of a removed container. A gap that is not at the start ends the read.
+fn kept_entries(items: KeptStream, replica: ReplicaId, host: String) -> LogEntries {
+    let mut is_cut = false;
+    let mut entry = move |item| match item {
+        KeptItem::Line(line) => {
+            let line = view(line, &replica, &host);
+            Some(Ok(LogEntry { line, is_cut: std::mem::take(&mut is_cut) }))
+        }
+        KeptItem::Gap(gap) => match gap.cause {
+            GapCause::Rotated | GapCause::Expired | GapCause::OverSize | GapCause::DiskShort => {
+                is_cut = true;
+                None
+            }
+            cause => Some(Err(Fault::new(ErrorCode::NotFound, kept::explain(&cause)))),
+        },
+    };
+    items.filter_map(move |item| ready(entry(item))).boxed()
 }
 
 fn view(line: jaco_runtime::LogLine, replica: &ReplicaId, host: &str) -> LogLine {
@@ -145,12 +256,6 @@ fn view(line: jaco_runtime::LogLine, replica: &ReplicaId, host: &str) -> LogLine
         },
         line: line.line,
     }
-}
-
-/// Formats RFC 3339 with nanoseconds, as Docker does.
-fn rfc3339(ns: u64) -> String {
-    let seconds = WallMs(ns / 1_000_000).to_string();
-    format!("{}.{:09}Z", seconds.trim_end_matches('Z'), ns % 1_000_000_000)
 }
 
 fn fault(error: &LogError) -> Fault {

@@ -1,9 +1,9 @@
 //! `jaco job`: lists runs, shows their logs and cancels them.
 
 use crate::connect::client::Client;
-use crate::connect::log_stream;
+use crate::connect::log_flags::{self, LogFlags};
 use crate::connect::reconnect::or_too_old;
-use crate::output::{Table, notice, one_line, short_time, show, show_item, state};
+use crate::output::{Table, notice, one_line, short_time, show, state};
 use crate::time::{format_span, now};
 use crate::wait::progress::parse_timeout;
 use crate::wait::runs;
@@ -49,9 +49,19 @@ struct Logs {
     /// keep printing new lines until the run ends
     #[argh(switch, short = 'f')]
     follow: bool,
-    /// show only this many lines from the end
+    /// show only lines since this time: an age such as 5m, a date or time (UTC by default), or Unix
+    /// seconds
+    #[argh(option, arg_name = "TIME")]
+    since: Option<String>,
+    /// show only lines before this time, written as for --since
+    #[argh(option, arg_name = "TIME")]
+    until: Option<String>,
+    /// show only this many lines from the end, or `all`
     #[argh(option, short = 'n', arg_name = "N")]
-    tail: Option<u64>,
+    tail: Option<String>,
+    /// show only lines that match this regular expression
+    #[argh(option, arg_name = "PATTERN")]
+    grep: Option<String>,
     /// show the timestamp of each line
     #[argh(switch, short = 't')]
     timestamps: bool,
@@ -146,8 +156,15 @@ fn table(globals: &Globals, runs: &[RunView], now: u64) -> String {
 
 fn logs(globals: &Globals, client: &Client, verb: &Logs) -> Outcome {
     let word = &verb.run;
+    let request = log_request(verb, word)?;
     if runs::is_id(word) {
-        return print_log(globals, client, verb, client.call(GetRun { id: word.clone() })?);
+        return match client.call(GetRun { id: word.clone() }) {
+            // A node may keep the log of a run that the cluster no longer lists.
+            Err(failure) if failure.is(ErrorCode::NotFound) && request.history.is_some() => {
+                print_lines(globals, client, verb, request)
+            }
+            run => print_log(globals, client, verb, run?),
+        };
     }
     let mut runs = select(globals, client, Some(word))?;
     let Some(run) = latest(&runs).cloned() else {
@@ -196,14 +213,25 @@ fn print_log(globals: &Globals, client: &Client, verb: &Logs, run: RunView) -> O
     {
         notice(globals, &format!("{} has not started: {}", run.run, one_line(reason)));
     }
-    let targets = vec![run.run];
     let follow = verb.follow && !run.ended;
-    let request = LogsRequest { targets, follow, tail: verb.tail, ..LogsRequest::default() };
-    let read = log_stream::read(globals, client, request, |line| {
+    print_lines(globals, client, verb, LogsRequest { follow, ..log_request(verb, &run.run)? })
+}
+
+fn log_request(verb: &Logs, run: &str) -> Result<LogsRequest, Failure> {
+    let flags = LogFlags {
+        since: verb.since.as_deref(),
+        until: verb.until.as_deref(),
+        tail: verb.tail.as_deref(),
+        grep: verb.grep.as_deref(),
+    };
+    Ok(LogsRequest { targets: vec![run.to_owned()], ..flags.request(now())? })
+}
+
+fn print_lines(globals: &Globals, client: &Client, verb: &Logs, request: LogsRequest) -> Outcome {
+    log_flags::print(globals, client, request, |line| {
         let ts = if verb.timestamps { format!("{} ", line.ts) } else { String::new() };
-        show_item(globals, &line, || format!("{ts}{}\n", line.line));
-    });
-    client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+        format!("{ts}{}\n", line.line)
+    })
 }
 
 /// Returns the last run that has started, or else the last one that could not.

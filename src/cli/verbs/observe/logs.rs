@@ -1,15 +1,12 @@
 //! `jaco logs`: prints the container logs of replicas.
 
 use crate::connect::client::Client;
-use crate::connect::log_stream;
-use crate::output::show_item;
-use crate::time::{now, parse_time_flag};
+use crate::connect::log_flags::{self, LogFlags};
+use crate::time::now;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::LogsRequest;
 use jaco_endpoints::view::LogLine;
-use jaco_model::{ErrorCode, WallMs};
-use regex_lite::Regex;
 
 /// show the logs of services, from all nodes
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -28,9 +25,9 @@ pub(crate) struct Logs {
     /// show only lines before this time, written as for --since
     #[argh(option, arg_name = "TIME")]
     until: Option<String>,
-    /// show only this many lines from the end of each replica's log (default: all)
-    #[argh(option, short = 'n', arg_name = "N", default = "String::from(\"all\")")]
-    tail: String,
+    /// show only this many lines from the end of each replica's logs, or `all`
+    #[argh(option, short = 'n', arg_name = "N")]
+    tail: Option<String>,
     /// show only lines that match this regular expression
     #[argh(option, arg_name = "PATTERN")]
     grep: Option<String>,
@@ -46,8 +43,6 @@ pub(crate) struct Logs {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Logs) -> Outcome {
-    let grep = verb.grep.as_deref().map(Regex::new).transpose();
-    let grep = grep.map_err(|error| Failure::usage(format!("--grep: {error}")))?;
     let mut request = request(&verb, now())?;
     for given in &verb.targets {
         request.targets.push(project::target(globals, client, Some(given))?);
@@ -55,12 +50,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Logs) -> Outcome {
     if request.targets.is_empty() {
         request.targets.push(project::target(globals, client, None)?);
     }
-    let read = log_stream::read(globals, client, request, |line| {
-        if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) {
-            show_item(globals, &line, || text(&verb, &line));
-        }
-    });
-    client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+    log_flags::print(globals, client, request, |line| text(&verb, line))
 }
 
 /// Checks the flags, and returns the request without its targets.
@@ -68,30 +58,13 @@ fn request(verb: &Logs, now: u64) -> Result<LogsRequest, Failure> {
     if verb.follow && verb.previous {
         return Err(Failure::usage("--previous cannot be combined with --follow"));
     }
-    let tail = match verb.tail.as_str() {
-        "all" => None,
-        number => Some(number.parse::<u64>().map_err(|_| {
-            Failure::usage(format!("--tail: {number} is neither a number nor all"))
-        })?),
+    let flags = LogFlags {
+        since: verb.since.as_deref(),
+        until: verb.until.as_deref(),
+        tail: verb.tail.as_deref(),
+        grep: verb.grep.as_deref(),
     };
-    let since = parse_time_flag("--since", verb.since.as_deref(), now)?;
-    let until = parse_time_flag("--until", verb.until.as_deref(), now)?;
-    if let (Some(since), Some(until)) = (since, until)
-        && since > until
-    {
-        let since = WallMs(since);
-        let until = WallMs(until);
-        let message = format!("--since ({since}) is later than --until ({until})");
-        return Err(Failure::usage(message));
-    }
-    Ok(LogsRequest {
-        follow: verb.follow,
-        previous: verb.previous,
-        since,
-        until,
-        tail,
-        ..LogsRequest::default()
-    })
+    Ok(LogsRequest { follow: verb.follow, previous: verb.previous, ..flags.request(now)? })
 }
 
 /// Formats a line as `[<replica>@<host>] <text>`.
@@ -132,6 +105,17 @@ mod tests {
     fn a_tail_is_a_number_or_all() {
         assert!(request(&parse(&["shop", "--tail", "10"]), 0).is_ok());
         assert!(request(&parse(&["shop", "--tail", "ten"]), 0).is_err());
+    }
+
+    #[test]
+    fn only_a_flag_that_selects_lines_asks_for_the_history() {
+        let has_history = |args: &[&str]| request(&parse(args), 9_000).unwrap().history.is_some();
+        for args in
+            [["--since", "1s"], ["--until", "1s"], ["-n", "5"], ["-n", "all"], ["--grep", "a"]]
+        {
+            assert!(has_history(&args), "{args:?}");
+        }
+        assert!(!has_history(&["-f", "-t"]) && !has_history(&["--previous"]));
     }
 
     #[test]

@@ -100,7 +100,9 @@ fn follow_logs(c: &Cluster, browser: &mut Browser) -> Result<()> {
     print("the till is closed")?;
     browser.call("followsTo", json!(["the till is closed"]))?;
     // Orders 7 and 70 to 79.
-    browser.call("highlights", json!(["order 7", 11])).map(drop)
+    browser.call("highlights", json!(["order 7", 11]))?;
+    c.node(0).ok(&["restart", "shop/worker"])?;
+    browser.call("findsKeptLines", json!([])).map(drop)
 }
 
 /// Writes lines to the standard output of a container.

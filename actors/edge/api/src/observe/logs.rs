@@ -1,8 +1,13 @@
 //! The endpoints for logs: the lines of many replicas, merged as they arrive.
+//!
+//! A request with `history` first gets the earlier lines from all nodes, merged by time (ADR 0104).
 
+mod grep;
+mod kept;
 mod merge;
 mod roster;
 mod run_logs;
+mod sources;
 
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
@@ -10,8 +15,10 @@ use crate::server::response::{ApiResult, invalid_field, not_found};
 use crate::server::stream::LineStream;
 use crate::server::target::Target;
 use futures_util::StreamExt;
+use grep::Grep;
 use jaco_endpoints::view::{ErrorBody, LogItem};
 use jaco_endpoints::{GetLogs, LogEvent, LogsQuery, LogsRequest, StreamLogs};
+use jaco_inspect::LineFilter;
 use jaco_model::access::Rights;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
@@ -37,7 +44,8 @@ impl Handle for GetLogs {
     ) -> ApiResult<LineStream<LogItem>> {
         let LogsQuery { target, follow, since, until, tail, previous } = self.query;
         let targets = vec![target];
-        let request = LogsRequest { targets, follow, since, until, tail, previous, resume: None };
+        let request =
+            LogsRequest { targets, follow, since, until, tail, previous, ..LogsRequest::default() };
         let events = open(api, context.caller.rights, request).await?;
         let items = events.filter_map(move |event| ready(item(event, follow)));
         // A followed stream of this endpoint ends at the limit of streams.
@@ -62,10 +70,15 @@ fn item(event: LogEvent, is_followed: bool) -> Option<LogItem> {
     }
     match event {
         LogEvent::Line { line, .. } => Some(LogItem::Log(line)),
+        LogEvent::HistoryLine(found) => Some(LogItem::Log(found.line)),
         LogEvent::Gap(error) | LogEvent::Interrupted(error) | LogEvent::Failed(error) => {
             Some(LogItem::Failed(ErrorBody { error, errors: Vec::new() }))
         }
-        LogEvent::Positions(_) | LogEvent::Resumed(_) | LogEvent::Stale(_) | LogEvent::End => None,
+        LogEvent::Positions(_)
+        | LogEvent::Resumed(_)
+        | LogEvent::Stale(_)
+        | LogEvent::HistoryEnd {}
+        | LogEvent::End => None,
     }
 }
 
@@ -81,29 +94,55 @@ async fn open(
     if request.resume.is_some() && !request.follow {
         return Err(invalid_field("resume", "conflict", "resume needs follow").into());
     }
+    let filter = request.grep.as_deref().map(LineFilter::new).transpose();
+    let filter =
+        filter.map_err(|reason| invalid_field("grep", "format", format!("grep: {reason}")))?;
     // The node that has served the client before may be ahead of this one.
     let is_current = request.resume.is_none() || merge::catch_up(&api).await;
     let state = api.state()?;
     let targets = targets(&state, &request)?;
     targets.iter().try_for_each(|target| run_logs::check_named(&state, &rights, target))?;
-    let roster = match request.resume.take() {
-        Some(positions) => Roster::resumed(targets, rights, positions),
-        None if request.previous => Roster::of_previous_runs(targets, rights, &state),
-        None => Roster::new(targets, rights, &state),
+    let mut roster = match request.resume.take() {
+        Some(positions) => Roster::resumed(targets, rights.clone(), positions),
+        None if request.previous => Roster::of_previous_runs(targets, rights.clone(), &state),
+        None => Roster::new(targets, rights.clone(), &state),
     };
-    let may_wait = request.follow && (roster.is_resumed || !roster.is_exhausted());
-    if !may_wait && !roster.has_container(&state) {
-        let what = if request.previous {
-            "no ended container"
-        } else if roster.has_only_ended_runs(&state) {
-            "no log, because it was never started"
-        } else {
-            "no container yet"
-        };
-        let name = request.targets.join(", ");
-        return Err(not_found("container", &name, format!("{name} has {what}")).into());
+    let has_container = check_container(&state, &request, &roster);
+    let mut history = None;
+    if reads_history(&request) {
+        if request.follow && !roster.is_resumed {
+            roster.keep_only_present(&state);
+        }
+        history = Some(sources::gather(&api, &state, &rights, &request, &roster).await?);
     }
-    Ok(merge::merge(api, request, roster, is_current))
+    if history.as_ref().is_none_or(|sources| sources.logs.is_empty() && sources.unlisted.is_empty())
+    {
+        has_container?;
+    }
+    let events = merge::merge(api, request, roster, history, is_current);
+    let Some(mut grep) = filter.map(Grep::new) else { return Ok(events) };
+    Ok(events.filter_map(move |event| ready(grep.pass(event))).boxed_local())
+}
+
+fn reads_history(request: &LogsRequest) -> bool {
+    request.history.as_ref().is_some_and(|history| !history.ended)
+}
+
+/// Refuses a request that has no log to read or to wait for.
+fn check_container(state: &State, request: &LogsRequest, roster: &Roster) -> Result<(), Fault> {
+    let may_wait = request.follow && (roster.is_resumed || !roster.is_exhausted());
+    if may_wait || roster.has_container(state) {
+        return Ok(());
+    }
+    let what = if request.previous {
+        "no ended container"
+    } else if roster.has_only_ended_runs(state) {
+        "no log, because it was never started"
+    } else {
+        "no container yet"
+    };
+    let name = request.targets.join(", ");
+    Err(not_found("container", &name, format!("{name} has {what}")))
 }
 
 /// Parses the targets. A resumed stream goes on as long as one of them still exists.
@@ -113,5 +152,9 @@ fn targets(state: &State, request: &LogsRequest) -> Result<Vec<Target>, Fault> {
     }
     let parsed = request.targets.iter().map(|target| Target::parse(state, target));
     let known: Vec<Target> = parsed.clone().flatten().collect();
+    if reads_history(request) && !request.previous {
+        // The others are checked against the kept logs.
+        return Ok(known);
+    }
     if request.resume.is_some() && !known.is_empty() { Ok(known) } else { parsed.collect() }
 }

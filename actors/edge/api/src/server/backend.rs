@@ -10,7 +10,7 @@ use jaco_endpoints::view::{
     UploadedBackupView, WhyQuestion, WhyView,
 };
 use jaco_images::{Lookup, ResolvedImage, WantedImage};
-use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
+use jaco_inspect::{Inventory, InventoryRequest, LogNodes, MeasureUsage, Usages};
 use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_model::access::Rights;
 use jaco_model::catalog::{Catalog, ExportForm};
@@ -283,8 +283,8 @@ pub trait Backend: Send + Sync + 'static {
     fn listeners(&self, nodes: Vec<NodeId>, listeners: Vec<Listener>)
     -> BoxFuture<ListenerAnswers>;
 
-    /// Log lines of one instance.
-    fn logs(&self, instance: &Instance, host: &str, selection: Selection) -> LogEntries;
+    /// The logs of all nodes.
+    fn logs(&self) -> Arc<dyn LogNodes>;
 
     /// Opens a session with an instance. Takes pieces of frames, and returns whole ones.
     fn session(&self, instance: &Instance, work: Work, input: ByteStream) -> ByteStream;

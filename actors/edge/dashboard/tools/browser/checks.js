@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import * as charts from "./charts.js";
 import * as guards from "./guards.js";
+import { searchKeptLog } from "./logs.js";
 import { DESKTOP, eventually, PHONE, Tab } from "./tab.js";
 import { checkVerdicts } from "./verdicts.js";
 
@@ -218,9 +219,9 @@ export async function holdsStillForANewLine() {
   assert(await isOnScreen("order 1 is"), "a new line has moved the log");
 }
 
-export function followAgain() {
-  return tab.page.locator("#follow").click();
-}
+export const followAgain = () => tab.page.locator("#follow").click();
+
+export const findsKeptLines = () => searchKeptLog(tab);
 
 /**
  * @param {string} words

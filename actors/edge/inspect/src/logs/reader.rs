@@ -29,7 +29,10 @@ use tokio::time::{sleep, timeout};
 const TAILS: [Option<u64>; 5] = [Some(64), Some(512), Some(4_096), Some(32_768), None];
 
 /// The pause between attempts, and between checks of a silent read.
-const RETRY_EVERY: Duration = Duration::from_secs(1);
+pub(super) const RETRY_EVERY: Duration = Duration::from_secs(1);
+
+const ROTATED: &str = "the log was rotated, or removed with its container";
+const CUT: &str = "the log no longer has its first lines";
 
 /// The facts about an instance that its reader acts on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +55,19 @@ pub enum Reach {
     Silent,
     /// The node has left the cluster.
     Removed,
+}
+
+impl Reach {
+    /// Fails if a request to the node is futile.
+    pub(super) fn check(self, host: &str) -> Result<(), Fault> {
+        let reason = match self {
+            // The engine may be back before the state says so.
+            Reach::Answers | Reach::LacksEngine => return Ok(()),
+            Reach::Silent => "the node cannot be reached",
+            Reach::Removed => "the node has left the cluster",
+        };
+        Err(Fault::new(ErrorCode::NodeUnreachable, format!("{host}: {reason}")))
+    }
 }
 
 /// Opens one read of a log.
@@ -183,7 +199,8 @@ impl LogReader {
             let is_doubted =
                 continuity.as_mut().is_some_and(|continuity| continuity.doubts(&line, is_new));
             if is_cut && self.cursor().is_none() && self.expects_first_lines() {
-                self.report_gap("the log no longer has its first lines", Some(&line.ts)).await;
+                let reason = if self.wanted.reads_kept { ROTATED } else { CUT };
+                self.report_gap(reason, Some(&line.ts)).await;
             }
             match verdict {
                 Verdict::Old => {}
@@ -266,13 +283,13 @@ impl LogReader {
             }
             is_short = Some(seen) < tail;
         }
-        let reason = "the log was rotated, or removed with its container";
-        self.report_gap(reason, next.as_deref()).await;
+        self.report_gap(ROTATED, next.as_deref()).await;
         Ok((None, Skip::Through { ts: cursor.ts }))
     }
 
     fn open(&self, subject: &LogSubject, selection: Selection) -> Result<Read, Fault> {
-        check_reach(subject)?;
+        subject.reach.check(&subject.host)?;
+        let selection = Selection { reads_kept: self.wanted.reads_kept, ..selection };
         Ok(Read {
             opened: selection.query.follow.then(|| Run::of(subject)),
             entries: (self.open)(subject, selection),
@@ -415,7 +432,7 @@ impl Read {
                 return entry.transpose();
             }
             let subject = self.subject.borrow();
-            check_reach(&subject)?;
+            subject.reach.check(&subject.host)?;
             if subject.reach == Reach::LacksEngine {
                 let message = format!("{}: the Docker Engine does not answer", subject.host);
                 return Err(Fault::new(ErrorCode::DockerError, message));
@@ -442,16 +459,6 @@ impl Run {
             is_over: subject.is_gone || subject.is_last,
         }
     }
-}
-
-fn check_reach(subject: &LogSubject) -> Result<(), Fault> {
-    let reason = match subject.reach {
-        // The engine may be back before the state says so.
-        Reach::Answers | Reach::LacksEngine => return Ok(()),
-        Reach::Silent => "the node cannot be reached",
-        Reach::Removed => "the node has left the cluster",
-    };
-    Err(Fault::new(ErrorCode::NodeUnreachable, format!("{}: {reason}", subject.host)))
 }
 
 fn timestamp(at: WallMs) -> String {

@@ -1,4 +1,7 @@
 //! Runs a reader for each instance of a [`Roster`], and keeps the readers informed of the state.
+//!
+//! With a history, the readers wait until it has been sent. They only follow, so a request that does
+//! not follow then has none.
 
 use super::roster::{Roster, find, has_earlier_run, is_present};
 use super::run_logs;
@@ -9,11 +12,14 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
 use jaco_endpoints::{LogEvent, LogPosition, LogPositions, LogsRequest};
-use jaco_inspect::{LogQuery, LogReader, LogSubject, OpenLog, Reach, Selection};
+use jaco_inspect::{
+    HistoryReader, LineSelection, LogQuery, LogReader, LogSubject, OpenLog, Reach, Selection,
+    Sources,
+};
 use jaco_model::entity::Instance;
-use jaco_model::{InstanceId, WallMs};
+use jaco_model::{InstanceId, NodeId, WallMs};
 use jaco_state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
@@ -35,12 +41,13 @@ pub(super) fn merge(
     api: Arc<Api>,
     request: LogsRequest,
     roster: Roster,
+    sources: Option<Sources>,
     is_current: bool,
 ) -> LineStream<LogEvent> {
     let (events, mut queue) = mpsc::channel(QUEUED_MAX);
-    let (readers, running, gone) = Default::default();
-    let merge = Merge { api, request, roster, is_current, events, readers, running, gone };
-    let work = merge.run().into_stream().filter_map(|()| ready(None));
+    let (history, readers, running, gone) = Default::default();
+    let merge = Merge { api, request, roster, history, is_current, events, readers, running, gone };
+    let work = merge.run(sources).into_stream().filter_map(|()| ready(None));
     stream::select(stream::poll_fn(move |cx| queue.poll_recv(cx)), work).boxed_local()
 }
 
@@ -58,6 +65,8 @@ struct Merge {
     api: Arc<Api>,
     request: LogsRequest,
     roster: Roster,
+    /// Changes once, to the result of [`HistoryReader::run`].
+    history: Option<watch::Receiver<BTreeSet<InstanceId>>>,
     /// The state is at least as new as the roster.
     is_current: bool,
     events: mpsc::Sender<LogEvent>,
@@ -75,10 +84,14 @@ struct Reader {
 }
 
 impl Merge {
-    async fn run(mut self) {
+    async fn run(mut self, sources: Option<Sources>) {
         let mut states = self.api.states.clone();
         if self.request.follow {
             self.send(LogEvent::Positions(self.roster.positions())).await;
+        }
+        let has_readers = self.request.follow || sources.is_none();
+        if let Some(sources) = sources {
+            self.start_history(sources);
         }
         let mut beat = Instant::now();
         let mut leader_seen = Some(Instant::now());
@@ -89,7 +102,7 @@ impl Merge {
             let was_last = is_last;
             is_last |= !self.request.follow || has_passed(&self.api, self.request.until);
             is_last |= self.is_current && self.roster.has_only_ended_runs(&state);
-            if !was_last {
+            if has_readers && !was_last {
                 self.add_readers(&state, is_last).await;
             }
             self.inform_readers(&state, is_last);
@@ -129,6 +142,28 @@ impl Merge {
         }
     }
 
+    fn start_history(&mut self, sources: Sources) {
+        let selection = LineSelection {
+            since: self.request.since.map(WallMs),
+            until: self.request.until.map(WallMs),
+            tail: self.request.tail,
+            grep: self.request.grep.clone(),
+        };
+        let api = self.api.clone();
+        let reach = move |node: &NodeId| {
+            reach(&api.states.current(), &api.backend.peer_reachability(), node)
+        };
+        let reader =
+            HistoryReader::new(self.api.backend.logs(), reach, selection, self.events.clone());
+        let received = self.request.history.clone().unwrap_or_default();
+        let (result, history) = watch::channel(BTreeSet::new());
+        self.history = Some(history);
+        self.running.push(Box::pin(async move {
+            result.send_replace(reader.run(sources, received).await);
+            None
+        }));
+    }
+
     async fn add_readers(&mut self, state: &State, is_last: bool) {
         let is_resumed = self.roster.is_resumed;
         if self.request.follow && self.is_current {
@@ -162,7 +197,7 @@ impl Merge {
         &mut self,
         state: &State,
         instance: &Instance,
-        start: (LogPosition, bool),
+        (mut position, is_resumed): (LogPosition, bool),
         is_last: bool,
     ) {
         let LogsRequest { follow, since, until, tail, previous, .. } = self.request;
@@ -175,11 +210,12 @@ impl Merge {
         let id = instance.id.clone();
         let (subject, facts) =
             watch::channel(LogSubject { instance, host, reach, is_gone: false, is_last });
-        let backend = self.api.backend.clone();
+        let nodes = self.api.backend.logs();
         let open: OpenLog =
-            Box::new(move |subject, wanted| backend.logs(&subject.instance, &subject.host, wanted));
-        let wanted = Selection { query, is_ended_run };
-        let reader = LogReader::new(open, wanted, facts, start, self.events.clone());
+            Box::new(move |subject, wanted| nodes.read(&subject.instance, &subject.host, wanted));
+        let wanted = Selection { query, is_ended_run, reads_kept: self.request.history.is_some() };
+        let events = self.events.clone();
+        let history = self.history.clone();
         // An older instance goes first, unless the two run side by side.
         let runs = |id| {
             state.instances.get(id).is_some_and(|instance| instance.status.state.has_process())
@@ -197,10 +233,18 @@ impl Merge {
         let (waiting, is_waiting) = watch::channel(false);
         self.readers.insert(id.clone(), Reader { subject, is_waiting });
         self.running.push(Box::pin(async move {
+            if let Some(mut history) = history
+                && history.changed().await.is_ok()
+                && position == LogPosition::Tail
+                && history.borrow().contains(&id)
+            {
+                position = LogPosition::Start;
+            }
             for mut is_waiting in older {
                 // An error means that its reader has ended.
                 let _ = is_waiting.wait_for(|is_waiting| *is_waiting).await;
             }
+            let reader = LogReader::new(open, wanted, facts, (position, is_resumed), events);
             reader.run(waiting).await.then_some(id)
         }));
     }
@@ -210,7 +254,7 @@ impl Merge {
         for (id, reader) in &self.readers {
             reader.subject.send_if_modified(|old| {
                 let instance = find(state, id).as_deref().unwrap_or(&old.instance).clone();
-                let reach = reach(state, &peers, &instance);
+                let reach = reach(state, &peers, &instance.node);
                 let is_gone = !is_present(state, id);
                 let host = jaco_state::host_of(state, &instance.node);
                 let new = LogSubject { instance, host, reach, is_gone, is_last };
@@ -247,10 +291,10 @@ impl Merge {
     }
 }
 
-fn reach(state: &State, peers: &PeerReachability, instance: &Instance) -> Reach {
-    match state.nodes.get(&instance.node) {
+fn reach(state: &State, peers: &PeerReachability, id: &NodeId) -> Reach {
+    match state.nodes.get(id) {
         None => Reach::Removed,
-        Some(_) if peers.is_silent(&instance.node) => Reach::Silent,
+        Some(_) if peers.is_silent(id) => Reach::Silent,
         Some(node) if node.lacks_engine() => Reach::LacksEngine,
         Some(_) => Reach::Answers,
     }

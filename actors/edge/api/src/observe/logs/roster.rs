@@ -66,6 +66,31 @@ impl Roster {
         self.positions.iter().map(|(id, position)| (id.to_string(), position.clone())).collect()
     }
 
+    /// Returns the instances of the targets that have had a container, including the ended ones.
+    pub(super) fn with_containers<'s>(
+        &self,
+        state: &'s State,
+    ) -> impl Iterator<Item = Cow<'s, Instance>> {
+        selected(&self.targets, &self.rights, state).filter(|instance| has_container(instance))
+    }
+
+    pub(super) fn reads(&self, id: &InstanceId) -> bool {
+        self.positions.contains_key(id) && !self.has_ended(id)
+    }
+
+    pub(super) fn has_ended(&self, id: &InstanceId) -> bool {
+        self.positions.get(id) == Some(&LogPosition::End)
+    }
+
+    /// Leaves the logs that no longer grow to the history.
+    pub(super) fn keep_only_present(&mut self, state: &State) {
+        for (id, position) in &mut self.positions {
+            if !is_present(state, id) {
+                *position = LogPosition::End;
+            }
+        }
+    }
+
     /// Returns true if there is a log to read.
     pub(super) fn has_container(&self, state: &State) -> bool {
         self.unread(state).next().is_some()

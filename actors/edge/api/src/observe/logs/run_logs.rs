@@ -9,7 +9,7 @@ use jaco_model::access::Rights;
 use jaco_model::entity::{
     Desired, Instance, InstanceState, InstanceStatus, Run, RunState, Slot, Trigger,
 };
-use jaco_model::{Fault, InstanceId};
+use jaco_model::{DeploymentName, Fault, InstanceId, ServiceName};
 use jaco_queries::check_run_output;
 use jaco_state::State;
 
@@ -50,9 +50,16 @@ pub(super) fn is_history_of(state: &State, target: &Target, run: &Run) -> bool {
 
 /// Returns true if the run's service is scheduled, and so has no replicas.
 fn has_only_runs(state: &State, run: &Run) -> bool {
-    let service =
-        state.current(&run.deployment).and_then(|record| record.spec.services.get(&run.service));
-    service.is_some_and(|service| service.is_scheduled()) && run.trigger != Trigger::Revision
+    is_scheduled(state, &run.deployment, &run.service) && run.trigger != Trigger::Revision
+}
+
+pub(super) fn is_scheduled(
+    state: &State,
+    deployment: &DeploymentName,
+    service: &ServiceName,
+) -> bool {
+    let service = state.current(deployment).and_then(|record| record.spec.services.get(service));
+    service.is_some_and(|service| service.is_scheduled())
 }
 
 /// Returns the run beside the replicas that has this log.

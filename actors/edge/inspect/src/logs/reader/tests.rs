@@ -69,7 +69,8 @@ impl Follower {
         let (subject, (sender, events)) = (watch::Sender::new(subject), mpsc::channel(100_000));
         let source = log.clone();
         let open: OpenLog = Box::new(move |_, wanted| source.borrow_mut().read(wanted.query));
-        let wanted = Selection { query: LogQuery { follow: true, ..query }, is_ended_run: false };
+        let wanted =
+            Selection { query: LogQuery { follow: true, ..query }, ..Selection::default() };
         let reader =
             LogReader::new(open, wanted, subject.subscribe(), (position.clone(), false), sender);
         let (numbers, gaps, warnings) = Default::default();
