@@ -35,8 +35,8 @@ const PARTS: [PartSpec<Part>; 2] = [
         Part::Search,
         "One node keeps the access logs of eight containers, which the benchmark writes in Docker's \
          place. `jaco logs --grep` and `zstd -dc | grep -E` search the same cached files in turns, \
-         and must find as many lines. Times are medians. The growth is the daemon's peak during all \
-         searches. Access times show the files that `--since` reads.",
+         and must find as many lines. Times are medians. The growth is the daemon's peak while it \
+         keeps and searches them. Access times show the files that `--since` reads.",
     ),
 ];
 
@@ -92,8 +92,10 @@ impl Logs {
         let mut with = Vec::new();
         for _ in 0..self.rounds {
             without.push(rollout_ms(node, "logs.max_size=0")?);
+            let since = next_second()?;
             with.push(rollout_ms(node, "logs.max_size-")?);
-            ensure!(count_matches(node, &["--grep", "ERROR"])? > 0, "no log was kept");
+            let kept = count_matches(node, &["--since", &since, "--grep", "ERROR"])?;
+            ensure!(kept > 0, "no log was kept");
         }
         let name = "rollout of replicas with full logs";
         let figure = Figure::new(name, median(&mut with), "ms", Goal::RatioAtMost(1.1));
@@ -102,12 +104,12 @@ impl Logs {
 
     fn search(&self, node: &Node, reporter: &mut Reporter) -> Result<()> {
         deploy(node, json!({ "logging": { "options": { "max-size": "10g" } } }))?;
-        for _ in 0..GENERATIONS {
-            keep_text(node, self.megabytes * 1_000_000 / GENERATIONS)?;
-        }
         let pid = node.process().pid().context("the daemon has ended")?;
         let before = rss_mb(pid)?;
         reset_peak(pid)?;
+        for _ in 0..GENERATIONS {
+            keep_text(node, self.megabytes * 1_000_000 / GENERATIONS)?;
+        }
         for pattern in PATTERNS {
             reporter.record(&self.grep(node, pattern)?)?;
         }
@@ -170,6 +172,7 @@ fn keep_text(node: &Node, bytes: usize) -> Result<()> {
 
 fn count_matches(node: &Node, flags: &[&str]) -> Result<usize> {
     let run = node.jaco(&[&["logs", "shop"], flags].concat())?.exits(0)?;
+    ensure!(run.stderr.lines().all(|warning| warning.contains("rotated")), "{}", run.stderr);
     Ok(run.stdout.lines().count())
 }
 
@@ -186,9 +189,7 @@ fn kept_files(node: &Node) -> Result<Vec<PathBuf>> {
 
 fn older_files_read(node: &Node) -> Result<Figure> {
     let older = kept_files(node)?;
-    // `--since` is given in whole seconds.
-    sleep(Duration::from_secs(1));
-    let since = now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
+    let since = next_second()?;
     keep_text(node, FILE_BYTES)?;
     let mut files = kept_files(node)?;
     for file in &files {
@@ -199,6 +200,12 @@ fn older_files_read(node: &Node) -> Result<Figure> {
     ensure!(!files.is_empty(), "the file system records no access times");
     let count = files.iter().filter(|file| older.contains(file)).count();
     Ok(Figure::new("older files that --since reads", count as f64, "files", Goal::AtMost(0.0)))
+}
+
+/// Returns a value for `--since` that is later than all lines so far.
+fn next_second() -> Result<String> {
+    sleep(Duration::from_secs(1));
+    Ok(now().duration_since(UNIX_EPOCH)?.as_secs().to_string())
 }
 
 fn was_read(file: &Path) -> bool {
