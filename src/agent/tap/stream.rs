@@ -99,7 +99,8 @@ impl Stream<'_> {
     }
 
     fn receive_confirmations(&self) {
-        while let Ok((TapOrder::Confirm(position), _)) = self.daemon.receive() {
+        let mut orders = self.daemon.frames();
+        while let Ok((TapOrder::Confirm(position), _)) = orders.receive() {
             // The server would keep a position beyond its log, and let no commit before it wait.
             self.confirmed.fetch_max(position.min(self.received.load(SeqCst)), SeqCst);
             self.acknowledge();
