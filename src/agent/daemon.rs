@@ -78,7 +78,12 @@ impl Connection {
 
     /// Returns the reader of all further frames, for a connection on which commits wait.
     pub(crate) fn frames(&self) -> Frames<'_> {
-        Frames(BufReader::new(PolledSocket(&self.0)))
+        Frames(BufReader::new(PolledSocket(self)))
+    }
+
+    /// Returns true if a further frame has begun to arrive.
+    pub(crate) fn has_input(&self) -> bool {
+        rustix::io::ioctl_fionread(&self.0).is_ok_and(|bytes| bytes > 0)
     }
 
     /// Returns false once the daemon has closed the connection, and all its frames are received.
@@ -109,19 +114,19 @@ impl Frames<'_> {
 
     /// Returns true if a further frame has begun to arrive.
     pub(crate) fn has_input(&self) -> bool {
-        let PolledSocket(socket) = self.0.get_ref();
-        !self.0.buffer().is_empty()
-            || rustix::io::ioctl_fionread(socket).is_ok_and(|bytes| bytes > 0)
+        let PolledSocket(connection) = self.0.get_ref();
+        !self.0.buffer().is_empty() || connection.has_input()
     }
 }
 
 /// Waits in `poll`. Linux wakes a thread in `read` also whenever the other end takes a message.
-struct PolledSocket<'a>(&'a UnixStream);
+struct PolledSocket<'a>(&'a Connection);
 
 impl Read for PolledSocket<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        poll(&mut [PollFd::new(self.0, PollFlags::IN)], None)?;
-        self.0.read(buffer)
+        let Connection(socket) = self.0;
+        poll(&mut [PollFd::new(socket, PollFlags::IN)], None)?;
+        Ok(rustix::io::read(socket, buffer)?)
     }
 }
 

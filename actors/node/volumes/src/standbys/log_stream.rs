@@ -85,7 +85,7 @@ impl LogStream {
         let replies = replies(from_agent).inspect_ok(move |reply| record(&held, reply));
         let call = StreamLog { standby: self.place.id };
         let frames = self.volumes.cluster.rpc().duplex(&self.place.source, call, replies.boxed());
-        let held = Arc::clone(self.held);
+        let held = Arc::clone(&self.held);
         let frames = frames.inspect_ok(move |_| lock(&held).silent_since = now());
         deliver(frames.boxed(), to_agent).await
     }
