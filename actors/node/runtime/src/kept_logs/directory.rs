@@ -126,6 +126,7 @@ impl LogDirectory {
             container: format!("{instance}_{removed_ms}"),
             instance,
             position: StatePosition { epoch: epoch.parse().ok()?, index: index.parse().ok()? },
+            placed_at: removed_at,
             removed_at,
             life: Span::between(Some(removed_at), Some(removed_at)),
             is_packed: !files.contains(&self.raw()),
@@ -142,6 +143,7 @@ impl LogDirectory {
             }
         }
         log.life = log.span();
+        log.placed_at = WallMs(log.life.first_ns / 1_000_000);
         log.add_gap(log.life, GapCause::Damaged);
         Some(log)
     }

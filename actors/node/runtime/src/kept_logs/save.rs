@@ -98,6 +98,13 @@ fn of_labels(state: &State, found: &ContainerInspectResponse) -> Option<KeptLog>
     let labels = found.config.as_ref()?.labels.as_ref()?;
     let label = |label: Label| labels.get(label.key()).map(String::as_str);
     let instance = format!("{}.g{}", label(Label::ReplicaId)?, label(Label::Generation)?);
+    let instance: InstanceId = instance.parse().ok()?;
+    let mut past = state.replicas.get(&instance.replica).into_iter().flat_map(|slot| &slot.past);
+    let known = state.instances.get(&instance).map(AsRef::as_ref);
+    let placed_at = match known.or_else(|| past.find(|past| past.id == instance)) {
+        Some(known) => known.created_at,
+        None => found.created.as_deref().and_then(WallMs::parse_rfc3339).unwrap_or_else(now),
+    };
     let deployment = label(Label::Deployment)?.into();
     let service = label(Label::Service)?.into();
     let run = label(Label::Run).and_then(|id| state.runs.get(&RunId::new(id)));
@@ -107,7 +114,7 @@ fn of_labels(state: &State, found: &ContainerInspectResponse) -> Option<KeptLog>
     Some(KeptLog {
         run: run.map(|run| KeptRun::of(state, run)),
         position,
-        ..KeptLog::new(&deployment, &service, instance.parse().ok()?, now(), now())
+        ..KeptLog::new(&deployment, &service, instance, placed_at, now())
     })
 }
 

@@ -45,11 +45,17 @@ impl LogStore {
         self.0.states.get_or_init(|| states);
     }
 
-    /// Returns the wanted logs in the order of their removal. Packs those that are not yet packed.
-    pub async fn list(&self, wanted: impl Fn(&KeptLog) -> bool) -> Vec<Arc<KeptLog>> {
+    /// Returns the wanted logs in the order of their removal. Some may not be packed yet.
+    pub async fn peek(&self, wanted: impl Fn(&KeptLog) -> bool) -> Vec<Arc<KeptLog>> {
         let state = self.state();
         let mut logs = self.records().await;
         logs.retain(|log| wanted(log) && !log.is_erased(&state));
+        logs
+    }
+
+    /// Like [`LogStore::peek`], but packs the logs, so that they can be read.
+    pub async fn list(&self, wanted: impl Fn(&KeptLog) -> bool) -> Vec<Arc<KeptLog>> {
+        let logs = self.peek(wanted).await;
         for log in logs.iter().filter(|log| !log.is_packed) {
             self.pack(log).await;
         }

@@ -17,6 +17,8 @@ pub struct KeptLog {
     pub run: Option<KeptRun>,
     /// A state in which the instance existed, which orders the log with a deletion.
     pub position: StatePosition,
+    /// The cluster's time of the placement, which orders a replica's logs across nodes.
+    pub placed_at: WallMs,
     /// The node's time of the removal, from which the log's age counts.
     pub removed_at: WallMs,
     /// From the container's creation to its last exit.
@@ -88,7 +90,7 @@ impl KeptLog {
         deployment: &DeploymentName,
         service: &ServiceName,
         instance: InstanceId,
-        created_at: WallMs,
+        placed_at: WallMs,
         removed_at: WallMs,
     ) -> KeptLog {
         KeptLog {
@@ -98,8 +100,9 @@ impl KeptLog {
             container: String::new(),
             run: None,
             position: StatePosition::default(),
+            placed_at,
             removed_at,
-            life: Span::between(Some(created_at.min(removed_at)), Some(removed_at)),
+            life: Span::between(Some(placed_at.min(removed_at)), Some(removed_at)),
             is_packed: false,
             parts: Vec::new(),
             gaps: Vec::new(),

@@ -21,6 +21,7 @@ fn log(number: u64, service: u64, sizes: &[u64]) -> KeptLog {
         container: number.to_string(),
         run: None,
         position: Default::default(),
+        placed_at: WallMs(0),
         removed_at: WallMs(number),
         life: Span::at(number * 100),
         is_packed: true,
