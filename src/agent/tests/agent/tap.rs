@@ -343,10 +343,10 @@ fn the_flag_of_a_run_outlasts_its_end_but_no_session_of_a_single_user() {
         succeeds(
             command("pg_ctl").args(["stop", "-s", "-m", mode, "-D"]).arg(data).spawn().unwrap(),
         );
-        assert!(data.join(RUN_FLAG).exists(), "{mode}");
+        assert!(data.join(RUN_FLAG).try_exists().unwrap(), "{mode}");
         let single =
             command("postgres").args(["--single", "-D"]).arg(data).arg("postgres").output();
-        assert!(!data.join(RUN_FLAG).exists(), "{mode}: {single:?}");
+        assert!(!data.join(RUN_FLAG).try_exists().unwrap(), "{mode}: {single:?}");
     }
 }
 
