@@ -14,7 +14,7 @@ pub use nodes::LogNodes;
 pub use reader::{LogReader, LogSubject, OpenLog, Reach, gap};
 pub use search::{Found, LineSelection, MissingLines, SearchLog};
 
-use futures_util::{StreamExt, TryFutureExt};
+use futures_util::{StreamExt, TryFutureExt, stream};
 use jaco_endpoints::view::{LogLine, OutputStream};
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault, ReplicaId, WallMs};
@@ -226,23 +226,27 @@ fn entries(lines: LogStream, mut is_cut: bool, replica: ReplicaId, host: String)
     entries.boxed()
 }
 
-/// Gives a follower the rest of a removed container. A gap that is not at the start ends the read.
+/// Gives a follower the rest of a removed container. A gap at the start marks the first line, and
+/// any other is an error after the last.
 fn kept_entries(items: KeptStream, replica: ReplicaId, host: String) -> LogEntries {
     let mut is_cut = false;
+    let mut loss = None;
     let mut entry = move |item| match item {
-        KeptItem::Line(line) => {
+        Some(KeptItem::Line(line)) => {
             let line = view(line, &replica, &host);
             Some(Ok(LogEntry { line, is_cut: std::mem::take(&mut is_cut) }))
         }
-        KeptItem::Gap(gap) => match gap.cause {
-            GapCause::Rotated | GapCause::Expired | GapCause::OverSize | GapCause::DiskShort => {
+        Some(KeptItem::Gap(gap)) => {
+            if gap.cause == GapCause::Rotated || gap.cause.is_retention() {
                 is_cut = true;
-                None
+            } else {
+                loss = Some(Fault::new(ErrorCode::NotFound, kept::explain(&gap.cause)));
             }
-            cause => Some(Err(Fault::new(ErrorCode::NotFound, kept::explain(&cause)))),
-        },
+            None
+        }
+        None => loss.take().map(Err),
     };
-    items.filter_map(move |item| ready(entry(item))).boxed()
+    items.map(Some).chain(stream::iter([None])).filter_map(move |item| ready(entry(item))).boxed()
 }
 
 fn view(line: jaco_runtime::LogLine, replica: &ReplicaId, host: &str) -> LogLine {
@@ -309,6 +313,15 @@ mod tests {
         };
         assert_eq!((ask(false).until, ask(true).until), (None, Some(WallMs(7))));
         assert_eq!(ask(true).ended_run.unwrap().until, None);
+    }
+
+    #[tokio::test]
+    async fn a_follower_gets_the_lines_after_a_damaged_file_and_then_the_reason() {
+        let gap = jaco_runtime::Gap { span: Span::at(1), cause: GapCause::Damaged };
+        let line = jaco_runtime::LogLine { ts_ns: 2, stream: LogSource::Stdout, line: "a".into() };
+        let items = stream::iter([KeptItem::Gap(gap), KeptItem::Line(line)]).boxed();
+        let entries: Vec<_> = kept_entries(items, "r".into(), "h".into()).collect().await;
+        assert!(matches!(&entries[..], [Ok(_), Err(fault)] if fault.message.contains("damaged")));
     }
 
     pub(super) fn instance() -> Instance {
