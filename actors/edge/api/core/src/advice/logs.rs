@@ -81,7 +81,7 @@ fn unconfigured_hosts(names: &BTreeSet<&str>) -> Option<Advice> {
 fn older_containers(state: &State, drivers: &BTreeMap<NodeId, LogDrivers>) -> Option<Advice> {
     let differs = |instance: &&Instance| {
         let on_node = drivers.get(&instance.node);
-        on_node.is_some_and(|found| found.differing.contains(instance.id.as_str()))
+        on_node.is_some_and(|found| found.differing.contains(&instance.id.to_string()))
     };
     let commands: BTreeSet<String> = servers_for_host_driver(state)
         .filter(differs)
