@@ -236,7 +236,8 @@ fn a_log_without_points_leaves_room_and_takes_the_next_point() {
     standby.files.capacity = Some(capacity);
     let mut released = 0;
     while standby.sent < 2 * capacity {
-        let confirmation = standby.commit(1_300);
+        // With its header, this fills a piece.
+        let confirmation = standby.commit(2_400);
         standby.trim();
         assert!(standby.files.used_bytes() < capacity * 3 / 4);
         assert_eq!(confirmation.is_point_overdue, confirmation.point.is_none());
