@@ -14,7 +14,6 @@ use crate::queue::{MILLI, Micros, SECOND};
 use crate::unfit::{self, Ailment};
 use crate::{rekeys, requests};
 use jaco_kit_core::{Now, OpId};
-use jaco_liveness_core::Heartbeat;
 use jaco_model::{Fault, NodeId};
 use jaco_raft_core::{Error as RaftError, Input};
 use jaco_state::State;
@@ -53,11 +52,10 @@ impl World {
             Io::ReplyToRead { call_id, result } => answer_read(self, host, call_id, result),
             Io::Forward { op, to, data } => forward(self, incarnation, op, &to, data),
             Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
-            Io::Probe { op, to, heartbeat: word } => {
-                let word = self
-                    .process_mut(host)
-                    .map_or_else(Heartbeat::default, |p| p.outgoing_heartbeat(now, *word));
-                self.call(incarnation, op, &to, Call::Probe(word));
+            Io::Probe { op, to, heartbeat } => {
+                let process = self.process_mut(host);
+                let sent = process.map(|process| process.outgoing_heartbeat(now, *heartbeat));
+                self.call(incarnation, op, &to, Call::Probe(sent.unwrap_or_default()));
             }
             Io::NotifyRemoved(node) => send_removal_notice(self, host, node),
             Io::Firewall(effect) => network_drivers::firewall_effect(self, incarnation, effect),
