@@ -73,7 +73,13 @@ export function logsView(overview) {
   const whole = previous ? shell`jaco logs -p ${target}` : shell`jaco logs -f ${target}`;
   return [
     heading("Logs", { actions: [which, when] }),
-    h("div.panel", {}, selectionForm(), toolbar(reader, found, all.length), loaded(reader.log, pane)),
+    h(
+      "div.panel",
+      {},
+      selectionForm(),
+      toolbar(reader, found, all.length),
+      loaded(reader.log, pane),
+    ),
     commands({
       "The whole log": [whole, ...flagsOf(selected)].join(" "),
       "Only matching lines": shell`jaco logs --grep ${needle ? `(?i)${literally(needle)}` : "PATTERN"} ${target}`,
