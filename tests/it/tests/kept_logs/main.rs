@@ -2,5 +2,6 @@
 
 mod drivers;
 mod faults;
+mod following;
 mod history;
 mod shop;

@@ -206,10 +206,13 @@ impl Trial {
     /// Each node reads the logs of all others, and hands them content, whatever their versions.
     fn logs_and_new_content_cross_nodes(&self, c: &Cluster) -> Result<()> {
         for node in c.nodes() {
-            let logs = node.json(&["logs", "shop"])?.exits(0)?.stdout;
-            for (_, container, _) in &self.containers {
-                let field = format!("\"{}\"", container.replica);
-                ensure!(logs.contains(&field), "{} reads no {field}: {logs}", node.name());
+            // With a tail, a new client asks for the kept logs, which an old node lacks.
+            for args in [&["logs", "shop"][..], &["logs", "shop", "--tail", "3"]] {
+                let logs = node.json(args)?.exits(0)?.stdout;
+                for (_, container, _) in &self.containers {
+                    let field = format!("\"{}\"", container.replica);
+                    ensure!(logs.contains(&field), "{} reads no {field}: {logs}", node.name());
+                }
             }
         }
         if !self.has_content {
