@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use super::sync::SYNC;
-use jaco_model::command::SyncReport;
+use jaco_model::command::{Command, SyncReport};
 use jaco_model::entity::OutOfSync;
 use jaco_model::view::ProblemKind::StandbyNotInSync;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
@@ -104,9 +104,12 @@ fn two_voters_raise_no_alert_and_a_lost_one_has_its_own() {
 fn a_group_that_was_stopped_or_lacked_a_voter_gets_a_minute_to_enter_sync() {
     let excuses: [fn(&mut Cluster); 2] = [
         |cluster| {
-            cluster.apply(&format!("{SYNC} replicas=0"));
+            let stop = Command::Stop { deployment: "shop".into(), services: [].into() };
+            cluster.world.send(stop).unwrap();
             cluster.wait(600);
-            cluster.apply(SYNC);
+            let start = Command::Start { deployment: "shop".into(), services: [].into() };
+            cluster.world.send(start).unwrap();
+            cluster.wait(0);
         },
         |cluster| {
             cluster.wait(600);
