@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use jaco_it::sync::{self, HOLDER, NODES, PRIMARY, THIRD, is_in_sync};
-use jaco_it::{Cluster, Run, now, standbys};
+use jaco_it::{Runbook, now, standbys};
 use serde_json::json;
 
 use crate::{in_sync, query};
@@ -45,11 +45,16 @@ fn a_restored_volume_takes_commits_and_returns_into_sync() -> Result<()> {
 #[test]
 fn a_restored_cluster_is_out_of_sync_and_waits_for_the_primary() -> Result<()> {
     in_sync("sync-restored", |c, bank| {
-        let backup = c.node(HOLDER).host().data_dir().join("backup").display().to_string();
-        c.node(HOLDER).ok(&["backup", "--plaintext", "--images", "none", "--output", &backup])?;
+        let manual = Runbook::new()?;
+        manual.shell(c, HOLDER, "jaco backup --plaintext --images none --output old")?.exits(0)?;
         bank.writer().await_more()?;
         NODES.into_iter().try_for_each(|node| c.node_mut(node).daemon().kill())?;
-        restore_on_holder(c, &backup)?;
+        for name in ["node", "raft"] {
+            fs::remove_dir_all(c.node(HOLDER).daemon_dir().join(name))?;
+        }
+        manual.shell(c, HOLDER, "jaco restore --paused --input old")?.exits(0)?;
+        c.node_mut(HOLDER).daemon().start_again()?;
+        c.healthy(&[HOLDER])?;
         let paused = standbys::view(c.node(HOLDER), bank)?;
         ensure!(paused["sync"]["reason"] == "the cluster is paused", "{paused:#}");
 
@@ -58,22 +63,13 @@ fn a_restored_cluster_is_out_of_sync_and_waits_for_the_primary() -> Result<()> {
         ensure!(!is_in_sync(&resumed) && resumed["sync"]["acts_as"] == "manual", "{resumed:#}");
         for node in [THIRD, PRIMARY] {
             c.node_mut(node).daemon().start_again()?;
-            c.join(node, HOLDER)?;
+            let peer = c.join_address(HOLDER);
+            let join = format!("jaco node join --peer {peer} --token {}", c.token(HOLDER)?);
+            manual.shell(c, node, &join)?.exits(0)?;
         }
         sync::await_entry(c)?;
         let server = bank.ledger(c.node(PRIMARY), "db")?;
         server.verify(&bank.commits())?;
         server.write_to("127.0.0.1")?.await_more().map(drop)
     })
-}
-
-fn restore_on_holder(c: &mut Cluster, backup: &str) -> Result<()> {
-    let holder = c.node(HOLDER);
-    for name in ["node", "raft"] {
-        fs::remove_dir_all(holder.daemon_dir().join(name))?;
-    }
-    let mut restore = holder.command(&["restore", "--paused", "--input", backup]);
-    Run::of(restore.env("JACO_DATA_DIR", holder.daemon_dir()))?.exits(0)?;
-    c.node_mut(HOLDER).daemon().start_again()?;
-    c.healthy(&[HOLDER]).map(drop)
 }
