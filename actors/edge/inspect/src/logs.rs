@@ -197,7 +197,7 @@ impl ReadLogs {
     }
 
     async fn open_last_lines(&self, driver: &DriverHandle, query: &LogQuery) -> Option<Opened> {
-        let (lines, is_cut) = driver.kept_logs(&self.instance.id, query).await?;
+        let (lines, is_cut) = driver.last_lines(&self.instance.id, query).await?;
         Some(Opened::LastLines { lines, is_cut })
     }
 

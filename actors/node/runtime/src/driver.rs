@@ -151,7 +151,7 @@ impl DriverHandle {
 
     /// The last log lines of an instance whose container was removed, if they are still kept, and
     /// whether the log had more.
-    pub async fn kept_logs(
+    pub async fn last_lines(
         &self,
         instance: &InstanceId,
         query: &LogQuery,
