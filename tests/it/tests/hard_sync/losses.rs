@@ -36,6 +36,8 @@ fn lose_after_chores(name: &str, database: Database, loss: Loss) -> Result<()> {
         }
         survives(c, &bank, loss)?;
         println!("in sync {:.1?} after the return", loss.repair(c)?);
+        let diverged = standbys::copies(c.node(THIRD), &bank, "diverged")?;
+        ensure!(diverged.is_empty(), "{diverged:#?}");
         bank.is_whole_on(c, HOLDER)
     })
 }
