@@ -129,8 +129,9 @@ pub(super) async fn save_in_background(
 ) {
     let is_stream = matches!(source, Ok(Source { lines: Lines::Stream(_), .. }));
     let store = store.clone();
-    let saving = task::isolated("keep-log", async move { save(&store, log, source).await });
-    let _ = timeout(if is_stream { STREAM_WAIT } else { FILES_WAIT }, tokio::spawn(saving)).await;
+    let saving = async move { save(&store, log, source).await };
+    let saved = tokio::spawn(task::isolated("keep-log", saving));
+    let _ = timeout(if is_stream { STREAM_WAIT } else { FILES_WAIT }, saved).await;
 }
 
 /// Saves a log once, however often the removal of its container is tried.
