@@ -14,14 +14,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the request for a node's entry in [`Observed::log_drivers`](super::Observed::log_drivers).
 pub fn log_drivers_request(state: &State, node: &NodeId) -> InventoryRequest {
-    let on_node = servers_for_host_driver(state).filter(|instance| instance.node == *node);
+    let on_node = replicas_for_host_driver(state).filter(|instance| instance.node == *node);
     let names = on_node.map(|instance| instance.id.to_string()).collect();
     InventoryRequest { log_drivers_of: Some(names), ..InventoryRequest::default() }
 }
 
-fn servers_for_host_driver(state: &State) -> impl Iterator<Item = &Instance> {
+fn replicas_for_host_driver(state: &State) -> impl Iterator<Item = &Instance> {
     state.instances.values().map(AsRef::as_ref).filter(|instance: &&Instance| {
-        state.is_server(instance)
+        instance.run.is_none()
+            && state.job_of(instance).is_none()
             && instance.status.state.has_process()
             && state.spec_of(instance).is_some_and(|service| uses_host_log_driver(state, service))
     })
@@ -83,7 +84,7 @@ fn older_containers(state: &State, drivers: &BTreeMap<NodeId, LogDrivers>) -> Op
         let on_node = drivers.get(&instance.node);
         on_node.is_some_and(|found| found.differing.contains(&instance.id.to_string()))
     };
-    let commands: BTreeSet<String> = servers_for_host_driver(state)
+    let commands: BTreeSet<String> = replicas_for_host_driver(state)
         .filter(differs)
         .map(|instance| format!("jaco restart {}/{}", instance.deployment, instance.service))
         .collect();
