@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use jaco_it::{Node, Run, Stack, probe, with_cluster_of};
-use jaco_lab::{Program, ensure_tools};
+use jaco_lab::{Program, ensure_tools, until_every};
 use serde_json::{Value, json};
 
 use crate::measure::{median, ms, now, peak_rss_mb, reset_peak, rss_mb, sleep, timed};
@@ -26,7 +26,7 @@ const PARTS: [PartSpec<Part>; 2] = [
     (
         "rollout",
         Part::Rollout,
-        "One node replaces four replicas, one at a time and with a `monitor` of 500 ms. Each has \
+        "One node replaces four replicas, stop-first and with a `monitor` of 500 ms. Each has \
          three full files of an access log, which the benchmark writes in Docker's place. The peer \
          is the same daemon with `logs.max_size=0`, in turns. Figures are medians.",
     ),
@@ -141,7 +141,9 @@ impl Logs {
     }
 }
 
-fn deploy(node: &Node, service: Value) -> Result<()> {
+fn deploy(node: &Node, mut service: Value) -> Result<()> {
+    // In this order, the next container waits for the removal.
+    service["deploy"]["update_config"]["order"] = json!("stop-first");
     let stack = Stack::new("shop", json!({ "services": { "web": probe(service) } }))?;
     node.ok(&["apply", &stack.path()]).map(drop)
 }
@@ -154,7 +156,16 @@ fn rollout_ms(node: &Node, setting: &str) -> Result<f64> {
             access_log::write(&format!("{path}{suffix}"), |size| size.file >= FILE_BYTES)?;
         }
     }
-    Ok(ms(timed(|| node.ok(&["restart", "shop"]))?.0))
+    Ok(ms(timed(|| replace(node))?.0))
+}
+
+/// Replaces all containers, and waits until the old ones are gone.
+fn replace(node: &Node) -> Result<()> {
+    let count = node.containers("shop")?.len();
+    node.ok(&["restart", "shop"])?;
+    until_every("the removals", Duration::from_secs(60), Duration::from_millis(10), || {
+        Ok((node.containers("shop")?.len() == count).then_some(()))
+    })
 }
 
 fn log_path(node: &Node, container: &str) -> Result<String> {
@@ -166,7 +177,7 @@ fn log_path(node: &Node, container: &str) -> Result<String> {
 fn keep_text(node: &Node, bytes: usize) -> Result<()> {
     let path = log_path(node, &node.container("shop", "web")?.id)?;
     access_log::write(&path, |size| size.text >= bytes)?;
-    node.ok(&["restart", "shop"])?;
+    replace(node)?;
     count_matches(node, &["--tail", "100"]).map(drop)
 }
 

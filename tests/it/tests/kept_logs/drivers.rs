@@ -1,5 +1,6 @@
 //! The setting `logs.driver`, with the files of `docs/examples/log-collector` and Debian's rsyslog.
 
+use std::env::consts::ARCH;
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
@@ -33,7 +34,8 @@ fn the_log_driver_of_a_host_feeds_a_collector() -> Result<()> {
 
 fn start_rsyslog(host: &Host, conf: &str, port: u16) -> Result<Server> {
     let program = Program::fetch("rsyslog", "rsyslogd")?;
-    let modules = program.plug_ins("rsyslog").display().to_string();
+    // The package has a second directory `rsyslog`, for a script.
+    let modules = program.plug_ins(&format!("{ARCH}-linux-gnu/rsyslog")).display().to_string();
     let directory = host.data_dir().display().to_string();
     let conf = conf.replace("/var/spool/rsyslog", &directory).replace("/var/log", &directory);
     Server::start(host, &program, &["-n", "-iNONE", "-M", &modules, "-f"], &conf, port)
@@ -45,7 +47,8 @@ fn configure_engine(node: &Node, settings: &Value) -> Result<()> {
 }
 
 fn log_config(node: &Node, service: &str) -> Result<Value> {
-    let container = node.engine().inspect(&node.container("shop", service)?.id)?;
+    let only = until("one container", TIMEOUT, || Ok(node.container("shop", service).ok()))?;
+    let container = node.engine().inspect(&only.id)?;
     Ok(container["HostConfig"]["LogConfig"].clone())
 }
 
