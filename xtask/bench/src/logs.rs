@@ -56,8 +56,8 @@ pub(crate) struct Logs {
     /// megabytes of kept text to search (default 1000)
     #[argh(option, default = "1000")]
     megabytes: usize,
-    /// repetitions of each measurement (default 5)
-    #[argh(option, default = "5")]
+    /// repetitions of each measurement (default 3)
+    #[argh(option, default = "3")]
     rounds: usize,
     /// also write the figures to this file
     #[argh(option)]
