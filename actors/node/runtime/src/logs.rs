@@ -329,7 +329,9 @@ impl Assembler {
         }
         let (_, open) = self.open[source as usize].get_or_insert((ts_ns, Vec::new()));
         open.extend_from_slice(text);
-        if open.ends_with(b"\n") || open.len() >= LINE_MAX {
+        // The engine sends a short piece only at the end of a line or of a process. If that waited for
+        // a newline, the line would change its place as the log grows, and followers would lose theirs.
+        if text.len() < PIECE || open.ends_with(b"\n") || open.len() >= LINE_MAX {
             self.flush(source);
         }
     }
@@ -409,27 +411,35 @@ mod tests {
 
     #[test]
     fn pieces_of_one_line_are_joined_across_streams() {
+        let first = "a".repeat(PIECE);
         let frames = [
-            (LogSource::Stdout, format!("{T0}first ")),
+            (LogSource::Stdout, format!("{T0}{first}")),
             (LogSource::Stderr, format!("{T1}oops\n")),
             (LogSource::Stdout, format!("{T0}half\n")),
             (LogSource::Stdout, format!("{T1}no end")),
         ];
         let expected = [
             (2_000_000_000, LogSource::Stderr, "oops".to_owned()),
-            (1_000_000_002, LogSource::Stdout, "first half".to_owned()),
+            (1_000_000_002, LogSource::Stdout, first + "half"),
             (2_000_000_000, LogSource::Stdout, "no end".to_owned()),
         ];
         assert_eq!(read(&frames, &LogQuery::default()), expected);
     }
 
     #[test]
-    fn a_line_that_its_process_did_not_end_stands_alone() {
-        let frames =
-            [(LogSource::Stdout, format!("{T0}cut")), (LogSource::Stdout, format!("{T1}next\n"))];
-        let texts: Vec<String> =
-            read(&frames, &LogQuery::default()).into_iter().map(|(_, _, text)| text).collect();
-        assert_eq!(texts, ["cut", "next"]);
+    fn a_line_that_its_process_did_not_end_stands_alone_before_those_of_the_next_run() {
+        let whole_piece = "a".repeat(PIECE);
+        for (source, cut) in [
+            (LogSource::Stderr, "cut"),
+            (LogSource::Stdout, "cut"),
+            (LogSource::Stdout, whole_piece.as_str()),
+        ] {
+            let frames =
+                [(source, format!("{T0}{cut}")), (LogSource::Stdout, format!("{T1}next\n"))];
+            let texts: Vec<String> =
+                read(&frames, &LogQuery::default()).into_iter().map(|(_, _, text)| text).collect();
+            assert_eq!(texts, [cut, "next"]);
+        }
     }
 
     #[test]
