@@ -6,8 +6,10 @@ use std::sync::mpsc::{Receiver, sync_channel};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Stack, with_node};
+use jaco_lab::until;
+use serde_json::json;
 
-use crate::shop::{TIMEOUT, compose, is_whole, print_series, series};
+use crate::shop::{TIMEOUT, compose, files_below, is_whole, kept_directory, print_series, series};
 
 /// More than the buffers between the daemon and a reader that pauses.
 const LONG: u32 = 20_000;
@@ -15,7 +17,10 @@ const LONG: u32 = 20_000;
 #[test]
 fn a_follower_gets_each_line_once_although_its_daemon_and_containers_go() -> Result<()> {
     with_node("keptfollow", |node| {
-        node.ok(&["apply", &Stack::new("shop", compose(0))?.path()])?;
+        let mut compose = compose(0);
+        let count = json!({ "name": "count", "schedule": "0 0 29 2 *", "command": ["/probe", "log", "105"], "in": "replica" });
+        compose["services"]["web"]["x-jaco"] = json!({ "cron": [count] });
+        node.ok(&["apply", &Stack::new("shop", compose)?.path()])?;
         print_series(node, LONG)?;
         replace_and_print(node, 101)?;
         let follower = Follower::start(node)?;
@@ -28,15 +33,33 @@ fn a_follower_gets_each_line_once_although_its_daemon_and_containers_go() -> Res
         restart_daemon(node)?;
         replace_and_print(node, 103)?;
         follower.receives(&series(&[103])).context("a kill after the history")?;
+        crash_within_a_line(node)?;
+        print_series(node, 104)?;
+        follower.receives(&series(&[104])).context("a crash")?;
         drop(follower);
-
-        node.jaco(&["run", "shop/web", "log", "1203"])?.exits(0)?;
-        let whole_run = ["job", "logs", "shop-web.run1", "--tail", "all"];
-        is_whole(&node.jaco(&whole_run)?, &[1203])?;
-        node.ok(&["delete", "shop", "--yes"])?;
-        is_whole(&node.jaco(&whole_run)?, &[1203])?;
-        is_whole(&node.jaco(&["logs", "shop", "--since", "1h"])?, &[LONG, 101, 102, 103])
+        after_deletion(node)
     })
+}
+
+fn after_deletion(node: &Node) -> Result<()> {
+    node.jaco(&["run", "shop/web", "log", "1203"])?.exits(0)?;
+    let whole_run = ["job", "logs", "shop-web.run1", "--tail", "all"];
+    is_whole(&node.jaco(&whole_run)?, &[1203])?;
+    node.ok(&["cron", "run", "--wait", "shop/web/count"])?;
+    node.ok(&["delete", "shop", "--yes"])?;
+    is_whole(&node.jaco(&whole_run)?, &[1203])?;
+    is_whole(&node.jaco(&["logs", "shop", "--since", "1h"])?, &[LONG, 101, 102, 103, 104, 105])?;
+    node.ok(&["delete", "shop", "--volumes", "--yes"])?;
+    until("the removal of the logs", TIMEOUT, || {
+        Ok(files_below(&kept_directory(node))?.is_empty().then_some(()))
+    })
+}
+
+fn crash_within_a_line(node: &Node) -> Result<()> {
+    let container = node.container("shop", "web")?.id;
+    let pid = node.engine().inspect(&container)?["State"]["Pid"].take();
+    std::fs::write(format!("/proc/{pid}/fd/2"), "PANIC")?;
+    node.host().run_docker(&["kill", &container]).map(drop)
 }
 
 fn replace_and_print(node: &Node, length: u32) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Handlers that perform and preview the removal of a deployment.
 
 use crate::data::volumes;
+use crate::observe::logs::has_kept_logs;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
@@ -8,9 +9,9 @@ use crate::server::target::find_deployment;
 use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
 use jaco_endpoints::view::{DeletedView, DirectoryView};
 use jaco_endpoints::{DeleteDeployment, PlanDelete};
-use jaco_model::DeploymentName;
 use jaco_model::command::Command;
 use jaco_model::entity::Role;
+use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_queries::closed_routes;
 use jaco_reports::nodes_to_clear;
 use jaco_state::{State, host_of};
@@ -25,6 +26,10 @@ impl Handle for DeleteDeployment {
             // A retry without a receipt is recognised by its command, even if the deployment is gone.
             let deployment = if state.requests.contains_key(&request.id) {
                 DeploymentName::new(name.as_str())
+            } else if query.volumes && !state.deployments.contains_key(name.as_str()) {
+                let deployment = find_with_logs(&api, &state, &request, &name).await?;
+                let view = view_of_logs(&state, &deployment);
+                return Ok((Command::Delete { deployment, volumes: true }, view));
             } else {
                 find_deployment(&state, &name)?
             };
@@ -44,6 +49,41 @@ impl Handle for PlanDelete {
         let view = view(&api, &state, &deployment, volumes);
         let work = api.work_met_by(&[Command::Delete { deployment, volumes }]).await;
         Ok(DeletedView { work, ..view })
+    }
+}
+
+/// Checks that a deployment exists, or has left kept logs.
+async fn find_with_logs(
+    api: &Api,
+    state: &State,
+    request: &RequestContext,
+    name: &str,
+) -> Result<DeploymentName, Fault> {
+    let unknown = match find_deployment(state, name) {
+        Ok(deployment) => return Ok(deployment),
+        Err(fault) => fault,
+    };
+    let deployment = DeploymentName::new(name);
+    if state.feature_level() >= level::LOG_ERASURES
+        && request.caller.rights.deploys(&deployment)
+        && has_kept_logs(api, state, name, |owner| *owner == deployment).await
+    {
+        return Ok(deployment);
+    }
+    // A similar name would invite the deletion of another deployment's data.
+    Err(Fault::new(unknown.code, unknown.message).with_deployment(name))
+}
+
+/// Describes the removal of the kept logs of a deployment that is gone.
+fn view_of_logs(state: &State, deployment: &DeploymentName) -> DeletedView {
+    let mut message = format!("{deployment} was deleted before, so only its kept logs are removed");
+    if state.volumes.values().any(|volume| volume.deployment == *deployment) {
+        message.push_str("; `jaco volume rm` removes its volumes");
+    }
+    DeletedView {
+        deployment: deployment.to_string(),
+        warnings: vec![Fault::new(ErrorCode::DeploymentNotFound, message)],
+        ..DeletedView::default()
     }
 }
 

@@ -9,6 +9,8 @@ mod roster;
 mod run_logs;
 mod sources;
 
+pub(crate) use sources::has_kept_logs;
+
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field, not_found};
@@ -100,7 +102,12 @@ async fn open(
     // The node that has served the client before may be ahead of this one.
     let is_current = request.resume.is_none() || merge::catch_up(&api).await;
     let state = api.state()?;
-    let targets = targets(&state, &request)?;
+    let targets = match targets(&state, &request) {
+        Ok(targets) => targets,
+        Err(fault) => {
+            return Err(hint_at_history(&api, &state, &rights, &request, fault).await.into());
+        }
+    };
     targets.iter().try_for_each(|target| run_logs::check_named(&state, &rights, target))?;
     let mut roster = match request.resume.take() {
         Some(positions) => Roster::resumed(targets, rights.clone(), positions),
@@ -122,6 +129,25 @@ async fn open(
     let events = merge::merge(api, request, roster, history, is_current);
     let Some(mut grep) = filter.map(Grep::new) else { return Ok(events) };
     Ok(events.filter_map(move |event| ready(grep.pass(event))).boxed_local())
+}
+
+/// Adds the way to the kept logs to the error for a target that is gone.
+async fn hint_at_history(
+    api: &Api,
+    state: &State,
+    rights: &Rights,
+    request: &LogsRequest,
+    fault: Fault,
+) -> Fault {
+    let gone = request.targets.iter().find(|name| Target::parse(state, name).is_err());
+    let Some(name) = gone else { return fault };
+    if !has_kept_logs(api, state, name, |deployment| rights.reads(deployment)).await {
+        return fault;
+    }
+    fault.with(
+        "hint",
+        format!("its logs are kept; `jaco logs {name} --since 24h` or `--tail all` reads them"),
+    )
 }
 
 fn reads_history(request: &LogsRequest) -> bool {

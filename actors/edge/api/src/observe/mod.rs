@@ -4,7 +4,7 @@
 mod advice;
 pub(crate) mod dashboard;
 mod events;
-mod logs;
+pub(crate) mod logs;
 pub(crate) mod metrics;
 mod notify;
 pub(crate) mod overview;

@@ -1,10 +1,13 @@
 //! The history of logs: its sources, its warnings, and the rights that it needs.
 
 use super::Server;
-use super::run_logs::{place_replica, read};
+use super::run_logs::{logs, place_replica, read};
 use super::runs::{finish, shop};
 use super::schedules::{SHOP, run};
-use jaco_endpoints::{LogEvent, LogHistory, LogPosition, LogsRequest, StreamLogs};
+use jaco_endpoints::{
+    DeleteDeployment, DeleteQuery, Endpoint, LogEvent, LogHistory, LogPosition, LogsRequest,
+    StreamLogs,
+};
 use jaco_inspect::{KeptRun, ListedLog, LogKey};
 use jaco_model::entity::{InstanceState, Trigger};
 use jaco_model::{ErrorCode, Fault, WallMs};
@@ -107,6 +110,8 @@ async fn a_removed_service_is_read_but_is_no_part_of_the_latest_lines() {
     }
     assert_eq!(texts(&server, history("shop")).await, ["old", PRESENT]);
     assert_eq!(texts(&server, tail("shop")).await, [PRESENT]);
+    let search = LogsRequest { grep: Some("old".into()), ..tail("shop") };
+    assert_eq!(texts(&server, search).await, ["old"]);
     assert_eq!(refusal(&server, "admin", "shop/wbe").await, ErrorCode::UnknownService);
 }
 
@@ -177,4 +182,26 @@ async fn a_scheduled_run_does_not_open_an_earlier_one_off_run_with_its_id() {
         );
     }
     assert_eq!(texts(&server, history("shop/backup")).await.len(), 2);
+}
+
+#[actix_web::test]
+async fn a_plain_read_of_a_deleted_deployment_points_its_readers_to_the_kept_logs() {
+    let server = keeping(vec![kept("blog/web", "blog-web-0.g1", "old")]).await;
+    for (scopes, has_hint) in [("read", true), ("deploy:shop", false)] {
+        let fault = server.with_token(scopes).send(logs("blog", false).encode()).await.unwrap_err();
+        assert_eq!(fault.detail("hint").is_some_and(|hint| hint.contains("--since")), has_hint);
+    }
+}
+
+#[actix_web::test]
+async fn the_logs_of_a_deleted_deployment_are_erased_by_those_who_could_delete_it() {
+    let server = keeping(vec![kept("blog/web", "blog-web-0.g1", "old")]).await;
+    let delete =
+        |name: &str| DeleteDeployment { name: name.into(), query: DeleteQuery { volumes: true } };
+    let fault = server.call(delete("shp")).await.unwrap_err();
+    assert_eq!((fault.code, fault.detail("suggestion")), (ErrorCode::DeploymentNotFound, None));
+    server.with_token("read,deploy:shop").call(delete("blog")).await.unwrap_err();
+    assert!(server.daemon.state().log_erasures.is_empty());
+    assert_eq!(server.call(delete("blog")).await.unwrap().warnings.len(), 1);
+    assert!(server.daemon.state().log_erasures.contains_key("blog"));
 }

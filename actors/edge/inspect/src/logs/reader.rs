@@ -402,14 +402,22 @@ impl fmt::Debug for LogReader {
 
 /// Describes lines of `name` that cannot be read, between two times if those are known.
 pub fn gap(name: &str, from: Option<&str>, to: Option<&str>, reason: &str) -> Fault {
+    describe_gap(&format!("lines of {name} may be missing"), from, to, reason)
+}
+
+pub(super) fn describe_gap(
+    claim: &str,
+    from: Option<&str>,
+    to: Option<&str>,
+    reason: &str,
+) -> Fault {
     let span = match (from, to) {
         (Some(from), Some(to)) => format!(" between {from} and {to}"),
         (Some(from), None) => format!(" after {from}"),
         (None, Some(to)) => format!(" before {to}"),
         (None, None) => String::new(),
     };
-    let fault =
-        Fault::new(ErrorCode::NotFound, format!("lines of {name} may be missing{span}: {reason}"));
+    let fault = Fault::new(ErrorCode::NotFound, format!("{claim}{span}: {reason}"));
     let times = [("from", from), ("to", to)].into_iter().filter_map(|(key, at)| Some((key, at?)));
     times.fold(fault, |fault, (key, at)| fault.with(key, at))
 }

@@ -50,6 +50,8 @@ pub struct MissingLines {
     pub from: Option<String>,
     pub to: Option<String>,
     pub reason: String,
+    /// The node has removed the lines to stay within its limits, perhaps with earlier logs of the series.
+    pub is_dropped: bool,
 }
 
 impl StreamCall for SearchLog {
@@ -129,7 +131,12 @@ impl SearchLog {
         let found = lines.map_ok(move |LogEntry { line, is_cut }| {
             let gap = is_cut.then(|| {
                 let reason = "its node has only the last lines".to_owned();
-                Found::Missing(MissingLines { from: None, to: Some(line.ts.clone()), reason })
+                Found::Missing(MissingLines {
+                    from: None,
+                    to: Some(line.ts.clone()),
+                    reason,
+                    is_dropped: false,
+                })
             });
             let is_match = filter.as_ref().is_none_or(|filter| filter.is_match(&line.line));
             let line = is_match.then_some(Found::Line(line));
@@ -147,7 +154,12 @@ impl SearchLog {
 fn missing(Gap { span, cause }: &Gap) -> Found {
     let from = Some(rfc3339(span.first_ns));
     let to = Some(rfc3339(span.last_ns));
-    Found::Missing(MissingLines { from, to, reason: explain(cause) })
+    Found::Missing(MissingLines {
+        from,
+        to,
+        reason: explain(cause),
+        is_dropped: cause.is_retention(),
+    })
 }
 
 fn no_longer_kept() -> Fault {

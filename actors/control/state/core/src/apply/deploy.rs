@@ -25,7 +25,7 @@ use jaco_model::entity::{
     AuditType, Deployment, Follow, ImageFollow, ImagePin, RevisionRecord, RevisionStatus,
 };
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, name};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, level, name};
 use revisions::{RevisionContent, create_revision, kept_revisions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -296,7 +296,13 @@ pub(super) fn delete(
     volumes: bool,
 ) -> Result<Reply, Fault> {
     let Some(deployment) = tx.state.deployments.get(name) else {
-        return Err(tx.unknown_deployment(name));
+        if !volumes || tx.state.feature_level() < level::LOG_ERASURES {
+            return Err(tx.unknown_deployment(name));
+        }
+        // Kept logs outlive their deployment, and may hold a secret. Its volumes stay.
+        tx.state.erase_logs(name);
+        tx.audit(AuditType::Delete, &[("deployment", name.to_string()), ("only", "logs".into())]);
+        return Ok(Reply::Done);
     };
     if deployment.deleting.is_none() {
         shared_networks::check_unused(tx.state, name)?;

@@ -48,3 +48,14 @@ fn the_oldest_record_makes_room() {
     assert_eq!(state.log_erasures.len(), LogErasure::KEPT);
     assert!(!state.log_erasures.contains_key("oldest"));
 }
+
+#[test]
+fn a_deployment_that_is_gone_is_deleted_again_only_for_its_logs() {
+    let mut harness = Harness::initialised();
+    let delete = |volumes| Command::Delete { deployment: "shop".into(), volumes };
+    harness.run(delete(true)).unwrap_err();
+    raise_level(&mut harness, level::LOG_ERASURES);
+    harness.run(delete(false)).unwrap_err();
+    harness.run(delete(true)).unwrap();
+    assert_eq!(harness.state.log_erasures["shop"].before, harness.state.position());
+}

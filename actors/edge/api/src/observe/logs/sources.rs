@@ -12,7 +12,7 @@ use jaco_endpoints::LogsRequest;
 use jaco_inspect::{ListKeptLogs, ListedLog, LogKey, Role, Source, Sources};
 use jaco_model::access::Rights;
 use jaco_model::entity::Instance;
-use jaco_model::{ErrorCode, Fault, InstanceId, NodeId, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, WallMs};
 use jaco_state::{State, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -59,6 +59,18 @@ pub(super) async fn gather(
         drop_ended_series(state, &mut logs);
     }
     Ok(Sources { logs, unlisted })
+}
+
+/// Returns true if a node that answers keeps a log of `target`, of a deployment that `counts`.
+pub(crate) async fn has_kept_logs(
+    api: &Api,
+    state: &State,
+    target: &str,
+    counts: impl Fn(&DeploymentName) -> bool,
+) -> bool {
+    let listing =
+        list(api, state, &[KeptTarget::new(state, target)], &LogsRequest::default()).await;
+    listing.logs.iter().any(|(_, log)| counts(&log.key.deployment))
 }
 
 /// The answers of all nodes.
@@ -196,12 +208,12 @@ fn is_selected(state: &State, request: &LogsRequest, log: &Source) -> bool {
         && request.until.is_none_or(|until| instance.created_at.0 <= until)
 }
 
-fn is_only_tail(LogsRequest { since, until, tail, .. }: &LogsRequest) -> bool {
-    tail.is_some() && since.is_none() && until.is_none()
+fn is_only_tail(LogsRequest { since, until, tail, grep, .. }: &LogsRequest) -> bool {
+    tail.is_some() && since.is_none() && until.is_none() && grep.is_none()
 }
 
 /// Drops the replicas that are gone and the runs that have ended, unless nothing else is left. A
-/// tail without a time asks for the latest lines, not for those of a replica of last week.
+/// tail alone asks for the latest lines, not for those of a replica of last week.
 fn drop_ended_series(state: &State, logs: &mut Vec<Source>) {
     let goes_on = |log: &&Source| {
         log.role != Role::Earlier || state.replicas.contains_key(&log.key.instance.replica)

@@ -1,6 +1,7 @@
 //! Words the warnings about missing lines, and sums up those that would flood the output.
 
 use super::Source;
+use crate::logs::reader::describe_gap;
 use crate::logs::{MissingLines, gap};
 use jaco_model::Fault;
 use std::cell::RefCell;
@@ -24,14 +25,19 @@ struct Tally {
 impl Gaps {
     /// Returns the warning, unless the gap is left to the summary.
     pub(super) fn add(&self, source: &Source, missing: MissingLines) -> Option<Fault> {
-        let MissingLines { from, to, reason } = missing;
+        let MissingLines { from, to, reason, is_dropped } = missing;
         let service = format!("{}/{}", source.key.deployment, source.key.service);
         let mut tallies = self.0.borrow_mut();
         let tally = tallies.entry((service, reason.clone())).or_default();
         tally.count += 1;
         if tally.count <= REPORTED_MAX {
-            let name = format!("{} on {}", source.key.instance, source.host);
-            return Some(source.about(gap(&name, from.as_deref(), to.as_deref(), &reason)));
+            let claim = claim(source, is_dropped);
+            return Some(source.about(describe_gap(
+                &claim,
+                from.as_deref(),
+                to.as_deref(),
+                &reason,
+            )));
         }
         tally.from = tally.from.take().into_iter().chain(from).min();
         tally.to = tally.to.take().max(to);
@@ -45,4 +51,18 @@ impl Gaps {
             gap(&name, from.as_deref(), to.as_deref(), &reason)
         }))
     }
+}
+
+fn claim(source: &Source, is_dropped: bool) -> String {
+    let Source { key, host, .. } = source;
+    if !is_dropped {
+        return format!("lines of {} on {host} may be missing", key.instance);
+    }
+    if source.is_run {
+        return format!(
+            "lines of runs of {}/{} on {host} are missing",
+            key.deployment, key.service
+        );
+    }
+    format!("lines of {} on {host} are missing", key.instance.replica)
 }

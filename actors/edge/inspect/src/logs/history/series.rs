@@ -146,7 +146,8 @@ impl<'a> Series<'a> {
             ErrorCode::NotFound => "its container was removed, and they are not kept".to_owned(),
             _ => fault.message,
         };
-        self.report_gap(source, MissingLines { from: Some(from), to: None, reason }).await;
+        let missing = MissingLines { from: Some(from), to: None, reason, is_dropped: false };
+        self.report_gap(source, missing).await;
     }
 }
 

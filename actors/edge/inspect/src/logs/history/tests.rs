@@ -216,10 +216,19 @@ fn a_client_whose_last_line_has_expired_gets_the_later_ones() {
     nodes.keep("web-0.g1", &[1, 2, 3]);
     let first = nodes.tail(None);
     for log in nodes.logs.lock().unwrap().values_mut() {
-        log[0] =
-            Found::Missing(MissingLines { from: None, to: Some(time(1)), reason: "old".into() });
+        log[0] = Found::Missing(MissingLines {
+            from: None,
+            to: Some(time(1)),
+            reason: "old".into(),
+            is_dropped: true,
+        });
     }
-    assert_eq!(nodes.history(LineSelection::default(), &first.lines[..1]).times(), [2, 3]);
+    let resumed = nodes.history(LineSelection::default(), &first.lines[..1]);
+    assert_eq!(resumed.times(), [2, 3]);
+    assert_eq!(
+        resumed.warnings,
+        [format!("lines of web-0 on a are missing before {}: old", time(1))]
+    );
 }
 
 proptest! {
