@@ -88,6 +88,7 @@ pub fn main(args: &[String]) -> ExitCode {
         [word, directory] if word == jaco_proxy::VERB => proxy_process::run(Path::new(directory)),
         [word, directory, docker_host] if word == Watchdog::VERB => {
             protect_memory();
+            logging::start_with("auto", &jaco_proxy::LogLevels::default());
             actix::System::new().block_on(Watchdog::new(Path::new(directory), docker_host).run());
             ExitCode::SUCCESS
         }

@@ -260,6 +260,11 @@ impl Inner {
             | Effect::NotifyHolder { .. } => {
                 return None;
             }
+            Effect::LogExpiredLease(instance) => {
+                let cause = "no majority has confirmed in time that this node is up";
+                tracing::warn!(%instance, cause, "stopping an instance whose lease has expired");
+                return None;
+            }
             Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },
             Effect::Propose { op, .. } => Input::Proposed { op, result: Err(misrouted()) },
             Effect::Observe { op } => {

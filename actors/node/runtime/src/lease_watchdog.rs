@@ -124,10 +124,16 @@ impl Watchdog {
     }
 
     async fn kill(&self, container: &str) {
+        let mut pids = processes::of(container).peekable();
+        if pids.peek().is_none() {
+            return;
+        }
         let is_refused =
             |pid: &Pid| kill_process(*pid, Signal::KILL) == Err(rustix::io::Errno::PERM);
+        let n_refused = pids.filter(is_refused).count();
+        log_kill(container.to_owned());
         // Without `CAP_KILL`, fall back to stopping the container through the engine.
-        if processes::of(container).filter(is_refused).count() > 0
+        if n_refused > 0
             && let Ok(engine) = Engine::connect(&self.docker_host).await
         {
             // A failure is tried again at the next check.
@@ -159,6 +165,13 @@ impl Watchdog {
     fn list_path(&self) -> PathBuf {
         self.directory.join("leases.json")
     }
+}
+
+/// Logs on another thread, because a log that stalls must not delay the next kill.
+fn log_kill(container: String) {
+    tokio::task::spawn_blocking(move || {
+        tracing::warn!(container, "killing a container whose lease has expired");
+    });
 }
 
 #[cfg(test)]

@@ -2,13 +2,17 @@
 
 use anyhow::{Result, ensure};
 use jaco_it::sync::{self, HOLDER, Loss, NODES, PRIMARY, THIRD, is_in_sync, with_three_nodes};
-use jaco_it::{jaco_binary, standbys};
+use jaco_it::{jaco_binary, pause, standbys};
 use jaco_lab::ledger::Database;
+use std::time::Duration;
 
 use crate::{await_departure, await_replica_reason, commits_through, in_sync, query, survives};
 
 /// Room for the images and the standby.
 const DISK_BYTES: u64 = 1_000_000_000;
+
+/// Longer than each lease.
+const LONG_ABSENCE: Duration = Duration::from_secs(50);
 
 /// Writes about 40 MB of log, which is more than the standby has room for in advance.
 const BULK_LOAD: &str = "SELECT count(pg_logical_emit_message(true, 'load', \
@@ -40,6 +44,21 @@ fn a_standby_that_keeps_dying_holds_no_commit_and_is_not_promoted() -> Result<()
         c.node_mut(PRIMARY).daemon().plug_in()?;
         sync::await_entry(c)?;
         bank.is_whole_on(c, PRIMARY)
+    })
+}
+
+#[test]
+fn the_server_runs_on_when_a_host_returns_after_a_long_absence() -> Result<()> {
+    in_sync("sync-absence", |c, bank| {
+        let start_time = "SELECT pg_postmaster_start_time()";
+        let started_at = query(c, bank, start_time)?;
+        c.node_mut(HOLDER).daemon().pull_plug()?;
+        pause(LONG_ABSENCE);
+        await_departure(c, bank)?;
+        c.node_mut(HOLDER).daemon().plug_in()?;
+        sync::await_entry(c)?;
+        ensure!(query(c, bank, start_time)? == started_at, "the server was restarted");
+        Ok(())
     })
 }
 
@@ -113,6 +132,8 @@ fn the_server_stops_when_the_standby_and_the_majority_go_at_once() -> Result<()>
             c.node_mut(node).daemon().kill()?;
         }
         standbys::await_stop(c.node(PRIMARY), bank)?;
+        let log = std::fs::read_to_string(c.node_mut(PRIMARY).daemon().log())?;
+        ensure!(log.contains("an instance whose lease has expired"), "the log gives no cause");
         c.node_mut(THIRD).daemon().start_again()?;
         bank.is_whole_on(c, PRIMARY)
     })

@@ -26,7 +26,7 @@ pub(crate) use commits::{note_check, track_records};
 pub(crate) use postgres::Postgres;
 pub(crate) use servers::{server_on, start_server, with_server};
 pub(crate) use till::database;
-pub(crate) use waits::note_confirmation;
+pub(crate) use waits::{check_expiry, note_confirmation};
 
 use crate::backups::{self, records};
 use crate::bug::Bug;

@@ -15,7 +15,7 @@ use jaco_volumes_core::SyncPlan;
 pub(super) const N_STORIES: u64 = STORIES.len() as u64;
 
 /// The seeds take turns.
-const STORIES: [Story; 41] = [
+const STORIES: [Story; 43] = [
     Story::Takeover(Takeover::Loss(Blow::PowerCut)),
     Story::Takeover(Takeover::Suspicion),
     Story::Departure(Departure::StandbyLoss(Blow::PowerCut)),
@@ -57,6 +57,8 @@ const STORIES: [Story; 41] = [
     Story::Takeover(Takeover::EngineLoss),
     Story::Takeover(Takeover::Reuse),
     Story::Takeover(Takeover::ForeignStart(Start::SingleUser)),
+    Story::Departure(Departure::LongAbsence(Standby)),
+    Story::Departure(Departure::LongAbsence(Bystander)),
 ];
 
 /// Waits until the group is in sync, also after a departure for slowness.
@@ -113,6 +115,8 @@ pub(super) enum Departure {
     /// The standby returns, and is lost again while the group enters sync.
     FlappingStandby,
     ThirdVoter,
+    /// A host stays away for longer than each lease.
+    LongAbsence(Actor),
     DaemonRestart(Actor),
     NoTap,
     ServerEnd,
@@ -157,7 +161,7 @@ impl Story {
             Story::LostMajority
             | Story::Rescue
             | Story::Takeover(Takeover::Blackout | Takeover::Reuse | Takeover::ForeignStart(_))
-            | Story::Departure(Departure::ThirdVoter) => 3,
+            | Story::Departure(Departure::ThirdVoter | Departure::LongAbsence(_)) => 3,
             _ => 3 + random.weighted(&[12, 2, 1]),
         }
     }
@@ -327,6 +331,14 @@ impl Departure {
                 Keep(&[Fact::SameServer, Fact::WaitsAtMost(0)]),
                 Strike(Standby, Blow::PowerCut),
                 Line::Wait(48 * SECOND),
+            ],
+            Departure::LongAbsence(actor) => vec![
+                Keep(&[Fact::SameServer]),
+                Strike(actor, Blow::PowerCut),
+                LEAVE,
+                wait(random, 50, 70),
+                Recover(actor),
+                ENTER,
             ],
             Departure::DaemonRestart(actor) => vec![
                 Keep(&[Fact::SameServer, Fact::WaitsAtMost(1)]),

@@ -16,6 +16,9 @@ const ANSWER_TIME: Micros = 2 * SECOND;
 /// The time from a lease's stop signal to its kill.
 const STOP_TO_KILL: Micros = 5 * SECOND;
 
+/// A node that reaches a majority has renewed its lease within this time, an election included.
+const RENEWAL_TIME: Micros = 15 * SECOND;
+
 /// The times since which the conditions of both invariants hold.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
@@ -65,6 +68,14 @@ fn check_lease(world: &World, waits: &Waits, server: &Postgres) -> Result<(), St
         ));
     }
     Ok(())
+}
+
+/// Invariant 331, for a host that stops a container because its lease has expired.
+pub(crate) fn check_expiry(world: &mut World, host: HostId) {
+    let (Some(scenario), Some(server)) = (&world.sync, primary_server(world)) else { return };
+    if server.site.host == host && world.now > scenario.waits.hindered_at + RENEWAL_TIME {
+        world.violate(format!("invariant 331: the lease of {host} ends while it has a majority"));
+    }
 }
 
 /// Fails unless commits wait for the standby, and get their answers.

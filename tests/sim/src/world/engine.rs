@@ -34,6 +34,7 @@ impl World {
             Effect::NotifyHolder { hold, notice } => {
                 return backups::notify_holder(self, incarnation.host, hold, notice);
             }
+            Effect::LogExpiredLease(_) => return sync::check_expiry(self, incarnation.host),
             // Simulated containers have no commands.
             Effect::EndCommands { op, .. } => {
                 return self.tell_runtime(incarnation.host, 0, finished(op, Ok(())));

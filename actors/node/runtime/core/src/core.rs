@@ -370,7 +370,7 @@ impl RuntimeCore {
 
     fn renew_lease(&mut self, now: Now, state: &State) {
         for task in self.tasks.iter_mut() {
-            task.update_lease_policy(state, self.lease, self.may_be_stale);
+            task.update_lease_policy(state, self.lease, self.may_be_stale, now.mono);
         }
         let is_needed = self.tasks.iter().any(|task| task.lease().needs_lease());
         self.lease.renew(now.mono, is_needed, &mut self.ops);

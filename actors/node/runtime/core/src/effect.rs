@@ -34,6 +34,8 @@ pub enum Effect {
     SetKillList(BTreeMap<String, Mono>),
     /// Like `SetKillList`, but the other containers keep the times of the previous daemon.
     AmendKillList(BTreeMap<String, Mono>),
+    /// Log that the instance is stopped because its lease has expired. There is no response.
+    LogExpiredLease(InstanceId),
     /// Tell the driver about the hold with this number. There is no response.
     NotifyHolder { hold: u64, notice: HoldNotice },
     /// List this cluster's containers, networks and volumes.
@@ -205,6 +207,7 @@ impl Effect {
             Effect::LocalAddresses(_)
             | Effect::SetKillList(_)
             | Effect::AmendKillList(_)
+            | Effect::LogExpiredLease(_)
             | Effect::NotifyHolder { .. } => None,
             Effect::Propose { op, .. }
             | Effect::RenewLease { op }

@@ -47,7 +47,10 @@ impl Lease {
 
     /// Records a successful renewal. The lease counts from `requested_at`, not from the response.
     pub(crate) fn confirm(&mut self, requested_at: Mono) {
-        self.renewed = self.renewed.max(Some(requested_at));
+        // A late answer from an earlier time of need would shorten the first term of this one.
+        if self.needed_since.is_some_and(|since| since <= requested_at) {
+            self.renewed = self.renewed.max(Some(requested_at));
+        }
     }
 
     pub(crate) fn set_plan(&mut self, plan: DaemonPlan) {
@@ -109,7 +112,8 @@ pub(crate) struct LeasePolicy {
     /// The number of that record.
     sync_record: Option<u64>,
     /// The last renewal by the standby. It outlasts the record, whose withdrawal may be the first
-    /// act of a leader after a long time without one.
+    /// act of a leader after a long time without one. It ends with the data lease, or the next one
+    /// would begin expired.
     confirmed: Option<Mono>,
     /// The claim to report.
     claim: Option<LeaseClaim>,
@@ -135,6 +139,7 @@ impl LeasePolicy {
         state: &State,
         lease: Lease,
         is_watchable: bool,
+        now: Mono,
     ) {
         let is_needed = state.needs_lease(assignment.instance());
         let is_reported = assignment.instance().status.leased;
@@ -145,7 +150,10 @@ impl LeasePolicy {
         self.sync_record = assignment.sync_record();
         self.has_data_lease =
             assignment.instance().status.data_lease.is_some() || self.sync_record.is_some();
-        self.claim = next_claim(assignment, state, lease, is_watchable);
+        if !self.has_data_lease {
+            self.confirmed = None;
+        }
+        self.claim = next_claim(assignment, state, lease, is_watchable, now);
         self.term = [singleton, partition_grace(assignment, state)].into_iter().flatten().min();
     }
 
@@ -215,7 +223,7 @@ impl LeasePolicy {
 ///
 /// | stored | needed | not needed |
 /// |---|---|---|
-/// | none | wanted | none |
+/// | none | wanted, unless renewals are overdue | none |
 /// | not held | held, once the watchdog has the container | none |
 /// | held | held | none |
 fn next_claim(
@@ -223,6 +231,7 @@ fn next_claim(
     state: &State,
     lease: Lease,
     is_watchable: bool,
+    now: Mono,
 ) -> Option<LeaseClaim> {
     let instance = assignment.instance();
     let stored = instance.status.data_lease;
@@ -235,6 +244,8 @@ fn next_claim(
     let is_watched = is_watchable && lease.renewed.is_some();
     match stored {
         Some(stored) if stored.is_held || is_watched => Some(LeaseClaim::Held(stored.number)),
+        // The data lease would count from a renewal for another replica, before an outage.
+        None if lease.has_expired(now, lease::STOP_AFTER) => None,
         Some(_) | None => Some(LeaseClaim::Wanted),
     }
 }

@@ -86,6 +86,10 @@ impl Operations {
         self.issue_for(instance, |op| Effect::Inspect { op, container: container.to_owned() })
     }
 
+    pub(crate) fn log_expired_lease(&mut self, instance: &InstanceId) {
+        self.effects.push(Effect::LogExpiredLease(instance.clone()));
+    }
+
     /// Completes an operation and returns its subject, or `None` if it was forgotten.
     pub(crate) fn complete(&mut self, op: OpId) -> Option<Subject> {
         self.pending.remove(&op)

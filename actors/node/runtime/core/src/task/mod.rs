@@ -106,7 +106,7 @@ impl Task {
     }
 
     /// Returns the next phase if something takes precedence over the course of the current one.
-    fn overrule_phase(&mut self, cx: &Context<'_>) -> Option<Phase> {
+    fn overrule_phase(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
         let Task { assignment, phase, container, attempts, health, lease, .. } = self;
         if assignment.is_job() && phase.is_unready() {
             return Some(Running::become_ready(attempts, health, cx.now));
@@ -121,8 +121,11 @@ impl Task {
             attempts.set_fault(faults::hung_up());
             return Some(Phase::stop(AfterStop::End, cx.now));
         }
-        let must_stop =
-            lease.has_expired(cx.lease, cx.now.mono) || lease.stops_with_daemon(cx.lease);
+        let has_expired = lease.has_expired(cx.lease, cx.now.mono);
+        if has_expired {
+            cx.ops.log_expired_lease(assignment.id());
+        }
+        let must_stop = has_expired || lease.stops_with_daemon(cx.lease);
         // Unlike `on_node_loss: retry`, a standby does not permit a second attempt.
         if must_stop && lease.has_data_lease() && assignment.has_one_attempt() {
             attempts.set_fault(faults::stopped_with_data());
@@ -216,10 +219,16 @@ impl Task {
         self.attempts.refund();
     }
 
-    pub(crate) fn update_lease_policy(&mut self, state: &State, lease: Lease, may_be_stale: bool) {
+    pub(crate) fn update_lease_policy(
+        &mut self,
+        state: &State,
+        lease: Lease,
+        may_be_stale: bool,
+        now: Mono,
+    ) {
         // An earlier daemon may have started a container that it has not reported.
         let is_watchable = !may_be_stale && !matches!(self.phase, Phase::Unseen(_));
-        self.lease.update(&self.assignment, state, lease, is_watchable);
+        self.lease.update(&self.assignment, state, lease, is_watchable, now);
     }
 
     pub(crate) fn standby_confirmed(&mut self, record: u64, asked_at: Mono) {

@@ -102,6 +102,17 @@ fn the_leases_of_a_node_that_is_down_stay_as_they_were_at_its_loss() {
 }
 
 #[test]
+fn a_node_that_returns_renews_its_lease_before_a_group_takes_it_up() {
+    let mut script = cluster("standby=auto");
+    play(&mut script, "service web partition=600; apply; place shop-web-0.g1; run 10");
+    play(&mut script, "standby stale; run 10; node down; standby current; run 60");
+    play(&mut script, "fail lease 2; node up; run 10");
+    let world = &script.world;
+    assert_eq!((count(world, "stop ctr"), count(world, " in 0 ms")), (0, 0));
+    assert_eq!(check(world), Ok(()));
+}
+
+#[test]
 fn a_run_on_the_data_has_the_lease_from_its_placement_and_gets_no_second_attempt() {
     let mut script = cluster("standby=auto");
     script.world.may_stop = true;

@@ -66,6 +66,22 @@ fn confirmations_renew_the_lease_and_outlast_the_record() {
 }
 
 #[test]
+fn a_lease_that_is_taken_up_again_does_not_count_from_an_old_confirmation() {
+    for voter in ["voter1", "voter2"] {
+        let mut script = in_sync();
+        confirm_for(&mut script, RECORD, 2);
+        set_record(&mut script, None);
+        play(&mut script, &format!("voter {voter} down; run 60"));
+        assert!(script.world.kill_list.is_empty());
+        play(&mut script, &format!("voter {voter} up; run 10"));
+        let world = &script.world;
+        assert_eq!((count(world, "stop ctr"), count(world, " in 0 ms")), (0, 0), "{voter}");
+        play(&mut script, "fail lease 999; run 31");
+        assert!(running(&script.world).is_empty(), "{voter}");
+    }
+}
+
+#[test]
 fn a_daemon_that_starts_without_a_leader_renews_only_what_a_standby_confirms() {
     let mut script = in_sync();
     play(&mut script, "fail lease 999; daemon restart; doubt on");

@@ -30,6 +30,7 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
                 };
             format!("seated{}", addresses.iter().map(format_entry).collect::<String>())
         }
+        Effect::LogExpiredLease(instance) => format!("lease of {instance} expired"),
         Effect::NotifyHolder { notice, .. } => format!("hold: {notice:?}"),
         Effect::Propose { command, .. } => return command_lines(now, command),
         Effect::Pull { instance, image, .. } => format!("pull {instance} {}", image.reference),
