@@ -60,7 +60,7 @@ pub(super) async fn carry_out(
         }
         Err(report) => report,
     };
-    if let Some(log) = super::log_of(&current) {
+    if let Some(log) = log_of(&current) {
         driver.keep_command_log(&current, log).await;
     }
     report_until(cluster, &me, &run.id, without_arguments(ended, &run), |_| false).await;
