@@ -5,6 +5,7 @@
 
 mod backup;
 mod checks;
+mod overrides;
 mod proof;
 mod release;
 mod server;
@@ -37,6 +38,8 @@ struct Tap {
     turn: Mutex<()>,
     /// Held to acknowledge log, and by a proof to keep the streams from that.
     acknowledging: Mutex<()>,
+    /// The setting of a database or its owner that ruled out sync at the last look.
+    found_override: Mutex<Option<TapObstacle>>,
 }
 
 /// Serves orders until the server has ended.
@@ -48,6 +51,7 @@ pub(crate) fn run(daemon: &Daemon, task: &TapTask) -> Result<(), Fault> {
         shall_commits_wait: AtomicBool::new(false),
         turn: Mutex::default(),
         acknowledging: Mutex::default(),
+        found_override: Mutex::default(),
     });
     let daemon = daemon.clone();
     let orders = task::thread(Branch::Root, "tap-orders", move || accept_orders(&daemon, &tap));

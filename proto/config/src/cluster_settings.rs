@@ -240,6 +240,7 @@ notify: {ops: {type: slack, url: http://a}, own: {type: ntfy, url: http://b}}";
         assert!(invalid("logs.driver", "journald").message.contains("json-file, host"));
         assert!(invalid("logs.max_age", "14").message.contains("a duration"));
         assert!(invalid("logs.max_size", "-1GB").message.contains("a size"));
+        assert!(invalid("logs.max_size", "10KB").message.contains("letter case"));
         assert!(invalid("data_dir", "/x").message.contains("per-node setting"));
         assert_eq!(invalid("acme_emial", "x").detail("suggestion"), Some("acme_email"));
     }

@@ -115,7 +115,9 @@ fn duration(text: &str, low: u64, high: u64) -> Result<Value, String> {
 }
 
 fn size(text: &str) -> Result<Value, String> {
-    let size = ByteSize::parse(text).ok_or("expected a size such as 10MB or 2GiB")?;
+    let expected = "expected a size such as 10MB or 2GiB; the units are kB, MB, GB, TB, KiB, MiB, \
+                    GiB and TiB, in exactly this letter case";
+    let size = ByteSize::parse(text).ok_or(expected)?;
     Ok(Value::from(size.0))
 }
 

@@ -2,7 +2,8 @@
 
 use super::server::Server;
 use super::session::Session;
-use super::{CHECK_INTERVAL, Tap, send, send_obstacle};
+use super::{CHECK_INTERVAL, Tap, overrides, send, send_obstacle};
+use crate::backend::locked;
 use crate::daemon::Connection;
 use jaco_kit::Stopwatch;
 use jaco_wal::RUN_FLAG;
@@ -18,7 +19,7 @@ use std::time::Duration;
 /// The time until the next login after a refusal, each of which the server logs.
 const REFUSED_RETRY: Duration = Duration::from_secs(60);
 /// The most characters of a user's setting that are reported.
-const VALUE_CHARS_MAX: usize = 100;
+const SETTING_CHARS_MAX: usize = 200;
 
 /// Sends checks until the daemon closes the connection.
 pub(super) fn watch(tap: &Tap, daemon: &Connection) -> Result<(), TapObstacle> {
@@ -43,11 +44,17 @@ pub(super) fn watch(tap: &Tap, daemon: &Connection) -> Result<(), TapObstacle> {
 fn watch_in_one_session(tap: &Tap, daemon: &Connection) -> Result<Infallible, TapObstacle> {
     let is_wanted = || daemon.is_open();
     let mut session = Session::open(&tap.server, SessionKind::Checks, &is_wanted)?;
+    let mut last_look: Option<Stopwatch> = None;
     loop {
         mend_setting(tap);
         if tap.setting.is_some() {
             // Without the flag, the copy only diverges after a promotion.
             let _ = create_run_flag(&tap.server);
+            if last_look.as_ref().is_none_or(|look| look.elapsed() >= overrides::LOOK_INTERVAL) {
+                // A server without a free connection is no reason to leave sync.
+                let _ = overrides::look_briefly(tap);
+                last_look = Some(Stopwatch::start());
+            }
         }
         send(daemon, TapNews::Checked(check(tap, &mut session)?), &[])?;
         park_timeout(CHECK_INTERVAL);
@@ -83,7 +90,7 @@ pub(super) fn check(tap: &Tap, session: &mut Session<'_>) -> Result<ServerCheck,
         written,
         free_bytes: tap.server.free_bytes()?,
         has_setting: is_written && names == STANDBY_NAMES,
-        conflict: conflict(&names, &level),
+        conflict: conflict(&names, &level).or_else(|| locked(&tap.found_override).clone()),
     })
 }
 
@@ -112,16 +119,19 @@ pub(super) fn require_run(server: &Server, run: ServerRun) -> Result<(), TapObst
 }
 
 fn conflict(names: &str, level: &str) -> Option<TapObstacle> {
-    let own = |name: &str, value: &str| {
-        let printable = value.chars().filter(|character| !character.is_control());
-        let value = printable.take(VALUE_CHARS_MAX).collect();
-        Some(TapObstacle::OwnSetting { name: name.to_owned(), value })
-    };
     if !names.is_empty() && names != STANDBY_NAMES {
-        return own("synchronous_standby_names", names);
+        return Some(own_setting("synchronous_standby_names", names));
     }
     if matches!(level, "off" | "local") {
-        return own("synchronous_commit", level);
+        return Some(own_setting("synchronous_commit", level));
     }
     None
+}
+
+pub(super) fn own_setting(name: &str, value: &str) -> TapObstacle {
+    let [name, value] = [name, value].map(|text| {
+        let printable = text.chars().filter(|character| !character.is_control());
+        printable.take(SETTING_CHARS_MAX).collect()
+    });
+    TapObstacle::OwnSetting { name, value }
 }

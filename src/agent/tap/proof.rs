@@ -5,7 +5,7 @@
 
 use super::checks::{check, require_run};
 use super::session::Session;
-use super::{Tap, send};
+use super::{Tap, overrides, send};
 use crate::backend::locked;
 use crate::daemon::Connection;
 use jaco_kit::Stopwatch;
@@ -28,12 +28,13 @@ pub(super) fn prove(tap: &Tap, daemon: &Connection, run: ServerRun) -> Result<()
     let turn = locked(&tap.turn);
     let is_wanted = || tap.shall_commits_wait.load(SeqCst);
     require_run(&tap.server, run)?;
+    let mut observer = Session::open_sql(&tap.server, &is_wanted)?;
+    overrides::look(tap, &mut observer)?;
     let checked = check(tap, &mut Session::open(&tap.server, SessionKind::Checks, &is_wanted)?)?;
     if let Some(conflict) = checked.conflict {
         return Err(conflict);
     }
     let mut committer = Session::open_sql(&tap.server, &is_wanted)?;
-    let mut observer = Session::open_sql(&tap.server, &is_wanted)?;
     tap.setting()?.write()?;
     tap.server.reload()?;
     let began = Stopwatch::start();

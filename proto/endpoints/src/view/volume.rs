@@ -41,6 +41,9 @@ pub struct VolumeView {
     /// The copy is a retired standby. Its data may be newer than `data_as_of`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub former_standby: bool,
+    /// The copy is a retired primary whose standby has taken over with each acknowledged commit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replaced_in_sync: bool,
     /// For a standby: the time since `data_as_of`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,

@@ -203,6 +203,30 @@ fn the_users_settings_are_named_and_stay() {
 }
 
 #[test]
+fn the_setting_of_a_database_or_its_owner_rules_out_sync_but_not_that_of_another_role() {
+    let trial = Trial::start("");
+    trial.server.sql(&["CREATE USER app", "CREATE DATABASE shop OWNER app", "CREATE USER batch"]);
+    trial.server.sql(&["ALTER ROLE batch SET synchronous_commit = off"]);
+    let tap = trial.tap();
+    let run = tap.check().run;
+    for (subject, value) in [
+        ("DATABASE shop", "off"),
+        ("ROLE ALL", "local"),
+        ("ROLE app", "False"),
+        ("ROLE app IN DATABASE shop", "0"),
+    ] {
+        let name = format!("ALTER {subject} SET synchronous_commit");
+        let own = TapObstacle::OwnSetting { name: name.clone(), value: value.to_owned() };
+        trial.server.sql(&[&format!("{name} = '{value}'")]);
+        assert_eq!(tap.order(TapOrder::Prove(run)).next(), Err(own.clone()));
+        assert_eq!(tap.check().conflict, Some(own));
+        trial.server.sql(&[&format!("{name} = on")]);
+        until(subject, || tap.check().conflict.is_none());
+        trial.until_prints("SELECT count(*) FROM pg_stat_replication", "0");
+    }
+}
+
+#[test]
 fn a_refusal_has_the_servers_message_and_a_remedy() {
     let trial = Trial::start("max_replication_slots=0\nmax_wal_senders=2");
     let refuses = |user: &str, order, words: [&str; 2]| {

@@ -149,6 +149,8 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
         .optional("DATA_AS_OF", |volume| match volume.age_ms {
             // The standby's node has measured the age, so this machine's clock does not matter.
             Some(age) if globals.width().is_some() => Some(standbys::ago(age)),
+            // The time of its retirement would make it look newer than the primary.
+            None if volume.replaced_in_sync => None,
             None if volume.former_standby && globals.width().is_some() => {
                 Some(format!("{} or later", short_time(globals, volume.data_as_of.as_ref()?)))
             }
@@ -176,6 +178,9 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             }
             if let Some(files) = &volume.unsaved {
                 return Some(format!("kept for {files} files"));
+            }
+            if volume.replaced_in_sync {
+                return Some("replaced, no commit lost".to_owned());
             }
             volume.former_standby.then(|| "former standby, may be newer".to_owned())
         })

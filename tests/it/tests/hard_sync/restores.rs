@@ -28,7 +28,7 @@ fn a_restored_volume_takes_commits_and_returns_into_sync() -> Result<()> {
         bank.accept_loss(began..now());
         // The switch would end the record too, but with another reason.
         let events = node.jaco(&["events"])?.exits(0)?.stdout;
-        ensure!(events.contains("in sync: its standby could not have taken over"), "{events}");
+        ensure!(events.contains("in sync: its data is being moved or replaced"), "{events}");
         bank.is_whole_on(c, PRIMARY)?;
 
         sync::await_entry(c)?;

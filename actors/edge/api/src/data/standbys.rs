@@ -65,8 +65,15 @@ fn complete(shown: &mut StandbyView, reading: StandbyReading) {
             shown.log_as_of = Some(log_as_of.to_string());
             shown.log_age_ms = shown.age_ms.map(|age_ms| age_ms.saturating_sub(lead_ms));
             // The state does not show files that lie beside the data directory in its volume.
-            if let Some(sync) = &mut shown.sync {
-                sync.has_other_files |= lead_ms >= HELD_BACK_MS;
+            // The log also leads during each live point, so only a cause shows that there are any.
+            let has_cause = reading.held_back.is_some() || reading.fault.is_some();
+            if let Some(sync) = &mut shown.sync
+                && has_cause
+                && lead_ms >= HELD_BACK_MS
+            {
+                sync.has_other_files = true;
+                // In sync, the measured age may be that of the log.
+                shown.age_ms = shown.age_ms.map(|age_ms| age_ms.max(lead_ms));
             }
         }
     } else if let Some(progress) = reading.progress {

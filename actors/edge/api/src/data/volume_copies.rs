@@ -174,6 +174,7 @@ pub(crate) fn with_copy(view: VolumeView, copy: &VolumeCopy) -> VolumeView {
         location: Some(copy.location()).filter(|location| *location != copy.key.name),
         data_as_of,
         former_standby: copy.is_former_standby(),
+        replaced_in_sync: copy.role == Role::Retired && copy.takeover.is_some(),
         ..view
     }
 }

@@ -5,11 +5,14 @@ use super::standbys::{SHOP, db, lose_primary, messages, plan, shown, whole};
 use super::volume_backups::report;
 use super::{Server, runs};
 use crate::SyncReading;
+use crate::data::volume_copies::with_copy;
 use crate::testing::TestDaemon;
 use jaco_endpoints::GetAdvice;
-use jaco_endpoints::view::{AdviceResult, AdviceTopic, FailoverMode, SyncView};
+use jaco_endpoints::view::{AdviceResult, AdviceTopic, FailoverMode, SyncView, VolumeView};
+use jaco_fixtures::data::directory_copy;
 use jaco_model::command::{DataReport, SyncReport};
-use jaco_model::entity::OutOfSync;
+use jaco_model::entity::{OutOfSync, Role, Takeover};
+use jaco_model::{Millis, WallMs};
 
 const MIB: u64 = 1 << 20;
 
@@ -140,4 +143,33 @@ async fn an_apply_warns_of_two_nodes_of_mariadb_and_of_the_end_of_sync() {
     assert!(!added.contains("ends the automatic failover"), "{added}");
     let removed = warnings_for("auto").await;
     assert!(removed.contains("lets a failover lose commits of shop/db"), "{removed}");
+}
+
+#[actix_web::test]
+async fn a_lead_of_the_log_shows_other_files_only_if_some_are_held_back() {
+    let server = in_sync().await;
+    for (held_back, expected) in [(None, (false, 2_000)), (Some("a dump grows"), (true, 40_000))] {
+        if let Some(reading) = &mut server.daemon.disks.lock().unwrap().standby {
+            reading.as_of = Some(WallMs(1_000));
+            reading.log_as_of = Some(WallMs(41_000));
+            reading.age = Some(Millis::secs(2));
+            reading.held_back = held_back.map(str::to_owned);
+        }
+        let standby = shown(&server).await;
+        assert_eq!((standby.sync.unwrap().has_other_files, standby.age_ms.unwrap()), expected);
+    }
+}
+
+#[test]
+fn only_a_retired_copy_of_a_takeover_is_shown_as_replaced_in_sync() {
+    let lossless = Some(Takeover { fingerprint: 1, checked_at: None });
+    for (role, takeover, expected) in [
+        (Role::Retired, lossless, true),
+        (Role::Retired, None, false),
+        (Role::Diverged, lossless, false),
+    ] {
+        let mut copy = directory_copy(&"a".into(), "/srv/db", 0, role);
+        copy.takeover = takeover;
+        assert_eq!(with_copy(VolumeView::default(), &copy).replaced_in_sync, expected);
+    }
 }

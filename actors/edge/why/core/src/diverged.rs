@@ -6,7 +6,7 @@ use crate::chain::BrokenLink;
 use crate::checks::Context;
 use crate::endpoint::is_down;
 use jaco_kit_core::shell_quote;
-use jaco_model::entity::{Divergence, GroupKey, Role, VolumeCopy};
+use jaco_model::entity::{Divergence, GroupKey, LostPrimary, Role, VolumeCopy};
 use jaco_model::prose::list;
 use jaco_model::view::ProblemKind;
 use jaco_model::{DeploymentName, WallMs};
@@ -74,6 +74,12 @@ fn detail(cx: Context<'_>, copy: &VolumeCopy) -> String {
     let lead = title(cx.state, copy);
     let own_time = copy.data_as_of;
     match copy.divergence {
+        Some(Divergence::Replaced { data_as_of, .. }) if was_replaced_in_sync(cx.state, copy) => {
+            format!(
+                "{lead} was replaced in sync, so PostgreSQL has each acknowledged commit; other files \
+                 that were written after {data_as_of} may be only in that copy"
+            )
+        }
         // A lost node may have run on.
         Some(Divergence::Replaced { data_as_of, log_as_of }) => format!(
             "{lead} was in use until about {own_time} or later, and its services went on with {}; later \
@@ -88,6 +94,18 @@ fn detail(cx: Context<'_>, copy: &VolumeCopy) -> String {
         ),
         None => detail_with_bounds(cx, copy),
     }
+}
+
+/// Returns false once the state has dropped the promotion.
+fn was_replaced_in_sync(state: &State, copy: &VolumeCopy) -> bool {
+    let loss = LostPrimary { node: copy.key.node.clone(), since: copy.data_as_of };
+    let answers = state.data_operations.values().filter(|operation| {
+        operation.group == copy.group
+            && operation.as_promotion().is_some_and(|work| work.lost.as_ref() == Some(&loss))
+    });
+    // An earlier one may have failed because the group left sync.
+    let last = answers.max_by_key(|operation| operation.id);
+    last.and_then(|operation| operation.as_promotion()?.sync_record).is_some()
 }
 
 fn data_of(time: WallMs, log_time: Option<WallMs>) -> String {
@@ -142,6 +160,8 @@ fn fix(cx: Context<'_>, first: &VolumeCopy, copies: &[&VolumeCopy]) -> String {
     let service = &first.part.service;
     let reading = if copies.iter().all(|copy| copy.part.service == *service) {
         format!("`jaco cp {options} {deployment}/{service}:PATH .`")
+    } else if was_replaced_in_sync(cx.state, first) {
+        format!("`jaco cp {options} {deployment}/SERVICE:PATH .`")
     } else {
         format!(
             "`jaco cp {options} {deployment}/SERVICE:PATH .` or, for a database, `jaco run \

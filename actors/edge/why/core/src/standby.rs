@@ -176,12 +176,23 @@ fn progress(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> String {
         }
         Some(place) => format!("the standby of {key} is being filled on {}", cx.host(&place.node)),
     };
-    if let Some(hindrance) = standby_hindrance(cx.state, group, standby) {
-        detail = format!("{detail}; {hindrance}");
+    let obstacle = standby.whole().and_then(|_| cx.state.auto_obstacle(group));
+    match (standby_hindrance(cx.state, group, standby), &obstacle) {
+        // The clause about the takeover has named these.
+        (
+            Some(StandbyHindrance::NodeDown(_)),
+            Some(AutoObstacle::Unleased(NoLease::StandbyDown)),
+        )
+        | (Some(StandbyHindrance::Paused), Some(AutoObstacle::Paused))
+        | (None, _) => {}
+        (Some(hindrance), _) => detail = format!("{detail}; {hindrance}"),
     }
     if standby.whole().is_some()
         && let Some(hindrance) = sync_hindrance(cx.state, group)
     {
+        if obstacle.is_some_and(|obstacle| obstacle.to_string() == hindrance.reason) {
+            return format!("{detail}; it is not in sync either");
+        }
         detail = format!("{detail}; it is not in sync, because {}", hindrance.reason);
     }
     detail

@@ -3,6 +3,7 @@
 //! The data has only an include of a file that ends with its container. `ALTER SYSTEM` replaces that
 //! line by the included setting, with which a copy of the data would wait for ever.
 
+use crate::first_start::SYNCFS_FILE;
 use crate::settings::parse_line;
 use jaco_model::InstanceId;
 
@@ -32,9 +33,14 @@ pub fn is_copied_into(text: &[u8]) -> bool {
 
 /// Returns the text with an include of `file`, and no other line of a tap. The include is first, so
 /// that it overrides no line of the user.
+///
+/// The include for the first start goes too. The server has read it, and would log at each reload
+/// that its file is missing.
 pub fn with_include(text: &[u8], file: &str) -> Vec<u8> {
     let include = format!("include_if_exists = '{file}'\n");
-    [include.as_bytes(), without_sync_setting(text).as_deref().unwrap_or(text)].concat()
+    let others = lines(text)
+        .filter(|line| !is_setting(line) && !is_include(line) && !is_for_first_start(line));
+    include.bytes().chain(others.flatten().copied()).collect()
 }
 
 /// Returns `postgresql.auto.conf` without the lines of any tap, or `None` if it has none.
@@ -56,6 +62,10 @@ fn is_include(line: &[u8]) -> bool {
     value_of(line, "include_if_exists").is_some_and(|path| path.contains(FILE_PREFIX))
 }
 
+fn is_for_first_start(line: &[u8]) -> bool {
+    value_of(line, "include_if_exists") == Some(SYNCFS_FILE)
+}
+
 fn value_of<'a>(line: &'a [u8], wanted: &str) -> Option<&'a str> {
     let (name, value) = parse_line(str::from_utf8(line).ok()?)?;
     name.eq_ignore_ascii_case(wanted).then_some(value)
@@ -68,6 +78,13 @@ mod tests {
     const OF_THE_USER: &[u8] = b"# synchronous_standby_names = 'ANY 1 (jaco)'\r\n\
         synchronous_standby_names = 'jaco'\ninclude_if_exists = '/dev/shm/own.conf'\n\
         cluster_name = 'caf\xe9'";
+
+    #[test]
+    fn a_tap_removes_the_include_for_the_first_start() {
+        let promoted = format!("a = 1\ninclude_if_exists = '{SYNCFS_FILE}'\n");
+        assert_eq!(with_include(promoted.as_bytes(), "f"), b"include_if_exists = 'f'\na = 1\n");
+        assert_eq!(without_sync_setting(promoted.as_bytes()), None);
+    }
 
     #[test]
     fn only_the_lines_of_taps_come_and_go() {

@@ -254,7 +254,7 @@ impl Synchronizer {
             return Some(OutOfSync::DaemonRestart);
         }
         if !self.terms.is_allowed {
-            return Some(OutOfSync::NoPromotion);
+            return Some(self.terms.obstacle.map_or(OutOfSync::NoPromotion, reports::ruled_out));
         }
         if self.is_server_replaced(record) {
             return Some(OutOfSync::ServerStart);

@@ -7,6 +7,7 @@ use jaco_kit_core::Mono;
 use jaco_model::command::SyncReport;
 use jaco_model::entity::OutOfSync;
 use jaco_model::{ErrorCode, Fault};
+use jaco_state::NoSync;
 use jaco_wire::agent::TapObstacle;
 use std::time::Duration;
 
@@ -73,6 +74,12 @@ pub(super) fn unfit(obstacle: &TapObstacle) -> OutOfSync {
         TapObstacle::Gap => return OutOfSync::LogGap,
     };
     with_hint(&obstacle.to_string(), hint)
+}
+
+/// The code tells a cause in the cluster from one in the server, which only its user can remove.
+pub(super) fn ruled_out(obstacle: NoSync) -> OutOfSync {
+    let fault = Fault::new(ErrorCode::Unschedulable, obstacle.describe());
+    OutOfSync::Unfit(fault.with("hint", "it returns to sync by itself"))
 }
 
 pub(super) fn lifted_setting() -> OutOfSync {

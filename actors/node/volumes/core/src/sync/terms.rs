@@ -2,7 +2,7 @@
 
 use jaco_model::entity::{Desired, GroupKey, Instance, InstanceState, OutOfSync, SyncRecord};
 use jaco_model::{InstanceId, NodeId};
-use jaco_state::{DataGroup, State};
+use jaco_state::{DataGroup, NoSync, State};
 use std::collections::BTreeSet;
 
 /// They are computed once for each state, so that no commit waits for a query.
@@ -12,6 +12,8 @@ pub struct SyncTerms {
     pub is_wanted: bool,
     /// A promotion could follow the loss of this node.
     pub is_allowed: bool,
+    /// The reason why none could, while the primary is on this node.
+    pub obstacle: Option<NoSync>,
     /// The id of the standby's place.
     pub standby: Option<u64>,
     pub record: Option<SyncRecord>,
@@ -43,10 +45,12 @@ impl SyncTerms {
                 && instance.status.state == InstanceState::Starting
                 && state.sync_record_barring_start(instance).is_some()
         };
+        let obstacle = state.why_no_sync(&group);
         let instances = state.group_instances(&group);
         SyncTerms {
             is_wanted: group.wants_sync(),
-            is_allowed: state.why_no_sync(&group).is_none(),
+            is_allowed: obstacle.is_none(),
+            obstacle,
             standby: standby.place.as_ref().map(|place| place.id),
             record: standby.sync.record.clone(),
             reason: standby.sync.reason.clone(),

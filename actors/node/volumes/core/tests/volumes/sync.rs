@@ -95,7 +95,10 @@ impl Script {
                 self.tell(SyncInput::PointSealed { start: self.point });
             }
             "starting" => self.terms.starting = vec![server()],
-            "no-promotion" => self.terms.is_allowed = false,
+            "no-promotion" => {
+                self.terms.is_allowed = false;
+                self.terms.obstacle = Some(jaco_state::NoSync::Switching);
+            }
             "promotion-refused" => self.terms.is_promotion_refused = true,
             "switch" => self.terms = SyncTerms::default(),
             "old-state" => self.end_record(),

@@ -18,7 +18,7 @@ mod settling;
 pub use settling::settled;
 
 use crate::placement::allocations::Allocations;
-use jaco_model::entity::{DataPhase, StandbySync};
+use jaco_model::entity::{DataPhase, GroupKey, StandbySync};
 use jaco_model::prose::list;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, Millis, NodeName};
@@ -191,7 +191,27 @@ fn limits(state: &State, name: &DeploymentName, outage_seconds: u64) -> Option<S
         && let Some(wait) = waits.max()
     {
         let age = StandbySync::MAX_FILES_AGE;
-        limits.push(format!("other files over {age} old add up to {}s", wait.0 / 1_000));
+        let seconds = wait.0 / 1_000;
+        limits.push(format!(
+            "up to {seconds}s later if the standby's other files are over {age} old"
+        ));
+    }
+    let waits =
+        state.standbys_of(name).filter_map(|standby| wait_after_takeover(state, &standby.group));
+    if let Some(wait) = waits.max() {
+        limits.push(format!(
+            "a takeover waits {wait} for now, because the last one was only minutes ago"
+        ));
     }
     if limits.is_empty() { None } else { Some(limits.join("; ")) }
+}
+
+/// Returns the `after` of a group in sync while a recent takeover prolongs it.
+fn wait_after_takeover(state: &State, key: &GroupKey) -> Option<Millis> {
+    let group = state.group(key)?;
+    if !state.is_in_sync(key) || state.lost_primary(&group).is_some() {
+        return None;
+    }
+    let after = state.effective_after(&group)?;
+    (after > group.standby?.after).then_some(after)
 }

@@ -12,7 +12,7 @@ use jaco_model::entity::{
     PartKind, Role, Standby, StandbyPhase, SyncRecord,
 };
 use jaco_model::lease::DataLease;
-use jaco_model::{DeploymentName, Millis};
+use jaco_model::{DeploymentName, ErrorCode, Millis};
 use jaco_queries::may_refresh;
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -69,7 +69,9 @@ fn next_record(
     former: Option<&SyncRecord>,
 ) -> Option<SyncRecord> {
     let group = state.group(&standby.group)?;
-    let is_unfit = matches!(standby.sync.reason, Some(OutOfSync::Unfit(_)));
+    // A cause in the cluster has this code, and the state shows whether it lasts.
+    let is_unfit = matches!(&standby.sync.reason,
+        Some(OutOfSync::Unfit(fault)) if fault.code != ErrorCode::Unschedulable);
     if is_unfit || state.why_no_sync(&group).is_some() {
         return None;
     }

@@ -4,7 +4,7 @@ use super::Cluster;
 use super::sync::SYNC;
 use jaco_model::command::{Command, SyncReport};
 use jaco_model::entity::OutOfSync;
-use jaco_model::view::ProblemKind::StandbyNotInSync;
+use jaco_model::view::ProblemKind::{DataDiverged, StandbyNotInSync};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_queries::wait_for_old_files;
 
@@ -38,7 +38,35 @@ fn the_verdict_follows_the_record_and_is_what_the_loss_then_does() {
 fn another_writer_adds_its_lease_to_the_verdict() {
     let cluster = Cluster::in_sync(&format!("{SYNC}; web volume=data"));
     assert_eq!(cluster.verdict().summary, "Survives any host: back in about 27s");
-    assert_eq!(cluster.verdict().hint.as_deref(), Some("other files over 10s old add up to 103s"));
+    let hint = "up to 103s later if the standby's other files are over 10s old";
+    assert_eq!(cluster.verdict().hint.as_deref(), Some(hint));
+}
+
+#[test]
+fn the_verdict_explains_the_longer_wait_after_a_takeover() {
+    let mut cluster = Cluster::in_sync(SYNC);
+    cluster.lose("a");
+    cluster.wait(30);
+    cluster.world.set_alive("a", true);
+    cluster.wait(30);
+    cluster.enter_sync();
+    let hint = "a takeover waits 1m for now, because the last one was only minutes ago";
+    assert_eq!(cluster.verdict().hint.as_deref(), Some(hint));
+    cluster.wait(600);
+    assert_eq!(cluster.verdict().hint, None);
+}
+
+#[test]
+fn the_alert_of_a_diverged_copy_says_whether_all_commits_have_survived() {
+    let services = format!("{SYNC}; web volume=data");
+    for (mut cluster, was_in_sync) in
+        [(Cluster::in_sync(&services), true), (Cluster::protected(&services), false)]
+    {
+        cluster.lose("a");
+        cluster.wait(200);
+        let summary = cluster.problem(DataDiverged).unwrap().summary;
+        assert_eq!(summary.contains("each acknowledged commit"), was_in_sync, "{summary}");
+    }
 }
 
 #[test]
@@ -59,6 +87,9 @@ fn only_the_old_files_of_another_writer_add_a_wait() {
 fn only_a_lasting_departure_ends_the_protection() {
     let mut cluster = out_of_sync();
     assert_eq!(cluster.settled_verdict().back_in_seconds, Some(13));
+    let passed = Fault::new(ErrorCode::Unschedulable, "too few voters are up");
+    cluster.report_sync(SyncReport::Hindered { reason: OutOfSync::Unfit(passed) });
+    assert!(cluster.settled_verdict().survives);
     refuse_login(&mut cluster);
     assert!(!cluster.settled_verdict().survives);
 }

@@ -1,0 +1,51 @@
+//! Finds a database whose sessions have a `synchronous_commit` with which no commit waits.
+//!
+//! The setting of a role counts only in a database that the role owns. That of another role is a
+//! deliberate exception, which must not cost the others their sync.
+
+use super::Tap;
+use super::checks::own_setting;
+use super::session::Session;
+use crate::backend::locked;
+use jaco_kit::Stopwatch;
+use jaco_wal::protocol;
+use jaco_wire::agent::TapObstacle;
+use std::time::Duration;
+
+/// Each look takes a login, which the server may log.
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(30);
+/// The checks pause meanwhile, and a tap that sends none is replaced.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the subject of the `ALTER` and the value, which is stored as the user has spelled it.
+const QUERY: &str = "\
+    SELECT CASE WHEN setrole = 0 AND setdatabase = 0 THEN 'ROLE ALL' \
+        WHEN setrole = 0 THEN format('DATABASE %I', datname) \
+        WHEN setdatabase = 0 THEN format('ROLE %s', setrole::regrole) \
+        ELSE format('ROLE %s IN DATABASE %I', setrole::regrole, datname) END, \
+        split_part(setting, '=', 2) \
+    FROM pg_database, pg_db_role_setting, unnest(setconfig) AS setting \
+    WHERE setdatabase IN (0, pg_database.oid) AND setrole IN (0, datdba) AND NOT datistemplate \
+        AND setting ~* '^synchronous_commit=(local|off|false|no|0)$' \
+    ORDER BY 1 LIMIT 1";
+
+/// Like [`look`], in a short session of its own.
+pub(super) fn look_briefly(tap: &Tap) -> Result<(), TapObstacle> {
+    let began = Stopwatch::start();
+    let is_wanted = || began.elapsed() < LOOK_TIMEOUT;
+    look(tap, &mut Session::open_sql(&tap.server, &is_wanted)?)
+}
+
+/// Stores the finding for the following checks.
+pub(super) fn look(tap: &Tap, session: &mut Session<'_>) -> Result<(), TapObstacle> {
+    session.send(&protocol::query(QUERY))?;
+    let found = match session.finish()?.as_slice() {
+        [] => None,
+        [subject, level] => {
+            Some(own_setting(&format!("ALTER {subject} SET synchronous_commit"), level))
+        }
+        _ => return Err(protocol::malformed()),
+    };
+    *locked(&tap.found_override) = found;
+    Ok(())
+}
