@@ -111,6 +111,9 @@ pub(crate) struct LeasePolicy {
     has_data_lease: bool,
     /// The number of that record.
     sync_record: Option<u64>,
+    /// The last update before that record, if it counts as a renewal.
+    before_record: Option<Mono>,
+    updated_at: Option<Mono>,
     /// The last renewal by the standby. It outlasts the record, whose withdrawal may be the first
     /// act of a leader after a long time without one. It ends with the data lease, or the next one
     /// would begin expired.
@@ -126,6 +129,8 @@ impl LeasePolicy {
             term: None,
             has_data_lease: reported.data_lease.is_some(),
             sync_record: None,
+            before_record: None,
+            updated_at: None,
             confirmed: None,
             claim: reported.data_lease.map(DataLease::claim),
         }
@@ -147,7 +152,10 @@ impl LeasePolicy {
         // disarmed only after it is withdrawn.
         self.is_leased = is_needed && (is_reported || lease.renewed.is_some());
         let singleton = if is_needed || is_reported { Some(lease::STOP_AFTER) } else { None };
-        self.sync_record = assignment.sync_record();
+        if self.sync_record != assignment.sync_record() {
+            self.change_record(assignment, state, lease, now);
+        }
+        self.updated_at = Some(now);
         self.has_data_lease =
             assignment.instance().status.data_lease.is_some() || self.sync_record.is_some();
         if !self.has_data_lease {
@@ -157,6 +165,21 @@ impl LeasePolicy {
         self.term = [singleton, partition_grace(assignment, state)].into_iter().flatten().min();
     }
 
+    /// Gives a new record a whole term, because the last renewal may be older than that.
+    ///
+    /// The leader shortens its wait only once this node has reported the record as held, which is
+    /// later. The longer wait covers a kill that follows the old term by [`lease::KILL_AFTER`].
+    fn change_record(&mut self, assignment: &Assignment, state: &State, lease: Lease, now: Mono) {
+        self.before_record = None;
+        let record = state.sync_record_over(assignment.instance());
+        let is_entering = record.is_some_and(|(_, record)| !record.is_held);
+        if is_entering && lease.renewed.is_some() && !self.has_expired(lease, now) {
+            // Not `now`: a new instance may reach the node long after that report has left it.
+            self.before_record = self.updated_at;
+        }
+        self.sync_record = assignment.sync_record();
+    }
+
     /// Renews the data lease, if the instance runs under this record.
     pub(crate) fn standby_confirmed(&mut self, record: u64, asked_at: Mono) {
         if self.sync_record == Some(record) {
@@ -164,9 +187,9 @@ impl LeasePolicy {
         }
     }
 
-    /// Returns the node's lease with the renewals by the standby.
+    /// Returns the node's lease with the renewals by the standby and by a new record.
     fn data_lease(self, lease: Lease) -> Lease {
-        Lease { renewed: lease.renewed.max(self.confirmed), ..lease }
+        Lease { renewed: lease.renewed.max(self.confirmed).max(self.before_record), ..lease }
     }
 
     fn data_term(self) -> Option<Duration> {

@@ -9,20 +9,28 @@ use std::sync::Arc;
 
 const RECORD: u64 = 7;
 
-fn in_sync() -> Script {
+fn out_of_sync() -> Script {
     let mut script = cluster("standby=sync");
     script.world.may_stop = true;
-    let record = SyncRecord {
+    script
+}
+
+fn in_sync() -> Script {
+    let mut script = out_of_sync();
+    set_record(&mut script, Some(SyncRecord { is_held: true, ..new_record() }));
+    script
+}
+
+fn new_record() -> SyncRecord {
+    SyncRecord {
         number: RECORD,
         standby: 1,
         server: instance(DB),
         service: "db".into(),
-        is_held: true,
+        is_held: false,
         has_last_point: false,
         has_fresh_files: false,
-    };
-    set_record(&mut script, Some(record));
-    script
+    }
 }
 
 fn set_record(script: &mut Script, record: Option<SyncRecord>) {
@@ -31,6 +39,10 @@ fn set_record(script: &mut Script, record: Option<SyncRecord>) {
     standby.sync.record = record;
     world.state.standbys.insert(standby.group.clone(), Arc::new(standby));
     world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
+}
+
+fn kill_time(script: &Script) -> Mono {
+    *script.world.kill_list.values().next().expect("a watched container")
 }
 
 fn confirm_for(script: &mut Script, record: u64, seconds: u32) {
@@ -49,6 +61,46 @@ fn a_server_stops_ten_seconds_after_the_majority_and_its_own_standby_have_gone()
     confirm_for(&mut script, RECORD - 1, 8);
     assert_eq!(running(&script.world).len(), 1);
     confirm_for(&mut script, RECORD - 1, 3);
+    assert!(running(&script.world).is_empty());
+}
+
+#[test]
+fn a_record_that_arrives_before_an_overdue_renewal_has_a_whole_term() {
+    for outage in [9, 12, 20, 28] {
+        let mut script = out_of_sync();
+        play(&mut script, &format!("fail lease 999; run {outage}"));
+        set_record(&mut script, Some(new_record()));
+        let kill_after = kill_time(&script).0.saturating_sub(script.world.now);
+        assert!((14_000..=15_000).contains(&kill_after), "{outage}: {kill_after}");
+        play(&mut script, "run 8");
+        assert_eq!(count(&script.world, "stop ctr"), 0, "{outage}");
+        play(&mut script, "run 3");
+        assert!(running(&script.world).is_empty(), "{outage}");
+    }
+}
+
+#[test]
+fn no_series_of_records_puts_off_the_kill_of_the_longer_lease() {
+    for outage in [28, 33] {
+        let mut script = cluster("standby=sync grace=600");
+        script.world.may_stop = true;
+        play(&mut script, &format!("fail stubborn 1; fail lease 999; run {outage}"));
+        let promised = kill_time(&script);
+        set_record(&mut script, Some(new_record()));
+        if outage < 30 {
+            play(&mut script, "run 5");
+            set_record(&mut script, Some(SyncRecord { number: RECORD + 1, ..new_record() }));
+        }
+        assert!(kill_time(&script) <= promised, "{outage}");
+    }
+}
+
+#[test]
+fn a_record_that_is_already_held_renews_nothing() {
+    let mut script = out_of_sync();
+    play(&mut script, "fail lease 999; run 8");
+    set_record(&mut script, Some(SyncRecord { is_held: true, ..new_record() }));
+    play(&mut script, "run 3");
     assert!(running(&script.world).is_empty());
 }
 
