@@ -70,7 +70,11 @@ pub(crate) fn await_removed_node(state: &State, group: &DataGroup, revisit: &mut
 }
 
 fn down_since(state: &State, instance: &Instance, timers: &mut VisitTimers) -> Option<Mono> {
-    if !instance.status.holds_data_lease() || state.is_alive(&instance.node) {
+    if state.is_alive(&instance.node) {
+        return None;
+    }
+    // A stale standby ends the instance's own lease, but not that under the group's record.
+    if !instance.status.holds_data_lease() && state.sync_record_over(instance).is_none() {
         return None;
     }
     let epoch = state.nodes.get(&instance.node).map(|node| node.liveness_epoch);

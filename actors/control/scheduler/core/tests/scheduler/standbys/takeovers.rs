@@ -96,6 +96,22 @@ fn other_writers_need_fresh_files_and_the_lease_from_the_fence() {
 }
 
 #[test]
+fn the_promotion_of_a_stale_standby_in_sync_awaits_the_lease_of_other_writers() {
+    let mut cluster = Cluster::in_sync("db volume=data standby=sync; web volume=data");
+    cluster.standby("stale db");
+    let withdrawals = cluster.world.state.instances.values().map(|own| {
+        jaco_fixtures::instance_report(own.id.clone(), own.status.state, own.status.since)
+    });
+    let instances = withdrawals.collect();
+    let node = cluster.world.node_id("a");
+    cluster.world.send(Command::Report { node, instances, volumes: Vec::new() }).unwrap();
+    assert!(cluster.world.state.instances.values().all(|own| own.status.data_lease.is_none()));
+    declare(&mut cluster, 0, false);
+    assert_eq!(cluster.standby("promote db"), "");
+    assert_eq!(seconds_until_switch(&mut cluster), 17);
+}
+
+#[test]
 fn the_lease_of_other_writers_counts_from_the_last_beat_or_the_loss_if_that_is_later() {
     for (silent_seconds, expected) in [(0, 17), (2, 15), (60, 14)] {
         let mut cluster = Cluster::in_sync("db volume=data standby=sync; web volume=data");
