@@ -38,6 +38,8 @@ struct Tap {
     turn: Mutex<()>,
     /// Held to acknowledge log, and by a proof to keep the streams from that.
     acknowledging: Mutex<()>,
+    /// Held during a look that the checks have begun.
+    looking: Mutex<()>,
     /// The setting of a database or its owner that ruled out sync at the last look.
     found_override: Mutex<Option<TapObstacle>>,
 }
@@ -51,6 +53,7 @@ pub(crate) fn run(daemon: &Daemon, task: &TapTask) -> Result<(), Fault> {
         shall_commits_wait: AtomicBool::new(false),
         turn: Mutex::default(),
         acknowledging: Mutex::default(),
+        looking: Mutex::default(),
         found_override: Mutex::default(),
     });
     let daemon = daemon.clone();
@@ -87,7 +90,7 @@ fn accept_orders(daemon: &Daemon, tap: &Arc<Tap>) {
 }
 
 impl Tap {
-    fn perform(&self, order: TapOrder, daemon: &Connection) -> Result<(), TapObstacle> {
+    fn perform(self: &Arc<Self>, order: TapOrder, daemon: &Connection) -> Result<(), TapObstacle> {
         match order {
             TapOrder::Watch => checks::watch(self, daemon),
             TapOrder::Stream { run, from } => stream::serve(self, daemon, run, from),

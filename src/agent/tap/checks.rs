@@ -13,6 +13,7 @@ use jaco_wire::agent::{ServerCheck, ServerRun, TapNews, TapObstacle};
 use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io;
+use std::sync::Arc;
 use std::thread::park_timeout;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const REFUSED_RETRY: Duration = Duration::from_secs(60);
 const SETTING_CHARS_MAX: usize = 200;
 
 /// Sends checks until the daemon closes the connection.
-pub(super) fn watch(tap: &Tap, daemon: &Connection) -> Result<(), TapObstacle> {
+pub(super) fn watch(tap: &Arc<Tap>, daemon: &Connection) -> Result<(), TapObstacle> {
     while daemon.is_open() {
         let Err(mut obstacle) = watch_in_one_session(tap, daemon);
         // The end of a server can fail any call, and is no reason to leave sync.
@@ -41,7 +42,7 @@ pub(super) fn watch(tap: &Tap, daemon: &Connection) -> Result<(), TapObstacle> {
     Ok(())
 }
 
-fn watch_in_one_session(tap: &Tap, daemon: &Connection) -> Result<Infallible, TapObstacle> {
+fn watch_in_one_session(tap: &Arc<Tap>, daemon: &Connection) -> Result<Infallible, TapObstacle> {
     let is_wanted = || daemon.is_open();
     let mut session = Session::open(&tap.server, SessionKind::Checks, &is_wanted)?;
     let mut last_look: Option<Stopwatch> = None;
@@ -51,8 +52,7 @@ fn watch_in_one_session(tap: &Tap, daemon: &Connection) -> Result<Infallible, Ta
             // Without the flag, the copy only diverges after a promotion.
             let _ = create_run_flag(&tap.server);
             if last_look.as_ref().is_none_or(|look| look.elapsed() >= overrides::LOOK_INTERVAL) {
-                // A server without a free connection is no reason to leave sync.
-                let _ = overrides::look_briefly(tap);
+                overrides::begin_look(tap);
                 last_look = Some(Stopwatch::start());
             }
         }

@@ -7,15 +7,14 @@ use super::Tap;
 use super::checks::own_setting;
 use super::session::Session;
 use crate::backend::locked;
-use jaco_kit::Stopwatch;
+use jaco_kit::{Branch, task};
 use jaco_wal::protocol;
 use jaco_wire::agent::TapObstacle;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Each look takes a login, which the server may log.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(30);
-/// The checks pause meanwhile, and a tap that sends none is replaced.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the subject of the `ALTER` and the value, which is stored as the user has spelled it.
 const QUERY: &str = "\
@@ -29,11 +28,19 @@ const QUERY: &str = "\
         AND setting ~* '^synchronous_commit=(local|off|false|no|0)$' \
     ORDER BY 1 LIMIT 1";
 
-/// Like [`look`], in a short session of its own.
-pub(super) fn look_briefly(tap: &Tap) -> Result<(), TapObstacle> {
-    let began = Stopwatch::start();
-    let is_wanted = || began.elapsed() < LOOK_TIMEOUT;
-    look(tap, &mut Session::open_sql(&tap.server, &is_wanted)?)
+/// Begins a [`look`] with a thread and a session of its own, unless the last one still waits.
+///
+/// It has no time limit: a backend that waits for a lock outlives its client, and counts towards
+/// `max_connections`.
+pub(super) fn begin_look(tap: &Arc<Tap>) {
+    let tap = Arc::clone(tap);
+    // The lack of a thread or of a free connection is no reason to leave sync.
+    let _ = task::thread(Branch::Root, "tap-look", move || {
+        let Ok(_looking) = tap.looking.try_lock() else { return };
+        if let Ok(mut session) = Session::open_sql(&tap.server, &|| true) {
+            let _ = look(&tap, &mut session);
+        }
+    });
 }
 
 /// Stores the finding for the following checks.

@@ -60,7 +60,9 @@ impl<'a> Session<'a> {
     /// `template1` would make `CREATE DATABASE` fail.
     pub(super) fn open_sql(server: &Server, is_wanted: IsWanted<'a>) -> Result<Self, TapObstacle> {
         let open = |database| Session::open(server, SessionKind::Sql { database }, is_wanted);
-        open("postgres".to_owned()).or_else(|first| open(server.user()?).map_err(|_| first))
+        open("postgres".to_owned()).or_else(|first| {
+            if is_wanted() { open(server.user()?).map_err(|_| first) } else { Err(first) }
+        })
     }
 
     pub(super) fn set_poll_timeout(&self, timeout: Duration) -> Result<(), TapObstacle> {
