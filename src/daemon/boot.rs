@@ -211,6 +211,9 @@ fn start_samplers(hub: &Hub, config: &Config, cluster: ClusterId, addresses: Opt
     task::spawn_local(task::restarting(Branch::Node, "address-watch", watch));
 }
 
+/// The directory of the engine's driver, in the data directory.
+pub(crate) const ENGINE_FILES: &str = "files";
+
 fn start_engine(
     options: &StartOptions<'_>,
     cluster: &ClusterId,
@@ -218,11 +221,14 @@ fn start_engine(
 ) -> DriverHandle {
     let config = EngineConfig {
         docker_host: options.host.config.docker_host.clone(),
-        files: options.host.config.data_dir.join("files"),
+        files: options.host.config.data_dir.join(ENGINE_FILES),
         run_dir: options.host.config.run_dir().to_owned(),
         content: Some(Arc::new(options.content.clone())),
         images: Some(options.content.images.clone()),
     };
+    if let Err(error) = jaco_runtime::claim_logs(&config.files, cluster) {
+        tracing::error!(%error, "cannot make sure that no logs of an earlier cluster are left");
+    }
     let engine = DriverHandle::spawn(config, cluster, mailbox.sender());
     engine.log_store().follow(options.channels.state.subscribe());
     let driver = engine.clone();

@@ -137,6 +137,8 @@ pub enum Command {
         /// Also remove the deployment's volumes.
         volumes: bool,
     },
+    /// Removes the kept logs of a deployment that is gone.
+    EraseLogs { deployment: DeploymentName },
     /// Overrides the replica counts of the manifest.
     Scale {
         deployment: DeploymentName,
@@ -354,6 +356,9 @@ impl Command {
             Command::Apply(apply) => user("apply").needing(level::needed_by(apply)),
             Command::Rollback(_) => user("rollback"),
             Command::Delete { .. } => user("delete"),
+            Command::EraseLogs { .. } => {
+                user("erase_logs").since(level::LOG_ERASURES, "removing kept logs")
+            }
             Command::Scale { .. } => user("scale"),
             Command::Stop { .. } => user("stop").since(level::STOPPING, "stopping a service"),
             Command::Start { .. } => user("start").since(level::STOPPING, "starting a service"),

@@ -52,7 +52,7 @@ pub(crate) fn print(
     request: LogsRequest,
     text: impl Fn(&LogLine) -> String,
 ) -> Outcome {
-    // A daemon before 0.8 sends every line.
+    // A daemon before 0.8 sends every line, as does one that has refused the pattern.
     let grep = parse_grep(request.grep.as_deref())?;
     let read = log_stream::read(globals, client, request, |line| {
         if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) {

@@ -9,7 +9,7 @@ use jaco_endpoints::view::{LogItem, LogLine};
 use jaco_endpoints::{
     GetLogs, HistoryLine, LogEvent, LogHistory, LogPosition, LogsQuery, LogsRequest, StreamLogs,
 };
-use jaco_model::ErrorCode;
+use jaco_model::{ErrorCode, Fault};
 
 /// Passes each line to `show`, and reports on standard error what cannot be read.
 pub async fn read(
@@ -19,7 +19,7 @@ pub async fn read(
     show: impl Fn(LogLine),
 ) -> Outcome {
     let opened = client.lines(StreamLogs { body: request.clone() }).await;
-    let mut events = match or_without_history(client, &mut request, opened).await {
+    let mut events = match or_without_refused(client, &mut request, opened).await {
         Err(failure) if is_unknown_endpoint(&failure) => {
             return read_once(client, request, &show).await;
         }
@@ -35,17 +35,22 @@ pub async fn read(
         };
         let opened =
             stream.connection.reopen(cause, StreamLogs { body: stream.request.clone() }).await;
-        events = or_without_history(client, &mut stream.request, opened).await?;
+        events = or_without_refused(client, &mut stream.request, opened).await?;
     }
 }
 
-/// Repeats a request without the fields that a daemon before 0.8 has refused. The lines are then
-/// not filtered by `grep`.
-async fn or_without_history<'a>(
+/// Repeats a request without what the daemon has refused: a pattern beyond its limits, or the fields
+/// that are unknown before 0.8. The lines are then not filtered by `grep`.
+async fn or_without_refused<'a>(
     client: &'a Client,
     request: &mut LogsRequest,
     opened: Result<Lines<'a, LogEvent>, Failure>,
 ) -> Result<Lines<'a, LogEvent>, Failure> {
+    let fault = opened.as_ref().err().and_then(Failure::fault);
+    if fault.is_some_and(refuses_pattern) {
+        request.grep = None;
+        return client.lines(StreamLogs { body: request.clone() }).await;
+    }
     let is_too_old = opened.as_ref().is_err_and(|failure| failure.is(ErrorCode::VersionSkew));
     if !is_too_old || request.history.is_none() {
         return opened;
@@ -55,6 +60,10 @@ async fn or_without_history<'a>(
     let events = client.lines(StreamLogs { body: request.clone() }).await?;
     warn_of_missing_history(client);
     Ok(events)
+}
+
+fn refuses_pattern(fault: &Fault) -> bool {
+    fault.code == ErrorCode::ValidationFailed && fault.detail("field") == Some("grep")
 }
 
 fn warn_of_missing_history(client: &Client) {

@@ -287,6 +287,7 @@ impl Daemon {
         let config = &self.host.config;
         if let Err(error) = NodeDir::delete_membership(&config.data_dir)
             .and(jaco_content::wipe(&config.data_dir, config.run_dir()))
+            .and(jaco_runtime::remove_logs(&config.data_dir.join(boot::ENGINE_FILES)))
         {
             tracing::error!(%error, "cannot remove the old data of this node");
         }

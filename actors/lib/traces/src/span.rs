@@ -125,6 +125,7 @@ pub fn deployment_of(command: &Command) -> Option<&DeploymentName> {
         Command::Apply(apply) => Some(&apply.spec.name),
         Command::Rollback(rollback) => Some(&rollback.deployment),
         Command::Delete { deployment, .. }
+        | Command::EraseLogs { deployment }
         | Command::Scale { deployment, .. }
         | Command::Stop { deployment, .. }
         | Command::Start { deployment, .. }

@@ -96,7 +96,7 @@ impl DriverHandle {
             engine,
             socket,
             pulls: PullTable::new(config.images.clone()),
-            log_store: LogStore::new(config.files.join("kept-logs")),
+            log_store: LogStore::new(config.files.join(LogStore::DIRECTORY)),
             config,
             cluster_id,
             cut_inputs: files.noted_inputs(),

@@ -73,7 +73,7 @@ impl Files {
 
     /// The logs that outlive their containers.
     pub(crate) fn saved_logs(&self) -> SavedLogs {
-        SavedLogs(self.directory.join("logs"))
+        SavedLogs::below(&self.directory)
     }
 
     /// Reads the file of a container, if it has one.

@@ -83,7 +83,9 @@ pub use jaco_runtime_core::{
     EngineFault, HoldKind, PullFault, PullReason, Writer, guarded_options, recorded_volumes,
     volume_location,
 };
-pub use kept_logs::{KeptItem, KeptStream, LineFilter, LogStore, format_time};
+pub use kept_logs::{
+    KeptItem, KeptStream, LineFilter, LogStore, claim_logs, format_time, remove_logs,
+};
 pub use lease_watchdog::Watchdog;
 pub use left_volumes::LeftVolume;
 pub use load_sampler::{HostCounters, LoadSampler};

@@ -35,6 +35,10 @@ enum Saved {
 pub(crate) struct SavedLogs(pub(crate) PathBuf);
 
 impl SavedLogs {
+    pub(crate) fn below(files: &Path) -> SavedLogs {
+        SavedLogs(files.join("logs"))
+    }
+
     /// Saves the last lines of a container's log, on a best-effort basis.
     pub(crate) async fn save(&self, engine: &Engine, instance: &str, is_run: bool) {
         // One line more than a run keeps shows whether its log is cut.
@@ -94,7 +98,7 @@ impl SavedLogs {
         task::blocking(move || remove_files(&directory, is_unwanted)).await;
     }
 
-    fn runs(&self) -> PathBuf {
+    pub(crate) fn runs(&self) -> PathBuf {
         self.0.with_extension("runs")
     }
 

@@ -9,7 +9,8 @@ use jaco_lab::{Host, Program, Server, until};
 use serde_json::{Value, json};
 
 use crate::shop::{
-    TIMEOUT, compose, has_series, is_whole, numbered, print_series, read, series, warns_of,
+    TIMEOUT, check_free_disk, compose, has_series, is_whole, numbered, print_series, read, series,
+    warns_of,
 };
 
 const DAEMON_JSON: &str = include_str!("../../../../docs/examples/log-collector/daemon.json");
@@ -20,6 +21,7 @@ const COLLECT_CONF: &str = include_str!("../../../../docs/examples/log-collector
 fn the_log_driver_of_a_host_feeds_a_collector() -> Result<()> {
     with_cluster("collector", 2, 1, |c| {
         let node = c.node(0);
+        check_free_disk(node)?;
         let collector = c.node(1).host();
         let forward = FORWARD_CONF.replace("logs.example.com", &collector.address().to_string());
         let _forwarder = start_rsyslog(node.host(), &forward, 5140)?;

@@ -8,7 +8,8 @@ use jaco_lab::{Program, SERVICE_USER, Server, until};
 use serde_json::{Value, json};
 
 use crate::shop::{
-    TIMEOUT, compose, has_series, is_whole, kept_directory, parts, print_series, read, warns_of,
+    TIMEOUT, check_free_disk, compose, has_series, is_whole, kept_directory, parts, print_series,
+    read, warns_of,
 };
 
 /// Passes requests for logs to a socket that never answers, as a log plugin without its server does.
@@ -33,6 +34,7 @@ http {
 #[test]
 fn a_lost_log_is_named_and_stops_no_rollout() -> Result<()> {
     with_node("lostlogs", |node| {
+        check_free_disk(node)?;
         after_rotation_and_expiry(node).context("rotation and expiry")?;
         with_a_hanging_engine(node).context("a hanging engine")?;
         with_a_full_disk(node).context("a full disk")

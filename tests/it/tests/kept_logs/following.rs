@@ -9,7 +9,9 @@ use jaco_it::{Node, Stack, with_node};
 use jaco_lab::until;
 use serde_json::json;
 
-use crate::shop::{TIMEOUT, compose, files_below, is_whole, kept_directory, print_series, series};
+use crate::shop::{
+    TIMEOUT, check_free_disk, compose, files_below, is_whole, kept_directory, print_series, series,
+};
 
 /// More than the buffers between the daemon and a reader that pauses.
 const LONG: u32 = 20_000;
@@ -17,6 +19,7 @@ const LONG: u32 = 20_000;
 #[test]
 fn a_follower_gets_each_line_once_although_its_daemon_and_containers_go() -> Result<()> {
     with_node("keptfollow", |node| {
+        check_free_disk(node)?;
         let mut compose = compose(0);
         let count = json!({ "name": "count", "schedule": "0 0 29 2 *", "command": ["/probe", "log", "105"], "in": "replica" });
         compose["services"]["web"]["x-jaco"] = json!({ "cron": [count] });
@@ -49,7 +52,8 @@ fn after_deletion(node: &Node) -> Result<()> {
     node.ok(&["delete", "shop", "--yes"])?;
     is_whole(&node.jaco(&whole_run)?, &[1203])?;
     is_whole(&node.jaco(&["logs", "shop", "--since", "1h"])?, &[LONG, 101, 102, 103, 104, 105])?;
-    node.ok(&["delete", "shop", "--volumes", "--yes"])?;
+    let again = node.jaco(&["delete", "shop", "--volumes", "--yes"])?;
+    ensure!(again.code != Some(0) && again.stderr.contains("kept logs of it"), "{again:?}");
     until("the removal of the logs", TIMEOUT, || {
         Ok(files_below(&kept_directory(node))?.is_empty().then_some(()))
     })

@@ -10,8 +10,8 @@ use jaco_lab::{until, until_every};
 use serde_json::json;
 
 use crate::shop::{
-    TIMEOUT, compose, files_below, has_series, is_whole, kept_directory, numbered, parts,
-    print_series, read, series, warns_of,
+    TIMEOUT, check_free_disk, compose, files_below, has_series, is_whole, kept_directory, numbered,
+    parts, print_series, read, series, warns_of,
 };
 
 /// Fills more than one of Docker's files.
@@ -22,6 +22,7 @@ const ALL: [u32; 7] = [101, 102, 103, 104, LONG, 106, 107];
 #[test]
 fn each_line_is_read_once_through_deploys_a_kill_and_a_move() -> Result<()> {
     with_cluster("keptlogs", 2, 1, |c| {
+        check_free_disk(c.node(0))?;
         let stack = Stack::new("shop", compose(0))?;
         for &length in &ALL[..5] {
             deploy(c.node(0), &stack, length)?;
@@ -86,6 +87,8 @@ fn with_flags(node: &Node) -> Result<()> {
     let logs = |flags: &[&str]| node.jaco(&[&["logs", "shop/web"], flags].concat());
     is_whole(&logs(&[])?, &[107])?;
     is_whole(&logs(&["--grep", "of 10[26] "])?, &[102, 106])?;
+    // The daemon refuses this pattern, so the command filters alone.
+    is_whole(&logs(&["--grep", "(?-u)of 10[26] ."])?, &[102, 106])?;
 
     let tail = logs(&["--tail", "300"])?.exits(0)?;
     let last = numbered(&tail.stdout);

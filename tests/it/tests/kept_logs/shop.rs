@@ -5,14 +5,29 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use jaco_it::{Node, Run, probe};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Fails on a machine whose disk is so short that a node would drop its kept logs.
+pub(crate) fn check_free_disk(node: &Node) -> Result<()> {
+    let mut df = Command::new("df");
+    let run = Run::of(df.args(["-B1", "--output=used,avail"]).arg(node.daemon_dir()))?.exits(0)?;
+    let numbers: Vec<u64> = run.stdout.split_whitespace().flat_map(str::parse).collect();
+    let [used_bytes, free_bytes] = numbers[..] else { bail!("cannot read {run:?}") };
+    ensure!(
+        free_bytes > ((used_bytes + free_bytes) / 100 * 13).min(13 << 30),
+        "free 13 % or 13 GiB of the disk of {}: nodes drop kept logs below 12 % and 12 GiB",
+        node.daemon_dir().display()
+    );
+    Ok(())
+}
 
 /// Returns the compose file of one version.
 pub(crate) fn compose(version: u32) -> Value {

@@ -4,6 +4,7 @@
 use crate::State;
 use crate::store::Entity;
 use jaco_codec::impl_json;
+use jaco_model::entity::Lineage;
 use jaco_model::{DeploymentName, level};
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,18 @@ impl State {
     pub fn position(&self) -> StatePosition {
         let epoch = self.cluster.as_ref().map_or(0, |cluster| cluster.epoch);
         StatePosition { epoch, index: self.applied_index }
+    }
+
+    /// Returns the position that this state's history had at an earlier index.
+    pub fn position_at(&self, index: u64) -> StatePosition {
+        let begun = self.recoveries.values().filter(|recovery| {
+            let (_, last_index) = recovery.from.last();
+            last_index < index
+        });
+        let lineage = begun.map(|recovery| recovery.lineage).max().unwrap_or(Lineage::FIRST);
+        // A restore can set the state back behind `index`.
+        let present = self.position();
+        StatePosition { epoch: lineage.epoch.min(present.epoch), index: index.min(present.index) }
     }
 
     pub(crate) fn erase_logs(&mut self, deployment: &DeploymentName) {

@@ -1,7 +1,7 @@
 //! Handlers that perform and preview the removal of a deployment.
 
 use crate::data::volumes;
-use crate::observe::logs::has_kept_logs;
+use crate::observe::logs::may_have_kept_logs;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
@@ -11,6 +11,7 @@ use jaco_endpoints::view::{DeletedView, DirectoryView};
 use jaco_endpoints::{DeleteDeployment, PlanDelete};
 use jaco_model::command::Command;
 use jaco_model::entity::Role;
+use jaco_model::name::is_deployment_name;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_queries::closed_routes;
 use jaco_reports::nodes_to_clear;
@@ -27,9 +28,7 @@ impl Handle for DeleteDeployment {
             let deployment = if state.requests.contains_key(&request.id) {
                 DeploymentName::new(name.as_str())
             } else if query.volumes && !state.deployments.contains_key(name.as_str()) {
-                let deployment = find_with_logs(&api, &state, &request, &name).await?;
-                let view = view_of_logs(&state, &deployment);
-                return Ok((Command::Delete { deployment, volumes: true }, view));
+                return Ok(prepare_erasure(&api, &state, &request, &name).await?);
             } else {
                 find_deployment(&state, &name)?
             };
@@ -37,6 +36,10 @@ impl Handle for DeleteDeployment {
             Ok((Command::Delete { deployment, volumes: query.volumes }, view))
         };
         let (_, view, work) = api.disrupt(&request, prepare).await?;
+        let is_gone = |warning: &&Fault| warning.code == ErrorCode::DeploymentNotFound;
+        if let Some(fault) = view.warnings.iter().find(is_gone) {
+            return Err(fault.clone().into());
+        }
         Ok(DeletedView { work, ..view })
     }
 }
@@ -52,39 +55,33 @@ impl Handle for PlanDelete {
     }
 }
 
-/// Checks that a deployment exists, or has left kept logs.
-async fn find_with_logs(
+/// Prepares the removal of the kept logs of a deployment that is gone. The request fails even so.
+/// Its error travels as the view's warning, so that a retry finds it in the receipt.
+async fn prepare_erasure(
     api: &Api,
     state: &State,
     request: &RequestContext,
     name: &str,
-) -> Result<DeploymentName, Fault> {
-    let unknown = match find_deployment(state, name) {
-        Ok(deployment) => return Ok(deployment),
-        Err(fault) => fault,
-    };
+) -> Result<(Command, DeletedView), Fault> {
+    // To suggest a similar name would invite the deletion of another deployment's data.
+    let message = format!("there is no deployment named \"{name}\"");
+    let mut fault = Fault::new(ErrorCode::DeploymentNotFound, message).with_deployment(name);
     let deployment = DeploymentName::new(name);
-    if state.feature_level() >= level::LOG_ERASURES
+    let erases = state.feature_level() >= level::LOG_ERASURES
+        && is_deployment_name(name)
         && request.caller.rights.deploys(&deployment)
-        && has_kept_logs(api, state, name, |owner| *owner == deployment).await
-    {
-        return Ok(deployment);
+        && may_have_kept_logs(api, state, &deployment).await;
+    if !erases {
+        return Err(fault);
     }
-    // A similar name would invite the deletion of another deployment's data.
-    Err(Fault::new(unknown.code, unknown.message).with_deployment(name))
-}
-
-/// Describes the removal of the kept logs of a deployment that is gone.
-fn view_of_logs(state: &State, deployment: &DeploymentName) -> DeletedView {
-    let mut message = format!("{deployment} was deleted before, so only its kept logs are removed");
-    if state.volumes.values().any(|volume| volume.deployment == *deployment) {
-        message.push_str("; `jaco volume rm` removes its volumes");
+    fault
+        .message
+        .push_str("; any kept logs of it were removed, or will be when their node returns");
+    if state.volumes.values().any(|volume| volume.deployment == deployment) {
+        fault = fault.with("hint", "its volumes stay; `jaco volume rm` removes them");
     }
-    DeletedView {
-        deployment: deployment.to_string(),
-        warnings: vec![Fault::new(ErrorCode::DeploymentNotFound, message)],
-        ..DeletedView::default()
-    }
+    let view = DeletedView { warnings: vec![fault], ..DeletedView::default() };
+    Ok((Command::EraseLogs { deployment }, view))
 }
 
 /// Describes a removal that is about to begin.

@@ -9,7 +9,7 @@ mod roster;
 mod run_logs;
 mod sources;
 
-pub(crate) use sources::has_kept_logs;
+pub(crate) use sources::may_have_kept_logs;
 
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
@@ -141,7 +141,7 @@ async fn hint_at_history(
 ) -> Fault {
     let gone = request.targets.iter().find(|name| Target::parse(state, name).is_err());
     let Some(name) = gone else { return fault };
-    if !has_kept_logs(api, state, name, |deployment| rights.reads(deployment)).await {
+    if !sources::has_kept_logs(api, state, name, |deployment| rights.reads(deployment)).await {
         return fault;
     }
     fault.with(

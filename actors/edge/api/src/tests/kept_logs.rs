@@ -202,6 +202,20 @@ async fn the_logs_of_a_deleted_deployment_are_erased_by_those_who_could_delete_i
     assert_eq!((fault.code, fault.detail("suggestion")), (ErrorCode::DeploymentNotFound, None));
     server.with_token("read,deploy:shop").call(delete("blog")).await.unwrap_err();
     assert!(server.daemon.state().log_erasures.is_empty());
-    assert_eq!(server.call(delete("blog")).await.unwrap().warnings.len(), 1);
+    let fault = server.call(delete("blog")).await.unwrap_err();
+    assert_eq!(fault.code, ErrorCode::DeploymentNotFound);
+    assert!(fault.message.contains("kept logs"), "{fault}");
     assert!(server.daemon.state().log_erasures.contains_key("blog"));
+}
+
+#[actix_web::test]
+async fn an_erasure_is_recorded_for_a_node_that_is_down() {
+    let server = keeping(Vec::new()).await;
+    let down = Fault::new(ErrorCode::NodeUnreachable, "");
+    server.daemon.logs.kept.lock().unwrap().insert("b".into(), Err(down));
+    for (name, is_recorded) in [("blog".to_owned(), true), ("a".repeat(300), false)] {
+        let delete = DeleteDeployment { name: name.clone(), query: DeleteQuery { volumes: true } };
+        server.call(delete).await.unwrap_err();
+        assert_eq!(server.daemon.state().log_erasures.contains_key(name.as_str()), is_recorded);
+    }
 }

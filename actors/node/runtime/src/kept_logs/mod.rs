@@ -6,9 +6,11 @@
 //! | turn the copy into compressed parts | `pack`, `part` | after the rollout, or for a reader |
 //! | select lines | `read`, `filter` | for `jaco logs` |
 //! | remove what the core's retention names | `sweep` | every few seconds |
+//! | remove all | `owner` | when the node leaves its cluster, or starts in another |
 
 mod directory;
 mod filter;
+mod owner;
 mod pack;
 mod part;
 mod read;
@@ -20,6 +22,7 @@ mod sweep;
 mod tests;
 
 pub use filter::LineFilter;
+pub use owner::{claim_logs, remove_logs};
 pub use part::format_time;
 pub use read::{KeptItem, KeptStream};
 pub(crate) use save::keep_container_log;

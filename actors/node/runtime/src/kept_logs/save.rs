@@ -12,7 +12,7 @@ use jaco_model::entity::{Instance, Run};
 use jaco_model::{InstanceId, RunId, WallMs};
 use jaco_runtime_core::kept_logs::{GapCause, KeptLog, KeptRun, Span};
 use jaco_runtime_core::{Label, LogSettings};
-use jaco_state::{State, StatePosition};
+use jaco_state::State;
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -109,11 +109,9 @@ fn of_labels(state: &State, found: &ContainerInspectResponse) -> Option<KeptLog>
     let service = label(Label::Service)?.into();
     let run = label(Label::Run).and_then(|id| state.runs.get(&RunId::new(id)));
     let index = label(Label::RaftIndex)?.parse::<u64>().ok()?;
-    // A restore can set the index back behind the label.
-    let position = StatePosition { index, ..state.position() }.min(state.position());
     Some(KeptLog {
         run: run.map(|run| KeptRun::of(state, run)),
-        position,
+        position: state.position_at(index),
         ..KeptLog::new(&deployment, &service, instance, placed_at, now())
     })
 }

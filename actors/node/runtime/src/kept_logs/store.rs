@@ -36,6 +36,8 @@ struct Entry {
 }
 
 impl LogStore {
+    pub(crate) const DIRECTORY: &str = "kept-logs";
+
     pub(crate) fn new(root: PathBuf) -> LogStore {
         LogStore(Arc::new(Shared { root, ..Shared::default() }))
     }

@@ -25,7 +25,7 @@ use jaco_model::entity::{
     AuditType, Deployment, Follow, ImageFollow, ImagePin, RevisionRecord, RevisionStatus,
 };
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, level, name};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, name};
 use revisions::{RevisionContent, create_revision, kept_revisions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -290,19 +290,25 @@ fn rollback_target(
     })
 }
 
+/// Kept logs outlive their deployment, and may hold a secret.
+pub(super) fn erase_logs(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<Reply, Fault> {
+    if tx.state.deployments.contains_key(name) {
+        let message =
+            format!("deployment \"{name}\" was applied meanwhile, so nothing was removed");
+        return Err(Fault::new(ErrorCode::AlreadyExists, message).with_deployment(name.as_str()));
+    }
+    tx.state.erase_logs(name);
+    tx.audit(AuditType::Delete, &[("deployment", name.to_string()), ("only", "logs".into())]);
+    Ok(Reply::Done)
+}
+
 pub(super) fn delete(
     tx: &mut Tx<'_>,
     name: &DeploymentName,
     volumes: bool,
 ) -> Result<Reply, Fault> {
     let Some(deployment) = tx.state.deployments.get(name) else {
-        if !volumes || tx.state.feature_level() < level::LOG_ERASURES {
-            return Err(tx.unknown_deployment(name));
-        }
-        // Kept logs outlive their deployment, and may hold a secret. Its volumes stay.
-        tx.state.erase_logs(name);
-        tx.audit(AuditType::Delete, &[("deployment", name.to_string()), ("only", "logs".into())]);
-        return Ok(Reply::Done);
+        return Err(tx.unknown_deployment(name));
     };
     if deployment.deleting.is_none() {
         shared_networks::check_unused(tx.state, name)?;

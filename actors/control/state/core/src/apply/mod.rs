@@ -109,6 +109,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::Apply(request) => deploy::apply(tx, request),
         Command::Rollback(rollback) => deploy::roll_back(tx, rollback),
         Command::Delete { deployment, volumes } => deploy::delete(tx, deployment, *volumes),
+        Command::EraseLogs { deployment } => deploy::erase_logs(tx, deployment),
         Command::Scale { deployment, services } => scale::scale(tx, deployment, services),
         Command::Stop { deployment, services } => stop::stop(tx, deployment, services),
         Command::Start { deployment, services } => stop::start(tx, deployment, services),

@@ -2,8 +2,9 @@
 
 use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
-use jaco_model::command::{Command, Step};
-use jaco_model::level;
+use jaco_model::command::{Command, Rescue, Step};
+use jaco_model::entity::{Lineage, LogOutline, Recovery, RecoveryKind};
+use jaco_model::{ErrorCode, level};
 use jaco_state::LogErasure;
 
 fn commands(name: &str, volumes: bool) -> [Command; 3] {
@@ -50,12 +51,38 @@ fn the_oldest_record_makes_room() {
 }
 
 #[test]
-fn a_deployment_that_is_gone_is_deleted_again_only_for_its_logs() {
+fn logs_alone_are_erased_only_while_their_deployment_is_gone() {
     let mut harness = Harness::initialised();
-    let delete = |volumes| Command::Delete { deployment: "shop".into(), volumes };
-    harness.run(delete(true)).unwrap_err();
+    let [apply, delete, _] = commands("shop", true);
+    let erase = Command::EraseLogs { deployment: "shop".into() };
+    assert_eq!(harness.run(delete.clone()).unwrap_err().code, ErrorCode::DeploymentNotFound);
     raise_level(&mut harness, level::LOG_ERASURES);
-    harness.run(delete(false)).unwrap_err();
-    harness.run(delete(true)).unwrap();
-    assert_eq!(harness.state.log_erasures["shop"].before, harness.state.position());
+    assert_eq!(harness.run(delete).unwrap_err().code, ErrorCode::DeploymentNotFound);
+    harness.run(erase.clone()).unwrap();
+    let erased_at = harness.state.position();
+
+    harness.run(apply).unwrap();
+    assert_eq!(harness.run(erase).unwrap_err().code, ErrorCode::AlreadyExists);
+    assert_eq!(harness.state.deployments["shop"].deleting, None);
+    assert_eq!(harness.state.log_erasures["shop"].before, erased_at);
+}
+
+#[test]
+fn an_index_from_before_a_rescue_keeps_its_epoch() {
+    let mut state = Harness::initialised().state;
+    let before = state.position();
+    let recovery = Recovery {
+        lineage: Lineage { epoch: 3, id: 1 },
+        kind: RecoveryKind::Rescue,
+        from: LogOutline { terms: vec![(1, before.index)], ..LogOutline::default() },
+        absent: [].into(),
+    };
+    let node = state.nodes.keys().next().unwrap().clone();
+    let rescue = Rescue { node, raft_id: 99, recovery, reachable: [].into() };
+    let index = before.index + 1;
+    let envelope = fixture::envelope(index, 0, Command::Rescue(rescue.into()));
+    jaco_state::apply(&mut state, index, &envelope).result.unwrap();
+    assert_eq!(state.position_at(before.index), before);
+    assert_eq!(state.position_at(index), state.position());
+    assert_eq!(state.position_at(index + 1), state.position());
 }

@@ -62,7 +62,7 @@ pub(super) async fn gather(
 }
 
 /// Returns true if a node that answers keeps a log of `target`, of a deployment that `counts`.
-pub(crate) async fn has_kept_logs(
+pub(super) async fn has_kept_logs(
     api: &Api,
     state: &State,
     target: &str,
@@ -71,6 +71,17 @@ pub(crate) async fn has_kept_logs(
     let listing =
         list(api, state, &[KeptTarget::new(state, target)], &LogsRequest::default()).await;
     listing.logs.iter().any(|(_, log)| counts(&log.key.deployment))
+}
+
+/// Returns false only if every node answers that it keeps no log of `deployment`.
+pub(crate) async fn may_have_kept_logs(
+    api: &Api,
+    state: &State,
+    deployment: &DeploymentName,
+) -> bool {
+    let targets = [KeptTarget::new(state, deployment.as_str())];
+    let Listing { logs, unlisted } = list(api, state, &targets, &LogsRequest::default()).await;
+    !unlisted.is_empty() || logs.iter().any(|(_, log)| log.key.deployment == *deployment)
 }
 
 /// The answers of all nodes.

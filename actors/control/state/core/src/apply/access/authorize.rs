@@ -39,6 +39,7 @@ pub(in crate::apply) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Faul
         Command::ChangeData { change } => return check_data(tx, change),
         Command::Rollback(rollback) => DeployOne(rollback.deployment.clone()),
         Command::Delete { deployment, .. }
+        | Command::EraseLogs { deployment }
         | Command::Scale { deployment, .. }
         | Command::Stop { deployment, .. }
         | Command::Start { deployment, .. }
