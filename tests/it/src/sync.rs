@@ -111,8 +111,8 @@ pub fn is_in_sync(standby: &Value) -> bool {
 }
 
 /// Freezes the daemon, the agents and the server of the primary's host for a time.
-pub fn stall(c: &Cluster, length: Duration) -> Result<()> {
-    let primary = c.node(PRIMARY);
+pub fn stall(c: &Cluster, primary: usize, length: Duration) -> Result<()> {
+    let primary = c.node(primary);
     let mut processes = moves::agents(primary.host());
     processes.push(moves::server(primary.host())?);
     primary.process().pause()?;

@@ -21,7 +21,7 @@ const LEASE_END: Duration = Duration::from_secs(16);
 fn daemons_and_agents_restart_without_cutting_a_connection() -> Result<()> {
     in_sync("sync-restarts", |c, bank| {
         let sessions = query(c, bank, SESSIONS)?;
-        commits_through(bank, "a stall", || sync::stall(c, Duration::from_secs(4)))?;
+        commits_through(bank, "a stall", || sync::stall(c, PRIMARY, Duration::from_secs(4)))?;
         for (node, role) in [(PRIMARY, "primary"), (HOLDER, "standby")] {
             sync::await_entry(c)?;
             commits_through(bank, &format!("a restart of the {role}'s daemon"), || {

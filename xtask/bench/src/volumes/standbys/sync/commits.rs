@@ -34,7 +34,8 @@ pub(in crate::volumes) const UPGRADE_METHOD: &str = "`jaco cluster upgrade` repl
 
 pub(in crate::volumes) const STALLS_METHOD: &str = "One thread for each core spins, while a client \
     commits 100 times a second to a small PostgreSQL. Once a minute, the daemon, the agents and the \
-    server's first process on the primary's host are stopped for 4 s. A promotion ends the run.";
+    server's first process on the primary's host are stopped for 4 s. JACO moves the database \
+    off a flapping node once an hour, and the stalls follow it. A promotion ends the run.";
 
 const STALL: Duration = Duration::from_secs(4);
 const STALL_INTERVAL: Duration = Duration::from_secs(60);
@@ -161,24 +162,51 @@ pub(super) fn during_stalls(options: Options<'_>) -> Result<Vec<Figure>> {
 }
 
 fn stall_until_promotion(c: &Cluster, bank: &Bank, n_stalls_max: usize) -> Result<Vec<Figure>> {
+    let mut primary = PRIMARY;
     let mut n_stalls = 0;
     let mut n_in_sync = 0;
+    let mut n_moves = 0;
     let mut is_promoted = false;
     while n_stalls < n_stalls_max && !is_promoted {
         let was_in_sync = sync::is_in_sync(&standbys::view(c.node(THIRD), bank)?);
         n_in_sync += usize::from(was_in_sync);
         n_stalls += 1;
-        sync::stall(c, STALL)?;
+        sync::stall(c, primary, STALL)?;
         sleep(STALL_INTERVAL - STALL);
-        is_promoted = standbys::runs_on(c.node(HOLDER), bank)?;
-        eprintln!("stall {n_stalls}: began in sync: {was_in_sync}, promoted: {is_promoted}");
+        let former = std::mem::replace(&mut primary, await_primary(c, bank)?);
+        if primary != former {
+            if has_just_moved(c)? {
+                n_moves += 1;
+            } else {
+                is_promoted = true;
+            }
+        }
+        eprintln!("stall {n_stalls}: began in sync: {was_in_sync}, moves so far: {n_moves}");
     }
-    bank.is_whole_on(c, if is_promoted { HOLDER } else { PRIMARY })?;
+    bank.is_whole_on(c, primary)?;
     Ok(vec![
         count("stalls", n_stalls, Goal::None),
         count("stalls that began in sync", n_in_sync, Goal::None),
+        count("moves", n_moves, Goal::None),
         count("promotions", usize::from(is_promoted), Goal::AtMost(0.0)),
     ])
+}
+
+fn await_primary(c: &Cluster, bank: &Bank) -> Result<usize> {
+    until_every("a running database", standbys::TIMEOUT, Duration::from_secs(1), || {
+        for node in NODES {
+            if standbys::runs_on(c.node(node), bank)? {
+                return Ok(Some(node));
+            }
+        }
+        Ok(None)
+    })
+}
+
+fn has_just_moved(c: &Cluster) -> Result<bool> {
+    let events = c.node(THIRD).json(&["events", "--type", "deployment", "--since", "2m"])?;
+    let events = events.exits(0)?.stdout;
+    Ok(events.contains(r#""moving""#) && !events.contains(r#""promoting""#))
 }
 
 fn wait(name: &'static str, time: Duration, goal_seconds: f64) -> Figure {
