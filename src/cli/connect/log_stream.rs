@@ -46,8 +46,9 @@ async fn or_without_refused<'a>(
     request: &mut LogsRequest,
     opened: Result<Lines<'a, LogEvent>, Failure>,
 ) -> Result<Lines<'a, LogEvent>, Failure> {
-    let fault = opened.as_ref().err().and_then(Failure::fault);
-    if fault.is_some_and(refuses_pattern) {
+    let is_invalid = opened.as_ref().is_err_and(|failure| failure.is(ErrorCode::ValidationFailed));
+    if is_invalid && request.grep.is_some() {
+        // If another field was at fault, the same error returns.
         request.grep = None;
         return client.lines(StreamLogs { body: request.clone() }).await;
     }
@@ -60,10 +61,6 @@ async fn or_without_refused<'a>(
     let events = client.lines(StreamLogs { body: request.clone() }).await?;
     warn_of_missing_history(client);
     Ok(events)
-}
-
-fn refuses_pattern(fault: &Fault) -> bool {
-    fault.code == ErrorCode::ValidationFailed && fault.detail("field") == Some("grep")
 }
 
 fn warn_of_missing_history(client: &Client) {
