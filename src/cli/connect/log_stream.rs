@@ -9,7 +9,7 @@ use jaco_endpoints::view::{LogItem, LogLine};
 use jaco_endpoints::{
     GetLogs, HistoryLine, LogEvent, LogHistory, LogPosition, LogsQuery, LogsRequest, StreamLogs,
 };
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::ErrorCode;
 
 /// Passes each line to `show`, and reports on standard error what cannot be read.
 pub async fn read(
