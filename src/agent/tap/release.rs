@@ -2,10 +2,10 @@
 //!
 //! Commits wait until the checkpointer has read the settings again, which it puts off during a fast
 //! or late checkpoint. A sender that has read them before it releases no commit. So the checkpointer
-//! is reloaded first, and the tap acknowledges all log until that has read the file.
+//! is reloaded first, and the tap acknowledges all log until the file is read and it rests.
 
 use super::checks::identify;
-use super::server::Server;
+use super::server::{Server, is_busy};
 use super::session::{IsWanted, Session};
 use super::{Tap, cancelled};
 use crate::backend::locked;
@@ -33,11 +33,12 @@ pub(super) fn release(tap: &Tap) -> Result<(), TapObstacle> {
     }
     setting.lift()?;
     let mended = setting.mend();
-    if tap.server.reload_checkpointer() {
+    if let Some(checkpointer) = tap.server.reload_checkpointer() {
         park_timeout(READ_TIME);
         let began = Stopwatch::start();
-        let is_needed =
-            || setting.is_unread() && !is_overtaken() && began.elapsed() < CHECKPOINTER_TIMEOUT;
+        // The reader may also be a session that has been idle since an earlier reload.
+        let is_behind = || setting.is_unread() || is_busy(checkpointer);
+        let is_needed = || is_behind() && !is_overtaken() && began.elapsed() < CHECKPOINTER_TIMEOUT;
         if is_needed() {
             // Without a login, commits go on as soon as the checkpointer does.
             let _ = acknowledge_all(&tap.server, &is_needed);

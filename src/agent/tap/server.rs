@@ -137,14 +137,14 @@ impl Server {
         hang_up(self.task.pid).map_err(|error| failed("signal the server", error))
     }
 
-    /// Like [`Server::reload`] for the checkpointer alone. Returns false if none was signalled.
-    pub(super) fn reload_checkpointer(&self) -> bool {
+    /// Like [`Server::reload`] for the checkpointer alone. Returns its process, if it was signalled.
+    pub(super) fn reload_checkpointer(&self) -> Option<u32> {
         let parent = Some(self.task.pid.to_string());
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         pids.filter(|pid| stat_field(*pid, PARENT_FIELD) == parent)
             .find(|pid| is_checkpointer(*pid))
-            .is_some_and(|pid| hang_up(pid).is_ok())
+            .filter(|pid| hang_up(*pid).is_ok())
     }
 
     /// Returns the tap's path of a file in the data directory.
@@ -167,6 +167,11 @@ impl Server {
         let bytes = read(&self.in_data(name)).map_err(|error| unreadable(name, &error))?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
+}
+
+/// Returns true if a process runs, waits for its disk or is stopped.
+pub(super) fn is_busy(pid: u32) -> bool {
+    matches!(stat_field(pid, STATE_FIELD).as_deref(), Some("R" | "D" | "T"))
 }
 
 /// Reads a small file. A pipe in its place does not block.

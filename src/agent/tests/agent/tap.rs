@@ -71,7 +71,11 @@ fn a_busy_checkpointer_delays_the_proof_but_no_release() {
     let checkpointer = trial.suspend_checkpointer();
     let release = tap.order(TapOrder::Release);
     succeeds(client);
-    succeeds(trial.commit());
+    // A session that was idle at the last reload reads the file with its next statement.
+    fs::read(trial.task().setting_file.unwrap()).unwrap();
+    for _ in 0..3 {
+        succeeds(trial.commit());
+    }
     drop(checkpointer);
     assert_eq!(release.next(), Ok(TapNews::Released));
     trial.until_prints(NAMES, "");
