@@ -25,8 +25,8 @@ pub(crate) struct Logs {
     /// show only lines before this time, written as for --since
     #[argh(option, arg_name = "TIME")]
     until: Option<String>,
-    /// show only this many lines from the end of each replica's logs, kept logs included; a
-    /// number, or all
+    /// show only this many lines from the end of each replica's logs (default: all); with this
+    /// flag, kept logs are read too
     #[argh(option, short = 'n', arg_name = "N")]
     tail: Option<String>,
     /// show only lines that match this regular expression
