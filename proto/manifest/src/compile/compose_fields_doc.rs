@@ -1,6 +1,7 @@
 //! Generates `docs/reference/compose-fields.md` from the schemas and checks that it is up to date.
 //!
-//! The forms listed for a field are those that `testdata/compose` compares with docker compose.
+//! The page has a row only for a field with a remark. A golden file lists every field, with the
+//! forms that `testdata/compose` compares with docker compose.
 
 use super::decode::schema::{Key, Treatment};
 use super::deploy::service_keys;
@@ -10,16 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/compose-fields.md");
+const FIELDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/manual/compose-fields.txt");
 
 const INTRODUCTION: &str = "\
 # Compose fields
 
-This page lists every field of a compose file, and says what JACO does with it. To bring a whole
-project to JACO, follow [Coming from Compose](../guide/from-compose.md) in the guide.
-
-`jaco validate -v` prints the same for the fields in your own files. The tables are generated from
-JACO's source. Their column *forms* lists the ways to write a field that JACO is known to read as
-Compose does, where `text` includes numbers and booleans.
+This page says what JACO does with the fields of a compose file, and `jaco validate -v` prints the same
+for your own files. To bring a whole project to JACO, follow [Coming from Compose](../guide/from-compose.md).
 
 | treatment | meaning |
 |---|---|
@@ -30,11 +28,11 @@ Compose does, where `text` includes numbers and booleans.
 | privileged | JACO supports it, but it makes the service [privileged](manifests.md#privileged-services). |
 | refused | It is an error. The note says what to use instead. |
 
-You can use keys that start with `x-` at every level. JACO reads only `x-jaco`.
+A few values [have another result](manifests.md#differences-from-docker-compose-and-swarm) than with Compose.
 
 ## Tokens without the privileged right
 
-A token needs [the privileged right](tokens.md#the-privileged-right) for every field or value that the
+A token needs [the privileged right](access.md#the-privileged-right) for every field or value that the
 tables below call privileged. Without that right, it can also use the following fields only in part:
 
 | field | what such a token may use |
@@ -43,9 +41,11 @@ tables below call privileged. Without that right, it can also use the following 
 | `gpus`, `deploy.resources.reservations.devices` | GPUs, without `options` |
 | `logging` | the drivers `json-file`, `local`, `none`, `journald` and `syslog`, without an address |
 | `storage_opt` | `size` |
-| a host path in `volumes` | `/etc/localtime`, `/etc/timezone`, `/usr/share/zoneinfo` and `/etc/ssl/certs` with `:ro`; [kept and freed directories](tokens.md#directories-of-the-host), without shared propagation |
+| a host path in `volumes` | `/etc/localtime`, `/etc/timezone`, `/usr/share/zoneinfo` and `/etc/ssl/certs` with `:ro`; [kept and freed directories](access.md#directories-of-the-host), without shared propagation |
 | `driver` and `driver_opts` of a volume, also of an existing one with that name | `local`, without options or as a tmpfs |
 ";
+
+const SERVICE_PREFIX: &str = "services.*.";
 
 /// Fields that JACO accepts and docker compose 2.40 rejects.
 const UNKNOWN_TO_COMPOSE: [&str; 3] =
@@ -62,28 +62,33 @@ fn every_accepted_field_is_compared_with_docker_compose() {
 
 #[test]
 fn the_manual_lists_every_field() {
-    let page = page();
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(PAGE, &page).unwrap();
+    write_or_compare(PAGE, &page());
+}
+
+#[test]
+fn fields_keep_their_treatment_and_their_compared_forms() {
+    let cases = cases();
+    let mut table = String::new();
+    for (path, key) in fields() {
+        line(&mut table, &[&path, &forms(&cases, &path), key.treatment.as_str()]);
     }
-    let found = std::fs::read_to_string(PAGE).unwrap();
-    assert!(found == page, "{PAGE} is out of date; run this test with UPDATE_GOLDEN=1");
+    write_or_compare(FIELDS, &table);
+}
+
+fn write_or_compare(path: &str, text: &str) {
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        std::fs::write(path, text).unwrap();
+    }
+    let found = std::fs::read_to_string(path).unwrap();
+    assert!(found == text, "{path} is out of date; run this test with UPDATE_GOLDEN=1");
 }
 
 fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
-    let cases = cases();
-    for (title, of_services) in [("Top level", false), ("Services", true)] {
-        write!(page, "\n## {title}\n\n| field | forms | treatment | note |\n|---|---|---|---|\n")
-            .unwrap();
-        for (path, key) in fields() {
-            let inner = path.strip_prefix("services.*.");
-            if inner.is_some() == of_services {
-                let name = format!("`{}`", inner.unwrap_or(&path));
-                line(&mut page, &[&name, &forms(&cases, &path), key.treatment.as_str(), note(key)]);
-            }
-        }
-    }
+    let (of_services, top_level): (Vec<_>, Vec<_>) =
+        fields().into_iter().partition(|(path, _)| path.starts_with(SERVICE_PREFIX));
+    page.push_str(&section("Top level", &top_level));
+    page.push_str(&section("Services", &of_services));
     page.push_str(
         "\n## Legacy fields\n\nJACO refuses these old fields with `legacy_compose_field`.\n",
     );
@@ -92,6 +97,27 @@ fn page() -> String {
         line(&mut page, &[&format!("`{}`", key.name), &format!("`{}`", key.note)]);
     }
     page
+}
+
+/// Names the outermost fields that simply work, and gives a row to each field with a remark.
+fn section(title: &str, fields: &[(String, &Key)]) -> String {
+    let mut honoured = Vec::new();
+    let mut table = "| field | treatment | note |\n|---|---|---|\n".to_owned();
+    for (path, key) in fields {
+        let name = format!("`{}`", path.trim_start_matches(SERVICE_PREFIX));
+        if key.treatment != Treatment::Honoured || !key.note.is_empty() {
+            line(&mut table, &[&name, key.treatment.as_str(), note(key)]);
+        } else if !name.contains('.') {
+            honoured.push(name);
+        }
+    }
+    let lines: Vec<String> = honoured.chunks(8).map(|names| names.join(", ")).collect();
+    let honoured = lines.join(",\n");
+    format!(
+        "\n## {title}\n\nThese fields are honoured:\n{honoured}.\n\n\
+         The table has the other fields. A key inside an honoured field is honoured too, \
+         unless it has a row.\n\n{table}"
+    )
 }
 
 /// Returns all compose keys by path, except legacy keys and `x-jaco`.
