@@ -45,8 +45,8 @@ use xtask_report::{Figure, Goal};
 #[derive(Debug, FromArgs)]
 #[argh(note = "Use an idle machine. `cargo xtask bench SUITE --help` describes a suite.")]
 struct Bench {
-    /// build with the profile dist, and record the figures in docs/internals/measurements.md;
-    /// goes before the suite
+    /// record the figures in docs/internals/measurements.md; goes before the suite, whose --jaco
+    /// must name a build of `cargo xtask dist`
     #[argh(switch)]
     write: bool,
     #[argh(subcommand)]
@@ -76,8 +76,18 @@ enum Suite {
 }
 
 fn main() -> ExitCode {
-    let Bench { write, suite } = argh::from_env();
-    let outcome = match suite {
+    run(argh::from_env()).unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run(Bench { write, suite }: Bench) -> Result<ExitCode> {
+    if write {
+        // Refuse before a suite begins to compile.
+        reporter::measured_build()?;
+    }
+    match suite {
         Suite::SingleNode(suite) => suite.run(write),
         Suite::Access(suite) => suite.run(write),
         Suite::Compare(suite) => suite.run(write),
@@ -95,11 +105,7 @@ fn main() -> ExitCode {
         Suite::Recovery(suite) => suite.run(write),
         Suite::Scheduling(suite) => suite.run(write),
         Suite::Volumes(suite) => suite.run(write),
-    };
-    outcome.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
-        ExitCode::FAILURE
-    })
+    }
 }
 
 /// Replaces this process with its release build, for suites whose own speed affects the figures.

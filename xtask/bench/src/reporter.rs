@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use xtask_report::{Figure, Section};
+use xtask_report::{DistBuild, Figure, Section};
 
 /// A part's name for `--part`, its identifier, and its method for docs/internals/measurements.md.
 pub(crate) type PartSpec<P> = (&'static str, P, &'static str);
@@ -21,7 +21,8 @@ pub(crate) struct Reporter {
     /// The beginning of each section's title.
     pub(crate) suite: &'static str,
     json: Option<File>,
-    write_docs: bool,
+    /// The measured build, if `--write` was given.
+    recorded: Option<DistBuild>,
     /// The figures of the current part.
     figures: Vec<Figure>,
 }
@@ -32,10 +33,11 @@ impl Reporter {
         json: Option<PathBuf>,
         write_docs: bool,
     ) -> Result<Reporter> {
+        let recorded = write_docs.then(measured_build).transpose()?;
         let create = |path: PathBuf| {
             File::create(&path).with_context(|| format!("cannot write {}", path.display()))
         };
-        Ok(Reporter { suite, json: json.map(create).transpose()?, write_docs, figures: Vec::new() })
+        Ok(Reporter { suite, json: json.map(create).transpose()?, recorded, figures: Vec::new() })
     }
 
     pub(crate) fn record(&mut self, figure: &Figure) -> Result<()> {
@@ -60,7 +62,8 @@ impl Reporter {
     }
 
     fn write_section(&self, part: Option<&str>, args: Vec<String>, method: &str) -> Result<()> {
-        if !self.write_docs || self.figures.is_empty() {
+        let Some(build) = &self.recorded else { return Ok(()) };
+        if self.figures.is_empty() {
             return Ok(());
         }
         let title = part.map_or(self.suite.to_owned(), |part| format!("{}: {part}", self.suite));
@@ -68,7 +71,7 @@ impl Reporter {
         for figure in &self.figures {
             section.add(figure);
         }
-        section.write()
+        section.write(build)
     }
 
     /// Measures the selected parts, or all if none is selected, and prints a summary.
@@ -97,6 +100,13 @@ impl Reporter {
         ensure!(failed.is_empty(), "failed parts: {}", failed.join(", "));
         Ok(())
     }
+}
+
+/// Returns the build that `--jaco` names, which is an option of every suite.
+pub(crate) fn measured_build() -> Result<DistBuild> {
+    let jaco = std::env::args_os().skip_while(|arg| arg != "--jaco").nth(1);
+    let advice = "--write needs a release; run `cargo xtask dist`, and add --jaco target/dist/jaco";
+    DistBuild::of(jaco.context(advice)?.as_ref())
 }
 
 /// Returns the `cargo xtask` arguments that repeat only `part` of this run.

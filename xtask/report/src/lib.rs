@@ -4,10 +4,13 @@
 
 #![forbid(unsafe_code)]
 
+mod dist_build;
 mod figure;
 mod machine;
 mod quote;
+mod ranges;
 mod section;
 
+pub use dist_build::DistBuild;
 pub use figure::{Figure, Goal};
 pub use section::Section;

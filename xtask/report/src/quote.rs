@@ -8,10 +8,10 @@
 pub(crate) const MISSING: &str = "not measured";
 
 /// The row and column that a quote refers to.
-struct Quote<'a> {
-    anchor: &'a str,
-    figure: &'a str,
-    peer: Option<&'a str>,
+pub(crate) struct Quote<'a> {
+    pub(crate) anchor: &'a str,
+    pub(crate) figure: &'a str,
+    pub(crate) peer: Option<&'a str>,
 }
 
 /// Returns `page` with the present value in each quote.
@@ -39,7 +39,7 @@ impl<'a> Quote<'a> {
         })
     }
 
-    fn value<'page>(&self, measurements: &'page str) -> Option<&'page str> {
+    pub(crate) fn value<'page>(&self, measurements: &'page str) -> Option<&'page str> {
         let (_, section) = measurements
             .split("\n## ")
             .filter_map(|section| section.split_once('\n'))

@@ -6,14 +6,15 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::{Figure, machine, quote};
+use crate::{DistBuild, Figure, machine, quote, ranges};
 
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const MEASUREMENTS: &str = "docs/internals/measurements.md";
+const README: &str = "README.md";
 
 /// The pages that may quote figures.
-const QUOTING_PAGES: [&str; 4] =
-    ["README.md", "docs/benchmarks.md", "docs/guide/databases.md", "docs/guide/host-loss.md"];
+const QUOTING_PAGES: [&str; 3] =
+    ["docs/benchmarks.md", "docs/guide/databases.md", "docs/guide/host-loss.md"];
 
 /// The figures of one benchmark, with the command and method that produced them.
 #[derive(Debug)]
@@ -41,21 +42,21 @@ impl Section {
 
     /// Replaces the section with the same title, or adds this one, and updates the quotes of its
     /// figures. Other sections are kept.
-    pub fn write(&self) -> Result<()> {
-        let body = self.render(&machine::describe()?);
+    pub fn write(&self, build: &DistBuild) -> Result<()> {
+        let body = self.render(&format!("{} {build}", machine::describe()?));
         let measurements = replace_section(&read_page(MEASUREMENTS)?, &self.title, &body);
         write_page(MEASUREMENTS, &measurements)?;
         for path in QUOTING_PAGES {
             write_page(path, &quote::refresh(&read_page(path)?, &measurements))?;
         }
-        Ok(())
+        write_page(README, &ranges::refresh(&read_page(README)?, &measurements))
     }
 
-    fn render(&self, machine: &str) -> String {
+    fn render(&self, stamp: &str) -> String {
         let row = |cells: [&str; 7]| {
             format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
         };
-        let mut text = format!("`{}`\n\n{}\n\n{machine}\n\n", self.command, self.method);
+        let mut text = format!("`{}`\n\n{}\n\n{stamp}\n\n", self.command, self.method);
         text += &row(Figure::COLUMNS);
         text += &row(["---"; 7]);
         for figure in &self.rows {
@@ -126,6 +127,16 @@ mod tests {
                 assert_eq!(line, expected, "{path}");
                 assert!(!line.contains(&format!("[{}]", quote::MISSING)), "{path}: {line}");
             }
+        }
+    }
+
+    #[test]
+    fn the_readme_has_the_measured_ranges() {
+        let readme = read_page(README).unwrap();
+        assert_eq!(readme, ranges::refresh(&readme, &read_page(MEASUREMENTS).unwrap()));
+        assert!(!readme.contains(quote::MISSING));
+        for (label, _) in ranges::ROWS {
+            assert!(readme.contains(&format!("| {label} ")), "the row {label:?} is gone");
         }
     }
 

@@ -16,7 +16,7 @@ use jaco_it::{Cluster, Random, entry, unix_ms, with_cluster_of};
 use jaco_lab::ledger::Database;
 use jaco_lab::{ensure_tools, probe_binary};
 use serde_json::json;
-use xtask_report::{Figure, Goal, Section};
+use xtask_report::{DistBuild, Figure, Goal, Section};
 
 use self::alerts::Inbox;
 use self::round::{LOST_TIME_MAX, NODES, OUTAGE_MAX, Outcome, Round, Victim};
@@ -47,13 +47,14 @@ const METHOD: &str = "Three hosts run the example `plug`: three replicas of an a
     database, and four of these times also the entry and the leader. The other four times it has \
     the entry, twice with the standby. The site takes writes again from the first of 200 that \
     succeed in a row. The lost time is the age of the oldest lost commit at the loss. Three such \
-    clusters run at once. JACO is a development build, unless `JACO_TEST_BIN` names another.";
+    clusters run at once.";
 
 /// Runs all rounds, or the first `ROUNDS=N`. `write` records the figures of a whole run.
 pub(crate) fn test(jaco: &Path, write: bool) -> Result<()> {
     let count = usize::try_from(variable("ROUNDS", ROUNDS.len() as u64)?)?;
     ensure!((1..=ROUNDS.len()).contains(&count), "ROUNDS must be 1 to {}", ROUNDS.len());
     ensure!(!write || count == ROUNDS.len(), "--write needs all rounds");
+    let recorded = write.then(|| DistBuild::of(jaco)).transpose().context("JACO_TEST_BIN")?;
     let seed = variable("SEED", unix_ms())?;
     ensure_tools()?;
     probe_binary()?;
@@ -64,10 +65,10 @@ pub(crate) fn test(jaco: &Path, write: bool) -> Result<()> {
         labs.into_iter().map(|lab| lab.join().map_err(|_| anyhow!("a lab panicked"))?).collect()
     });
     let outcomes = results.into_iter().collect::<Result<Vec<Vec<Outcome>>>>()?.concat();
-    if write {
+    if let Some(build) = &recorded {
         let mut section = Section::new("plug", std::env::args().skip(1), METHOD);
         figures(&outcomes).iter().for_each(|figure| section.add(figure));
-        section.write()?;
+        section.write(build)?;
     }
     println!("The site came back by itself in all {count} rounds.");
     Ok(())

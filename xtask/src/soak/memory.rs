@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Stack, probe, with_cluster_of};
 use serde_json::{Value, json};
-use xtask_report::{Figure, Goal, Section};
+use xtask_report::{DistBuild, Figure, Goal, Section};
 
 use crate::phases::now;
 
@@ -90,6 +90,7 @@ impl Sample {
 
 pub(super) fn run(jaco: &Path, applies: u64, write: bool) -> Result<()> {
     ensure!(applies >= MIN_APPLIES, "--applies must be at least {MIN_APPLIES}");
+    let recorded = write.then(|| DistBuild::of(jaco)).transpose()?;
     let mut samples = Default::default();
     with_cluster_of(jaco, "soak", NODES, NODES.into(), |cluster| {
         samples = measure(cluster, applies)?;
@@ -101,8 +102,8 @@ pub(super) fn run(jaco: &Path, applies: u64, write: bool) -> Result<()> {
         println!("{}", figure.summary());
         section.add(figure);
     }
-    if write {
-        section.write()?;
+    if let Some(build) = &recorded {
+        section.write(build)?;
     }
     ensure!(levels_off(&figures), "memory keeps growing beyond the allowance");
     Ok(())
