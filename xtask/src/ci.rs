@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use argh::FromArgs;
 
+use crate::manual::Manual;
 use crate::phases::Phases;
 use crate::workspace::cargo;
 use crate::{scripts, test, tidy};
@@ -29,6 +30,8 @@ impl Ci {
         phases.end("tidy");
         scripts::check()?;
         phases.end("scripts");
+        Manual::default().run()?;
+        phases.end("manual");
         test::lint_and_test(phases)
     }
 }

@@ -21,6 +21,8 @@ mod fuzz;
 mod kernel;
 mod lab;
 mod lines;
+mod manual;
+mod markdown;
 mod phases;
 mod plug;
 mod scripts;
@@ -60,6 +62,7 @@ enum Task {
     Fuzz(fuzz::Fuzz),
     Lab(lab::Lab),
     Lines(lines::Lines),
+    Manual(manual::Manual),
     Scripts(scripts::Scripts),
     Setup(setup::Setup),
     Sim(sim::Sim),
@@ -87,6 +90,7 @@ fn main() -> ExitCode {
         Task::Fuzz(task) => task.run(),
         Task::Lab(task) => task.run(),
         Task::Lines(task) => task.run(),
+        Task::Manual(task) => task.run(),
         Task::Scripts(task) => task.run(),
         Task::Setup(task) => task.run(),
         Task::Sim(task) => task.run(),

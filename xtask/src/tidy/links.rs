@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use crate::markdown::{prose, targets};
+
 /// Reports the broken links of the page `text`, which is stored at `path`.
 pub(super) fn violations(path: &Path, text: &str) -> Vec<String> {
     let links =
@@ -11,20 +13,6 @@ pub(super) fn violations(path: &Path, text: &str) -> Vec<String> {
         .filter(|(_, target)| !target.contains("://") && !exists(path, target))
         .map(|(number, target)| format!(":{number}: the link to {target} is broken"))
         .collect()
-}
-
-/// Returns the numbered lines outside fenced code.
-fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let mut is_code = false;
-    (1..).zip(text.lines()).filter(move |(_, line)| {
-        is_code ^= line.trim_start().starts_with("```");
-        !is_code
-    })
-}
-
-/// Returns the targets of a line's links, without their titles.
-fn targets(line: &str) -> impl Iterator<Item = &str> {
-    line.split("](").skip(1).filter_map(|rest| rest.split_once(')')?.0.split(" \"").next())
 }
 
 fn exists(page: &Path, target: &str) -> bool {
@@ -62,12 +50,6 @@ mod tests {
             violations(page, text),
             broken.map(|target| format!(":5: the link to {target} is broken"))
         );
-    }
-
-    #[test]
-    fn a_title_is_no_part_of_the_target() {
-        let found: Vec<&str> = targets(r#"[a](a.md#one "a title") [b](b.md)"#).collect();
-        assert_eq!(found, ["a.md#one", "b.md"]);
     }
 
     #[test]
