@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 const GENERATED: &str = "<!-- Generated from src/cli. -->";
 
 const INTRODUCTION: &str = "\
-Each page has the help of a command, further details, and the [scope](../tokens.md#scopes) that a token needs for it. You need no
+Each page has the help of a command, further details, and the [scope](../access.md#scopes) that a token needs for it. You need no
 token on a node or over SSH. [The command line](../cli.md) explains what all commands share, such as targets, output formats and
 the [usual exit codes](../cli.md#exit-codes).";
 

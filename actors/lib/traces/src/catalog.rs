@@ -1,4 +1,4 @@
-//! All spans and attributes. The tables in `docs/reference/tracing.md` are generated from this file.
+//! All spans and attributes. The tables in `docs/reference/monitoring.md` are generated from this file.
 
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 

@@ -118,9 +118,11 @@ fn a_flush_does_not_wait_for_a_failing_collector() {
 #[test]
 fn the_manual_lists_all_spans_and_attributes() {
     const MARK: &str = "<!-- Generated from actors/lib/traces/src/catalog.rs. -->\n";
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/tracing.md");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/monitoring.md");
     let manual = std::fs::read_to_string(file).unwrap();
-    let mut text = manual.split_once(MARK).unwrap().0.to_owned() + MARK;
+    let (before, rest) = manual.split_once(MARK).unwrap();
+    let next_section = rest.find("\n## ").unwrap();
+    let mut text = before.to_owned() + MARK;
     text += "\n| span | covers |\n|---|---|\n";
     for (span_type, description) in SpanType::ALL {
         text += &format!("| `{}` | {description} |\n", span_type.name());
@@ -129,5 +131,6 @@ fn the_manual_lists_all_spans_and_attributes() {
     for (attribute, description) in Attribute::ALL {
         text += &format!("| `{}` | {description} |\n", attribute.name());
     }
+    text += &rest[next_section..];
     jaco_fixtures::golden::check(file, &text);
 }
