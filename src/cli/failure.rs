@@ -24,8 +24,7 @@ impl Failure {
     /// Returns the failure of a command that the client form lacks.
     pub(crate) fn needs_linux(command: &str) -> Failure {
         let message = format!("`{command}` needs Linux, and this jaco is only a client");
-        let hint =
-            "run it on a node, or set one up with `jaco cluster init ssh://HOST --file JACO`";
+        let hint = "run it on a node, or set one up with `jaco cluster init ssh://HOST`";
         Fault::new(ErrorCode::Unsupported, message)
             .with("feature", "host")
             .with("hint", hint)

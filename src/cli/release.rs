@@ -1,12 +1,16 @@
 //! Reads a release from a file or a URL, and verifies it in memory.
 
+mod address;
 mod download;
 mod keys;
 
+pub(crate) use address::Address;
+
 use crate::connect::contexts::io_fault;
 use crate::output::notice;
+use crate::output::screen::Block;
 use crate::{Failure, Globals};
-use download::Url;
+use download::{Progress, Url};
 use jaco_model::{ErrorCode, Fault};
 use jaco_release::{Error, Processor, SIGNATURE, SIZE_MAX, SUMS, Version};
 use std::fs::File;
@@ -40,6 +44,14 @@ pub enum Source {
 }
 
 impl Binary {
+    /// Reads a signed archive, or else a binary that the user vouches for.
+    pub(crate) fn of_file(globals: &Globals, path: &Path) -> Result<Binary, Failure> {
+        if path.to_string_lossy().ends_with(".tar.gz") {
+            return Binary::verified(globals, &Source::File(path.to_owned()), &[]);
+        }
+        Ok(Binary::read(path)?)
+    }
+
     /// Reads a binary that the user vouches for.
     pub(crate) fn read(path: &Path) -> Result<Binary, Fault> {
         let bytes = std::fs::read(path).map_err(|error| io_fault("read", path, &error))?;
@@ -59,10 +71,7 @@ impl Binary {
         digests: &[String],
     ) -> Result<Binary, Failure> {
         let name = source.to_string();
-        if matches!(source, Source::Url(_)) {
-            notice(globals, &format!("Downloading {name}"));
-        }
-        let bytes = source.read(globals, SIZE_MAX)?;
+        let bytes = source.read_archive(globals)?;
         let digest = jaco_release::digest(&bytes);
         let bare = Processor::of_binary(&bytes);
         let refuse = |error: Error| explain(&name, &error);
@@ -74,7 +83,9 @@ impl Binary {
             let beside = |file| source.sibling(file).read(globals, LIST_SIZE_MAX);
             let files = beside(SUMS).and_then(|sums| Ok((sums, beside(SIGNATURE)?)));
             let (sums, signature) = files.map_err(|fault| {
-                let hint = format!("put {SUMS} and {SIGNATURE} beside it, or pass --sha256 DIGEST");
+                let hint = format!(
+                    "put {SUMS} and {SIGNATURE} beside it; an upgrade also takes --sha256 DIGEST"
+                );
                 refusal(&name, "signature", &fault.message).with("hint", hint)
             })?;
             let keys = keys::trusted(globals);
@@ -89,14 +100,21 @@ impl Binary {
         if let Some(processor) = bare {
             return Ok(Binary { name, bytes, processor, is_verified: true, version: None });
         }
-        let (stated, bytes) = jaco_release::unpack(&bytes).map_err(refuse)?;
-        if digests.is_empty() && stated.file() != source.file_name() {
-            return Err(refusal(&name, "contents", &format!("it contains {stated}")).into());
+        let signed_as = digests.is_empty().then(|| source.file_name());
+        Ok(Binary::unpack(name, &bytes, signed_as.as_deref())?)
+    }
+
+    /// Takes the binary out of a verified archive. `signed_as` is its name in the signed list.
+    fn unpack(name: String, archive: &[u8], signed_as: Option<&str>) -> Result<Binary, Fault> {
+        let (stated, bytes) =
+            jaco_release::unpack(archive).map_err(|error| explain(&name, &error))?;
+        if signed_as.is_some_and(|file| file != stated.file()) {
+            return Err(refusal(&name, "contents", &format!("it contains {stated}")));
         }
         let processor = stated.processor;
         if Processor::of_binary(&bytes) != Some(processor) {
             let why = format!("its jaco is not a Linux binary for {}", processor.machine());
-            return Err(refusal(&name, "processor", &why).into());
+            return Err(refusal(&name, "processor", &why));
         }
         Ok(Binary { name, bytes, processor, is_verified: true, version: Some(stated.version) })
     }
@@ -107,8 +125,7 @@ impl Binary {
             return Ok(());
         }
         let why = format!("it is for {}, but {host} has {machine}", self.processor.machine());
-        let wanted = Processor::ALL.into_iter().find(|processor| processor.machine() == machine);
-        let hint = wanted
+        let hint = Processor::of_machine(machine)
             .map(|processor| format!("that needs the archive for linux-{}", processor.as_str()));
         Err(refusal(&self.name, "processor", &why).with("hint", hint.unwrap_or_default()))
     }
@@ -146,7 +163,8 @@ impl Binary {
 impl Source {
     /// Collects the values of `--file` and `--url`.
     pub fn list(files: &[PathBuf], urls: &[String]) -> Result<Vec<Source>, Fault> {
-        let urls = urls.iter().map(|url| Url::parse(url).map(Source::Url));
+        let invalid = |why| Fault::new(ErrorCode::Usage, format!("--url: {why}"));
+        let urls = urls.iter().map(|url| Url::parse_secure(url).map(Source::Url).map_err(invalid));
         files.iter().map(|file| Ok(Source::File(file.clone()))).chain(urls).collect()
     }
 
@@ -164,9 +182,30 @@ impl Source {
         }
     }
 
+    /// Announces a download, and shows its progress on a terminal.
+    fn read_archive(&self, globals: &Globals) -> Result<Vec<u8>, Fault> {
+        if matches!(self, Source::Url(_)) {
+            notice(globals, &format!("Downloading {self}"));
+        }
+        if !globals.is_live() {
+            return self.read(globals, SIZE_MAX);
+        }
+        let mut block = Block::default();
+        self.read_with(globals, SIZE_MAX, &mut |progress| block.draw(format!("  {progress}")))
+    }
+
     fn read(&self, globals: &Globals, size_max: u64) -> Result<Vec<u8>, Fault> {
+        self.read_with(globals, size_max, &mut |_| {})
+    }
+
+    fn read_with(
+        &self,
+        globals: &Globals,
+        size_max: u64,
+        show: &mut dyn FnMut(Progress),
+    ) -> Result<Vec<u8>, Fault> {
         let bytes = match self {
-            Source::Url(url) => url.get(size_max + 1, globals.request_timeout)?,
+            Source::Url(url) => url.get(size_max + 1, globals.request_timeout, show)?,
             Source::File(path) => {
                 let mut bytes = Vec::new();
                 let read = File::open(path)

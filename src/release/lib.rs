@@ -11,8 +11,8 @@ mod this_build;
 
 pub use archive::{FILES, LINK, SIZE_MAX, unpack};
 pub use name::{Name, Processor, Version};
-pub use signature::{Key, SIGNATURE, SUMS, digest, verify};
-pub use this_build::{BUILT, COMMIT, RELEASE_KEY, VERSION};
+pub use signature::{Key, SIGNATURE, SUMS, Sums, digest, verify};
+pub use this_build::{BUILT, COMMIT, RELEASE_KEY, RELEASE_URL, VERSION};
 
 /// The reason why a release is refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

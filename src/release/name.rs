@@ -45,6 +45,11 @@ impl Processor {
         }
     }
 
+    /// Parses the word that `uname -m` prints.
+    pub fn of_machine(machine: &str) -> Option<Processor> {
+        Processor::ALL.into_iter().find(|processor| processor.machine() == machine)
+    }
+
     /// Reads the header of a 64-bit little-endian ELF executable: elf(5).
     pub fn of_binary(file: &[u8]) -> Option<Processor> {
         let header =

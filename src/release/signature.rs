@@ -1,6 +1,6 @@
 //! The signed list of a release's files.
 
-use crate::Error;
+use crate::{Error, Name};
 use jaco_text::Form;
 use minisign_verify::{PublicKey, Signature};
 use sha2::{Digest, Sha256};
@@ -22,6 +22,40 @@ impl Key {
     }
 }
 
+/// The content of a [`SUMS`] that a trusted key has signed.
+#[derive(Debug)]
+pub struct Sums(String);
+
+impl Sums {
+    /// Checks that one of `keys` has signed `sums`.
+    pub fn verified(sums: &[u8], signature: &[u8], keys: &[Key]) -> Result<Sums, Error> {
+        let signature = jaco_text::parse(signature, Form::Lines).map_err(|_| Error::NoSignature)?;
+        let signature = Signature::decode(&signature).map_err(|_| Error::NoSignature)?;
+        check_signature(sums, &signature, keys)?;
+        Ok(Sums(String::from_utf8_lossy(sums).into_owned()))
+    }
+
+    /// Returns the listed archives for Linux.
+    pub fn archives(&self) -> Vec<Name> {
+        self.entries().filter_map(|(_, file)| Name::parse(file.strip_suffix(".tar.gz")?)).collect()
+    }
+
+    /// Checks that `file` is listed with this `digest`.
+    pub fn check(&self, file: &str, digest: &str) -> Result<(), Error> {
+        match self.entries().find(|(_, name)| *name == file) {
+            Some((listed, _)) if listed.eq_ignore_ascii_case(digest) => Ok(()),
+            Some(_) => Err(Error::Digest(digest.to_owned())),
+            None => Err(Error::Unlisted),
+        }
+    }
+
+    /// Returns each digest with the name of its file.
+    fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+        let lines = self.0.lines().filter_map(|line| line.split_once(' '));
+        lines.filter_map(|(digest, name)| Some((digest, name.strip_prefix([' ', '*'])?)))
+    }
+}
+
 /// Returns the SHA-256 digest in lower-case hexadecimal.
 pub fn digest(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
@@ -35,16 +69,7 @@ pub fn verify(
     signature: &[u8],
     keys: &[Key],
 ) -> Result<(), Error> {
-    let signature = jaco_text::parse(signature, Form::Lines).map_err(|_| Error::NoSignature)?;
-    let signature = Signature::decode(&signature).map_err(|_| Error::NoSignature)?;
-    check_signature(sums, &signature, keys)?;
-    let list = String::from_utf8_lossy(sums);
-    let mut lines = list.lines().filter_map(|line| line.split_once(' '));
-    match lines.find(|(_, name)| name.strip_prefix([' ', '*']) == Some(file)) {
-        Some((listed, _)) if listed.eq_ignore_ascii_case(digest) => Ok(()),
-        Some(_) => Err(Error::Digest(digest.to_owned())),
-        None => Err(Error::Unlisted),
-    }
+    Sums::verified(sums, signature, keys)?.check(file, digest)
 }
 
 fn check_signature(signed: &[u8], signature: &Signature, keys: &[Key]) -> Result<(), Error> {
@@ -83,6 +108,13 @@ trusted comment: release
         assert_eq!(check("one.tar.gz", "aa", LIST, &[OTHER_KEY, KEY]), Ok(()));
         let file = format!("untrusted comment: a key\r\n{KEY}\r\n\r\n");
         assert_eq!(check("two.tar.gz", "bb", LIST, &[&file]), Ok(()));
+    }
+
+    #[test]
+    fn clients_and_packages_are_no_archives_for_a_host() {
+        let ends = ["darwin-arm64.tar.gz", "linux-amd64.tar.gz", "linux-arm64.deb"];
+        let sums = Sums(ends.map(|end| format!("aa  jaco-v1.0.0-{end}\n")).concat());
+        assert_eq!(sums.archives(), [Name::parse("jaco-v1.0.0-linux-amd64").unwrap()]);
     }
 
     #[test]

@@ -318,7 +318,7 @@ impl Overrides {
 }
 
 /// Variables that belong to the command line or name the file itself.
-const CLIENT_VARIABLES: [&str; 8] = [
+const CLIENT_VARIABLES: [&str; 9] = [
     "JACO_CONFIG",
     "JACO_CONFIG_DIR",
     "JACO_CONTEXT",
@@ -327,6 +327,7 @@ const CLIENT_VARIABLES: [&str; 8] = [
     "JACO_TOKEN",
     "JACO_CA_CERT",
     "JACO_JOIN_TOKEN",
+    "JACO_RELEASE_URL",
 ];
 
 /// Parses a YAML value into its text form and its figment value.

@@ -99,6 +99,14 @@ impl Drop for Block {
     }
 }
 
+/// Formats the share of `total` that is `done`, such as `[=====               ]`.
+pub(crate) fn progress_bar(done: u64, total: u64) -> String {
+    const WIDTH: usize = 20;
+    let cells = (u128::from(done.min(total)) * WIDTH as u128).checked_div(total.into());
+    let cells = cells.and_then(|cells| usize::try_from(cells).ok()).unwrap_or_default();
+    format!("[{:<WIDTH$}]", "=".repeat(cells))
+}
+
 /// Returns the columns and rows of a terminal.
 fn size(terminal: impl AsFd) -> (usize, usize) {
     let size = rustix::termios::tcgetwinsize(terminal).ok();

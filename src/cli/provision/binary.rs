@@ -1,10 +1,9 @@
-//! Chooses the binary for a host, and puts a temporary copy there.
+//! Puts a temporary copy of a binary on a host, and checks that it runs there.
 
 use super::session::{Held, Session, reason};
 use super::system::{INSTALLED, System};
 use crate::Failure;
 use crate::connect::ssh::printable;
-use crate::host::has_daemon;
 use crate::release::{Binary, does_not_run, packaged_fault};
 use jaco_model::{ErrorCode, Fault};
 use jaco_release::Version;
@@ -35,21 +34,12 @@ pub(super) struct Program {
     copy: Option<Held>,
 }
 
-/// Reads the running binary, if it can run a node.
-pub(super) fn running() -> Option<Binary> {
-    if !has_daemon() {
-        return None;
-    }
-    Binary::read(&std::env::current_exe().ok()?).ok()
-}
-
 impl Program {
-    /// Provides `file`, or else the running binary, on the host. The installed binary serves if it
-    /// is the same or a package's, or if it has this version and there is nothing to copy.
+    /// Provides `binary` on the host. The installed one serves if it is the same, or for `None`.
     pub(super) fn provide(
         session: &Session,
         system: &System,
-        file: Option<&Binary>,
+        binary: Option<&Binary>,
         say: &dyn Fn(&str),
     ) -> Result<Program, Failure> {
         let host = &session.destination.host;
@@ -59,17 +49,12 @@ impl Program {
             installed.map(|version| Program { path: INSTALLED.into(), version, copy: None });
         if let Some(manager) = system.package_manager() {
             return match installed {
-                Some(installed) if file.is_none() => Ok(installed),
+                Some(installed) if binary.is_none() => Ok(installed),
                 _ => Err(packaged_fault(host, &manager).into()),
             };
         }
-        let own = if file.is_none() { running() } else { None };
-        let Some(binary) = file.or(own.as_ref().filter(|own| own.processor.machine() == processor))
-        else {
-            let current = installed.filter(|program| program.version == jaco_release::VERSION);
-            return current.ok_or_else(|| {
-                needs_file(format!("this jaco cannot run a node on {host}"), &processor)
-            });
+        let Some(binary) = binary else {
+            return installed.ok_or_else(|| needs_file(format!("{host} has no jaco"), &processor));
         };
         let theirs = binary.processor.machine();
         if theirs != processor {
@@ -80,6 +65,7 @@ impl Program {
         if let Some(installed) = installed
             && system.has_installed(&checksum)
         {
+            binary.check_version(&installed.version)?;
             return Ok(installed);
         }
         say(&format!("copying {} ({} MB)", binary.name, binary.bytes.len().div_ceil(1_000_000)));
@@ -110,6 +96,7 @@ impl Program {
             // Versions from before this command cannot check a host.
             format!("is {version}, which is too old")
         } else {
+            binary.check_version(&version)?;
             return Ok(Program { path: path.to_owned(), version, copy: Some(copy) });
         };
         Err(needs_file(format!("{name} {problem}"), processor.machine()))

@@ -3,6 +3,7 @@
 use super::Options;
 use super::binary::{Program, USE_NEWER};
 use super::session::Session;
+use super::supply::Supply;
 use super::system::{INSTALLED, System};
 use crate::connect::ssh::{Destination, printable};
 use crate::output::check::Check;
@@ -60,9 +61,18 @@ impl<'a> Host<'a> {
         let destination = options.host.parse::<Destination>();
         let destination =
             destination.map_err(|fault| fault.with("hint", "write ssh://[user@]host[:port]"))?;
-        let file = options.file.as_deref().map(Binary::read).transpose()?;
+        let file = options.file.as_deref().map(|path| Binary::of_file(globals, path));
+        let supply =
+            Supply::new(Vec::from_iter(file.transpose()?), options.release_url.as_deref())?;
         Host::open(globals, options, destination, |name, system| {
-            system.check(name).map(|()| file.as_ref())
+            system.check(name)?;
+            let machine = system.processor();
+            let installed = system.installed_version().unwrap_or_default();
+            let keeps_package = system.package_manager().is_some() && options.file.is_none();
+            if keeps_package || supply.keeps(&machine, &installed) {
+                return Ok(None);
+            }
+            supply.binary(globals, name, &machine).map(Some)
         })
     }
 

@@ -3,7 +3,8 @@
 //! ```text
 //! session   one login, in which commands run as root
 //! system    what a shell can tell about the host, and the checks of that
-//! binary    the program to install, and its temporary copy on the host
+//! supply    the choice of the binary for the host's processor
+//! binary    its temporary copy on the host
 //! host      the steps on the host: check, install, run jaco
 //! verify    the final checks of the node and its connections
 //! context   the cluster's context
@@ -17,11 +18,13 @@ mod binary;
 mod context;
 mod host;
 mod session;
+mod supply;
 mod system;
 pub(crate) mod upgrade;
 pub(crate) mod verify;
 
 pub use host::HostReport;
+pub(crate) use supply::Supply;
 
 use crate::connect::client::Client;
 use crate::connect::contexts::Contexts;
@@ -49,6 +52,7 @@ const JOIN_TOKEN_TTL_MS: u64 = 15 * 60 * 1_000;
 pub(crate) struct Options {
     pub(crate) host: String,
     pub(crate) file: Option<PathBuf>,
+    pub(crate) release_url: Option<String>,
     pub(crate) address: Option<IpAddr>,
     pub(crate) set: Vec<String>,
     pub(crate) timeout: Option<String>,
@@ -140,6 +144,9 @@ pub(crate) fn add_node(
     let host = Host::connect(globals, options)?;
     let mut report = host.check(&[])?;
     admit(&report, &cluster)?;
+    if let Some(warning) = mixed_versions(&report.node, &host.program.version, &cluster) {
+        host.say(&warning);
+    }
     let mut peers = Vec::new();
     let mut token = None;
     if report.cluster_id.is_none() {
@@ -197,6 +204,17 @@ fn admit(report: &HostReport, cluster: &ClusterView) -> Result<(), Fault> {
         }
         None => Ok(()),
     }
+}
+
+/// Returns a warning if `node` gets a version that another member does not run.
+fn mixed_versions(node: &str, version: &str, cluster: &ClusterView) -> Option<String> {
+    let mut others = cluster.nodes.iter().filter(|member| member.hostname != node);
+    let other = others.find(|member| !member.version.is_empty() && member.version != version)?;
+    Some(format!(
+        "warning: it gets {version}, but {} runs {}; `jaco cluster upgrade` with the newer jaco \
+         brings all nodes to one version",
+        other.hostname, other.version
+    ))
 }
 
 fn in_another_cluster(report: &HostReport) -> Fault {
@@ -259,6 +277,16 @@ mod tests {
         assert_eq!(refusal("b", Some("other"), 6), Some(ErrorCode::ClusterAlreadyInitialized));
         assert_eq!(refusal("d", Some("ours"), 6), Some(ErrorCode::NodeFenced));
         assert_eq!(refusal("d", None, 5), Some(ErrorCode::VersionSkew));
+    }
+
+    #[test]
+    fn a_version_that_differs_from_another_members_is_a_warning() {
+        let mut cluster = cluster();
+        cluster.nodes[1].version = "v1.0.0".to_owned();
+        let warning = mixed_versions("d", "v1.1.0", &cluster).unwrap();
+        assert!(warning.contains("it gets v1.1.0, but b runs v1.0.0"), "{warning}");
+        assert_eq!(mixed_versions("d", "v1.0.0", &cluster), None);
+        assert_eq!(mixed_versions("b", "v1.1.0", &cluster), None);
     }
 
     #[test]

@@ -5,12 +5,11 @@
 
 mod members;
 
-use super::Options;
+use super::{Options, Supply};
 use crate::cluster_view::{confirm_loss_of_majority, restart_costs_majority, way_back};
 use crate::connect::client::Client;
 use crate::output::prompt::{has_terminal, require_yes};
 use crate::output::{Table, notice};
-use crate::release::Binary;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{ClusterView, NodeState, NodeView, Suffrage};
@@ -29,8 +28,7 @@ const ENDED_WORK: &str = "Containers keep running. Each restart ends the exec, d
 
 /// The binaries to install, and the nodes that get them.
 pub(crate) struct Request {
-    /// One for each processor; empty for the running binary.
-    pub(crate) binaries: Vec<Binary>,
+    pub(crate) supply: Supply,
     /// Empty for all members.
     pub(crate) nodes: Vec<String>,
     pub(crate) allow_downgrade: bool,

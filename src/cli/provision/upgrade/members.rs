@@ -6,9 +6,9 @@ use crate::connect::client::Client;
 use crate::connect::server::{Server, host_and_port};
 use crate::connect::ssh::{Destination, printable};
 use crate::output::notice;
+use crate::provision::Options;
 use crate::provision::host::{Host, HostReport};
 use crate::provision::system::{INSTALLED, System};
-use crate::provision::{Options, binary};
 use crate::release::{Binary, packaged_fault};
 use crate::{Failure, Globals};
 use jaco_endpoints::GetCluster;
@@ -84,9 +84,7 @@ pub(super) fn connect<'a>(
         Server::Ssh(destination) => Some(destination),
         Server::Socket(_) | Server::Tls(_) => None,
     });
-    let own = if request.binaries.is_empty() { binary::running() } else { None };
-    let binaries: Vec<&Binary> = request.binaries.iter().chain(&own).collect();
-    let login = Login { globals, options, request, binaries };
+    let login = Login { globals, options, request };
     let mut members = Vec::<Member<'_>>::new();
     let mut view = None;
     let mut problem = None;
@@ -100,7 +98,7 @@ pub(super) fn connect<'a>(
                 view = view.or(seen.map_err(|failure| problem = Some(failure)).ok());
                 members.push(member);
             }
-            Err(failure) if failure.is(ErrorCode::Unreachable) => {
+            Err(failure) if is_host_unreachable(&failure) => {
                 if let Some(fault) = failure.fault() {
                     notice(globals, &format!("warning: {}", fault.message));
                 }
@@ -130,11 +128,17 @@ pub(super) fn connect<'a>(
             let message = format!("{at} is not the member {} of this cluster", node.hostname);
             return Err(Fault::new(ErrorCode::Conflict, message).with("hint", NAME_LOGINS).into());
         }
-        login.check_versions(&member)?;
+        login.refuse_downgrade(&member)?;
         chosen.push(member);
     }
     let view = best_view(&chosen).unwrap_or(view);
     Ok((chosen, view))
+}
+
+/// A failed download has the same code, but names no server.
+fn is_host_unreachable(failure: &Failure) -> bool {
+    let names_server = failure.fault().is_some_and(|fault| fault.server().is_some());
+    names_server && failure.is(ErrorCode::Unreachable)
 }
 
 const NAME_LOGINS: &str =
@@ -153,7 +157,6 @@ struct Login<'a, 'b> {
     globals: &'a Globals,
     options: &'a Options,
     request: &'b Request,
-    binaries: Vec<&'b Binary>,
 }
 
 impl<'a, 'b> Login<'a, 'b> {
@@ -201,26 +204,17 @@ impl<'a, 'b> Login<'a, 'b> {
             let fault = Fault::new(ErrorCode::Unsupported, message);
             return Err(fault.with("hint", "use `jaco self-upgrade` there"));
         }
-        let binary = self.for_system(system).ok_or_else(|| {
-            Fault::new(ErrorCode::Usage, "this jaco is only a client; pass --file or --url")
-        })?;
-        binary.check_processor(host, &system.processor()).map(|()| binary)
+        let machine = system.processor();
+        let binary = self.request.supply.binary(self.globals, host, &machine)?;
+        binary.check_processor(host, &machine).map(|()| binary)
     }
 
-    /// Returns the binary for the host's processor, or else any.
-    fn for_system(&self, system: &System) -> Option<&'b Binary> {
-        let fits = |binary: &&&Binary| binary.processor.machine() == system.processor();
-        self.binaries.iter().find(fits).or(self.binaries.first()).copied()
-    }
-
-    fn check_versions(&self, member: &Member<'_>) -> Result<(), Fault> {
-        let Some(binary) = self.for_system(&member.host.system) else { return Ok(()) };
-        let printed = &member.host.program.version;
-        binary.check_version(printed)?;
+    fn refuse_downgrade(&self, member: &Member<'_>) -> Result<(), Fault> {
         if self.request.allow_downgrade {
-            Ok(())
-        } else {
-            binary.refuse_downgrade(Some(printed), &member.name, &member.old_version())
+            return Ok(());
         }
+        let binary = self.choose(&member.name, &member.host.system)?;
+        let printed = &member.host.program.version;
+        binary.refuse_downgrade(Some(printed), &member.name, &member.old_version())
     }
 }

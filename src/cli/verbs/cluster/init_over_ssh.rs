@@ -10,9 +10,10 @@ use serde_json::{Value, json};
 impl Init {
     /// Returns true if a host, or a flag that needs one, was given.
     pub(super) fn is_over_ssh(&self) -> bool {
-        let Init { host, file, address, set, timeout, .. } = self;
+        let Init { host, file, release_url, address, set, timeout, .. } = self;
         host.is_some()
             || file.is_some()
+            || release_url.is_some()
             || address.is_some()
             || timeout.is_some()
             || !set.is_empty()
@@ -20,11 +21,14 @@ impl Init {
 }
 
 pub(super) fn run(globals: &Globals, verb: Init) -> Outcome {
-    let Init { host, name, no_token, no_systemd_enable, file, address, set, timeout } = verb;
+    let Init { host, name, no_token, no_systemd_enable, file, release_url, address, set, timeout } =
+        verb;
     let host = host.ok_or_else(|| {
-        Failure::usage("--file, --address, --set and --timeout need a host: ssh://[user@]host")
+        Failure::usage(
+            "--file, --release-url, --address, --set and --timeout need a host: ssh://[user@]host",
+        )
     })?;
-    let options = Options { host, file, address, set, timeout, no_systemd_enable };
+    let options = Options { host, file, release_url, address, set, timeout, no_systemd_enable };
     let (created, summary, outcome) = provision::init_cluster(
         globals,
         &options,

@@ -95,9 +95,12 @@ struct Init {
     /// do not make the daemon start at boot
     #[argh(switch)]
     no_systemd_enable: bool,
-    /// over SSH, install this Linux build of jaco; needed if your own jaco cannot run on the host
+    /// over SSH, install this Linux build of jaco, or this signed .tar.gz file of a release
     #[argh(option, arg_name = "FILE")]
     file: Option<PathBuf>,
+    /// over SSH, take the release of this jaco from this mirror or directory
+    #[argh(option, arg_name = "URL")]
+    release_url: Option<String>,
     /// over SSH, the address at which other nodes reach the host; needed if it has several private
     /// addresses or none
     #[argh(option, arg_name = "IP")]

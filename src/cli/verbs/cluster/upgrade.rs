@@ -2,6 +2,7 @@
 
 use crate::connect::client::Client;
 use crate::output::show;
+use crate::provision::Supply;
 use crate::provision::upgrade::{self, Request};
 use crate::release::{Binary, Source};
 use crate::{Failure, Globals, Outcome};
@@ -12,11 +13,14 @@ use std::path::PathBuf;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "upgrade")]
 pub(super) struct Upgrade {
+    /// take the release of this jaco from this mirror or directory
+    #[argh(option, arg_name = "URL")]
+    release_url: Option<String>,
     /// the .tar.gz file of the release, with SHA256SUMS and SHA256SUMS.minisig in the same
     /// directory; repeat it for each CPU architecture
     #[argh(option, arg_name = "FILE")]
     file: Vec<PathBuf>,
-    /// download the release to this machine from this https:// address; may be repeated
+    /// download that file to this machine from this https:// address; may be repeated
     #[argh(option, arg_name = "URL")]
     url: Vec<String>,
     /// accept an unsigned archive or binary if it has this SHA-256 checksum; may be repeated
@@ -34,16 +38,16 @@ pub(super) struct Upgrade {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: Upgrade) -> Outcome {
-    let Upgrade { file, url, sha256, nodes, allow_downgrade, dry_run } = verb;
+    let Upgrade { release_url, file, url, sha256, nodes, allow_downgrade, dry_run } = verb;
     let sources = Source::list(&file, &url)?;
     if sources.is_empty() && !sha256.is_empty() {
         return Err(Failure::usage("--sha256 needs --file or --url"));
     }
     let binaries = sources.iter().map(|source| Binary::verified(globals, source, &sha256));
-    let binaries = binaries.collect::<Result<_, _>>()?;
+    let supply = Supply::new(binaries.collect::<Result<_, _>>()?, release_url.as_deref())?;
     let nodes =
         nodes.iter().flat_map(|list| list.split(',')).map(|name| name.trim().to_owned()).collect();
-    let request = Request { binaries, nodes, allow_downgrade, dry_run };
+    let request = Request { supply, nodes, allow_downgrade, dry_run };
     let (report, outcome) = upgrade::run(globals, client, &request)?;
     show(globals, &report, || report.text(globals));
     outcome

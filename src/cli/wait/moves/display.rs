@@ -1,7 +1,7 @@
 //! Shows the progress of a move: redrawn in place on a terminal, otherwise in a few lines.
 
 use crate::output::eprint_line;
-use crate::output::screen::Block;
+use crate::output::screen::{Block, progress_bar};
 use crate::time::format_estimate;
 use crate::wait::operations::{OUTAGE_LINE, Observation};
 use crate::{Format, Globals};
@@ -9,8 +9,6 @@ use jaco_endpoints::view::{MoveProgressView, OperationPhase, OperationView};
 use jaco_model::ByteSize;
 use std::time::Duration;
 use tokio::time::Instant;
-
-const BAR_WIDTH: usize = 20;
 
 /// A pipe gets the amounts after the first interval, and then after one that doubles up to the second.
 const AMOUNT_INTERVALS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
@@ -165,10 +163,7 @@ pub(super) fn activity(OperationView { node, phase, moving, .. }: &OperationView
 }
 
 fn bar(progress: MoveProgressView) -> String {
-    let done = u128::from(progress.done_bytes.min(progress.total_bytes));
-    let cells = (done * BAR_WIDTH as u128).checked_div(progress.total_bytes.into());
-    let cells = cells.and_then(|cells| usize::try_from(cells).ok()).unwrap_or_default();
-    format!("[{:<BAR_WIDTH$}]", "=".repeat(cells))
+    progress_bar(progress.done_bytes, progress.total_bytes)
 }
 
 /// Formats a pass, such as `585 MB of 1.3 GB, 112 MB/s, 7s left`. Files may grow during a pass.
@@ -254,7 +249,7 @@ mod tests {
     #[test]
     fn no_amount_breaks_the_bar() {
         let empty = MoveProgressView::default();
-        assert_eq!(bar(empty).len(), BAR_WIDTH + 2);
+        assert_eq!(bar(empty), "[                    ]");
         assert_eq!(amounts(empty), "nothing to send so far");
         let unchanged = MoveProgressView { pass: 3, bytes_per_second: 1, ..empty };
         assert_eq!(amounts(unchanged), "nothing to send so far, pass 3");

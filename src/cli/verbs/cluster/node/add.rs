@@ -16,9 +16,12 @@ pub(crate) struct Add {
     /// the server, as user@host or ssh://[user@]host[:port]
     #[argh(positional, arg_name = "HOST")]
     host: String,
-    /// install this Linux build of jaco; needed if your own jaco cannot run on the host
+    /// install this Linux build of jaco, or this signed .tar.gz file of a release
     #[argh(option, arg_name = "FILE")]
     file: Option<PathBuf>,
+    /// take the release of this jaco from this mirror or directory
+    #[argh(option, arg_name = "URL")]
+    release_url: Option<String>,
     /// the address at which other nodes reach the host; needed if it has several private addresses
     /// or none
     #[argh(option, arg_name = "IP")]
@@ -35,8 +38,8 @@ pub(crate) struct Add {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: Add) -> Outcome {
-    let Add { host, file, address, set, timeout, no_systemd_enable } = verb;
-    let options = Options { host, file, address, set, timeout, no_systemd_enable };
+    let Add { host, file, release_url, address, set, timeout, no_systemd_enable } = verb;
+    let options = Options { host, file, release_url, address, set, timeout, no_systemd_enable };
     let (summary, outcome) = provision::add_node(globals, client, &options)?;
     show(globals, &summary, || {
         let next = if outcome.is_ok() { next_step(client) } else { "" };
