@@ -1,5 +1,6 @@
 //! Checks of this host that need no daemon: Docker, disk, clock, kernel, network.
 
+mod docker;
 mod firewall;
 
 use jaco_cli::Globals;
@@ -7,7 +8,6 @@ use jaco_cli::exports::check::Check;
 use jaco_cli::exports::output::notice;
 use jaco_cli::exports::time;
 use jaco_daemon::config::{self, Loaded};
-use jaco_runtime::Engine;
 use std::path::Path;
 use std::process::Command;
 
@@ -20,8 +20,11 @@ pub(crate) fn checks() -> Vec<Check> {
 pub(super) fn checks_with(loaded: Result<&Loaded, &[String]>) -> Vec<Check> {
     let mut checks = match loaded {
         Ok(loaded @ Loaded { config, .. }) => {
-            let always = [settings(loaded), docker(&config.docker_host), disk(&config.data_dir)];
-            always.into_iter().chain(firewall::check(config)).collect()
+            let mut checks = vec![settings(loaded)];
+            checks.extend(docker::checks(&config.docker_host));
+            checks.push(disk(&config.data_dir));
+            checks.extend(firewall::check(config));
+            checks
         }
         Err(faults) => vec![Check::fail("config", faults.join("; "), "see jaco doctor --config")],
     };
@@ -57,28 +60,6 @@ fn settings(loaded: &Loaded) -> Check {
         [] => Check::ok("config", "the configuration is valid"),
         warnings => Check::warn("config", warnings.join("; "), "jaco doctor --config"),
     }
-}
-
-/// Checks that this user can reach the engine and that its version is supported.
-fn docker(docker_host: &str) -> Check {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let response = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
-        runtime.block_on(async {
-            let engine = Engine::connect(docker_host).await.map_err(|error| error.to_string())?;
-            let facts = engine.facts().await.map_err(|fault| fault.reason)?;
-            let version = format!("Engine {}, API {}", facts.version, facts.api);
-            Ok(running_engine(version, engine.can_enable_live_restore().await.unwrap_or(false)))
-        })
-    });
-    let hint = "JACO needs Docker 20.10 or newer, and permission to use its socket";
-    response.unwrap_or_else(|message| Check::fail("docker", message, hint))
-}
-
-/// Recommends live-restore. It is safe for singletons, because the lease watchdog needs no engine.
-fn running_engine(version: String, can_enable_live_restore: bool) -> Check {
-    let hint = "to keep containers running while Docker restarts, set \"live-restore\": true in \
-                /etc/docker/daemon.json and reload Docker";
-    Check { hint: can_enable_live_restore.then(|| hint.to_owned()), ..Check::ok("docker", version) }
 }
 
 /// Minimum free space for the data directory, in bytes.
@@ -258,11 +239,6 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_that_is_not_there_fails() {
-        assert_eq!(docker("unix:///nonexistent/docker.sock").result, Grade::Fail);
-    }
-
-    #[test]
     fn kernels_are_compared_by_number() {
         assert!(is_too_old("4.19.0-27-amd64") && is_too_old("5.3.18"));
         assert!(
@@ -285,14 +261,6 @@ mod tests {
         let check = on_this_host(clock(0));
         assert!(!check.host.is_empty());
         assert_eq!(check.host, check.node);
-    }
-
-    #[test]
-    fn live_restore_is_only_a_recommendation() {
-        for is_off in [true, false] {
-            let check = running_engine(String::new(), is_off);
-            assert_eq!((check.result, check.hint.is_some()), (Grade::Ok, is_off));
-        }
     }
 
     #[test]

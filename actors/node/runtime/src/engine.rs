@@ -154,6 +154,14 @@ impl Engine {
         Ok(info.live_restore_enabled == Some(false) && swarm == Some(LocalNodeState::INACTIVE))
     }
 
+    /// Returns true if the engine writes its firewall rules with nftables, as it can from 29 on.
+    pub async fn uses_nftables(&self) -> Result<bool, EngineFault> {
+        let info = self.query_client().info().await.map_err(|error| fault("info", &error))?;
+        let driver = info.firewall_backend.and_then(|backend| backend.driver);
+        // The name may have the suffix `+firewalld`.
+        Ok(driver.is_some_and(|driver| driver.starts_with("nftables")))
+    }
+
     /// As [`Engine::facts`], with the engine's time in milliseconds since the Unix epoch.
     /// Events can be replayed from that time.
     pub(crate) async fn facts_and_time(&self) -> Result<(EngineFacts, u64), EngineFault> {
