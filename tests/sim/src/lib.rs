@@ -2,7 +2,7 @@
 //! wiring are real; network, disks, engines and clocks are simulated and inject faults.
 //!
 //! The seed determines the hosts, faults, client requests and message delays, so every run can be
-//! replayed exactly. The invariants of `docs/invariants.md` are checked after each event. Finally
+//! replayed exactly. The invariants of `tests/invariants.md` are checked after each event. Finally
 //! all faults end, and the cluster must converge.
 
 #![forbid(unsafe_code)]

@@ -1,4 +1,4 @@
-//! Checks of `docs/invariants.md`, during the run (here and in `ledger`) and after all faults have
+//! Checks of `tests/invariants.md`, during the run (here and in `ledger`) and after all faults have
 //! ended (`convergence`).
 
 mod cluster_network;
