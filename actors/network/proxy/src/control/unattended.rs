@@ -1,5 +1,5 @@
 //! The child `proxy-heartbeat`: sends the proxy the plan for its unattended mode, and the
-//! heartbeats whose absence starts that mode (ADR 0090).
+//! heartbeats whose absence starts that mode (ADR 0075).
 
 use super::Shared;
 use crate::error::Error;

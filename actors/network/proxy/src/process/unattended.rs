@@ -1,5 +1,5 @@
 //! The mode of a proxy whose daemon is dead or frozen: it answers DNS on the daemon's sockets, and on
-//! the only node of a cluster renews the entry's address (ADR 0090).
+//! the only node of a cluster renews the entry's address (ADR 0075).
 
 use crate::own_messages::UnattendedPlan;
 use crate::sockets::{SocketMap, with_keys};
