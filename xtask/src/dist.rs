@@ -1,9 +1,13 @@
 //! `cargo xtask dist`: builds the static release binary, and with `--packages` a signed release.
 
 mod binary;
+pub(crate) mod install_script;
 mod inventory;
 mod license;
+mod macos;
 mod man_page;
+mod namespace;
+mod origin;
 mod package;
 mod signing;
 mod source;
@@ -14,35 +18,37 @@ pub(crate) use package::{Contents, Format};
 pub(crate) use signing::SigningKey;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::thread;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use argh::FromArgs;
-use jaco_lab::{ensure_programs, ensure_tools};
+use jaco_lab::ensure_programs;
 use jaco_release::Processor;
 use xtask_report::{Figure, Goal, Section};
 
 use crate::workspace::{empty_directory, target_dir};
 use inventory::Inventory;
+use macos::Client;
+use origin::Origin;
 use source::Source;
 use toolchain::Toolchain;
 
 const METHOD: &str = "The binary is statically linked, optimised at link time and stripped.";
 
 /// The programs that make and check packages, and the Debian packages that have them.
-const PROGRAMS: [(&str, &str); 5] = [
-    ("dpkg-deb", "dpkg"),
-    ("lintian", "lintian"),
-    ("minisign", "minisign"),
-    ("qemu-aarch64", "qemu-user"),
-    ("rpmbuild", "rpm"),
-];
+const PROGRAMS: [(&str, &str); 4] =
+    [("dpkg-deb", "dpkg"), ("lintian", "lintian"), ("minisign", "minisign"), ("rpmbuild", "rpm")];
 
 /// Build the static release binary into target/dist and check that it runs in an empty chroot.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "dist", note = "docs/releasing.md has the steps of a release.")]
+#[argh(
+    subcommand,
+    name = "dist",
+    note = "Needs no root. As root, --packages installs its missing tools with apt.",
+    note = "docs/releasing.md has the steps of a release."
+)]
 pub(crate) struct Dist {
     /// make, sign and check tar.gz, deb, rpm and apk in target/dist/packages
     #[argh(switch)]
@@ -54,9 +60,16 @@ pub(crate) struct Dist {
     /// ~/.local/share/jaco-release)
     #[argh(option)]
     key: Option<PathBuf>,
+    /// with --packages: the address at which the files will be published; the binaries and
+    /// install.sh download from it
+    #[argh(option, from_str_fn(install_script::release_url))]
+    url: Option<String>,
     /// with --packages: pack this static binary instead of building; once for each processor
     #[argh(option)]
     binary: Vec<PathBuf>,
+    /// with --packages: also pack this client for macOS; once for each processor
+    #[argh(option)]
+    client: Vec<PathBuf>,
     /// record the size in docs/internals/measurements.md
     #[argh(switch)]
     write: bool,
@@ -64,21 +77,36 @@ pub(crate) struct Dist {
 
 impl Dist {
     pub(crate) fn run(self) -> Result<ExitCode> {
-        let is_plain = self.arch.is_none() && self.key.is_none() && self.binary.is_empty();
-        ensure!(self.packages || is_plain, "--arch, --key and --binary need --packages");
-        let builds = self.arch.is_some() || self.write;
-        ensure!(self.binary.is_empty() || !builds, "--binary excludes --arch and --write");
+        ensure!(
+            cfg!(target_arch = "x86_64"),
+            "this task needs an amd64 machine; dist/Dockerfile builds the binary on any other"
+        );
+        self.check_flags()?;
         let binaries = if self.packages {
             self.release()?
         } else {
-            ensure_tools()?;
             println!("==> build the release binary");
-            vec![Binary::build(&Toolchain::of(Processor::Amd64)?, &Source::today()?, None)?]
+            vec![Binary::build(&Toolchain::of(Processor::Amd64)?, &Source::today()?, &[])?]
         };
         if self.write {
             record_sizes(&binaries)?;
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn check_flags(&self) -> Result<()> {
+        for (flag, is_given) in [
+            ("--arch", self.arch.is_some()),
+            ("--key", self.key.is_some()),
+            ("--url", self.url.is_some()),
+            ("--binary", !self.binary.is_empty()),
+            ("--client", !self.client.is_empty()),
+        ] {
+            ensure!(self.packages || !is_given, "{flag} needs --packages");
+        }
+        let builds = self.arch.is_some() || self.write;
+        ensure!(self.binary.is_empty() || !builds, "--binary excludes --arch and --write");
+        Ok(())
     }
 
     /// Makes a release and returns its binaries.
@@ -90,21 +118,31 @@ impl Dist {
             None if binaries.is_empty() => Processor::ALL.to_vec(),
             None => binaries.iter().map(|binary| binary.processor).collect(),
         };
-        let is_repeated =
-            |processor| processors.iter().filter(|other| **other == processor).count() > 1;
-        ensure!(!Processor::ALL.into_iter().any(is_repeated), "--binary: two for one processor");
-        ensure_programs(&PROGRAMS)?;
+        ensure_distinct("--binary", &processors)?;
+        let mut programs = PROGRAMS.to_vec();
+        if processors.contains(&Processor::Arm64) {
+            programs.push(("qemu-aarch64", "qemu-user"));
+        }
+        ensure_programs(&programs)?;
         let key = self.key.as_deref().map_or_else(SigningKey::of_user, SigningKey::open)?;
+        let origin = Origin { key, url: self.url.as_deref() };
+        let variables = origin.variables();
+        warn_of_missing_variables(&binaries, &variables);
+
+        let clients = self.client.iter().map(|path| Client::open(path, &variables));
+        let clients = clients.collect::<Result<Vec<_>>>()?;
+        let client_processors = Vec::from_iter(clients.iter().map(|client| client.processor));
+        ensure_distinct("--client", &client_processors)?;
+
         let toolchains = processors.into_iter().map(Toolchain::of).collect::<Result<Vec<_>>>()?;
         // A licence that is not allowed stops the release before its longest step.
         println!("==> list the licences");
-        let inventory = Inventory::of(&toolchains)?;
+        let inventory = Inventory::of(&toolchains, &client_processors)?;
         if binaries.is_empty() {
             println!("==> build the release binaries");
-            binaries = build(&toolchains, &key)?;
+            binaries = build(&toolchains, &variables)?;
         }
-        let directory = target_dir()?.join("dist");
-        pack(&binaries, &inventory, &key, &directory)?;
+        pack(&binaries, &clients, &inventory, &origin)?;
         Ok(binaries)
     }
 }
@@ -114,11 +152,28 @@ fn processor(name: &str) -> Result<Processor, String> {
     found.ok_or_else(|| "expected amd64 or arm64".to_owned())
 }
 
+fn ensure_distinct(flag: &str, processors: &[Processor]) -> Result<()> {
+    for processor in Processor::ALL {
+        let count = processors.iter().filter(|given| **given == processor).count();
+        ensure!(count <= 1, "{flag}: {count} files are for {}; pass one", processor.as_str());
+    }
+    Ok(())
+}
+
+/// Such a binary is still of use on hosts, which can be given further keys.
+fn warn_of_missing_variables(binaries: &[Binary], variables: &[(&str, &str)]) {
+    for binary in binaries {
+        for variable in origin::missing_in(&binary.content, variables) {
+            eprintln!("warning: {} was built without {variable}", binary.path.display());
+        }
+    }
+}
+
 /// Builds all binaries at once, because optimisation at link time uses only one core.
-fn build(toolchains: &[Toolchain], key: &SigningKey) -> Result<Vec<Binary>> {
+fn build(toolchains: &[Toolchain], variables: &[(&str, &str)]) -> Result<Vec<Binary>> {
     let source = &Source::of_commit()?;
     thread::scope(|scope| {
-        let start = |toolchain| scope.spawn(move || Binary::build(toolchain, source, Some(key)));
+        let start = |toolchain| scope.spawn(move || Binary::build(toolchain, source, variables));
         let builds: Vec<_> = toolchains.iter().map(start).collect();
         builds
             .into_iter()
@@ -128,7 +183,13 @@ fn build(toolchains: &[Toolchain], key: &SigningKey) -> Result<Vec<Binary>> {
 }
 
 /// Makes the files of a release. They appear in `packages` only after all checks have passed.
-fn pack(binaries: &[Binary], all: &Inventory, key: &SigningKey, directory: &Path) -> Result<()> {
+fn pack(
+    binaries: &[Binary],
+    clients: &[Client],
+    all: &Inventory,
+    origin: &Origin<'_>,
+) -> Result<()> {
+    let directory = target_dir()?.join("dist");
     let (work, packages) = (directory.join("work"), directory.join("packages"));
     empty_directory(&work)?;
     empty_directory(&packages)?;
@@ -142,14 +203,18 @@ fn pack(binaries: &[Binary], all: &Inventory, key: &SigningKey, directory: &Path
             contents.check(format, &staged)?;
         }
     }
+    for client in clients {
+        client.pack(&work, &staged)?;
+    }
+    install_script::write(&staged, origin.url)?;
     let spdx = all.spdx(&Source::of_commit()?);
     fs::write(staged.join(format!("jaco-v{}.spdx.json", source::VERSION)), spdx)?;
     fs::write(staged.join("THIRD_PARTY_LICENSES"), all.licenses())?;
     println!("==> sign and verify");
-    key.sign(&staged)?;
+    origin.key.sign(&staged)?;
     fs::rename(&staged, &packages).with_context(|| packages.display().to_string())?;
     fs::remove_dir_all(&work)?;
-    println!("{}: signed with the key {}", packages.display(), key.public());
+    println!("{}: signed with the key {}", packages.display(), origin.key.public());
     Ok(())
 }
 

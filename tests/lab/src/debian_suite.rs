@@ -62,9 +62,14 @@ pub(crate) fn usr(release: EngineRelease) -> Result<Option<PathBuf>> {
 /// first use. A package for another processor is written as `name:arm64`.
 pub fn unpack_packages(name: &str, suite: &str, packages: &[&str]) -> Result<PathBuf> {
     let root = Path::new(DATA_ROOT).join(format!("packages/{name}-{suite}"));
-    let what = format!("{} of Debian {suite}", packages.join(", "));
-    once(&root, &what, || root.is_dir(), |staging| unpack(staging, suite, packages))?;
+    unpack_packages_into(&root, suite, packages)?;
     Ok(root)
+}
+
+/// Like [`unpack_packages`], into a directory of the caller, who need not be root.
+pub fn unpack_packages_into(root: &Path, suite: &str, packages: &[&str]) -> Result<()> {
+    let what = format!("{} of Debian {suite}", packages.join(", "));
+    once(root, &what, || root.is_dir(), |staging| unpack(staging, suite, packages))
 }
 
 /// Returns a short digest, to name a cache after the list of its contents.

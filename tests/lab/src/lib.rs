@@ -88,7 +88,7 @@ pub use container_process::ContainerProcess;
 pub use cpu_group::CpuGroup;
 pub use daemon::Daemon;
 pub use debian::Program;
-pub use debian_suite::unpack_packages;
+pub use debian_suite::{unpack_packages, unpack_packages_into};
 pub use dev_build::{DevBuild, FEATURE_PACKAGES, symbols_of};
 pub use disk::{Frozen, SmallDisk};
 pub use engine_api::{Engine, Response};

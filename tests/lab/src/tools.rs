@@ -129,7 +129,8 @@ fn missing(
     confined: bool,
     is_installed: impl Fn(&str) -> bool,
 ) -> BTreeSet<&'static str> {
-    let needed = programs.iter().copied().chain(confined.then_some(APPARMOR_LOADER));
+    let needs_loader = confined && programs.iter().any(|(program, _)| *program == "dockerd");
+    let needed = programs.iter().copied().chain(needs_loader.then_some(APPARMOR_LOADER));
     needed.filter(|(program, _)| !is_installed(program)).map(|(_, package)| package).collect()
 }
 
@@ -164,5 +165,10 @@ mod tests {
         let packages =
             missing(&PROGRAMS, false, |program| !["nsenter", "unshare", "nft"].contains(&program));
         assert_eq!(packages, BTreeSet::from(["nftables", "util-linux"]));
+    }
+
+    #[test]
+    fn only_an_engine_needs_the_loader_of_apparmor() {
+        assert!(missing(&SSH_PROGRAMS, true, |program| program != "apparmor_parser").is_empty());
     }
 }

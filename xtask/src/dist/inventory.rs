@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::site::output;
+use jaco_release::Processor;
 use serde_json::{Value, json};
 
 use super::license;
@@ -36,12 +37,19 @@ struct Part {
 }
 
 impl Inventory {
-    /// Lists what the toolchains link. Fails if a licence is not allowed or has no text.
-    pub(super) fn of(toolchains: &[Toolchain]) -> Result<Self> {
+    /// Lists what the toolchains link, and the macOS clients for these processors. Fails if a
+    /// licence is not allowed or has no text.
+    pub(super) fn of(toolchains: &[Toolchain], clients: &[Processor]) -> Result<Self> {
         let (mut inventory, metadata) = (Self(BTreeMap::new()), metadata()?);
         for toolchain in toolchains {
             inventory.add_crates(&toolchain.target(), &metadata)?;
-            inventory.add_libraries(toolchain)?;
+            inventory.add_rust_library(toolchain)?;
+            inventory.add_c_libraries(toolchain)?;
+        }
+        for processor in clients {
+            inventory.add_crates(&format!("{}-apple-darwin", processor.machine()), &metadata)?;
+            // Rust has one list of notices for all systems. The C library is part of macOS.
+            inventory.add_rust_library(&Toolchain::of(Processor::Amd64)?)?;
         }
         Ok(inventory)
     }
@@ -70,12 +78,14 @@ impl Inventory {
         Ok(())
     }
 
-    fn add_libraries(&mut self, toolchain: &Toolchain) -> Result<()> {
+    fn add_rust_library(&mut self, toolchain: &Toolchain) -> Result<()> {
         let rust = toolchain.output("rustc", &["--version"])?;
         let rust = rust.split(' ').nth(1).context("rustc printed no version")?;
         let files = vec![toolchain.rust_copyright()?];
-        self.add("rust-std", rust, "(MIT OR Apache-2.0) AND Unicode-3.0", files)?;
+        self.add("rust-std", rust, "(MIT OR Apache-2.0) AND Unicode-3.0", files).map(drop)
+    }
 
+    fn add_c_libraries(&mut self, toolchain: &Toolchain) -> Result<()> {
         let args = ["-E", "-dM", "-include", "features.h", "-x", "c", "/dev/null"];
         let macros = toolchain.output(toolchain.gcc(), &args)?;
         let value = |name: &str| {
@@ -229,6 +239,13 @@ mod tests {
         // A member, a procedural macro, a build dependency and a dependency of tests.
         assert!(!["jaco-cli", "serde_derive", "cc", "proptest"].into_iter().any(has));
         assert!(page.contains("GNU LESSER GENERAL PUBLIC LICENSE"));
+    }
+
+    #[test]
+    fn the_macos_client_has_its_own_parts() {
+        let page = Inventory::of(&[], &[Processor::Arm64]).unwrap().licenses();
+        assert!(page.contains("\nsecurity-framework ") && page.contains("\nrust-std "));
+        assert!(!page.contains("\nglibc ") && !page.contains("\nwireguard-control "));
     }
 
     #[test]

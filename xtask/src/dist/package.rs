@@ -34,6 +34,29 @@ impl Format {
             Self::Apk => "apk.sh",
         }
     }
+
+    /// Calls a function of the format's script. `common.sh` describes the variables.
+    pub(super) fn call(
+        self,
+        function: &str,
+        contents: &Path,
+        package: &Path,
+        variables: &[(&str, &str)],
+    ) -> Result<()> {
+        let scratch = tempfile::tempdir()?;
+        let status = Command::new("bash")
+            .args(["-c", r#". "$0/common.sh"; . "$0/$1"; "$2""#])
+            .arg(root()?.join("dist/packages"))
+            .args([self.script(), function])
+            .current_dir(&scratch)
+            .env("CONTENTS", contents)
+            .env("OUTPUT", package)
+            .envs(variables.iter().copied())
+            .status()
+            .context("cannot start bash")?;
+        ensure!(status.success(), "the {function} of {} failed: {status}", package.display());
+        Ok(())
+    }
 }
 
 /// The directory of an archive, from which every format is made.
@@ -55,7 +78,7 @@ impl Contents {
         let version = Version::parse(printed).context("the version is not semantic")?;
         let name = Name { version, processor: binary.processor };
         let (directory, source) = (parent.join(name.to_string()), Source::of_commit()?);
-        let inventory = Inventory::of(&[Toolchain::of(binary.processor)?])?;
+        let inventory = Inventory::of(&[Toolchain::of(binary.processor)?], &[])?;
         empty_directory(&directory)?;
         symlink(FILES[0], directory.join(LINK))?;
         let help = |args: &[&str]| binary.output(args);
@@ -106,22 +129,13 @@ impl Contents {
     }
 
     fn call(&self, format: Format, function: &str, packages: &Path) -> Result<()> {
-        let (file, scratch) = (self.file_name(format), tempfile::tempdir()?);
-        let status = Command::new("bash")
-            .args(["-c", r#". "$0/common.sh"; . "$0/$1"; "$2""#])
-            .arg(root()?.join("dist/packages"))
-            .args([format.script(), function])
-            .current_dir(&scratch)
-            .env("CONTENTS", &self.directory)
-            .env("OUTPUT", packages.join(&file))
-            .env("VERSION", VERSION)
-            .env("ARCH", self.name.processor.as_str())
-            .env("MACHINE", self.name.processor.machine())
-            .env("LICENSES", &self.licenses)
-            .env("SOURCE_DATE_EPOCH", &self.source.epoch)
-            .status()
-            .context("cannot start bash")?;
-        ensure!(status.success(), "the {function} of {file} failed: {status}");
-        Ok(())
+        let variables = [
+            ("VERSION", VERSION),
+            ("ARCH", self.name.processor.as_str()),
+            ("MACHINE", self.name.processor.machine()),
+            ("LICENSES", &self.licenses),
+            ("SOURCE_DATE_EPOCH", &self.source.epoch),
+        ];
+        format.call(function, &self.directory, &packages.join(self.file_name(format)), &variables)
     }
 }

@@ -9,10 +9,11 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use jaco_lab::site::output;
 use jaco_lab::{
-    BuildPaths, Profile, build_static, ensure_programs, release_command, unpack_packages,
+    BuildPaths, Profile, build_static, ensure_programs, release_command, unpack_packages_into,
 };
 use jaco_release::Processor;
 
+use super::namespace;
 use crate::workspace::{cargo, root, step, target_dir};
 
 const ARM64_GCC: &str = "aarch64-linux-gnu-gcc";
@@ -43,9 +44,7 @@ impl Toolchain {
             if Path::new(&toolchain.output("rustc", &args)?).is_dir() {
                 ensure_programs(&ARM64_PROGRAMS)?;
             } else {
-                let [(_, gcc), (_, libc)] = ARM64_PROGRAMS;
-                let packages = ["cargo", "libstd-rust-dev:arm64", gcc, libc];
-                toolchain.debian = Some(unpack_packages("rust-arm64", SUITE, &packages)?);
+                toolchain.debian = Some(unpack_debian()?);
             }
         }
         Ok(toolchain)
@@ -112,11 +111,20 @@ impl Toolchain {
 
     fn command(&self, program: &str) -> Result<Command> {
         let Some(debian) = &self.debian else { return Ok(Command::new(program)) };
-        let mut command = Command::new("unshare");
+        let mut command = namespace::unshare()?;
         command.args(["--mount", "sh", "-c", include_str!("cross.sh"), "cross.sh"]);
         command.arg(debian).arg(root()?).arg(BuildPaths::find()?.registry());
         command.arg(target_dir()?.join("cross")).arg(program);
-        command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
         Ok(command)
     }
+}
+
+/// Returns a root directory with Debian's compilers for arm64, unpacking it on first use.
+fn unpack_debian() -> Result<PathBuf> {
+    namespace::check_support()
+        .context("run `rustup target add aarch64-unknown-linux-gnu`, or pass --arch amd64")?;
+    let [(_, gcc), (_, libc)] = ARM64_PROGRAMS;
+    let directory = target_dir()?.join("debian/rust-arm64");
+    unpack_packages_into(&directory, SUITE, &["cargo", "libstd-rust-dev:arm64", gcc, libc])?;
+    Ok(directory)
 }
