@@ -10,6 +10,7 @@
     reason = "a command line tool's output is its product"
 )]
 
+mod advisories;
 mod api;
 mod bench;
 mod ci;
@@ -54,6 +55,7 @@ struct Args {
 #[derive(Debug, FromArgs)]
 #[argh(subcommand)]
 enum Task {
+    Advisories(advisories::Advisories),
     Bench(bench::Bench),
     Ci(ci::Ci),
     Client(client::Client),
@@ -82,6 +84,7 @@ fn main() -> ExitCode {
         _ => {}
     }
     finish(match argh::from_env::<Args>().task {
+        Task::Advisories(task) => task.run(),
         Task::Bench(bench::Bench {}) => bench::run(args),
         Task::Ci(task) => task.run(),
         Task::Client(task) => task.run(),
