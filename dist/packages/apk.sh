@@ -1,5 +1,6 @@
 # The package for Alpine, in the format of apk-v2(5): two gzip streams that form one tar archive.
 # Debian has no tool that writes it.
+# shellcheck shell=bash
 
 # Prints tar entries without the two blocks that end an archive.
 entries() { fixed_tar --blocking-factor=1 --no-recursion -c "$@" | head --bytes=-1024; }

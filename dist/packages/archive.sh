@@ -1,4 +1,5 @@
 # The tar.gz archive.
+# shellcheck shell=bash
 
 build() {
     fixed_tar --format=ustar --mode=u=rwX,go=rX -C "$CONTENTS/.." -c "${CONTENTS##*/}" |

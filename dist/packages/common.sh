@@ -7,6 +7,8 @@
 #   ARCH, MACHINE      the processor, as Debian and as `uname -m` name it
 #   LICENSES           the licences of all parts, as an SPDX expression
 #   SOURCE_DATE_EPOCH  the time of every file
+# shellcheck shell=bash
+# shellcheck disable=SC2034 # The formats read the variables.
 set -euo pipefail
 umask 022
 export LC_ALL=C TZ=UTC

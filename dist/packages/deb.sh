@@ -1,6 +1,8 @@
 # The package for Debian and Ubuntu.
+# shellcheck shell=bash
 
 build() {
+    # shellcheck disable=SC2153 # See common.sh.
     local version=${VERSION/-/'~'} doc=root/usr/share/doc/jaco
     lay_out apt vendor-completions
     rm $doc/LICENSE

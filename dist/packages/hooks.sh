@@ -1,4 +1,5 @@
 # The functions that the scripts of the deb, the rpm and the apk call. Each may be run again.
+# shellcheck shell=sh
 set -e
 
 config=/etc/jaco/jacod.yaml

@@ -1,4 +1,5 @@
 # The package for RHEL, Fedora and their relatives.
+# shellcheck shell=bash
 
 # Prints a scriptlet, in which rpmbuild would expand macros.
 scriptlet() { script "$1" | sed 's/%/%%/g'; }

@@ -4,11 +4,11 @@ use std::process::{Command, ExitCode};
 
 use anyhow::Result;
 use argh::FromArgs;
-use jaco_lab::{dashboard_tools, python_linters};
+use jaco_lab::{Program, dashboard_tools, ensure_programs, python_linters};
 
 use crate::workspace::{root, source_files, step};
 
-/// Check the dashboard's JavaScript and CSS, and the tests' Python. Installs tools on first use.
+/// Check the JavaScript, CSS, Python, shell scripts and workflows. Installs tools on first use.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "scripts")]
 pub(crate) struct Scripts {
@@ -34,7 +34,27 @@ pub(crate) fn check() -> Result<()> {
     npm("check")?;
     python(&["ruff", "format", "--check", RUFF_CONFIG, "--no-cache"])?;
     python(&["ruff", "check", RUFF_CONFIG, "--no-cache"])?;
-    python(&["mypy", "--config-file=.config/mypy.ini"])
+    python(&["mypy", "--config-file=.config/mypy.ini"])?;
+    shellcheck()?;
+    actionlint()
+}
+
+fn shellcheck() -> Result<()> {
+    ensure_programs(&[("shellcheck", "shellcheck")])?;
+    let mut command = Command::new("shellcheck");
+    // SC2016 suspects each `$` in single quotes, but these scripts often write other scripts.
+    command.args(["--exclude=SC2016", "--source-path=SCRIPTDIR", "--external-sources"]);
+    command.arg(root()?.join(".ci/run")).args(source_files(root()?, &["sh"])?);
+    step("shellcheck", command.args(source_files(&root()?.join("docs"), &["sh"])?))
+}
+
+/// Checks the workflows. It runs shellcheck on their steps.
+fn actionlint() -> Result<()> {
+    let Some(program) = Program::of_conda_forge("actionlint>=1.7.12,<1.8", "actionlint")? else {
+        return Ok(());
+    };
+    let workflows = source_files(&root()?.join(".github/workflows"), &["yml"])?;
+    step("actionlint", program.command().args(workflows).current_dir(root()?))
 }
 
 /// Runs a script of the dashboard's `package.json`.

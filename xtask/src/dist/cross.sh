@@ -1,5 +1,6 @@
 # Runs a command in an unpacked Debian root, which shows the build at fixed paths.
 # Usage, in a new mount namespace: cross.sh ROOT WORKSPACE REGISTRY TARGET_DIR COMMAND...
+# shellcheck shell=sh
 set -eu
 root=$1
 

@@ -1,4 +1,5 @@
 # The steps of the guest in which a tap reaches PostgreSQL under AppArmor.
+# shellcheck shell=bash
 
 slow_jaco() { timeout 500 jaco --request-timeout 60s "$@"; }
 

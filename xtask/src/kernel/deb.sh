@@ -1,4 +1,6 @@
 # The steps of the guest with the deb. /opt/good and /opt/crashing are releases with one key.
+# shellcheck shell=bash
+# shellcheck disable=SC2155 # The steps check what these commands print.
 
 install_deb() { dpkg --install /opt/good/*.deb; }
 unit() { systemctl show --property "$1" --value "${2:-jaco.service}"; }
@@ -124,7 +126,7 @@ a_takeover_keeps_the_listening_socket() {
     test ! -e /usr/local/bin/jaco.prev
 }
 
-if [[ $boot == deb ]]; then
+if [[ ${boot:?} == deb ]]; then
     run deb the_host_has_a_network a_new_package_starts_nothing a_purge_keeps_the_configuration \
         an_earlier_release_runs_a_service a_crashing_upgrade_is_undone the_package_takes_over \
         the_binary_leaves_changes_to_apt an_upgrade_restarts_and_enables_a_member

@@ -1,5 +1,6 @@
 # The start of each script that the Debian guest runs. /opt/boots lists the remaining boots of the
 # disk, and $boot becomes the current one.
+# shellcheck shell=bash
 
 export HOME=/root SYSTEMD_PAGER=
 
@@ -54,6 +55,7 @@ run() {
     for step in "${@:2}"; do
         # Run outside the `if`, because the shell ignores `set -e` in a condition.
         (set -ex; "$step") </dev/null &>/tmp/step
+        # shellcheck disable=SC2181
         if (($? == 0)); then
             echo "test $step ... ok (at $SECONDS s)"
             ((++passed))
@@ -69,5 +71,6 @@ run() {
 }
 
 dmesg --console-level err
+# shellcheck disable=SC2034 # The steps read it.
 boot=$(head -n 1 /opt/boots)
 sed -i 1d /opt/boots

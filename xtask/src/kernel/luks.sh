@@ -1,4 +1,5 @@
 # The steps of the guest with an encrypted disk.
+# shellcheck shell=bash
 
 passphrase='open the disk'
 marker=only-on-the-encrypted-disk
@@ -65,7 +66,7 @@ a_purge_empties_the_mounted_directories() {
     test -z "$(find /secure/etc/jaco /secure/var/lib/jaco -mindepth 1)"
 }
 
-if [[ $boot == encrypt ]]; then
+if [[ ${boot:?} == encrypt ]]; then
     run encrypt the_host_has_a_network the_host_has_a_spare_disk the_recipe_runs_as_written \
         a_service_runs
 else

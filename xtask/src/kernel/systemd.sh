@@ -1,5 +1,8 @@
 # The steps of the guest with systemd. A disk starts with iptables-legacy, and has iptables-nft
 # after its reboot.
+# shellcheck shell=bash
+# shellcheck disable=SC2155 # The steps check what these commands print.
+# shellcheck disable=SC2032,SC2033 # `run ssh` names a boot.
 
 # The laptop is another user in another network namespace, who cannot use the host's socket.
 on_laptop() { ip netns exec outside runuser -u laptop -- "$@"; }
@@ -80,6 +83,7 @@ restarts_and_upgrades_cut_nothing() {
     tell_clients check
     for stop in restart 'kill --kill-whom main --signal KILL'; do
         daemon=$(main_pid)
+        # shellcheck disable=SC2086 # It may be several words.
         systemctl $stop jaco
         retry answers_in_place_of "$daemon"
         tell_clients check
@@ -129,6 +133,7 @@ END
 }
 
 entry=192.168.7.50
+# shellcheck disable=SC2120 # Its arguments are optional.
 has_entry() { prints "inet $entry/32" ip "$@" address show dev eth0; }
 through_entry() { ip netns exec outside timeout 3 busybox wget -qO- "http://$entry:8080/page"; }
 on_second() { JACO_SOCKET=/run/second/jaco.sock jaco "$@"; }
@@ -307,8 +312,10 @@ ExecStartPre=+/bin/sh -c 'touch /run/waits; until rm /run/go; do sleep 1; done'
 END
     systemctl daemon-reload
     for stop in 'restart --no-block' 'kill --kill-whom main --signal KILL'; do
+        # shellcheck disable=SC2086 # It may be several words.
         systemctl $stop jaco
         retry rm /run/waits
+        # shellcheck disable=SC2046 # There may be several.
         kill -KILL $(proxies)
         retry has_proxies 0
         send_once tcp tcp/192.168.7.1/8080 'GET /page HTTP/1.0\r\n\r\n' ip netns exec outside
@@ -388,7 +395,7 @@ a_shutdown_is_recognised() {
     last_stop_was Shutdown -1
 }
 
-if [[ $boot == stops ]]; then
+if [[ ${boot:?} == stops ]]; then
     run stops the_host_has_a_network this_version_installs a_stop_is_recognised \
         a_restart_is_recognised the_daemon_never_crashed
 elif [[ $boot == shutdown ]]; then

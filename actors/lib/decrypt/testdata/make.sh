@@ -15,6 +15,7 @@ other=$(age-keygen -y other-key.txt)
 # Encrypts standard input to the file $1, whose name selects the form, with the creation rule $2.
 encrypt() {
     echo "creation_rules: [{${2:-age: $key}}]" >"$work/rules.yaml"
+    # shellcheck disable=SC2094 # sops uses only the name.
     sops --config "$work/rules.yaml" encrypt --filename-override "$1" "${@:3}" >"$1"
 }
 

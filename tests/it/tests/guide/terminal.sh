@@ -18,6 +18,7 @@ while :; do
     test -f "$lab_commands/$lab_number" || continue
     printf '\e[H\e[2J\e[3J[command %s]\n' "$lab_number"
     lab_code=0
+    # shellcheck source=/dev/null
     source "$lab_commands/$lab_number"
     printf '\n[command %s exits with %s]\n' "$lab_number" "$lab_code"
 done

@@ -1,5 +1,6 @@
 # `load DIR` runs MariaDB under transactions. `check DIR` starts it on a point, checks it, and prints
 # the number of transactions.
+# shellcheck shell=sh
 set -eu
 sql="mariadb --no-defaults --socket=/tmp/mariadb --batch --skip-column-names --unbuffered"
 

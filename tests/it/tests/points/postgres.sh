@@ -1,5 +1,6 @@
 # `load DIR` runs PostgreSQL under transactions. `check DIR` starts it on a point, checks it, and
 # prints the number of transactions.
+# shellcheck shell=sh
 set -eu
 export PGDATA="$2" PGHOST=/tmp PGUSER=postgres
 as="setpriv --reuid 999 --regid 999 --clear-groups"

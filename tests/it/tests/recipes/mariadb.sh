@@ -1,4 +1,5 @@
 # Like the entrypoint of the official image, it makes a new database if the volume has none.
+# shellcheck shell=sh
 set -eu
 server="mariadbd --datadir=/var/lib/mysql --user=root --skip-networking --innodb-log-file-size=4M"
 if [ ! -d /var/lib/mysql/mysql ]; then

@@ -1,4 +1,5 @@
 # Like the entrypoint of the official image, it makes a new database if the volume has none.
+# shellcheck shell=sh
 set -eu
 server="mysqld --datadir=/var/lib/mysql --user=root --skip-networking --mysqlx=off
     --innodb-redo-log-capacity=8M"

@@ -1,4 +1,5 @@
 # Like the entrypoint of the official image, it makes a new database if PGDATA has none.
+# shellcheck shell=sh
 set -eu
 as="setpriv --reuid 999 --regid 999 --clear-groups"
 mkdir -p "$PGDATA"

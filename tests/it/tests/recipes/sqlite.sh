@@ -1,4 +1,5 @@
 # Keeps a connection open, as an application does, so that new rows stay in the `-wal` file.
+# shellcheck shell=sh
 {
     echo "PRAGMA journal_mode=WAL; SELECT count(*) FROM sqlite_schema;"
     echo ".output /tmp/open"

@@ -1,5 +1,6 @@
 # Lets the commits of a server return without a tap. It runs in the replica, and needs only a shell.
 # The arguments are the server's process, the included file, and the setting in it.
+# shellcheck shell=sh
 set -e
 if [ -e "$2" ]; then
     : >"$2"

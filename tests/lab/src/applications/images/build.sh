@@ -9,6 +9,7 @@ RECIPE=$(dirname "$(realpath "$0")")/$1 TAG=$2 PACKAGES=$3 OUT=$4
 
 # Copies paths of the packages, which may be patterns.
 files() {
+    # shellcheck disable=SC2048,SC2086 # The patterns are expanded there.
     (cd "$PACKAGES" && cp -a --parents --remove-destination $* "$OUT/root")
 }
 
@@ -40,6 +41,7 @@ ln -s /bin/busybox usr/bin/env
 # The shell of BusyBox prefers its own `setpriv`, which cannot change the user.
 ln -sf bash bin/sh
 install -D -t lab "$RECIPE"/*
+# shellcheck source=/dev/null
 . "$RECIPE/recipe.sh"
 
 cd "$OUT"

@@ -1,5 +1,6 @@
 #!/bin/sh
 # Writes the settings into an empty volume, and runs Gitea as `git`. It contacts no other host.
+# shellcheck disable=SC2154 # The compose file sets the variables.
 set -e
 [ "$1" = gitea ] || exec "$@"
 if [ ! -f /data/gitea/conf/app.ini ]; then

@@ -1,4 +1,5 @@
 # WordPress in Apache with mod_php. The first start copies the program into the volume.
+# shellcheck shell=bash
 user www-data 33 /var/www
 programs usr/sbin/apache2 usr/bin/php8.2 usr/lib/apache2/modules/{libphp8.2,mod_{mpm_prefork,authz_core,dir,mime}}.so
 files etc/mime.types usr/share/zoneinfo/{UTC,Etc}
@@ -17,6 +18,7 @@ install -m 644 lab/wp-config.php usr/src/wordpress
 chown -R 33:33 usr/src/wordpress
 install -d -o 33 -g 33 -m 1777 var/www/html
 
+# shellcheck disable=SC2034 # build.sh reads it.
 CONFIG='{
     "Entrypoint": ["/lab/entrypoint.sh"],
     "Cmd": ["apache2", "-f", "/lab/apache.conf", "-DFOREGROUND"],

@@ -1,4 +1,5 @@
 # `sh -c SCRIPT sh etcd|patroni ADDRESS` runs a program of the packages in /debian, in the ledger's image.
+# shellcheck shell=sh
 set -eu
 if [ "$1" = etcd ]; then
     exec /debian/usr/bin/etcd --name "$2" --data-dir /data/etcd --enable-v2 \
