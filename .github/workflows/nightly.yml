@@ -1,5 +1,5 @@
 # Runs all suites, tries new seeds of the simulator and of the property tests, and fuzzes.
-# See docs/testing.md.
+# Also checks the advisories and the Dockerfile. See docs/testing.md.
 name: nightly
 
 on:
@@ -15,6 +15,29 @@ jobs:
     uses: ./.github/workflows/checks.yml
     with:
       command: cargo xtask test --all
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    # The newest cargo-audit may need the newest Rust.
+    container: rust:1
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo xtask advisories
+
+  dockerfile:
+    # Like a laptop with Apple silicon that builds for amd64 hosts.
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: docker build --file dist/Dockerfile --platform linux/amd64 --output target/docker .
+      - run: sudo apt-get update && sudo apt-get install --yes qemu-user
+      - run: qemu-x86_64 target/docker/jaco --version
 
   sweep:
     runs-on: ubuntu-24.04

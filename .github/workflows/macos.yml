@@ -1,0 +1,55 @@
+# Builds and tests the macOS client on both processors, for each change and for a release.
+name: macos
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+    inputs:
+      key:
+        description: The public key of the release
+        type: string
+        required: true
+      url:
+        description: The address of the release
+        type: string
+        required: true
+
+permissions:
+  contents: read
+
+concurrency:
+  group: macos-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  client:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { processor: amd64, runner: macos-15-intel }
+          - { processor: arm64, runner: macos-15 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - if: ${{ !inputs.url }}
+        run: dist/build-client.sh dev
+      - if: inputs.url
+        env:
+          JACO_RELEASE_KEY: ${{ inputs.key }}
+          JACO_RELEASE_URL: ${{ inputs.url }}
+        run: dist/build-client.sh
+      - if: inputs.url
+        uses: actions/upload-artifact@v4
+        with:
+          name: client-${{ matrix.processor }}
+          path: target/client/jaco
+          if-no-files-found: error
