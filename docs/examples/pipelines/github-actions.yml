@@ -1,4 +1,4 @@
-# Save as .github/workflows/deploy.yml. See docs/reference/pipelines.md for the variables.
+# Save as .github/workflows/deploy.yml. See docs/reference/access.md for the variables.
 name: deploy
 
 on:
@@ -18,18 +18,17 @@ jobs:
       - uses: actions/checkout@v4
 
       - name: Install jaco
+        # This turns on pipefail, so a failed download fails the step.
+        shell: bash
         env:
-          CLI_URL: ${{ vars.CLI_URL }}
-          CLI_SHA256: ${{ vars.CLI_SHA256 }}
+          JACO_RELEASE_URL: ${{ vars.JACO_RELEASE_URL }}
         run: |
-          curl --fail --silent --show-error --location --output "$RUNNER_TEMP/jaco" "$CLI_URL"
-          echo "$CLI_SHA256  $RUNNER_TEMP/jaco" | sha256sum --check
-          chmod +x "$RUNNER_TEMP/jaco"
+          curl -fsSL "$JACO_RELEASE_URL/install.sh" | sh
 
       - name: Deploy
         env:
           JACO_SERVER: ${{ vars.JACO_SERVER }}
           JACO_TOKEN: ${{ secrets.JACO_TOKEN }}
         run: |
-          "$RUNNER_TEMP/jaco" plan --name shop
-          "$RUNNER_TEMP/jaco" apply --name shop
+          jaco plan --name shop
+          jaco apply --name shop

@@ -1,4 +1,4 @@
-# Save as .gitlab-ci.yml. See docs/reference/pipelines.md for the variables.
+# Save as .gitlab-ci.yml. See docs/reference/access.md for the variables.
 deploy:
   image: buildpack-deps:stable-curl
   rules:
@@ -9,9 +9,6 @@ deploy:
     # Otherwise the checkout, and so every mounted file, is writable for all.
     FF_DISABLE_UMASK_FOR_DOCKER_EXECUTOR: "true"
   script:
-    - bin=$(mktemp -d)
-    - curl --fail --silent --show-error --location --output "$bin/jaco" "$CLI_URL"
-    - echo "$CLI_SHA256  $bin/jaco" | sha256sum --check
-    - chmod +x "$bin/jaco"
-    - '"$bin/jaco" plan --name shop'
-    - '"$bin/jaco" apply --name shop'
+    - curl -fsSL "$JACO_RELEASE_URL/install.sh" | sh
+    - jaco plan --name shop
+    - jaco apply --name shop

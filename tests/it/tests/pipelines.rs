@@ -1,13 +1,16 @@
 //! The manual's pipelines as they are written, and the everyday commands of each scope over TLS.
 
 use anyhow::{Context, Result, ensure};
+use jaco_it::release::Publisher;
 use jaco_it::{Cluster, Run, Stack, jaco_binary, probe, with_cluster};
 use serde_json::{Value, json};
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const GITHUB: &str = include_str!("../../../docs/examples/pipelines/github-actions.yml");
 const GITLAB: &str = include_str!("../../../docs/examples/pipelines/gitlab-ci.yml");
+const INSTALL_SCRIPT: &str = include_str!("../../../dist/install-client.sh");
 
 #[test]
 fn a_pipeline_updates_a_stack_with_only_a_server_and_a_token() -> Result<()> {
@@ -55,24 +58,40 @@ fn github_steps() -> Vec<String> {
 fn gitlab_script() -> String {
     let items = GITLAB.lines().skip_while(|line| line.trim() != "script:").skip(1);
     let items = items.map_while(|line| line.strip_prefix("    - "));
-    Vec::from_iter(items.map(|item| item.trim_matches('\''))).join("\n")
+    Vec::from_iter(items).join("\n")
 }
 
 /// Runs each step in a shell of its own, on the host that is not a node.
 fn run_job(c: &Cluster, token: &str, checkout: &Stack, steps: &[String]) -> Result<()> {
-    let (binary, temp) = (jaco_binary()?, tempfile::tempdir()?);
-    let digest = Run::of(Command::new("sha256sum").arg(&binary))?.stdout;
+    let publisher = Publisher::new()?;
+    let release = publish(&publisher)?;
+    let home = tempfile::tempdir()?;
+    let path = format!("{}:{}", home.path().display(), std::env::var("PATH")?);
     for step in steps {
         let mut shell = c.node(1).host().command("bash");
         shell.args(["-eo", "pipefail", "-c", &format!("cd \"$0\"\n{step}"), &checkout.path()]);
-        shell.env_clear().env("PATH", std::env::var("PATH")?);
-        shell.envs(["HOME", "RUNNER_TEMP", "TMPDIR"].map(|name| (name, temp.path())));
-        shell.env("CLI_URL", format!("file://{}", binary.display()));
-        shell.env("CLI_SHA256", digest.split(' ').next().context("no digest")?);
+        shell.env_clear().env("PATH", &path);
+        // The host shares /usr/local/bin with this machine.
+        shell.envs(["HOME", "JACO_INSTALL_DIR"].map(|name| (name, home.path())));
+        shell.env("JACO_RELEASE_URL", format!("file://{}", release.display()));
         shell.env("JACO_SERVER", c.join_address(0)).env("JACO_TOKEN", token);
         Run::of(&mut shell)?.exits(0)?;
     }
     Ok(())
+}
+
+/// Returns the directory of a release. Its `jaco` only calls today's, which is slow to compress.
+fn publish(publisher: &Publisher) -> Result<PathBuf> {
+    let binary = jaco_binary()?;
+    let version = Run::of(Command::new(&binary).arg("--version"))?.stdout.trim().to_owned();
+    let wrapper = publisher.dir().join("wrapper");
+    fs::write(&wrapper, format!("#!/bin/sh\nexec '{}' \"$@\"\n", binary.display()))?;
+    let archive = publisher.publish(&format!("jaco-{version}-linux-amd64"), &wrapper, "", "")?;
+    let release = Path::new(&archive).parent().context("an archive has a directory")?;
+    let digests = fs::read_to_string(release.join("SHA256SUMS"))?;
+    let script = INSTALL_SCRIPT.replace("@VERSION@", &version).replace("@DIGESTS@", &digests);
+    fs::write(release.join("install.sh"), script)?;
+    Ok(release.to_owned())
 }
 
 fn a_reader_observes(c: &Cluster, checkout: &Stack) -> Result<()> {
