@@ -15,6 +15,12 @@ use crate::{Run, jaco_binary};
 const FILES: &str = "jaco.service jaco.socket jacod.yaml install.sh uninstall.sh LICENSE NOTICE \
     README.md THIRD_PARTY_LICENSES jaco.spdx.json jaco.bash jaco.zsh jaco.fish jaco.1 jacod.8";
 
+/// The address at which the suite `install` serves a release.
+pub const LAB_URL: &str = "https://releases.test/jaco";
+
+/// The variable that names the directory of that release.
+pub const PACKAGES_VARIABLE: &str = "JACO_TEST_PACKAGES";
+
 /// x86-64 code for an illegal instruction.
 pub const CRASH: &[u8] = &[0x0f, 0x0b];
 

@@ -4,6 +4,7 @@ mod cpu;
 mod journal;
 mod names;
 mod nextest;
+mod packages;
 mod rules;
 mod runner;
 mod selection;
@@ -177,8 +178,8 @@ mod tests {
 
     #[test]
     fn all_has_the_plug_and_the_guests() {
-        let expected = "default slow gitea entry networks engines s3 api plug points recipes \
-                        moves standby sync sites kernel";
+        let expected = "default slow gitea install entry networks engines s3 api plug points \
+                        recipes moves standby sync sites kernel";
         assert_eq!(suites_of("--all").unwrap(), expected);
         assert_eq!(suites_of("--all word").unwrap(), "default");
     }

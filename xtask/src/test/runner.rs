@@ -6,13 +6,14 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use jaco_it::release::PACKAGES_VARIABLE;
 use jaco_lab::{DevBuild, Release, ensure_test_tools, ensure_tools, probe_binary};
 
 use super::journal::Journal;
-use super::nextest;
 use super::selection::{Filter, Scope, Selection, slow_tests};
 use super::suites::{Part, Suite};
 use super::targets::Target;
+use super::{nextest, packages};
 use crate::phases::{Phases, now};
 use crate::workspace::step;
 
@@ -131,6 +132,9 @@ impl Runner {
         }
         if selection.targets.iter().any(Target::needs_jaco) {
             nextest.env("JACO_TEST_BIN", self.build.jaco()?);
+        }
+        if selection.targets.iter().any(Target::needs_packages) {
+            nextest.env(PACKAGES_VARIABLE, packages::directory(self.build)?);
         }
         // A build inside a test would take it past its time limit.
         releases.iter().try_for_each(|release| release.binary().map(drop))?;

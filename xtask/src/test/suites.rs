@@ -53,7 +53,7 @@ pub(super) const RELEASES: Suite = Suite {
 };
 
 /// In the order in which `--all` runs them.
-pub(super) static SUITES: [Suite; 17] = [
+pub(super) static SUITES: [Suite; 18] = [
     DEFAULT,
     Suite {
         name: "slow",
@@ -65,6 +65,11 @@ pub(super) static SUITES: [Suite; 17] = [
         name: "gitea",
         about: "fetches from a real forge; needs micromamba",
         parts: &[Part::Tests(Scope::Targets(&["gitea"]))],
+    },
+    Suite {
+        name: "install",
+        about: "a release's script, three hosts and a site; Docker's installation on Debian",
+        parts: &[Part::Tests(Scope::Targets(&["install", "install_docker"]))],
     },
     Suite {
         name: "entry",

@@ -66,6 +66,11 @@ impl Target {
         self.package == "jaco-it" && self.kind == Kind::Test
     }
 
+    /// Returns true if its tests install from the files of a release.
+    pub(super) fn needs_packages(&self) -> bool {
+        self.needs_jaco() && self.name == "install"
+    }
+
     pub(super) fn cargo_flags(&self) -> [String; 2] {
         let target = match self.kind {
             Kind::Library => "--lib".to_owned(),
