@@ -32,6 +32,7 @@ pub use load::{
 };
 pub use problem::{Problem, Problems, Reason};
 pub use redact::{
-    DecryptedValues, PrivateValues, REDACTED, looks_secret, redact, redact_deployed, redact_secrets,
+    DecryptedValues, PrivateValues, REDACTED, looks_secret, redact, redact_deployed,
+    redact_secrets, without_passwords,
 };
 pub use yaml::{MAX_BYTES, MAX_DEPTH, MAX_NODES, parse_document, parse_document_of};

@@ -128,7 +128,7 @@ fn keys_below(key: &str) -> SecretKeys {
 }
 
 /// Redacts the password in every `scheme://user:password@host`.
-fn without_passwords(text: &str) -> String {
+pub fn without_passwords(text: &str) -> String {
     let hide = |part: &str| {
         let (login, _) = part.split(char::is_whitespace).next()?.rsplit_once('@')?;
         let (user, _) = login.split_once(':').filter(|(user, _)| !user.contains('/'))?;

@@ -2,6 +2,7 @@
 
 use super::Options;
 use super::binary::{Program, USE_NEWER};
+use super::docker::{Consent, Installation};
 use super::session::Session;
 use super::supply::Supply;
 use super::system::{INSTALLED, System};
@@ -17,6 +18,8 @@ use jaco_model::{ErrorCode, Fault, Millis};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
+
+const DOCKER_CHECK: &str = "docker";
 
 /// The output of `jaco node check`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -39,6 +42,12 @@ pub struct HostReport {
     pub socket: String,
     pub mesh_port: u16,
     pub checks: Vec<Check>,
+}
+
+impl HostReport {
+    fn failed_docker_check(&self) -> Option<&Check> {
+        self.checks.iter().find(|check| check.id == DOCKER_CHECK && check.has_failed())
+    }
 }
 
 /// A host on which commands run as root, and which has the binary to install.
@@ -107,7 +116,8 @@ impl<'a> Host<'a> {
         notice(self.globals, &format!("{}: {}", self.destination().host, printable(text)));
     }
 
-    /// Checks the host and its way to `peers`. Fails with one error for each failed check.
+    /// Checks the host and its way to `peers`. Fails with one error for each failed check, except
+    /// for a missing engine that [`Host::install_docker`] can provide.
     pub(super) fn check(&self, peers: &[String]) -> Result<HostReport, Failure> {
         self.say(if peers.is_empty() {
             "checking the host"
@@ -118,8 +128,11 @@ impl<'a> Host<'a> {
         self.refuse_downgrade(self.system.installed_version())?;
         let report = self.report(peers)?;
         self.refuse_downgrade(report.daemon_version.clone())?;
-        let failed = report.checks.iter().filter(|check| check.has_failed());
-        let faults: Vec<Fault> = failed.map(|check| fault(name, check)).collect();
+        let mut failed = Vec::from_iter(report.checks.iter().filter(|check| check.has_failed()));
+        if report.failed_docker_check().is_some() && self.plan_docker()?.is_some() {
+            failed.retain(|check| check.id != DOCKER_CHECK);
+        }
+        let faults: Vec<Fault> = failed.iter().map(|check| fault(name, check)).collect();
         if faults.is_empty() {
             return Ok(report);
         }
@@ -145,6 +158,26 @@ impl<'a> Host<'a> {
         let output = self.session.output(&words, "")?;
         let report = document(&String::from_utf8_lossy(&output.stdout));
         report.map_err(|_| self.session.failure("jaco node check", &output))
+    }
+
+    /// Installs Docker Engine if the report shows none. Returns false if there was nothing to do.
+    pub(super) fn install_docker(&self, report: &HostReport) -> Result<bool, Failure> {
+        if report.failed_docker_check().is_none() {
+            return Ok(false);
+        }
+        if let Some(installation) = self.plan_docker()? {
+            installation.run(self.globals, &self.session)?;
+        }
+        // The distribution's engine may be too old.
+        match self.report(&[])?.failed_docker_check() {
+            Some(check) => Err(fault(&self.destination().host, check).into()),
+            None => Ok(true),
+        }
+    }
+
+    fn plan_docker(&self) -> Result<Option<Installation>, Failure> {
+        let consent = Consent::of(self.globals, self.options.install_docker);
+        Installation::plan(&self.session, &self.system.distribution(), consent)
     }
 
     /// Installs or repairs JACO, starts the daemon, and lets the user use its socket.
@@ -269,7 +302,7 @@ fn document<T: DeserializeOwned>(stdout: &str) -> serde_json::Result<T> {
 /// Converts a failed check of the host `name`.
 pub(super) fn fault(name: &str, check: &Check) -> Fault {
     let code = match check.id.as_str() {
-        "docker" | "engine" => ErrorCode::DockerError,
+        DOCKER_CHECK | "engine" => ErrorCode::DockerError,
         "disk" => ErrorCode::StorageLow,
         "clock" => ErrorCode::ClockSkew,
         "ports" => ErrorCode::PortConflict,

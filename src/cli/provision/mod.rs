@@ -5,6 +5,7 @@
 //! system    what a shell can tell about the host, and the checks of that
 //! supply    the choice of the binary for the host's processor
 //! binary    its temporary copy on the host
+//! docker    Docker Engine for a host that has none
 //! host      the steps on the host: check, install, run jaco
 //! verify    the final checks of the node and its connections
 //! context   the cluster's context
@@ -16,6 +17,7 @@
 
 mod binary;
 mod context;
+mod docker;
 mod host;
 mod session;
 mod supply;
@@ -57,6 +59,7 @@ pub(crate) struct Options {
     pub(crate) set: Vec<String>,
     pub(crate) timeout: Option<String>,
     pub(crate) no_systemd_enable: bool,
+    pub(crate) install_docker: bool,
 }
 
 /// The result of either command.
@@ -104,6 +107,7 @@ pub(crate) fn init_cluster(
     {
         return Err(in_another_cluster(&report).into());
     }
+    host.install_docker(&report)?;
     host.install(&report)?;
     let mut created: Option<Initialized> = None;
     if report.cluster_id.is_none() {
@@ -151,9 +155,13 @@ pub(crate) fn add_node(
     let mut token = None;
     if report.cluster_id.is_none() {
         // The token comes first, because it proves the caller's right and names the join ports.
-        let body = JoinTokenRequest { ttl_ms: Some(JOIN_TOKEN_TTL_MS) };
-        peers = ports_to_reach(token.insert(client.call(IssueJoinToken { body })?), &cluster);
+        peers = ports_to_reach(token.insert(issue_join_token(client)?), &cluster);
         report = host.check(&peers)?;
+    }
+    let has_new_engine = host.install_docker(&report)?;
+    if has_new_engine && token.is_some() {
+        // The first token may have expired during the question and the installation.
+        token = Some(issue_join_token(client)?);
     }
     host.install(&report)?;
     if let Some(token) = &token {
@@ -168,6 +176,10 @@ pub(crate) fn add_node(
         verify::until_passed(&host, &report, Some(client), &peers, &mut summary.checks)
     });
     Ok((summary, outcome))
+}
+
+fn issue_join_token(client: &Client) -> Result<JoinTokenView, Failure> {
+    client.call(IssueJoinToken { body: JoinTokenRequest { ttl_ms: Some(JOIN_TOKEN_TTL_MS) } })
 }
 
 fn identity(cluster: &ClusterView) -> (String, String) {

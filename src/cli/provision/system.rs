@@ -18,27 +18,12 @@ echo "uid=$(id -u)"
 echo "user=$(id -un)"
 echo "distribution=$(. /etc/os-release && echo "$ID $ID_LIKE")"
 if test -d /run/systemd/system; then echo systemd=yes; fi
-if command -v dockerd || test -S /var/run/docker.sock; then echo docker=yes; fi
 if test -x "$1"; then echo "version=$("$1" --version)"; echo "checksum=$(sha256sum <"$1")"; fi
 if test -f "$2"; then echo "package=$(cat "$2")"; fi
 echo "time=$(date +%s)""#;
 
 /// A cluster refuses a node whose clock differs by more.
 const SKEW_MAX_SECONDS: u64 = 5 * 60;
-
-/// The commands that install Docker Engine, by `ID` or `ID_LIKE` of os-release(5).
-const DOCKER_PACKAGES: [(&str, &str); 6] = [
-    ("debian", "apt-get update && apt-get install docker.io"),
-    ("amzn", "dnf install docker"),
-    (
-        "rhel",
-        "dnf config-manager --add-repo https://download.docker.com/linux/rhel/docker-ce.repo && \
-         dnf install docker-ce",
-    ),
-    ("fedora", "dnf install moby-engine"),
-    ("suse", "zypper install docker"),
-    ("arch", "pacman -S docker"),
-];
 
 /// The output of [`SCRIPT`].
 pub(super) struct System {
@@ -64,6 +49,11 @@ impl System {
         self.fact("processor")
     }
 
+    /// Returns `ID` and `ID_LIKE` of os-release(5), separated by spaces.
+    pub(super) fn distribution(&self) -> String {
+        self.fact("distribution")
+    }
+
     /// Returns the name of the user, unless it is root.
     pub(super) fn unprivileged_user(&self) -> Option<String> {
         (self.fact("uid") != "0").then(|| self.fact("user"))
@@ -87,7 +77,7 @@ impl System {
         self.fact("checksum").starts_with(checksum)
     }
 
-    /// Checks the operating system, the presence of systemd and Docker, and the clock.
+    /// Checks the operating system, the presence of systemd, and the clock.
     pub(super) fn check(&self, host: &str) -> Result<(), Fault> {
         let unsupported = |what: &str| Fault::new(ErrorCode::Unsupported, format!("{host} {what}"));
         let system = self.fact("system");
@@ -98,9 +88,6 @@ impl System {
             let hint = "copy jaco there and run `jaco install --no-systemd`";
             return Err(unsupported("does not run systemd").with("hint", hint));
         }
-        if self.fact("docker").is_empty() {
-            return Err(unsupported("has no Docker Engine").with("hint", self.docker_hint()));
-        }
         let skew = self.fact("time").parse().map_or(0, |time| self.received_at.abs_diff(time));
         if skew > SKEW_MAX_SECONDS {
             let message = format!("the clocks of {host} and this machine differ by {skew} s");
@@ -109,23 +96,13 @@ impl System {
         }
         Ok(())
     }
-
-    fn docker_hint(&self) -> String {
-        let package = |id| DOCKER_PACKAGES.iter().find(|(known, _)| *known == id);
-        match self.fact("distribution").split(' ').find_map(package) {
-            Some((_, command)) => {
-                format!("as root there: {command} && systemctl enable --now docker")
-            }
-            None => "install it: https://docs.docker.com/engine/install/".to_owned(),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const GOOD: &str = "Welcome\nsystem=Linux\nsystemd=yes\ndocker=yes\ntime=1000\n";
+    const GOOD: &str = "Welcome\nsystem=Linux\nsystemd=yes\ntime=1000\n";
 
     fn refusal(facts: String) -> Option<String> {
         let fault = System { facts, received_at: 1_200 }.check("a").err()?;
@@ -141,20 +118,6 @@ mod tests {
             ("1000", "800", "clock_skew: the clocks of a and this machine differ by 400 s"),
         ] {
             assert!(refusal(GOOD.replace(good, bad)).unwrap().starts_with(message), "{message}");
-        }
-    }
-
-    #[test]
-    fn a_missing_docker_names_the_command_of_the_distribution() {
-        for (distribution, command) in [
-            ("ubuntu debian", "apt-get install docker.io"),
-            ("rocky rhel centos fedora", "dnf install docker-ce"),
-            ("fedora ", "dnf install moby-engine"),
-            ("opensuse-leap suse opensuse", "zypper install docker"),
-            ("", "https://docs.docker.com/engine/install/"),
-        ] {
-            let facts = GOOD.replace("docker=yes", &format!("distribution={distribution}"));
-            assert!(refusal(facts).unwrap().contains(command), "{distribution}");
         }
     }
 }

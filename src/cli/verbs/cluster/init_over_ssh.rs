@@ -12,6 +12,7 @@ impl Init {
     pub(super) fn is_over_ssh(&self) -> bool {
         let Init { host, file, release_url, address, set, timeout, .. } = self;
         host.is_some()
+            || self.install_docker
             || file.is_some()
             || release_url.is_some()
             || address.is_some()
@@ -21,19 +22,27 @@ impl Init {
 }
 
 pub(super) fn run(globals: &Globals, verb: Init) -> Outcome {
-    let Init { host, name, no_token, no_systemd_enable, file, release_url, address, set, timeout } =
-        verb;
-    let host = host.ok_or_else(|| {
+    let host = verb.host.ok_or_else(|| {
         Failure::usage(
-            "--file, --release-url, --address, --set and --timeout need a host: ssh://[user@]host",
+            "--install-docker, --file, --release-url, --address, --set and --timeout need a host: \
+             ssh://[user@]host",
         )
     })?;
-    let options = Options { host, file, release_url, address, set, timeout, no_systemd_enable };
+    let options = Options {
+        host,
+        file: verb.file,
+        release_url: verb.release_url,
+        address: verb.address,
+        set: verb.set,
+        timeout: verb.timeout,
+        no_systemd_enable: verb.no_systemd_enable,
+        install_docker: verb.install_docker,
+    };
     let (created, summary, outcome) = provision::init_cluster(
         globals,
         &options,
-        name.as_deref(),
-        no_token.then_some("--no-token").as_slice(),
+        verb.name.as_deref(),
+        verb.no_token.then_some("--no-token").as_slice(),
     )?;
     // The document is that of a local `cluster init`, with more fields.
     let parts = [json!(created), json!(summary)].into_iter();

@@ -95,6 +95,9 @@ struct Init {
     /// do not make the daemon start at boot
     #[argh(switch)]
     no_systemd_enable: bool,
+    /// over SSH, install Docker Engine if the host has none, without asking
+    #[argh(switch)]
+    install_docker: bool,
     /// over SSH, install this Linux build of jaco, or this signed .tar.gz file of a release
     #[argh(option, arg_name = "FILE")]
     file: Option<PathBuf>,

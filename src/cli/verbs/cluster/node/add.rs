@@ -16,6 +16,9 @@ pub(crate) struct Add {
     /// the server, as user@host or ssh://[user@]host[:port]
     #[argh(positional, arg_name = "HOST")]
     host: String,
+    /// install Docker Engine if the host has none, without asking
+    #[argh(switch)]
+    install_docker: bool,
     /// install this Linux build of jaco, or this signed .tar.gz file of a release
     #[argh(option, arg_name = "FILE")]
     file: Option<PathBuf>,
@@ -38,8 +41,16 @@ pub(crate) struct Add {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: Add) -> Outcome {
-    let Add { host, file, release_url, address, set, timeout, no_systemd_enable } = verb;
-    let options = Options { host, file, release_url, address, set, timeout, no_systemd_enable };
+    let options = Options {
+        host: verb.host,
+        file: verb.file,
+        release_url: verb.release_url,
+        address: verb.address,
+        set: verb.set,
+        timeout: verb.timeout,
+        no_systemd_enable: verb.no_systemd_enable,
+        install_docker: verb.install_docker,
+    };
     let (summary, outcome) = provision::add_node(globals, client, &options)?;
     show(globals, &summary, || {
         let next = if outcome.is_ok() { next_step(client) } else { "" };
