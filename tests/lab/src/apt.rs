@@ -70,7 +70,7 @@ impl Apt {
 }
 
 /// Returns the machine's Debian mirror, or [`MIRROR`].
-fn mirror() -> String {
+pub(crate) fn mirror() -> String {
     let format = "$(REPO_URI) $(ORIGIN) $(CODENAME)";
     let output = Command::new("apt-get")
         .args(["indextargets", "--format", format, "Created-By: Packages"])

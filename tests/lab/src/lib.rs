@@ -19,6 +19,7 @@ mod shapes;
 
 // Access over SSH.
 mod bare;
+mod debian_server;
 mod laptop;
 mod ssh;
 
