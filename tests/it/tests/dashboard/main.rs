@@ -1,6 +1,7 @@
 //! The dashboard in Chromium, through `jaco ui`. This file changes the cluster, and
 //! `actors/edge/dashboard/tools/browser/checks.js` looks at the page, which stays open throughout.
 
+mod picture;
 mod stacks;
 
 use std::fs;
@@ -80,7 +81,6 @@ fn roll_out(c: &Cluster, browser: &mut Browser) -> Result<()> {
     browser.call("showsLastLines", json!(["mail", "mail-relay-0", "cannot allocate memory"]))?;
     let verdict = "Survives any host: back in about 130s, loses about";
     browser.call("showsSurvival", json!(["git", verdict]))?;
-    browser.call("sitsForThePicture", json!([]))?;
     apply(c, "shop", &stacks::shop("2.5.1", "0s"), &[])?;
     browser.call("showsNoRollout", json!(["shop"]))?;
     browser.call("showsReplicas", json!(["shop", 5, "running"])).map(drop)

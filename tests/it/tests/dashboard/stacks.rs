@@ -62,6 +62,26 @@ pub(crate) fn neighbours() -> [(&'static str, Value); 5] {
     ]
 }
 
+/// Deployments that would survive the loss of any host, by name.
+pub(crate) fn survivors() -> [(&'static str, Value); 3] {
+    let with_standby = |mut service: Value| {
+        service["volumes"] = json!(["/data"]);
+        service["x-jaco"]["standby"] = json!("auto");
+        service
+    };
+    let shop = json!({
+        "web": served("shop/web:2.4.0", 3, "shop.example.com"),
+        "api": served("shop/api:2.4.0", 3, "api.example.com"),
+        "worker": replicas("shop/worker:2.4.0", 2),
+        "db": with_standby(replicas("postgres:17", 1)),
+    });
+    [
+        ("shop", shop),
+        ("git", json!({ "gitea": with_standby(served("gitea:1.23", 1, "git.example.com")) })),
+        ("docs", json!({ "web": served("nginx:1.27", 2, "docs.example.com") })),
+    ]
+}
+
 /// Its relay stays down once it has ended.
 pub(crate) fn mail() -> Value {
     let relay = probe(json!({ "image": "postfix:3.9", "restart": "no" }));

@@ -2,8 +2,6 @@
 
 import assert from "node:assert/strict";
 import { totalmem } from "node:os";
-import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import * as charts from "./charts.js";
 import * as guards from "./guards.js";
 import { searchKeptLog } from "./logs.js";
@@ -43,8 +41,6 @@ const OTHER_SCREENS = [
   [PHONE, "light"],
   [DESKTOP, "dark"],
 ];
-
-const PICTURE = fileURLToPath(new URL("../../../../../docs/dashboard.png", import.meta.url));
 
 /** @type {Tab} */
 let tab;
@@ -138,16 +134,6 @@ export async function showsEntry(address) {
  */
 export function showsSurvival(deployment, verdict) {
   return tab.shows(`[data-deployment=${deployment}] .survival`, verdict);
-}
-
-/** For pictures, `CHART_MINUTES` lets the charts fill first. */
-export async function sitsForThePicture() {
-  await sleep(Number(process.env.CHART_MINUTES ?? 0) * 60_000);
-  if (!process.env.UPDATE_PICTURE) return;
-  const legend = await tab.page.locator(".legend").boundingBox();
-  assert(legend);
-  const clip = { x: 0, y: 0, width: DESKTOP.width, height: legend.y + legend.height + 20 };
-  await tab.page.screenshot({ path: PICTURE, fullPage: true, clip });
 }
 
 /**
