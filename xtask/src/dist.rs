@@ -62,7 +62,7 @@ pub(crate) struct Dist {
     key: Option<PathBuf>,
     /// with --packages: the address at which the files will be published; the binaries and
     /// install.sh download from it
-    #[argh(option, from_str_fn(install_script::release_url))]
+    #[argh(option)]
     url: Option<String>,
     /// with --packages: pack this static binary instead of building; once for each processor
     #[argh(option)]
@@ -111,6 +111,7 @@ impl Dist {
 
     /// Makes a release and returns its binaries.
     fn release(&self) -> Result<Vec<Binary>> {
+        let url = self.url.as_deref().map(origin::release_url).transpose()?;
         let given = self.binary.iter().map(|path| Binary::open(path));
         let mut binaries = given.collect::<Result<Vec<_>>>()?;
         let processors = match self.arch {
@@ -125,7 +126,7 @@ impl Dist {
         }
         ensure_programs(&programs)?;
         let key = self.key.as_deref().map_or_else(SigningKey::of_user, SigningKey::open)?;
-        let origin = Origin { key, url: self.url.as_deref() };
+        let origin = Origin { key, url };
         let variables = origin.variables();
         warn_of_missing_variables(&binaries, &variables);
 
