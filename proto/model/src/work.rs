@@ -2,7 +2,7 @@
 //!
 //! Operations read from [`WorkKind::rule`] what they wait for, end and name. The rules are
 //! exhaustive matches, so a new kind of work or disruption does not compile until it has all of its
-//! own. `docs/reference/work.md` prints them.
+//! own. `docs/reference/stopping.md` prints their outcomes.
 
 mod command_rules;
 mod failure_rules;

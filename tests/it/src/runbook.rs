@@ -75,7 +75,7 @@ impl Runbook {
         self.directory.path()
     }
 
-    /// Runs a block of commands, such as `reference/recovery.md#Drill#2`. `hosts` has a node for
+    /// Runs a block of commands, such as `reference/failures.md#Drill#2`. `hosts` has a node for
     /// each comment in it, except for `# on each node`, which selects all, the first one last.
     /// Returns all output.
     pub fn run(&self, c: &mut Cluster, block: &str, hosts: &[usize]) -> Result<String> {

@@ -40,7 +40,7 @@ fn five_destroyed_nodes_are_restored_on_new_hosts() -> Result<()> {
         sql(c, "CREATE TABLE orders AS SELECT 42 AS n")?;
         let certificate = served_certificate(c, &manual, 0)?;
         let token = c.node(0).issue_token("admin", &["--scope", "admin"])?;
-        manual.run(c, "reference/backups.md#Create the key", &[0])?;
+        manual.run(c, "reference/backups.md#Back up the cluster", &[0])?;
         // Over TLS, from a node that lacks the image of `web`.
         let file = manual.dir().join("home.backup").display().to_string();
         ensure!(
@@ -54,7 +54,7 @@ fn five_destroyed_nodes_are_restored_on_new_hosts() -> Result<()> {
             c.node_mut(node).daemon().kill()?;
             c.node(node).host().power_off()?;
         }
-        let output = manual.run(c, "reference/recovery.md#Total loss", &NEW)?;
+        let output = manual.run(c, "reference/failures.md#Total loss", &NEW)?;
         ensure!(output.contains("of shop, on node-3") && output.contains("  admin\n"), "{output}");
         c.healthy(&NEW)?;
         for node in NEW {
@@ -158,9 +158,9 @@ fn a_drill_leaves_production_unchanged() -> Result<()> {
         let manual = Runbook::new()?;
         apply_shop(c, "off", json!({}))?;
         backups_follow_the_schedule(c, &manual)?;
-        manual.run(c, "reference/backups.md#Take a backup", &[1])?;
-        manual.run(c, "reference/backups.md#Check a backup", &[SPARE])?;
-        manual.run(c, "reference/backups.md#Check a backup#2", &[SPARE])?;
+        manual.run(c, "reference/backups.md#Back up the cluster#2", &[1])?;
+        manual.run(c, "reference/backups.md#Check a backup of the cluster", &[SPARE])?;
+        manual.run(c, "reference/backups.md#Check a backup of the cluster#2", &[SPARE])?;
         drill_during_an_election(c, &manual)?;
         a_deleted_deployment_is_brought_back(c, &manual)?;
         leaks_and_drift(c, &manual)
@@ -182,7 +182,7 @@ fn backups_follow_the_schedule(c: &mut Cluster, manual: &Runbook) -> Result<()> 
         })
     };
     row(c, &|schedule| schedule["error"].to_string().contains("recovery-key create"))?;
-    manual.run(c, "reference/backups.md#Create the key", &[0])?;
+    manual.run(c, "reference/backups.md#Back up the cluster", &[0])?;
     let failed = row(c, &|schedule| schedule["error"].to_string().contains("backup.command: cp"))?;
     ensure!(failed["last_success"].is_null(), "{failed}");
     fs::create_dir(&copies)?;
@@ -219,7 +219,7 @@ fn drill_during_an_election(c: &mut Cluster, manual: &Runbook) -> Result<()> {
         ))
     };
     let before = production(c)?;
-    manual.run(c, "reference/recovery.md#Drill", &[SPARE])?;
+    manual.run(c, "reference/failures.md#Drill", &[SPARE])?;
     c.node_mut(leader).daemon().kill()?;
     c.leader(&Vec::from_iter(PRODUCTION.into_iter().filter(|node| *node != leader)))?;
     c.node_mut(leader).daemon().start_again()?;
@@ -228,7 +228,7 @@ fn drill_during_an_election(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     ensure!(c.node(SPARE).containers("shop")?.is_empty(), "the paused copy runs containers");
     let error = c.join_with(0, SPARE, &c.token(SPARE)?)?.exits(1)?.error()?;
     ensure!(error["message"].to_string().contains("still has a leader"), "{error:#}");
-    manual.run(c, "reference/recovery.md#Drill#2", &[SPARE])?;
+    manual.run(c, "reference/failures.md#Drill#2", &[SPARE])?;
     wait_for_content(c, &[SPARE])?;
     ensure!(production(c)? == before, "production has changed");
     ensure!(c.node(0).view()?["epoch"] == 1 && c.node(SPARE).view()?["epoch"] == 2);
@@ -251,10 +251,10 @@ fn a_deleted_deployment_is_brought_back(c: &mut Cluster, manual: &Runbook) -> Re
 
 fn leaks_and_drift(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     let token = c.node(0).issue_token("ci", &["--scope", "deploy:shop"])?;
-    manual.run(c, "reference/recovery.md#Leaked token", &[0])?;
+    manual.run(c, "reference/failures.md#Leaked token", &[0])?;
     ensure!(c.node(0).with_token(&token, &["status"])?.error()?["code"] == "token_revoked");
 
-    manual.run(c, "reference/recovery.md#Leaked backup", &[0])?;
+    manual.run(c, "reference/failures.md#Leaked backup", &[0])?;
     let check = |key| format!("jaco restore --check --input home.backup --key-file {key}");
     manual.shell(c, 0, &check("new.key"))?.exits(0)?;
     let refusal = manual.shell(c, 0, &check("recovery.key"))?.exits(1)?.stderr;
@@ -264,7 +264,7 @@ fn leaks_and_drift(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     c.node(1).host().flush_ruleset()?;
     until("the audit event", TIMEOUT, || {
         let output =
-            manual.run(c, "reference/recovery.md#Drift of the firewall", &[0])?.to_lowercase();
+            manual.run(c, "reference/failures.md#Drift of the firewall", &[0])?.to_lowercase();
         Ok(output.contains("isolation_ruleset_reconciled").then_some(()))
     })
 }

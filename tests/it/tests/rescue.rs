@@ -66,7 +66,7 @@ fn two_are_lost_and_return_together(c: &mut Cluster, manual: &Runbook) -> Result
         c.node(0).fails(1, &["cluster", "recover", "--confirm", "other"])?["code"]
             == "validation_failed"
     );
-    let output = manual.run(c, "reference/recovery.md#Lost majority", &[0, 0])?;
+    let output = manual.run(c, "reference/failures.md#Lost majority", &[0, 0])?;
     ensure!(output.contains("node-1 continues the cluster in epoch 2"), "{output}");
     c.node(0).ok(&["network", "create", "after-the-rescue"])?;
     [1, 2].into_iter().try_for_each(|node| c.node_mut(node).daemon().spawn())?;
@@ -78,12 +78,12 @@ fn two_are_lost_and_return_together(c: &mut Cluster, manual: &Runbook) -> Result
 fn the_majority_was_only_cut_off(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     c.lab().isolate("node-1")?;
     c.leader(&[1, 2])?;
-    manual.run(c, "reference/recovery.md#Lost majority", &[0, 0])?;
+    manual.run(c, "reference/failures.md#Lost majority", &[0, 0])?;
     c.node(1).ok(&["network", "create", "on-the-old-side"])?;
     c.lab().heal()?;
     for node in [1, 2] {
         c.supervise("a conflict", |c| Ok(conflict(c, node)))?;
-        let output = manual.run(c, "reference/recovery.md#Partition", &[node])?;
+        let output = manual.run(c, "reference/failures.md#Partition", &[node])?;
         ensure!(
             output.contains("network_create") && output.contains("on-the-old-side"),
             "{output}"
@@ -110,15 +110,15 @@ fn two_survivors_are_rescued(c: &mut Cluster, manual: &Runbook) -> Result<()> {
         "{error:#}"
     );
     c.node(1 - loser).ok(&["network", "create", "the-other-side-goes-on"])?;
-    manual.run(c, "reference/recovery.md#Partition", &[loser])?;
+    manual.run(c, "reference/failures.md#Partition", &[loser])?;
     c.node_mut(2).daemon().spawn()?;
     reach_epoch(c, &ALL, 4)
 }
 
 fn a_disk_and_a_host_are_lost(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     for (lost, block, hosts) in [
-        ("raft", "reference/recovery.md#Lost disk", &[2][..]),
-        ("", "reference/recovery.md#Lost host", &[0, 2]),
+        ("raft", "reference/failures.md#Lost disk", &[2][..]),
+        ("", "reference/failures.md#Lost host", &[0, 2]),
     ] {
         c.node_mut(2).daemon().kill()?;
         fs::remove_dir_all(c.node(2).daemon_dir().join(lost))?;
@@ -189,7 +189,7 @@ fn rescue_the_learner(release: Release) -> Result<()> {
         c.node_mut(voter).daemon().kill()?;
         the_learner_misses_its_leader(c, learner)?;
         c.node_mut(learner).daemon().kill()?;
-        manual.run(c, "reference/recovery.md#Lost majority", &[learner, learner])?;
+        manual.run(c, "reference/failures.md#Lost majority", &[learner, learner])?;
         c.node_mut(learner).daemon().start_again()?;
         c.node(learner).ok(&["network", "create", "alone"])?;
         c.node_mut(voter).daemon().spawn()?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 
-const BACKUPS: &str = include_str!("../../../../docs/reference/volume-backups.md");
+const BACKUPS: &str = include_str!("../../../../docs/reference/backups.md");
 const STANDBYS: &str = include_str!("../../../../docs/reference/standbys.md");
 
 /// A piece of a page.

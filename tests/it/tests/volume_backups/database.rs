@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{TIMEOUT, backups, begin_backup, ended};
 
-const PAGE: &str = "reference/volume-backups.md";
+const PAGE: &str = "reference/backups.md";
 const MEMBERS: [usize; 3] = [0, 1, 2];
 /// The hosts that replace all others, with and without a backup of the cluster.
 const RESTORED: usize = 3;
@@ -24,12 +24,12 @@ fn postgresql_is_restored_in_every_way() -> Result<()> {
         fs::copy(server.identity(), manual.dir().join("backup.key"))?;
         fs::write(manual.dir().join("password.txt"), "secret")?;
         fs::write(manual.dir().join("compose.yaml"), Runbook::file(PAGE, "compose.yaml")?)?;
-        let added = manual.run(c, "reference/volume-backups.md#Add a target", &[0])?;
+        let added = manual.run(c, "reference/backups.md#Add a target", &[0])?;
         let password = added.lines().find_map(|line| line.strip_prefix("Password: "));
         fs::write(manual.dir().join("offsite.password"), password.context("no password")?)?;
         manual.shell(c, 0, "jaco apply")?.exits(0)?;
         sql(c, "shop", "CREATE TABLE orders AS SELECT 1 AS n")?;
-        manual.run(c, "reference/volume-backups.md#Back up a service", &[0])?;
+        manual.run(c, "reference/backups.md#Back up a service", &[0])?;
 
         in_place(c, &manual).context("in place")?;
         with_a_dump(c, &manual).context("with a dump")?;
@@ -83,7 +83,7 @@ pub(crate) fn copies(c: &Cluster, node: usize, role: &str) -> Result<Vec<Value>>
 
 fn in_place(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     add_order(c, 2)?;
-    manual.run(c, "reference/volume-backups.md#Restore", &[0])?;
+    manual.run(c, "reference/backups.md#Restore", &[0])?;
     has_orders(c, "shop", "1")?;
     let (primary, retired) = (copies(c, 0, "primary")?, copies(c, 0, "retired")?);
     ensure!(primary.len() == 1 && primary[0]["last_backup"].is_string(), "{primary:#?}");
@@ -175,20 +175,20 @@ fn on_another_node(c: &mut Cluster) -> Result<()> {
 
 fn after_a_total_loss(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     c.node(0).ok(&["volume", "backup", "shop/db"])?;
-    manual.run(c, "reference/backups.md#Create the key", &[0])?;
-    manual.run(c, "reference/backups.md#Keep backups in a target", &[0])?;
+    manual.run(c, "reference/backups.md#Back up the cluster", &[0])?;
+    manual.run(c, "reference/backups.md#Back up the cluster to a target", &[0])?;
     MEMBERS.into_iter().try_for_each(|node| c.lose(node))?;
 
-    let restored = manual.run(c, "reference/recovery.md#Total loss with data", &[RESTORED])?;
+    let restored = manual.run(c, "reference/failures.md#Total loss with data", &[RESTORED])?;
     ensure!(restored.contains("--take-over"), "{restored}");
     c.node(RESTORED)
         .replica_until("shop-db-0", TIMEOUT, |replica| replica["code"] == "volume_waiting")?;
-    manual.run(c, "reference/recovery.md#Total loss with data#2", &[RESTORED])?;
+    manual.run(c, "reference/failures.md#Total loss with data#2", &[RESTORED])?;
     has_orders(c, "shop", "1 3 4 6")?;
     add_order(c, 7)?;
     c.node(RESTORED).ok(&["volume", "backup", "shop/db"])?;
 
     c.lose(RESTORED)?;
-    manual.run(c, "reference/recovery.md#Total loss with data#3", &[NEW])?;
+    manual.run(c, "reference/failures.md#Total loss with data#3", &[NEW])?;
     has_orders(c, "shop", "1 3 4 6 7")
 }

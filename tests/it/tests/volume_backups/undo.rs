@@ -11,7 +11,7 @@ use jaco_lab::until;
 use crate::TIMEOUT;
 use crate::database::{copies, sql};
 
-const PAGE: &str = "reference/volume-backups.md";
+const PAGE: &str = "reference/backups.md";
 
 /// Inserts 1, 2, 3 and so on, and prints each number whose commit was acknowledged.
 const WRITER: &str = r#"
@@ -52,7 +52,7 @@ fn a_bad_migration_is_undone_and_so_is_its_restore() -> Result<()> {
         let before_restore = await_more(c)?;
         ensure!(stored(c)?.is_disjoint(&after_backup), "the migration has done no damage");
 
-        let output = manual.run(c, "reference/volume-backups.md#Undo a bad migration", &[0])?;
+        let output = manual.run(c, "reference/backups.md#Undo a bad migration", &[0])?;
         ensure!(output.contains("Jobs that are skipped: migrate."), "{output}");
         ensure!(output.contains("To undo it: jaco promote shop/db --copy 0"), "{output}");
         let restored = acknowledged(c)?;
@@ -60,7 +60,7 @@ fn a_bad_migration_is_undone_and_so_is_its_restore() -> Result<()> {
         has_all(c, &before_backup)?;
         has_all(c, &on_restored)?;
 
-        manual.run(c, "reference/volume-backups.md#Undo a restore", &[0])?;
+        manual.run(c, "reference/backups.md#Undo a restore", &[0])?;
         let promoted = acknowledged(c)?;
         let on_promoted = &await_more(c)? - &promoted;
         has_all(c, &(&before_restore - &before_migration))?;

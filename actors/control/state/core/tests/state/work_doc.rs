@@ -1,23 +1,28 @@
-//! Keeps the tables of `docs/reference/work.md` equal to the rules in `jaco_model::work`.
+//! Keeps the tables of the manual and of `testdata/work.md` equal to `jaco_model::work`.
 
 use jaco_model::work::{Disruption, Rule, WorkKind};
 use std::fs;
 
-const PAGE: &str = "../../../../docs/reference/work.md";
+const PAGE: &str = "../../../../docs/reference/stopping.md";
 
 /// The text before this line is written by hand.
 const MARKER: &str =
     "<!-- The rest is generated from proto/model/src/work; UPDATE_GOLDEN=1 rewrites it. -->\n";
 
 #[test]
-fn the_manual_prints_every_rule() {
+fn the_manual_prints_every_outcome() {
     let page = fs::read_to_string(PAGE).unwrap();
     let (head, _) = page.split_once(MARKER).unwrap();
-    let mut expected = format!("{head}{MARKER}\n## Overview\n\n{}", overview());
+    jaco_fixtures::golden::check(PAGE, &format!("{head}{MARKER}\n{}", overview()));
+}
+
+#[test]
+fn the_golden_file_prints_every_rule() {
+    let mut expected = "# The rules of work\n".to_owned();
     for alike in Disruption::ALL.chunk_by(|left, right| rules(*left) == rules(*right)) {
         expected += &section(alike);
     }
-    jaco_fixtures::golden::check(PAGE, &expected);
+    jaco_fixtures::golden::check("testdata/work.md", &expected);
 }
 
 fn rules(disruption: Disruption) -> Vec<Rule> {
