@@ -22,8 +22,8 @@ const BOOTSTRAP: &str = include_str!("debian_server/bootstrap.sh");
 const REPOSITORY: &str = include_str!("debian_server/repository.sh");
 const BOOT: &str = include_str!("debian_server/boot.sh");
 
-/// A pattern of apt, because only Debian 13 and later have `docker-cli`.
-const DOCKER_PACKAGES: &str = "?name(^docker(.io|-cli)$)";
+/// A regular expression, because only Debian 13 and later have `docker-cli`.
+const DOCKER_PACKAGES: &str = "^docker(.io|-cli)$";
 
 const BOOT_TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -1,5 +1,6 @@
 # Boots the Debian in a directory, by systemd's container interface. It runs as the first process of
 # new PID, mount and IPC namespaces.
+# shellcheck shell=sh
 root=$1 cgroup=$2 sudo_user=$3
 
 cgroup=$(findmnt --types cgroup2 --first-only --noheadings --output TARGET)/$cgroup

@@ -1,4 +1,5 @@
 # Installs a small Debian server into a directory.
+# shellcheck shell=sh
 root=$1 suite=$2 mirror=$3
 
 debootstrap --foreign --variant=minbase --include=systemd-sysv,dbus,openssh-server,sudo \

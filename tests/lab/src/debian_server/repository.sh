@@ -1,4 +1,5 @@
 # Makes the given packages the only source of the Debian in a directory.
+# shellcheck shell=sh
 root=$1
 shift
 
