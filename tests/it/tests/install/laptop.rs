@@ -39,6 +39,13 @@ impl<'a> BareLaptop<'a> {
         self.root.join("home/ann")
     }
 
+    /// Adds a key for releases, for a binary that has none built in.
+    pub(crate) fn trust(&self, key: &Path) -> Result<()> {
+        let keys = self.root.join("etc/jaco/release-keys");
+        fs::create_dir_all(&keys)?;
+        Ok(fs::write(keys.join("lab.pub"), fs::read(key)?)?)
+    }
+
     /// Runs a line in the user's home directory.
     pub(crate) fn run(&self, line: &str) -> Result<Run> {
         let mut command = self.host.command("chroot");

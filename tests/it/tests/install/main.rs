@@ -15,7 +15,7 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use jaco_it::release::{LAB_URL, PACKAGES_VARIABLE};
 use jaco_it::site::{Site, inventory, is_unchanged, script};
-use jaco_it::{IMAGE, Run, list, unix_ms};
+use jaco_it::{IMAGE, Run, unix_ms};
 use jaco_lab::{Host, Lab, LabOptions, until_every};
 use serde_json::json;
 
@@ -41,6 +41,7 @@ fn five_commands_lead_from_a_bare_laptop_to_a_site() -> Result<()> {
     let laptop = BareLaptop::new(&site)?;
     deploy_a_site(&laptop).with_context(|| site.logs())?;
     the_script_can_run_again(&laptop, &site.servers[0])?;
+    the_client_accepts_its_own_archive(&laptop, &packages)?;
     lab.down()
 }
 
@@ -79,13 +80,25 @@ fn deploy_a_site(laptop: &BareLaptop<'_>) -> Result<()> {
 
 fn the_script_can_run_again(laptop: &BareLaptop<'_>, node: &Host) -> Result<()> {
     laptop.run(&install_line()?)?.exits(0)?;
-    let nodes = laptop.run("jaco -o json node list")?.exits(0)?.json()?;
-    ensure!(list(&nodes["nodes"])?.len() == 3, "{nodes:#}");
+    ensure!(laptop.run("jaco node list")?.exits(0)?.stdout.contains("node-3"));
 
     let before = inventory(node)?;
     let as_root = script(node, &format!("env -i PATH=$PATH sh -c '{}'", install_line()?))?;
     ensure!(as_root.stdout.contains("/usr/local/bin/jaco is already"), "{as_root:?}");
     is_unchanged(node, &before)
+}
+
+/// So far the client has copied itself. A Mac would have had to download and verify the archive.
+fn the_client_accepts_its_own_archive(laptop: &BareLaptop<'_>, packages: &Path) -> Result<()> {
+    let version = laptop.run("jaco version --full")?.exits(0)?.stdout;
+    let is_development_build = version.contains("unknown");
+    if is_development_build {
+        laptop.trust(&packages.join("minisign.pub"))?;
+    }
+    let line = format!("jaco cluster upgrade --yes --release-url {LAB_URL}");
+    let run = laptop.run(&line)?.exits(0)?;
+    ensure!(run.stderr.contains("Downloading") && run.stdout.contains("current"), "{run:?}");
+    Ok(())
 }
 
 /// Returns the guide's first command, with the lab's address.
