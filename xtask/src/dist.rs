@@ -26,7 +26,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use argh::FromArgs;
 use jaco_lab::ensure_programs;
 use jaco_release::Processor;
-use xtask_report::{Figure, Goal, Section};
+use xtask_report::{DistBuild, Figure, Goal, Section};
 
 use crate::workspace::{empty_directory, target_dir};
 use inventory::Inventory;
@@ -229,5 +229,6 @@ fn record_sizes(binaries: &[Binary]) -> Result<()> {
         let limit = Goal::AtMost(binary::MEGABYTES_MAX);
         section.add(&Figure::new(name, binary.megabytes(), "MB", limit));
     }
-    section.write()
+    let first = binaries.first().context("no binary was built")?;
+    section.write(&DistBuild::of_version(&first.output(&["version", "--full"])?)?)
 }
