@@ -90,8 +90,8 @@ fn the_script_can_run_again(laptop: &BareLaptop<'_>, node: &Host) -> Result<()> 
 
 /// So far the client has copied itself. A Mac would have had to download and verify the archive.
 fn the_client_accepts_its_own_archive(laptop: &BareLaptop<'_>, packages: &Path) -> Result<()> {
-    let version = laptop.run("jaco version --full")?.exits(0)?.stdout;
-    let is_development_build = version.contains("unknown");
+    let version = laptop.run("jaco -o json version --full")?.exits(0)?.json()?;
+    let is_development_build = version["built"] == "unknown";
     if is_development_build {
         laptop.trust(&packages.join("minisign.pub"))?;
     }
