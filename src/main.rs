@@ -11,6 +11,8 @@ const HOST: &dyn Host = &jaco_host::Linux;
 const HOST: &dyn Host = &jaco_cli::host::Absent;
 
 fn main() -> ExitCode {
+    #[cfg(all(feature = "host", target_os = "linux", target_env = "gnu"))]
+    jaco_host::restrict_name_lookup();
     let mut args = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
     let args: Vec<String> = args.collect();

@@ -16,6 +16,8 @@ mod hub;
 mod installation;
 mod logging;
 mod metrics;
+#[cfg(target_env = "gnu")]
+mod name_lookup;
 mod network_setup;
 mod peer_dial;
 mod peer_server;
@@ -37,6 +39,8 @@ pub use api_socket::find_id;
 pub use hardening::protect_memory;
 pub use installation::Installation;
 pub use logging::start as log;
+#[cfg(target_env = "gnu")]
+pub use name_lookup::restrict_name_lookup;
 pub use serve::{Options, run};
 
 use jaco_runtime::{Recorder, Watchdog};

@@ -1,4 +1,4 @@
-//! The daemon's unsafe code: adopting inherited file descriptors, `mallopt` and `adjtimex`.
+//! The daemon's unsafe code: inherited file descriptors, the settings of glibc, and `adjtimex`.
 
 use std::os::fd::{FromRawFd, OwnedFd};
 
@@ -36,6 +36,27 @@ pub(crate) fn release_large_blocks() {
         mallopt(M_MMAP_THRESHOLD, LARGE_BYTES);
         mallopt(M_TRIM_THRESHOLD, 2 * LARGE_BYTES);
     }
+}
+
+/// Returns the version of the linked glibc, such as `2.36`.
+#[cfg(target_env = "gnu")]
+#[expect(unsafe_code, reason = "no crate here has a safe call; see the module doc")]
+pub(crate) fn glibc_version() -> String {
+    // SAFETY: the call returns a constant string that ends with a zero.
+    let version = unsafe { std::ffi::CStr::from_ptr(nix::libc::gnu_get_libc_version()) };
+    version.to_string_lossy().into_owned()
+}
+
+/// Replaces a line of nsswitch.conf(5) for this process, which must have only one thread.
+#[cfg(target_env = "gnu")]
+#[expect(unsafe_code, reason = "no crate here has a safe call; see the module doc")]
+pub(crate) fn set_lookup_sources(database: &std::ffi::CStr, sources: &std::ffi::CStr) {
+    use std::ffi::{c_char, c_int};
+    unsafe extern "C" {
+        fn __nss_configure_lookup(database: *const c_char, sources: *const c_char) -> c_int;
+    }
+    // SAFETY: nss.h declares the function in this form. It only reads the two strings.
+    unsafe { __nss_configure_lookup(database.as_ptr(), sources.as_ptr()) };
 }
 
 /// A variable set by units whose seccomp filter allows `adjtimex`. Under any other filter, the call

@@ -20,4 +20,6 @@ mod linux;
 mod tests;
 mod verbs;
 
+#[cfg(target_env = "gnu")]
+pub use jaco_daemon::restrict_name_lookup;
 pub use linux::Linux;

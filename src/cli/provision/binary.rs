@@ -113,7 +113,8 @@ impl Program {
 
 fn needs_file(message: String, processor: &str) -> Failure {
     let hint = format!(
-        "pass a static jaco for Linux on {processor} with --file; `cargo xtask dist` builds one"
+        "pass a static jaco for Linux on {processor} with --file; dist/Dockerfile of the source \
+         builds one"
     );
     Fault::new(ErrorCode::Unsupported, message).with("hint", hint).into()
 }

@@ -104,7 +104,7 @@ fn no_address(host: &str, machine: &str) -> Fault {
         format!("this jaco cannot run a node on {host}, and was built without a release address");
     let hint = format!(
         "name a release with --release-url, or pass a static jaco for Linux on {machine} with \
-         --file; `cargo xtask dist` builds one"
+         --file; dist/Dockerfile of the source builds one"
     );
     Fault::new(ErrorCode::Unsupported, message).with("hint", hint)
 }

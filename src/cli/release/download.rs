@@ -48,7 +48,7 @@ impl Url {
     pub(super) fn parse(text: &str) -> Result<Url, &'static str> {
         let url = Url(text.parse().map_err(|_| "this is not a URL")?);
         if url.authority().contains('@') {
-            return Err("a login is not supported; download the files, and use --file");
+            return Err("a login is not supported; download the files into a directory first");
         }
         if !matches!(url.0.scheme_str(), Some("https" | "http")) {
             return Err("expected https://");
