@@ -4,6 +4,7 @@
 
 mod fetch;
 mod laptop;
+mod name_lookup;
 mod world;
 
 use std::io::{self, Write};
