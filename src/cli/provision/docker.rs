@@ -13,7 +13,7 @@ use std::process::Output;
 
 /// The commands that install the engine, by `ID` or `ID_LIKE` of os-release(5). None asks a question,
 /// and each can be repeated.
-const PACKAGES: [(&str, &[&str]); 6] = [
+const PACKAGES: [(&str, &[&str]); 7] = [
     (
         "debian",
         &[
@@ -24,32 +24,33 @@ const PACKAGES: [(&str, &[&str]); 6] = [
              apt-get install --yes --no-remove --install-recommends docker.io",
         ],
     ),
-    // Amazon Linux 2 has no dnf.
-    ("amzn", &["yum install --assumeyes docker"]),
-    (
-        "rhel",
-        &[
-            "dnf install --assumeyes dnf-plugins-core",
-            "dnf config-manager --add-repo https://download.docker.com/linux/rhel/docker-ce.repo",
-            "dnf install --assumeyes docker-ce",
-        ],
-    ),
+    ("amzn", &["dnf install --assumeyes docker"]),
+    ("rhel", DOCKER_CE),
+    // Oracle Linux names only Fedora as its relative.
+    ("ol", DOCKER_CE),
     ("fedora", &["dnf install --assumeyes moby-engine"]),
     ("suse", &["zypper --non-interactive install docker"]),
     // Arch supports a refresh of the lists only together with an upgrade of the whole system.
     ("arch", &["pacman -S --needed --noconfirm docker"]),
 ];
 
+const DOCKER_CE: &[&str] = &[
+    "dnf install --assumeyes dnf-plugins-core",
+    "dnf config-manager --add-repo https://download.docker.com/linux/rhel/docker-ce.repo",
+    "dnf install --assumeyes docker-ce",
+];
+
 const START: &str = "systemctl enable --now docker";
 
 /// Prints a word for [`Found`]. A package that dpkg has never configured is no engine, but the
-/// remainder of a failed installation.
+/// remainder of a failed installation. Nor is a socket on which nothing listens.
 const SURVEY: &str = r#"PATH=$PATH:/usr/local/sbin
 package=$(dpkg-query --show --showformat='${db:Status-Status}:${Config-Version}' docker.io)
 echo
 if test -e /snap/docker/current || test -e /var/lib/snapd/snap/docker/current; then echo snap
 elif head -c 500 "$(command -v docker)" | grep -q podman; then echo podman
-elif test -S /var/run/docker.sock || test -f /etc/systemd/system/docker.service; then echo engine
+elif grep -q '/run/docker.sock$' /proc/net/unix; then echo engine
+elif test -f /etc/systemd/system/docker.service; then echo engine
 elif command -v dockerd && ! echo "$package" | grep -Eqx '(unpacked|half-.*):'; then echo engine
 elif test -d /var/lib/docker/containers; then echo data
 else echo nothing
@@ -68,7 +69,7 @@ for command; do
     until output=$(sh -c "$command" 2>&1 </dev/null); do
         tries_left=$((tries_left - 1))
         if test $tries_left = 0 || ! printf %s "$output" | grep -Eq "$locked"; then
-            printf '%s\n' "$output" | tail -n 6 >&2
+            printf '%s\n' "$output" | tail -n 10 >&2
             printf '\n%s\n' $index
             exit 1
         fi
@@ -132,7 +133,9 @@ impl Installation {
         let hint = if command == START {
             "`journalctl -u docker` there shows why; start Docker, then run the same command again"
         } else {
-            "correct that on the host, then run the same command again"
+            // Without a mirror, `apt-get update` only warns, and the package is then unknown.
+            "check that the host reaches its package mirror, correct the error there, and run the \
+             same command again"
         };
         Some(Fault::new(ErrorCode::DockerError, message).with("hint", hint))
     }

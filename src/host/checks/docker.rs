@@ -31,13 +31,14 @@ fn running_engine(version: String, can_enable_live_restore: bool) -> Check {
     Check { hint: can_enable_live_restore.then(|| hint.to_owned()), ..Check::ok("docker", version) }
 }
 
-/// Only warns, because our bridges need no `DOCKER-USER` chain: in their mode `nat-unprotected`, the
-/// engine drops nothing. The daemon enables forwarding, but at boot it starts after the engine.
+/// Only warns, because the bridges that we create from Docker 28 on need no `DOCKER-USER` chain: in
+/// their mode `nat-unprotected`, the engine drops nothing. The daemon enables forwarding, but at boot
+/// it starts after the engine.
 fn nftables_back_end() -> Check {
     let message = "Docker uses its nftables back end, with which JACO is not tested, and which \
                    does not start at boot unless IP forwarding is on";
-    let hint = "set net.ipv4.ip_forward=1 in /etc/sysctl.d, or \"firewall-backend\": \"iptables\" \
-                in /etc/docker/daemon.json";
+    let hint = "keep net.ipv4.ip_forward=1 in /etc/sysctl.d; to end this warning, set \
+                \"firewall-backend\": \"iptables\" in /etc/docker/daemon.json";
     Check::warn("docker_firewall", message, hint)
 }
 

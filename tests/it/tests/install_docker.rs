@@ -90,6 +90,12 @@ fn the_offer_is_declined_by_default(site: &Site<'_>) -> Result<()> {
 }
 
 fn the_accepted_offer_outlasts_another_apt(site: &Site<'_>) -> Result<()> {
+    // The socket that a removed Docker leaves is no obstacle either.
+    shell(
+        site,
+        "trixie",
+        "perl -MIO::Socket -e 'IO::Socket::UNIX->new(Local => shift) or die' /run/docker.sock",
+    )?;
     let terminal = offer(site)?;
     shell(site, "trixie", HOLD_LOCK)?;
     terminal.press(&["y", "Enter"])?;
@@ -139,7 +145,7 @@ fn both_engines_run_a_service(site: &Site<'_>) -> Result<()> {
 fn a_running_or_stopped_engine_is_left_alone(site: &Site<'_>) -> Result<()> {
     let again = site.jaco(INIT)?.exits(0)?;
     ensure!(!again.stderr.contains("apt-get"), "{}", again.stderr);
-    shell(site, "trixie", "systemctl stop docker.socket docker; rm -f /run/docker.sock")?;
+    shell(site, "trixie", "systemctl stop docker.socket docker")?;
     refuses(site, "trixie", INIT, "docker_error", "systemctl status docker")?;
     shell(site, "trixie", "! systemctl is-active docker").map(drop)
 }

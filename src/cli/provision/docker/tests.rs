@@ -8,8 +8,9 @@ use std::process::Command;
 fn each_distribution_gets_the_package_of_its_closest_relative() {
     for (distribution, wanted) in [
         ("ubuntu debian", " docker.io && "),
-        ("amzn centos rhel fedora", "yum install --assumeyes docker && "),
+        ("amzn fedora", "dnf install --assumeyes docker && "),
         ("rocky rhel centos fedora", " docker-ce && "),
+        ("ol fedora", " docker-ce && "),
         ("fedora ", " moby-engine && "),
         ("opensuse-leap suse opensuse", "zypper "),
         ("manjaro arch", "pacman "),
