@@ -96,7 +96,7 @@ fn directory_of(archive: &str) -> Result<String> {
 }
 
 /// Makes `uname` on the host print this processor.
-fn report_processor(host: &Host, machine: &str) -> Result<()> {
+pub(crate) fn report_processor(host: &Host, machine: &str) -> Result<()> {
     let script = format!("#!/bin/sh\n/usr/bin/uname \"$@\" | sed s/x86_64/{machine}/\n");
     fs::write(host.path("/usr/local/bin/uname"), script)?;
     shell(host, "chmod +x /usr/local/bin/uname").map(drop)

@@ -42,7 +42,7 @@ fn five_commands_lead_from_a_bare_laptop_to_a_site() -> Result<()> {
     let laptop = BareLaptop::new(&site)?;
     deploy_a_site(&laptop).with_context(|| site.logs())?;
     the_script_can_run_again(&laptop, &site.servers[0])?;
-    the_client_accepts_its_own_archive(&laptop, &packages)?;
+    the_client_finds_and_trusts_its_release(&laptop, &site.servers[2], &packages)?;
     lab.down()
 }
 
@@ -90,15 +90,25 @@ fn the_script_can_run_again(laptop: &BareLaptop<'_>, node: &Host) -> Result<()> 
 }
 
 /// So far the client has copied itself. A Mac would have had to download and verify the archive.
-fn the_client_accepts_its_own_archive(laptop: &BareLaptop<'_>, packages: &Path) -> Result<()> {
+fn the_client_finds_and_trusts_its_release(
+    laptop: &BareLaptop<'_>,
+    node: &Host,
+    packages: &Path,
+) -> Result<()> {
     let version = laptop.run("jaco -o json version --full")?.exits(0)?.json()?;
     let is_development_build = version["built"] == "unknown";
+    let mut upgrade = "jaco cluster upgrade --yes".to_owned();
     if is_development_build {
         laptop.trust(&packages.join("minisign.pub"))?;
+        upgrade = format!("JACO_RELEASE_URL={LAB_URL} {upgrade}");
     }
-    let line = format!("jaco cluster upgrade --yes --release-url {LAB_URL}");
-    let run = laptop.run(&line)?.exits(0)?;
+    let run = laptop.run(&format!("{upgrade} --release-url {LAB_URL}"))?.exits(0)?;
     ensure!(run.stderr.contains("Downloading") && run.stdout.contains("current"), "{run:?}");
+
+    // This needs the built-in address. The archive is then missing, or does not run on the node.
+    fetch::report_processor(node, "aarch64")?;
+    let run = laptop.run(&upgrade)?;
+    ensure!(run.stderr.contains(LAB_URL) && run.stderr.contains("linux-arm64"), "{run:?}");
     Ok(())
 }
 
