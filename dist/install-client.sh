@@ -107,7 +107,7 @@ keep_installed() {
             "upgrade it in the way that it was installed, or set JACO_INSTALL_DIR"
     else
         fail "$target is also the daemon of this host" \
-            "upgrade it with jaco self-upgrade or its package, or set JACO_INSTALL_DIR"
+            "give $archive to jaco self-upgrade --file or --url, or upgrade the package"
     fi
 }
 
@@ -132,7 +132,8 @@ read_archive() {
     case $address in
         *://*)
             require curl
-            curl --fail --silent --show-error --location --globoff \
+            if [ -t 2 ]; then progress=--progress-bar; else progress=--silent; fi
+            curl --fail "$progress" --show-error --location --globoff \
                 --connect-timeout 30 --speed-time 60 --url "$address/$archive"
             ;;
         *) cat -- "$address/$archive" ;;
