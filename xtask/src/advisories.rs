@@ -32,7 +32,7 @@ impl Advisories {
             // Any other directory would count as a database without advisories.
             fs::read_dir(database.join("crates"))
                 .with_context(|| format!("{} is no RustSec database", database.display()))?;
-            audit.args(["--no-fetch", "--no-yanked", "--db"]).arg(database.canonicalize()?);
+            audit.args(["--no-fetch", "--db"]).arg(database.canonicalize()?);
         }
         step("check the advisories", &mut audit)?;
         Ok(ExitCode::SUCCESS)
