@@ -6,8 +6,8 @@ cd "$1"
 
 mkdir -p bin dev etc home/ann proc
 install -d -m 1777 tmp
-chroot . busybox --install -s /bin
 mount -t proc proc proc
+chroot . busybox --install -s /bin
 mount -t tmpfs dev dev
 cp --archive /dev/null /dev/tty /dev/urandom dev
 
