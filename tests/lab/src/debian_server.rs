@@ -40,7 +40,7 @@ impl Lab {
             layout.name = (*suite).to_owned();
             network::create_host(self.layout(), &layout)?;
             let files = [installation(suite)?, layout.private_root()];
-            run(Command::new("cp").arg("--archive").args(files))?;
+            run(Command::new("cp").args(["--archive", "--no-target-directory"]).args(files))?;
             let server = Host { layout };
             boot(&server)?;
             servers.push(server);
