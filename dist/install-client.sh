@@ -121,7 +121,7 @@ make_scratch() {
 }
 
 download() {
-    say "Fetching $archive from $shown_address"
+    say "Fetching $archive"
     if ! read_archive >"$scratch/archive"; then
         fail "cannot fetch $archive from $shown_address" \
             "try again, or set JACO_RELEASE_URL to a mirror or directory of release $version"
@@ -136,7 +136,13 @@ read_archive() {
             curl --fail "$progress" --show-error --location --globoff \
                 --connect-timeout 30 --speed-time 60 --url "$address/$archive"
             ;;
-        *) cat -- "$address/$archive" ;;
+        *)
+            if [ ! -d "$address/" ]; then
+                fail "the release address is neither a URL nor a directory" \
+                    "correct JACO_RELEASE_URL; a URL starts with https://"
+            fi
+            cat -- "$address/$archive"
+            ;;
     esac
 }
 

@@ -79,7 +79,8 @@ fn an_unfit_machine_or_setting_changes_nothing() -> Result<()> {
             ("unset HOME", "HOME is not set"),
             ("JACO_INSTALL_DIR=release/install.sh/bin", "cannot write to"),
             ("JACO_INSTALL_DIR=taken", "is a directory"),
-            ("JACO_RELEASE_URL=missing", "cannot fetch jaco-v"),
+            ("JACO_RELEASE_URL=taken", "cannot fetch jaco-v"),
+            ("JACO_RELEASE_URL=mirror.test/v1", "neither a URL nor a directory"),
             // A full disk, a mount with noexec, and a job that is cancelled.
             ("tar() { echo half; return 2; }", "cannot unpack"),
             ("chmod() { :; }", "does not run in"),
