@@ -102,7 +102,6 @@ fn the_accepted_offer_outlasts_another_apt(site: &Site<'_>) -> Result<()> {
     // An installation can take longer than the terminal waits.
     let code = until("the set-up to end", SET_UP_TIMEOUT, || Ok(terminal.exit_code().ok()))?;
     let screen = terminal.history()?;
-    println!("{screen}");
     ensure!(code == 0, "{screen}");
     shell(site, "trixie", "test -e /run/met").map(drop)
 }
