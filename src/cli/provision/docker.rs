@@ -109,8 +109,8 @@ impl Installation {
             ));
         }
         if must_ask {
-            require_yes(&format!("Run them on {host}?"))
-                .inspect_err(|_| eprint_line("Nothing was installed."))?;
+            let declined = "Nothing was installed. Install Docker yourself, then run this again.";
+            require_yes(&format!("Run them on {host}?")).inspect_err(|_| eprint_line(declined))?;
         }
         notice(globals, &format!("{host}: installing Docker Engine, which can take some minutes"));
         let mut words = vec!["sh", "-c", RUN, "sh"];

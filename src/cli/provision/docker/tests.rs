@@ -41,7 +41,7 @@ fn only_a_known_system_without_docker_gets_it_and_only_with_consent() {
 /// Runs [`RUN`] without its pauses. Returns the fault, and the lines that the commands wrote to `log`.
 fn run(commands: &[&'static str]) -> std::io::Result<(Option<Fault>, String)> {
     let directory = tempfile::tempdir()?;
-    let script = format!("sleep() {{ :; }}; URL=https://me:secret@mirror.test; export URL; {RUN}");
+    let script = format!("alias sleep=:\nexport URL=https://me:secret@mirror.test\n{RUN}");
     let mut shell = Command::new("sh");
     let output =
         shell.args(["-c", &script, "sh"]).args(commands).current_dir(&directory).output()?;
