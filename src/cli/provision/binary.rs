@@ -68,7 +68,9 @@ impl Program {
             binary.check_version(&installed.version)?;
             return Ok(installed);
         }
-        say(&format!("copying {} ({} MB)", binary.name, binary.bytes.len().div_ceil(1_000_000)));
+        let megabytes = binary.bytes.len().div_ceil(1_000_000);
+        let part = if binary.version.is_some() { "the binary of " } else { "" };
+        say(&format!("copying {part}{} ({megabytes} MB)", binary.name));
         Program::copy(session, binary, &checksum)
     }
 

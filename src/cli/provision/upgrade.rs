@@ -129,7 +129,8 @@ fn confirm(
     if let Some(name) = needed {
         confirm_loss_of_majority(globals, name)?;
     } else if !names.is_empty() && !globals.yes {
-        let question = format!("Install {version} on {}, in this order?", names.join(", "));
+        let order = if names.len() > 1 { ", in this order" } else { "" };
+        let question = format!("Install {version} on {}{order}?", names.join(", "));
         if !has_terminal() {
             return Err(Failure::usage(format!("{question} Confirm with --yes.")));
         }

@@ -55,16 +55,21 @@ impl Address {
         self.require_listed(wanted, &sums.archives())?;
         let file = wanted.file();
         let source = self.sums.sibling(&file);
-        let archive = source.read_archive(globals).map_err(suggest_mirror)?;
+        let archive = source.read_archive(globals).map_err(advise)?;
         let checked = sums.check(&file, &jaco_release::digest(&archive));
         checked.map_err(|error| explain(&source.to_string(), &error))?;
         Binary::unpack(file.clone(), &archive, Some(&file))
     }
 
     fn signed_sums(&self, globals: &Globals) -> Result<Sums, Fault> {
-        let read =
-            |file| self.sums.sibling(file).read(globals, LIST_SIZE_MAX).map_err(suggest_mirror);
-        let sums = Sums::verified(&read(SUMS)?, &read(SIGNATURE)?, &keys::trusted(globals));
+        let read = |file| self.sums.sibling(file).read(globals, LIST_SIZE_MAX).map_err(advise);
+        let list = read(SUMS)?;
+        if list.trim_ascii_start().starts_with(b"<") {
+            let why = format!("its {SUMS} is a web page");
+            let hint = "name the place of the files themselves, which must not ask for a login";
+            return Err(refusal(&self.title(), "signature", &why).with("hint", hint));
+        }
+        let sums = Sums::verified(&list, &read(SIGNATURE)?, &keys::trusted(globals));
         sums.map_err(|error| explain(&self.title(), &error))
     }
 
@@ -91,10 +96,16 @@ impl Address {
     }
 }
 
-fn suggest_mirror(fault: Fault) -> Fault {
-    let hint = format!(
-        "--release-url can name a mirror or a directory with the archive, {SUMS} and {SIGNATURE}"
-    );
+fn advise(fault: Fault) -> Fault {
+    let files = format!("the archive, {SUMS} and {SIGNATURE}");
+    let hint = if fault.code == ErrorCode::Unreachable {
+        format!(
+            "check the address and any proxy, and try again; or fetch {files} yourself, and name \
+             their directory with --release-url"
+        )
+    } else {
+        format!("the release needs {files}, as they were published")
+    };
     fault.with("hint", hint)
 }
 
@@ -130,6 +141,15 @@ mod tests {
             let message = Address::parse("flag", text).unwrap_err().message;
             assert!(message.contains(why) && !message.contains("hunter2"), "{text}: {message}");
         }
+    }
+
+    #[test]
+    fn a_web_page_in_place_of_the_list_is_named() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join(SUMS), "\n<!doctype html>").unwrap();
+        let address = Address::parse("flag", directory.path().to_str().unwrap()).unwrap();
+        let fault = address.signed_sums(&Globals::plain()).err().unwrap();
+        assert!(fault.message.ends_with("its SHA256SUMS is a web page"), "{}", fault.message);
     }
 
     #[test]
