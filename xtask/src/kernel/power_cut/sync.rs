@@ -36,8 +36,12 @@ struct Daemons {
 pub(crate) fn test(cache: &Path, system: &System) -> Result<()> {
     let testbed = Testbed::start(RUN)?;
     let tap = AgentSocket::start_tap(testbed.host())?;
-    let task =
-        json!({ "pid": 1, "user": "postgres", "setting_file": "/dev/shm/jaco-sync-db.conf" });
+    let task = json!({
+        "pid": 1,
+        "user": "postgres",
+        "setting_file": "/dev/shm/jaco-sync-db.conf",
+        "may_commits_wait": false,
+    });
     let _tapping = tap.assign(&json!({ "Tap": task }))?;
     let (_, check) = order(&tap, &json!("Watch"))?;
     let daemons = Daemons {
