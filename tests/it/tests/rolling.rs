@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
     with_node("rolling", |c| {
         let web = |color: &str| {
-            let more = json!({ "environment": { "COLOR": color }, "deploy": { "replicas": 3 } });
+            let more = json!({ "environment": { "COLOR": color }, "deploy": { "replicas": 4 } });
             json!({ "services": { "web": checked(more), "client": Client::service("web") } })
         };
         let replicas = |c: &Node| -> Result<Vec<_>> {
@@ -29,10 +29,10 @@ fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
         stack.write(web("green"))?;
         let (watch, _) =
             ReplicaWatch::during(&[c.engine()], "shop", "web", || c.ok(&["apply", &stack.path()]))?;
-        ensure!(watch.lowest >= 3, "{watch:?}");
-        ensure!((4..=5).contains(&watch.highest), "one starts while at most one drains: {watch:?}");
+        ensure!(watch.lowest >= 4, "{watch:?}");
+        ensure!((5..=7).contains(&watch.highest), "one starts while at most two drain: {watch:?}");
         let after = until("the last old replica to drain", Duration::from_secs(30), || {
-            Ok(Some(replicas(c)?).filter(|all| all.len() == 3))
+            Ok(Some(replicas(c)?).filter(|all| all.len() == 4))
         })?;
         client.wait_for_more_than(50)?;
         let (answered, failed) = client.counted()?;

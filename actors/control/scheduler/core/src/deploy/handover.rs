@@ -152,8 +152,10 @@ fn is_last_known_good(service: &Service<'_>, index: usize) -> bool {
 }
 
 /// Limits the surge: at most `parallelism` slots or half of the desired replicas, whichever is
-/// more, drain at a time.
+/// more, drain at a time. The half is rounded up, or the last of three replicas would wait for the
+/// whole drain of the first.
 fn may_drain(service: &Service<'_>, policy: &UpdatePolicy) -> bool {
     let draining = service.slots.iter().filter(|slot| !slot.leaving.is_empty()).count();
-    policy.parallelism == 0 || draining < policy.parallelism.max(service.n_wanted / 2) as usize
+    let limit = policy.parallelism.max(service.n_wanted.div_ceil(2));
+    policy.parallelism == 0 || draining < limit as usize
 }
