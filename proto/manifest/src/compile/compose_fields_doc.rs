@@ -62,7 +62,7 @@ fn every_accepted_field_is_compared_with_docker_compose() {
 
 #[test]
 fn the_manual_lists_every_field() {
-    write_or_compare(PAGE, &page());
+    jaco_fixtures::golden::check(PAGE, &page());
 }
 
 #[test]
@@ -72,15 +72,7 @@ fn fields_keep_their_treatment_and_their_compared_forms() {
     for (path, key) in fields() {
         line(&mut table, &[&path, &forms(&cases, &path), key.treatment.as_str()]);
     }
-    write_or_compare(FIELDS, &table);
-}
-
-fn write_or_compare(path: &str, text: &str) {
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(path, text).unwrap();
-    }
-    let found = std::fs::read_to_string(path).unwrap();
-    assert!(found == text, "{path} is out of date; run this test with UPDATE_GOLDEN=1");
+    jaco_fixtures::golden::check(FIELDS, &table);
 }
 
 fn page() -> String {
