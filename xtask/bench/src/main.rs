@@ -12,6 +12,7 @@
 
 mod access;
 mod bare;
+mod cluster;
 mod compare;
 mod dashboard;
 mod entry;
@@ -58,6 +59,7 @@ struct Bench {
 enum Suite {
     SingleNode(single_node::SingleNode),
     Access(access::Access),
+    Cluster(cluster::Cluster),
     Compare(compare::Compare),
     Dashboard(dashboard::Dashboard),
     Entry(entry::Entry),
@@ -90,6 +92,7 @@ fn run(Bench { write, suite }: Bench) -> Result<ExitCode> {
     match suite {
         Suite::SingleNode(suite) => suite.run(write),
         Suite::Access(suite) => suite.run(write),
+        Suite::Cluster(suite) => suite.run(write),
         Suite::Compare(suite) => suite.run(write),
         Suite::Dashboard(suite) => suite.run(write),
         Suite::Entry(suite) => suite.run(write),

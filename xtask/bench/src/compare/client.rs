@@ -23,30 +23,30 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Client {
+pub(crate) struct Client {
     front: SocketAddr,
 }
 
 /// The requests of a stream that a visitor would have noticed.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Disruption {
-    pub(super) failed: usize,
+pub(crate) struct Disruption {
+    pub(crate) failed: usize,
     pub(super) slow: usize,
 }
 
 impl Client {
-    pub(super) fn of(host: &Host) -> Client {
+    pub(crate) fn of(host: &Host) -> Client {
         Client { front: (host.address(), 80).into() }
     }
 
     /// Returns true if the domain responds, and the response contains `text`.
-    pub(super) fn finds(self, domain: &str, text: &str) -> bool {
+    pub(crate) fn finds(self, domain: &str, text: &str) -> bool {
         self.get(domain, POLL_TIMEOUT).is_ok_and(|response| response.contains(text))
     }
 
     /// Requests the domains in turn while `work` runs. The load is open-loop: each request has its
     /// own thread and connection, so one that hangs delays no other.
-    pub(super) fn during<T>(
+    pub(crate) fn during<T>(
         self,
         domains: &[String],
         work: impl FnOnce() -> Result<T>,

@@ -2,7 +2,7 @@
 //!
 //! ADR 0058 has the method, and the choices that favour one side.
 
-mod client;
+pub(crate) mod client;
 mod phases;
 mod stack;
 mod system;

@@ -1,5 +1,7 @@
 //! Resource usage of an idle cluster.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use jaco_lab::site::PROBE_IMAGE;
 use serde_json::json;
@@ -23,23 +25,41 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
         "image": PROBE_IMAGE, "pull_policy": "never", "deploy": { "replicas": REPLICAS },
     });
     jaco.apply("rest", json!({ "web": web }), true)?;
-    jaco.settle()?;
-    let cpu = || jaco.pids().into_iter().map(cpu_seconds).collect::<Result<Vec<_>>>();
-    let (cpu_before, index) = (cpu()?, jaco.index()?);
-    sleep(bench.rest);
-    let entries = (jaco.index()? - index) as f64;
-    let used = cpu()?.into_iter().zip(cpu_before).map(|(after, before)| after - before);
-    let used = used.fold(0.0, f64::max);
-    let rss = jaco.pids().into_iter().map(rss_mb).collect::<Result<Vec<_>>>()?;
+    let usage = Usage::measure(&jaco, bench.rest)?;
     jaco.call(0, &["delete", "rest", "--yes"])?;
     let of = "3 nodes, 30 replicas";
     for (name, value, unit, most) in [
-        ("raft entries per idle minute", entries / bench.rest.as_secs_f64() * 60.0, "entries", 0.0),
-        ("idle memory, largest", rss.into_iter().fold(0.0, f64::max), "MB", 40.0),
-        ("idle cpu, largest", used / bench.rest.as_secs_f64() * 100.0, "% of a core", 1.0),
+        ("raft entries per idle minute", usage.entries_per_minute, "entries", 0.0),
+        ("idle memory, largest", usage.memory_mb, "MB", 40.0),
+        ("idle cpu, largest", usage.cpu_percent, "% of a core", 1.0),
     ] {
         let (name, goal) = (format!("{name}, {of}").into(), Goal::AtMost(most));
         reporter.record(&Figure { name, value, unit, peer: None, goal })?;
     }
     Ok(())
+}
+
+/// Memory and CPU time are those of the daemon that uses the most.
+pub(crate) struct Usage {
+    pub(crate) entries_per_minute: f64,
+    pub(crate) memory_mb: f64,
+    pub(crate) cpu_percent: f64,
+}
+
+impl Usage {
+    /// Waits until the cluster is idle, and then watches it for `time`.
+    pub(crate) fn measure(jaco: &Jaco, time: Duration) -> Result<Usage> {
+        jaco.settle()?;
+        let cpu = || jaco.pids().into_iter().map(cpu_seconds).collect::<Result<Vec<_>>>();
+        let (cpu_before, index) = (cpu()?, jaco.index()?);
+        sleep(time);
+        let entries = (jaco.index()? - index) as f64;
+        let used = cpu()?.into_iter().zip(cpu_before).map(|(after, before)| after - before);
+        let rss = jaco.pids().into_iter().map(rss_mb).collect::<Result<Vec<_>>>()?;
+        Ok(Usage {
+            entries_per_minute: entries / time.as_secs_f64() * 60.0,
+            memory_mb: rss.into_iter().fold(0.0, f64::max),
+            cpu_percent: used.fold(0.0, f64::max) / time.as_secs_f64() * 100.0,
+        })
+    }
 }

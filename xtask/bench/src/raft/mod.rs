@@ -6,7 +6,7 @@ mod alarms;
 mod failover;
 pub(crate) mod host_loss;
 mod http;
-mod idle;
+pub(crate) mod idle;
 pub(crate) mod jaco;
 pub(crate) mod members;
 mod overload;
