@@ -28,8 +28,7 @@ pub struct Figure {
 }
 
 impl Figure {
-    pub(crate) const COLUMNS: [&str; 7] =
-        ["figure", "JACO", "peer", "peer value", "ratio", "goal", "met"];
+    pub(crate) const COLUMNS: [&str; 5] = ["figure", "JACO", "peer", "peer value", "ratio"];
 
     /// Creates a figure without a peer.
     pub fn new(
@@ -67,14 +66,14 @@ impl Figure {
 
     /// Formats the figure as an aligned line for the terminal.
     pub fn summary(&self) -> String {
-        let [name, value, peer, _, ratio, ..] = self.cells();
+        let [name, value, peer, _, ratio] = self.cells();
         let met = self.is_met().map_or("", |met| if met { "met" } else { "missed" });
         let peer = if peer.is_empty() { peer } else { format!(" (against {peer})") };
         format!("{value:>18} {ratio:>8} {met:<6} {name}{peer}")
     }
 
     /// Returns the table cells in the order of `COLUMNS`.
-    pub(crate) fn cells(&self) -> [String; 7] {
+    pub(crate) fn cells(&self) -> [String; 5] {
         let quantity = |value| match self.unit {
             "" => format_number(value),
             "1/s" => format!("{}/s", format_number(value)),
@@ -88,8 +87,6 @@ impl Figure {
             self.peer.map_or("", |(name, _)| name).to_owned(),
             self.peer.map(|(_, value)| quantity(value)).unwrap_or_default(),
             ratio.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
-            self.goal_text().unwrap_or_default(),
-            self.is_met().map_or("", |met| if met { "yes" } else { "no" }).to_owned(),
         ]
     }
 

@@ -53,12 +53,12 @@ impl Section {
     }
 
     fn render(&self, stamp: &str) -> String {
-        let row = |cells: [&str; 7]| {
+        let row = |cells: [&str; 5]| {
             format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
         };
         let mut text = format!("`{}`\n\n{}\n\n{stamp}\n\n", self.command, self.method);
         text += &row(Figure::COLUMNS);
-        text += &row(["---"; 7]);
+        text += &row(["---"; 5]);
         for figure in &self.rows {
             text += &row(figure.cells().each_ref().map(String::as_str));
         }
@@ -148,9 +148,9 @@ mod tests {
         let figure = Figure::new("send", 3.0, "s", Goal::RatioAtMost(0.5));
         section.add(&Figure { peer: Some(("save | load", 4.0)), ..figure });
         let expected = "`cargo xtask bench images --jaco BIN --size 9`\n\nMethod.\n\nMachine.\n\n\
-            | figure | JACO | peer | peer value | ratio | goal | met |\n\
-            | --- | --- | --- | --- | --- | --- | --- |\n\
-            | send | 3 s | save \\| load | 4 s | 0.75 | <= 0.5 x peer | no |\n";
+            | figure | JACO | peer | peer value | ratio |\n\
+            | --- | --- | --- | --- | --- |\n\
+            | send | 3 s | save \\| load | 4 s | 0.75 |\n";
         assert_eq!(section.render("Machine."), expected);
     }
 }
