@@ -106,7 +106,7 @@ pub fn only_changed_layers_are_read(c: &Cluster, builder: usize, receiver: usize
         let read = bytes_read(host)? - before;
         ensure!((read >= LARGE_BYTES) == reads_base, "{read} bytes were read for the {version}");
         if reads_base && builder == receiver {
-            // The daemon has saved the image, and has the engine push it afterwards.
+            // The daemon has saved the image, and has the engine push it in the background.
             let records = c.node(builder).daemon_dir().join("content/layers");
             until("the record of the base", Duration::from_secs(120), || {
                 let is_done = has_large_record(&records) && !has_temporary_name(c, builder)?;

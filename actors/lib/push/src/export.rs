@@ -25,14 +25,6 @@ pub const SIZE_MIN: u64 = 32_000_000;
 /// The longest wait for the engine's first request. One that cannot connect fails at once.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The archive of an image.
-#[derive(Debug)]
-pub struct Exported {
-    pub chunks: Vec<ContentId>,
-    /// The next version is read whole too, unless [`record_layers`] has run by then.
-    pub is_saved: bool,
-}
-
 /// Returns the chunks of an archive of the image `id` in the engine at `socket`.
 ///
 /// The caller serves `store` meanwhile, until it closes. `records` is a directory for the chunk
@@ -50,26 +42,31 @@ pub async fn export(
 }
 
 /// Like [`export`], but uses `docker save` if the classic store would compress most of the image.
+///
+/// It calls `before_save` in that case, because the next version is read whole too unless
+/// [`record_layers`] has run by then.
 pub async fn export_or_save(
     socket: &Path,
     id: &str,
     records: &Path,
     store: mpsc::Sender<StoreRequest>,
-) -> io::Result<Exported> {
+    before_save: impl FnOnce(),
+) -> io::Result<Vec<ContentId>> {
     let export = Export::begin(socket, id, records, store).await?;
-    // A save can fail for the space of its temporary copy, which a push does not need.
-    if export.is_quicker_to_save().await?
-        && let Ok(chunks) = export.by_save().await
-    {
-        return Ok(Exported { chunks, is_saved: true });
+    if export.is_quicker_to_save().await? {
+        before_save();
+        // A save can fail for the space of its temporary copy, which a push does not need.
+        if let Ok(chunks) = export.by_save().await {
+            return Ok(chunks);
+        }
     }
-    Ok(Exported { chunks: export.by_push().await?, is_saved: false })
+    export.by_push().await
 }
 
 /// Has a saved image pushed, so that later pushes leave out its layers. The classic store offers to
 /// omit only a layer that it has pushed or pulled before.
 ///
-/// Nothing is stored: the save has given the same chunks, and a later export confirms them.
+/// Nothing is stored: the save gives the same chunks, and a later export confirms them.
 pub async fn record_layers(socket: &Path, id: &str, records: &Path) -> io::Result<()> {
     let (store, mut requests) = mpsc::channel(1);
     let discard = async {

@@ -5,7 +5,7 @@
 //! an archive for `docker load`. The command line and the daemon share this crate.
 //!
 //! The classic store compresses what it pushes, which takes five times as long as a save. The daemon
-//! therefore saves an image that is mostly new, and has it pushed when nobody waits for it.
+//! therefore saves an image that is mostly new, and has it pushed in the background.
 
 #![forbid(unsafe_code)]
 
@@ -21,4 +21,4 @@ mod save;
 mod tests;
 
 pub use blob::{Batch, StoreRequest};
-pub use export::{Exported, SIZE_MIN, export, export_or_save, record_layers};
+pub use export::{SIZE_MIN, export, export_or_save, record_layers};

@@ -41,7 +41,7 @@ pub struct Images {
     /// The archives of this engine's images, by image id. Held during an export, so that ten nodes
     /// that ask cause one.
     exports: Mutex<BTreeMap<String, ContentId>>,
-    /// Held during the push that follows a save, which takes a core of the host.
+    /// Held during the push that accompanies a save, which takes a core of the host.
     recording: Arc<Mutex<()>>,
     lookups: Mutex<Vec<resolve::Cached>>,
     /// The outcomes for the newest digest of each followed tag, so that a look-up repeats no pull.

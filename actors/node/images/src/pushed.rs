@@ -24,12 +24,10 @@ impl Images {
             .map(Ok)
             .try_for_each_concurrent(AT_ONCE, |request| self.serve_export(&owner, request))
             .boxed();
-        let export = jaco_push::export_or_save(engine.socket(), id, &records, sender);
-        let (exported, ()) = tokio::try_join!(export, serve)?;
-        if exported.is_saved {
-            self.record_layers_later(engine.socket().to_owned(), id.to_owned());
-        }
-        self.store.join_chunks(&owner, exported.chunks).await.map_err(io::Error::other)
+        let before_save = || self.start_recording(engine.socket().to_owned(), id.to_owned());
+        let export = jaco_push::export_or_save(engine.socket(), id, &records, sender, before_save);
+        let (chunks, ()) = tokio::try_join!(export, serve)?;
+        self.store.join_chunks(&owner, chunks).await.map_err(io::Error::other)
     }
 
     async fn serve_export(&self, owner: &ChunkOwner, request: StoreRequest) -> io::Result<()> {
@@ -47,8 +45,8 @@ impl Images {
         Ok(())
     }
 
-    /// Prepares the export of the image's next version, while the other nodes load this one.
-    fn record_layers_later(&self, socket: PathBuf, id: String) {
+    /// Prepares the export of the image's next version, while this one is saved and loaded.
+    fn start_recording(&self, socket: PathBuf, id: String) {
         let recording = self.recording.clone();
         let records = self.store.layer_records();
         let states = self.cluster.states();
