@@ -11,7 +11,6 @@
 //! | `session HOST` | sends each line of its input to a server, prints the rows, and ends at an error |
 //! | `fill ACCOUNTS` | adds the accounts to the server in this container |
 //! | `check` | runs the database's own check of the server in this container |
-//! | `follow DIR HOST` | runs a streaming replica of a server; only PostgreSQL |
 //! | `saturate SECONDS CLIENTS` | commits as fast as it can to the server in this container; only PostgreSQL |
 //! | `chore NAME` | performs a [`Chore`] in the server in this container; only PostgreSQL |
 //!

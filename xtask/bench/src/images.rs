@@ -22,13 +22,12 @@ const METHOD: &str = "An image of incompressible random bytes is built on one la
     later, because it also waits until the containers have stayed up for a second. Each transfer \
     method gets its own image. Traffic is the sum of the bytes sent by all hosts, and memory the \
     highest peak of one process.";
-const GROWTH_METHOD: &str = "The same with one receiving node, and an image of ten times the size. \
-    The changed layer has 10 MB in both.";
 
+/// One host builds the image, and the others receive it.
+const HOSTS: u8 = 4;
 /// Size of the changed layer in MB.
 const TOP: usize = 10;
 const CHANGES: usize = 3;
-const GROWTH: usize = 10;
 /// The pause before a transfer, in which the containers of the version before stop.
 const PAUSE: Duration = Duration::from_secs(2);
 
@@ -48,10 +47,6 @@ pub(crate) struct Images {
     /// leave out `docker save | ssh docker load`
     #[argh(switch)]
     no_save: bool,
-    /// compare with an image of ten times the size instead, on one node; needs 60 times the size
-    /// on disk
-    #[argh(switch)]
-    growth: bool,
     /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
@@ -65,10 +60,10 @@ type Costs = Vec<f64>;
 
 /// The name, the unit and the goal beside a registry.
 const FIGURES: [(&str, &str, Goal); 8] = [
-    ("new image", "s", Goal::RatioAtMost(1.2)),
+    ("new image", "s", Goal::RatioAtMost(1.1)),
     ("new image, on the wire", "MB", Goal::None),
     ("changed layer, right after the new image", "s", Goal::None),
-    ("changed layer", "s", Goal::RatioAtMost(1.2)),
+    ("changed layer", "s", Goal::RatioAtMost(1.0)),
     ("changed layer, on the wire", "MB", Goal::None),
     ("changed layer, until the command ends", "s", Goal::None),
     ("client memory", "MB", Goal::None),
@@ -79,26 +74,20 @@ impl Images {
     pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
         ensure!(!(self.containerd && self.laptop), "hosts with Docker Engine 28.5 have no SSH");
         let mut reporter = Reporter::new("images", self.json.clone(), write)?;
-        if self.growth {
-            self.compare_sizes(&mut reporter)?;
-        } else {
-            self.compare_methods(&mut reporter)?;
-        }
-        let variants =
-            [(self.containerd, "containerd"), (self.laptop, "laptop"), (self.growth, "growth")];
+        self.compare_methods(&mut reporter)?;
+        let variants = [(self.containerd, "containerd"), (self.laptop, "laptop")];
         let chosen = variants.iter().filter(|(is_chosen, _)| *is_chosen);
         let part: Vec<_> = chosen.map(|(_, name)| *name).collect();
-        reporter
-            .finish_variant(&part.join(", "), if self.growth { GROWTH_METHOD } else { METHOD })?;
+        reporter.finish_variant(&part.join(", "), METHOD)?;
         Ok(ExitCode::SUCCESS)
     }
 
     fn compare_methods(&self, reporter: &mut Reporter) -> Result<()> {
-        self.on_hosts(4, |jaco, hosts| {
+        self.on_hosts(|jaco, hosts| {
             let piped =
                 if self.no_save || self.containerd { Vec::new() } else { self.by_ssh(hosts)? };
             let pulled = self.by_registry(hosts)?;
-            let own = self.by_jaco(jaco, hosts, self.size)?;
+            let own = self.by_jaco(jaco, hosts)?;
             for (index, (name, unit, goal)) in FIGURES.into_iter().enumerate() {
                 let peer = pulled.get(index).map(|value| ("push and pull", *value));
                 let figure = Figure { name: name.into(), value: own[index], unit, peer, goal };
@@ -112,32 +101,9 @@ impl Images {
         })
     }
 
-    fn compare_sizes(&self, reporter: &mut Reporter) -> Result<()> {
-        let mut costs = Vec::new();
-        for size in [self.size, self.size * GROWTH] {
-            self.on_hosts(2, |jaco, hosts| {
-                self.by_jaco(jaco, hosts, size).map(|cost| costs.push(cost))
-            })?;
-        }
-        for (index, (name, unit, _)) in FIGURES.into_iter().enumerate() {
-            reporter.record(&Figure {
-                name: format!("{} MB: {name}", self.size * GROWTH).into(),
-                value: costs[1][index],
-                unit,
-                peer: Some(("a tenth of the size", costs[0][index])),
-                goal: Goal::RatioAtMost(GROWTH as f64),
-            })?;
-        }
-        Ok(())
-    }
-
     /// Runs `measure` on a new lab whose first host has a registry that all engines trust.
-    fn on_hosts(
-        &self,
-        count: u8,
-        measure: impl FnOnce(&Path, &[Host]) -> Result<()>,
-    ) -> Result<()> {
-        on_lab("bench-images", self.jaco.clone(), count, |jaco, hosts| {
+    fn on_hosts(&self, measure: impl FnOnce(&Path, &[Host]) -> Result<()>) -> Result<()> {
+        on_lab("bench-images", self.jaco.clone(), HOSTS, |jaco, hosts| {
             // First, because another engine's release hides the machine's programs.
             let _registry = Server::registry(&hosts[0])?;
             let mut settings = json!({ "insecure-registries": [registry_address(hosts)] });
@@ -151,7 +117,7 @@ impl Images {
         })
     }
 
-    fn by_jaco(&self, binary: &Path, hosts: &[Host], size: usize) -> Result<Costs> {
+    fn by_jaco(&self, binary: &Path, hosts: &[Host]) -> Result<Costs> {
         let mut laptop = None;
         if self.laptop {
             ensure_ssh_tools()?;
@@ -169,7 +135,7 @@ impl Images {
         apply.args(["--quiet", "apply"]).arg(write_project(&hosts[0], "sent")?);
         jaco.pids().into_iter().try_for_each(reset_peak)?;
         let mut client_mb = 0_f64;
-        let mut costs = measure(hosts, "sent", size, |_| {
+        let mut costs = measure(hosts, "sent", self.size, |_| {
             client_mb = client_mb.max(cost_of(&mut apply)?.memory_mb);
             Ok(())
         })?;
@@ -329,7 +295,7 @@ fn bytes_sent(hosts: &[Host]) -> Result<f64> {
     hosts.iter().map(of).sum()
 }
 
-pub(crate) fn random(megabytes: usize) -> Result<Vec<u8>> {
+fn random(megabytes: usize) -> Result<Vec<u8>> {
     let mut bytes = vec![0; megabytes * 1_000_000];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(bytes)

@@ -10,17 +10,11 @@
     reason = "a command line tool's output is its product"
 )]
 
-mod access;
 mod bare;
 mod cluster;
 mod compare;
-mod dashboard;
-mod entry;
-mod follow;
 mod images;
 mod ingress;
-mod inside;
-mod logs;
 mod measure;
 mod mesh;
 mod netns;
@@ -58,21 +52,12 @@ struct Bench {
 #[argh(subcommand)]
 enum Suite {
     SingleNode(single_node::SingleNode),
-    Access(access::Access),
     Cluster(cluster::Cluster),
     Compare(compare::Compare),
-    Dashboard(dashboard::Dashboard),
-    Entry(entry::Entry),
-    Files(access::Files),
-    Follow(follow::Follow),
     Images(images::Images),
     Ingress(ingress::Ingress),
-    IngressHost(ingress::ProxyProcess),
-    Inside(inside::Inside),
-    Logs(logs::Logs),
     Mesh(mesh::Mesh),
     Raft(raft::Raft),
-    Recovery(raft::recovery::Recovery),
     Scheduling(scheduling::Scheduling),
     Volumes(volumes::Volumes),
 }
@@ -91,21 +76,12 @@ fn run(Bench { write, suite }: Bench) -> Result<ExitCode> {
     }
     match suite {
         Suite::SingleNode(suite) => suite.run(write),
-        Suite::Access(suite) => suite.run(write),
         Suite::Cluster(suite) => suite.run(write),
         Suite::Compare(suite) => suite.run(write),
-        Suite::Dashboard(suite) => suite.run(write),
-        Suite::Entry(suite) => suite.run(write),
-        Suite::Files(suite) => suite.run(write),
-        Suite::Follow(suite) => suite.run(write),
         Suite::Images(suite) => suite.run(write),
         Suite::Ingress(suite) => suite.run(write),
-        Suite::IngressHost(suite) => suite.run(),
-        Suite::Inside(suite) => suite.run(write),
-        Suite::Logs(suite) => suite.run(write),
         Suite::Mesh(suite) => suite.run(write),
         Suite::Raft(suite) => suite.run(write),
-        Suite::Recovery(suite) => suite.run(write),
         Suite::Scheduling(suite) => suite.run(write),
         Suite::Volumes(suite) => suite.run(write),
     }

@@ -1,8 +1,6 @@
 //! Timers, percentiles and process statistics from /proc.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -113,11 +111,6 @@ pub(crate) fn rss_mb(pid: u32) -> Result<f64> {
     memory_mb(pid, "VmRSS")
 }
 
-/// Like [`rss_mb`], without the pages of files such as the program itself.
-pub(crate) fn anonymous_mb(pid: u32) -> Result<f64> {
-    memory_mb(pid, "RssAnon")
-}
-
 /// Peak resident memory since the process started or since [`reset_peak`], in MB.
 pub(crate) fn peak_rss_mb(pid: u32) -> Result<f64> {
     memory_mb(pid, "VmHWM")
@@ -126,16 +119,6 @@ pub(crate) fn peak_rss_mb(pid: u32) -> Result<f64> {
 /// Resets `VmHWM`; see `clear_refs` in proc(5).
 pub(crate) fn reset_peak(pid: u32) -> Result<()> {
     fs::write(format!("/proc/{pid}/clear_refs"), "5").context("clear_refs")
-}
-
-/// Lets a process allocate only the difference between its resident memory and `total_mb`.
-pub(crate) fn cap_memory(pid: u32, total_mb: f64) -> Result<()> {
-    let bytes = (memory_mb(pid, "VmData")? + total_mb - rss_mb(pid)?) * 1e6;
-    let arguments = [format!("--pid={pid}"), format!("--data={bytes:.0}")];
-    // The user of a process may lower its limits without any capability.
-    let owner = fs::metadata(format!("/proc/{pid}"))?;
-    let mut prlimit = Command::new("prlimit");
-    jaco_lab::site::output(prlimit.uid(owner.uid()).gid(owner.gid()).args(arguments)).map(drop)
 }
 
 /// Proportional set size in MB: a page counts in equal parts for the processes that share it.

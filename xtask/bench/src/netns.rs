@@ -105,12 +105,6 @@ impl ChildGuard {
     }
 }
 
-impl From<Child> for ChildGuard {
-    fn from(child: Child) -> ChildGuard {
-        ChildGuard(child)
-    }
-}
-
 impl Drop for ChildGuard {
     fn drop(&mut self) {
         // The process may have exited already.

@@ -129,10 +129,10 @@ mod tests {
 
     #[test]
     fn the_command_of_a_section_selects_only_its_part() {
-        let args = "raft --part pair --losses 5 --part loss".split(' ').map(str::to_owned);
+        let args = "raft --part rest --losses 5 --part hosts".split(' ').map(str::to_owned);
         assert_eq!(
-            args_for_part(args, Some("loss")).join(" "),
-            "bench raft --losses 5 --part loss"
+            args_for_part(args, Some("hosts")).join(" "),
+            "bench raft --losses 5 --part hosts"
         );
     }
 }

@@ -4,7 +4,6 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use jaco_lab::{Host, Lab, until};
@@ -23,14 +22,13 @@ pub struct Provider {
 /// A call of a [`Provider`]'s program.
 #[derive(Clone, Debug)]
 pub struct Call {
-    pub began_at: SystemTime,
     pub address: String,
     pub host: String,
 }
 
 const PROGRAM: &str = r#"#!/bin/sh
 cd "$1"
-echo "$(date +%s%N) $2 $3" >>calls
+echo "$2 $3" >>calls
 if [ -e "blocked-$3" ]; then
     echo "the server $3 is locked" >&2
     exit 1
@@ -84,7 +82,6 @@ impl Provider {
 impl Call {
     fn parse(line: &str) -> Option<Call> {
         let mut words = line.split(' ');
-        let began_at = UNIX_EPOCH + Duration::from_nanos(words.next()?.parse().ok()?);
-        Some(Call { began_at, address: words.next()?.to_owned(), host: words.next()?.to_owned() })
+        Some(Call { address: words.next()?.to_owned(), host: words.next()?.to_owned() })
     }
 }

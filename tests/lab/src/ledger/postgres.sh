@@ -32,11 +32,6 @@ SQL
     # With the default limit, the log of `fill` would be as large as the tables.
     exec $as postgres -D "$2" -h '*' -k $PGHOST -p "$PORT" -c max_wal_size="${MAX_WAL_SIZE:-128MB}" -c checkpoint_warning=0
     ;;
-follow)
-    chown 999:999 /data /var/run/postgresql
-    $as pg_basebackup --host="$3" --port="$PORT" --pgdata="$2" --checkpoint=fast --no-manifest --write-recovery-conf
-    exec $as postgres -D "$2" -p "$PORT" -c wal_receiver_create_temp_slot=on
-    ;;
 session)
     exec $sql --host="$2" --port="$PORT"
     ;;

@@ -31,7 +31,7 @@ const FEW_REQUESTS: u32 = 5;
 const MANY_REQUESTS: u32 = 45;
 
 pub(super) fn measure(testbed: &Testbed, reporter: &mut Reporter) -> Result<()> {
-    let process = testbed.node.as_ref().context("no node")?.proxy;
+    let process = testbed.node.proxy;
     let _serving = Proxy::Jaco.start(testbed)?;
     let proxy = find_thread(process, PROXY_THREAD)?;
     // A step is quickest on the proxy's CPU. A thread of its own keeps later parts unpinned.

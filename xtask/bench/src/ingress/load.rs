@@ -9,7 +9,6 @@ use anyhow::{Context, Result, ensure};
 
 use super::proxies::{NAME, Proxy};
 use super::testbed::{Testbed, write};
-use crate::measure::percentile;
 
 /// Concurrent requests: connections, or connections times streams for HTTP/2.
 const CLIENTS: usize = 64;
@@ -60,14 +59,12 @@ pub(crate) struct Rate {
     pub(crate) per_second: f64,
 }
 
-/// Measures throughput with closed-loop clients. `script` is a wrk script that generates the
-/// requests, or empty.
+/// Measures throughput with closed-loop clients.
 pub(super) fn measure_throughput(
     testbed: &Testbed,
     proxy: Proxy,
     protocol: HttpProtocol,
     length: Duration,
-    script: &str,
 ) -> Result<Rate> {
     let seconds = length.as_secs();
     if protocol == HttpProtocol::Http2 {
@@ -78,25 +75,25 @@ pub(super) fn measure_throughput(
     }
     let mut command = testbed.programs.wrk.command();
     command.args(["-t1", &format!("-c{CLIENTS}"), &format!("-d{seconds}s")]);
-    command.arg("-s").arg(write(&testbed.directory, "wrk.lua", &[WRK_RESOLVE, script].concat())?);
+    command.arg("-s").arg(write(&testbed.directory, "wrk.lua", WRK_RESOLVE)?);
     command.arg(protocol.url(proxy));
     parse_wrk(&testbed.output(command)?)
 }
 
-/// Measures latencies and failures at a fixed rate that all proxies can sustain.
+/// Measures latencies at a fixed rate that all proxies can sustain.
 pub(super) fn measure_latency(
     testbed: &Testbed,
     proxy: Proxy,
     protocol: HttpProtocol,
     length: Duration,
-) -> Result<Latencies> {
+) -> Result<Vec<Duration>> {
     let log = testbed.directory.join("times");
     // h2load appends to an existing log.
     let _absent = fs::remove_file(&log);
     let output = testbed.output(fixed_rate_command(testbed, proxy, protocol, length, &log))?;
     let rate = parse_h2load(&output)?;
     ensure!(rate.requests > 0.0, "no request got a response");
-    Latencies::read(&log)
+    parse_latencies(&fs::read_to_string(log).context("h2load wrote no log")?)
 }
 
 /// Sends requests to JACO's proxy in turn, on one connection.
@@ -108,7 +105,7 @@ pub(super) fn send_requests(testbed: &Testbed, protocol: HttpProtocol, count: u3
 }
 
 /// Builds the h2load command for a fixed request rate.
-pub(super) fn fixed_rate_command(
+fn fixed_rate_command(
     testbed: &Testbed,
     proxy: Proxy,
     protocol: HttpProtocol,
@@ -133,55 +130,15 @@ fn h2load(testbed: &Testbed, protocol: HttpProtocol) -> Command {
     command
 }
 
-/// Builds a command whose connections send one request and then stay idle. They open slowly,
-/// because the buffers of a connection burst would count as idle memory.
-pub(super) fn idle_command(
-    testbed: &Testbed,
-    proxy: Proxy,
-    protocol: HttpProtocol,
-    clients: usize,
-) -> Command {
-    let mut command = h2load(testbed, protocol);
-    command.args(["-c", &clients.to_string(), "-n", &(2 * clients).to_string()]);
-    command.args(["-r", "10", "--rate-period", "10ms", "--rps", "0.01"]);
-    command.arg(protocol.url(proxy));
-    command
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Latencies {
-    took: Vec<Duration>,
-    pub(super) failed: usize,
-}
-
-impl Latencies {
-    /// Reads a log file of h2load.
-    pub(super) fn read(log: &Path) -> Result<Latencies> {
-        Latencies::parse(&fs::read_to_string(log).context("h2load wrote no log")?)
+/// Parses a log file of h2load, whose third column has microseconds.
+fn parse_latencies(log: &str) -> Result<Vec<Duration>> {
+    let mut latencies = Vec::new();
+    for line in log.lines() {
+        let micros = line.split('\t').nth(2).context("no time")?;
+        latencies.push(Duration::from_micros(micros.parse()?));
     }
-
-    fn parse(text: &str) -> Result<Latencies> {
-        let mut times = Latencies::default();
-        for line in text.lines() {
-            let mut words = line.split('\t');
-            let (status, micros) = (words.nth(1), words.next());
-            let status: i32 = status.context("no status")?.parse()?;
-            times.took.push(Duration::from_micros(micros.context("no time")?.parse()?));
-            if status != 200 {
-                times.failed += 1;
-            }
-        }
-        ensure!(!times.took.is_empty(), "no request got a response");
-        Ok(times)
-    }
-
-    pub(super) fn p99(&mut self) -> Duration {
-        percentile(&mut self.took, 0.99)
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.took.len()
-    }
+    ensure!(!latencies.is_empty(), "no request got a response");
+    Ok(latencies)
 }
 
 /// Parses the number after `pattern` if that ends with a colon, otherwise the number before it.
@@ -240,10 +197,9 @@ mod tests {
     }
 
     #[test]
-    fn a_log_yields_latencies_and_failures() {
-        let mut times = Latencies::parse("1\t200\t1500\n2\t502\t500\n").unwrap();
-        assert_eq!((times.len(), times.failed), (2, 1));
-        assert_eq!(times.p99(), Duration::from_micros(1_500));
-        assert!(Latencies::parse("").is_err());
+    fn a_log_yields_latencies() {
+        let latencies = parse_latencies("1\t200\t1500\n2\t200\t500\n").unwrap();
+        assert_eq!(latencies, [1_500, 500].map(Duration::from_micros));
+        assert!(parse_latencies("").is_err());
     }
 }

@@ -10,7 +10,7 @@ use jaco_lab::Host;
 use jaco_lab::site::PROBE_IMAGE;
 use serde_json::{Value, json};
 
-use super::proxies::{ECHO, NAME, Proxy, SERVICE, SOURCE};
+use super::proxies::{NAME, SERVICE};
 use super::testbed::{MEASURED_CPU, Node, Testbed, prepare};
 use crate::netns::Netns;
 use crate::on_lab;
@@ -32,18 +32,15 @@ pub(super) fn on_node(
         let daemon = *cluster.pids().first().context("no daemon")?;
         // The daemon of an earlier release serves the routes itself.
         let proxy = host.proxies().pop().unwrap_or(daemon);
-        measure(&Testbed::start(netns, Some(inspect(host, proxy)?), directory)?)
+        measure(&Testbed::start(netns, inspect(host, proxy)?, directory)?)
     })
 }
 
 fn compose(directory: &Path) -> Value {
-    let ports = [(Proxy::Jaco.source(), SOURCE), (Proxy::Jaco.echo(), ECHO)];
-    let ports = ports.map(|(published, target)| format!("{published}:{target}"));
     // The route's port opens only after the apply, which a server on another port would fail.
     let web = json!({
         "image": PROBE_IMAGE,
         "pull_policy": "never",
-        "ports": ports,
         "environment": { "PROBE_HTTP_ADDRESS": "127.0.0.1" },
         "x-jaco": { "start_limit": "10s" },
     });

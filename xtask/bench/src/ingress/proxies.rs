@@ -8,17 +8,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::testbed::{JacoProxy, Process, Testbed, write};
+use super::testbed::{Process, Testbed, write};
 use jaco_lab::Program;
 
 /// The hostname in requests.
 pub(super) const NAME: &str = "bench.test";
-/// Ports of the HTTP upstream, the bulk data server and the echo server.
+/// The port of the upstream.
 pub(super) const SERVICE: u16 = 9000;
-pub(super) const SOURCE: u16 = 9001;
-pub(super) const ECHO: u16 = 9002;
-/// Paths per host in large route tables.
-pub(super) const PATHS: usize = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proxy {
@@ -53,28 +49,11 @@ impl Proxy {
         443 + self.number()
     }
 
-    /// Returns the published port of the bulk data server.
-    pub(super) fn source(self) -> u16 {
-        7_100 + self.number()
-    }
-
-    /// Returns the published port of the echo server.
-    pub(super) fn echo(self) -> u16 {
-        7_110 + self.number()
-    }
-
     /// Starts the proxy and waits until it listens.
     pub(super) fn start(self, testbed: &Testbed) -> Result<RunningProxy> {
         let process = match self {
-            Proxy::Jaco => match &testbed.node {
-                Some(node) => RunningProxy::OfNode(node.proxy),
-                None => RunningProxy::JacoProxy(JacoProxy::start(testbed)?),
-            },
-            Proxy::Nginx => RunningProxy::Peer(testbed.start_measured(nginx(
-                testbed,
-                false,
-                &Routes::default(),
-            )?)?),
+            Proxy::Jaco => RunningProxy::OfNode(testbed.node.proxy),
+            Proxy::Nginx => RunningProxy::Peer(testbed.start_measured(nginx(testbed)?)?),
             Proxy::Haproxy => RunningProxy::Peer(testbed.start_measured(haproxy(testbed)?)?),
             Proxy::Caddy => RunningProxy::Peer(testbed.start_measured(caddy(testbed)?)?),
         };
@@ -87,7 +66,6 @@ impl Proxy {
 pub(super) enum RunningProxy {
     /// The pid of a node's proxy, which runs as long as its testbed.
     OfNode(u32),
-    JacoProxy(JacoProxy),
     Peer(Process),
 }
 
@@ -95,7 +73,6 @@ impl RunningProxy {
     pub(super) fn pid(&self) -> u32 {
         match self {
             RunningProxy::OfNode(pid) => *pid,
-            RunningProxy::JacoProxy(ours) => ours.started.pid,
             RunningProxy::Peer(started) => started.pid,
         }
     }
@@ -104,7 +81,6 @@ impl RunningProxy {
     pub(super) fn check(&mut self) -> Result<()> {
         match self {
             RunningProxy::OfNode(_) => Ok(()),
-            RunningProxy::JacoProxy(ours) => ours.started.check(),
             RunningProxy::Peer(started) => started.check(),
         }
     }
@@ -112,7 +88,7 @@ impl RunningProxy {
 
 /// The third-party proxies and load generators.
 pub(super) struct Programs {
-    pub(super) nginx: Program,
+    nginx: Program,
     haproxy: Program,
     caddy: Program,
     pub(super) wrk: Program,
@@ -132,22 +108,14 @@ impl Programs {
 }
 
 /// Writes an nginx configuration and returns its command. `name` separates the files of instances.
-fn nginx_with(
-    program: &Program,
-    directory: &Path,
-    name: &str,
-    is_reloading: bool,
-    servers: &str,
-) -> Result<Command> {
-    // Reloading needs a master process. Without one, a single pid has all the CPU time and memory.
-    let processes = if is_reloading { "on" } else { "off" };
+fn nginx_with(program: &Program, directory: &Path, name: &str, servers: &str) -> Result<Command> {
+    // Without a master process, a single pid has all the CPU time and memory.
     let text = format!(
-        "daemon off; master_process {processes}; worker_processes 1; user root;
+        "daemon off; master_process off; worker_processes 1; user root;
 pid {name}.pid; error_log stderr error; worker_rlimit_nofile 16384;
 events {{ worker_connections 8192; }}
 http {{
   access_log off; tcp_nodelay on; keepalive_timeout 75; keepalive_requests 1000000000;
-  server_names_hash_max_size 16384; server_names_hash_bucket_size 128;
   client_body_temp_path {name}-b; proxy_temp_path {name}-p; fastcgi_temp_path {name}-f;
   uwsgi_temp_path {name}-u; scgi_temp_path {name}-s;
   {servers}
@@ -166,7 +134,7 @@ pub(super) fn service(programs: &Programs, directory: &Path) -> Result<Command> 
         "server {{ listen {SERVICE} backlog=1024; location / {{ return 200 \
          'an answer of some forty bytes, no more.\\n'; }} location = /status {{ stub_status; }} }}"
     );
-    nginx_with(&programs.nginx, directory, "service", false, &servers)
+    nginx_with(&programs.nginx, directory, "service", &servers)
 }
 
 /// Returns the number of requests that the upstream has received. Runs in the upstream's namespace.
@@ -178,32 +146,8 @@ pub(super) fn service_requests() -> Result<f64> {
     Ok(counts.and_then(|counts| counts.split_whitespace().nth(2)).context("no status")?.parse()?)
 }
 
-/// Additional nginx routes, on the default host and on other hosts.
-#[derive(Default)]
-pub(super) struct Routes {
-    here: String,
-    elsewhere: String,
-}
-
-impl Routes {
-    /// Generates about `count` routes, and the route `/fresh-{fresh}` that identifies this version.
-    pub(super) fn new(count: usize, fresh: u64) -> Routes {
-        let here = format!("location /fresh-{fresh} {{ return 302 /; }}");
-        let listen = Proxy::Nginx.http();
-        let paths: String = (0..PATHS)
-            .map(|path| format!("location {}/ {{ proxy_pass http://web; }} ", path_name(path)))
-            .collect();
-        let host = |number| {
-            let name = host_name(number);
-            format!("server {{ listen 127.0.0.1:{listen}; server_name {name}; {paths} }}\n")
-        };
-        Routes { here, elsewhere: (1..count / PATHS).map(host).collect() }
-    }
-}
-
 /// Configures nginx as a proxy.
-pub(super) fn nginx(testbed: &Testbed, is_reloading: bool, routes: &Routes) -> Result<Command> {
-    let Routes { here, elsewhere } = routes;
+fn nginx(testbed: &Testbed) -> Result<Command> {
     let (http, https, upstream) = (Proxy::Nginx.http(), Proxy::Nginx.https(), testbed.upstream());
     let servers = format!(
         "proxy_http_version 1.1; proxy_set_header Connection ''; proxy_set_header Host $host;
@@ -216,25 +160,14 @@ pub(super) fn nginx(testbed: &Testbed, is_reloading: bool, routes: &Routes) -> R
     server_name {NAME}; ssl_certificate chain.pem; ssl_certificate_key key.pem;
     ssl_protocols TLSv1.2 TLSv1.3;
     location / {{ proxy_pass http://web; }}
-    {here}
-  }}
-  {elsewhere}"
+  }}"
     );
-    nginx_with(&testbed.programs.nginx, &testbed.directory, "nginx", is_reloading, &servers)
-}
-
-pub(super) fn host_name(number: usize) -> String {
-    format!("h{number}.bench.test")
-}
-
-/// Path 0 is the catch-all.
-pub(super) fn path_name(number: usize) -> String {
-    if number == 0 { String::new() } else { format!("/p{number}") }
+    nginx_with(&testbed.programs.nginx, &testbed.directory, "nginx", &servers)
 }
 
 fn haproxy(testbed: &Testbed) -> Result<Command> {
-    let (of, upstream) = (Proxy::Haproxy, testbed.upstream());
-    let (http, https, source, echo) = (of.http(), of.https(), of.source(), of.echo());
+    let (http, https) = (Proxy::Haproxy.http(), Proxy::Haproxy.https());
+    let upstream = testbed.upstream();
     let text = format!(
         "global
   nbthread 1
@@ -255,14 +188,6 @@ backend web
   mode http
   http-reuse always
   server one {upstream}:{SERVICE}
-listen source
-  mode tcp
-  bind 127.0.0.1:{source}
-  server one {upstream}:{SOURCE}
-listen echo
-  mode tcp
-  bind 127.0.0.1:{echo}
-  server one {upstream}:{ECHO}
 "
     );
     write(&testbed.directory, "haproxy.cfg", &text)?;

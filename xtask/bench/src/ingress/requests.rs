@@ -1,4 +1,4 @@
-//! Request throughput, CPU time and latency, and throughput with many routes.
+//! Request throughput, CPU time and latency.
 
 use std::thread;
 use std::time::Duration;
@@ -7,9 +7,9 @@ use anyhow::{Result, anyhow};
 
 use super::RunOptions;
 use super::load::{HttpProtocol, measure_latency, measure_throughput};
-use super::proxies::{NAME, PATHS, Proxy, RunningProxy, host_name, path_name, service_requests};
-use super::testbed::{JacoProxy, Testbed};
-use crate::measure::{cpu_seconds, median, ms, sleep, stopwatch};
+use super::proxies::{Proxy, RunningProxy, service_requests};
+use super::testbed::Testbed;
+use crate::measure::{cpu_seconds, median, ms, percentile, sleep, stopwatch};
 use crate::{Figure, Goal, Reporter};
 
 pub(super) const METHOD: &str = "The proxy of the released binary and the other proxies take \
@@ -18,13 +18,6 @@ pub(super) const METHOD: &str = "The proxy of the released binary and the other 
     of the whole process are measured with 64 concurrent requests on established connections (wrk; \
     h2load for HTTP/2), latency with h2load at a fixed rate. Figures are medians of the rounds; \
     Caddy runs one round.";
-
-pub(super) const ROUTES_METHOD: &str = "wrk cycles through 1,000 hosts with 10 paths and one \
-    service each, on 64 connections. The baseline sends the same paths to one route. The proxy \
-    has one CPU. Figures are medians of alternating rounds.";
-
-/// Number of routes in a large cluster.
-pub(super) const MANY_ROUTES: usize = 10_000;
 
 /// Unmeasured time of each load. It excludes the TLS handshakes, whose cost differs widely.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -78,8 +71,7 @@ fn measure_round(
         Ok((testbed.run_in_replica(service_requests)?, cpu_seconds(process.pid())?, clock()))
     };
     let (before, after) = thread::scope(|scope| -> Result<_> {
-        let load =
-            scope.spawn(|| measure_throughput(testbed, proxy, protocol, length + MARGIN, ""));
+        let load = scope.spawn(|| measure_throughput(testbed, proxy, protocol, length + MARGIN));
         sleep(MARGIN * 3 / 4);
         let before = read()?;
         sleep(length);
@@ -92,7 +84,7 @@ fn measure_round(
     samples.per_second.push(requests / (after.2 - before.2).as_secs_f64());
     samples.micros_each.push((after.1 - before.1) * 1e6 / requests);
     let mut times = measure_latency(testbed, proxy, protocol, length)?;
-    samples.p99.push(ms(times.p99()));
+    samples.p99.push(ms(percentile(&mut times, 0.99)));
     Ok(())
 }
 
@@ -124,45 +116,4 @@ fn report(
         reporter.record(&Figure { name, value, unit, peer: Some((peer.name(), other)), goal })?;
     }
     Ok(())
-}
-
-pub(super) fn measure_routes(
-    testbed: &Testbed,
-    options: RunOptions,
-    reporter: &mut Reporter,
-) -> Result<()> {
-    let mut ours = JacoProxy::start(testbed)?;
-    testbed.wait_for(Proxy::Jaco.http())?;
-    let (one, many) = (script(|_| NAME.to_owned()), script(host_name));
-    let (mut one_route, mut many_routes) = (Vec::new(), Vec::new());
-    for _ in 0..options.rounds {
-        for (routes, script, samples) in
-            [(1, &one, &mut one_route), (MANY_ROUTES, &many, &mut many_routes)]
-        {
-            ours.send(&format!("routes {routes}"))?;
-            let protocol = HttpProtocol::Http1;
-            let rate = measure_throughput(testbed, Proxy::Jaco, protocol, options.length, script)?;
-            samples.push(rate.per_second);
-        }
-    }
-    reporter.record(&Figure {
-        name: "HTTP/1.1: requests with 10,000 routes of 1,000 hosts".into(),
-        value: median(&mut many_routes),
-        unit: "1/s",
-        peer: Some(("one route", median(&mut one_route))),
-        goal: Goal::RatioAtLeast(0.95),
-    })
-}
-
-/// Generates a wrk script that cycles through a thousand hosts with varying paths.
-fn script(host: impl Fn(usize) -> String) -> String {
-    let mut text = "local all = {}\n".to_owned();
-    for number in 1..MANY_ROUTES / PATHS {
-        let (host, path) = (host(number), path_name(number % PATHS));
-        text.push_str(&format!(
-            "all[{number}] = 'GET {path}/x HTTP/1.1\\r\\nHost: {host}\\r\\n\\r\\n'\n"
-        ));
-    }
-    text.push_str("local i = 0\nfunction request() i = i % #all + 1 return all[i] end\n");
-    text
 }

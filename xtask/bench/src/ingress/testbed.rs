@@ -1,10 +1,9 @@
 //! The environment shared by all proxies: a namespace, CPU pinning, a certificate and an upstream.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -24,12 +23,11 @@ const FILES: u64 = 16_384;
 
 /// Dropping the testbed stops the upstream.
 pub(super) struct Testbed {
-    pub(super) netns: Netns,
+    netns: Netns,
     pub(super) programs: Programs,
     /// Holds configuration files and program output.
     pub(super) directory: PathBuf,
-    /// `None` if the upstream shares `netns`, and JACO's proxy is linked into this program.
-    pub(super) node: Option<Node>,
+    pub(super) node: Node,
     _service: Process,
 }
 
@@ -55,33 +53,27 @@ impl Process {
 }
 
 impl Testbed {
-    /// Creates a namespace for the proxies and the upstream.
-    pub(super) fn linked() -> Result<Testbed> {
-        Testbed::start(Netns::new()?, None, prepare()?)
-    }
-
     /// Starts the upstream. `directory` is the result of [`prepare`].
-    pub(super) fn start(netns: Netns, node: Option<Node>, directory: PathBuf) -> Result<Testbed> {
+    pub(super) fn start(netns: Netns, node: Node, directory: PathBuf) -> Result<Testbed> {
         // Tens of thousands of connections each need a local port.
         netns.sysctl("ipv4/ip_local_port_range", "10000 65000")?;
         netns.sysctl("ipv4/tcp_tw_reuse", "1")?;
         let programs = Programs::fetch()?;
         let command = proxies::service(&programs, &directory)?;
-        let upstream = node.as_ref().map_or(&netns, |node| &node.replica);
-        let service = start(upstream, OTHER_CPU, command)?;
-        wait_for(upstream, proxies::SERVICE)?;
+        let service = start(&node.replica, OTHER_CPU, command)?;
+        wait_for(&node.replica, proxies::SERVICE)?;
         Ok(Testbed { netns, programs, directory, node, _service: service })
     }
 
     /// Returns the address at which the proxies reach the upstream.
     pub(super) fn upstream(&self) -> Ipv4Addr {
-        self.node.as_ref().map_or(Ipv4Addr::LOCALHOST, |node| node.address)
+        self.node.address
     }
 
     /// Runs `job` in the namespace of the replica, on the other CPU.
     pub(super) fn run_in_replica<T: Send + 'static>(&self, job: fn() -> Result<T>) -> Result<T> {
         // The start of the upstream has pinned this thread.
-        self.node.as_ref().context("no replica")?.replica.run(job)
+        self.node.replica.run(job)
     }
 
     /// Starts a program on the measured CPU.
@@ -89,13 +81,8 @@ impl Testbed {
         start(&self.netns, MEASURED_CPU, command)
     }
 
-    /// Starts a program on the other CPU.
-    pub(super) fn start_unmeasured(&self, command: Command) -> Result<Process> {
-        start(&self.netns, OTHER_CPU, command)
-    }
-
     /// Runs `job` in the namespace, on the other CPU.
-    pub(super) fn run<T: Send + 'static>(
+    fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
@@ -150,7 +137,7 @@ fn start(netns: &Netns, processor: usize, command: Command) -> Result<Process> {
 }
 
 /// Wraps a command in a PID namespace that is killed when this task exits.
-pub(super) fn in_pid_namespace(command: &Command) -> Command {
+fn in_pid_namespace(command: &Command) -> Command {
     let mut unshare = Command::new("setpriv");
     unshare.args(["--pdeathsig", "KILL", "unshare", "--pid", "--fork", "--kill-child"]);
     let mut wrapper = wrapped(unshare, command);
@@ -159,7 +146,7 @@ pub(super) fn in_pid_namespace(command: &Command) -> Command {
 }
 
 /// Returns the pid of any child of `parent`.
-pub(super) fn child_of(parent: u32) -> Option<u32> {
+fn child_of(parent: u32) -> Option<u32> {
     let parent = parent.to_string();
     let processes = fs::read_dir("/proc").ok()?.flatten();
     processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(|pid: &u32| {
@@ -167,46 +154,6 @@ pub(super) fn child_of(parent: u32) -> Option<u32> {
         let fields = stat.rsplit_once(") ").map(|(_, fields)| fields);
         fields.and_then(|fields| fields.split(' ').nth(1)) == Some(&parent)
     })
-}
-
-pub(super) fn open_files(pid: u32) -> Result<usize> {
-    Ok(fs::read_dir(format!("/proc/{pid}/fd")).context("open files")?.count())
-}
-
-/// JACO's proxy process and its control pipes.
-pub(super) struct JacoProxy {
-    pub(super) started: Process,
-    stdin: ChildStdin,
-    stdout: BufReader<ChildStdout>,
-}
-
-impl JacoProxy {
-    /// Starts the proxy with one route.
-    pub(super) fn start(testbed: &Testbed) -> Result<JacoProxy> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.arg("ingress-host").arg(&testbed.directory);
-        let mut command = in_pid_namespace(&command);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        testbed.netns.pin(MEASURED_CPU)?;
-        let mut child = testbed.netns.run(move || Ok(command.spawn()?))?;
-        let pipes = child.stdin.take().zip(child.stdout.take());
-        let running = ChildGuard::from(child);
-        let pid = until("our proxy", TIMEOUT, || Ok(child_of(running.id())))?;
-        let (stdin, stdout) = pipes.context("no pipes")?;
-        let started = Process { running, pid };
-        let mut ours = JacoProxy { started, stdin, stdout: BufReader::new(stdout) };
-        ours.send("routes 1")?;
-        Ok(ours)
-    }
-
-    /// Sends a command and waits for its completion.
-    pub(super) fn send(&mut self, command: &str) -> Result<()> {
-        writeln!(self.stdin, "{command}")?;
-        let mut response = String::new();
-        self.stdout.read_line(&mut response)?;
-        ensure!(response.trim() == "done", "the proxy failed to execute `{command}`: {response}");
-        Ok(())
-    }
 }
 
 /// Writes a configuration file.

@@ -9,10 +9,8 @@ use jaco_lab::{Daemon, Engine, Host, until_every};
 use serde_json::{Value, json};
 
 use super::Bench;
-use super::failover::Cluster;
 use super::jaco::Jaco;
-use super::members::swarm_comparison;
-use super::swarm::{Swarm, probe_image};
+use super::swarm::{Swarm, probe_image, swarm_comparison};
 use crate::measure::{median, percentile, sleep, stopwatch};
 use crate::{Figure, Goal, Reporter};
 
@@ -21,9 +19,6 @@ pub(super) const METHOD: &str = "Three nodes run three replicas without a health
     freeze, reboot and power loss. The API and the engines are polled every 50 ms. Swarm has no \
     restart delay and its default heartbeat of 5 s, which `bench compare` shortens to 1 s. It \
     gets its own number of failures (`--peer-losses`).";
-
-pub(super) const PAIR_METHOD: &str = "In a cluster of two, the node that does not vote runs all \
-    three replicas and fails in five ways: link down, SIGKILL, freeze, reboot and power loss.";
 
 /// Number of hosts in the cluster, and of replicas of the service.
 const HOSTS: usize = 3;
@@ -49,15 +44,20 @@ enum Loss {
 const LOSSES: [Loss; 5] = [Loss::Cut, Loss::Killed, Loss::Frozen, Loss::Rebooted, Loss::PoweredOff];
 
 /// An orchestrator that runs the service `web`.
-trait Orchestrator: Cluster {
+trait Orchestrator {
     /// The label that names the service of a container.
     const LABEL: &str;
+    /// Returns the leader if all hosts are healthy.
+    fn healthy_leader(&self) -> Option<usize>;
     /// Returns the orchestrator's daemon on a host, unless it is the engine itself.
     fn daemon(&mut self, host: usize) -> Option<&mut Daemon>;
 }
 
 impl Orchestrator for Swarm {
     const LABEL: &str = "com.docker.swarm.service.name";
+    fn healthy_leader(&self) -> Option<usize> {
+        Swarm::healthy_leader(self)
+    }
     fn daemon(&mut self, _: usize) -> Option<&mut Daemon> {
         None
     }
@@ -65,6 +65,9 @@ impl Orchestrator for Swarm {
 
 impl Orchestrator for Jaco {
     const LABEL: &str = "jaco.service";
+    fn healthy_leader(&self) -> Option<usize> {
+        Jaco::healthy_leader(self)
+    }
     fn daemon(&mut self, host: usize) -> Option<&mut Daemon> {
         self.daemon_mut(host)
     }
@@ -123,23 +126,6 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
         ))?;
     }
     Ok(())
-}
-
-pub(super) fn measure_pair(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
-    let Some(binary) = &bench.jaco else { return Ok(()) };
-    let hosts = bench.hosts(2)?;
-    let mut jaco = start_web(binary, hosts)?;
-    let mut slowest = Duration::ZERO;
-    for loss in LOSSES {
-        wait("both hosts", || Ok(jaco.healthy_leader().is_some()))?;
-        // Draining the voter moves all replicas to the host that will fail.
-        for verb in ["drain", "uncordon"] {
-            jaco.call(0, &["node", verb, hosts[0].name()])?;
-        }
-        slowest = slowest.max(fail_host(bench, &mut jaco, 1, loss)?.serving);
-    }
-    let name = "one of two hosts lost until its replicas serve elsewhere, slowest of 5";
-    reporter.record(&seconds(name.to_owned(), slowest.as_secs_f64(), 9.0))
 }
 
 fn seconds(name: String, value: f64, goal: f64) -> Figure {
@@ -206,7 +192,7 @@ fn fail_host<O: Orchestrator>(
     lost: usize,
     loss: Loss,
 ) -> Result<Times> {
-    let hosts = bench.hosts(cluster.size())?;
+    let hosts = bench.hosts(HOSTS)?;
     let host = &hosts[lost];
     let api = cluster.daemon((lost + 1) % hosts.len()).map(|daemon| Engine::new(daemon.socket()));
     let since = stopwatch();

@@ -27,15 +27,6 @@ impl Http {
         Ok(Http { stream: BufReader::new(stream) })
     }
 
-    /// Posts JSON and returns the body of a successful response.
-    pub(super) fn post(&mut self, path: &str, body: &str) -> Result<Vec<u8>> {
-        self.send(path, body)?;
-        let (status, body) = self.receive()?;
-        let text = || String::from_utf8_lossy(&body).into_owned();
-        ensure!((200..300).contains(&status), "POST {path}: status {status}: {}", text());
-        Ok(body)
-    }
-
     /// Posts JSON without waiting for the response.
     pub(super) fn send(&mut self, path: &str, body: &str) -> Result<()> {
         let request = format!(

@@ -10,8 +10,6 @@ use jaco_lab::site::PROBE_IMAGE;
 use jaco_lab::{Daemon, Engine, Host, until, until_every};
 use serde_json::{Value, json};
 
-use super::failover::Cluster;
-use super::http::Http;
 use crate::measure::{TIMED_POLL, sleep};
 
 /// Timeout for the cluster to become healthy.
@@ -114,6 +112,29 @@ impl Jaco {
             .with_context(|| format!("{:?}", self.api(0).and_then(|api| api.get("/v1/cluster"))))
     }
 
+    /// Returns the leader if all members are healthy.
+    pub(super) fn healthy_leader(&self) -> Option<usize> {
+        let (mut leader, mut applied) = (None, None);
+        for index in 0..self.members.len() {
+            let view = self.api(index).and_then(|api| api.get("/v1/cluster")).ok()?;
+            let nodes = view["nodes"].as_array()?;
+            let ready = nodes.iter().filter(|node| node["status"] == "ready").count();
+            let voters = nodes.iter().filter(|node| node["suffrage"] == "voter").count();
+            if ready != self.members.len() || voters != voters_of(ready) {
+                return None;
+            }
+            let name = view["leader"].as_str()?;
+            let named = self.members.iter().position(|member| member.host.name() == name)?;
+            let at = view["raft_index"].as_u64()?;
+            let differs = leader.replace(named).is_some_and(|earlier| earlier != named)
+                || applied.replace(at).is_some_and(|earlier| earlier != at);
+            if differs {
+                return None;
+            }
+        }
+        leader
+    }
+
     /// The index of the last applied entry at the first member.
     pub(crate) fn index(&self) -> Result<u64> {
         self.api(0)?.get("/v1/cluster")?["raft_index"].as_u64().context("no raft_index")
@@ -160,47 +181,6 @@ impl Drop for Jaco {
             let _ended = daemon.stop().and(host.kill_proxies());
             let _removed = reset_host(&host);
         }
-    }
-}
-
-impl Cluster for Jaco {
-    fn size(&self) -> usize {
-        self.members.len()
-    }
-
-    fn healthy_leader(&self) -> Option<usize> {
-        let (mut leader, mut applied) = (None, None);
-        for index in 0..self.members.len() {
-            let view = self.api(index).and_then(|api| api.get("/v1/cluster")).ok()?;
-            let nodes = view["nodes"].as_array()?;
-            let ready = nodes.iter().filter(|node| node["status"] == "ready").count();
-            let voters = nodes.iter().filter(|node| node["suffrage"] == "voter").count();
-            if ready != self.members.len() || voters != voters_of(ready) {
-                return None;
-            }
-            let name = view["leader"].as_str()?;
-            let named = self.members.iter().position(|member| member.host.name() == name)?;
-            let at = view["raft_index"].as_u64()?;
-            let differs = leader.replace(named).is_some_and(|earlier| earlier != named)
-                || applied.replace(at).is_some_and(|earlier| earlier != at);
-            if differs {
-                return None;
-            }
-        }
-        leader
-    }
-
-    fn kill(&mut self, member: usize) -> Result<()> {
-        self.members.get_mut(member).context("no such member")?.daemon.kill()
-    }
-
-    fn write(&self, member: usize) -> Result<()> {
-        let socket = self.member(member)?.daemon.socket();
-        Http::connect(&socket)?.post(&path(), &change()).map(drop)
-    }
-
-    fn restore(&mut self, member: usize) -> Result<()> {
-        self.members.get_mut(member).context("no such member")?.daemon.start_again()
     }
 }
 

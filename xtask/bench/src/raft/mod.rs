@@ -1,16 +1,13 @@
 //! `cargo xtask bench raft`: failover and resource usage of a cluster.
 //!
-//! The peer for the loss of a leader or host is Docker Swarm, on the same hosts.
+//! The peer for the loss of a host is Docker Swarm, on the same hosts.
 
 mod alarms;
-mod failover;
 pub(crate) mod host_loss;
 mod http;
 pub(crate) mod idle;
 pub(crate) mod jaco;
-pub(crate) mod members;
 mod overload;
-pub(crate) mod recovery;
 pub(crate) mod swarm;
 
 use std::path::PathBuf;
@@ -32,10 +29,10 @@ pub(crate) struct Raft {
     /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
-    /// measure only this part: hosts, loss, overload, pair or rest; may be given several times
+    /// measure only this part: hosts, overload or rest; may be given several times
     #[argh(option)]
     part: Vec<Part>,
-    /// number of leader and host failures (default 100)
+    /// number of host failures (default 100)
     #[argh(option, default = "100")]
     losses: u32,
     /// number of failures for Swarm, which recovers slowly (default 20)
@@ -62,17 +59,13 @@ pub(crate) struct Raft {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
     Hosts,
-    Loss,
     Overload,
-    Pair,
     Rest,
 }
 
 /// All parts, the quick ones first.
-const PARTS: [PartSpec<Part>; 5] = [
+const PARTS: [PartSpec<Part>; 3] = [
     ("rest", Part::Rest, idle::METHOD),
-    ("loss", Part::Loss, members::LOSS_METHOD),
-    ("pair", Part::Pair, host_loss::PAIR_METHOD),
     ("hosts", Part::Hosts, host_loss::METHOD),
     ("overload", Part::Overload, overload::METHOD),
 ];
@@ -132,9 +125,7 @@ impl Bench {
     fn measure(&self, part: Part, reporter: &mut Reporter) -> Result<()> {
         match part {
             Part::Hosts => host_loss::measure(self, reporter),
-            Part::Loss => members::losses(self, reporter),
             Part::Overload => overload::measure(self, reporter),
-            Part::Pair => host_loss::measure_pair(self, reporter),
             Part::Rest => idle::measure(self, reporter),
         }
     }

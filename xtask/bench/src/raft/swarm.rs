@@ -1,6 +1,5 @@
 //! Runs Docker Swarm on lab hosts, for comparing failover, rollouts and whole stacks.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -8,8 +7,8 @@ use jaco_lab::site::PROBE_IMAGE;
 use jaco_lab::{Host, until_every};
 use serde_json::{Value, json};
 
-use super::failover::Cluster;
 use crate::measure::TIMED_POLL;
+use crate::{Figure, Goal};
 
 /// Timeout for a joined node to become a manager.
 const JOIN_LIMIT: Duration = Duration::from_secs(60);
@@ -21,7 +20,6 @@ const PORT: u16 = 2377;
 #[derive(Debug)]
 pub(crate) struct Swarm {
     hosts: Vec<Host>,
-    writes: AtomicU64,
 }
 
 impl Swarm {
@@ -36,7 +34,7 @@ impl Swarm {
         };
         first.engine().post("/swarm/init", &listen(first))?;
         let token = first.engine().get("/swarm")?["JoinTokens"]["Manager"].clone();
-        let swarm = Swarm { hosts: hosts.to_vec(), writes: 0.into() };
+        let swarm = Swarm { hosts: hosts.to_vec() };
         for host in others {
             let mut join = listen(host);
             join["RemoteAddrs"] = json!([format!("{}:{PORT}", first.address())]);
@@ -55,6 +53,22 @@ impl Swarm {
     pub(crate) fn shorten_heartbeat(&self) -> Result<()> {
         let host = self.hosts.first().context("a swarm without hosts")?;
         host.run_docker(&["swarm", "update", "--dispatcher-heartbeat", "1s"])
+    }
+
+    /// Returns the leader if all managers are healthy.
+    pub(super) fn healthy_leader(&self) -> Option<usize> {
+        let mut leads = None;
+        for (index, host) in self.hosts.iter().enumerate() {
+            // Every manager must respond and list all the others as ready.
+            let nodes = host.engine().get("/nodes").ok()?;
+            if !self.hosts.iter().all(|host| is_ready(&nodes, host.name())) {
+                return None;
+            }
+            let leader = nodes.as_array()?.iter().find(|n| n["ManagerStatus"]["Leader"] == true)?;
+            leads =
+                if leader["Description"]["Hostname"] == host.name() { Some(index) } else { leads };
+        }
+        leads
     }
 }
 
@@ -82,39 +96,13 @@ fn is_ready(nodes: &Value, name: &str) -> bool {
     })
 }
 
-impl Cluster for Swarm {
-    fn size(&self) -> usize {
-        self.hosts.len()
-    }
-
-    fn healthy_leader(&self) -> Option<usize> {
-        let mut leads = None;
-        for (index, host) in self.hosts.iter().enumerate() {
-            // Every manager must respond and list all the others as ready.
-            let nodes = host.engine().get("/nodes").ok()?;
-            if !self.hosts.iter().all(|host| is_ready(&nodes, host.name())) {
-                return None;
-            }
-            let leader = nodes.as_array()?.iter().find(|n| n["ManagerStatus"]["Leader"] == true)?;
-            leads =
-                if leader["Description"]["Hostname"] == host.name() { Some(index) } else { leads };
-        }
-        leads
-    }
-
-    fn kill(&mut self, member: usize) -> Result<()> {
-        self.hosts.get(member).context("no such member")?.kill_engine()
-    }
-
-    /// Creates a config, which is Swarm's smallest change.
-    fn write(&self, member: usize) -> Result<()> {
-        let number = self.writes.fetch_add(1, Ordering::Relaxed);
-        let config = json!({ "Name": format!("bench-{number}"), "Data": "dg==" });
-        let host = self.hosts.get(member).context("no such member")?;
-        host.engine().post("/configs/create", &config).map(drop)
-    }
-
-    fn restore(&mut self, member: usize) -> Result<()> {
-        self.hosts.get(member).context("no such member")?.start_engine()
+/// Returns a figure with Swarm as its peer, or Swarm's figure if JACO was not measured.
+pub(crate) fn swarm_comparison(name: String, ours: Option<f64>, theirs: f64, goal: Goal) -> Figure {
+    Figure {
+        name: if ours.is_some() { name } else { format!("Docker Swarm: {name}") }.into(),
+        value: ours.unwrap_or(theirs),
+        unit: "s",
+        peer: ours.map(|_| ("Docker Swarm", theirs)),
+        goal: if ours.is_some() { goal } else { Goal::None },
     }
 }

@@ -1,7 +1,6 @@
-//! `cargo xtask bench scheduling`: rollouts, downtime and jobs.
+//! `cargo xtask bench scheduling`: rollouts and downtime.
 
 mod downtime;
-mod jobs;
 mod rollouts;
 
 use std::path::{Path, PathBuf};
@@ -13,15 +12,14 @@ use jaco_lab::Host;
 
 use super::{PartSpec, Reporter};
 
-/// Measure rollouts (against Docker Swarm), single-replica downtime (against Docker) and jobs
-/// (against Docker Compose).
+/// Measure rollouts (against Docker Swarm) and single-replica downtime (against Docker).
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "scheduling")]
 pub(crate) struct Scheduling {
     /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
-    /// measure only this part: rollouts, downtime or jobs; may be given several times
+    /// measure only this part: rollouts or downtime
     #[argh(option, from_str_fn(part))]
     part: Vec<Part>,
     /// a jaco binary to measure instead of a fresh release
@@ -33,13 +31,11 @@ pub(crate) struct Scheduling {
 enum Part {
     Rollouts,
     Downtime,
-    Jobs,
 }
 
-const PARTS: [PartSpec<Part>; 3] = [
+const PARTS: [PartSpec<Part>; 2] = [
     ("rollouts", Part::Rollouts, rollouts::METHOD),
     ("downtime", Part::Downtime, downtime::METHOD),
-    ("jobs", Part::Jobs, jobs::METHOD),
 ];
 
 fn part(text: &str) -> Result<Part, String> {
@@ -56,7 +52,6 @@ impl Scheduling {
             Part::Downtime => {
                 self.on_lab(1, |jaco, hosts| downtime::measure(jaco, hosts, reporter))
             }
-            Part::Jobs => self.on_lab(1, |jaco, hosts| jobs::measure(jaco, hosts, reporter)),
         })?;
         Ok(ExitCode::SUCCESS)
     }

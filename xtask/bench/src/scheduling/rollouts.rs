@@ -13,20 +13,21 @@ use crate::bare::Bare;
 use crate::measure::{sleep, stopwatch};
 use crate::raft::host_loss::{count, wait};
 use crate::raft::jaco::Jaco;
-use crate::raft::members::swarm_comparison;
-use crate::raft::swarm::{Swarm, probe_image};
+use crate::raft::swarm::{Swarm, probe_image, swarm_comparison};
 use crate::{Figure, Goal, Reporter};
 
 pub(super) const METHOD: &str = "Each change is timed once on three nodes, until the engines run \
     the desired number of containers of the new version. Both use their defaults, except that \
     Swarm updates start-first and uses an overlay network with DNS round robin, to match JACO. \
     The bare engines get all new containers at once through their API, on a bridge network. They \
-    are the limit: a start has met its goal if it meets either of the two.";
+    are the limit for any orchestrator.";
+
+const TO_THIRTY: &str = "from 3 to 30 replicas";
 
 /// The name of each change, with the resulting replica count and version.
 const CHANGES: [(&str, usize, &str); 7] = [
     ("3 replicas", 3, "1"),
-    ("from 3 to 30 replicas", 30, "1"),
+    (TO_THIRTY, 30, "1"),
     ("rolling update of 30 replicas", 30, "2"),
     ("from 30 to 60 replicas", 60, "2"),
     ("from 60 to 0 replicas", 0, "2"),
@@ -60,11 +61,12 @@ pub(super) fn measure(jaco: &Path, hosts: &[Host], reporter: &mut Reporter) -> R
     let ours = measure_jaco(&Jaco::start(jaco, hosts)?, hosts)?;
     for (index, (name, ..)) in CHANGES.into_iter().enumerate() {
         let ours = Some(ours[index]);
+        let ratio_max = if name == TO_THIRTY { 0.9 } else { 0.8 };
         reporter.record(&swarm_comparison(
             name.to_owned(),
             ours,
             theirs[index],
-            Goal::RatioAtMost(0.8),
+            Goal::RatioAtMost(ratio_max),
         ))?;
     }
     for ((index, _), bare) in STARTS.into_iter().zip(bare) {

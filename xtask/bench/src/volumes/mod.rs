@@ -1,5 +1,5 @@
 //! `cargo xtask bench volumes`: backups, restores, moves and standbys of a volume, beside Debian's
-//! restic, rsync, Patroni and PostgreSQL's streaming replication.
+//! restic, rsync, Patroni and `pg_receivewal`.
 
 mod agents;
 mod files;
@@ -19,7 +19,6 @@ use argh::FromArgs;
 use jaco_it::sites::Keys;
 use jaco_lab::Host;
 use jaco_lab::applications::Application::{GiteaWithPostgres, GiteaWithSqlite, WordPress};
-use jaco_lab::ledger::Database::{Postgres, Postgres13, Postgres18};
 use serde_json::Value;
 
 use crate::measure::ms;
@@ -35,8 +34,6 @@ enum Part {
     Ext4,
     Xfs,
     Move,
-    Failover,
-    StandbyCost,
     Site(Case),
     Sync(sync::Case),
 }
@@ -45,7 +42,7 @@ enum Part {
 #[derive(Debug)]
 struct Parts(Vec<Part>);
 
-const PARTS: [PartSpec<Part>; 21] = [
+const PARTS: [PartSpec<Part>; 10] = [
     (
         "ext4",
         Part::Ext4,
@@ -73,27 +70,16 @@ const PARTS: [PartSpec<Part>; 21] = [
          whole move lasts from the command until the client has committed 50 more times after it. \
          After each move, every acknowledged row is looked up and `pg_amcheck` runs. The peer is \
          rsync over SSH, `docker stop`, rsync and `docker run`; unlike JACO, it does not sync the \
-         new copy. The figures of 1 GB are medians of five moves. Those of 10 GB are of one move, \
-         beside one of 1 GB. Memory is the highest peak resident size of any agent.",
+         new copy. The figures are medians of five moves. Memory is the highest peak resident \
+         size of any agent.",
     ),
-    ("failover", Part::Failover, standbys::failover::METHOD),
-    ("standby-cost", Part::StandbyCost, standbys::cost::METHOD),
     ("sites-wordpress", Part::Site(Case::Application(WordPress)), sites::METHOD),
     ("sites-gitea-postgres", Part::Site(Case::Application(GiteaWithPostgres)), sites::METHOD),
     ("sites-gitea-sqlite", Part::Site(Case::Application(GiteaWithSqlite)), sites::METHOD),
-    ("sites-files", Part::Site(Case::ManyFiles), sites::files::MANY_METHOD),
     ("sites-apply", Part::Site(Case::Apply), sites::databases::APPLY_METHOD),
-    ("sites-idle", Part::Site(Case::Idle), sites::files::IDLE_METHOD),
     ("sites-mariadb", Part::Site(Case::LargeMariaDb), sites::databases::MARIADB_METHOD),
-    ("sync-patroni", Part::Sync(sync::Case::Patroni), losses::PATRONI_METHOD),
-    ("sync-13", Part::Sync(sync::Case::Losses(Postgres13)), losses::METHOD),
-    ("sync-15", Part::Sync(sync::Case::Losses(Postgres)), losses::METHOD),
-    ("sync-18", Part::Sync(sync::Case::Losses(Postgres18)), losses::METHOD),
-    ("sync-large", Part::Sync(sync::Case::Large), losses::METHOD),
-    ("sync-gitea", Part::Sync(sync::Case::Gitea), losses::GITEA_METHOD),
+    ("sync-patroni", Part::Sync(sync::Case::Patroni), losses::METHOD),
     ("sync-commits", Part::Sync(sync::Case::Commits), commits::METHOD),
-    ("sync-upgrade", Part::Sync(sync::Case::Upgrade), commits::UPGRADE_METHOD),
-    ("sync-stalls", Part::Sync(sync::Case::Stalls), commits::STALLS_METHOD),
 ];
 
 /// Measure backups, restores, moves and standbys of a volume, and the pause of its service.
@@ -102,29 +88,27 @@ const PARTS: [PartSpec<Part>; 21] = [
     subcommand,
     name = "volumes",
     note = "Backs up and restores 1 GB beside restic, measures the pause on ext4 and XFS,",
-    note = "moves a PostgreSQL beside rsync, and loses hosts with standbys beside a",
-    note = "streaming replica. The part sites has projects with one standby for all data;",
+    note = "moves a PostgreSQL beside rsync, and loses hosts with standbys.",
+    note = "The part sites has projects with one standby for all data;",
     note = "it needs micromamba and 20 GB of disk, and CUTS=N sets its power cuts.",
-    note = "The part sync has `standby: sync` beside Patroni and pg_receivewal; it needs",
-    note = "micromamba, 35 GB of disk and three hours."
+    note = "The part sync has `standby: sync` beside Patroni and pg_receivewal."
 )]
 pub(crate) struct Volumes {
-    /// use 10 GB instead of 1 GB; needs 35 GB of disk, and leaves out the standbys
+    /// use 10 GB instead of 1 GB; needs 35 GB of disk, and leaves out moves and standbys
     #[argh(switch)]
     large: bool,
     /// try the parts of standbys with little data and two rounds
     #[argh(switch)]
     quick: bool,
-    /// run only this part: ext4, xfs, move, failover, standby-cost, sites or sync; or one of
-    /// sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-files, sites-apply,
-    /// sites-idle, sites-mariadb, sync-patroni, sync-13, sync-15, sync-18, sync-large, sync-gitea,
-    /// sync-commits, sync-upgrade and sync-stalls
+    /// run only this part: ext4, xfs, move, sites or sync; or one of sites-wordpress,
+    /// sites-gitea-postgres, sites-gitea-sqlite, sites-apply, sites-mariadb, sync-patroni and
+    /// sync-commits
     #[argh(option, from_str_fn(part))]
     part: Vec<Parts>,
     /// for the parts of sync: the size of the database
     #[argh(option)]
     megabytes: Option<u64>,
-    /// for the parts of sync: the number of power cuts, samples or stalls
+    /// for the parts of sync: the number of power cuts or samples
     #[argh(option)]
     rounds: Option<NonZeroU32>,
     /// for the parts of sync: the number of losses that run side by side; 1 by default
@@ -177,15 +161,11 @@ impl Volumes {
                     }
                     on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
                 }),
-                Part::Move => moves::measure(&jaco, self.large, reporter),
-                Part::Failover | Part::StandbyCost | Part::Site(_) | Part::Sync(_)
-                    if self.large =>
-                {
-                    eprintln!("standbys: left out, because they are measured with 1 GB");
+                Part::Move | Part::Site(_) | Part::Sync(_) if self.large => {
+                    eprintln!("left out, because --large is only for backups");
                     Ok(())
                 }
-                Part::Failover => standbys::failover::measure(&jaco, scale, reporter),
-                Part::StandbyCost => standbys::cost::measure(&jaco, scale, reporter),
+                Part::Move => moves::measure(&jaco, reporter),
                 Part::Site(case) => sites::measure(&jaco, case, scale, reporter),
                 Part::Sync(case) => sync::measure(case, sync_options, reporter),
             }

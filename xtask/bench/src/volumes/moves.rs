@@ -30,8 +30,7 @@ struct Round {
     whole: Duration,
 }
 
-/// Measures 1 GB beside rsync, or with `is_large` 10 GB beside 1 GB.
-pub(super) fn measure(binary: &Path, is_large: bool, reporter: &mut Reporter) -> Result<()> {
+pub(super) fn measure(binary: &Path, reporter: &mut Reporter) -> Result<()> {
     ensure_tools()?;
     ensure_ssh_tools()?;
     let lab = Lab::up(LabOptions::new("bench-moves", 3))?;
@@ -39,9 +38,7 @@ pub(super) fn measure(binary: &Path, is_large: bool, reporter: &mut Reporter) ->
     hosts.servers[0].serve_ssh(binary)?;
     DATABASE.import(&lab)?;
     let cluster = Cluster::start(binary, lab.hosts(), &hosts)?;
-    let measured =
-        if is_large { by_size(cluster, reporter) } else { beside_rsync(cluster, &hosts, reporter) };
-    measured.and(lab.down())
+    beside_rsync(cluster, &hosts, reporter).and(lab.down())
 }
 
 fn beside_rsync(
@@ -49,7 +46,7 @@ fn beside_rsync(
     hosts: &Hosts<'_>,
     reporter: &mut Reporter,
 ) -> Result<()> {
-    cluster.deploy(1)?;
+    cluster.deploy()?;
     let ours = (0..ROUNDS).map(|_| cluster.move_once()).collect::<Result<Vec<_>>>()?;
     reporter.record(&memory("agent's memory", cluster.agent_mib()))?;
     // An odd number of rounds leaves the data on the second host.
@@ -62,21 +59,6 @@ fn beside_rsync(
     };
     compare("downtime", |round| round.downtime)?;
     compare("whole move", |round| round.whole)
-}
-
-fn by_size(mut cluster: Cluster<'_>, reporter: &mut Reporter) -> Result<()> {
-    cluster.deploy(1)?;
-    let small = cluster.move_once()?;
-    cluster.delete()?;
-    cluster.deploy(10)?;
-    let large = cluster.move_once()?;
-    for (name, large, small) in
-        [("downtime", large.downtime, small.downtime), ("whole move", large.whole, small.whole)]
-    {
-        let figure = Figure::new(name, large.as_secs_f64(), "s", Goal::RatioAtMost(10.0));
-        reporter.record(&Figure { peer: Some(("1 GB", small.as_secs_f64())), ..figure })?;
-    }
-    reporter.record(&memory("agent's memory", cluster.agent_mib()))
 }
 
 impl Round {

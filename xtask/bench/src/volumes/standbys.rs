@@ -1,12 +1,7 @@
-//! Standbys beside PostgreSQL's streaming replication: the loss of a host, and the cost until then.
+//! Standbys: the loss of a host, and the cost until then.
 
-mod cluster;
-pub(super) mod cost;
-pub(super) mod failover;
-mod replica;
 pub(super) mod sites;
 pub(super) mod sync;
-mod usage;
 
 use std::time::Duration;
 
@@ -17,39 +12,28 @@ use crate::measure::median;
 pub(super) struct Scale {
     rounds: u32,
     postgres_megabytes: u64,
-    sqlite_megabytes: u64,
     mariadb_megabytes: u64,
     /// The length of the load on that MariaDB.
     updates: Duration,
-    /// The number of files beside a log.
-    files: u32,
     /// The length of one sample of the highest commit rate.
     saturation: Duration,
-    /// The length of one sample of an idle group.
-    rest: Duration,
 }
 
 impl Scale {
     pub(super) const FULL: Scale = Scale {
         rounds: 5,
         postgres_megabytes: 1000,
-        sqlite_megabytes: 100,
         mariadb_megabytes: 5000,
         updates: Duration::from_secs(300),
-        files: 50_000,
         saturation: Duration::from_secs(6),
-        rest: Duration::from_secs(10),
     };
 
     pub(super) const QUICK: Scale = Scale {
         rounds: 2,
         postgres_megabytes: 20,
-        sqlite_megabytes: 5,
         mariadb_megabytes: 50,
         updates: Duration::from_secs(30),
-        files: 1000,
         saturation: Duration::from_secs(1),
-        rest: Duration::from_secs(5),
     };
 }
 

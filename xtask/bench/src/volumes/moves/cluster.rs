@@ -27,14 +27,13 @@ impl<'a> Cluster<'a> {
         Ok(Cluster { jaco, hosts, home: hosts.servers[0], agent_mib: 0.0 })
     }
 
-    /// Starts a database of this size on the first host.
-    pub(super) fn deploy(&mut self, gigabytes: u64) -> Result<()> {
+    /// Starts a database of 1 GB on the first host.
+    pub(super) fn deploy(&self) -> Result<()> {
         let server = self.hosts.server(DATABASE, "data");
         let services = json!({ "db": server, "client": DATABASE.client(self.hosts.client.name()) });
         let compose = json!({ "services": services, "volumes": { "data": {} } });
         self.hosts.deploy_on_first(&self.jaco, compose)?;
-        self.home = self.hosts.servers[0];
-        ledger_of(self.home, "db")?.fill(gigabytes * 1000)
+        ledger_of(self.home, "db")?.fill(1000)
     }
 
     /// Moves the database to the other host, checks it, and removes the old copy.
@@ -58,10 +57,6 @@ impl<'a> Cluster<'a> {
 
     pub(super) fn agent_mib(&self) -> f64 {
         self.agent_mib
-    }
-
-    pub(super) fn delete(&self) -> Result<()> {
-        self.jaco.run(&["delete", "shop", "--volumes", "--yes"])
     }
 
     /// Ends the cluster, and returns the directory of the stopped database on its host.

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use jaco_lab::ledger::{Database, Ledger};
+use jaco_lab::ledger::Ledger;
 use jaco_lab::{ensure_tools, until_every};
 
 use super::Scale;
@@ -22,12 +22,7 @@ const PEER_LIMIT: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::volumes) enum Case {
     Patroni,
-    Losses(Database),
-    Large,
-    Gitea,
     Commits,
-    Upgrade,
-    Stalls,
 }
 
 /// The choices of the command line.
@@ -37,7 +32,7 @@ pub(in crate::volumes) struct Options<'a> {
     pub(in crate::volumes) scale: Scale,
     /// Replaces the size of the database.
     pub(in crate::volumes) megabytes: Option<u64>,
-    /// Replaces the number of power cuts, samples or stalls.
+    /// Replaces the number of power cuts or samples.
     pub(in crate::volumes) rounds: Option<u32>,
     /// The number of losses that run side by side.
     pub(in crate::volumes) labs: usize,
@@ -48,9 +43,8 @@ impl Options<'_> {
         self.megabytes.unwrap_or(self.scale.postgres_megabytes)
     }
 
-    /// Returns the number of rounds of a case that has `factor` times as many as the others.
-    fn rounds(&self, factor: u32) -> u32 {
-        self.rounds.unwrap_or(factor * self.scale.rounds)
+    fn rounds(&self) -> u32 {
+        self.rounds.unwrap_or(self.scale.rounds)
     }
 }
 
@@ -62,12 +56,7 @@ pub(in crate::volumes) fn measure(
     ensure_tools()?;
     let figures = match case {
         Case::Patroni => losses::beside_patroni(options),
-        Case::Losses(database) => losses::of_version(database, options),
-        Case::Large => losses::of_large_database(options),
-        Case::Gitea => losses::of_gitea(options),
         Case::Commits => commits::beside_receivewal(options),
-        Case::Upgrade => commits::during_upgrade(options),
-        Case::Stalls => commits::during_stalls(options),
     };
     figures?.iter().try_for_each(|figure| reporter.record(figure))
 }

@@ -1,21 +1,18 @@
 //! The cost of `sync` while the primary's host lives: the rate of commits, and their longest waits.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use jaco_it::Cluster;
 use jaco_it::bank::{self, Bank};
-use jaco_it::sync::installed::with_installation;
-use jaco_it::sync::{self, HOLDER, NODES, PRIMARY, THIRD, longest_wait, with_three_nodes};
-use jaco_it::{Cluster, standbys};
+use jaco_it::sync::{self, HOLDER, NODES, PRIMARY, longest_wait, with_three_nodes};
 use jaco_lab::ledger::{DATA, Database, Ledger, PORT};
 use jaco_lab::until_every;
 
 use super::losses::{POINT_BYTES, write_log};
 use super::template::Template;
 use super::{Options, await_row, count};
-use crate::measure::{now, sleep};
+use crate::measure::now;
 use crate::volumes::ledgers::pauses_of;
 use crate::{Figure, Goal};
 
@@ -26,19 +23,6 @@ pub(in crate::volumes) const METHOD: &str = "Three hosts share one disk. For the
     `pg_receivewal --synchronous` on the standby's host as its synchronous standby. The two are \
     loaded in turn, for 12 s each, and the figures are means. JACO makes its points when they are \
     due, and must be in sync after each sample.";
-
-pub(in crate::volumes) const UPGRADE_METHOD: &str = "`jaco cluster upgrade` replaces the daemons of \
-    three hosts by another build, while a client commits 100 times a second to a small PostgreSQL. \
-    The figure is the longest time between two commits until the group is in sync again. The same \
-    server must then have every commit.";
-
-pub(in crate::volumes) const STALLS_METHOD: &str = "One thread for each core spins, while a client \
-    commits 100 times a second to a small PostgreSQL. Once a minute, the daemon, the agents and the \
-    server's first process on the primary's host are stopped for 4 s. JACO moves the database \
-    off a flapping node once an hour, and the stalls follow it. A promotion ends the run.";
-
-const STALL: Duration = Duration::from_secs(4);
-const STALL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Timeout for a point that is due.
 const POINT_LIMIT: Duration = Duration::from_secs(600);
@@ -120,7 +104,7 @@ fn rates(
     options: Options<'_>,
 ) -> Result<(f64, f64)> {
     let length = options.scale.saturation * 2;
-    let n_samples = options.rounds(1);
+    let n_samples = options.rounds();
     let mut rate = 0.0;
     let mut peer_rate = 0.0;
     for _ in 0..n_samples {
@@ -134,79 +118,6 @@ fn rates(
         peer_rate += theirs / f64::from(n_samples);
     }
     Ok((rate, peer_rate))
-}
-
-pub(super) fn during_upgrade(options: Options<'_>) -> Result<Vec<Figure>> {
-    with_installation(options.binary, "bench-sync-upgrade", |installation| {
-        Ok(vec![wait("longest commit during an upgrade", installation.upgrade()?, 1.0)])
-    })
-}
-
-pub(super) fn during_stalls(options: Options<'_>) -> Result<Vec<Figure>> {
-    with_three_nodes(options.binary, "bench-sync-stalls", |c| {
-        let bank = sync::open(c, Database::Postgres)?;
-        let is_done = AtomicBool::new(false);
-        thread::scope(|scope| {
-            for _ in 0..thread::available_parallelism()?.get() {
-                scope.spawn(|| {
-                    while !is_done.load(Ordering::Relaxed) {
-                        std::hint::spin_loop();
-                    }
-                });
-            }
-            let figures = stall_until_promotion(c, &bank, options.rounds(12) as usize);
-            is_done.store(true, Ordering::Relaxed);
-            figures
-        })
-    })
-}
-
-fn stall_until_promotion(c: &Cluster, bank: &Bank, n_stalls_max: usize) -> Result<Vec<Figure>> {
-    let mut primary = PRIMARY;
-    let mut n_stalls = 0;
-    let mut n_in_sync = 0;
-    let mut n_moves = 0;
-    let mut is_promoted = false;
-    while n_stalls < n_stalls_max && !is_promoted {
-        let was_in_sync = sync::is_in_sync(&standbys::view(c.node(THIRD), bank)?);
-        n_in_sync += usize::from(was_in_sync);
-        n_stalls += 1;
-        sync::stall(c, primary, STALL)?;
-        sleep(STALL_INTERVAL - STALL);
-        let former = std::mem::replace(&mut primary, await_primary(c, bank)?);
-        if primary != former {
-            if has_just_moved(c)? {
-                n_moves += 1;
-            } else {
-                is_promoted = true;
-            }
-        }
-        eprintln!("stall {n_stalls}: began in sync: {was_in_sync}, moves so far: {n_moves}");
-    }
-    bank.is_whole_on(c, primary)?;
-    Ok(vec![
-        count("stalls", n_stalls, Goal::None),
-        count("stalls that began in sync", n_in_sync, Goal::None),
-        count("moves", n_moves, Goal::None),
-        count("promotions", usize::from(is_promoted), Goal::AtMost(0.0)),
-    ])
-}
-
-fn await_primary(c: &Cluster, bank: &Bank) -> Result<usize> {
-    until_every("a running database", standbys::TIMEOUT, Duration::from_secs(1), || {
-        for node in NODES {
-            if standbys::runs_on(c.node(node), bank)? {
-                return Ok(Some(node));
-            }
-        }
-        Ok(None)
-    })
-}
-
-fn has_just_moved(c: &Cluster) -> Result<bool> {
-    let events = c.node(THIRD).json(&["events", "--type", "deployment", "--since", "2m"])?;
-    let events = events.exits(0)?.stdout;
-    Ok(events.contains(r#""moving""#) && !events.contains(r#""promoting""#))
 }
 
 fn wait(name: &'static str, time: Duration, goal_seconds: f64) -> Figure {

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow, ensure};
 use jaco_it::bank::Bank;
 use jaco_it::sync::{self, Loss, NODES, PRIMARY, Takeover, with_three_nodes};
-use jaco_it::{Cluster, Random, sites, unix_ms};
+use jaco_it::{Cluster, Random, unix_ms};
 use jaco_lab::ledger::{Database, Ledger};
 
 use super::template::Template;
@@ -22,65 +22,30 @@ pub(in crate::volumes) const METHOD: &str = "Each loss has a new cluster of thre
     reconnects by name. Once the group is in sync, changes of random rows bring the log since the \
     point to a random size below 128 MiB, which stands for a random time between two points. After \
     2 to 4 s more, the host loses its link and its processes, but the machine keeps its page cache. \
-    In a partition the host runs on, with a second client of its own. Every acknowledged commit is \
-    then looked up, and `amcheck` must find nothing. A time is a median unless it is named otherwise.";
-
-pub(in crate::volumes) const PATRONI_METHOD: &str = "JACO's power cuts are those of the part \
-    `sync-15`, and the old host returns after each. Before, three such hosts run Debian's etcd, and the \
-    first two run two clusters of Debian's Patroni with the same server and data. One has the \
-    defaults, and the other `synchronous_mode`. Both have `use_pg_rewind`, so that the old primary \
-    returns. The same client tries both hosts in turn. After 5 to 15 s of commits, the host of both \
-    primaries is cut in the same way. The network has no delay, which is the best case for an \
-    asynchronous replica.";
-
-pub(in crate::volumes) const GITEA_METHOD: &str = "Gitea and PostgreSQL run as in the part \
-    `sites-gitea-postgres`, with `standby: sync` in the top-level `x-jaco`. Beside the uploads and \
-    pushes, a client opens an issue each second, and those count as the commits. Each power cut has \
-    a new cluster.";
+    Every acknowledged commit is then looked up, `amcheck` must find nothing, and the old host \
+    returns. A time is a median unless it is named otherwise. \
+    For the peer, three such hosts run Debian's etcd, and the first two run two clusters of \
+    Debian's Patroni with the same server and data. One has the defaults, and the other \
+    `synchronous_mode`. Both have `use_pg_rewind`, so that the old primary returns. The same client \
+    tries both hosts in turn. After 5 to 15 s of commits, the host of both primaries is cut in the \
+    same way. The network has no delay, which is the best case for an asynchronous replica.";
 
 /// A point is due after this much log.
 pub(super) const POINT_BYTES: u64 = 128 << 20;
 
-/// Timeout for the first point of the largest database.
+/// Timeout for the first point of a large database.
 const FILL_LIMIT: Duration = Duration::from_secs(1200);
 
 /// A part gives up after this many failed rounds.
 const FAILURES_MAX: usize = 3;
 
-/// One loss of a host.
-#[derive(Debug)]
-struct Round {
-    takeover: Takeover,
-    /// The outage that `status` has announced.
-    estimate: Duration,
-}
-
-pub(super) fn of_version(database: Database, options: Options<'_>) -> Result<Vec<Figure>> {
-    let n_cuts = options.rounds(if database == Database::Postgres { 6 } else { 2 }) as usize;
-    let n_partitions = n_cuts / 3;
-    let template = Template::fill(database, options.megabytes())?;
-    let (takeovers, failures) = side_by_side(options, n_cuts + n_partitions, |c, number| {
-        let loss = if number % 4 == 3 { Loss::Partition } else { Loss::PowerCut };
-        let bank = enter(c, &template, number)?;
-        Ok(lose_host(c, &bank, loss)?.takeover)
-    })?;
-    let mut figures = vec![
-        template.size(),
-        count("power cuts", n_cuts, Goal::None),
-        count("partitions", n_partitions, Goal::None),
-        failures,
-    ];
-    figures.extend(figures_of(&takeovers, Goal::AtMost(15.0), Goal::AtMost(20.0)));
-    Ok(figures)
-}
-
 pub(super) fn beside_patroni(options: Options<'_>) -> Result<Vec<Figure>> {
-    let n_cuts = options.rounds(1) as usize;
+    let n_cuts = options.rounds() as usize;
     let template = Template::fill(Database::Postgres, options.megabytes())?;
     let peers = patroni::lose_hosts(&template, n_cuts)?;
     let (rounds, failures) = side_by_side(options, n_cuts, |c, number| {
         let bank = enter(c, &template, number)?;
-        let takeover = lose_host(c, &bank, Loss::PowerCut)?.takeover;
+        let takeover = lose_host(c, &bank)?;
         let until_in_sync = Loss::PowerCut.repair(c)?;
         eprintln!("in sync {until_in_sync:.1?} after the old host's return");
         Ok((takeover, until_in_sync))
@@ -97,40 +62,6 @@ pub(super) fn beside_patroni(options: Options<'_>) -> Result<Vec<Figure>> {
     }
     let name = "longest time from the old host's return until in sync";
     figures.push(Figure::new(name, longest_return, "s", Goal::AtMost(60.0)));
-    Ok(figures)
-}
-
-pub(super) fn of_large_database(options: Options<'_>) -> Result<Vec<Figure>> {
-    let megabytes = options.megabytes.unwrap_or(10 * options.scale.postgres_megabytes);
-    let template = Template::fill(Database::Postgres, megabytes)?;
-    let n_cuts = options.rounds.unwrap_or(1) as usize;
-    let (rounds, failures) = side_by_side(options, n_cuts, |c, number| {
-        let bank = enter(c, &template, number)?;
-        lose_host(c, &bank, Loss::PowerCut)
-    })?;
-    let takeovers = Vec::from_iter(rounds.iter().map(|round| round.takeover));
-    let error = highest_of(&rounds, |round| {
-        let ratio = round.takeover.outage.div_duration_f64(round.estimate);
-        ratio.max(ratio.recip())
-    });
-    let mut figures = vec![template.size(), count("power cuts", n_cuts, Goal::None), failures];
-    figures.extend(figures_of(&takeovers, Goal::None, Goal::None));
-    figures.push(Figure::new("factor by which the estimate is off", error, "", Goal::AtMost(2.0)));
-    Ok(figures)
-}
-
-pub(super) fn of_gitea(options: Options<'_>) -> Result<Vec<Figure>> {
-    let mut takeovers = Vec::new();
-    for _ in 0..options.rounds(1) {
-        sites::with_three_nodes(options.binary, "bench-sync-gitea", |c| {
-            let takeover = sync::gitea::lose_host(c)?;
-            eprintln!("Gitea: {takeover:.1?}");
-            takeovers.push(takeover);
-            Ok(())
-        })?;
-    }
-    let mut figures = vec![count("power cuts", takeovers.len(), Goal::None)];
-    figures.extend(figures_of(&takeovers, Goal::AtMost(30.0), Goal::None));
     Ok(figures)
 }
 
@@ -184,17 +115,16 @@ fn enter(c: &mut Cluster, template: &Template, number: usize) -> Result<Bank> {
     Ok(bank)
 }
 
-fn lose_host(c: &mut Cluster, bank: &Bank, loss: Loss) -> Result<Round> {
+fn lose_host(c: &mut Cluster, bank: &Bank) -> Result<Takeover> {
     let mut random = Random::new(unix_ms());
     let log_bytes = sync::await_entry(c)?["sync"]["log_bytes"].as_u64().unwrap_or_default();
     let missing_bytes = random.below(POINT_BYTES).saturating_sub(log_bytes);
     write_log(&bank.ledger(c.node(PRIMARY), "db")?, missing_bytes)?;
     sleep(Duration::from_millis(2000 + random.below(2000)));
     let view = &sync::await_entry(c)?["sync"];
-    let estimate = Duration::from_millis(view["takeover_ms"].as_u64().context("no estimate")?);
-    let round = Round { takeover: loss.inflict(c, bank)?, estimate };
-    eprintln!("{loss:?} with {} bytes of log: {round:.1?}", view["log_bytes"]);
-    Ok(round)
+    let takeover = Loss::PowerCut.inflict(c, bank)?;
+    eprintln!("a power cut with {} bytes of log: {takeover:.1?}", view["log_bytes"]);
+    Ok(takeover)
 }
 
 /// Rewrites random accounts until the log has grown by this much.
