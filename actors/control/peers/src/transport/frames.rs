@@ -10,6 +10,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// The read buffer grows by this much at a time, never by the untrusted frame length.
 const READ_CHUNK: usize = 64 << 10;
 
+/// A read buffer of this size is not kept for small frames.
+const LARGE_BUFFER: usize = 4 * READ_CHUNK;
+
 /// Small frames are combined into one write up to the size of a TLS record.
 const WRITE_BATCH: usize = 16 << 10;
 
@@ -74,8 +77,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         };
         let frame = decode_frame(body).map_err(ConnectionError::Malformed)?;
         self.buffer.advance(FRAME_HEADER + length);
-        // Release the memory of a large frame.
-        if self.buffer.is_empty() && self.buffer.capacity() > 4 * READ_CHUNK {
+        // Large frames come in series, and the kernel has to clear each page of a new buffer. Their
+        // memory is therefore released by the next small frame.
+        if length < READ_CHUNK && self.buffer.is_empty() && self.buffer.try_reclaim(LARGE_BUFFER) {
             self.buffer = BytesMut::new();
         }
         Ok(Some(frame))
@@ -147,6 +151,19 @@ mod tests {
         let (frames, end) = read_all(&bytes).await;
         assert_eq!(frames.len(), 1);
         assert!(matches!(end, ConnectionError::Io(_)));
+    }
+
+    #[tokio::test]
+    async fn a_large_buffer_is_kept_until_a_small_frame_arrives() {
+        let (near, far) = tokio::io::duplex(16 * LARGE_BUFFER);
+        let mut writer = FrameWriter::new(near);
+        let mut reader = FrameReader::new(far);
+        for (repeats, is_kept) in [(3 * LARGE_BUFFER, true), (LARGE_BUFFER, true), (1, false)] {
+            let frame = Frame::Item { id: 0, payload: b"abc".repeat(repeats) };
+            writer.write(frame.clone()).await.unwrap();
+            assert!(reader.next().await.unwrap() == frame);
+            assert_eq!(reader.buffer.try_reclaim(LARGE_BUFFER), is_kept, "{repeats}");
+        }
     }
 
     #[tokio::test]
