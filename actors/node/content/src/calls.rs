@@ -1,6 +1,6 @@
 //! The calls between content stores, and their handlers. Content stays encrypted on the way.
 
-use crate::disk::Area;
+use crate::disk::{Area, Disk};
 use crate::error::{Error, Result};
 use crate::store::Store;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
@@ -38,6 +38,18 @@ impl Call for Keep {
     const METHOD: Method = Method::Content;
     const TIMEOUT: Duration = Duration::from_secs(60);
     type Reply = IsComplete;
+}
+
+/// Makes a node fetch some chunks from the caller. A node older than 0.8 rejects it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FetchChunks {
+    pub(crate) fetch_chunks: Vec<ContentId>,
+}
+
+impl Call for FetchChunks {
+    const METHOD: Method = Method::Content;
+    const TIMEOUT: Duration = Duration::from_secs(60);
+    type Reply = ();
 }
 
 /// Asks which of some chunks a node has. A node older than 0.6 rejects it.
@@ -138,7 +150,13 @@ impl Store {
             Ok(IsComplete(store.has(&has).await?))
         });
         handlers.call(self.clone(), |store, _, Keep { keep }| async move {
-            Ok(IsComplete(store.fetch_for(&keep, KEEP_TIME).await?.is_none()))
+            let is_complete = store.fetch_for(&keep, KEEP_TIME).await?.is_none();
+            // A chunk of a concurrent download appears before its name is durable.
+            store.on_disk(Disk::sync_chunk_names).await?;
+            Ok(IsComplete(is_complete))
+        });
+        handlers.call(self.clone(), |store, caller, FetchChunks { fetch_chunks }| async move {
+            Ok(store.download_missing(&caller, &fetch_chunks).await?)
         });
         handlers.call(self.clone(), |store, _, ChunkSizes { chunk_sizes }| async move {
             Ok(store.chunk_sizes(chunk_sizes).await?)

@@ -197,6 +197,14 @@ impl Disk {
         Ok(write_durably(&self.path(area, id)?, sealed)?)
     }
 
+    pub(crate) fn sync_chunk_names(&self) -> Result<()> {
+        match File::open(self.root.join(Area::Chunks.as_str())) {
+            // Empty content has no chunks.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            directory => Ok(directory?.sync_all()?),
+        }
+    }
+
     /// Marks a file as just used. Returns whether it is there.
     pub(crate) fn touch(&self, area: Area, id: &ContentId) -> bool {
         self.set_age(area, id, Duration::ZERO)

@@ -335,6 +335,27 @@ async fn chunks_come_by_stream_and_from_an_old_member_by_calls() {
 }
 
 #[tokio::test]
+async fn prefetched_chunks_travel_once_although_another_node_is_lost() {
+    let world = World::new(&["a", "b"]);
+    let store = world.store("a");
+    let owner = ChunkOwner::default();
+    let prefetch = store.prefetch_on(&["lost".into(), "b".into()]).await.unwrap();
+    // More than a queue holds.
+    let pieces = Vec::from_iter((0..40).map(|byte| vec![byte; 10_000]));
+    let ids = store.add_chunks(&owner, pieces.clone()).await.unwrap();
+    prefetch.add(&owner, &ids);
+    drop(prefetch);
+    let disk = world.store("b").disk().await.unwrap();
+    eventually(|| disk.has_chunk(&disk.keys.chunk_name(&owner, &ids[0]))).await;
+
+    let id = store.join_chunks(&owner, ids).await.unwrap();
+    store.replicate(&id).await.unwrap();
+    world.lose("a");
+    assert!(world.store("b").read(id, usize::MAX).await.unwrap() == pieces.concat());
+    assert_eq!(world.streamed.load(Relaxed) / 10_000, pieces.len());
+}
+
+#[tokio::test]
 async fn ranges_fetch_only_their_chunks_and_a_sender_drops_a_damaged_one() {
     let world = World::new(&["a", "b"]);
     let mut bytes = vec![0; 8 << 20];

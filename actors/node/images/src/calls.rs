@@ -74,8 +74,9 @@ impl Images {
     /// Adds the handlers of the calls about images.
     pub fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         handlers.call(self.clone(), async |images, _, Find { find }| images.find(&find).await);
-        handlers
-            .call(self.clone(), async |images, _, Export { export }| images.export(&export).await);
+        handlers.call(self.clone(), async |images, _, Export { export }| {
+            images.export(&export, &[]).await
+        });
         handlers.call(self.clone(), async |images, _, Compare { compare }| {
             images.compare_here(&compare).await
         });

@@ -6,6 +6,10 @@ use jaco_model::{NodeId, level};
 use jaco_runtime::WantedImage;
 use jaco_state::State;
 
+/// Nodes that fetch an image during its export. They share a link with the second copy, for which
+/// the apply waits.
+const READERS_MAX: usize = 3;
+
 /// Returns the other members that are up and understand the calls about images.
 pub(crate) fn peers(state: &State, me: Option<&NodeId>) -> Vec<NodeId> {
     if state.feature_level() < level::COMPOSE {
@@ -55,6 +59,28 @@ pub(crate) fn unchecked_nodes<'a>(
         .collect()
 }
 
+/// Returns some peers that are likely to load a new build, because they run the one that it replaces.
+pub(crate) fn next_readers(
+    state: &State,
+    me: Option<&NodeId>,
+    pin: &ImagePin,
+    service: &ServiceSpec,
+) -> Vec<NodeId> {
+    let Some(previous) = state.image_by_reference(&pin.reference) else { return Vec::new() };
+    let runs_previous = |node: &NodeId| {
+        state.instances_on(node).any(|instance| {
+            instance.service == service.name && instance.image.digest == previous.digest
+        })
+    };
+    let is_admitted = |node: &NodeId| service.placement.admits(&state.nodes[node]);
+    peers(state, me)
+        .into_iter()
+        .filter(runs_previous)
+        .filter(is_admitted)
+        .take(READERS_MAX)
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -62,6 +88,7 @@ mod tests {
     use jaco_model::WallMs;
     use jaco_model::command::Command;
     use jaco_model::spec::PullPolicy;
+    use jaco_model::view::EngineImage;
     use std::sync::Arc;
 
     /// Returns a cluster in which `web` was applied for all nodes. `c` is down and joined later.
@@ -92,6 +119,35 @@ mod tests {
     fn only_other_members_that_are_up_and_understand_it_are_asked() {
         assert_eq!(peers(&cluster(level::COMPOSE), Some(&"a".into())), [NodeId::new("b")]);
         assert!(peers(&cluster(level::COMPOSE - 1), Some(&"a".into())).is_empty());
+    }
+
+    #[test]
+    fn a_few_peers_that_run_the_previous_build_read_the_next_one() {
+        let mut state = cluster(level::NEWEST);
+        for (name, raft_id) in ["d", "e", "f", "g"].into_iter().zip(4..) {
+            state.nodes.insert(name.into(), Arc::new(fixtures::node(name, name, raft_id)));
+        }
+        let mut steps = Vec::new();
+        for (node, index) in ["a", "d", "e", "f", "g"].into_iter().zip(0..) {
+            steps.push(fixtures::add_replica("shop", "web", index));
+            steps.push(fixtures::place(&format!("shop-web-{index}"), 1, node, 1));
+        }
+        let envelope = fixtures::envelope(4, fixtures::START, "system", fixtures::schedule(steps));
+        jaco_state::apply(&mut state, 4, &envelope).result.unwrap();
+        let previous = state.instances.values().next().unwrap().image.clone();
+        let next = ImagePin { digest: "next".to_owned(), ..previous.clone() };
+        let readers = |state: &State, service: &ServiceSpec| {
+            let nodes = next_readers(state, Some(&"a".into()), &next, service);
+            nodes.iter().map(NodeId::as_str).collect::<String>()
+        };
+        let mut service = fixtures::service("web", &[]);
+        assert_eq!(readers(&state, &service), "");
+        let stored = crate::stored::describe(&previous, &EngineImage::default());
+        state.images.insert(previous.digest, Arc::new(stored));
+        assert_eq!(readers(&state, &service), "def");
+        assert_eq!(readers(&state, &fixtures::service("worker", &[])), "");
+        service.placement.hosts = vec!["b".into(), "g".into()];
+        assert_eq!(readers(&state, &service), "g");
     }
 
     #[test]

@@ -2,9 +2,9 @@
 
 use crate::Images;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
-use jaco_content::ChunkOwner;
+use jaco_content::{ChunkOwner, Prefetch};
 use jaco_kit::task;
-use jaco_model::ContentId;
+use jaco_model::{ContentId, NodeId};
 use jaco_push::StoreRequest;
 use std::io;
 use std::path::PathBuf;
@@ -15,14 +15,21 @@ const AT_ONCE: usize = 3;
 
 impl Images {
     /// Returns the archive of the image `id`. After an error, `docker save` is the way to read it.
-    pub(crate) async fn export_layers(&self, id: &str) -> io::Result<ContentId> {
+    pub(crate) async fn export_layers(
+        &self,
+        id: &str,
+        readers: &[NodeId],
+    ) -> io::Result<ContentId> {
         let engine = self.engine().await.map_err(io::Error::other)?;
         let owner = ChunkOwner::default();
+        let prefetch = self.store.prefetch_on(readers).await.map_err(io::Error::other)?;
         let (sender, mut requests) = mpsc::channel(1);
         let records = self.store.layer_records();
         let serve = stream::poll_fn(move |cx| requests.poll_recv(cx))
             .map(Ok)
-            .try_for_each_concurrent(AT_ONCE, |request| self.serve_export(&owner, request))
+            .try_for_each_concurrent(AT_ONCE, |request| {
+                self.serve_export(&owner, &prefetch, request)
+            })
             .boxed();
         let before_save = || self.start_recording(engine.socket().to_owned(), id.to_owned());
         let export = jaco_push::export_or_save(engine.socket(), id, &records, sender, before_save);
@@ -30,12 +37,18 @@ impl Images {
         self.store.join_chunks(&owner, chunks).await.map_err(io::Error::other)
     }
 
-    async fn serve_export(&self, owner: &ChunkOwner, request: StoreRequest) -> io::Result<()> {
+    async fn serve_export(
+        &self,
+        owner: &ChunkOwner,
+        prefetch: &Prefetch,
+        request: StoreRequest,
+    ) -> io::Result<()> {
         match request {
             StoreRequest::Add(batch) => {
                 // The store accepts no ids, so that a name always matches its bytes.
                 let chunks = batch.into_iter().map(|(_, chunk)| chunk).collect();
-                self.store.add_chunks(owner, chunks).await.map_err(io::Error::other)?;
+                let ids = self.store.add_chunks(owner, chunks).await.map_err(io::Error::other)?;
+                prefetch.add(owner, &ids);
             }
             StoreRequest::Confirm(chunks, reply) => {
                 let missing = self.store.missing_chunks(owner, chunks).await;

@@ -6,7 +6,7 @@ use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::view::EngineImage;
-use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
+use jaco_model::{ContentId, ErrorCode, Fault, NodeId, WallMs};
 use jaco_runtime::{PullFault, PullReason, ResolvedImage, WantedImage, check_archive, pin_of};
 use jaco_views::ProjectFiles;
 use std::io;
@@ -21,8 +21,8 @@ impl Images {
         let image = image
             .filter(|image| id.is_none_or(|id| image.id == id))
             .ok_or_else(|| missing_image(reference))?;
-        let stored =
-            self.record(&pin_of(reference, &image), &image, self.export(&image).await?).await?;
+        let archive = self.export(&image, &[]).await?;
+        let stored = self.record(&pin_of(reference, &image), &image, archive).await?;
         Ok(StoredImage { pushed: true, ..stored })
     }
 
@@ -102,7 +102,9 @@ impl Images {
         }
         match self.find(&exact).await? {
             Some(image) if token.is_some() || self.is_needed_elsewhere(pin, service).await => {
-                self.record(pin, &image, self.export(&image).await?).await.map(Some)
+                let readers =
+                    policy::next_readers(&state, self.cluster.me().as_ref(), pin, service);
+                self.record(pin, &image, self.export(&image, &readers).await?).await.map(Some)
             }
             None if callers.is_some() => Err(missing_image(&pin.reference)),
             _ => Ok(None),
@@ -124,8 +126,13 @@ impl Images {
         unchecked.iter().any(|node| copies.get(*node).is_none_or(Option::is_none))
     }
 
-    /// Puts the archive of one of this engine's images into this node's store.
-    pub(crate) async fn export(&self, image: &EngineImage) -> Result<ContentId, Fault> {
+    /// Puts the archive of one of this engine's images into this node's store. The `readers` may
+    /// fetch its new chunks meanwhile.
+    pub(crate) async fn export(
+        &self,
+        image: &EngineImage,
+        readers: &[NodeId],
+    ) -> Result<ContentId, Fault> {
         let mut exports = self.exports.lock().await;
         if let Some(content) = exports.get(&image.id)
             && matches!(self.store.has(content).await, Ok(true))
@@ -133,7 +140,7 @@ impl Images {
             return Ok(content.clone());
         }
         self.store.check_space(image.size).await?;
-        let added = match self.export_layers(&image.id).await {
+        let added = match self.export_layers(&image.id, readers).await {
             Ok(content) => Ok(content),
             Err(reason) => {
                 tracing::debug!(image = image.id, %reason, "the whole image is read");
