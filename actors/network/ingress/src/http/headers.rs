@@ -1,7 +1,7 @@
 //! Header handling: `Host`, hop-by-hop headers, `X-Forwarded-*` and the header rules of routes.
 
+use super::body::Body;
 use super::local_reply::LocalReply;
-use hyper::body::Incoming;
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, HeaderMap, HeaderName, HeaderValue,
 };
@@ -25,7 +25,7 @@ pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-i
 
 /// Returns the request's host in lower case, without port and trailing dot (RFC 9112, 3.2).
 /// HTTP/1.0 without a host defaults to the local address.
-pub(crate) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String, LocalReply> {
+pub(crate) fn host(request: &Request<Body>, local: IpAddr) -> Result<String, LocalReply> {
     let bad_host = || LocalReply::bad_request("bad_host");
     let mut hosts = request.headers().get_all(HOST).iter();
     let given = hosts.next().map(HeaderValue::to_str).transpose().map_err(|_| bad_host())?;
@@ -279,6 +279,11 @@ fn chain(headers: &HeaderMap, origin: &Origin<'_>) -> Option<String> {
     }
     chain.push_str(&origin.peer.to_string());
     Some(chain)
+}
+
+/// Returns true if the rules change any header.
+pub(crate) fn has_rules(HeaderRules { remove, set, add }: &HeaderRules) -> bool {
+    !(remove.is_empty() && set.is_empty() && add.is_empty())
 }
 
 /// Applies a route's header rules in the order remove, set, add.

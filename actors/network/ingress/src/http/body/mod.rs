@@ -83,6 +83,11 @@ impl Body {
         }
     }
 
+    /// Returns the body and leaves an empty one in its place.
+    pub(crate) fn take(&mut self) -> Body {
+        std::mem::replace(self, Body::empty())
+    }
+
     /// Fails the body once it exceeds `limit` bytes.
     pub(crate) fn with_limit(mut self, limit: Option<u64>) -> Body {
         self.limit = limit;
@@ -123,9 +128,8 @@ impl Body {
     }
 
     /// Sets the callback that runs when the body ends, fails or is dropped.
-    pub(crate) fn on_end(mut self, on_end: impl FnOnce(bool, u64) + 'static) -> Body {
+    pub(crate) fn on_end(&mut self, on_end: impl FnOnce(bool, u64) + 'static) {
         self.on_end = Some(Box::new(on_end));
-        self
     }
 
     fn abort(&mut self, error: BodyError) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {

@@ -8,6 +8,7 @@ use super::http1_stream::{DownstreamIo, Http1Stream, ReadTimeouts};
 use super::service::{serve_request, shutdown_grace};
 use crate::http::lifecycle::Phase;
 use crate::http::shared::Worker;
+use crate::http::util::wake_flag::WakeFlag;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -68,9 +69,10 @@ async fn serve_until_idle<S: DownstreamIo>(
         Poll::Pending if state.take_park_request() => Poll::Ready(None),
         Poll::Pending => Poll::Pending,
     });
+    let flag = WakeFlag::new();
     let ended = tokio::select! {
         ended = ended => ended,
-        () = closing.as_mut() => {
+        () = poll_fn(|cx| flag.poll(cx, |cx| closing.as_mut().poll(cx))) => {
             // Before the first request, hyper would close without reading pending input.
             if state.started() > 0 {
                 Pin::new(&mut connection).graceful_shutdown();

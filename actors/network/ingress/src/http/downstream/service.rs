@@ -23,30 +23,35 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
 /// Serves one request and decides if it is the last on its connection.
-pub(crate) async fn serve_request(
+pub(crate) fn serve_request(
     worker: Rc<Worker>,
     downstream: Rc<ConnectionInfo>,
     request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
-    let max = worker.shared.config.requests_per_connection;
-    let is_http1 = request.version() < Version::HTTP_2;
-    let mut response = pipeline::respond(worker.clone(), downstream.clone(), request).await;
-    let shared = &worker.shared;
-    let is_last = downstream.state.started() >= max
+) -> impl Future<Output = Result<Response<Body>, Infallible>> {
+    // The stages borrow the request, because each `async fn` stores its arguments twice.
+    let mut request = request.map(Body::stream);
+    async move {
+        let max = worker.shared.config.requests_per_connection;
+        let is_http1 = request.version() < Version::HTTP_2;
+        let mut response =
+            pipeline::respond(worker.clone(), downstream.clone(), &mut request).await;
+        let shared = &worker.shared;
+        let is_last = downstream.state.started() >= max
         || !worker.phase().is_serving()
         // Free the permit for clients that wait in the accept queue.
         || shared.limiter.is_full();
-    if is_last && is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        headers::set(response.headers_mut(), CONNECTION, "close");
-    } else if is_last {
-        downstream.state.request_close();
+        if is_last && is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            headers::set(response.headers_mut(), CONNECTION, "close");
+        } else if is_last {
+            downstream.state.request_close();
+        }
+        if !is_http1 && let Some(id) = response.headers_mut().get_mut(headers::X_REQUEST_ID) {
+            // Keep unique ids out of the HPACK table, where they would evict reusable entries and slow
+            // down lookups.
+            id.set_sensitive(true);
+        }
+        Ok(*response)
     }
-    if !is_http1 && let Some(id) = response.headers_mut().get_mut(headers::X_REQUEST_ID) {
-        // Keep unique ids out of the HPACK table, where they would evict reusable entries and slow
-        // down lookups.
-        id.set_sensitive(true);
-    }
-    Ok(response)
 }
 
 /// Completes after the shutdown grace period, or never if a request is active then. A connection

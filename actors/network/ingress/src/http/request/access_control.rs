@@ -2,10 +2,10 @@
 //! auth, maintenance, redirects and body size.
 
 use super::context::RequestContext;
+use crate::http::body::Body;
 use crate::http::headers::{self, header_str, in_networks};
 use crate::http::local_reply::LocalReply;
 use crate::http::upstream::registry::RouteState;
-use hyper::body::Incoming;
 use hyper::header::{ACCEPT, ALLOW, CONTENT_LENGTH, HeaderMap, RETRY_AFTER};
 use hyper::{Method, Request, StatusCode};
 use jaco_ingress_core::Route;
@@ -31,7 +31,7 @@ impl RequestContext {
     pub(crate) fn check_https(
         &self,
         route: &Route,
-        request: &Request<Incoming>,
+        request: &Request<Body>,
     ) -> Result<(), LocalReply> {
         let spec = &route.spec;
         let options = &route.spec.options;
@@ -114,7 +114,7 @@ impl RequestContext {
     pub(crate) fn check_redirect_and_size(
         &self,
         route: &Route,
-        request: &Request<Incoming>,
+        request: &Request<Body>,
         path: &str,
     ) -> Result<(), LocalReply> {
         let options = &route.spec.options;

@@ -1,6 +1,7 @@
 //! The state of one request, and its entry in the metrics and the access log.
 
 use super::forward_auth::Approval;
+use crate::http::body::Body;
 use crate::http::body::expect_continue::UnsentBodyGuard;
 use crate::http::body::timeout::UploadProgress;
 use crate::http::downstream::connection_info::ConnectionInfo;
@@ -11,7 +12,7 @@ use crate::http::telemetry::access_log::{LogEntry, text};
 use crate::http::telemetry::counters::decrement;
 use crate::http::telemetry::spans;
 use crate::http::upstream::registry::{RouteState, UpstreamPermit, UpstreamSet};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri, Version};
 use jaco_ingress_core::request::header_values::{self, Origin};
@@ -85,7 +86,7 @@ impl RequestContext {
     pub(super) fn new(
         worker: Rc<Worker>,
         downstream: Rc<ConnectionInfo>,
-        request: &Request<Incoming>,
+        request: &Request<Body>,
     ) -> RequestContext {
         let config = &worker.shared.config;
         let trusted = &config.trusted_proxies;

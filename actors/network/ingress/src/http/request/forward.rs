@@ -14,7 +14,7 @@ use crate::http::local_reply::LocalReply;
 use crate::http::upstream::connect::TlsParams;
 use crate::http::upstream::registry::{RouteState, UpstreamSet};
 use crate::http::upstream::retry::{self, ForwardContext, UpstreamResponse};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use hyper::header::{
     self, ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderValue,
     SET_COOKIE,
@@ -27,9 +27,7 @@ use jaco_ingress_core::request::sticky::{self, Pinned};
 use jaco_ingress_core::request::stripped;
 use jaco_kit::task;
 use jaco_kit_core::hash::fnv;
-use jaco_model::spec::{
-    HeaderRules, HostHeader, LbPolicy, RouteOptions, RouteTarget, UpstreamProtocol,
-};
+use jaco_model::spec::{HostHeader, LbPolicy, RouteOptions, RouteTarget, UpstreamProtocol};
 use std::borrow::Cow;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -50,9 +48,9 @@ impl RequestContext {
         &mut self,
         route_state: &RouteState,
         route: &Route,
-        mut request: Request<Incoming>,
+        request: &mut Request<Body>,
         path: &str,
-    ) -> Result<Response<Body>, LocalReply> {
+    ) -> Result<Box<Response<Body>>, LocalReply> {
         let options = &route.spec.options;
         let no_route = || LocalReply::new(StatusCode::NOT_FOUND, "no_route");
         let target = route.spec.target.as_ref().ok_or_else(no_route)?;
@@ -66,16 +64,16 @@ impl RequestContext {
         // Read the client's headers before they are rewritten.
         let affinity = self.affinity(&options.lb.policy, request.headers());
         let response_options = self.response_options(options, &upstreams, request.headers());
-        let (upgrade, template) = self.rewrite_request(route, &mut request, path, is_http2)?;
+        let (upgrade, template) = self.rewrite_request(route, request, path, is_http2)?;
         let has_body = upgrade.is_none() && !request.body().is_end_stream();
-        let expects_continue = expect_continue::is_expected(&mut request, has_body)?;
+        let expects_continue = expect_continue::is_expected(request, has_body)?;
         let continue_timeout =
             expect_continue::timeout(self.shared().config.continue_timeout, is_http2);
         self.upload = has_body.then(Rc::default);
         let no_upload = UploadProgress::default();
-        let request = match &self.upload {
+        *request.body_mut() = match &self.upload {
             Some(upload) => self.limit_body(options, request, upload),
-            None => request.map(|_| Body::empty()),
+            None => Body::empty(),
         };
         let host = self.host.as_str();
         let id = &self.reply_ctx.id;
@@ -97,14 +95,15 @@ impl RequestContext {
         };
         let clock = self.shared().config.clock;
         let sent = Instant::now();
-        // A future in a variable would take its space twice: there and where it is awaited.
-        let send = || retry::send(&forward_ctx, request, clock.mono_at(sent));
+        let now = clock.mono_at(sent);
         let outcome = match response_options.deadline {
-            None => send().await,
+            None => retry::send(&forward_ctx, request, now).await,
             Some(deadline) => {
                 let late =
                     |_| Err(LocalReply::new(StatusCode::GATEWAY_TIMEOUT, "upstream_timeout"));
-                tokio::time::timeout_at(deadline, send()).await.unwrap_or_else(late)
+                let sending = retry::send(&forward_ctx, request, now);
+                // Boxed, so that it does not enlarge the future of other requests.
+                Box::pin(tokio::time::timeout_at(deadline, sending)).await.unwrap_or_else(late)
             }
         };
         self.expects_continue = expects_continue && !forward_ctx.upload.is_requested();
@@ -128,23 +127,21 @@ impl RequestContext {
         newest()
     }
 
-    /// Applies the route's size limit and timeouts to the request body.
+    /// Takes the request's body, and applies the route's size limit and timeouts to it.
     fn limit_body(
         &self,
         options: &RouteOptions,
-        request: Request<Incoming>,
+        request: &mut Request<Body>,
         upload: &Rc<UploadProgress>,
-    ) -> Request<Body> {
+    ) -> Body {
         let is_stream =
             self.reply_ctx.is_grpc || BodyKind::of(request.headers()) != BodyKind::Document;
         let grace = self.shared().config.min_rate_grace;
         let timeout = BodyTimeout::for_request(&options.timeouts, is_stream, grace, upload.clone());
         // Some frameworks merge trailers into the headers.
         let drops_trailers = self.approval.is_some() || !options.vouched_headers.is_empty();
-        request.map(|body| {
-            let body = Body::stream(body).with_limit(options.body_limit).with_timeout(timeout);
-            body.with_progress(upload.clone()).without_trailers_if(drops_trailers)
-        })
+        let body = request.body_mut().take().with_limit(options.body_limit).with_timeout(timeout);
+        body.with_progress(upload.clone()).without_trailers_if(drops_trailers)
     }
 
     fn response_options(
@@ -204,7 +201,7 @@ impl RequestContext {
     fn rewrite_request(
         &self,
         route: &Route,
-        request: &mut Request<Incoming>,
+        request: &mut Request<Body>,
         path: &str,
         is_http2: bool,
     ) -> Result<(Option<Upgrade>, Option<ForwardingTemplate>), LocalReply> {
@@ -231,7 +228,7 @@ impl RequestContext {
         }
         let origin = self.origin();
         // Header rules and the HTTP/2 client need all headers in the map.
-        let may_pre_encode = !is_http2 && options.request_headers == HeaderRules::default();
+        let may_pre_encode = !is_http2 && !headers::has_rules(&options.request_headers);
         let template = headers::forwarded(
             fields,
             &origin,
@@ -268,7 +265,7 @@ impl RequestContext {
         upgrade: Option<Upgrade>,
         upstreams: &Rc<UpstreamSet>,
         response_options: ResponseOptions,
-    ) -> Result<Response<Body>, LocalReply> {
+    ) -> Result<Box<Response<Body>>, LocalReply> {
         let UpstreamResponse { mut response, at, permit, upgraded, unsent_body } =
             upstream_response;
         let options = &route.spec.options;
@@ -277,7 +274,7 @@ impl RequestContext {
         headers::strip_hop_by_hop(response.headers_mut());
         // The upstream's alternative services do not apply to the proxy's address.
         response.headers_mut().remove(header::ALT_SVC);
-        if options.response_headers != HeaderRules::default() {
+        if headers::has_rules(&options.response_headers) {
             headers::apply(response.headers_mut(), &options.response_headers, &self.origin());
         }
         if self.entrypoint.is_https
@@ -313,12 +310,12 @@ impl RequestContext {
             };
             let active_request = self.downstream.state.start_request();
             tokio::task::spawn_local(task::isolated("http-tunnel", async move {
-                if let Err(error) = tunnel::run(upgrade.client, replica, tunnel_options).await {
+                if let Err(error) = tunnel::run(upgrade.client, *replica, tunnel_options).await {
                     tracing::debug!(%error, "tunnel failed");
                 }
                 drop((permit, active_request));
             }));
-            return Ok(response.map(|_| Body::empty()));
+            return Ok(response);
         }
         self.upstream_guards = Some((permit, unsent_body));
         // Event streams never finish, so they are ended at shutdown and the client reconnects.
@@ -327,10 +324,10 @@ impl RequestContext {
         let idle = if kind == BodyKind::Document { timeouts.read } else { timeouts.stream_idle };
         let upload = self.upload.as_ref().filter(|upload| upload.start_response()).cloned();
         let timeout = BodyTimeout::for_response(idle.std(), upload);
-        Ok(response.map(|body| {
-            let body = if is_compressed { Body::compressed(body) } else { body };
-            let body = body.with_timeout(timeout).until(response_options.deadline);
-            body.with_stop_signal(phase.map(Phase::stopping))
-        }))
+        let body = response.body_mut().take();
+        let body = if is_compressed { Body::compressed(body) } else { body };
+        let body = body.with_timeout(timeout).until(response_options.deadline);
+        *response.body_mut() = body.with_stop_signal(phase.map(Phase::stopping));
+        Ok(response)
     }
 }

@@ -133,7 +133,7 @@ impl RequestContext {
         &self,
         guard: &Route,
         auth: &ForwardAuth,
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> Result<Response<Body>, LocalReply> {
         let absent = || LocalReply::unavailable("auth_unavailable", 5);
         let route_state = self.route_state(guard.auth_route.as_ref().ok_or_else(absent)?);
@@ -157,9 +157,9 @@ impl RequestContext {
             span: self.span.as_ref(),
         };
         let now = self.shared().config.clock.mono();
-        let sent = retry::send(&forward_ctx, request, now).await.map_err(|_| failed())?;
+        let sent = retry::send(&forward_ctx, &mut request, now).await.map_err(|_| failed())?;
         if !sent.response.status().is_success() {
-            return Ok(sent.response);
+            return Ok(*sent.response);
         }
         let (head, body) = sent.response.into_parts();
         let mut body = body.with_limit(Some(DRAINED_MAX));

@@ -13,7 +13,7 @@ use crate::http::shared::Worker;
 use crate::http::telemetry::counters::increment;
 use crate::http::telemetry::spans;
 use crate::http::upstream::registry::RouteState;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use hyper::ext::Protocol;
 use hyper::header::{self, ALLOW, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
@@ -23,7 +23,6 @@ use jaco_ingress_core::request::{MatchError, RouteMatch};
 use jaco_ingress_core::{Readiness, Route};
 use jaco_model::spec::TlsMode;
 use jaco_queries::reach_proof;
-use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -34,13 +33,13 @@ const HEALTH_PATH: &str = "/.well-known/jaco/health";
 pub(crate) async fn respond(
     worker: Rc<Worker>,
     downstream: Rc<ConnectionInfo>,
-    mut request: Request<Incoming>,
-) -> Response<Body> {
+    request: &mut Request<Body>,
+) -> Box<Response<Body>> {
     let active_request = downstream.state.start_request();
     increment(&worker.shared.counters.requests);
     increment(&worker.shared.counters.active);
     // Boxed, because it is large and moves into the response body.
-    let mut ctx = Box::new(RequestContext::new(worker, downstream, &request));
+    let mut ctx = Box::new(RequestContext::new(worker, downstream, request));
     ctx.span = spans::start_request(request.headers_mut());
     let mut response = match ctx.handle(request).await {
         Ok(response) => response,
@@ -63,7 +62,7 @@ pub(crate) async fn respond(
                     remove_content(&mut response);
                 }
             }
-            response
+            Box::new(response)
         }
     };
     response.headers_mut().insert(headers::X_REQUEST_ID, ctx.reply_ctx.id.clone());
@@ -77,17 +76,16 @@ pub(crate) async fn respond(
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     let status = response.status();
-    response.map(|body| {
-        body.on_end(move |is_complete, bytes| {
-            drop(active_request);
-            ctx.finish(status, is_complete, bytes);
-        })
-    })
+    response.body_mut().on_end(move |is_complete, bytes| {
+        drop(active_request);
+        ctx.finish(status, is_complete, bytes);
+    });
+    response
 }
 
 /// A response to `HEAD` has no content (RFC 9110, 9.3.2), but hyper omits it only in HTTP/1.
 fn remove_content(response: &mut Response<Body>) {
-    let content = mem::replace(response.body_mut(), Body::empty());
+    let content = response.body_mut().take();
     if let Some(length) = content.size_hint().exact() {
         response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
     }
@@ -96,8 +94,8 @@ fn remove_content(response: &mut Response<Body>) {
 impl RequestContext {
     async fn handle(
         &mut self,
-        mut request: Request<Incoming>,
-    ) -> Result<Response<Body>, LocalReply> {
+        request: &mut Request<Body>,
+    ) -> Result<Box<Response<Body>>, LocalReply> {
         if self.worker.phase().refuses_requests() {
             return Err(LocalReply::unavailable("retired", 1));
         }
@@ -109,7 +107,7 @@ impl RequestContext {
         if let Some(framing_error) = request.extensions().get::<FramingError>() {
             return Err(framing_error_reply(*framing_error));
         }
-        self.host = headers::host(&request, self.downstream.local.ip())?;
+        self.host = headers::host(request, self.downstream.local.ip())?;
         if self.version == Version::HTTP_10
             && request.uri().authority().is_none()
             && !request.headers().contains_key(header::HOST)
@@ -124,7 +122,7 @@ impl RequestContext {
             self.host.clear();
             return Err(framing_error_reply(framing_error));
         }
-        if let Some(reply) = self.serve_builtin_path(&request) {
+        if let Some(reply) = self.serve_builtin_path(request) {
             return Err(reply);
         }
         let uri = self.uri.clone();
@@ -135,14 +133,14 @@ impl RequestContext {
             remove_listed(request.headers_mut(), &route.spec.options.vouched_headers);
         }
         self.check_method(&route)?;
-        self.check_https(&route, &request)?;
+        self.check_https(&route, request)?;
         // Decided on the headers that `check_access` sees, which asks for no password in this case.
         let is_preflight = self.forwards_preflight(&route, request.headers());
         self.check_access(&route, &route_state, request.headers()).await?;
         // The service may map the path to one of these routes, so their guards apply too.
         for other in &guards {
             self.check_method(other)?;
-            self.check_https(other, &request)?;
+            self.check_https(other, request)?;
             self.check_access(other, &self.route_state(other), request.headers()).await?;
             self.check_maintenance(other)?;
         }
@@ -152,13 +150,13 @@ impl RequestContext {
             && let Some(refusal) =
                 Box::pin(self.check_forward_auth(&route, &guards, request.headers_mut())).await?
         {
-            return Ok(refusal);
+            return Ok(Box::new(refusal));
         }
         if guards.iter().any(|other| other.strips_credentials()) {
             request.headers_mut().remove(header::AUTHORIZATION);
         }
         self.check_maintenance(&route)?;
-        self.check_redirect_and_size(&route, &request, &path)?;
+        self.check_redirect_and_size(&route, request, &path)?;
         if is_preflight {
             return Box::pin(self.forward_preflight(&route_state, &route, request, &path)).await;
         }
@@ -170,7 +168,7 @@ impl RequestContext {
     }
 
     /// Serves the health endpoint, the reachability probe and ACME HTTP-01 challenges.
-    fn serve_builtin_path(&self, request: &Request<Incoming>) -> Option<LocalReply> {
+    fn serve_builtin_path(&self, request: &Request<Body>) -> Option<LocalReply> {
         let path = request.uri().path();
         let names = &self.shared().config.names;
         if path == HEALTH_PATH

@@ -10,7 +10,7 @@ use crate::http::body::Body;
 use crate::http::headers;
 use crate::http::local_reply::LocalReply;
 use crate::http::upstream::registry::RouteState;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use hyper::header::{
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, HeaderMap,
     HeaderName, ORIGIN, WWW_AUTHENTICATE,
@@ -69,9 +69,9 @@ impl RequestContext {
         &mut self,
         route_state: &RouteState,
         route: &Route,
-        mut request: Request<Incoming>,
+        request: &mut Request<Body>,
         path: &str,
-    ) -> Result<Response<Body>, LocalReply> {
+    ) -> Result<Box<Response<Body>>, LocalReply> {
         if !request.body().is_end_stream() {
             return Err(LocalReply::bad_request("bad_request"));
         }
@@ -81,7 +81,7 @@ impl RequestContext {
             Uri::from_parts(target).map_err(|_| LocalReply::bad_request("bad_path"))?;
         retain_cors(request.headers_mut(), &KEPT);
         let mut answer = self.forward(route_state, route, request, path).await?;
-        let mut response = Response::new(Body::empty());
+        let mut response = Box::new(Response::new(Body::empty()));
         *response.status_mut() = StatusCode::NO_CONTENT;
         // A browser takes the absence of CORS headers as a refusal.
         if answer.status().is_success() {

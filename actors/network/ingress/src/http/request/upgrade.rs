@@ -4,7 +4,6 @@
 use crate::http::body::Body;
 use crate::http::headers::text_values;
 use crate::http::local_reply::LocalReply;
-use hyper::body::Incoming;
 use hyper::ext::Protocol;
 use hyper::header::{self, CONTENT_LENGTH, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Version};
@@ -19,7 +18,7 @@ pub(crate) struct Upgrade {
 impl Upgrade {
     /// Extracts the upgrade from a request, if it has one.
     pub(crate) fn take(
-        request: &mut Request<Incoming>,
+        request: &mut Request<Body>,
         is_http2_upstream: bool,
     ) -> Result<Option<Upgrade>, LocalReply> {
         let extended =

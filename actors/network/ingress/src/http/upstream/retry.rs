@@ -20,7 +20,6 @@ use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use hyper::client::conn::http2;
 use hyper::header::{CONTENT_LENGTH, HOST, UPGRADE};
-use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
 use jaco_ingress_core::request::{
     AttemptOutcome, EndpointState, NoReplica, Retries, Selection, choose,
@@ -66,18 +65,18 @@ impl ForwardContext<'_> {
 
 /// An upstream response, with the guards to hold until its body ends.
 pub(crate) struct UpstreamResponse {
-    pub(crate) response: Response<Body>,
+    pub(crate) response: Box<Response<Body>>,
     /// Index of the endpoint that responded.
     pub(crate) at: usize,
     pub(crate) permit: UpstreamPermit,
     /// The upstream connection after `101 Switching Protocols`.
-    pub(crate) upgraded: Option<UpstreamConnection>,
+    pub(crate) upgraded: Option<Box<UpstreamConnection>>,
     pub(crate) unsent_body: Option<UnsentBodyGuard>,
 }
 
 /// A request that can be sent again as long as its body is unread.
-struct ReplayableRequest {
-    parts: Parts,
+struct ReplayableRequest<'a> {
+    head: &'a mut Request<Body>,
     /// `None` once an attempt has started reading the body.
     body: Option<Body>,
     /// True for a safe method (RFC 9110, 9.2.1) without a body or upgrade.
@@ -87,13 +86,13 @@ struct ReplayableRequest {
 /// Tries replicas until one responds or the retry policy gives up.
 pub(crate) async fn send(
     ctx: &ForwardContext<'_>,
-    request: Request<Body>,
+    request: &mut Request<Body>,
     now: Mono,
 ) -> Result<UpstreamResponse, LocalReply> {
-    let (parts, body) = request.into_parts();
-    let body = drain_if_empty(ctx, body).await?;
-    let is_safe = is_safe(&parts, &body);
-    let mut replayable = ReplayableRequest { parts, body: Some(body), is_safe };
+    drain_if_empty(ctx, request.body_mut()).await?;
+    let is_safe = is_safe(request);
+    let mut replayable =
+        ReplayableRequest { body: Some(request.body_mut().take()), head: request, is_safe };
     let lb = &ctx.options.lb;
     let clock = ctx.worker.shared.config.clock;
     let budget = &ctx.route_state.counters.budget;
@@ -102,22 +101,25 @@ pub(crate) async fn send(
     let mut excluded = Vec::new();
     let mut now = now;
     loop {
-        let (at, permit) = acquire(ctx, &excluded, now).await?;
+        let (at, permit) = match try_acquire(ctx, &excluded, now)? {
+            Some(found) => found,
+            None => Box::pin(wait_for_replica(ctx, &excluded)).await?,
+        };
         ctx.attempts.update(|attempts| attempts + 1);
         if ctx.attempts.get() > 1 {
             increment(&ctx.worker.shared.counters.retries);
         }
         let span = ctx.span.map(|request| {
             let replica = &ctx.upstreams.endpoints()[at];
-            spans::start_attempt(request, replica, &mut replayable.parts.headers)
+            spans::start_attempt(request, replica, replayable.head.headers_mut())
         });
         let outcome = attempt(ctx, at, &mut replayable).await;
         if let Some(span) = span {
             end_span(span, &outcome);
         }
         let (tried, reason) = match outcome {
-            Ok((AttemptResponse { parts, body, upgraded }, unsent_body)) => {
-                let status = parts.status.as_u16();
+            Ok((AttemptResponse { response, upgraded }, unsent_body)) => {
+                let status = response.status().as_u16();
                 let is_retried = retries.retries_status(lb, status)
                     && retries.should_retry(
                         lb,
@@ -126,7 +128,6 @@ pub(crate) async fn send(
                         clock.mono(),
                     );
                 if !is_retried {
-                    let response = Response::from_parts(parts, body);
                     return Ok(UpstreamResponse { response, at, permit, upgraded, unsent_body });
                 }
                 excluded.push(at);
@@ -156,7 +157,7 @@ pub(crate) async fn send(
 #[cold]
 fn end_span(mut span: Span, outcome: &Result<GuardedResponse, AttemptError>) {
     match outcome {
-        Ok((response, _)) => spans::set_status(&mut span, response.parts.status, ""),
+        Ok((attempt, _)) => spans::set_status(&mut span, attempt.response.status(), ""),
         Err(AttemptError::Unsent) => span.fail("upstream_unreachable"),
         Err(AttemptError::Refused) => span.fail("upstream_refused"),
         Err(AttemptError::Lost(reason)) => span.fail(reason),
@@ -166,14 +167,15 @@ fn end_span(mut span: Span, outcome: &Result<GuardedResponse, AttemptError>) {
 
 /// Reads a body of declared length zero to its end. Any error must surface before the head is sent,
 /// because the upstream takes the head alone as a complete request.
-async fn drain_if_empty(ctx: &ForwardContext<'_>, mut body: Body) -> Result<Body, LocalReply> {
+async fn drain_if_empty(ctx: &ForwardContext<'_>, body: &mut Body) -> Result<(), LocalReply> {
     if body.is_end_stream() || body.size_hint().exact() != Some(0) {
-        return Ok(body);
+        return Ok(());
     }
     while let Some(frame) = body.frame().await {
         frame.map_err(body_error_reply)?;
     }
-    ctx.upload.error().map_or(Ok(Body::empty()), |error| Err(body_error_reply(error)))
+    *body = Body::empty();
+    ctx.upload.error().map_or(Ok(()), |error| Err(body_error_reply(error)))
 }
 
 fn body_error_reply(error: BodyError) -> LocalReply {
@@ -186,15 +188,11 @@ fn body_error_reply(error: BodyError) -> LocalReply {
     LocalReply::new(status, error.reason())
 }
 
-/// Acquires a replica, waiting in the queue if all are at their concurrency limit.
-async fn acquire(
+/// Waits in the queue while all replicas are at their concurrency limit, and acquires one.
+async fn wait_for_replica(
     ctx: &ForwardContext<'_>,
     tried: &[usize],
-    now: Mono,
 ) -> Result<(usize, UpstreamPermit), LocalReply> {
-    if let Some(found) = try_acquire(ctx, tried, now)? {
-        return Ok(found);
-    }
     let queue = &ctx.upstreams.queue;
     let overload = || LocalReply::unavailable("overload", 1);
     let waiter = queue.enter().ok_or_else(overload)?;
@@ -255,12 +253,12 @@ type GuardedResponse = (AttemptResponse, Option<UnsentBodyGuard>);
 async fn attempt(
     ctx: &ForwardContext<'_>,
     at: usize,
-    replayable: &mut ReplayableRequest,
+    replayable: &mut ReplayableRequest<'_>,
 ) -> Result<GuardedResponse, AttemptError> {
     let load = &ctx.upstreams.loads[at];
     let key = ctx.key(at);
     if ctx.options.host_header == HostHeader::Upstream {
-        set(&mut replayable.parts.headers, HOST, &key.to.to_string());
+        set(replayable.head.headers_mut(), HOST, &key.to.to_string());
     }
     let timeout = ctx.options.timeouts.connect.std();
     let connector = Connector { upstream_tls: &ctx.worker.shared.upstream_tls, timeout };
@@ -278,7 +276,7 @@ async fn attempt(
             let pooled = pooled.map_err(|error| connect_failed(ctx, load, &key, &error))?;
             let outgoing = OutgoingRequest {
                 began: if pooled.is_reused { now } else { Instant::now() },
-                parts: &replayable.parts,
+                head: replayable.head,
                 forwarding: ctx.forwarding.as_ref(),
                 body: &mut replayable.body,
                 upload: ctx.upload,
@@ -321,7 +319,7 @@ async fn send_http2(
     ctx: &ForwardContext<'_>,
     key: &UpstreamKey,
     mut sender: http2::SendRequest<Body>,
-    replayable: &mut ReplayableRequest,
+    replayable: &mut ReplayableRequest<'_>,
 ) -> Result<GuardedResponse, AttemptError> {
     if sender.ready().await.is_err() {
         return Err(AttemptError::Unsent);
@@ -330,7 +328,10 @@ async fn send_http2(
     let is_empty = body.is_end_stream();
     let (handle, reclaimable) = BodyHandle::new(body, ctx.continue_timeout);
     let body = if is_empty { Body::empty() } else { Body::reclaimable(reclaimable) };
-    let mut request = Request::from_parts(replayable.parts.clone(), body);
+    let mut request = Request::new(body);
+    *request.method_mut() = replayable.head.method().clone();
+    *request.uri_mut() = replayable.head.uri().clone();
+    *request.headers_mut() = replayable.head.headers().clone();
     set_authority(&mut request, key);
     if is_empty && needs_zero_length(request.method()) {
         request.headers_mut().insert(CONTENT_LENGTH, 0.into());
@@ -348,12 +349,9 @@ async fn send_http2(
     };
     let error = match sent {
         Ok(response) => {
-            let (parts, body) = response.into_parts();
+            let response = Box::new(response.map(Body::stream));
             let unsent_body = handle.gate().and_then(ContinueGate::on_response);
-            return Ok((
-                AttemptResponse { parts, body: Body::stream(body), upgraded: None },
-                unsent_body,
-            ));
+            return Ok((AttemptResponse { response, upgraded: None }, unsent_body));
         }
         Err(error) => error,
     };
@@ -399,7 +397,9 @@ fn set_authority(request: &mut Request<Body>, key: &UpstreamKey) {
     }
 }
 
-fn is_safe(parts: &Parts, body: &Body) -> bool {
+fn is_safe(request: &Request<Body>) -> bool {
     let safe = [Method::GET, Method::HEAD, Method::OPTIONS, Method::TRACE];
-    safe.contains(&parts.method) && !parts.headers.contains_key(UPGRADE) && body.is_end_stream()
+    safe.contains(request.method())
+        && !request.headers().contains_key(UPGRADE)
+        && request.body().is_end_stream()
 }

@@ -1,12 +1,12 @@
 //! Encodes request heads and parses response heads and trailers.
 
+use crate::http::body::Body;
 use crate::http::headers::{EncodedForwardingHeaders, needs_zero_length, write_line};
 use crate::http::upstream::error::InvalidResponse;
 use bytes::Bytes;
 use hyper::ext::ReasonPhrase;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
-use hyper::http::{request, response};
-use hyper::{Method, Response, StatusCode, Version};
+use hyper::{Method, Request, Response, StatusCode, Version};
 use jaco_ingress_core::request::response_framing::{
     Length, idle_timeout, is_allowed_in_trailers, length,
 };
@@ -42,13 +42,13 @@ impl BodyFraming {
 /// Encodes a request head.
 pub(super) fn write(
     out: &mut Vec<u8>,
-    parts: &request::Parts,
+    request: &Request<Body>,
     forwarding: Option<&EncodedForwardingHeaders<'_>>,
     framing: BodyFraming,
 ) {
-    let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
-    put(out, &[parts.method.as_str().as_bytes(), b" ", target.as_bytes(), b" HTTP/1.1\r\n"]);
-    for (name, value) in &parts.headers {
+    let target = request.uri().path_and_query().map_or("/", |target| target.as_str());
+    put(out, &[request.method().as_str().as_bytes(), b" ", target.as_bytes(), b" HTTP/1.1\r\n"]);
+    for (name, value) in request.headers() {
         write_line(out, name, value);
     }
     if let Some(forwarding) = forwarding {
@@ -80,9 +80,9 @@ pub(super) fn write_trailers(out: &mut Vec<u8>, trailers: &HeaderMap) {
 }
 
 /// A parsed response head.
-#[derive(Debug)]
 pub(super) struct ResponseHead {
-    pub(super) parts: response::Parts,
+    /// Still without its body. Boxed, because it returns through every stage.
+    pub(super) response: Box<Response<Body>>,
     pub(super) length: Length,
     /// True if the connection may be reused after this response.
     pub(super) is_reusable: bool,
@@ -108,18 +108,19 @@ pub(super) fn read(
     let httparse::Status::Complete(size) = parsed.map_err(|_| InvalidResponse)? else {
         return Ok(None);
     };
-    let mut parts = Response::new(()).into_parts().0;
-    parts.status =
+    let status =
         read.code.and_then(|code| StatusCode::from_u16(code).ok()).ok_or(InvalidResponse)?;
-    parts.version = if read.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
+    let is_http10 = read.version == Some(0);
+    let mut response = Box::new(Response::new(Body::empty()));
+    *response.status_mut() = status;
+    *response.version_mut() = if is_http10 { Version::HTTP_10 } else { Version::HTTP_11 };
     // Store only non-standard reason phrases, which saves an allocation.
-    let phrase = read.reason.filter(|phrase| parts.status.canonical_reason() != Some(phrase));
+    let phrase = read.reason.filter(|phrase| status.canonical_reason() != Some(phrase));
     if let Some(phrase) = phrase.and_then(|phrase| ReasonPhrase::try_from(phrase.as_bytes()).ok()) {
-        parts.extensions.insert(phrase);
+        response.extensions_mut().insert(phrase);
     }
-    parts.headers = fields(bytes, read.headers)?;
-    let status = parts.status.as_u16();
-    let is_http10 = parts.version == Version::HTTP_10;
+    *response.headers_mut() = fields(bytes, read.headers)?;
+    let status = status.as_u16();
     // Most names differ in length, so a scan of the lines is cheaper than a lookup in the map.
     let all = |name: &'static str| {
         let lines = read.headers.iter().filter(move |line| line.name.eq_ignore_ascii_case(name));
@@ -136,7 +137,7 @@ pub(super) fn read(
     // `Keep-Alive` is hop-by-hop, so it only counts together with a `Connection` header.
     let idle = all("connection").next().and_then(|_| all("keep-alive").next());
     let idle = idle.and_then(idle_timeout).map(Duration::from_secs);
-    Ok(Some((ResponseHead { parts, length, is_reusable, idle }, size)))
+    Ok(Some((ResponseHead { response, length, is_reusable, idle }, size)))
 }
 
 /// Returns an upper bound on the number of header fields. The caller limits the input size.

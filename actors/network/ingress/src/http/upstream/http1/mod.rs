@@ -18,8 +18,7 @@ use bytes::Bytes;
 use connection::{Scratch, UpstreamConnection};
 use head::{BodyFraming, ResponseHead};
 use hyper::body::Body as _;
-use hyper::http::{request, response};
-use hyper::{Method, StatusCode};
+use hyper::{Method, Request, Response, StatusCode};
 use jaco_ingress_core::request::response_framing::Length;
 use request_body::UploadTask;
 use response_body::ResponseBody;
@@ -30,7 +29,7 @@ use tokio::time::Instant;
 
 /// The parameters of one attempt.
 pub(crate) struct OutgoingRequest<'a> {
-    pub(crate) parts: &'a request::Parts,
+    pub(crate) head: &'a Request<Body>,
     /// Pre-encoded forwarding headers that are not in the header map.
     pub(crate) forwarding: Option<&'a EncodedForwardingHeaders<'a>>,
     /// Taken when the upload starts.
@@ -48,10 +47,9 @@ pub(crate) struct OutgoingRequest<'a> {
 
 /// The response to one attempt.
 pub(crate) struct AttemptResponse {
-    pub(crate) parts: response::Parts,
-    pub(crate) body: Body,
+    pub(crate) response: Box<Response<Body>>,
     /// The connection after `101 Switching Protocols`.
-    pub(crate) upgraded: Option<UpstreamConnection>,
+    pub(crate) upgraded: Option<Box<UpstreamConnection>>,
 }
 
 /// Sends a request and waits for the final response head.
@@ -63,9 +61,9 @@ pub(crate) async fn send_request(
         Some(body) if !body.is_end_stream() => body.size_hint().exact(),
         _ => Some(0),
     };
-    let framing = BodyFraming::of(&request.parts.method, length);
+    let framing = BodyFraming::of(request.head.method(), length);
     send_head(&connection, &request, framing).await?;
-    let is_head_request = request.parts.method == Method::HEAD;
+    let is_head_request = request.head.method() == Method::HEAD;
     let mut upload_task = None;
     let OutgoingRequest { body, upload, response_timeout, began, continue_timeout, pool, .. } =
         request;
@@ -89,7 +87,7 @@ pub(crate) async fn send_request(
             }
             Ok(Some((head, rest))) => {
                 connection.unread(&rest);
-                if head.parts.status == StatusCode::CONTINUE {
+                if head.response.status() == StatusCode::CONTINUE {
                     waiter.continue_timeout = None;
                 }
             }
@@ -104,7 +102,7 @@ pub(crate) async fn send_request(
 }
 
 fn is_final(head: &ResponseHead) -> bool {
-    let status = head.parts.status;
+    let status = head.response.status();
     !status.is_informational() || status == StatusCode::SWITCHING_PROTOCOLS
 }
 
@@ -117,7 +115,7 @@ async fn send_head(
     let scratch = request.pool.scratch();
     // Taken instead of borrowed, because other tasks may run while the write is pending.
     let mut out = scratch.out.take();
-    head::write(&mut out, request.parts, request.forwarding, framing);
+    head::write(&mut out, request.head, request.forwarding, framing);
     let mut sent = 0;
     let outcome = poll_fn(|cx| {
         while sent < out.len() {
@@ -175,18 +173,18 @@ impl HeadWaiter<'_> {
 fn build_response(
     mut connection: UpstreamConnection,
     head: ResponseHead,
-    rest: Bytes,
+    mut rest: Bytes,
     upload_task: Option<UploadTask>,
     is_unsent: bool,
     mut pool: PoolHandle,
 ) -> AttemptResponse {
-    let ResponseHead { parts, length, is_reusable, idle } = head;
+    let ResponseHead { mut response, length, is_reusable, idle } = head;
     if let Some(idle) = idle {
         pool.set_keep_alive(idle);
     }
-    if parts.status == StatusCode::SWITCHING_PROTOCOLS {
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         connection.unread(&rest);
-        return AttemptResponse { parts, body: Body::empty(), upgraded: Some(connection) };
+        return AttemptResponse { response, upgraded: Some(Box::new(connection)) };
     }
     let is_reusable = is_reusable && !is_unsent;
     let is_complete = matches!(length, Length::Known(length) if rest.len() as u64 >= length);
@@ -201,9 +199,12 @@ fn build_response(
             pool.release(connection);
         }
         let length = usize::try_from(length).unwrap_or(usize::MAX);
-        return AttemptResponse { parts, body: Body::full(rest.slice(..length)), upgraded: None };
+        rest.truncate(length);
+        *response.body_mut() = Body::full(rest);
+        return AttemptResponse { response, upgraded: None };
     }
     connection.unread(&rest);
     let body = ResponseBody::new(connection, length, upload_task, is_reusable.then_some(pool));
-    AttemptResponse { parts, body: Body::from_upstream(body), upgraded: None }
+    *response.body_mut() = Body::from_upstream(body);
+    AttemptResponse { response, upgraded: None }
 }
