@@ -87,7 +87,13 @@ fn is_hop_by_hop(name: &str) -> bool {
 }
 
 fn names_where(headers: &HeaderMap, select: impl Fn(&str) -> bool) -> Vec<HeaderName> {
-    headers.keys().filter(|name| select(name.as_str())).cloned().collect()
+    let mut names = Vec::new();
+    for name in headers.keys() {
+        if select(name.as_str()) {
+            names.push(name.clone());
+        }
+    }
+    names
 }
 
 /// Returns the client address, honouring `X-Forwarded-For` from trusted proxies.

@@ -9,6 +9,7 @@ use super::service::{serve_request, shutdown_grace};
 use crate::http::lifecycle::Phase;
 use crate::http::shared::Worker;
 use crate::http::util::wake_flag::WakeFlag;
+use crate::http::util::write_batch::BatchedStream;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -26,7 +27,11 @@ pub(crate) async fn serve<S: DownstreamIo>(worker: Rc<Worker>, stream: S, info: 
     let header = config.header_timeout;
     let idle = info.idle_timeout(config);
     let timeouts = ReadTimeouts { header, idle, clock: config.clock };
-    let mut client = Http1Stream::new(stream, info.state.clone(), timeouts);
+    let mut client = Http1Stream::new(
+        BatchedStream::new(stream, worker.batch.clone()),
+        info.state.clone(),
+        timeouts,
+    );
     let mut closing = pin!(Phase::closing(worker.phase.clone()));
     loop {
         // Boxed, so that the future's memory is freed while the connection is parked.

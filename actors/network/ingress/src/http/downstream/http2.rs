@@ -10,6 +10,7 @@ use crate::http::shared::Worker;
 use crate::http::telemetry::counters::increment;
 use crate::http::util::executor::LocalExecutor;
 use crate::http::util::wake_flag::WakeFlag;
+use crate::http::util::write_batch::BatchedStream;
 use hyper::body::Incoming;
 use hyper::http::uri::PathAndQuery;
 use hyper::service::service_fn;
@@ -37,7 +38,7 @@ enum CloseReason {
 /// Serves a connection until it ends.
 pub(crate) async fn serve<S>(worker: Rc<Worker>, stream: S, info: ConnectionInfo)
 where
-    S: AsyncRead + AsyncWrite + Unpin + 'static,
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let shared = worker.shared.clone();
     let phase = worker.phase.clone();
@@ -49,6 +50,7 @@ where
     let task_info = info.clone();
     let on_rejection =
         move |rejection| http2_rejections::record_rejection(&task_worker, &task_info, rejection);
+    let stream = BatchedStream::new(stream, worker.batch.clone());
     let guarded = Http2Stream::new(stream, shared.config.clock, on_rejection);
     let task_worker = worker.clone();
     let task_info = info.clone();

@@ -2,6 +2,7 @@
 //!
 //! This saves work in a task that waits for several sources and is mostly woken by the others.
 
+use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
@@ -12,6 +13,8 @@ pub(crate) struct WakeFlag {
     inner: Arc<Inner>,
     /// The waker given to the source. It sets the flag and wakes the task.
     waker: Waker,
+    /// A copy of the registered waker, to compare without the lock.
+    task: RefCell<Waker>,
 }
 
 #[derive(Debug)]
@@ -39,7 +42,7 @@ impl WakeFlag {
     pub(crate) fn new() -> WakeFlag {
         let task = Mutex::new(Waker::noop().clone());
         let inner = Arc::new(Inner { is_set: AtomicBool::new(true), task });
-        WakeFlag { waker: Waker::from(inner.clone()), inner }
+        WakeFlag { waker: Waker::from(inner.clone()), inner, task: Waker::noop().clone().into() }
     }
 
     /// Polls the source if the flag is set.
@@ -48,10 +51,11 @@ impl WakeFlag {
         cx: &mut Context<'_>,
         poll_source: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
-        self.inner.register(cx.waker());
-        if !self.inner.is_set.swap(false, Ordering::SeqCst) {
+        self.register(cx.waker());
+        if !self.inner.is_set.load(Ordering::SeqCst) {
             return Poll::Pending;
         }
+        self.inner.is_set.swap(false, Ordering::SeqCst);
         let result = poll_source(&mut Context::from_waker(&self.waker));
         if result.is_ready() {
             // A ready source has not registered the waker, so it must be polled again.
@@ -59,13 +63,12 @@ impl WakeFlag {
         }
         result
     }
-}
 
-impl Inner {
     fn register(&self, waker: &Waker) {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut task = self.task.borrow_mut();
         if !task.will_wake(waker) {
             task.clone_from(waker);
+            self.inner.task.lock().unwrap_or_else(PoisonError::into_inner).clone_from(waker);
         }
     }
 }
