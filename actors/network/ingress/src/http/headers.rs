@@ -54,10 +54,10 @@ pub(crate) fn host(request: &Request<Body>, local: IpAddr) -> Result<String, Loc
     Ok(host.into_owned())
 }
 
-/// Removes hop-by-hop headers (RFC 9110, 7.6.1).
-pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) {
+/// Removes hop-by-hop headers (RFC 9110, 7.6.1), and those in `also`.
+pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap, also: &[&str]) {
     // Usually none is present, and one scan is cheaper than seven lookups.
-    let mut names = names_where(headers, is_hop_by_hop);
+    let mut names = names_where(headers, |name| is_hop_by_hop(name) || also.contains(&name));
     if names.contains(&CONNECTION) {
         let listed = text_values(headers, CONNECTION).flat_map(|value| value.split(','));
         let listed = listed
@@ -314,6 +314,10 @@ pub(crate) fn apply(headers: &mut HeaderMap, rules: &HeaderRules, origin: &Origi
 
 /// Joins multiple `Cookie` fields into one, as HTTP/1 requires (RFC 9113, 8.2.3).
 pub(crate) fn join_cookies(headers: &mut HeaderMap) {
+    let repeats_a_name = headers.len() > headers.keys_len();
+    if !repeats_a_name {
+        return;
+    }
     let mut lines = headers.get_all(COOKIE).iter();
     let (Some(first), Some(second)) = (lines.next(), lines.next()) else { return };
     let mut joined = first.as_bytes().to_vec();

@@ -45,11 +45,6 @@ pub(crate) fn serve_request(
         } else if is_last {
             downstream.state.request_close();
         }
-        if !is_http1 && let Some(id) = response.headers_mut().get_mut(headers::X_REQUEST_ID) {
-            // Keep unique ids out of the HPACK table, where they would evict reusable entries and slow
-            // down lookups.
-            id.set_sensitive(true);
-        }
         Ok(*response)
     }
 }

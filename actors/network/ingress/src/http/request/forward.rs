@@ -16,8 +16,7 @@ use crate::http::upstream::registry::{RouteState, UpstreamSet};
 use crate::http::upstream::retry::{self, ForwardContext, UpstreamResponse};
 use hyper::body::Body as _;
 use hyper::header::{
-    self, ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderValue,
-    SET_COOKIE,
+    self, ACCEPT_ENCODING, AUTHORIZATION, COOKIE, HeaderMap, HeaderValue, SET_COOKIE,
 };
 use hyper::{Request, Response, StatusCode, Uri, Version};
 use jaco_ingress_core::Route;
@@ -93,15 +92,13 @@ impl RequestContext {
             attempts: &self.attempts,
             span: self.span.as_ref(),
         };
-        let clock = self.shared().config.clock;
         let sent = Instant::now();
-        let now = clock.mono_at(sent);
         let outcome = match response_options.deadline {
-            None => retry::send(&forward_ctx, request, now).await,
+            None => retry::send(&forward_ctx, request, sent).await,
             Some(deadline) => {
                 let late =
                     |_| Err(LocalReply::new(StatusCode::GATEWAY_TIMEOUT, "upstream_timeout"));
-                let sending = retry::send(&forward_ctx, request, now);
+                let sending = retry::send(&forward_ctx, request, sent);
                 // Boxed, so that it does not enlarge the future of other requests.
                 Box::pin(tokio::time::timeout_at(deadline, sending)).await.unwrap_or_else(late)
             }
@@ -209,9 +206,8 @@ impl RequestContext {
         // This reads hop-by-hop headers, so it must run before they are stripped.
         let upgrade = Upgrade::take(request, is_http2)?;
         let fields = request.headers_mut();
-        headers::strip_hop_by_hop(fields);
         // The length is regenerated from the parsed body.
-        fields.remove(CONTENT_LENGTH);
+        headers::strip_hop_by_hop(fields, &["content-length"]);
         if let Some(te) = fields.remove(header::TE)
             && te.to_str().is_ok_and(|te| te.contains("trailers"))
         {
@@ -271,9 +267,8 @@ impl RequestContext {
         let options = &route.spec.options;
         let is_switch = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let kind = BodyKind::of(response.headers());
-        headers::strip_hop_by_hop(response.headers_mut());
         // The upstream's alternative services do not apply to the proxy's address.
-        response.headers_mut().remove(header::ALT_SVC);
+        headers::strip_hop_by_hop(response.headers_mut(), &["alt-svc"]);
         if headers::has_rules(&options.response_headers) {
             headers::apply(response.headers_mut(), &options.response_headers, &self.origin());
         }

@@ -156,7 +156,7 @@ impl RequestContext {
             attempts: &Cell::new(0),
             span: self.span.as_ref(),
         };
-        let now = self.shared().config.clock.mono();
+        let now = tokio::time::Instant::now();
         let sent = retry::send(&forward_ctx, &mut request, now).await.map_err(|_| failed())?;
         if !sent.response.status().is_success() {
             return Ok(*sent.response);
@@ -209,7 +209,7 @@ impl RequestContext {
 /// Keeps a header of proxy authentication (RFC 9110, 11.7), which the auth service performs.
 fn strip_hop_by_hop_except(fields: &mut HeaderMap, kept: HeaderName) {
     let value = fields.remove(&kept);
-    headers::strip_hop_by_hop(fields);
+    headers::strip_hop_by_hop(fields, &[]);
     if let Some(value) = value {
         fields.insert(kept, value);
     }

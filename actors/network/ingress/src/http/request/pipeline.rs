@@ -65,7 +65,11 @@ pub(crate) async fn respond(
             Box::new(response)
         }
     };
-    response.headers_mut().insert(headers::X_REQUEST_ID, ctx.reply_ctx.id.clone());
+    let mut id = ctx.reply_ctx.id.clone();
+    // Keep unique ids out of the HPACK table, where they would evict reusable entries and slow down
+    // lookups.
+    id.set_sensitive(true);
+    response.headers_mut().insert(headers::X_REQUEST_ID, id);
     if let Some(approval) = ctx.approval.take() {
         for cookie in approval.cookies {
             response.headers_mut().append(header::SET_COOKIE, cookie);

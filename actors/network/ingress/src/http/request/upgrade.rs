@@ -36,6 +36,9 @@ impl Upgrade {
             *request.method_mut() = Method::GET;
             return Ok(Some(Upgrade { client, protocol, is_http2: true }));
         }
+        if request.version() != Version::HTTP_11 {
+            return Ok(None);
+        }
         let headers = request.headers();
         let Some(protocol) = headers.get(header::UPGRADE).cloned() else { return Ok(None) };
         let is_requested = text_values(headers, header::CONNECTION)
@@ -48,7 +51,7 @@ impl Upgrade {
         // An upgrade with a body is ambiguous, so it is forwarded as an ordinary request.
         let has_body = headers.contains_key(header::TRANSFER_ENCODING)
             || headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
-        if has_body || request.version() != Version::HTTP_11 {
+        if has_body {
             return Ok(None);
         }
         let client = hyper::upgrade::on(&mut *request);

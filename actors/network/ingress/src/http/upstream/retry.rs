@@ -87,23 +87,30 @@ struct ReplayableRequest<'a> {
 pub(crate) async fn send(
     ctx: &ForwardContext<'_>,
     request: &mut Request<Body>,
-    now: Mono,
+    mut now: Instant,
 ) -> Result<UpstreamResponse, LocalReply> {
-    drain_if_empty(ctx, request.body_mut()).await?;
+    if !request.body().is_end_stream() && request.body().size_hint().exact() == Some(0) {
+        drain_empty(ctx, request.body_mut()).await?;
+        now = Instant::now();
+    }
     let is_safe = is_safe(request);
     let mut replayable =
         ReplayableRequest { body: Some(request.body_mut().take()), head: request, is_safe };
     let lb = &ctx.options.lb;
     let clock = ctx.worker.shared.config.clock;
     let budget = &ctx.route_state.counters.budget;
-    budget.record_request(now);
-    let mut retries = Retries::new(is_safe, now);
+    let began = clock.mono_at(now);
+    budget.record_request(began);
+    let mut retries = Retries::new(is_safe, began);
     let mut excluded = Vec::new();
-    let mut now = now;
     loop {
-        let (at, permit) = match try_acquire(ctx, &excluded, now)? {
+        let (at, permit) = match try_acquire(ctx, &excluded, clock.mono_at(now))? {
             Some(found) => found,
-            None => Box::pin(wait_for_replica(ctx, &excluded)).await?,
+            None => {
+                let found = Box::pin(wait_for_replica(ctx, &excluded)).await?;
+                now = Instant::now();
+                found
+            }
         };
         ctx.attempts.update(|attempts| attempts + 1);
         if ctx.attempts.get() > 1 {
@@ -113,25 +120,21 @@ pub(crate) async fn send(
             let replica = &ctx.upstreams.endpoints()[at];
             spans::start_attempt(request, replica, replayable.head.headers_mut())
         });
-        let outcome = attempt(ctx, at, &mut replayable).await;
+        let outcome = attempt(ctx, at, &mut replayable, now).await;
         if let Some(span) = span {
             end_span(span, &outcome);
         }
         let (tried, reason) = match outcome {
             Ok((AttemptResponse { response, upgraded }, unsent_body)) => {
                 let status = response.status().as_u16();
+                let tried = AttemptOutcome::Responded(status);
                 let is_retried = retries.retries_status(lb, status)
-                    && retries.should_retry(
-                        lb,
-                        AttemptOutcome::Responded(status),
-                        budget,
-                        clock.mono(),
-                    );
+                    && retries.should_retry(lb, tried, budget, clock.mono());
                 if !is_retried {
                     return Ok(UpstreamResponse { response, at, permit, upgraded, unsent_body });
                 }
                 excluded.push(at);
-                now = clock.mono();
+                now = Instant::now();
                 continue;
             }
             Err(AttemptError::Timeout) => {
@@ -147,8 +150,8 @@ pub(crate) async fn send(
             return Err(body_error_reply(error));
         }
         excluded.push(at);
-        now = clock.mono();
-        if replayable.body.is_none() || !retries.should_retry(lb, tried, budget, now) {
+        now = Instant::now();
+        if replayable.body.is_none() || !retries.should_retry(lb, tried, budget, clock.mono()) {
             return Err(LocalReply::new(StatusCode::BAD_GATEWAY, reason));
         }
     }
@@ -167,10 +170,7 @@ fn end_span(mut span: Span, outcome: &Result<GuardedResponse, AttemptError>) {
 
 /// Reads a body of declared length zero to its end. Any error must surface before the head is sent,
 /// because the upstream takes the head alone as a complete request.
-async fn drain_if_empty(ctx: &ForwardContext<'_>, body: &mut Body) -> Result<(), LocalReply> {
-    if body.is_end_stream() || body.size_hint().exact() != Some(0) {
-        return Ok(());
-    }
+async fn drain_empty(ctx: &ForwardContext<'_>, body: &mut Body) -> Result<(), LocalReply> {
     while let Some(frame) = body.frame().await {
         frame.map_err(body_error_reply)?;
     }
@@ -254,6 +254,7 @@ async fn attempt(
     ctx: &ForwardContext<'_>,
     at: usize,
     replayable: &mut ReplayableRequest<'_>,
+    mut now: Instant,
 ) -> Result<GuardedResponse, AttemptError> {
     let load = &ctx.upstreams.loads[at];
     let key = ctx.key(at);
@@ -271,7 +272,6 @@ async fn attempt(
             let sending = Box::pin(send_http2(ctx, &key, pooled.connection, replayable));
             (sending.await, pooled.is_reused)
         } else {
-            let now = Instant::now();
             let pooled = pool.http1(&key, connector, now, replayable.is_safe).await;
             let pooled = pooled.map_err(|error| connect_failed(ctx, load, &key, &error))?;
             let outgoing = OutgoingRequest {
@@ -290,7 +290,7 @@ async fn attempt(
         match tried {
             // The upstream closed a pooled connection. Taking the next one does not count as a
             // retry.
-            (Err(AttemptError::Unsent), true) if replayable.body.is_some() => {}
+            (Err(AttemptError::Unsent), true) if replayable.body.is_some() => now = Instant::now(),
             (reply, is_reused) => {
                 if !is_reused {
                     load.record_connect_success();
