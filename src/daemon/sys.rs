@@ -1,10 +1,6 @@
-//! The daemon's unsafe code: inherited file descriptors, the allocator, glibc, and `adjtimex`.
+//! The daemon's unsafe code: inherited file descriptors, the settings of glibc, and `adjtimex`.
 
-use jaco_ingress::CachingAllocator;
 use std::os::fd::{FromRawFd, OwnedFd};
-
-#[global_allocator]
-static ALLOCATOR: CachingAllocator = CachingAllocator;
 
 /// The first descriptor that systemd passes (`SD_LISTEN_FDS_START`).
 const FIRST: i32 = 3;

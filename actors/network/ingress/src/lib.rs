@@ -4,7 +4,6 @@
 #![deny(unsafe_code)]
 
 mod bind_error;
-mod block_cache;
 mod hold;
 mod http;
 mod l4;
@@ -12,7 +11,6 @@ mod listen_addresses;
 mod tcp_socket;
 
 pub use bind_error::{listen_error, try_bind};
-pub use block_cache::CachingAllocator;
 pub use http::{Config, Counts, DriverHandle, Error, Health, Limits, RouteWatcher};
 pub use http::{Durations, RequestCounts, RouteStats, StatsReader, StatsSnapshot};
 pub use l4::{Flow, L4, L4Error, PortCounts, PortStore};

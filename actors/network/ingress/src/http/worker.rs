@@ -7,7 +7,6 @@ use super::telemetry::counters::{decrement, increment};
 use super::upstream::pool::Pool;
 use super::upstream::registry::RouteCache;
 use super::util::write_batch::WriteBatch;
-use crate::block_cache;
 use jaco_ingress_core::ListenKind;
 use jaco_kit::descriptors::Purpose;
 use jaco_kit::{Branch, task};
@@ -61,10 +60,7 @@ pub(crate) fn start(
         run(Rc::new(Worker { shared, pool, batch, tls, phase, routes, random }), inbox)
     };
     match thread {
-        Thread::Own => task::event_loop(Branch::Network, NAME, || {
-            block_cache::enable();
-            serve()
-        })?,
+        Thread::Own => task::event_loop(Branch::Network, NAME, serve)?,
         Thread::Current => drop(spawn_local(task::essential(Branch::Network, NAME, serve()))),
     }
     Ok(())
@@ -99,10 +95,7 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<Command>) {
                 worker.pool.prune(&table);
                 worker.routes.prune(&table);
             }
-            _ = sweep.tick() => {
-                worker.pool.sweep();
-                block_cache::clear();
-            }
+            _ = sweep.tick() => worker.pool.sweep(),
             () = stopping.as_mut() => break,
             Some(_) = accepting.join_next(), if !accepting.is_empty() => {}
         }

@@ -37,6 +37,3 @@ mod tls_resumption;
 mod upstream;
 mod upstream_pool;
 mod virtual_time;
-
-#[global_allocator]
-static ALLOCATOR: jaco_ingress::CachingAllocator = jaco_ingress::CachingAllocator;

@@ -20,6 +20,3 @@ mod tap;
 mod tls;
 mod vectors;
 mod websocket;
-
-#[global_allocator]
-static ALLOCATOR: jaco_ingress::CachingAllocator = jaco_ingress::CachingAllocator;
