@@ -335,6 +335,22 @@ async fn chunks_come_by_stream_and_from_an_old_member_by_calls() {
 }
 
 #[tokio::test]
+async fn the_second_copy_of_a_new_version_needs_only_its_new_chunks() {
+    let world = World::new(&["a", "b", "c", "d", "e"]);
+    let store = world.store("a");
+    let owner = ChunkOwner::default();
+    let shared = 40;
+    for version in 1..=8 {
+        let pieces = (0..shared).chain([shared + version]).map(|byte| vec![byte; 10_000]);
+        let ids = store.add_chunks(&owner, pieces.collect()).await.unwrap();
+        let id = store.join_chunks(&owner, ids).await.unwrap();
+        store.replicate(&id).await.unwrap();
+        assert_eq!(store.holders(&id).await.len(), 2);
+        assert_eq!(world.streamed.load(Relaxed) / 10_000, usize::from(shared + version));
+    }
+}
+
+#[tokio::test]
 async fn prefetched_chunks_travel_once_although_another_node_is_lost() {
     let world = World::new(&["a", "b"]);
     let store = world.store("a");

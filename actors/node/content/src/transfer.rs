@@ -10,6 +10,7 @@ use jaco_kit::Stopwatch;
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId};
 use jaco_peers::rpc::{Call, Raw};
 use jaco_queries::live_content;
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::time::Duration;
@@ -20,6 +21,8 @@ use tokio::time::{sleep, timeout};
 pub(crate) const BATCH: usize = 16;
 /// Chunks that are written while the next one arrives, so that the file system syncs them together.
 const WRITES_AT_ONCE: usize = 8;
+/// Chunks that tell how much of some content a peer has. Smaller content is not worth the question.
+const SAMPLE: usize = 32;
 /// Allows for the largest chunk on a slow link.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,18 +31,30 @@ impl Store {
     /// Returns once the content is durable here and, if another member is up, on a second node.
     pub async fn replicate(&self, id: &ContentId) -> Result<()> {
         self.fetch(id).await?;
-        let state = self.state();
-        let me = self.cluster.me();
         let mut outcome = Ok(());
-        for node in
-            policy::ranking(&state, id).into_iter().filter(|node| Some(*node) != me.as_ref())
-        {
-            outcome = self.copy_to(node, id).await;
+        for node in self.nodes_for_second_copy(id).await? {
+            outcome = self.copy_to(&node, id).await;
             if outcome.is_ok() {
                 break;
             }
         }
         outcome
+    }
+
+    /// Returns the peers, first those that have most of the chunks. The ranking alone differs for
+    /// each version of an image, so an apply would often wait for its unchanged layers.
+    async fn nodes_for_second_copy(&self, id: &ContentId) -> Result<Vec<NodeId>> {
+        let me = self.cluster.me();
+        let mut nodes = Vec::from_iter(policy::ranking(&self.state(), id).into_iter().cloned());
+        nodes.retain(|node| Some(node) != me.as_ref());
+        let id = id.clone();
+        let chunks = self.on_disk(move |disk| disk.index(&id)).await?;
+        if nodes.len() > 1 && chunks.len() >= SAMPLE {
+            let sample = Vec::from_iter(chunks.iter().step_by(chunks.len() / SAMPLE).cloned());
+            let found = self.find_on_peers(&sample).await;
+            nodes.sort_by_key(|node| Reverse(found.get(node).map_or(0, Vec::len)));
+        }
+        Ok(nodes)
     }
 
     /// Returns once all content is on another node than one that is about to be removed.

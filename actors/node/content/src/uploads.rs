@@ -11,12 +11,13 @@ use crate::transfer::BATCH;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_archive::chunk_id;
-use jaco_model::ContentId;
+use jaco_model::{ContentId, NodeId};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Chunks of one request that are written at once, so that the file system syncs them together.
 const WRITES_AT_ONCE: usize = 8;
-/// The wait for a peer's list of chunks. Without it the client sends them.
+/// The wait for a peer's list of chunks. Without it they are sent again.
 const FIND_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The callers that share their uploaded chunks. The default is also that of the daemon itself.
@@ -87,19 +88,27 @@ impl Store {
         if wanted.is_empty() {
             return;
         }
-        let state = self.state();
-        let me = self.cluster.me();
-        let peers = policy::live_nodes(&state).filter(|node| Some(*node) != me.as_ref());
-        let replies = peers.map(|node| {
-            let reply = self.cluster.rpc().call(node, FindChunks { find_chunks: wanted.clone() });
-            async move { Some((node, tokio::time::timeout(FIND_TIMEOUT, reply).await.ok()?.ok()?)) }
-        });
-        for (node, found) in join_all(replies).await.into_iter().flatten() {
+        for (node, found) in self.find_on_peers(&wanted).await {
             let there: Vec<_> = wanted.extract_if(.., |name| found.contains(name)).collect();
             for batch in there.chunks(BATCH) {
                 // The client sends what does not arrive.
-                let _ = self.download(node, batch.to_vec()).await;
+                let _ = self.download(&node, batch.to_vec()).await;
             }
         }
+    }
+
+    /// Returns those of some chunk files that each peer has. A slow peer is left out.
+    pub(crate) async fn find_on_peers(
+        &self,
+        names: &[ContentId],
+    ) -> BTreeMap<NodeId, Vec<ContentId>> {
+        let state = self.state();
+        let me = self.cluster.me();
+        let peers = policy::live_nodes(&state).filter(|node| Some(*node) != me.as_ref());
+        let replies = peers.map(|node| async move {
+            let reply = self.call(node, FindChunks { find_chunks: names.to_vec() });
+            Some((node.clone(), tokio::time::timeout(FIND_TIMEOUT, reply).await.ok()?.ok()?))
+        });
+        join_all(replies).await.into_iter().flatten().collect()
     }
 }
