@@ -62,11 +62,17 @@ impl Namespace {
 
     /// Live processes whose network is this namespace.
     pub(crate) fn processes(self) -> Vec<Process> {
+        Self::processes_in(&[self])
+    }
+
+    /// Live processes whose network is one of these namespaces. Reads /proc only once.
+    pub(crate) fn processes_in(namespaces: &[Self]) -> Vec<Process> {
         let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
+        let network_of = |pid: i32| Self::of(Path::new(&format!("/proc/{pid}/ns/net")));
         entries
             .flatten()
             .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-            .filter(|pid| Self::of(Path::new(&format!("/proc/{pid}/ns/net"))) == Some(self))
+            .filter(|pid| network_of(*pid).is_some_and(|found| namespaces.contains(&found)))
             .filter_map(live)
             .collect()
     }

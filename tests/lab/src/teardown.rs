@@ -76,6 +76,12 @@ fn thaw_disks(lab: &LabLayout) -> Result<()> {
 }
 
 fn end_processes(lab: &LabLayout) -> Result<()> {
+    let orderly = end_processes_in_order(lab);
+    // Also after a failure: nobody can find an engine once its namespace is unmounted.
+    orderly.and(kill(lab, |_| true))
+}
+
+fn end_processes_in_order(lab: &LabLayout) -> Result<()> {
     // Kill the tests' daemons, which would restart containers, and the containers. Stop the engines
     // last, so that they clean up and leave no shim behind.
     kill(lab, |process| !is_engine(process))?;
@@ -90,7 +96,7 @@ fn end_processes(lab: &LabLayout) -> Result<()> {
             kill(lab, select)?;
         }
     }
-    kill(lab, |_| true)
+    Ok(())
 }
 
 /// The kernel cuts program names to 15 bytes, so `containerd-shim-runc-v2` is matched by prefix.
@@ -116,7 +122,7 @@ fn wait_for_end(lab: &LabLayout, limit: Duration, select: impl Fn(&Process) -> b
 fn processes(lab: &LabLayout) -> BTreeSet<Process> {
     let hosts = process::directories_in(&lab.run_dir());
     let namespaces = hosts.iter().filter_map(|host| Namespace::mounted_on(&host.join("net")));
-    let mut found: BTreeSet<Process> = namespaces.flat_map(Namespace::processes).collect();
+    let mut found = BTreeSet::from_iter(Namespace::processes_in(&Vec::from_iter(namespaces)));
     for group in process::control_groups(&lab.cgroup()) {
         found.extend(process::processes_below(&group));
     }
