@@ -27,11 +27,8 @@ pub(crate) async fn serve<S: DownstreamIo>(worker: Rc<Worker>, stream: S, info: 
     let header = config.header_timeout;
     let idle = info.idle_timeout(config);
     let timeouts = ReadTimeouts { header, idle, clock: config.clock };
-    let mut client = Http1Stream::new(
-        BatchedStream::new(stream, worker.batch.clone()),
-        info.state.clone(),
-        timeouts,
-    );
+    let stream = BatchedStream::new(stream, worker.batch.clone());
+    let mut client = Http1Stream::new(stream.clone(), info.state.clone(), timeouts);
     let mut closing = pin!(Phase::closing(worker.phase.clone()));
     loop {
         // Boxed, so that the future's memory is freed while the connection is parked.
@@ -39,7 +36,8 @@ pub(crate) async fn serve<S: DownstreamIo>(worker: Rc<Worker>, stream: S, info: 
             Box::pin(serve_until_idle(worker.clone(), info.clone(), client, closing.as_mut()));
         client = match busy.await {
             Some(client) => client,
-            None => return,
+            // hyper does not always shut the stream down, for example after a declined upgrade.
+            None => return stream.finish_queued().await,
         };
         info.forwarding_cache.take();
         let is_readable = tokio::select! {

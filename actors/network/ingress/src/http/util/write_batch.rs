@@ -107,6 +107,15 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BatchedStream<S> {
         inner.is_flushed = false;
         Some(length)
     }
+
+    /// Sends a queued write for a writer that ends, because the batch gives up on a blocked stream.
+    pub(crate) async fn finish_queued(self) {
+        let is_queued = lock(&self.inner).writer.is_some();
+        if is_queued {
+            // The peer may have disconnected already.
+            let _ = poll_fn(|cx| lock(&self.inner).poll_flush(cx)).await;
+        }
+    }
 }
 
 impl<S> Clone for BatchedStream<S> {
@@ -286,6 +295,19 @@ mod tests {
         assert!(writer.is_woken() && !stream.is_flushed());
         stream.flush().await.unwrap();
         assert_eq!(received(&mut far), b"lo");
+    }
+
+    #[tokio::test]
+    async fn a_writer_that_ends_waits_for_a_slow_reader() {
+        let (stream, mut far, _, run_batch) = queued(3);
+        let read = async {
+            run_batch();
+            let mut text = String::new();
+            far.read_to_string(&mut text).await.unwrap();
+            text
+        };
+        let ((), text) = tokio::join!(stream.finish_queued(), read);
+        assert_eq!(text, "hello");
     }
 
     #[tokio::test]

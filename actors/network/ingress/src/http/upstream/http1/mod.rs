@@ -33,6 +33,8 @@ use tokio::time::Instant;
 /// The parameters of one attempt.
 pub(crate) struct OutgoingRequest<'a> {
     pub(crate) head: &'a Request<Body>,
+    /// True if the request may be repeated.
+    pub(crate) is_safe: bool,
     /// Pre-encoded forwarding headers that are not in the header map.
     pub(crate) forwarding: Option<&'a EncodedForwardingHeaders<'a>>,
     /// Taken when the upload starts.
@@ -124,7 +126,7 @@ async fn send_head(
     let mut out = scratch.out.take();
     head::write(&mut out, request.head, request.forwarding, framing);
     // Other requests must follow the pool's check at once, because they cannot be repeated.
-    let may_queue = framing == BodyFraming::Nothing && request.head.method().is_safe();
+    let may_queue = request.is_safe;
     let mut sent = 0;
     let outcome = poll_fn(|cx| {
         let stream = &mut connection.stream;
