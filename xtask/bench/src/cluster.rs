@@ -16,7 +16,7 @@ use crate::measure::timed;
 use crate::raft::host_loss::count;
 use crate::raft::idle::Usage;
 use crate::raft::jaco::Jaco;
-use crate::{Figure, Goal, Reporter, on_lab};
+use crate::{DistBuild, Figure, Goal, Reporter, on_lab};
 
 const METHOD: &str = "Each host has its own Docker Engine, daemon, proxy and tunnel. A site has \
     as many replicas as there are hosts. The deploy and the update are timed until `jaco apply` \
@@ -47,14 +47,14 @@ pub(crate) struct Cluster {
     json: Option<PathBuf>,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
-    jaco: Option<PathBuf>,
+    pub(crate) jaco: Option<PathBuf>,
 }
 
 impl Cluster {
-    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+    pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
         ensure!((3..=50).contains(&self.hosts), "--hosts must be from 3 to 50");
         check_neighbour_table(self.hosts.into())?;
-        let mut reporter = Reporter::new("cluster", self.json, write)?;
+        let mut reporter = Reporter::new("cluster", self.json, recorded)?;
         on_lab("bench-cluster", self.jaco, self.hosts, |binary, hosts| {
             reporter.record(&Figure::new("hosts", hosts.len() as f64, "", Goal::None))?;
             let (time, jaco) = timed(|| Jaco::start(binary, hosts))?;

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::measure::{cost_of, median, peak_rss_mb, reset_peak, sleep, timed};
 use crate::raft::jaco::Jaco;
-use crate::{Figure, Goal, Reporter, on_lab};
+use crate::{DistBuild, Figure, Goal, Reporter, on_lab};
 
 const METHOD: &str = "An image of incompressible random bytes is built on one lab host and timed \
     until the engines of three others have started it. The same is repeated after a 10 MB layer has \
@@ -52,7 +52,7 @@ pub(crate) struct Images {
     json: Option<PathBuf>,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
-    jaco: Option<PathBuf>,
+    pub(crate) jaco: Option<PathBuf>,
 }
 
 /// The values of one transfer method, in the order of `FIGURES`. Only JACO has the last two.
@@ -71,9 +71,9 @@ const FIGURES: [(&str, &str, Goal); 8] = [
 ];
 
 impl Images {
-    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+    pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
         ensure!(!(self.containerd && self.laptop), "hosts with Docker Engine 28.5 have no SSH");
-        let mut reporter = Reporter::new("images", self.json.clone(), write)?;
+        let mut reporter = Reporter::new("images", self.json.clone(), recorded)?;
         self.compare_methods(&mut reporter)?;
         let variants = [(self.containerd, "containerd"), (self.laptop, "laptop")];
         let chosen = variants.iter().filter(|(is_chosen, _)| *is_chosen);

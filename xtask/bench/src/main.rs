@@ -16,7 +16,6 @@ mod compare;
 mod images;
 mod ingress;
 mod measure;
-mod mesh;
 mod netns;
 mod raft;
 mod reporter;
@@ -24,9 +23,8 @@ mod scheduling;
 mod single_node;
 mod volumes;
 
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use argh::FromArgs;
@@ -34,7 +32,7 @@ use jaco_lab::site::PROBE_IMAGE;
 use jaco_lab::{Host, Lab, LabOptions, Profile, build_static, ensure_tools, probe_binary};
 
 use crate::reporter::{PartSpec, Reporter, parse_part};
-use xtask_report::{Figure, Goal};
+use xtask_report::{DistBuild, Figure, Goal};
 
 /// Run a benchmark suite and print one JSON line per figure.
 #[derive(Debug, FromArgs)]
@@ -56,10 +54,25 @@ enum Suite {
     Compare(compare::Compare),
     Images(images::Images),
     Ingress(ingress::Ingress),
-    Mesh(mesh::Mesh),
     Raft(raft::Raft),
     Scheduling(scheduling::Scheduling),
     Volumes(volumes::Volumes),
+}
+
+impl Suite {
+    /// Returns the value of `--jaco`.
+    fn jaco(&self) -> Option<&Path> {
+        match self {
+            Suite::SingleNode(suite) => suite.jaco.as_deref(),
+            Suite::Cluster(suite) => suite.jaco.as_deref(),
+            Suite::Compare(suite) => suite.jaco.as_deref(),
+            Suite::Images(suite) => suite.jaco.as_deref(),
+            Suite::Ingress(suite) => suite.jaco.as_deref(),
+            Suite::Raft(suite) => suite.jaco.as_deref(),
+            Suite::Scheduling(suite) => suite.jaco.as_deref(),
+            Suite::Volumes(suite) => suite.jaco.as_deref(),
+        }
+    }
 }
 
 fn main() -> ExitCode {
@@ -70,40 +83,26 @@ fn main() -> ExitCode {
 }
 
 fn run(Bench { write, suite }: Bench) -> Result<ExitCode> {
-    if write {
-        // Refuse before a suite begins to compile.
-        reporter::measured_build()?;
-    }
+    let advice = "--write needs a release; run `cargo xtask dist`, and add --jaco target/dist/jaco";
+    let recorded = if write { Some(DistBuild::of(suite.jaco().context(advice)?)?) } else { None };
     match suite {
-        Suite::SingleNode(suite) => suite.run(write),
-        Suite::Cluster(suite) => suite.run(write),
-        Suite::Compare(suite) => suite.run(write),
-        Suite::Images(suite) => suite.run(write),
-        Suite::Ingress(suite) => suite.run(write),
-        Suite::Mesh(suite) => suite.run(write),
-        Suite::Raft(suite) => suite.run(write),
-        Suite::Scheduling(suite) => suite.run(write),
-        Suite::Volumes(suite) => suite.run(write),
+        Suite::SingleNode(suite) => suite.run(recorded),
+        Suite::Cluster(suite) => suite.run(recorded),
+        Suite::Compare(suite) => suite.run(recorded),
+        Suite::Images(suite) => suite.run(recorded),
+        Suite::Ingress(suite) => suite.run(recorded),
+        Suite::Raft(suite) => suite.run(recorded),
+        Suite::Scheduling(suite) => suite.run(recorded),
+        Suite::Volumes(suite) => suite.run(recorded),
     }
-}
-
-/// Replaces this process with its release build, for suites whose own speed affects the figures.
-fn exec_release_build() -> Result<ExitCode> {
-    // Static like the release of `jaco`, so that both share their compiled dependencies.
-    let error =
-        Command::new(build_optimised("jaco-bench")?).args(std::env::args_os().skip(1)).exec();
-    Err(error).context("cannot start the release build")
 }
 
 /// Returns the absolute path of `--jaco`, or builds the release.
 fn given_or_release(jaco: Option<PathBuf>) -> Result<PathBuf> {
-    jaco.map_or_else(|| build_optimised("jaco"), |path| Ok(std::path::absolute(path)?))
-}
-
-/// Figures that are recorded come from the profile of the packages, which takes longer to build.
-fn build_optimised(package: &str) -> Result<PathBuf> {
-    let Bench { write, .. } = argh::from_env();
-    build_static(package, if write { Profile::Dist } else { Profile::Release }, &[])
+    match jaco {
+        Some(path) => Ok(std::path::absolute(path)?),
+        None => build_static("jaco", Profile::Release, &[]),
+    }
 }
 
 /// Runs `measure` on a new lab with the probe image. Builds a release binary if `jaco` is `None`.

@@ -1,11 +1,11 @@
-//! Network namespaces, each kept alive by a worker thread.
+//! Runs code and programs in the network namespace of another process.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
 
 use anyhow::{Context, Result, bail, ensure};
-use nix::sched::{CloneFlags, setns, unshare};
+use nix::sched::{CloneFlags, setns};
 use rustix::thread::{CpuSet, sched_setaffinity};
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -13,35 +13,23 @@ type Job = Box<dyn FnOnce() + Send>;
 /// A network namespace with a thread that runs jobs in it.
 pub(crate) struct Netns {
     jobs: Sender<Job>,
-    thread_id: i32,
 }
 
 impl Netns {
-    /// Creates a namespace with its loopback interface up.
-    pub(crate) fn new() -> Result<Netns> {
-        let netns = Netns::enter(|| unshare(CloneFlags::CLONE_NEWNET))?;
-        netns.ip("link set lo up")?;
-        Ok(netns)
-    }
-
     /// Joins the namespace of a process.
     pub(crate) fn of_process(pid: i64) -> Result<Netns> {
         let namespace = fs::File::open(format!("/proc/{pid}/ns/net"))?;
-        Netns::enter(move || setns(namespace, CloneFlags::CLONE_NEWNET))
-    }
-
-    fn enter(switch: impl FnOnce() -> nix::Result<()> + Send + 'static) -> Result<Netns> {
         let (jobs, queue) = channel::<Job>();
         let (sender, receiver) = channel();
         std::thread::spawn(move || {
-            let entered = switch().map(|()| rustix::thread::gettid().as_raw_nonzero().get());
+            let entered = setns(namespace, CloneFlags::CLONE_NEWNET);
             let is_entered = entered.is_ok();
             if sender.send(entered).is_ok() && is_entered {
                 queue.into_iter().for_each(|job| job());
             }
         });
-        let thread_id = receiver.recv()?.context("a network namespace needs root")?;
-        Ok(Netns { jobs, thread_id })
+        receiver.recv()?.context("a network namespace needs root")?;
+        Ok(Netns { jobs })
     }
 
     /// Runs `job` in the namespace and waits for its result.
@@ -53,12 +41,6 @@ impl Netns {
         let job = Box::new(move || drop(done.send(job())));
         ensure!(self.jobs.send(job).is_ok(), "the thread of a namespace has ended");
         result.recv().context("the thread of a namespace panicked")?
-    }
-
-    /// Runs `ip` with whitespace-separated arguments.
-    pub(crate) fn ip(&self, args: &str) -> Result<()> {
-        let args = args.to_owned();
-        self.run(move || run_program("ip", &args))
     }
 
     /// Sets a sysctl below `net`.
@@ -77,14 +59,6 @@ impl Netns {
         let name = command.get_program().to_string_lossy().into_owned();
         let child = self.run(move || Ok(command.stdin(Stdio::null()).spawn()?));
         Ok(ChildGuard(child.with_context(|| format!("cannot start {name}"))?))
-    }
-
-    /// Connects two namespaces with a veth pair.
-    pub(crate) fn link(&self, name: &str, other: &Netns, peer_name: &str) -> Result<()> {
-        let to = other.thread_id;
-        self.ip(&format!("link add {name} type veth peer name {peer_name} netns {to}"))?;
-        self.ip(&format!("link set {name} up"))?;
-        other.ip(&format!("link set {peer_name} up"))
     }
 }
 
@@ -110,17 +84,6 @@ impl Drop for ChildGuard {
         // The process may have exited already.
         let _ended = self.0.kill().and_then(|()| self.0.wait());
     }
-}
-
-fn run_program(name: &str, args: &str) -> Result<()> {
-    let output = Command::new(name)
-        .args(args.split_whitespace())
-        .stdin(Stdio::null())
-        .output()
-        .with_context(|| format!("cannot start {name}"))?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{name} {args}: {errors}");
-    Ok(())
 }
 
 /// Restricts the calling thread, and the processes that it starts, to one CPU.

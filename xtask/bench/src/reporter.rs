@@ -31,9 +31,8 @@ impl Reporter {
     pub(crate) fn new(
         suite: &'static str,
         json: Option<PathBuf>,
-        write_docs: bool,
+        recorded: Option<DistBuild>,
     ) -> Result<Reporter> {
-        let recorded = write_docs.then(measured_build).transpose()?;
         let create = |path: PathBuf| {
             File::create(&path).with_context(|| format!("cannot write {}", path.display()))
         };
@@ -100,13 +99,6 @@ impl Reporter {
         ensure!(failed.is_empty(), "failed parts: {}", failed.join(", "));
         Ok(())
     }
-}
-
-/// Returns the build that `--jaco` names, which is an option of every suite.
-pub(crate) fn measured_build() -> Result<DistBuild> {
-    let jaco = std::env::args_os().skip_while(|arg| arg != "--jaco").nth(1);
-    let advice = "--write needs a release; run `cargo xtask dist`, and add --jaco target/dist/jaco";
-    DistBuild::of(jaco.context(advice)?.as_ref())
 }
 
 /// Returns the `cargo xtask` arguments that repeat only `part` of this run.

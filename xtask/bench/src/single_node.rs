@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::bare::Bare;
 use super::measure::{self, cpu_seconds, ms, percentile, pss_mb, rss_mb, timed};
-use super::{Figure, Goal, Reporter, given_or_release};
+use super::{DistBuild, Figure, Goal, Reporter, given_or_release};
 
 /// Measure a single node: startup, apply and idle usage.
 #[derive(Debug, FromArgs)]
@@ -27,7 +27,7 @@ pub(crate) struct SingleNode {
     rest: u64,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
-    jaco: Option<PathBuf>,
+    pub(crate) jaco: Option<PathBuf>,
 }
 
 /// Figure names repeat this number.
@@ -38,8 +38,8 @@ const METHOD: &str = "The static release binary runs on one lab host. An apply i
     Memory is the daemon's RSS, or the sum of the PSS of daemon and proxy. CPU time is that of both.";
 
 impl SingleNode {
-    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
-        let mut reporter = Reporter::new("house", self.json, write)?;
+    pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
+        let mut reporter = Reporter::new("house", self.json, recorded)?;
         let jaco = given_or_release(self.jaco)?;
         reporter.record(&cli_start(&jaco)?)?;
         let site = Site::up("bench", &Binaries { jaco, probe: probe_binary()? })?;

@@ -17,7 +17,7 @@ use jaco_lab::ensure_tools;
 
 use self::stack::Stack;
 use self::system::Kind;
-use crate::{Figure, PartSpec, Reporter};
+use crate::{DistBuild, Figure, PartSpec, Reporter};
 
 /// Run sample stacks on JACO, Docker Swarm and Docker Compose.
 #[derive(Debug, FromArgs)]
@@ -31,7 +31,7 @@ pub(crate) struct Compare {
     part: Vec<Stack>,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
-    jaco: Option<PathBuf>,
+    pub(crate) jaco: Option<PathBuf>,
 }
 
 /// Appends the method that all stacks share to the description of one.
@@ -62,10 +62,10 @@ fn part(text: &str) -> Result<Stack, String> {
 }
 
 impl Compare {
-    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+    pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
         ensure_tools()?;
         let jaco = crate::given_or_release(self.jaco)?;
-        let reporter = Reporter::new("compare", self.json, write)?;
+        let reporter = Reporter::new("compare", self.json, recorded)?;
         reporter.measure(&PARTS, &self.part, |stack, reporter| {
             let run = |kind: Kind| trial::run(stack, kind, &jaco).context(kind.name());
             let ours = run(Kind::Jaco)?;

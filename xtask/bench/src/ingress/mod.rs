@@ -18,7 +18,7 @@ use anyhow::{Result, ensure};
 use argh::FromArgs;
 
 use self::node::on_node;
-use super::{PartSpec, Reporter};
+use super::{DistBuild, PartSpec, Reporter};
 
 /// Compare the ingress with nginx, HAProxy and Caddy. Needs an idle machine.
 #[derive(Debug, FromArgs)]
@@ -42,7 +42,7 @@ pub(crate) struct Ingress {
     quick: bool,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
-    jaco: Option<PathBuf>,
+    pub(crate) jaco: Option<PathBuf>,
 }
 
 /// A part that can be measured alone.
@@ -72,7 +72,7 @@ struct RunOptions {
 }
 
 impl Ingress {
-    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+    pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
         let mut options =
             RunOptions { rounds: self.rounds, length: Duration::from_secs(self.seconds) };
         if self.quick {
@@ -80,7 +80,7 @@ impl Ingress {
         }
         ensure!(options.rounds > 0, "--rounds must be positive");
         ensure!(!options.length.is_zero(), "--seconds must be positive");
-        let (reporter, jaco) = (Reporter::new("ingress", self.json, write)?, self.jaco);
+        let (reporter, jaco) = (Reporter::new("ingress", self.json, recorded)?, self.jaco);
         reporter.measure(&PARTS, &self.part, |part, reporter| match part {
             Part::Requests => {
                 on_node(jaco.clone(), |testbed| requests::measure(testbed, options, reporter))

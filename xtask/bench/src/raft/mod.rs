@@ -20,7 +20,7 @@ use argh::FromArgs;
 use jaco_lab::site::PROBE_IMAGE;
 use jaco_lab::{Lab, LabOptions, ensure_tools, probe_binary};
 
-use super::{PartSpec, Reporter};
+use super::{DistBuild, PartSpec, Reporter};
 
 /// Measure a cluster: failover against Docker Swarm, idle usage and overload.
 #[derive(Debug, FromArgs)]
@@ -49,7 +49,7 @@ pub(crate) struct Raft {
     spinners: usize,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
-    jaco: Option<PathBuf>,
+    pub(crate) jaco: Option<PathBuf>,
     /// measure and print only the peers
     #[argh(switch)]
     peers_only: bool,
@@ -93,15 +93,18 @@ struct Bench {
 }
 
 impl Raft {
-    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+    pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
         ensure_tools()?;
         ensure!(self.rest > 0, "--rest must be positive");
         ensure!(
             self.losses > 0 && self.peer_losses > 0,
             "--losses and --peer-losses must be positive"
         );
-        ensure!(!(write && self.peers_only), "--write cannot be combined with --peers-only");
-        let reporter = Reporter::new("raft", self.json, write)?;
+        ensure!(
+            !(recorded.is_some() && self.peers_only),
+            "--write cannot be combined with --peers-only"
+        );
+        let reporter = Reporter::new("raft", self.json, recorded)?;
         let jaco = if self.peers_only { None } else { Some(crate::given_or_release(self.jaco)?) };
         let probe = probe_binary()?;
         let bench = Bench {

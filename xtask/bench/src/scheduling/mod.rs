@@ -10,7 +10,7 @@ use anyhow::Result;
 use argh::FromArgs;
 use jaco_lab::Host;
 
-use super::{PartSpec, Reporter};
+use super::{DistBuild, PartSpec, Reporter};
 
 /// Measure rollouts (against Docker Swarm) and single-replica downtime (against Docker).
 #[derive(Debug, FromArgs)]
@@ -24,7 +24,7 @@ pub(crate) struct Scheduling {
     part: Vec<Part>,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
-    jaco: Option<PathBuf>,
+    pub(crate) jaco: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,8 +43,8 @@ fn part(text: &str) -> Result<Part, String> {
 }
 
 impl Scheduling {
-    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
-        let reporter = Reporter::new("scheduling", self.json.clone(), write)?;
+    pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
+        let reporter = Reporter::new("scheduling", self.json.clone(), recorded)?;
         reporter.measure(&PARTS, &self.part, |part, reporter| match part {
             Part::Rollouts => {
                 self.on_lab(3, |jaco, hosts| rollouts::measure(jaco, hosts, reporter))

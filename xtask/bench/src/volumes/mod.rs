@@ -22,7 +22,7 @@ use jaco_lab::applications::Application::{GiteaWithPostgres, GiteaWithSqlite, Wo
 use serde_json::Value;
 
 use crate::measure::ms;
-use crate::{Figure, Goal, PartSpec, Reporter, given_or_release, on_lab, parse_part};
+use crate::{DistBuild, Figure, Goal, PartSpec, Reporter, given_or_release, on_lab, parse_part};
 use restic::Restic;
 use standbys::Scale;
 use standbys::sites::{self, Case};
@@ -119,7 +119,7 @@ pub(crate) struct Volumes {
     json: Option<PathBuf>,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
-    jaco: Option<PathBuf>,
+    pub(crate) jaco: Option<PathBuf>,
 }
 
 fn part(text: &str) -> Result<Parts, String> {
@@ -131,12 +131,15 @@ fn part(text: &str) -> Result<Parts, String> {
 }
 
 impl Volumes {
-    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+    pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
         let (suite, gigabytes) =
             if self.large { ("volumes, 10 GB", 10) } else { ("volumes, 1 GB", 1) };
-        ensure!(!(self.quick && write), "the figures of --quick cannot be recorded");
+        ensure!(!(self.quick && recorded.is_some()), "the figures of --quick cannot be recorded");
         let has_other_keys = Keys::from_environment()? != Keys::Project;
-        ensure!(!(has_other_keys && write), "the figures of KEYS=services cannot be recorded");
+        ensure!(
+            !(has_other_keys && recorded.is_some()),
+            "the figures of KEYS=services cannot be recorded"
+        );
         let selected = Vec::from_iter(self.part.into_iter().flat_map(|parts| parts.0));
         let scale = if self.quick { Scale::QUICK } else { Scale::FULL };
         let jaco = given_or_release(self.jaco)?;
@@ -147,29 +150,33 @@ impl Volumes {
             rounds: self.rounds.map(NonZeroU32::get),
             labs: self.labs.get(),
         };
-        Reporter::new(suite, self.json, write)?.measure(&PARTS, &selected, |part, reporter| {
-            let has_own_size = matches!(part, Part::Site(_) | Part::Sync(_));
-            reporter.suite = if has_own_size { "volumes" } else { suite };
-            match part {
-                Part::Ext4 => on_one_host(&jaco, |host| {
-                    on_ext4(&Testbed::start(&jaco, host, gigabytes)?, reporter)
-                }),
-                Part::Xfs => on_one_host(&jaco, |host| {
-                    if !mount_xfs(host, 2 * gigabytes + 1)? {
-                        eprintln!("xfs: left out, because this kernel cannot mount it");
-                        return Ok(());
+        Reporter::new(suite, self.json, recorded)?.measure(
+            &PARTS,
+            &selected,
+            |part, reporter| {
+                let has_own_size = matches!(part, Part::Site(_) | Part::Sync(_));
+                reporter.suite = if has_own_size { "volumes" } else { suite };
+                match part {
+                    Part::Ext4 => on_one_host(&jaco, |host| {
+                        on_ext4(&Testbed::start(&jaco, host, gigabytes)?, reporter)
+                    }),
+                    Part::Xfs => on_one_host(&jaco, |host| {
+                        if !mount_xfs(host, 2 * gigabytes + 1)? {
+                            eprintln!("xfs: left out, because this kernel cannot mount it");
+                            return Ok(());
+                        }
+                        on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
+                    }),
+                    Part::Move | Part::Site(_) | Part::Sync(_) if self.large => {
+                        eprintln!("left out, because --large is only for backups");
+                        Ok(())
                     }
-                    on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
-                }),
-                Part::Move | Part::Site(_) | Part::Sync(_) if self.large => {
-                    eprintln!("left out, because --large is only for backups");
-                    Ok(())
+                    Part::Move => moves::measure(&jaco, reporter),
+                    Part::Site(case) => sites::measure(&jaco, case, scale, reporter),
+                    Part::Sync(case) => sync::measure(case, sync_options, reporter),
                 }
-                Part::Move => moves::measure(&jaco, reporter),
-                Part::Site(case) => sites::measure(&jaco, case, scale, reporter),
-                Part::Sync(case) => sync::measure(case, sync_options, reporter),
-            }
-        })?;
+            },
+        )?;
         Ok(ExitCode::SUCCESS)
     }
 }
