@@ -39,8 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "cluster")]
 pub(crate) struct Cluster {
-    /// number of hosts, from 3 to 50 (default 30; 50 starve two cores)
-    #[argh(option, default = "30")]
+    /// number of hosts, from 3 to 50 (default 40, which two cores carry)
+    #[argh(option, default = "40")]
     hosts: u8,
     /// also write the figures to this file
     #[argh(option)]

@@ -131,6 +131,19 @@ mod tests {
     }
 
     #[test]
+    fn all_sections_are_from_one_commit_and_one_machine() {
+        let measurements = read_page(MEASUREMENTS).unwrap();
+        let mut stamps = Vec::new();
+        for section in measurements.split("\n## ").skip(1) {
+            let line = section.lines().find(|line| line.starts_with("Measured on ")).unwrap();
+            let (_date, stamp) = line.split_once(": ").unwrap();
+            stamps.push(stamp);
+        }
+        stamps.dedup();
+        assert_eq!(stamps.len(), 1, "measure all sections with one build: {stamps:#?}");
+    }
+
+    #[test]
     fn the_readme_has_the_measured_ranges() {
         let readme = read_page(README).unwrap();
         assert_eq!(readme, ranges::refresh(&readme, &read_page(MEASUREMENTS).unwrap()));
