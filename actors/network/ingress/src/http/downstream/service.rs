@@ -37,9 +37,9 @@ pub(crate) fn serve_request(
             pipeline::respond(worker.clone(), downstream.clone(), &mut request).await;
         let shared = &worker.shared;
         let is_last = downstream.state.started() >= max
-        || !worker.phase().is_serving()
-        // Free the permit for clients that wait in the accept queue.
-        || shared.limiter.is_full();
+            || !worker.phase().is_serving()
+            // Free the permit for clients that wait in the accept queue.
+            || shared.limiter.is_full();
         if is_last && is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             headers::set(response.headers_mut(), CONNECTION, "close");
         } else if is_last {

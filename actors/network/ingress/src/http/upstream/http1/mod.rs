@@ -125,12 +125,12 @@ async fn send_head(
     // Taken instead of borrowed, because other tasks may run while the write is pending.
     let mut out = scratch.out.take();
     head::write(&mut out, request.head, request.forwarding, framing);
-    // Other requests must follow the pool's check at once, because they cannot be repeated.
-    let may_queue = request.is_safe;
     let mut sent = 0;
     let outcome = poll_fn(|cx| {
         let stream = &mut connection.stream;
-        if may_queue && stream.try_queue(&[IoSlice::new(&out[sent..])], cx.waker()).is_some() {
+        // Other requests must follow the pool's check at once, because they cannot be repeated.
+        if request.is_safe && stream.try_queue(&[IoSlice::new(&out[sent..])], cx.waker()).is_some()
+        {
             return Poll::Ready(Ok(true));
         }
         while sent < out.len() {
