@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{IMAGE, Node, Stack, checked, list, quick_update, with_node};
+use jaco_it::{IMAGE, Node, Run, Stack, checked, list, quick_update, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -174,6 +174,15 @@ fn a_kill_for_memory_names_the_limit(c: &Node) -> Result<()> {
     Ok(())
 }
 
+/// Posts to the container itself. A published port follows the state some milliseconds later,
+/// because the proxy is another process.
+fn post_to_web(c: &Node, path: &str) -> Result<()> {
+    let url = format!("http://{}:8080{path}", c.container("shop", "web")?.address);
+    let mut curl = c.host().command("curl");
+    curl.args(["--fail", "--noproxy", "*", "--max-time", "5", "--data", "", &url]);
+    Run::of(&mut curl)?.exits(0).map(drop)
+}
+
 #[test]
 fn a_replica_that_turns_unhealthy_is_restarted() -> Result<()> {
     with_node("sick", |c| {
@@ -193,7 +202,7 @@ fn a_replica_that_turns_unhealthy_is_restarted() -> Result<()> {
         ensure!(c.container("shop", "web")?.id == before.id, "it was replaced, not restarted");
 
         // A process that exits is restarted in the same container.
-        c.post(18_080, "/exit?code=9")?;
+        post_to_web(c, "/exit?code=9")?;
         let again = |row: &Value| row["state"] == "running" && row["restart_count"] == 2;
         c.replica_until("shop-web-0", limit, again)?;
         ensure!(c.container("shop", "web")?.id == before.id, "it was replaced, not restarted");
