@@ -38,6 +38,10 @@ fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Fault {
 }
 
 fn mark(file: &Path, marker: &Marker) -> io::Result<()> {
+    // An earlier agent may still write this marker, or may have been killed while it did.
+    let directory = open_parent(file)?.ok_or(ErrorKind::NotFound)?;
+    directory.lock()?;
+    jaco_kit::remove_unfinished_writes(file)?;
     let for_all = |path: &Path| fs::set_permissions(path, Permissions::from_mode(0o644));
     jaco_kit::write_atomic_with(file, &serde_json::to_vec(marker)?, for_all)
 }

@@ -62,7 +62,10 @@ impl WorkDirectory {
 
     /// It checks no room, so that a standby on a disk that is nearly full is still confirmed.
     pub(super) fn replace(&self, file: WorkFile, bytes: &[u8]) -> Result<(), Fault> {
-        jaco_kit::write_atomic(&self.path_of(file), bytes).map_err(failed("write", file))
+        let path = self.path_of(file);
+        jaco_kit::remove_unfinished_writes(&path)
+            .and_then(|()| jaco_kit::write_atomic(&path, bytes))
+            .map_err(failed("write", file))
     }
 
     pub(super) fn complete_journal(&mut self) -> Result<(), Fault> {

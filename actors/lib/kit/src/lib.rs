@@ -24,7 +24,7 @@ mod supervisor;
 pub mod task;
 mod tls;
 
-pub use atomic_write::{write_atomic, write_atomic_with};
+pub use atomic_write::{remove_unfinished_writes, write_atomic, write_atomic_with};
 pub use child::{Branch, ChildStatus};
 pub use clock::{Clock, PausedClock, Stopwatch};
 pub use driver_queue::{DriverQueue, Opening, QueueFull};

@@ -31,6 +31,17 @@ fn a_repeated_switch_changes_nothing_more() {
 }
 
 #[test]
+fn a_repeated_mark_removes_what_a_killed_agent_has_left() {
+    let daemon = TestDaemon::new();
+    let left = daemon.path("jaco-copy.json.a1ff0730d230538b.tmp");
+    fs::write(&left, "{").unwrap();
+    let marker = Marker { role: Role::Primary, epoch: 2 };
+    let mark = CopyAction::Mark { file: daemon.path(Marker::FILE), marker };
+    daemon.run(Task::Change(vec![mark])).unwrap();
+    assert!(!left.try_exists().unwrap());
+}
+
+#[test]
 fn a_removal_follows_no_link_and_enters_no_mount() {
     let daemon = TestDaemon::new();
     let copy = daemon.path("copy");
