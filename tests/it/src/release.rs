@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Result, bail};
 use jaco_lab::symbols_of;
 use tempfile::TempDir;
 
@@ -80,9 +80,9 @@ impl Publisher {
             symbols.display()
         ))?;
         let numbers = numbers.split_whitespace().map(|hex| u64::from_str_radix(hex, 16));
-        let numbers: [u64; 3] =
-            numbers.collect::<Result<Vec<_>, _>>()?.try_into().ok().context(symbol.to_owned())?;
-        let [function, text, offset] = numbers;
+        let [function, text, offset] = numbers.collect::<Result<Vec<_>, _>>()?[..] else {
+            bail!("{} lacks the symbol {symbol}; use a development build", symbols.display());
+        };
         fs::File::options()
             .write(true)
             .open(&copy)?
