@@ -22,6 +22,8 @@ impl WorkDirectory {
     pub(super) fn lock(path: &Path) -> Result<WorkDirectory, Fault> {
         let directory =
             open_locked(path).map_err(|error| unwritable("open", "the work directory", error))?;
+        jaco_kit::remove_unfinished_writes(&path_in(path, WorkFile::Ledger))
+            .map_err(|error| unwritable("clean up", "the work directory", error))?;
         Ok(WorkDirectory { path: path.to_owned(), directory, appending: None })
     }
 
@@ -62,10 +64,7 @@ impl WorkDirectory {
 
     /// It checks no room, so that a standby on a disk that is nearly full is still confirmed.
     pub(super) fn replace(&self, file: WorkFile, bytes: &[u8]) -> Result<(), Fault> {
-        let path = self.path_of(file);
-        jaco_kit::remove_unfinished_writes(&path)
-            .and_then(|()| jaco_kit::write_atomic(&path, bytes))
-            .map_err(failed("write", file))
+        jaco_kit::write_atomic(&self.path_of(file), bytes).map_err(failed("write", file))
     }
 
     pub(super) fn complete_journal(&mut self) -> Result<(), Fault> {
