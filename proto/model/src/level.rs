@@ -338,6 +338,10 @@ pub const LOG_SETTINGS: u32 = 8;
 /// The state records each deletion with volumes, by which nodes remove kept logs.
 pub const LOG_ERASURES: u32 = 8;
 
+/// Enables [`crate::entity::Approval::items`]. The approval of a privileged service's image needs
+/// the privileged right.
+pub const ITEMISED_APPROVALS: u32 = 9;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),

@@ -1,4 +1,9 @@
 //! A person's approval of a commit that its follow may not apply alone.
+//!
+//! A refusal lists the items that need the approval, such as a port or a change to data. The list
+//! may be too long to show, and later checks may find more. So the refusal also has a digest of each
+//! item that it shows in full, the approval keeps these digests, and the next check asks for the rest.
+//! The words would not do, because the follow's agent removes decrypted values from them.
 
 use super::DataChoice;
 use crate::access::{Rights, TokenScope};
@@ -16,6 +21,9 @@ pub struct Approval {
     /// The flags that people have chosen from those that the follow has offered.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub choices: BTreeSet<DataChoice>,
+    /// The digests of the items that the approved refusals have shown. Empty below feature level 9.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub items: BTreeSet<String>,
 }
 
 /// Something that a commit may do only with an approval.
@@ -33,8 +41,49 @@ pub enum Consent {
 }
 
 impl Approval {
+    /// The most items that one refusal shows.
+    pub const ITEMS_MAX: usize = 20;
+
+    /// The bytes of a list that remain when a refusal is stored, after the words that lead to it.
+    const LIST_BYTES_MAX: usize = 850;
+
     pub fn allows(&self, consent: Consent) -> bool {
         self.consents.contains(&consent)
+    }
+
+    /// Returns true if an approved refusal has shown the item.
+    pub fn covers(&self, item: &str) -> bool {
+        self.items.contains(&self.digest(item))
+    }
+
+    /// Lets an approval of `refusal` cover the first of its `items`, as far as it shows them.
+    pub fn offer<'a>(&self, refusal: Fault, items: impl IntoIterator<Item = &'a str>) -> Fault {
+        let mut digests = Vec::new();
+        let mut length = 0;
+        for item in items.into_iter().take(Approval::ITEMS_MAX) {
+            length += item.len() + ", ".len();
+            if length > Approval::LIST_BYTES_MAX {
+                break;
+            }
+            digests.push(self.digest(item));
+        }
+        refusal.with_approvable_items(digests.join(" "))
+    }
+
+    /// Adds what `refusal` asks for. Returns false if that is nothing, or nothing new.
+    pub fn grant(&mut self, refusal: &Fault) -> bool {
+        let Some(consent) = Consent::asked_by(refusal) else { return false };
+        let mut is_new = self.consents.insert(consent);
+        for digest in refusal.approvable_items().unwrap_or_default().split_whitespace() {
+            is_new |= self.items.insert(digest.to_owned());
+        }
+        is_new
+    }
+
+    /// The key is secret, so that nobody can write an item that has the digest of another.
+    fn digest(&self, item: &str) -> String {
+        let key = blake3::derive_key("jaco approved item 1", self.result.as_bytes());
+        blake3::keyed_hash(&key, item.as_bytes()).to_hex()[..12].to_owned()
     }
 
     /// Returns the rights of a follow, with those that this commit is lent.

@@ -39,7 +39,7 @@ impl Facts {
             }
             Facts::Rollout => &["service"],
             Facts::Copies => &["free_copy"],
-            Facts::Refusal => &["confirm", DataChoice::DETAIL],
+            Facts::Refusal => &["approves", "confirm", DataChoice::DETAIL],
         }
     }
 }
@@ -58,7 +58,7 @@ mod tests {
             (Facts::Replica, bare().with_missing_volume("a").with_engine_operation("b")),
             (Facts::Rollout, bare().with_service("a").with_pull_reason(PullReason::Auth)),
             (Facts::Copies, bare().with_free_copy(2)),
-            (Facts::Refusal, bare().asking_to_share_data()),
+            (Facts::Refusal, bare().asking_to_share_data().with_approvable_items("a")),
         ] {
             let mut worded = fault.clone().with("hint", "try again");
             worded.message.push_str("it has failed");

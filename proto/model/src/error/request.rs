@@ -11,6 +11,10 @@ texts! {
     "retry_after": with_retry_after_seconds, retry_after_seconds;
     /// The name of the consent that overcomes a refusal.
     "confirm": with_confirmation, confirmation;
+    /// The items that a deployment would add to its reach, separated by `, `.
+    "additions": with_additions, additions;
+    /// The digests of the items that an approval of this refusal covers, separated by spaces.
+    "approves": with_approvable_items, approvable_items;
     /// The known word that is closest to a misspelt one.
     "suggestion": with_suggestion, suggestion;
     /// The commands that a node gives up if it rejoins, one on each line.
@@ -41,6 +45,11 @@ marks! {
 }
 
 impl Fault {
+    /// Drops the digests, which say nothing to a person.
+    pub fn remove_approvable_items(&mut self) {
+        self.details.remove("approves");
+    }
+
     /// Returns the detail `reason`, to be shown, counted or compared with an earlier one. Each value
     /// that has a meaning for code has its own accessor.
     pub fn reason(&self) -> Option<&str> {

@@ -1,6 +1,6 @@
 //! The rules in which the apply of a follow differs from that of a person.
 
-use crate::{Decision, Facts, Options, describe_changes};
+use crate::{Facts, Options, describe_changes};
 use jaco_endpoints::view::{
     DocumentsRequest, PathKind, ProjectFiles, ResolveImage, VolumeChoice, Warning,
 };
@@ -53,14 +53,6 @@ pub fn volume_choice(approval: &Approval) -> Option<VolumeChoice> {
     })
 }
 
-/// Refuses the routes from labels that nobody has approved.
-pub fn check_routes_approved(risks: &[String], approval: &Approval) -> Result<(), Fault> {
-    if risks.is_empty() || approval.allows(Consent::PublishRoutes) {
-        return Ok(());
-    }
-    Err(Consent::ask_about_routes(risks))
-}
-
 /// Returns true if the command has what runs. Its documents may spell that differently.
 pub fn changes_nothing(current: &RevisionRecord, command: &ApplyDeployment) -> bool {
     *current.spec == command.spec && current.images == command.images
@@ -108,19 +100,6 @@ pub fn difference(current: &RevisionRecord, of_head: &RevisionRecord) -> Fault {
         "change settings of the deployment".clone_into(&mut changes);
     }
     Fault::new(ErrorCode::RevisionConflict, format!("the head would {changes}"))
-}
-
-/// Refuses the changes to data that nobody has approved.
-pub fn check_data_kept(decision: &Decision, approval: &Approval) -> Result<(), Fault> {
-    let is_chosen = |change: &Warning| {
-        DataChoice::offered_by(change).iter().any(|choice| approval.choices.contains(choice))
-    };
-    let unasked = decision.data_changes().filter(|change| !is_chosen(change));
-    let changes = Vec::from_iter(unasked.map(|change| change.message.clone()));
-    if changes.is_empty() || approval.allows(Consent::ChangeData) {
-        return Ok(());
-    }
-    Err(Consent::ask_about_data("the commit", &changes))
 }
 
 /// Returns the finding that delays a commit with new images until their data is backed up.

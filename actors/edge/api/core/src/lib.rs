@@ -20,6 +20,7 @@ mod warning_kind;
 
 // The functions that callers run.
 pub mod advice;
+mod approvals;
 mod compile;
 mod decide;
 pub mod entry;
@@ -52,6 +53,7 @@ mod wildcards;
 #[cfg(test)]
 mod testing;
 
+pub use approvals::Approved;
 pub use compile::{AdmissionRules, Compiled, Rejection, compile, without_credentials};
 pub use data::{restart_warnings, scale_warnings};
 pub use decide::decide;

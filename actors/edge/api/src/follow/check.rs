@@ -6,7 +6,7 @@ use crate::deploy::apply::gather::{self, Goal};
 use crate::server::cluster_handle::Cluster;
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
-use jaco_api_core::{Options, files, follows};
+use jaco_api_core::{Approved, Options, files, follows};
 use jaco_endpoints::follow_agent::Task;
 use jaco_endpoints::view::{AppliedView, ApplyRequest, DocumentsRequest, FollowValues};
 use jaco_model::command::{FollowCheck, FollowFinding, FollowedCommit};
@@ -107,8 +107,9 @@ impl RunningCheck {
         }
         let is_held = state.is_follow_held(&follow.deployment);
         let approval = follow.approval_of(&result);
+        let approved = Approved::new(&state, &approval);
         if !is_held {
-            follows::check_routes_approved(&self.route_risks(), &approval)?;
+            approved.check_routes(&self.route_risks())?;
         }
         if let Some(project) = &mut documents.project {
             project.followed = true;
@@ -117,8 +118,11 @@ impl RunningCheck {
         let options = Options { origin, ..follows::options(&approval, is_held) };
         let rights = approval.widen(&follow.settings.rights);
         let request = RequestContext::new(Caller { rights, ..self.caller() })?;
-        let (facts, mut decision) =
-            gather::decide(cluster, &request.caller, documents, options, Goal::Act).await?;
+        let decided = gather::decide(cluster, &request.caller, documents, options, Goal::Act).await;
+        let (facts, mut decision) = decided.map_err(|mut error| {
+            error.faults_mut().for_each(|fault| approved.offer_additions(fault));
+            error
+        })?;
         let current = self.current(&facts.state)?;
         let unfollowed = follows::unfollowed_paths(&state, &project, &decision.command.spec);
         if is_held && follows::changes_nothing(current, &decision.command) {
@@ -131,8 +135,9 @@ impl RunningCheck {
                 self.current(&after)?,
             ))));
         }
+        approved.check_reach(&facts.state, &follow.settings.rights, &decision.command)?;
         decision.objections.check()?;
-        follows::check_data_kept(&decision, &approval)?;
+        approved.check_data(&decision)?;
         if let Some(delay) = follows::await_backups(&facts, &follow, &decision.command) {
             return Ok(Some(delay));
         }

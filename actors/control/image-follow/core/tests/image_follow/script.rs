@@ -12,6 +12,7 @@
 //! | `wait N s`, `m` or `h` | lets time pass |
 //! | `token D`, `login D USER`, `branch D` | adds the confined token `ci`, a credential, a held git follow |
 //! | `pause`, `resume`, `approve`, `rm`, `rollback`, `delete`, `stop`, `start`, `scale`, `restore` | as in `jaco` |
+//! | `as TOKEN COMMAND` | sends one of those with a token |
 
 use crate::world::World;
 use jaco_fixtures::{self as fixtures, data};
@@ -62,6 +63,7 @@ pub(crate) fn run(world: &mut World, line: &str) {
             };
             world.wait(Millis::secs(count.parse::<u64>().unwrap() * seconds));
         }
+        ["as", token, ..] => send(world, token, command(&words[2..])),
         _ => send(world, "ann", command(&words)),
     }
     world.wait(Millis(0));

@@ -5,10 +5,12 @@ use jaco_endpoints::follow_agent::{ReportRisks, RouteRisks};
 use jaco_endpoints::view::{ApproveRequest, FollowState, ProjectFiles};
 use jaco_endpoints::{Apply, ApproveFollow, ResumeFollow};
 use jaco_fixtures::{data, follow};
-use jaco_model::command::{Command, DataChange, DataReport, FollowChange, VolumeReport};
+use jaco_model::command::{
+    Command, DataChange, DataReport, FollowChange, FollowFinding, ResourceChange, VolumeReport,
+};
 use jaco_model::data::ImageLayout;
-use jaco_model::entity::DataChoice;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::entity::{Credential, CredentialKey, DataChoice, Refusal};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use std::sync::Arc;
 
 const ON_OTHER: &str = "image: 'app:1', volumes: ['other:/data']";
@@ -93,6 +95,61 @@ async fn each_obstacle_needs_its_own_approval_by_one_who_has_the_right() {
     server.call(approve("c1")).await.unwrap();
     assert_eq!(push(&server, apply(&web)).await.revision, Some(2));
     blocked(&server, &web.replace("8080", "8081")).await;
+}
+
+/// Approves a commit until it is applied, and returns the messages that were shown.
+async fn approve_all(server: &Server, web: &str) -> Vec<String> {
+    let mut shown = Vec::new();
+    while let Some(reason) = push(server, apply(web)).await.reason {
+        assert_eq!((revision(server), reason.approvable_items()), (1, None), "{reason:?}");
+        shown.push(reason.message);
+        server.call(approve("c1")).await.unwrap();
+    }
+    assert_eq!(revision(server), 2);
+    shown
+}
+
+#[actix_web::test]
+async fn an_approval_covers_only_the_items_that_were_shown() {
+    let server = following(request()).await;
+    let shown = approve_all(&server, &format!("{V1}, ports: ['9000-9024:9000-9024']")).await;
+    assert_eq!(shown.len(), 2, "{shown:?}");
+    assert!(shown[0].ends_with("9019/tcp, and 5 more"), "{shown:?}");
+    assert!(shown[1].contains(": published port 9020/tcp") && shown[1].ends_with("9024/tcp"));
+}
+
+#[actix_web::test]
+async fn an_approved_port_does_not_admit_a_stored_credential() {
+    let server = following(request()).await;
+    let key = CredentialKey { deployment: None, registry: "r.test".to_owned() };
+    let (username, content) = ("ann".to_owned(), "password".into());
+    let credential = Credential { key, username, content, updated_at: WallMs(0) };
+    server.daemon.commit(ResourceChange::StoreCredential(credential).into()).unwrap();
+    let web = "image: 'r.test/private:1', volumes: ['data:/data'], ports: ['8080:80']";
+    let shown = approve_all(&server, web).await;
+    assert_eq!(shown.len(), 2, "{shown:?}");
+    assert!(shown[1].ends_with(": stored credential for r.test/private"), "{shown:?}");
+}
+
+#[actix_web::test]
+async fn each_route_of_a_list_that_is_cut_is_shown_before_it_is_published() {
+    let server = following(request()).await;
+    let risks = Vec::from_iter((0..9).map(|number| format!("{number}{}", "x".repeat(200))));
+    let mut shown = String::new();
+    for _ in 0..4 {
+        let finding = check(&server, async |agent| {
+            agent.call(ReportRisks { body: RouteRisks { risks: risks.clone() } }).await.unwrap();
+            agent.call(apply(V2)).await.err()
+        });
+        if let Some(FollowFinding::Refused { refusal: Refusal::Blocked(reason), .. }) =
+            finding.await
+        {
+            shown += &reason.message;
+            server.call(approve("c1")).await.unwrap();
+        }
+    }
+    assert!(risks.iter().all(|risk| shown.contains(risk)), "{shown}");
+    assert_eq!(revision(&server), 2);
 }
 
 fn approve_with(choice: DataChoice) -> ApproveFollow {

@@ -1,15 +1,19 @@
 //! `jaco follow approve`: lets one commit or image pass the one obstacle that its follow shows.
 
 use super::image_follow::{look_up_now, update_tag};
+use crate::Candidate;
 use crate::apply::{Tx, follow};
 use crate::rules::follow::conditions::{approval_advice, next_approval};
 use crate::rules::follow::image_follow::TagStatus;
 use jaco_model::access::Rights;
 use jaco_model::command::Reply;
-use jaco_model::entity::{AuditType, DataChoice, Follow, FollowDuty};
+use jaco_model::entity::{AuditType, DataChoice, Follow, FollowDuty, ImagePin};
 use jaco_model::image::canonical_reference;
 use jaco_model::view::{FollowState, FollowView};
-use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use std::collections::BTreeSet;
+
+const OTHER_APPROVER: &str = "approve it on a node, or with a token that has that right";
 
 pub(in crate::apply) fn approve(
     tx: &mut Tx<'_>,
@@ -72,7 +76,7 @@ fn check_lender(own: &Rights, lent: &Rights) -> Result<(), Fault> {
         return Ok(());
     };
     let fault = Fault::new(code, format!("the commit needs {right}, which this token lacks"));
-    Err(fault.with("hint", "approve it on a node, or with a token that has that right"))
+    Err(fault.with("hint", OTHER_APPROVER))
 }
 
 fn approve_image(tx: &mut Tx<'_>, name: &DeploymentName, view: &FollowView) -> Result<(), Fault> {
@@ -84,9 +88,33 @@ fn approve_image(tx: &mut Tx<'_>, name: &DeploymentName, view: &FollowView) -> R
         TagStatus::Unapproved(_) => approved.approved.clone_from(&image.tag.head),
         _ => return Err(not_waiting(view)),
     }
+    check_image_privilege(tx, name, &reference, image.tag.head.as_deref())?;
     look_up_now(&mut approved, tx.index);
     update_tag(tx, name, &reference, |tag| *tag = approved);
     Ok(())
+}
+
+/// Whoever chooses the image of a privileged service runs code with its privileges.
+fn check_image_privilege(
+    tx: &Tx<'_>,
+    name: &DeploymentName,
+    reference: &str,
+    head: Option<&str>,
+) -> Result<(), Fault> {
+    let feature_level = tx.state.feature_level();
+    if tx.rights().privileged || feature_level < level::ITEMISED_APPROVALS {
+        return Ok(());
+    }
+    let Some((current, head)) = tx.state.current(name).zip(head) else { return Ok(()) };
+    let mut images = current.images.clone();
+    for service in current.digests_of(reference).into_keys() {
+        images.insert(service.clone(), ImagePin::registry(reference, head));
+    }
+    let no_volumes = BTreeSet::new();
+    let update =
+        Candidate { spec: &current.spec, images: Some(&images), privileged_volumes: &no_volumes };
+    let checked = tx.state.check_unprivileged_at(feature_level, update);
+    checked.map_err(|fault| fault.with("hint", OTHER_APPROVER))
 }
 
 fn wrong_choice(choice: Option<&DataChoice>, advice: &str) -> Fault {

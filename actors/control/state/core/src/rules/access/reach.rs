@@ -14,14 +14,14 @@ mod spec;
 
 use crate::State;
 use jaco_model::access::Rights;
-use jaco_model::entity::RevisionRecord;
+use jaco_model::entity::{Approval, ImagePin, RevisionRecord};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Items that an error lists. A port range alone can add thousands.
-const LISTED_MAX: usize = 20;
+const LISTED_MAX: usize = Approval::ITEMS_MAX;
 
 const AUTH_SERVICE: &str = "auth service";
 
@@ -78,7 +78,7 @@ fn beyond_reach_at(feature_level: u32, deployment: &DeploymentName, added: &[Rea
     Fault::new(ErrorCode::Forbidden, format!("{refusal}: {listed}"))
         .beyond_reach()
         .with_deployment(deployment)
-        .with("additions", listed)
+        .with_additions(listed)
         .with("hint", hint)
 }
 
@@ -155,6 +155,22 @@ impl State {
         let pulled = target.images.values().filter(|pin| !pin.local);
         added.extend(pulled.filter_map(|pin| self.withheld_credential(name, &pin.reference)));
         refuse_any(self, name, added)
+    }
+
+    /// Returns all that a confined token would be refused for, in a revision that was decided with
+    /// more rights.
+    pub fn added_reach_with_images(
+        &self,
+        spec: &DeploymentSpec,
+        pins: &BTreeMap<ServiceName, ImagePin>,
+    ) -> BTreeSet<ReachItem> {
+        let mut added = self.added_reach(spec);
+        added.extend(self.foreign_images(&spec.name, pins));
+        // An image that the deployment has run before needs no request to its registry.
+        let is_pulled = |pin: &&ImagePin| !pin.local && !self.has_image(&spec.name, &pin.digest);
+        let pulled = pins.values().filter(is_pulled);
+        added.extend(pulled.filter_map(|pin| self.withheld_credential(&spec.name, &pin.reference)));
+        added
     }
 
     fn added_reach(&self, spec: &DeploymentSpec) -> BTreeSet<ReachItem> {

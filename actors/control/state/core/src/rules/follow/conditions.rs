@@ -132,6 +132,7 @@ impl State {
     }
 
     fn with_way_on(&self, follow: &Follow, mut refusal: Fault) -> Fault {
+        refusal.remove_approvable_items();
         if self.feature_level() < level::APPROVALS || follow.tried.is_none() {
             return refusal.with("next", apply_advice(follow));
         }
@@ -180,8 +181,7 @@ pub(crate) fn next_approval(follow: &Follow, choice: Option<&DataChoice>) -> Opt
     let Some(Refusal::Blocked(refusal)) = &follow.refusal else { return None };
     let mut approval = follow.approval_of(follow.tried.as_ref()?);
     let Some(choice) = choice else {
-        let is_new = approval.consents.insert(Consent::asked_by(refusal)?);
-        return if is_new { Some(approval) } else { None };
+        return if approval.grant(refusal) { Some(approval) } else { None };
     };
     let is_excluded = approval.choices.iter().any(|earlier| earlier.excludes(choice));
     if is_excluded || !DataChoice::offered_by(refusal).contains(choice) {

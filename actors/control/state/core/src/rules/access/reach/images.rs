@@ -6,7 +6,7 @@ use jaco_model::access::Rights;
 use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::{canonical_repository, familiar, is_under};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
     /// Fails if a caller with `rights` is confined and pins an image of another deployment.
@@ -19,16 +19,20 @@ impl State {
         if rights.deploys_all() {
             return Ok(());
         }
+        refuse_any(self, deployment, self.foreign_images(deployment, pins))
+    }
+
+    pub(super) fn foreign_images(
+        &self,
+        deployment: &DeploymentName,
+        pins: &BTreeMap<ServiceName, ImagePin>,
+    ) -> BTreeSet<ReachItem> {
         let is_foreign = |pin: &&ImagePin| {
             let mut unknown = pin.digests().filter(|digest| !self.has_image(deployment, digest));
             unknown.any(|digest| pin.local || self.is_of_other_repository(pin, digest))
         };
         let foreign = pins.values().filter(is_foreign);
-        refuse_any(
-            self,
-            deployment,
-            foreign.map(|pin| ReachItem::new("image", &pin.reference)).collect(),
-        )
+        foreign.map(|pin| ReachItem::new("image", &pin.reference)).collect()
     }
 
     /// Like [`State::check_pins`], for the image of one run. It also must not be pulled with a

@@ -1,0 +1,93 @@
+//! Refuses the items of a followed commit that nobody has approved.
+//!
+//! Below feature level 9, the approval of one item of a kind counts for all of them.
+//!
+//! Tested by `src/tests/follows/approvals.rs` of the API.
+
+use crate::Decision;
+use jaco_endpoints::view::Warning;
+use jaco_model::access::Rights;
+use jaco_model::command::ApplyDeployment;
+use jaco_model::entity::{Approval, Consent, DataChoice};
+use jaco_model::{Fault, level};
+use jaco_state::{ReachItem, State, beyond_reach};
+
+/// The approval of one commit, as a cluster reads it.
+#[derive(Clone, Copy, Debug)]
+pub struct Approved<'a> {
+    approval: &'a Approval,
+    is_itemised: bool,
+}
+
+impl<'a> Approved<'a> {
+    pub fn new(state: &State, approval: &'a Approval) -> Approved<'a> {
+        Approved { approval, is_itemised: state.feature_level() >= level::ITEMISED_APPROVALS }
+    }
+
+    /// Checks the routes from labels, which their former proxy may have protected.
+    pub fn check_routes(self, risks: &[String]) -> Result<(), Fault> {
+        self.check(Consent::PublishRoutes, risks.to_vec(), Consent::ask_about_routes)
+    }
+
+    /// Checks the changes to data. A flag that a person has chosen approves those that offered it.
+    pub fn check_data(self, decision: &Decision) -> Result<(), Fault> {
+        let choices = &self.approval.choices;
+        let is_chosen = |change: &Warning| {
+            DataChoice::offered_by(change).iter().any(|choice| choices.contains(choice))
+        };
+        let unasked = decision.data_changes().filter(|change| !is_chosen(change));
+        let changes = unasked.map(|change| change.message.clone()).collect();
+        self.check(Consent::ChangeData, changes, |open| Consent::ask_about_data("the commit", open))
+    }
+
+    /// Checks what a command takes from outside its deployment. It was decided with the rights that
+    /// the approval lends, and those admit more than was shown. `own` are the rights of the follow.
+    pub fn check_reach(
+        self,
+        state: &State,
+        own: &Rights,
+        command: &ApplyDeployment,
+    ) -> Result<(), Fault> {
+        if !self.is_itemised || own.deploys_all() || !self.approval.widen(own).deploys_all() {
+            return Ok(());
+        }
+        let spec = &command.spec;
+        let mut added = Vec::from_iter(state.added_reach_with_images(spec, &command.images));
+        if self.approval.choices.contains(&DataChoice::AdoptVolumes) {
+            // The refusal that offered the flag has named these.
+            for volume in spec.volumes.values().filter(|volume| volume.adopted().next().is_some()) {
+                let adopted = ReachItem::new("volume", &volume.name).to_string();
+                added.retain(|item| item.to_string() != adopted);
+            }
+        }
+        self.check(Consent::DeployAll, added, |open| beyond_reach(&spec.name, open))
+    }
+
+    /// Makes the items approvable for which a decision has refused the follow's own rights.
+    pub fn offer_additions(self, refusal: &mut Fault) {
+        if self.is_itemised
+            && let Some(additions) = refusal.additions()
+        {
+            *refusal = self.approval.offer(refusal.clone(), additions.split(", "));
+        }
+    }
+
+    /// `ask` builds a refusal that lists the given items in their order.
+    fn check<Item: ToString>(
+        self,
+        consent: Consent,
+        mut items: Vec<Item>,
+        ask: impl FnOnce(&[Item]) -> Fault,
+    ) -> Result<(), Fault> {
+        if !self.is_itemised {
+            let is_approved = items.is_empty() || self.approval.allows(consent);
+            return if is_approved { Ok(()) } else { Err(ask(&items)) };
+        }
+        items.retain(|item| !self.approval.covers(&item.to_string()));
+        if items.is_empty() {
+            return Ok(());
+        }
+        let texts = Vec::from_iter(items.iter().map(ToString::to_string));
+        Err(self.approval.offer(ask(&items), texts.iter().map(String::as_str)))
+    }
+}
