@@ -28,16 +28,27 @@ pub(crate) fn failing_replica<'a>(
         if service.is_some_and(|name| !group.services.contains(name)) {
             return None;
         }
-        Some((failing_in(state, &group)?, operation))
+        Some((failing_in(state, &group, operation)?, operation))
     })
 }
 
-fn failing_in<'a>(state: &'a State, group: &DataGroup) -> Option<Assessment<'a>> {
+fn failing_in<'a>(
+    state: &'a State,
+    group: &DataGroup,
+    operation: &DataOperation,
+) -> Option<Assessment<'a>> {
+    // The containers of a later apply are judged by its rollout, which may end in a rollback.
+    let is_of_operation = |instance: &Instance| {
+        let record = state.revision(&instance.deployment, instance.revision);
+        record.is_none_or(|record| record.applied_at <= operation.changed_at)
+    };
     let instances = state.group_instances(group).into_iter();
     let replicas = instances.filter_map(|instance| state.replicas.get(&instance.id.replica));
     let is_failing = |assessed: &Assessment<'_>| {
         assessed.is_up_to_date
-            && assessed.instance.is_some_and(|instance| keeps_failing(state, instance))
+            && assessed
+                .instance
+                .is_some_and(|instance| is_of_operation(instance) && keeps_failing(state, instance))
     };
     replicas.map(|replica| assess(state, replica)).find(is_failing)
 }

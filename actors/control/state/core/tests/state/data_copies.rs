@@ -147,35 +147,58 @@ fn a_backup_of_another_volume_under_the_same_key_expires_no_copy() {
     assert!(!expires(&world));
 }
 
-#[test]
-fn a_wait_ends_when_a_service_keeps_exiting_soon_after_its_restore() {
-    let mut world = World::restored(shop(mount("data")));
-    let rollout = Rollout {
-        deployment: "shop".into(),
-        service: "db".into(),
-        from: None,
-        to: Revision(1),
-        state: RolloutState::Completed,
-        is_rollback: false,
-        total: 1,
-        done: 1,
-        failures: 0,
-        started_at: WallMs(0),
-        reason: None,
-    };
-    let steps = vec![Step::SetRollout { rollout }, fixture::place("shop-db-0", 2, "n1", 1)];
-    world.local(fixture::schedule(steps));
-    for (restarts, later_ms, has_failed) in [(1, 0, false), (2, 0, true), (3, 3_600_000, false)] {
-        world.0.clock += later_ms;
+impl World {
+    /// Ends the rollout of a revision in `state`, with an instance of it in the slot.
+    fn end_rollout(&mut self, revision: u64, state: RolloutState) {
+        let rollout = Rollout {
+            deployment: "shop".into(),
+            service: "db".into(),
+            from: None,
+            to: Revision(revision),
+            state,
+            is_rollback: false,
+            total: 1,
+            done: 1,
+            failures: 0,
+            started_at: WallMs(0),
+            reason: None,
+        };
+        let place = fixture::place("shop-db-0", 2, "n1", revision);
+        self.local(fixture::schedule(vec![Step::SetRollout { rollout }, place]));
+    }
+
+    /// Reports an exit of that instance, and returns the error with which a wait would end.
+    fn failure_after_exit(&mut self, restarts: u32) -> Option<Fault> {
         let mut report = fixture::report("n1", &[("shop-db-0.g2", InstanceState::Pending)], 0);
         if let Command::Report { instances, .. } = &mut report {
             let fault = Some(Fault::new(ErrorCode::ContainerExited, "it exited with code 1"));
             (instances[0].fault, instances[0].restarts) = (fault, restarts);
         }
-        world.local(report);
+        self.local(report);
         let goal = Goal { deployment: &"shop".into(), service: None, condition: WaitFor::Active };
-        assert_eq!(goal.failure(world.state()).is_some(), has_failed, "{restarts}");
+        goal.failure(self.state())
     }
+}
+
+#[test]
+fn a_wait_ends_when_a_service_keeps_exiting_soon_after_its_restore() {
+    let mut world = World::restored(shop(mount("data")));
+    world.end_rollout(1, RolloutState::Completed);
+    for (restarts, later_ms, has_failed) in [(1, 0, false), (2, 0, true), (3, 3_600_000, false)] {
+        world.0.clock += later_ms;
+        assert_eq!(world.failure_after_exit(restarts).is_some(), has_failed, "{restarts}");
+    }
+}
+
+#[test]
+fn a_bad_apply_soon_after_a_restore_is_not_blamed_on_the_restore() {
+    let mut world = World::restored(shop(mount("data")));
+    world.0.clock += 60_000;
+    let mut spec = shop(mount("data"));
+    spec.services.values_mut().for_each(|service| service.container.image = "broken".to_owned());
+    world.local(fixtures::apply(spec));
+    world.end_rollout(2, RolloutState::Aborted);
+    assert_eq!(world.failure_after_exit(2), None);
 }
 
 #[test]
