@@ -3,7 +3,7 @@
 
 use super::obstacles::{self, Obstacle};
 use super::playback::Playback;
-use super::{Subject, guards_of};
+use super::{Subject, guards_of, left_files};
 use crate::placement::allocations::Allocations;
 use crate::preview::changes::mark_down;
 use crate::preview::promotions::{self, Promotion};
@@ -26,6 +26,8 @@ pub(super) struct Recovery {
     pub(super) outage: Duration,
     /// The services that start on new, empty volumes.
     pub(super) emptied: BTreeSet<ServiceName>,
+    /// The written files that stay on the lost nodes, each with its service.
+    pub(super) left_files: BTreeSet<String>,
 }
 
 /// The cluster right after a loss.
@@ -175,6 +177,9 @@ impl Loss {
         for service in interrupted {
             wait = wait.max(rescheduling_delay(subject.spec, service));
             recovery.outage = wait.std() + DETECTION_AND_START;
+            let Subject { spec, groups } = subject;
+            let left = left_files::on_lost_nodes(&self.state, spec, service, groups, &self.nodes);
+            recovery.left_files.extend(left);
         }
         Ok(recovery)
     }

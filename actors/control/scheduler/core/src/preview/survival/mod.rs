@@ -4,12 +4,14 @@
 //! |---|---|
 //! | this one | the verdict over all nodes, and its sentence |
 //! | `loss` | the outcome of one loss, for all deployments together |
+//! | `left_files` | the written files that a service leaves on a lost node |
 //! | `obstacles` | the reasons against a survival, with their remedies |
 //! | `playback` | the scheduler's passes with simulated nodes |
 //! | `settling` | the state at which a command will arrive, with its moves and standbys |
 //!
 //! Tested by `tests/scheduler/standbys/survival.rs`.
 
+mod left_files;
 mod loss;
 mod obstacles;
 mod playback;
@@ -125,6 +127,7 @@ impl Findings {
             Ok(recovery) => {
                 self.recovery.outage = self.recovery.outage.max(recovery.outage);
                 self.recovery.emptied.extend(recovery.emptied);
+                self.recovery.left_files.extend(recovery.left_files);
             }
             Err(obstacle) => {
                 self.needed_nodes.extend(absent.iter().map(ToString::to_string));
@@ -161,13 +164,20 @@ impl Findings {
             1..180 => format!("Survives {loss}: back in about {seconds}s"),
             _ => format!("Survives {loss}: back in about {}m", (seconds + 30) / 60),
         };
+        let mut losses = Vec::new();
         if !self.recovery.emptied.is_empty() {
-            summary += &format!(", but without the data of {}", list(&self.recovery.emptied));
+            losses.push(format!("the data of {}", list(&self.recovery.emptied)));
+        }
+        if !self.recovery.left_files.is_empty() {
+            losses.push(format!("the changes to {}", list(&self.recovery.left_files)));
+        }
+        if !losses.is_empty() {
+            summary += &format!(", but without {}", losses.join(", and "));
         }
         SurvivalView {
             survives: true,
             summary,
-            hint: limits(state, name, seconds),
+            hint: limits(state, name, &self.recovery),
             back_in_seconds: Some(seconds),
             needed_nodes: Vec::new(),
         }
@@ -175,8 +185,14 @@ impl Findings {
 }
 
 /// Names the conditions of a survival that the dry run cannot judge.
-fn limits(state: &State, name: &DeploymentName, outage_seconds: u64) -> Option<String> {
+fn limits(state: &State, name: &DeploymentName, recovery: &Recovery) -> Option<String> {
+    let outage_seconds = recovery.outage.as_secs();
     let mut limits = Vec::new();
+    if !recovery.left_files.is_empty() {
+        let remedy = "a standby has no single files, so mount the directory above each, or add \
+                      `:ro` if the service only reads it";
+        limits.push(remedy.to_owned());
+    }
     if state.entry_settings().is_none() && !state.current(name)?.spec.routes.is_empty() {
         limits.push("visitors need an entry or a load balancer to find another host".to_owned());
     }

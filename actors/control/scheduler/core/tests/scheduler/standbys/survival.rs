@@ -37,6 +37,11 @@ fn the_line_has_the_time_or_the_cause() {
             "db volume=data recreate=600",
             "Survives any host: back in about 10m, but without the data of db",
         ),
+        (
+            "web bind=/srv/app.db target=/app.db",
+            "Survives any host: back in about 10s, but without the changes to /app.db in web",
+        ),
+        ("web bind=/srv/app.db target=/app.db read_only", "Survives any host: back in about 10s"),
         (MANUAL, "Does not survive a: the standby of db on b waits for `jaco promote shop/db`"),
         ("db volume=data standby=auto; web volume=up", "Does not survive a: web has no standby"),
     ] {
