@@ -39,7 +39,7 @@ const PROCESSORS_MAX: usize = 4;
 pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     limit_processors();
     let parts = Part::open_all(&task)?;
-    let contents = restorable_contents(&task, &parts);
+    let mut contents = restorable_contents(&task, &parts);
     let target = Opened::open_or_create(daemon, &task.repository)?;
     daemon.call(&Request::Opened, &[])?;
 
@@ -50,7 +50,15 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     let snapshots = target.snapshots()?.readable;
     let parent = parent(&snapshots, boot_id.as_deref());
     let earlier = catalog::read(&target, None)?;
-    let point = capture::capture(daemon, &task, &mut archive, parts, parent)?;
+    let mut dumps = Vec::new();
+    for (position, name) in task.contents.dumps().iter().enumerate() {
+        match dump::store(daemon, &mut archive, position, name, task.now)? {
+            Some(stored) => dumps.push(stored),
+            None => contents.remove_dump(name),
+        }
+    }
+    let lacks_dump = dumps.len() < task.contents.dumps().len();
+    let point = capture::capture(daemon, &task, &mut archive, dumps, parts, parent)?;
 
     daemon.call(&Request::Phase(DataPhase::Verifying), &[])?;
     let history = earlier.next_history(point.pass.size(), point.time, task.accepted.as_deref());
@@ -78,7 +86,8 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     let shrank_from = history.shrank_from;
     daemon.call(&Request::Published { backup: Box::new(backup.clone()), shrank_from }, &[])?;
 
-    let keep = if shrank_from.is_some() { None } else { task.keep };
+    // A backup that may lack data must not push out one that has it.
+    let keep = if shrank_from.is_some() || lacks_dump { None } else { task.keep };
     let task = BackUpTask { keep, ..task };
     let (backup, maintenance) = maintenance::run(daemon, &target, &task, backup, &damage);
     Ok(Outcome::BackedUp(backup, Maintenance { shrank_from, ..maintenance }))

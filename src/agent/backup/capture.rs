@@ -1,6 +1,6 @@
 //! The order of the passes for each kind of capture.
 //!
-//! All begin with the dump, and then store the files with trusted stamps while the service runs. A
+//! All follow the dumps, and first store the files with trusted stamps while the service runs. A
 //! second pass stores the rest, with the first as its parent.
 
 use super::archive::{Archive, Pass};
@@ -31,18 +31,15 @@ pub(super) struct Point {
     pub(super) paused: Option<Millis>,
 }
 
-/// Stores the dump and a point of the parts. `earlier` is a backup whose stamps are trusted.
+/// Stores a point of the parts beside the dumps. `earlier` is a backup whose stamps are trusted.
 pub(super) fn capture(
     daemon: &Daemon,
     task: &BackUpTask,
     archive: &mut Archive<'_>,
+    dumps: Vec<StoredDump>,
     mut parts: Vec<Part>,
     earlier: Option<SnapshotId>,
 ) -> Result<Point, Fault> {
-    let mut dumps = Vec::new();
-    for (position, name) in task.contents.dumps().iter().enumerate() {
-        dumps.push(dump::store(daemon, archive, position, name, task.now)?);
-    }
     let mut run = Run { daemon, archive, dumps, earlier };
     if parts.is_empty() {
         return run.live(&parts);
@@ -117,7 +114,7 @@ impl Run<'_, '_> {
         Ok(Point { pass, time: self.captured()?, paused: None })
     }
 
-    /// Makes a live point. The files of a server that does not run are taken as they are.
+    /// Makes a live point, or else a paused one: if no server runs, or another service writes too.
     fn postgres(&mut self, parts: &mut [Part], places: &[Place]) -> Result<Point, Fault> {
         let Some(server) = ServerFiles::find(self.daemon, places, parts)? else {
             return self.paused(parts, Capture::MAX_PAUSE);

@@ -6,8 +6,8 @@ use super::source::{Content, Item};
 use crate::daemon::Daemon;
 use crate::point::{Entry, Stat};
 use jaco_kit::Clock;
-use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_wire::agent::{Request, Source};
+use jaco_model::{Fault, WallMs};
+use jaco_wire::agent::{Answer, Request, Source};
 use rustic_core::repofile::SnapshotId;
 use rustix::fs::FileType;
 use std::io::{self, Cursor, Read};
@@ -20,13 +20,19 @@ pub(super) struct StoredDump {
     pub(super) snapshot: SnapshotId,
 }
 
+/// Returns `None` for a dump that the daemon has found empty.
 pub(super) fn store(
     daemon: &Daemon,
     archive: &mut Archive<'_>,
     position: usize,
     name: &str,
     now: WallMs,
-) -> Result<StoredDump, Fault> {
+) -> Result<Option<StoredDump>, Fault> {
+    let source = Source::Dump(position);
+    let (answer, start) = daemon.call(&Request::Read(source), &[])?;
+    if let Answer::Missing = answer {
+        return Ok(None);
+    }
     let path = Path::new("dumps").join(name);
     let stat = Stat {
         mode: FileType::RegularFile.as_raw_mode() | 0o600,
@@ -37,8 +43,7 @@ pub(super) fn store(
         ..Stat::default()
     };
     let entry = Entry { path, stat, ..Entry::default() };
-    let reader =
-        Reader { pieces: output(daemon, Source::Dump(position)), piece: Cursor::default() };
+    let reader = Reader { pieces: output(daemon, source), piece: Cursor::new(start) };
     let mut above = Vec::from_iter(entry.path.ancestors().skip(1).map(Path::to_owned));
     above.retain(|directory| !directory.as_os_str().is_empty());
     let mut items = Vec::from_iter(above.iter().rev().cloned().map(items::directory));
@@ -46,16 +51,7 @@ pub(super) fn store(
     // The defect that `add_stream` needs: a repeated directory becomes a node without a tree.
     items.extend(above.first().cloned().map(items::directory));
     let (size, snapshot) = archive.add_stream(Box::new(items.into_iter().map(Ok)))?;
-    if size == 0 {
-        return Err(empty_dump(name));
-    }
-    Ok(StoredDump { entry: Entry { stat: Stat { size, ..stat }, ..entry }, snapshot })
-}
-
-fn empty_dump(name: &str) -> Fault {
-    Fault::new(ErrorCode::BackupFailed, "the dump is empty")
-        .with("dump", name)
-        .with("hint", "`backup.dump.command` must print it to its standard output")
+    Ok(Some(StoredDump { entry: Entry { stat: Stat { size, ..stat }, ..entry }, snapshot }))
 }
 
 /// Returns the pieces of a command's output. They end with a fault unless its exit code is 0.

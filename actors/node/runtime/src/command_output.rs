@@ -19,27 +19,43 @@ const STDERR_MAX: usize = 4096;
 /// The time between SIGTERM and the kill of a command that has lost its reader.
 const GRACE: Duration = Duration::from_secs(5);
 
-type Item = Result<Option<Bytes>, Fault>;
+/// A piece of standard output, or the end of the command.
+#[derive(Debug)]
+enum Item {
+    Output(Bytes),
+    End(End),
+}
+
+/// After exit code 0, this has the last words of standard error.
+type End = Result<String, Fault>;
 
 /// The output of a running command. Dropping it ends the command.
 #[derive(Debug)]
 pub struct CommandOutput {
     items: mpsc::Receiver<Item>,
-    end: Option<Item>,
+    end: Option<End>,
 }
 
 impl CommandOutput {
     /// Returns the next bytes of standard output, never empty ones. The command waits while they are
     /// not taken. `None` follows only the whole output and exit code 0. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
-        if let Some(end) = &self.end {
-            return end.clone();
-        }
-        let lost = || Err(Fault::new(ErrorCode::Internal, "the output of a command was lost"));
-        match self.items.recv().await.unwrap_or_else(lost) {
-            Ok(Some(bytes)) => Ok(Some(bytes)),
-            end => self.end.insert(end).clone(),
-        }
+        let end = match &self.end {
+            Some(end) => end,
+            None => self.end.insert(match self.items.recv().await {
+                Some(Item::Output(bytes)) => return Ok(Some(bytes)),
+                Some(Item::End(end)) => end,
+                None => Err(Fault::new(ErrorCode::Internal, "the output of a command was lost")),
+            }),
+        };
+        end.as_ref().map(|_| None).map_err(Fault::clone)
+    }
+
+    /// Returns the last words of standard error, once the command has succeeded. A pipeline does so
+    /// even if its first program has failed.
+    pub fn last_errors(&self) -> Option<&str> {
+        let text = self.end.as_ref()?.as_deref().ok()?;
+        if text.is_empty() { None } else { Some(text) }
     }
 }
 
@@ -132,14 +148,14 @@ impl DriverHandle {
                 ..fault
             });
             // Nobody needs the end once the reader is gone.
-            let _ = sender.send(end.map(|()| None)).await;
+            let _ = sender.send(Item::End(end)).await;
         }));
         Ok(CommandOutput { items, end: None })
     }
 }
 
 /// Passes on the output while it has a reader, and then terminates the command.
-async fn serve_reader(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(), Fault> {
+async fn serve_reader(process: &Process, sender: &mpsc::Sender<Item>) -> End {
     tokio::select! {
         biased;
         () = sender.closed() => {}
@@ -152,7 +168,7 @@ async fn serve_reader(process: &Process, sender: &mpsc::Sender<Item>) -> Result<
 }
 
 /// Passes on standard output. The message of a fault lacks its subject.
-async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(), Fault> {
+async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> End {
     process.end_input().await;
     let mut stderr = Vec::new();
     while let Some((is_stderr, bytes)) = process.read().await {
@@ -162,20 +178,20 @@ async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(
         } else if !bytes.is_empty() {
             tokio::select! {
                 biased;
-                sent = sender.send(Ok(Some(bytes.into()))) => {
+                sent = sender.send(Item::Output(bytes.into())) => {
                     sent.map_err(|_| lost_reader())?;
                 }
                 never = process.keep_output() => match never {},
             }
         }
     }
+    // On one line, and without escape sequences for a terminal.
+    let text = last_512(&String::from_utf8_lossy(&stderr)).replace(char::is_control, " ");
     let code = process.exit_code().await;
     match code.map_err(|fault| failed(format!("has no result: {}", fault.reason)))? {
         0 if process.is_output_cut().await => Err(failed("has lost a part of its output".into())),
-        0 => Ok(()),
+        0 => Ok(text),
         code => {
-            // On one line, and without escape sequences for a terminal.
-            let text = last_512(&String::from_utf8_lossy(&stderr)).replace(char::is_control, " ");
             let exit = process.explain_exit(code).await;
             let fault =
                 Fault { message: exit.to_string(), ..exit.fault(ErrorCode::BackupFailed, "") };

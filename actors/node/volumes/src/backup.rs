@@ -1,5 +1,6 @@
 //! Performs one backup: the checks, the hooks, and the task of its agent.
 
+mod empty_dump;
 mod hooks;
 mod live_point;
 mod places;
@@ -48,6 +49,8 @@ struct Results {
     forgotten: Mutex<Vec<ForgottenBackup>>,
     /// The error of the `after` hook. The files are captured by then, so the backup goes on.
     failed_hook: OnceLock<Fault>,
+    /// The error of the first empty dump. The backup fails with it once the files are stored.
+    empty_dump: OnceLock<Fault>,
 }
 
 /// Returns the report of a whole backup. `stop` ends it early, with its fault.
@@ -82,6 +85,12 @@ pub(crate) async fn run(
     let late_hook = hooks::after_all(volumes, &group).await.err();
     let failed_hook = results.failed_hook.into_inner().or(late_hook);
     let Stored { backup, mut maintenance } = with_hook(result, failed_hook)?;
+    if let Some(mut fault) = results.empty_dump.into_inner() {
+        if let Some(other) = &maintenance.fault {
+            fault = fault.with("after", &other.message);
+        }
+        return Err(empty_dump::beside_files(fault, &backup));
+    }
 
     let state = volumes.state();
     let is_accepted = accepted_backup(&state, &group.key, &spec.to).is_some();

@@ -59,6 +59,14 @@ impl Contents {
         Some(format!("{service}/{name}"))
     }
 
+    /// Leaves out one of [`Contents::dumps`].
+    pub fn remove_dump(&mut self, path: &str) {
+        self.dump.take_if(|name| name == path);
+        for (service, member) in &mut self.members {
+            member.dump.take_if(|name| format!("{service}/{name}") == path);
+        }
+    }
+
     /// Returns true if a part belongs to a member, or to a service that shares its data.
     pub fn has_files_of(&self, service: &ServiceName) -> bool {
         let Some(member) = self.members.get(service) else { return false };

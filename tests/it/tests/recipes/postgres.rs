@@ -72,7 +72,10 @@ fn a_live_point_is_refused_with_a_remedy_and_then_restores_a_tablespace() -> Res
         let file = json!({ "services": { "writer": writer } });
         std::fs::write(shop.operator.dir().join("writer.yaml"), file.to_string())?;
         shop.run(c, "jaco apply -f compose.yaml -f writer.yaml")?;
-        backup_is_refused(c, "another service than db writes")
+        let made = c.node(0).ok(&["volume", "backup", "shop/db"])?;
+        let is_explained = made.to_string().contains("another service writes to this data too");
+        ensure!(made["backup"]["paused_ms"].is_number() && is_explained, "{made:#}");
+        Ok(())
     })
 }
 

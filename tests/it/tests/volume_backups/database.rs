@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Runbook, list, with_cluster};
 use jaco_lab::{SftpServer, until};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{TIMEOUT, backups, begin_backup, ended};
 
@@ -33,6 +33,7 @@ fn postgresql_is_restored_in_every_way() -> Result<()> {
 
         in_place(c, &manual).context("in place")?;
         with_a_dump(c, &manual).context("with a dump")?;
+        with_an_empty_dump(c, &manual).context("with an empty dump")?;
         into_staging(c, &manual).context("into another deployment")?;
         while_the_leader_is_lost(c).context("a lost leader")?;
         on_another_node(c).context("on another node")?;
@@ -116,6 +117,25 @@ fn with_a_dump(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     for part in ["FROM stdin;\n1\n3\n\\.", "\nvolumes/data/PG_VERSION\n", "dumps/shop.sql\n"] {
         ensure!(output.contains(part), "the exports lack {part:?}");
     }
+    Ok(())
+}
+
+/// The pipeline succeeds, although its first program cannot log in.
+fn with_an_empty_dump(c: &mut Cluster, manual: &Runbook) -> Result<()> {
+    // The image may lack gzip, so this prints what gzip does for no input.
+    let gzip = r"printf '\037\213\010\0\0\0\0\0\0\003\003\0\0\0\0\0\0\0\0\0'";
+    let command = ["sh", "-c", &format!("pg_dump -U nobody | {{ cat; {gzip}; }}")];
+    let backup = json!({ "to": "offsite", "dump": { "command": command } });
+    let file = json!({ "services": { "db": { "x-jaco": { "backup": backup } } } });
+    fs::write(manual.dir().join("empty.yaml"), file.to_string())?;
+    manual.shell(c, 0, "jaco apply -f compose.yaml -f empty.yaml")?.exits(0)?;
+    let said = manual.shell(c, 0, "jaco volume backup shop/db")?.exits(1)?.stderr;
+    for part in ["the dump is empty; the files are in backup ", "role \"nobody\" does not exist"] {
+        ensure!(said.contains(part), "the error lacks {part:?}: {said}");
+    }
+    let export = "jaco volume restore shop/db --output files.tar && tar -tf files.tar";
+    let files = manual.shell(c, 0, export)?.exits(0)?.stdout;
+    ensure!(files.contains("PG_VERSION") && !files.contains("dumps/"), "{files}");
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use crate::agent::unexpected;
 use crate::tap::{BackupSession, Checks, Server, Tap, TapUse};
 use crate::volumes::Volumes;
 use jaco_model::spec::Capture;
-use jaco_model::{ErrorCode, Fault, ServiceName, level};
+use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::DataGroup;
 use jaco_wire::agent::{Answer, BackupEnd, LivePointLog, Request, ServerRun, TapObstacle};
 use std::time::Duration;
@@ -28,7 +28,7 @@ struct Begun {
 }
 
 impl LivePoint {
-    /// Answers [`Request::BeginLivePoint`].
+    /// Answers [`Request::BeginLivePoint`]. After [`Answer::Missing`], the agent asks for a pause.
     pub(super) async fn begin(
         &self,
         volumes: &Volumes,
@@ -38,8 +38,10 @@ impl LivePoint {
             Err(TapObstacle::NoServer) => return Ok(Answer::Missing),
             found => found.map_err(hindered)?,
         };
+        // An apply refuses other writers, but cannot see the volumes of their images. Only a pause
+        // gives their files the instant of the database.
         if volumes.state().has_other_writers(group, &server.instance.service) {
-            return Err(other_writers(&server.instance.service));
+            return Ok(Answer::Missing);
         }
         let tap = Tap::start(volumes, &server, TapUse::Backup).await.map_err(hindered)?;
         let mut checks = tap.watch().await.map_err(hindered)?;
@@ -110,15 +112,6 @@ fn interrupted(obstacle: TapObstacle) -> Fault {
     }
     Fault::new(ErrorCode::BackupFailed, "PostgreSQL has ended the session of the backup")
         .with("hint", "try again; if the server has not stopped, raise `max_slot_wal_keep_size`")
-}
-
-fn other_writers(server: &ServiceName) -> Fault {
-    let message = format!(
-        "another service than {server} writes to this data, and with `capture: postgres` its files \
-         would not be of the same instant as the database"
-    );
-    let hint = format!("use `capture: pause`, or give {server} `data: separate`");
-    Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
 }
 
 fn log_too_long() -> Fault {

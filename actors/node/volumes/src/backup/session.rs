@@ -1,7 +1,7 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
 use super::live_point::LivePoint;
-use super::{Results, Stored, hooks};
+use super::{Results, Stored, empty_dump, hooks};
 use crate::agent::{Session, unexpected};
 use crate::capture::{HeldWriters, start_command, tar_service};
 use crate::parts::Found;
@@ -98,8 +98,9 @@ impl<'a> BackupSession<'a> {
         hold.release().await
     }
 
-    /// Returns the next bytes of a command's output, or none at its successful end.
-    async fn read(&self, source: Source) -> Result<Bytes, Fault> {
+    /// Returns the next bytes of a command's output, or none at its successful end. The first answer
+    /// for an empty dump is [`Answer::Missing`].
+    async fn read(&self, source: Source) -> Result<(Answer, Bytes), Fault> {
         let group = self.work.group;
         let (slot, service, command, user) = match (source, &group.capture) {
             (Source::Dump(position), _) if position < self.dumps.len() => {
@@ -111,13 +112,30 @@ impl<'a> BackupSession<'a> {
             }
             _ => return Err(unexpected(&Request::Read(source))),
         };
+        let of_member = |fault| hooks::of_member(group, service, fault);
         let mut slot = slot.lock().await;
+        let is_first_read = slot.is_none();
         let output = match &mut *slot {
             Some(output) => output,
             None => slot.insert(self.start(service, command, user).await?),
         };
-        let piece = output.next().await.map_err(|fault| hooks::of_member(group, service, fault))?;
-        Ok(piece.unwrap_or_default())
+        if is_first_read && matches!(source, Source::Dump(_)) {
+            return match empty_dump::first_bytes(output).await.map_err(of_member)? {
+                Ok(start) => Ok((Answer::Done, start)),
+                Err(emptiness) => self.go_on_without_dump(of_member(emptiness)),
+            };
+        }
+        let piece = output.next().await.map_err(of_member)?;
+        Ok((Answer::Done, piece.unwrap_or_default()))
+    }
+
+    /// Lets the agent store the files, if the backup has any.
+    fn go_on_without_dump(&self, emptiness: Fault) -> Result<(Answer, Bytes), Fault> {
+        if self.work.parts.is_empty() {
+            return Err(emptiness);
+        }
+        self.work.results.empty_dump.get_or_init(|| emptiness);
+        Ok((Answer::Missing, Bytes::new()))
     }
 
     async fn start(
@@ -147,7 +165,7 @@ fn not_running(group: &GroupKey, service: &ServiceName) -> Fault {
 impl Session for BackupSession<'_> {
     async fn answer(&self, request: Request, _: Bytes) -> Result<(Answer, Bytes), Fault> {
         let answer = match request {
-            Request::Read(source) => return Ok((Answer::Done, self.read(source).await?)),
+            Request::Read(source) => return self.read(source).await,
             Request::Opened if self.is_repository_recorded => Answer::Done,
             Request::Opened => {
                 self.volumes.report(DataReport::Opened { operation: self.work.operation }).await?;

@@ -1,8 +1,8 @@
 //! Dumps, and parts that a command prints as a tar.
 
 use super::{Done, Site, below, noise};
-use jaco_model::spec::Capture;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::spec::{Capture, Retention};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{Answer, BackUpTask, Request};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -70,10 +70,24 @@ fn a_dump_is_stored_with_its_size_beside_the_files_or_alone() {
 }
 
 #[test]
-fn a_dump_that_is_empty_or_cut_fails_the_backup() {
+fn an_empty_dump_leaves_a_backup_of_the_files_that_forgets_no_other() {
+    let site = Site::with_file("x");
+    let whole = run(&site, with_dump(&site), b"insert", None).unwrap().0;
+    let mut task = with_dump(&site);
+    task.now = WallMs(task.now.0 + 1_000);
+    task.keep = Some(Retention { last: 1, hourly: 0, daily: 0, weekly: 0, monthly: 0, yearly: 0 });
+    let is_empty = |request: &Request, _: &_| {
+        matches!(request, Request::Read(_)).then(|| Ok((Answer::Missing, Vec::new())))
+    };
+    let backup = site.run_with(task, is_empty).unwrap().0;
+    assert_eq!((backup.contents.dump.clone(), site.restored(&backup, "file")), (None, "x".into()));
+    assert!(site.restic(&["snapshots", "--json"]).contains(&whole.id));
+}
+
+#[test]
+fn a_dump_that_is_cut_fails_the_backup() {
     let site = Site::with_file("x");
     let exit = Fault::new(ErrorCode::HookFailed, "exit code 1");
-    assert_eq!(run(&site, with_dump(&site), b"", None).unwrap_err().message, "the dump is empty");
     assert_eq!(run(&site, with_dump(&site), b"insert", Some(&exit)).unwrap_err(), exit);
 }
 

@@ -197,7 +197,25 @@ fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> 
             }
         }
     }
-    shrank.into_iter().chain(untidy).chain(omitted).collect()
+    let paused = state.group(group).and_then(|group| pause_warning(state, &group, backup));
+    shrank.into_iter().chain(untidy).chain(omitted).chain(paused).collect()
+}
+
+/// Explains a pause in spite of `capture: postgres`, which a user has chosen to avoid it.
+fn pause_warning(state: &State, group: &DataGroup, backup: &Backup) -> Option<Warning> {
+    let pause = backup.paused?;
+    let spec = state.live_spec(&group.key.deployment)?;
+    let mut members = group.services.iter().filter_map(|name| spec.services.get(name));
+    let server = &members.find(|member| member.capture == Some(Capture::Postgres))?.name;
+    let (cause, hint) = if state.has_other_writers(group, server) {
+        let hint = format!("give the other writers, or {server}, `data: separate`");
+        ("another service writes to this data too".to_owned(), hint)
+    } else {
+        let hint = "remove `capture: postgres` if the service is no PostgreSQL".to_owned();
+        (format!("no running PostgreSQL was found in {server}"), hint)
+    };
+    let message = format!("the backup has paused {} for {pause}, because {cause}", group.key);
+    Some(Fault::new(ErrorCode::Unsupported, message).with("hint", hint))
 }
 
 fn shrink_warning(group: &GroupKey, size_before: u64, backup: &Backup) -> Warning {

@@ -130,7 +130,7 @@ impl State {
     }
 
     /// Returns the current spec of a deployment that is not being deleted.
-    pub(crate) fn live_spec(&self, name: &DeploymentName) -> Option<&DeploymentSpec> {
+    pub fn live_spec(&self, name: &DeploymentName) -> Option<&DeploymentSpec> {
         self.deployments.get(name).filter(|deployment| deployment.deleting.is_none())?;
         self.current(name).map(|record| &*record.spec)
     }
