@@ -21,9 +21,9 @@ mod yaml;
 pub use canonical::{canonical, to_json};
 pub use compile::{
     ALLOW_LABEL, Build, BuildStep, ClusterContext, DEFAULT_BIND_PATHS, DefaultPort, Field,
-    ImagePort, Input, ObjectSource, Outcome, PathKind, Split, Treatment, Upload, UploadSource,
-    check_removed_proxy, compile, gated_fields, parse_duration, plan_builds, six_fields_notice,
-    split_command, volume_key,
+    HostDirectories, ImagePort, Input, ObjectSource, Outcome, PathKind, Split, Treatment, Upload,
+    UploadSource, check_removed_proxy, compile, gated_fields, parse_duration, plan_builds,
+    six_fields_notice, split_command, volume_key,
 };
 pub use emit::emit;
 pub use load::{

@@ -338,6 +338,13 @@ pub const LOG_SETTINGS: u32 = 8;
 /// The state records each deletion with volumes, by which nodes remove kept logs.
 pub const LOG_ERASURES: u32 = 8;
 
+/// Enables [`crate::entity::InstanceStatus::has_anonymous_volumes`]. A service keeps its anonymous
+/// volumes until its nodes report that they are gone, whatever its image is called.
+pub const REPORTED_VOLUMES: u32 = 9;
+
+/// Enables `is_directory` of [`crate::spec::MountKind::Bind`].
+pub const OBSERVED_DIRECTORIES: u32 = 9;
+
 /// Enables [`crate::entity::Approval::items`]. The approval of a privileged service's image needs
 /// the privileged right.
 pub const ITEMISED_APPROVALS: u32 = 9;
@@ -438,8 +445,12 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
         options().flat_map(|options| &options.basic_auth).any(BasicAuth::has_legacy_hash);
     let has_rate =
         options().any(|options| options.timeouts.min_rate != RouteTimeouts::default().min_rate);
+    let has_observed_directory = services()
+        .flat_map(|service| &service.container.mounts)
+        .any(|mount| mount.observed_directory().is_some());
     // Ordered by descending level, so the first match is the strictest.
     let features = [
+        (has_observed_directory, OBSERVED_DIRECTORIES, "a directory with the name of a file"),
         (uses_sync(spec), SYNC, "standby: sync"),
         (services().any(has_postgres_capture), SYNC, "capture: postgres"),
         (uses_project_data(spec), PROJECT_DATA, "a standby or backup for the whole project"),

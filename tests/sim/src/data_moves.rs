@@ -126,7 +126,14 @@ fn writer(name: &str, data: &[&str]) -> ServiceSpec {
             MountKind::Volume { volume: source, no_copy: false, subpath: None }
         } else {
             let (propagation, recursive, selinux) = (None, None, None);
-            MountKind::Bind { source, create_host_path: true, propagation, recursive, selinux }
+            MountKind::Bind {
+                source,
+                create_host_path: true,
+                propagation,
+                recursive,
+                selinux,
+                is_directory: false,
+            }
         };
         spec.container.mounts.push(Mount {
             kind,

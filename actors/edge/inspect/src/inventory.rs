@@ -7,7 +7,7 @@ use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
 use jaco_peers::rpc::{Call, Method};
 use jaco_queries::Writer;
-use jaco_runtime::{Engine, PathContent, engine_unavailable, path_content};
+use jaco_runtime::{Engine, PathContent, engine_unavailable, path_content, path_type};
 use jaco_runtime_core::{EngineFault, ObservedVolume};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,6 +76,10 @@ impl TakeInventory {
             if content == Some(PathContent::EmptyDirectory) {
                 found.empty_paths.insert(path.clone());
             }
+        }
+        let lookups = request.typed_paths.iter().map(|path| path_type(connected.as_ref(), path));
+        for (path, found_type) in request.typed_paths.iter().zip(join_all(lookups).await) {
+            found.path_types.extend(found_type.map(|found_type| (path.clone(), found_type)));
         }
         if let Some(cluster_id) = request.writers_beside {
             let listed = list_writers(engine()?, &cluster_id, request.sources, names);

@@ -6,6 +6,7 @@ use crate::error::{error_message, status};
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType};
 use bollard::query_parameters::CreateContainerOptions;
 use jaco_kit::task;
+use jaco_model::data::PathType;
 use jaco_runtime_core::EngineFault;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -39,6 +40,18 @@ pub async fn path_content(engine: Option<&Engine>, path: &str) -> Option<PathCon
     match found.await? {
         Some(content) => Some(content),
         None => tokio::time::timeout(TIMEOUT, engine?.find_path(path)).await.ok()?,
+    }
+}
+
+/// Like [`path_content`], for the type of a path.
+pub async fn path_type(engine: Option<&Engine>, path: &str) -> Option<PathType> {
+    let found = look_up(path, |path| {
+        let is_directory = std::fs::metadata(path).ok()?.is_dir();
+        Some(if is_directory { PathType::Directory } else { PathType::File })
+    });
+    match found.await? {
+        Some(found) => Some(found),
+        None => tokio::time::timeout(TIMEOUT, engine?.find_path_type(path)).await.ok()?,
     }
 }
 
@@ -114,11 +127,38 @@ async fn look_up<T: Send + 'static>(path: &str, lookup: fn(&Path) -> T) -> Optio
     None
 }
 
+/// The result of the engine's `stat` of a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stat {
+    Found,
+    NotFound,
+    /// A file stands where the path needs a directory.
+    NotADirectory,
+}
+
 impl Engine {
+    async fn find_path(&self, path: &str) -> Option<PathContent> {
+        Some(match self.stat(path).await? {
+            Stat::Found => PathContent::Present,
+            Stat::NotFound | Stat::NotADirectory => PathContent::Missing,
+        })
+    }
+
+    /// The engine does not tell the type of a path, but fails in another way for a name below a file.
+    async fn find_path_type(&self, path: &str) -> Option<PathType> {
+        if self.stat(path).await? != Stat::Found {
+            return Some(PathType::Missing);
+        }
+        Some(match self.stat(&format!("{path}/entry")).await? {
+            Stat::Found | Stat::NotFound => PathType::Directory,
+            Stat::NotADirectory => PathType::File,
+        })
+    }
+
     /// Asks for a container that binds `path` and has an image that cannot exist. The engine checks
     /// the source of a bind before the image, so its error tells which is missing, and nothing is
     /// created.
-    async fn find_path(&self, path: &str) -> Option<PathContent> {
+    async fn stat(&self, path: &str) -> Option<Stat> {
         let mount = Mount {
             typ: Some(MountType::BIND),
             source: Some(path.to_owned()),
@@ -133,10 +173,13 @@ impl Engine {
         let docker = self.query_client();
         let error = docker.create_container(None::<CreateContainerOptions>, body).await.err()?;
         let message = error_message(&error);
-        if message.contains("source path does not exist") || message.contains("not a directory") {
-            return Some(PathContent::Missing);
+        if message.contains("source path does not exist") {
+            return Some(Stat::NotFound);
         }
-        if status(&error) == Some(404) { Some(PathContent::Present) } else { None }
+        if message.contains("not a directory") {
+            return Some(Stat::NotADirectory);
+        }
+        if status(&error) == Some(404) { Some(Stat::Found) } else { None }
     }
 }
 

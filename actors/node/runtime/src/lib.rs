@@ -73,7 +73,7 @@ pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;
 pub use hold::{Audit, Breach, Hold};
-pub use host_paths::{PathContent, path_content};
+pub use host_paths::{PathContent, path_content, path_type};
 pub use image::{
     Archive, ArchiveReader, ImageSources, ImageUser, Lookup, PullProgress, PullTable,
     ResolvedImage, WantedImage, check_archive, check_layers, pin_of,

@@ -29,6 +29,7 @@ mod traffic;
 
 pub use access::admission::{ALLOW_LABEL, DEFAULT_BIND_PATHS, gated_fields};
 pub use cluster::ClusterContext;
+pub use data::host_directories::HostDirectories;
 pub use data::project_paths::volume_key;
 pub use decode::context::Field;
 pub use decode::schema::Treatment;
@@ -130,6 +131,8 @@ pub struct Outcome {
     pub unconfirmed_routes: Vec<[String; 3]>,
     /// The routes from labels whose port depends on the image.
     pub image_ports: Vec<ImagePort>,
+    /// The host paths that are mounted for writing under the name of a file, but may be directories.
+    pub doubtful_sources: BTreeSet<String>,
     /// The treatment of each field, in source order.
     pub fields: Vec<Field>,
     /// Uses of features that are valid but not implemented: `validate` accepts them and `apply`

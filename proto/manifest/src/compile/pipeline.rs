@@ -1,7 +1,7 @@
 //! Entry point of compilation: runs decoding, resolving and the cross checks in order.
 
 use super::access::admission::{ALLOW_LABEL, gated_fields, has_label};
-use super::data::{project_data, project_paths, resolve_mounts, volumes};
+use super::data::{host_directories, project_data, project_paths, resolve_mounts, volumes};
 use super::decode::context::{Context, Fields, Item, Spanned};
 use super::deploy::resolve_service::{self, Declarations};
 use super::deploy::service::{self, Draft};
@@ -16,11 +16,20 @@ use super::traffic::{networks, port_checks, route_checks, route_labels};
 use super::{Build, Input, Outcome, follow_image};
 use crate::{Problem, Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Compiles the documents of one deployment.
 pub fn compile(input: &Input<'_>) -> Outcome {
+    let outcome = compile_once(input);
+    let cluster = &input.cluster;
+    if cluster.host_directories.is_provisional && cluster.level >= level::OBSERVED_DIRECTORIES {
+        return host_directories::with_both_readings(input, outcome, compile_once);
+    }
+    outcome
+}
+
+fn compile_once(input: &Input<'_>) -> Outcome {
     let mut cx = Context::default();
     let root = Item::root(input.compose);
     if top_level::check_v1(&mut cx, &root) {
@@ -66,6 +75,7 @@ pub(crate) fn compile_documents(
     templates::expand_volume_names(cx, &input.cluster, &name, &mut drafts, &mut volumes);
     let devices = super::data::volume_devices::resolve(cx, input, &drafts, &mut volumes);
     let pins = project_paths::resolve(cx, input, &mut drafts, &volumes, &devices);
+    host_directories::mark(cx, input, &mut drafts);
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = resolve_mounts::volumes(cx, &name, volumes, &services);
@@ -384,6 +394,7 @@ fn finish(cx: Context, input: &Input<'_>, outcome: Outcome) -> Outcome {
         notices,
         unconfirmed_routes: cx.unconfirmed_routes,
         image_ports: cx.image_ports,
+        doubtful_sources: cx.doubtful_sources,
         fields,
         unimplemented,
         ..outcome

@@ -1,6 +1,18 @@
-//! Classifies host paths by their names: parts of the system, broad directories, and the rest.
+//! Classifies host paths: by their names as parts of the system, broad directories and the rest, and
+//! by the type that they have on a node.
 
+use serde::{Deserialize, Serialize};
 use std::path::Path;
+
+/// The thing that a node has at a path, after following symbolic links.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PathType {
+    Missing,
+    Directory,
+    /// A regular file, a socket, a pipe or a device.
+    File,
+}
 
 /// Parts of the host that containers often mount without `:ro`, although they store nothing there.
 const SYSTEM_PATHS: [&str; 18] = [

@@ -48,7 +48,7 @@ pub enum Storage {
     System,
     /// A host path that the service only reads. It may be the data of another service.
     ReadOnly,
-    /// A bind whose name is that of a file.
+    /// A bind whose target has the name of a file, unless the nodes have a directory there.
     SingleFile,
     /// The content store, until a container writes to its node's copy.
     Upload,
@@ -124,7 +124,7 @@ impl<'a> DataUse<'a> {
             }
             MountKind::Bind { source, .. } => {
                 let path = normalise_path(&task.storage_text(source));
-                let storage = storage_of_bind(service, &path, &target, is_writable);
+                let storage = storage_of_bind(service, mount, &path, &target);
                 (Declaration::Bind(source), DataSource::Directory(path), storage)
             }
             MountKind::Tmpfs { .. } | MountKind::Image { .. } => return None,
@@ -206,12 +206,13 @@ fn resolve_volume(task: Task<'_>, declared: &VolumeSpec) -> (DataSource, Storage
     (in_engine, Storage::Node)
 }
 
-fn storage_of_bind(service: &ServiceSpec, path: &str, target: &str, is_writable: bool) -> Storage {
-    if !is_writable {
+/// `path` and `target` are those of `mount`, with their templates expanded.
+fn storage_of_bind(service: &ServiceSpec, mount: &Mount, path: &str, target: &str) -> Storage {
+    if mount.read_only {
         Storage::ReadOnly
     } else if !holds_data(path) {
         Storage::System
-    } else if is_file_target(target) {
+    } else if is_file_target(target) && mount.observed_directory().is_none() {
         Storage::SingleFile
     } else if !service.has_local_binds() {
         Storage::Remote

@@ -203,6 +203,10 @@ pub struct InstanceStatus {
     /// `None` without a route, before the checks of the process pass, and below feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route_ports: Option<Box<RoutePorts>>,
+    /// True if the container has anonymous volumes, which the next instance inherits. False below
+    /// feature level 9.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_anonymous_volumes: bool,
 }
 
 impl InstanceStatus {
@@ -267,6 +271,7 @@ impl InstanceStatus {
             listening: Vec::new(),
             memory_killed_at: None,
             route_ports: None,
+            has_anonymous_volumes: false,
         }
     }
 }

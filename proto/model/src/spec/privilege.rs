@@ -236,7 +236,14 @@ fn privileged_mount(
 ) -> Option<String> {
     let Mount { kind, read_only, target: _ } = mount;
     match kind {
-        MountKind::Bind { source, propagation, recursive, selinux, create_host_path: _ } => {
+        MountKind::Bind {
+            source,
+            propagation,
+            recursive,
+            selinux,
+            create_host_path: _,
+            is_directory: _,
+        } => {
             let is_safe = is_plain_path(source)
                 && propagation
                     .as_ref()

@@ -1,5 +1,6 @@
 //! Named volumes and container mounts.
 
+use super::DeploymentSpec;
 use crate::entity::Slot;
 use crate::{Millis, NodeId, NodeName, template};
 use serde::{Deserialize, Serialize};
@@ -134,15 +135,50 @@ impl Mount {
 
     /// Returns the host path if this is a writable bind of a directory.
     pub fn host_directory(&self) -> Option<&str> {
-        if self.read_only || is_file_target(&self.target) {
+        if self.read_only || is_file_target(&self.target) && self.observed_directory().is_none() {
             return None;
         }
         self.bind_source()
     }
+
+    /// Returns the host path of a writable bind whose target has the name of a file. Only a node can
+    /// tell whether it is one.
+    pub fn file_like_source(&self) -> Option<&str> {
+        if self.read_only || !is_file_target(&self.target) {
+            return None;
+        }
+        self.bind_source()
+    }
+
+    /// Returns the [`Mount::file_like_source`] if the nodes have a directory there.
+    pub fn observed_directory(&self) -> Option<&str> {
+        match &self.kind {
+            MountKind::Bind { source, is_directory: true, .. } => Some(source),
+            _ => None,
+        }
+    }
+
+    /// Records that the [`Mount::file_like_source`] is a directory, if it is one of `directories`.
+    /// Returns true if that is news.
+    pub fn mark_directory(&mut self, directories: &BTreeSet<String>) -> bool {
+        if !self.file_like_source().is_some_and(|source| directories.contains(source)) {
+            return false;
+        }
+        let MountKind::Bind { is_directory, .. } = &mut self.kind else { return false };
+        !std::mem::replace(is_directory, true)
+    }
 }
 
-/// Returns true if a bind at `target` seems to be a single file. Only the host knows the file type,
-/// so this is a guess from the name: `app.conf` and `docker.sock` are files, `conf.d` is not.
+impl DeploymentSpec {
+    /// Returns each [`Mount::observed_directory`] of the services.
+    pub fn observed_directories(&self) -> BTreeSet<String> {
+        let mounts = self.services.values().flat_map(|service| &service.container.mounts);
+        mounts.filter_map(Mount::observed_directory).map(str::to_owned).collect()
+    }
+}
+
+/// Returns true if `target` has the name of a file: `app.conf` and `docker.sock` do, `conf.d` does
+/// not. A directory such as `example.com` has one too, so an apply asks the nodes.
 pub(crate) fn is_file_target(target: &str) -> bool {
     let name = target.rsplit('/').next().unwrap_or_default();
     name.rsplit_once('.').is_some_and(|(stem, ending)| !stem.is_empty() && ending != "d")
@@ -176,6 +212,10 @@ pub enum MountKind {
         recursive: Option<String>,
         /// SELinux relabelling: `z` or `Z`.
         selinux: Option<String>,
+        /// True if the nodes have a directory at `source`, although the target has the name of a
+        /// file. It is not part of the spec hash.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_directory: bool,
     },
     /// An in-memory file system.
     Tmpfs {

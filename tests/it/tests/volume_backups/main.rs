@@ -3,6 +3,7 @@
 mod bad_days;
 mod database;
 mod members;
+mod names;
 mod neighbours;
 mod pauses;
 mod prunes;

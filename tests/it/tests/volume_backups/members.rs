@@ -76,17 +76,17 @@ fn members_keep_their_commands_and_their_backups() -> Result<()> {
     })
 }
 
-struct Shop<'a> {
-    cluster: &'a mut Cluster,
-    manual: Runbook,
+pub(crate) struct Shop<'a> {
+    pub(crate) cluster: &'a mut Cluster,
+    pub(crate) manual: Runbook,
 }
 
 impl Shop<'_> {
-    fn run(&mut self, script: &str) -> Result<String> {
+    pub(crate) fn run(&mut self, script: &str) -> Result<String> {
         Ok(self.manual.shell(self.cluster, 0, script)?.exits(0)?.stdout)
     }
 
-    fn apply(&mut self, compose: &str) -> Result<()> {
+    pub(crate) fn apply(&mut self, compose: &str) -> Result<()> {
         fs::write(self.manual.dir().join("compose.yaml"), format!("name: shop{compose}"))?;
         self.run("jaco apply --yes").map(drop)
     }
@@ -102,7 +102,7 @@ impl Shop<'_> {
         self.prints("jaco exec db cat /data/value && jaco exec web cat /data/value", values)
     }
 
-    fn prints(&mut self, script: &str, words: &str) -> Result<()> {
+    pub(crate) fn prints(&mut self, script: &str, words: &str) -> Result<()> {
         let printed = self.run(script)?;
         ensure!(printed.split_whitespace().eq(words.split(' ')), "`{script}` prints {printed}");
         Ok(())

@@ -5,7 +5,8 @@ use crate::wildcards;
 use jaco_endpoints::view::{ApplyRequest, DocumentsRequest, Warning};
 use jaco_manifest::node::{FileId, Node};
 use jaco_manifest::{
-    ClusterContext, ImagePort, Input, Outcome, PathKind, Problems, parse_document_of,
+    ClusterContext, HostDirectories, ImagePort, Input, Outcome, PathKind, Problems,
+    parse_document_of,
 };
 use jaco_model::access::Rights;
 use jaco_model::client_address::ClientOption;
@@ -33,6 +34,8 @@ pub struct Compiled {
     pub built: BTreeSet<ServiceName>,
     /// The routes whose ports are provisional.
     pub image_ports: Vec<ImagePort>,
+    /// The mounted host paths of which only the nodes can say whether they are files.
+    pub doubtful_sources: BTreeSet<String>,
 }
 
 /// The settings under `admission` that the compiler enforces.
@@ -56,6 +59,7 @@ impl Compiled {
             warnings: Vec::new(),
             built: BTreeSet::new(),
             image_ports: Vec::new(),
+            doubtful_sources: BTreeSet::new(),
         }
     }
 }
@@ -78,6 +82,7 @@ pub fn compile(
     home: Option<&Home>,
     rules: AdmissionRules,
     rights: &Rights,
+    host_directories: HostDirectories,
     request: DocumentsRequest,
 ) -> Result<Compiled, Rejection> {
     let name = DeploymentName::new(&request.name);
@@ -90,7 +95,7 @@ pub fn compile(
     let executable = |name: &str| project::executable(&project, name);
     let mut input = Input {
         executable: Some(&executable),
-        cluster: ClusterContext { adds_binds: rights.privileged, ..site },
+        cluster: ClusterContext { adds_binds: rights.privileged, host_directories, ..site },
         overlay: overlay.as_ref(),
         name: Some(&request.name),
         bind_paths: rules.bind_paths,
@@ -109,7 +114,7 @@ pub fn compile(
     check_problems(&outcome)?;
     check_route_content(&input, &outcome)?;
 
-    let Outcome { spec, problems, privileged, builds, image_ports, .. } = outcome;
+    let Outcome { spec, problems, privileged, builds, image_ports, doubtful_sources, .. } = outcome;
     let spec = spec.ok_or_else(no_result)?;
     let mut warnings = Vec::new();
     for problem in &problems.warnings {
@@ -119,7 +124,7 @@ pub fn compile(
     warnings.extend(project::warnings(state, &spec, &input.cluster));
     let documents = Documents { compose: storable(&spec, request.compose), jaco: request.jaco };
     let built = builds.into_keys().collect();
-    Ok(Compiled { spec, documents, privileged, warnings, built, image_ports })
+    Ok(Compiled { spec, documents, privileged, warnings, built, image_ports, doubtful_sources })
 }
 
 /// Rejects a manifest with errors, or else with unsupported features.

@@ -26,6 +26,7 @@ mod decide;
 pub mod entry;
 pub mod follows;
 mod history;
+pub mod host_directories;
 mod move_hints;
 pub mod moves;
 mod plan;

@@ -8,7 +8,7 @@ use crate::tasks::Tasks;
 use jaco_kit_core::{Backoff, Mono, Now, OpId};
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
 use jaco_model::entity::InstanceState;
-use jaco_model::{InstanceId, NodeId, WallMs};
+use jaco_model::{InstanceId, NodeId, WallMs, level};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -183,7 +183,11 @@ impl Entry {
     fn track(&mut self, now: Now, task: &Task, state: &State) {
         let assignment = task.assignment();
         let local = task.status();
-        let stored = Status::of(assignment.instance());
+        let mut stored = Status::of(assignment.instance());
+        if state.feature_level() < level::REPORTED_VOLUMES {
+            // The state would drop this fact, and the report would be repeated for ever.
+            stored.has_anonymous_volumes = local.has_anonymous_volumes;
+        }
         match self.current {
             Some((current, _)) if current == local.state => {}
             // Keep the stored transition time across a restart of the daemon.
@@ -311,6 +315,6 @@ fn report(task: &Task, local: Status, at: WallMs) -> InstanceReport {
         listening: local.listening,
         memory_killed_at: local.memory_killed_at,
         route_ports: local.route_ports,
-        has_anonymous_volumes: task.container().has_anonymous_volumes(),
+        has_anonymous_volumes: local.has_anonymous_volumes,
     }
 }

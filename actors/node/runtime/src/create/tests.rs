@@ -346,6 +346,7 @@ fn mounts(minor: u16) -> Vec<PlannedMount> {
             propagation: propagation.map(str::to_owned),
             recursive: recursive.map(str::to_owned),
             selinux,
+            is_directory: false,
         }
     };
     let mut kinds = vec![

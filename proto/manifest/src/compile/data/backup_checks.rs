@@ -138,10 +138,9 @@ pub(super) fn check_contents(
 fn omission(used: &DataUse<'_>) -> Option<&'static str> {
     match (used.declaration, used.storage) {
         (_, Storage::Remote) => Some("that storage does not belong to a node"),
-        (_, Storage::SingleFile) => Some(
-            "a name with an extension counts as a single file; mount the directory above it, or \
-             mount it read-only",
-        ),
+        (_, Storage::SingleFile) => {
+            Some("it is a single file; mount the directory above it, or mount it read-only")
+        }
         (Declaration::Volume(..), Storage::System) => Some("its device is a part of the system"),
         (Declaration::Anonymous, _) if used.service.has_explicit_start_first() => {
             Some("with start-first, an anonymous volume ends with its container; give it a name")

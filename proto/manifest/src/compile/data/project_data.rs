@@ -121,7 +121,9 @@ impl Division {
             let mut drafts = linked.iter().filter_map(|service| services.enabled(&service.name));
             if drafts.any(|draft| draft.options.separate.is_some()) {
                 division.separate.extend(linked.iter().map(|service| service.name.clone()));
-            } else if let Some(obstacle) = Obstacle::find(spec, &linked, &new_volumes) {
+            } else if let Some(obstacle) =
+                Obstacle::find(&input.cluster, spec, &linked, &new_volumes)
+            {
                 hindered.push((linked, obstacle));
             } else if backup_owner(spec, &linked).is_some() {
                 joining.push(linked);

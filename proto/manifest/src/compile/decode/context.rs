@@ -35,6 +35,8 @@ pub(crate) struct Context {
     pub(crate) uploads: BTreeMap<String, crate::compile::Upload>,
     /// Services by their `container_name`.
     pub(crate) containers: BTreeMap<String, String>,
+    /// As in [`crate::Outcome::doubtful_sources`].
+    pub(crate) doubtful_sources: std::collections::BTreeSet<String>,
     /// Ports and mounts counted against [`EXPANDED_MAX`] so far.
     expanded: usize,
     overflowed: bool,

@@ -142,6 +142,7 @@ fn add_mount(values: &mut Collector, mount: &Mount) {
             propagation: _,
             recursive: _,
             selinux: _,
+            is_directory: _,
         } => values.show(source),
         MountKind::Volume { volume: name, subpath, no_copy: _ }
         | MountKind::Image { image: name, subpath } => {

@@ -92,7 +92,7 @@ fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
         leased: instance.status.leased,
         data_lease: instance.status.data_lease.map(DataLease::claim),
         listening: Vec::new(),
-        has_anonymous_volumes: false,
+        has_anonymous_volumes: instance.status.has_anonymous_volumes,
         memory_killed_at: None,
         route_ports: None,
     }

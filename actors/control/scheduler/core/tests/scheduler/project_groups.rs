@@ -1,6 +1,7 @@
 //! Tests of a project's group: its members and their node.
 
 mod copies;
+mod observed;
 mod refusals;
 
 use crate::world::{World, data, fault, moves, shop, specs, standbys};

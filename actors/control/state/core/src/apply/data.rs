@@ -28,6 +28,7 @@
 //! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
 //! `87_drains_with_data.txt` and its `tests/scheduler/data.rs`.
 
+pub(super) mod anonymous_volumes;
 pub(super) mod arrivals;
 mod backups;
 pub(super) mod copies;
@@ -44,6 +45,7 @@ mod mounted_volumes;
 mod move_checks;
 mod moved_paths;
 pub(super) mod moves;
+pub(super) mod observed_directories;
 pub(super) mod pinned;
 pub(super) mod project_members;
 mod promotions;

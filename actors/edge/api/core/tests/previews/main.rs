@@ -6,6 +6,7 @@ mod data_changes;
 mod former_homes;
 mod harmful_commits;
 mod histories;
+mod host_directories;
 mod images;
 mod kept_data;
 mod outcome;

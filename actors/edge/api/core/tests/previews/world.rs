@@ -1,6 +1,7 @@
 //! A cluster of the real state machine and scheduler, whose nodes converge at once.
 
 use crate::images;
+use jaco_api_core::host_directories::HostDirectories;
 use jaco_api_core::{
     AdmissionRules, Compiled, Decision, Facts, Inventory, Need, Options, Request, Requester,
     Undecided, compile, decide, rollback,
@@ -71,14 +72,24 @@ impl World {
 
     /// Like [`World::compile`], with these keys in the top-level `x-jaco`.
     pub(crate) fn compile_with(&self, keys: &str, services: &str) -> DeploymentSpec {
+        self.compile_for(keys, services, HostDirectories::default()).spec
+    }
+
+    /// Like [`World::compile_with`], for nodes with these directories.
+    pub(crate) fn compile_for(
+        &self,
+        keys: &str,
+        services: &str,
+        directories: HostDirectories,
+    ) -> Compiled {
         let volumes = "{data: {}, other: {}, common: {x-jaco: {shared: true}}, \
                        each: {x-jaco: {per_replica: true}}}";
         let compose =
             format!("{{services: {{{services}}}, volumes: {volumes}, x-jaco: {{{keys}}}}}");
         let documents = DocumentsRequest { name: "shop".to_owned(), compose, ..Default::default() };
-        let compiled =
-            compile(&self.state, None, AdmissionRules::default(), &Rights::local(), documents);
-        compiled.unwrap_or_else(|rejection| panic!("{services}: {rejection:?}")).spec
+        let rules = AdmissionRules::default();
+        let compiled = compile(&self.state, None, rules, &Rights::local(), directories, documents);
+        compiled.unwrap_or_else(|rejection| panic!("{services}: {rejection:?}"))
     }
 
     /// Returns a world with the backup targets `offsite` and `nearby`, in which these services run.

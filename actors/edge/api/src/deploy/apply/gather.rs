@@ -10,6 +10,7 @@ use crate::server::response::{ApiError, ApiResult};
 use crate::traffic::custom_certificate;
 use futures_util::future::join_all;
 use jaco_api_core::backups::Listing;
+use jaco_api_core::host_directories::{self, HostDirectories};
 use jaco_api_core::{
     Answers, BackupQuery, Compiled, ConfigQuery, Decision, Facts, FilePair, FoundImage, Home,
     ImageQuery, Inventories, InventoryQuery, InventoryRequest, LayoutQuery, ListPurpose, Need,
@@ -72,9 +73,9 @@ pub(crate) async fn decide(
     let mut facts = facts(cluster, current_state(cluster, &name).await?);
     facts.home = home(cluster, &facts, &name, &project).await?;
     cluster.check_content(&facts.state, caller, project.content.values().collect())?;
-    let compiled = compile(cluster, &facts, &caller.rights, documents).await?;
-
     let gatherer = Gatherer::new(cluster, caller, &name, goal).with_project(&facts.state, project);
+    let (facts, compiled) = gatherer.compile(facts, documents).await?;
+
     let project = gatherer.project().clone();
     let request = Request { requester: caller.requester(), compiled, project, options };
     Ok(gatherer.run(facts, move |facts| jaco_api_core::decide(&request, facts)).await?)
@@ -127,6 +128,7 @@ async fn compile(
     cluster: &Cluster,
     facts: &Facts,
     rights: &Rights,
+    directories: HostDirectories,
     documents: DocumentsRequest,
 ) -> ApiResult<Compiled> {
     let state = facts.state.clone();
@@ -136,8 +138,9 @@ async fn compile(
     let rights = rights.clone();
     let work = move || -> ApiResult<Compiled> {
         let rules = config.admission.rules();
-        let compiled = jaco_api_core::compile(&state, home.as_ref(), rules, &rights, documents)
-            .map_err(|Rejection(faults)| ApiError::from_faults(faults))?;
+        let compiled =
+            jaco_api_core::compile(&state, home.as_ref(), rules, &rights, directories, documents)
+                .map_err(|Rejection(faults)| ApiError::from_faults(faults))?;
         config.admission.check_mounts(&compiled.spec)?;
         custom_certificate::check(&compiled.spec, now)?;
         Ok(compiled)
@@ -176,6 +179,28 @@ impl<'a> Gatherer<'a> {
 
     pub(super) fn project(&self) -> &Arc<ProjectFiles> {
         &self.project
+    }
+
+    /// Compiles the documents, and does so again if that needs the nodes' word on some host paths.
+    async fn compile(
+        &self,
+        facts: Facts,
+        documents: DocumentsRequest,
+    ) -> ApiResult<(Facts, Compiled)> {
+        let Gatherer { cluster, rights, deployment, .. } = *self;
+        let known = host_directories::deployed(&facts.state, deployment);
+        let first = compile(cluster, &facts, rights, known, documents.clone()).await?;
+        if first.doubtful_sources.is_empty() {
+            return Ok((facts, first));
+        }
+        let ask_nodes = {
+            let (rights, first) = (rights.clone(), first.clone());
+            move |facts: &Facts| host_directories::observed(facts, &rights, &first)
+        };
+        let (facts, observed) = self.run(facts, ask_nodes).await?;
+        let Some(observed) = observed else { return Ok((facts, first)) };
+        let compiled = compile(cluster, &facts, rights, observed, documents).await?;
+        Ok((facts, compiled))
     }
 
     /// Adds to `facts` until `decide` needs nothing more. Returns them with its result.

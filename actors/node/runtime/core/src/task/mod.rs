@@ -207,6 +207,7 @@ impl Task {
             listening: self.health.listening().to_vec(),
             memory_killed_at: self.container.memory_kills().reported_at(),
             route_ports: self.health.route_ports().cloned().map(Box::new),
+            has_anonymous_volumes: self.container.has_anonymous_volumes(),
         }
     }
 

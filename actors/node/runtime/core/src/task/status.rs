@@ -20,6 +20,7 @@ pub(crate) struct Status {
     pub(crate) listening: Vec<u16>,
     pub(crate) memory_killed_at: Option<WallMs>,
     pub(crate) route_ports: Option<Box<RoutePorts>>,
+    pub(crate) has_anonymous_volumes: bool,
 }
 
 impl Status {
@@ -39,6 +40,7 @@ impl Status {
             listening: status.listening.clone(),
             memory_killed_at: status.memory_killed_at,
             route_ports: status.route_ports.clone(),
+            has_anonymous_volumes: status.has_anonymous_volumes,
         }
     }
 }

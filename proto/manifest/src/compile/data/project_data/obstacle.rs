@@ -25,6 +25,7 @@ pub(super) struct Obstacle<'a> {
 impl<'a> Obstacle<'a> {
     /// `new_volumes` count as shared.
     pub(super) fn find(
+        cluster: &ClusterContext<'_>,
         spec: &'a DeploymentSpec,
         linked: &[&'a ServiceSpec],
         new_volumes: &BTreeSet<String>,
@@ -36,6 +37,7 @@ impl<'a> Obstacle<'a> {
             .or_else(|| services().find_map(|service| spread_replicas(spec, service)))
             .or_else(|| services().find_map(|service| data_per_replica(spec, service)))
             .or_else(|| uses.iter().find_map(|used| unshared_volume(spec, used, new_volumes)))
+            .or_else(|| uses.iter().find_map(|used| directory_apart(cluster, used)))
     }
 
     /// Finds the position of a group that needs the namespace of a service in none of `groups`. That
@@ -112,6 +114,16 @@ fn fixed_mount<'a>(uses: &[DataUse<'a>]) -> Option<Obstacle<'a>> {
         let cause = format!("{} of {service} {}", used.target, obstacle.describe());
         Some(Obstacle { service, is_mount: true, cause, remedy: remedy(obstacle) })
     })
+}
+
+/// Joining would start the service on an empty directory of the project's node.
+fn directory_apart<'a>(cluster: &ClusterContext<'_>, used: &DataUse<'a>) -> Option<Obstacle<'a>> {
+    let Declaration::Bind(source) = used.declaration else { return None };
+    let node = cluster.host_directories.apart.get(source)?;
+    let service = &used.service.name;
+    let cause = format!("{} of {service} is on {node}, apart from the rest", used.target);
+    let remedy = "bring it to the rest with `jaco move` and apply again";
+    Some(Obstacle { service, is_mount: true, cause, remedy })
 }
 
 fn recreated_volume<'a>(used: &DataUse<'a>) -> Option<Obstacle<'a>> {

@@ -89,27 +89,6 @@ pub(in crate::apply) fn mark_adopted(tx: &mut Tx<'_>, name: &DeploymentName) {
     }
 }
 
-/// Records in the instance's revision that its service has anonymous volumes, and in the current one
-/// if that has come before the first report and keeps the container.
-pub(in crate::apply) fn record_anonymous(tx: &mut Tx<'_>, instance: &Instance) {
-    let mut records =
-        Vec::from_iter(tx.state.revision(&instance.deployment, instance.revision).cloned());
-    if tx.state.feature_level() >= level::RETIRED_SERVICES
-        && let Some(current) = tx.state.current(&instance.deployment)
-        && current.hashes.get(&instance.service) == Some(&instance.spec_hash)
-    {
-        records.push(current.clone());
-    }
-    for record in records {
-        if !record.with_anonymous_volumes.contains(&instance.service) {
-            let mut record = record.as_ref().clone();
-            record.with_anonymous_volumes.insert(instance.service.clone());
-            tx.state.put(record);
-            tx.mark_changed(&instance.deployment);
-        }
-    }
-}
-
 /// Transfers an explicitly named volume from a deleted deployment to the reported one.
 fn take_over(tx: &mut Tx<'_>, existing: Volume, report: &VolumeReport) -> Result<(), Fault> {
     if !report.present

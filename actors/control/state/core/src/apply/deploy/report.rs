@@ -7,7 +7,7 @@ use super::revisions::prune_history;
 use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
 use crate::apply::data::volume::{release_volumes, report_volume};
-use crate::apply::data::{moves, project_members};
+use crate::apply::data::{anonymous_volumes, moves, project_members};
 use crate::apply::traffic::address;
 use jaco_model::command::{InstanceReport, Reply, VolumeReport};
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus, Replica, Transition};
@@ -62,7 +62,7 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     if report.has_anonymous_volumes && instance.run.is_none() {
         joined =
             project_members::node_to_join(tx.state, &instance).map(|to| (instance.clone(), to));
-        crate::apply::data::volume::record_anonymous(tx, &instance);
+        anonymous_volumes::record(tx, &instance);
         if instance.status.container_id.is_none() {
             moves::on_new_volumes(tx, &instance);
         }
@@ -86,15 +86,20 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     if tx.state.feature_level() >= level::ROUTE_PORTS {
         instance.status.route_ports.clone_from(&report.route_ports);
     }
+    if tx.state.feature_level() >= level::REPORTED_VOLUMES {
+        instance.status.has_anonymous_volumes = report.has_anonymous_volumes;
+    }
     if tx.state.may_change_data_leases(node) {
         let stored = instance.status.data_lease;
         instance.status.data_lease = DataLease::after_report(stored, report.data_lease, tx.index);
     }
+    let service = (instance.deployment.clone(), instance.service.clone());
     if report.state == InstanceState::Stopped {
         end_instance(tx, instance, from);
     } else {
         tx.put_instance(instance, Some(from));
     }
+    anonymous_volumes::forget_if_gone(tx, &service);
     if let Some((reported, to)) = joined {
         project_members::gather(tx, &reported, &to);
     }
@@ -123,6 +128,7 @@ fn next_status(
         listening: report.listening.clone(),
         memory_killed_at: old.memory_killed_at,
         route_ports: None,
+        has_anonymous_volumes: false,
     };
     if old.state != report.state {
         status.record_transition(Transition {

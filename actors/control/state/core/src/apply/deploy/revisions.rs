@@ -2,14 +2,13 @@
 
 use super::spec_hash::spec_hash;
 use crate::apply::Tx;
-use crate::apply::data::{former_homes, retired_services};
+use crate::apply::data::{anonymous_volumes, former_homes, observed_directories, retired_services};
 use crate::apply::jobs::{self, runs};
 use crate::apply::traffic::address;
 use crate::{Counter, ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
 };
-use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceMode};
 use jaco_model::{DeploymentName, Revision, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +28,7 @@ pub(in crate::apply) struct RevisionContent {
 
 /// Stores the next revision and makes it current. The caller must have validated the content.
 pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revision {
+    observed_directories::adopt(tx, &content.spec);
     let name = content.spec.name.clone();
     let deployment = tx.state.deployments.get(&name).cloned();
     let current = tx.state.current(&name).cloned();
@@ -40,10 +40,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     let mut record = RevisionRecord {
         number,
         summary: summary(tx.state.feature_level(), current.as_deref(), &content, &hashes),
-        with_anonymous_volumes: current
-            .as_ref()
-            .map(|current| kept_anonymous(current, &content.spec))
-            .unwrap_or_default(),
+        with_anonymous_volumes: anonymous_volumes::inherited(tx.state, &content.spec),
         file_times: tx.state.next_file_times(&content.spec, tx.now),
         commit: kept_commit(tx.state, &content),
         spec: content.spec,
@@ -135,18 +132,6 @@ pub(in crate::apply) fn hashes(
     services
         .filter_map(|(name, service)| Some((name.clone(), hash(service, images.get(name)?))))
         .collect()
-}
-
-/// Returns the services that are assumed to still have anonymous volumes, because their image
-/// repository is unchanged.
-fn kept_anonymous(current: &RevisionRecord, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
-    let is_kept = |name: &&ServiceName| {
-        current.spec.services.get(*name).zip(spec.services.get(*name)).is_some_and(|(old, new)| {
-            !new.has_explicit_start_first()
-                && repository(&old.container.image) == repository(&new.container.image)
-        })
-    };
-    current.with_anonymous_volumes.iter().filter(is_kept).cloned().collect()
 }
 
 /// Returns the scale overrides of services whose replica count in the manifest is unchanged. A

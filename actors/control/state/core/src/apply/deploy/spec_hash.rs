@@ -68,10 +68,18 @@ pub fn spec_hash(
     hex::encode(mac.finalize().into_bytes())
 }
 
-/// Clears the image reference and pull policy, so that two tags with the same digest hash equally.
+/// Clears what the engine does not get: the image reference and pull policy, so that two tags with
+/// the same digest hash equally, and what the nodes have said about host paths.
 fn effective(container: &ContainerSpec) -> ContainerSpec {
-    let image = String::new();
-    ContainerSpec { image, pull_policy: PullPolicy::default(), ..container.clone() }
+    let mut effective = container.clone();
+    effective.image.clear();
+    effective.pull_policy = PullPolicy::default();
+    for mount in &mut effective.mounts {
+        if let MountKind::Bind { is_directory, .. } = &mut mount.kind {
+            *is_directory = false;
+        }
+    }
+    effective
 }
 
 fn definitions<'a, T>(

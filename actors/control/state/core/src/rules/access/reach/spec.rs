@@ -158,6 +158,7 @@ impl Walk<'_> {
                 propagation: _,
                 recursive: _,
                 selinux: _,
+                is_directory: _,
             } => self.host_path(source, *read_only),
             // It is not pinned: the engine mounts whichever image has the name.
             MountKind::Image { image, subpath: _ } => {

@@ -52,7 +52,7 @@ impl State {
     }
 
     /// Returns the node on which a slot has or last had its data.
-    pub(crate) fn home_of(
+    pub fn home_of(
         &self,
         deployment: &DeploymentName,
         service: &ServiceName,

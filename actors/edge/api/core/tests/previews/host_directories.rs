@@ -1,0 +1,115 @@
+//! A host path that is mounted under the name of a file is what the nodes say it is.
+
+use crate::actions;
+use crate::world::{NODES, World, shop};
+use jaco_api_core::{Compiled, Inventory, Need, Scenario, Undecided, host_directories};
+use jaco_model::access::Rights;
+use jaco_model::data::PathType::{self, Directory, File, Missing};
+use jaco_model::entity::NodeStatus;
+
+const LINE: &str = "standby: manual, backup: {to: offsite}";
+const PATH: &str = "/srv/site";
+
+/// Returns a database, and a service that mounts [`PATH`], each with these keys.
+fn site(db: &str, web: &str) -> String {
+    format!(
+        "db: {{image: app, volumes: ['data:/data'], x-jaco: {{{db}}}}}, \
+         web: {{image: app, volumes: ['{PATH}:/var/www/example.com'], x-jaco: {{{web}}}}}"
+    )
+}
+
+/// Compiles as an apply does, on nodes that have these `types` at [`PATH`].
+fn compile(world: &World, keys: &str, services: &str, types: [PathType; 3]) -> Compiled {
+    let first =
+        world.compile_for(keys, services, host_directories::deployed(&world.state, &shop()));
+    let mut facts = world.facts();
+    loop {
+        let need = match host_directories::observed(&facts, &Rights::local(), &first) {
+            Ok(observed) => return world.compile_for(keys, services, observed.unwrap()),
+            Err(Undecided::Needs(need)) => *need,
+            Err(Undecided::Refused(fault)) => panic!("{fault}"),
+        };
+        let Need::Inventories(query) = need else { panic!("{need:?}") };
+        let answers = query.nodes.iter().map(|node| {
+            let position = NODES.iter().position(|name| *name == node.as_str()).unwrap();
+            let path_types = [(PATH.to_owned(), types[position])].into();
+            (node.clone(), Ok(Inventory { path_types, ..Inventory::default() }))
+        });
+        let answers = answers.collect();
+        facts.inventories.insert(*query, answers);
+    }
+}
+
+fn is_directory(world: &World, types: [PathType; 3]) -> bool {
+    compile(world, LINE, &site("", ""), types).spec.observed_directories().contains(PATH)
+}
+
+fn warnings(compiled: &Compiled) -> String {
+    Vec::from_iter(compiled.warnings.iter().map(|warning| warning.message.as_str())).join("\n")
+}
+
+/// Returns a world whose `db` runs on `a`, and whose `web` runs on `host` and counts as stateless.
+fn with_web_on(host: &str) -> World {
+    let on = |host: &str| format!("constraints: ['node.hostname == {host}']");
+    let mut world = World::running(&site(&on("a"), &on(host)));
+    world.apply(&world.compile_with(LINE, &site("", "")));
+    world
+}
+
+#[test]
+fn the_nodes_decide_and_a_file_on_any_of_them_wins() {
+    let mut world = World::running("db: {image: app}");
+    for (types, expected) in [
+        ([Missing, Directory, Missing], true),
+        ([Missing; 3], true),
+        ([File, Missing, Missing], false),
+        ([File, Directory, Missing], false),
+    ] {
+        assert_eq!(is_directory(&world, types), expected, "{types:?}");
+    }
+    world.set_status("c", NodeStatus::Down);
+    assert!(!is_directory(&world, [Missing; 3]));
+}
+
+#[test]
+fn only_a_file_draws_the_warning_and_only_after_the_nodes_have_answered() {
+    let world = World::running("db: {image: app}");
+    let services = site("", "");
+    let unasked = host_directories::deployed(&world.state, &shop());
+    assert_eq!(warnings(&world.compile_for(LINE, &services, unasked)), "");
+    assert_eq!(warnings(&compile(&world, LINE, &services, [Directory; 3])), "");
+    let said = warnings(&compile(&world, LINE, &services, [File; 3]));
+    assert!(said.contains("/var/www/example.com of web is a single file"), "{said}");
+}
+
+#[test]
+fn the_own_keys_of_a_service_work_with_such_a_directory() {
+    let world = World::running("db: {image: app}");
+    assert_eq!(warnings(&compile(&world, "", &site("", LINE), [Directory; 3])), "");
+}
+
+#[test]
+fn a_directory_beside_the_data_joins_it_without_a_new_container_and_stays() {
+    let mut world = with_web_on("a");
+    let spec = compile(&world, LINE, &site("", ""), [Directory, Missing, Missing]).spec;
+    assert_eq!(actions(&world, &spec, &Scenario::default()), ["keep"; 2]);
+    world.apply(&spec);
+    assert!(world.state.is_project_member(&shop(), &"web".into()));
+
+    world.set_status("a", NodeStatus::Down);
+    assert!(is_directory(&world, [Directory, File, Missing]));
+}
+
+#[test]
+fn a_directory_on_another_node_stays_there_and_is_named() {
+    let mut world = with_web_on("b");
+    for _ in 0..2 {
+        let compiled = compile(&world, LINE, &site("", ""), [Missing, Directory, Missing]);
+        let said = warnings(&compiled);
+        assert!(said.contains("no standby and is backed up alone"), "{said}");
+        assert!(said.contains("/var/www/example.com of web is on b"), "{said}");
+        assert_eq!(actions(&world, &compiled.spec, &Scenario::default()), ["keep"; 2]);
+        world.apply(&compiled.spec);
+        assert!(!world.state.is_project_member(&shop(), &"web".into()));
+    }
+}

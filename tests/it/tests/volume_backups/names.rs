@@ -1,0 +1,86 @@
+//! No name of an image or a path decides what a project's backup and standby have.
+
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+
+use anyhow::{Result, ensure};
+use jaco_it::{Runbook, with_cluster};
+use jaco_lab::until;
+
+use crate::TIMEOUT;
+use crate::members::Shop;
+
+/// The only data of `db` is the `VOLUME` of its image.
+const PROJECT: &str = r#"
+x-jaco: {standby: manual, backup: {to: offsite}}
+services:
+  db: &idle
+    image: postgres:15
+    command: [sh, -c, "while sleep 1; do :; done"]
+    stop_grace_period: 1s
+  web:
+    <<: *idle
+    volumes: ["/srv/hidden/site:/var/www/example.com"]
+  tool:
+    <<: *idle
+    volumes: ["/srv/hidden/tool.json:/tool.json"]
+"#;
+
+/// The file with a marker in each service of the project's group.
+const MARKERS: [(&str, &str); 2] =
+    [("db", "/var/lib/postgresql/data/marker"), ("web", "/var/www/example.com/marker")];
+
+#[test]
+fn a_renamed_image_and_a_directory_with_a_dot_keep_their_data() -> Result<()> {
+    with_cluster("names", 2, 2, |c| {
+        c.lab().import_postgres()?;
+        for node in c.nodes() {
+            node.host().run_docker(&["tag", "postgres:15", "mirror/postgres:15"])?;
+        }
+        // The daemon may not look into this directory, so the engine has to tell the types.
+        let hidden = c.node(0).host().path("/srv/hidden");
+        DirBuilder::new().mode(0o700).create(&hidden)?;
+        fs::create_dir(hidden.join("site"))?;
+        fs::write(hidden.join("site/index.html"), "hello")?;
+        fs::write(hidden.join("tool.json"), "{}")?;
+        fs::create_dir_all(c.node(0).host().path("/srv/backups"))?;
+        let url = format!("dir://{}/srv/backups", c.node(0).name());
+        c.node(0).ok(&["volume", "target", "add", "offsite", &url])?;
+
+        let mut shop = Shop { cluster: c, manual: Runbook::new()? };
+        shop.apply(PROJECT)?;
+        let said = shop.run("jaco plan 2>&1")?;
+        ensure!(said.contains("/tool.json of tool is a single file"), "{said}");
+        ensure!(!said.contains("example.com of web"), "{said}");
+        let db = shop.cluster.node(0).container("shop", "db")?.id;
+        shop.apply(&PROJECT.replace("postgres:15", "mirror/postgres:15"))?;
+        ensure!(shop.cluster.node(0).container("shop", "db")?.id == db, "db was replaced");
+
+        mark(&mut shop, "saved")?;
+        shop.run("jaco volume backup shop/db")?;
+        mark(&mut shop, "damaged")?;
+        shop.run("jaco volume restore shop/db --yes && jaco volume restore shop/web --yes")?;
+        has_markers(&mut shop, "saved")?;
+
+        mark(&mut shop, "promoted")?;
+        until("a promotion", TIMEOUT, || Ok(shop.run("jaco promote shop/db --yes").ok()))?;
+        for (service, _) in MARKERS {
+            shop.cluster.node(1).container("shop", service)?;
+        }
+        has_markers(&mut shop, "promoted")
+    })
+}
+
+fn mark(shop: &mut Shop<'_>, value: &str) -> Result<()> {
+    for (service, file) in MARKERS {
+        shop.run(&format!("jaco exec {service} sh -c 'echo {value} > {file}'"))?;
+    }
+    Ok(())
+}
+
+fn has_markers(shop: &mut Shop<'_>, value: &str) -> Result<()> {
+    for (service, file) in MARKERS {
+        shop.prints(&format!("jaco exec {service} cat {file}"), value)?;
+    }
+    Ok(())
+}
