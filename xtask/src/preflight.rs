@@ -17,7 +17,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 
 pub(crate) use disk_space::check_build_space;
 
-const WITHOUT_LABS: &str = "`cargo test` runs the tests that need no lab.";
+const WITHOUT_LABS: &str = "Labs are simulated hosts (docs/testing.md). `cargo test` needs none.";
 
 /// Fails unless the product can be built and run in any lab here.
 pub(crate) fn check() -> Result<()> {
@@ -37,14 +37,18 @@ pub(crate) fn check_for_one_host() -> Result<()> {
 /// Fails unless this process may create the hosts of a lab.
 pub(crate) fn check_privileges() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        bail!("labs need root. Run:\n    {}\n{WITHOUT_LABS}", sudo::same_task()?);
+        bail!(
+            "labs need root. This installs Docker if it is missing, and builds again:\n    {}\n\
+             {WITHOUT_LABS}",
+            sudo::same_task()?
+        );
     }
     if let Err(cause) = try_namespaces().and_then(|()| try_control_group()) {
         bail!(
-            "labs need more than this root may do: {cause:#}.\n\
-             Use the host or a virtual machine, or start a privileged container in the clone:\n    \
+            "labs need a root with all privileges, and this one may be in a container: {cause:#}.\n\
+             Use the host or a virtual machine, or run this in the clone on the host:\n    \
              docker run --rm --init --privileged --cgroupns=host -v {DATA_ROOT} \
-             -v \"$PWD:/jaco\" -w /jaco rust:{rust}-bookworm {task}\n{WITHOUT_LABS}",
+             -v \"$PWD:/jaco\" -w /jaco -e CARGO_TARGET_DIR=/jaco/target/root rust:{rust}-bookworm {task}\n{WITHOUT_LABS}",
             rust = env!("CARGO_PKG_RUST_VERSION"),
             task = sudo::task_line(),
         );

@@ -62,5 +62,5 @@ fn a_small_disk_is_refused() {
 #[test]
 fn in_ci_no_lab_is_left_out() {
     let error = refusal(AS_NOBODY, "test");
-    assert!(error.starts_with("error: labs need root"), "{error}");
+    assert!(error.starts_with("error: labs need root") && error.contains("CI is set"), "{error}");
 }

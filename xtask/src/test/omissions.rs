@@ -38,7 +38,7 @@ fn leave_out_labs(selection: &mut Selection) -> Option<String> {
     }
     let obstacle = preflight::check().err()?;
     let names = selection.skip_where(Target::needs_lab_for);
-    Some(format!("{}because {obstacle:#}", listed(&names)))
+    Some(format!("{}because {obstacle:#}\nThe other tests run without them.", listed(&names)))
 }
 
 fn leave_out_conda_forge(selection: &mut Selection) -> Option<String> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use jaco_it::release::PACKAGES_VARIABLE;
 use jaco_lab::{DevBuild, ensure_basic_test_tools, ensure_test_tools, ensure_tools, probe_binary};
 
@@ -120,7 +120,7 @@ impl Runner {
             omissions = omissions::leave_out(&mut selection, scope, self.builds_releases)?;
         }
         if selection.needs_lab() {
-            preflight::check()?;
+            preflight::check().map_err(|obstacle| explain_refusal(obstacle, scope))?;
         }
         // They are printed before the long build, and again where the result is read.
         omissions.iter().for_each(|omission| println!("\n{omission}\n"));
@@ -200,4 +200,12 @@ impl Runner {
         self.phases.end("client form");
         Ok(())
     }
+}
+
+/// The default suite goes on without its labs, except in continuous integration.
+fn explain_refusal(obstacle: anyhow::Error, scope: Scope) -> anyhow::Error {
+    if scope == Scope::Default && is_ci() {
+        return anyhow!("{obstacle:#}\nCI is set, so no test is left out.");
+    }
+    obstacle
 }
