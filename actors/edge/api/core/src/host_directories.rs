@@ -49,6 +49,10 @@ pub fn observed(
         let answers = Answers::of(&search, source);
         let is_directory = if known.sources.contains(source) {
             !answers.rule_out_directory()
+        } else if !rights.privileged && is_deployed(state, &spec.name, source) {
+            // Taking a host directory into a backup needs that right, so an unchanged file that a
+            // pipeline has applied so far would be refused.
+            false
         } else {
             answers.show_directory(is_created(spec, source))
         };
@@ -92,6 +96,12 @@ impl Answers {
     fn rule_out_directory(&self) -> bool {
         self.is_complete && self.has_file && !self.has_directory
     }
+}
+
+fn is_deployed(state: &State, name: &DeploymentName, path: &str) -> bool {
+    let services = state.live_spec(name).into_iter().flat_map(|spec| spec.services.values());
+    let mut mounts = services.flat_map(|service| &service.container.mounts);
+    mounts.any(|mount| mount.file_like_source() == Some(path))
 }
 
 /// Returns true if the engine makes a directory at `path` when it is missing.

@@ -20,11 +20,21 @@ fn site(db: &str, web: &str) -> String {
 
 /// Compiles as an apply does, on nodes that have these `types` at [`PATH`].
 fn compile(world: &World, keys: &str, services: &str, types: [PathType; 3]) -> Compiled {
+    compile_as(&Rights::local(), world, keys, services, types)
+}
+
+fn compile_as(
+    rights: &Rights,
+    world: &World,
+    keys: &str,
+    services: &str,
+    types: [PathType; 3],
+) -> Compiled {
     let first =
         world.compile_for(keys, services, host_directories::deployed(&world.state, &shop()));
     let mut facts = world.facts();
     loop {
-        let need = match host_directories::observed(&facts, &Rights::local(), &first) {
+        let need = match host_directories::observed(&facts, rights, &first) {
             Ok(observed) => return world.compile_for(keys, services, observed.unwrap()),
             Err(Undecided::Needs(need)) => *need,
             Err(Undecided::Refused(fault)) => panic!("{fault}"),
@@ -111,5 +121,16 @@ fn a_directory_on_another_node_stays_there_and_is_named() {
         assert_eq!(actions(&world, &compiled.spec, &Scenario::default()), ["keep"; 2]);
         world.apply(&compiled.spec);
         assert!(!world.state.is_project_member(&shop(), &"web".into()));
+    }
+}
+
+#[test]
+fn an_unchanged_apply_without_the_privileged_right_changes_nothing() {
+    let mut world = with_web_on("a");
+    let rights = Rights { privileged: false, ..Rights::local() };
+    for _ in 0..2 {
+        let spec = compile_as(&rights, &world, LINE, &site("", ""), [Directory; 3]).spec;
+        assert_eq!(Some(&spec), world.state.live_spec(&shop()));
+        world.apply(&compile(&world, LINE, &site("", ""), [Directory; 3]).spec);
     }
 }
