@@ -122,7 +122,7 @@ fn forgotten_volumes_stay_where_they_are_if_the_group_has_left_them() {
     site.wait(600);
     assert_eq!(site.world.placed(), placed);
     let verdict = jaco_scheduler::survey(&site.world.state).remove(&shop()).unwrap();
-    assert!(verdict.summary.ends_with("db has no standby"), "{verdict:?}");
+    assert!(verdict.summary.ends_with("but without the data of db"), "{verdict:?}");
 
     let refusal = site.world.apply(with_image("volume")).unwrap_err();
     assert!(refusal.detail("hint").unwrap().starts_with("`jaco move shop/ --to"), "{refusal}");

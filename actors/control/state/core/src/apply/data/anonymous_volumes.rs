@@ -15,6 +15,7 @@ use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{Revision, ServiceName, level};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Returns the list for the next revision, which has `spec`.
 pub(in crate::apply) fn inherited(state: &State, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
@@ -42,14 +43,35 @@ pub(in crate::apply) fn record(tx: &mut Tx<'_>, instance: &Instance) {
     {
         records.push(current.clone());
     }
-    for record in records {
-        if !is_listed(&record, &instance.service) {
-            let mut record = RevisionRecord::clone(&record);
-            record.with_anonymous_volumes.insert(instance.service.clone());
-            tx.state.put(record);
-            tx.mark_changed(&instance.deployment);
+    for record in records.iter().filter(|record| !is_listed(record, &instance.service)) {
+        let mut record = RevisionRecord::clone(record);
+        record.with_anonymous_volumes.insert(instance.service.clone());
+        if has_run_apart(tx.state, instance)
+            && let Some(project) = &mut Arc::make_mut(&mut record.spec).project_data
+        {
+            project.separate.insert(instance.service.clone());
         }
+        tx.state.put(record);
+        tx.mark_changed(&instance.deployment);
     }
+}
+
+/// Returns true if the service of an instance would bring data of another node into its project's
+/// group. That happens if an earlier level has forgotten its volumes, and the group has moved since.
+/// As a member, it would count as protected by a standby that lacks these volumes.
+fn has_run_apart(state: &State, instance: &Instance) -> bool {
+    if state.feature_level() < level::REPORTED_VOLUMES || instance.status.container_id.is_none() {
+        return false;
+    }
+    let Some(group) = state.project_group(&instance.deployment) else { return false };
+    let Some(node) = &group.node else { return false };
+    let service = (instance.deployment.clone(), instance.service.clone());
+    !group.services.contains(&instance.service)
+        && state.instances_of_service(&service).any(|own| {
+            own.spec_hash == instance.spec_hash
+                && own.status.state.has_process()
+                && own.node != *node
+        })
 }
 
 /// Takes a service off the list if its update to an image without volumes is complete.
