@@ -10,7 +10,8 @@
 use super::directories;
 use crate::apply::Tx;
 use crate::apply::deploy::revisions::kept_revisions;
-use jaco_model::entity::{Instance, RevisionRecord};
+use crate::rules::data::project_group::has_started;
+use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ServiceName};
 use std::collections::BTreeSet;
@@ -48,13 +49,10 @@ pub(in crate::apply) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
 
 fn record_writers(tx: &mut Tx<'_>, name: &DeploymentName, service: ServiceName) {
     let state = tx.state.clone();
-    let has_started = |instance: &&Instance| {
-        instance.status.container_id.is_some()
-            || instance.status.history.iter().any(|step| step.to.has_process())
-    };
     for replica in state.replicas_of(&(name.clone(), service)) {
         let instances = state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past);
-        let newest = instances.filter(has_started).max_by_key(|instance| instance.id.generation);
+        let started = instances.filter(|instance| has_started(instance));
+        let newest = started.max_by_key(|instance| instance.id.generation);
         if let Some(instance) = newest.filter(|instance| state.nodes.contains_key(&instance.node)) {
             directories::record(tx, instance);
         }

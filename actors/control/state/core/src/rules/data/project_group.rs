@@ -210,9 +210,7 @@ impl State {
         let may_have_data = |instance: &&Instance| {
             // On a node that is down, it starts when the node returns.
             let may_start = instance.desired == Desired::Run;
-            let has_started = instance.status.container_id.is_some()
-                || instance.status.history.iter().any(|step| step.to.has_process());
-            (may_start || has_started) && self.mounts_kept_data(instance)
+            (may_start || has_started(instance)) && self.mounts_kept_data(instance)
         };
         let all = self.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past);
         let newest = all.filter(may_have_data).max_by_key(|instance| instance.id.generation)?;
@@ -286,6 +284,12 @@ impl State {
         }
         nodes
     }
+}
+
+/// Returns true if the instance has or had a container, and so may have written data.
+pub(crate) fn has_started(instance: &Instance) -> bool {
+    instance.status.container_id.is_some()
+        || instance.status.history.iter().any(|step| step.to.has_process())
 }
 
 fn has_kept_parts(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
