@@ -1,11 +1,15 @@
 //! Finds the data directory of a server in a listing, and the directories that its links name.
 
 use crate::Obstacle;
-use crate::files::below;
+use crate::files::{below, read};
 use jaco_model::ServiceName;
 use jaco_refresh::{Database, EntryPath, Files, Kind, Listed, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+const PID_FILE: &str = "postmaster.pid";
+/// Has room for its second line, which is the path of the data directory.
+const PID_FILE_BYTES_MAX: u64 = 8_192;
 
 /// The place of a part in the replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +44,7 @@ pub(crate) struct Owner {
 type Entries<'a> = BTreeMap<&'a EntryPath, &'a Listed>;
 
 impl Layout {
-    /// Finds the one data directory that has a `postmaster.pid`. The log has no change of any other.
+    /// Finds the one data directory with its own `postmaster.pid`. The log has no change of any other.
     pub fn find(files: &dyn Files, mounts: &[Mount]) -> Result<Layout, Obstacle> {
         let mut listing = Vec::new();
         files.list(&mut |listed| {
@@ -50,7 +54,7 @@ impl Layout {
             }
             Ok(())
         })?;
-        let (data, control) = running_server(&listing)?;
+        let (data, control) = running_server(files, &listing, mounts)?;
         let mounts = &mounts_of_server(&data, mounts);
         let entries = Entries::from_iter(listing.iter().map(|listed| (&listed.path, listed)));
         let links = below(&data, "pg_tblspc");
@@ -101,19 +105,38 @@ fn mounts_of_server(data: &EntryPath, mounts: &[Mount]) -> Vec<Mount> {
 }
 
 /// Returns the data directory, and its file `global/pg_control`.
-fn running_server(listing: &[Listed]) -> Result<(EntryPath, &Listed), Obstacle> {
-    let mut obstacle = Obstacle::NoDatabase;
-    let mut running = None;
-    for control in listing {
-        let Some(data) = data_directory_of(&control.path) else { continue };
-        obstacle = Obstacle::NotRunning;
-        let pid_file = below(&data, "postmaster.pid");
-        let is_running = listing.iter().any(|listed| listed.path == pid_file);
-        if is_running && running.replace((data, control)).is_some() {
-            return Err(Obstacle::SeveralServers);
+fn running_server<'a>(
+    files: &dyn Files,
+    listing: &'a [Listed],
+    mounts: &[Mount],
+) -> Result<(EntryPath, &'a Listed), Obstacle> {
+    let with_data = |control: &'a Listed| Some((data_directory_of(&control.path)?, control));
+    let mut servers = Vec::from_iter(listing.iter().filter_map(with_data));
+    if servers.is_empty() {
+        return Err(Obstacle::NoDatabase);
+    }
+    servers.retain(|(data, _)| {
+        let pid_file = below(data, PID_FILE);
+        listing.iter().any(|listed| listed.path == pid_file)
+    });
+    if servers.len() <= 1 {
+        return servers.pop().ok_or(Obstacle::NotRunning);
+    }
+    // A `cp -a` of a running server has its pid file too, which names the directory of the original.
+    let mut originals = Vec::new();
+    for (data, control) in servers {
+        let text = read(files, &below(&data, PID_FILE), 0, PID_FILE_BYTES_MAX)?;
+        let text = String::from_utf8_lossy(&text);
+        let named = text.lines().nth(1).map(plain_names);
+        let seen = in_replica(&data, mounts);
+        if named.is_none() || named == seen.as_deref().map(plain_names) {
+            originals.push((data, control));
         }
     }
-    running.ok_or(obstacle)
+    match originals.pop() {
+        Some(only) if originals.is_empty() => Ok(only),
+        Some(_) | None => Err(Obstacle::SeveralServers),
+    }
 }
 
 pub(crate) fn data_directory_of(control: &EntryPath) -> Option<EntryPath> {

@@ -7,7 +7,8 @@ use jaco_refresh::{Change, EntryPath, Kind};
 const SERVER: [&str; 3] =
     ["0 18/docker/global/pg_control", "0 18/docker/postmaster.pid", "0 18/docker/pg_tblspc/"];
 
-/// Each entry is a part and a path. A directory ends with `/`, and a link is followed by its target.
+/// Each entry is a part and a path. A directory ends with `/`, a link is followed by its target, and a
+/// pid file may be followed by the data directory that it names.
 fn find(entries: &[&str], second_target: &str) -> Result<Layout, Obstacle> {
     let mut disk = Disk::new(1, &["data", "other"]);
     for entry in entries {
@@ -17,7 +18,14 @@ fn find(entries: &[&str], second_target: &str) -> Result<Layout, Obstacle> {
         for (end, _) in words[1].match_indices('/') {
             disk.change(&path(&words[1][..end]), &Change::Create(Kind::Directory))?;
         }
-        if !words[1].ends_with('/') {
+        if let [_, name, directory] = words[..]
+            && name.ends_with(".pid")
+        {
+            let bytes = format!("1\n{directory}\n").into_bytes();
+            disk.change(&path(name), &Change::Create(Kind::File))?;
+            disk.change(&path(name), &Change::Resize(bytes.len() as u64))?;
+            disk.change(&path(name), &Change::Write { offset: 0, bytes: &bytes })?;
+        } else if !words[1].ends_with('/') {
             let kind =
                 words.get(2).map_or(Kind::File, |target| Kind::Symlink(target.as_bytes().into()));
             disk.change(&path(words[1]), &Change::Create(kind))?;
@@ -71,4 +79,15 @@ fn a_part_of_another_service_at_the_same_path_hides_nothing() {
         let found = directories(&["0 18/docker/pg_wal/"], target).unwrap();
         assert_eq!(found, "[0:/18/docker, 0:/18/docker/pg_wal]");
     }
+}
+
+#[test]
+fn a_copy_of_a_running_server_is_no_second_server() {
+    let with_pid_file = |of_copy| {
+        let own = "0 18/docker/postmaster.pid /var/lib/postgresql/18/docker";
+        directories(&["0 18/docker/pg_wal/", own, "1 old/global/pg_control", of_copy], "/backups")
+    };
+    let copied = with_pid_file("1 old/postmaster.pid /var/lib/postgresql/18/docker");
+    assert_eq!(copied.unwrap(), "[0:/18/docker, 0:/18/docker/pg_wal]");
+    assert_eq!(with_pid_file("1 old/postmaster.pid /backups/old"), Err(Obstacle::SeveralServers));
 }
