@@ -42,7 +42,9 @@ const LIMITS: [(&str, usize); 5] = [
 ///
 /// `has_marks` tells whether `archive_status` has a file. It decides if `archive_mode` is not found.
 pub(crate) fn plan(control: &[u8], settings: &Settings, has_marks: bool) -> Option<String> {
-    let archives = settings.get("archive_mode").map_or(has_marks, is_on);
+    // A file outside the copies may turn it on, and a timeline that nothing needs does no harm.
+    let may_archive = has_marks || !settings.uses_main_file();
+    let archives = settings.get("archive_mode").map_or(may_archive, is_on);
     if !archives || !is_recoverable(control) || has_fixed_recovery(settings) {
         return None;
     }
