@@ -36,6 +36,19 @@ impl Span {
         LogResume { run: self.run, from: self.end - self.last_page.len() as u64 }
     }
 
+    /// Returns true if some log from the position `start` on has other bytes in this span's last page.
+    pub(super) fn differs_from(&self, start: u64, bytes: &[u8]) -> bool {
+        let page_start = self.resume().from;
+        let from = start.max(page_start);
+        let until = start.saturating_add(bytes.len() as u64).min(self.end);
+        if from >= until {
+            return false;
+        }
+        let length = (until - from) as usize;
+        bytes[(from - start) as usize..][..length]
+            != self.last_page[(from - page_start) as usize..][..length]
+    }
+
     pub(super) fn is_continued_by(&self, header: &Header) -> bool {
         header.continues && header.run == self.run && header.start == self.end
     }

@@ -103,6 +103,10 @@ impl StreamStore {
             LogFrame::Begin { run, start, written } => {
                 return self.begin(run, start, written, files);
             }
+            LogFrame::Log { start } if self.is_contradicted_by(start, &bytes) => {
+                self.position = None;
+                return Ok(Received::OlderSource);
+            }
             LogFrame::Log { start } => self.take_log(start, &bytes, encoded, files)?,
             LogFrame::Beat { number, time } => self.take_beat(number, time),
         }
@@ -185,6 +189,19 @@ impl StreamStore {
         self.span_of_point().map(|index| &self.log.spans[index]).is_some_and(|span| {
             span.run.id != run.id && span.geometry() == Geometry::of_run(run) && span.end > written
         })
+    }
+
+    /// A server that has lost the end of its log writes other records to the same positions, and may
+    /// soon have more log than the standby. So a new run must also repeat the last page of the old one.
+    fn is_contradicted_by(&self, start: u64, bytes: &[u8]) -> bool {
+        let (Some(index), Some(new)) = (self.span_of_point(), self.log.spans.last()) else {
+            return false;
+        };
+        let old = &self.log.spans[index];
+        self.position == Some(start)
+            && old.run.id != new.run.id
+            && old.geometry() == new.geometry()
+            && old.differs_from(start, bytes)
     }
 
     fn take_log(

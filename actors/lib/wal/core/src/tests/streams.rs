@@ -344,3 +344,20 @@ fn a_point_with_its_own_log_must_have_the_last_confirmed_byte() {
         assert_eq!(stored.is_within(&copy), Ok(expected));
     }
 }
+
+#[test]
+fn a_source_that_has_written_other_log_over_the_confirmed_one_is_refused() {
+    for (last_byte_differs, expected) in [(false, Received::Taken), (true, Received::OlderSource)] {
+        let mut standby = Standby::with_point();
+        let end = standby.commit(300).end;
+        standby.store.connect();
+        let restarted = ServerRun { id: 2, ..RUN };
+        let begin = LogFrame::Begin { run: restarted, start: START, written: end + 500 };
+        assert_eq!(standby.receive(begin, &[]), Ok(Received::Begun));
+
+        let mut bytes = log(START..end + 500);
+        bytes[(end - START) as usize - 1] ^= u8::from(last_byte_differs);
+        assert_eq!(standby.receive(LogFrame::Log { start: START }, &bytes), Ok(expected));
+        assert_eq!(standby.promote().unwrap().end, end);
+    }
+}

@@ -142,6 +142,20 @@ impl Relay<'_> {
         }
         self.group.tell(SyncInput::StreamFailed(TapObstacle::Gap));
         volumes.until(|state| state.sync_record(key).is_none()).await;
+        // The standby compares the end of its log with that of the new run, which a power cut may
+        // have shortened. So the stream begins in that segment, if the server still has it.
+        if let Some(resume) = resume
+            && resume.run.id != run.id
+            && (resume.run.system, resume.run.timeline) == (run.system, run.timeline)
+            && !must_give_up_slot(check, resume.from)
+        {
+            let segment = resume.from - resume.from % run.segment_bytes;
+            match tap.handle.stream(run, Some(segment)).await {
+                Ok((reader, confirmer)) => return Ok(Slot::new(run, reader, confirmer)),
+                Err(TapObstacle::Gap) => {}
+                Err(obstacle) => return Err(obstacle),
+            }
+        }
         let (reader, confirmer) = tap.handle.stream(run, None).await?;
         Ok(Slot::new(run, reader, confirmer))
     }
