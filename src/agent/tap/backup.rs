@@ -2,10 +2,18 @@
 
 use super::checks::require_run;
 use super::session::{Session, new_slot_name};
-use super::{Tap, cancelled, send};
+use super::{CHECK_INTERVAL, Tap, cancelled, send};
 use crate::daemon::Connection;
+use jaco_kit::Stopwatch;
 use jaco_wal::protocol::parse_position;
 use jaco_wire::agent::{BackupEnd, ServerRun, TapNews, TapObstacle, TapOrder};
+
+/// A statement that drops, renames or copies a database takes such a lock on it, and then waits for the
+/// other sessions in it to end.
+const IS_DATABASE_WANTED: &str = "\
+    SELECT EXISTS (SELECT FROM pg_locks, pg_database \
+        WHERE datname = current_database() AND classid = 'pg_database'::regclass \
+            AND objid = pg_database.oid AND mode IN ('AccessExclusiveLock', 'ShareLock'))";
 
 pub(super) fn serve(tap: &Tap, daemon: &Connection, run: ServerRun) -> Result<(), TapObstacle> {
     require_run(&tap.server, run)?;
@@ -33,13 +41,23 @@ pub(super) fn serve(tap: &Tap, daemon: &Connection, run: ServerRun) -> Result<()
     keep_until_order(tap, daemon, session).map(drop)
 }
 
-/// Ends the session early if the server stops, because a smart shutdown would wait for it.
+/// Ends the session early if it is in somebody's way: a smart shutdown waits for it, and a statement
+/// that needs its database for itself fails after five seconds.
 fn keep_until_order<'a>(
     tap: &Tap,
     daemon: &Connection,
     mut session: Session<'a>,
 ) -> Result<Session<'a>, TapObstacle> {
+    let mut since_asked = Stopwatch::start();
     while !daemon.has_input() {
+        if since_asked.elapsed() >= CHECK_INTERVAL {
+            if session.row::<1>(IS_DATABASE_WANTED)? == ["t"] {
+                let reason =
+                    "a statement such as DROP DATABASE has needed the database of its session";
+                return Err(TapObstacle::Failed(reason.to_owned()));
+            }
+            since_asked = Stopwatch::start();
+        }
         if tap.server.is_stopping() {
             return Err(TapObstacle::NotReady);
         }

@@ -16,6 +16,8 @@ use crate::entry::defect;
 use jaco_model::Fault;
 use jaco_wal::{sync_setting, without_sync_setting};
 use jaco_wire::agent::{TapObstacle, TapTask};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::io::Errno;
 use std::fs::{self, File, FileTimes, Metadata};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -154,13 +156,14 @@ impl Setting {
             File::options().write(true).create(true).truncate(true).mode(mode).open(&path)?;
         file.write_all(new)?;
         file.sync_all()?;
-        if self.read_auto_file()? != old {
-            fs::remove_file(path)?;
-            return Ok(false);
+        let is_replaced = self.read_auto_file()? == old
+            && replace_if_unchanged(&self.server.in_data(AUTO_FILE), old, &path)?;
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
         }
-        fs::rename(path, self.server.in_data(AUTO_FILE))?;
         directory.sync_all()?;
-        Ok(true)
+        Ok(is_replaced)
     }
 
     fn metadata(&self) -> Result<Option<Metadata>, TapObstacle> {
@@ -176,9 +179,43 @@ impl Setting {
     }
 }
 
+/// Puts the file `draft` in place of `file`, and returns false if that no longer had the content `old`.
+///
+/// `ALTER SYSTEM` may rename its new version into place after any comparison, and a plain rename would
+/// then destroy that version. An exchange keeps the file that it displaces, so the comparison can come
+/// afterwards, and a second exchange undoes the first.
+fn replace_if_unchanged(file: &Path, old: &[u8], draft: &Path) -> io::Result<bool> {
+    let exchange = || renameat_with(CWD, draft, CWD, file, RenameFlags::EXCHANGE);
+    match exchange() {
+        Ok(()) => {}
+        // There is no such file yet, or its file system cannot exchange.
+        Err(Errno::NOENT | Errno::INVAL | Errno::NOSYS) => {
+            return fs::rename(draft, file).map(|()| true);
+        }
+        Err(error) => return Err(error.into()),
+    }
+    if read(draft).is_ok_and(|displaced| displaced == old) {
+        return Ok(true);
+    }
+    exchange()?;
+    Ok(false)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_version_that_has_arrived_after_the_last_comparison_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let [file, draft] = ["file", "draft"].map(|name| directory.path().join(name));
+        for (present, expected) in [("of the user", "of the user"), ("old", "mended")] {
+            fs::write(&file, present).unwrap();
+            fs::write(&draft, "mended").unwrap();
+            assert_eq!(replace_if_unchanged(&file, b"old", &draft).unwrap(), present == "old");
+            assert_eq!(fs::read_to_string(&file).unwrap(), expected);
+        }
+    }
 
     #[test]
     fn a_file_whose_include_would_stay_in_the_data_is_refused() {
