@@ -13,6 +13,8 @@ texts! {
     "confirm": with_confirmation, confirmation;
     /// The items that a deployment would add to its reach, separated by `, `.
     "additions": with_additions, additions;
+    /// The changes that need the privileged right, as the message shows them, with `; ` between them.
+    "privileged_changes": with_privileged_changes, privileged_changes;
     /// The digests of the items that an approval of this refusal covers, separated by spaces.
     "approves": with_approvable_items, approvable_items;
     /// The known word that is closest to a misspelt one.

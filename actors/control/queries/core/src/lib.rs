@@ -66,7 +66,9 @@ pub use traffic::freed_ports::freed_ports;
 pub use traffic::preference::{Preference, preference_of};
 pub use traffic::reachability::{ReachProbe, reach_proof};
 pub use traffic::route::route_of_path;
-pub use traffic::route_changes::{check_guards_kept, closed_routes, guard_warnings, route_changes};
+pub use traffic::route_changes::{
+    ask_to_drop_guards, check_guards_kept, closed_routes, guard_warnings, route_changes,
+};
 pub use traffic::route_ports::{
     closed_route_fault, has_sidecar, inherited_route_ports, judged_ports, listens_elsewhere,
     lost_route_ports, may_listen_later, route_upstreams, routed_ports, unreachable_by_routes,

@@ -4,13 +4,16 @@
 //!
 //! Tested by `src/tests/follows/approvals.rs` of the API.
 
-use crate::Decision;
+use crate::data::data_owner::sharing_question;
+use crate::{Decision, Options, follows};
 use jaco_endpoints::view::Warning;
 use jaco_model::access::Rights;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::entity::{Approval, Consent, DataChoice};
-use jaco_model::{Fault, level};
-use jaco_state::{ReachItem, State, beyond_reach};
+use jaco_model::{ErrorCode, Fault, level};
+use jaco_queries::ask_to_drop_guards;
+use jaco_state::{Candidate, ReachItem, State, beyond_reach};
+use std::collections::BTreeSet;
 
 /// The approval of one commit, as a cluster reads it.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +73,59 @@ impl<'a> Approved<'a> {
         {
             *refusal = self.approval.offer(refusal.clone(), additions.split(", "));
         }
+        if self.is_itemised
+            && let Some(changes) = refusal.privileged_changes()
+        {
+            *refusal = self.approval.offer(refusal.clone(), changes.split("; "));
+        }
+    }
+
+    /// Like [`Approved::check_reach`], for the privileged right.
+    pub fn check_privileges(
+        self,
+        state: &State,
+        own: &Rights,
+        command: &ApplyDeployment,
+    ) -> Result<(), Fault> {
+        if !self.is_itemised || own.privileged || !self.approval.allows(Consent::Privileged) {
+            return Ok(());
+        }
+        let ApplyDeployment { spec, images, .. } = command;
+        let candidate =
+            Candidate { spec, images: Some(images), privileged_volumes: &BTreeSet::new() };
+        self.check(Consent::Privileged, state.privileged_changes(candidate), |open| {
+            let message =
+                format!("this revision needs the privileged right to {}", open.join("; to "));
+            Fault::new(ErrorCode::PrivilegedRequired, message).with("needs", "token")
+        })
+    }
+
+    /// Returns the flags of the apply. An itemised approval lets the decision list all guards that
+    /// are lost and all data that is shared, for [`Approved::check_guards_and_sharing`].
+    pub fn options(self, is_held: bool) -> Options {
+        let mut options = follows::options(self.approval, is_held);
+        options.drop_guards |= self.is_itemised;
+        options.share_data |= self.is_itemised;
+        options
+    }
+
+    /// Checks the routes that lose an access rule, and the data that a second deployment would write.
+    pub fn check_guards_and_sharing(self, decision: &Decision) -> Result<(), Fault> {
+        if !self.is_itemised {
+            return Ok(());
+        }
+        let having = |is_wanted: fn(&Warning) -> bool| {
+            Vec::from_iter(decision.warnings.iter().filter(|warning| is_wanted(warning)))
+        };
+        let messages = |warnings: &[&Warning]| {
+            Vec::from_iter(warnings.iter().map(|warning| warning.message.clone()))
+        };
+        let guards = having(Warning::has_lost_guard);
+        self.check(Consent::DropGuards, messages(&guards), ask_to_drop_guards)?;
+        let shared = having(Warning::asks_to_share_data);
+        self.check(Consent::ShareData, messages(&shared), |open| {
+            sharing_question(&Fault { message: open.join("; "), ..shared[0].clone() })
+        })
     }
 
     /// `ask` builds a refusal that lists the given items in their order.

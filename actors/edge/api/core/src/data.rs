@@ -21,7 +21,7 @@
 
 mod adoption;
 mod changes;
-mod data_owner;
+pub(crate) mod data_owner;
 mod earlier_copies;
 mod emptied_uploads;
 mod existing_data;

@@ -28,7 +28,7 @@ pub fn confine(documents: DocumentsRequest) -> DocumentsRequest {
 }
 
 /// Returns the flags of a follow's apply. One that `is_held` only compares.
-pub fn options(approval: &Approval, is_held: bool) -> Options {
+pub(crate) fn options(approval: &Approval, is_held: bool) -> Options {
     let restore_from = approval.choices.iter().find_map(|choice| match choice {
         DataChoice::RestoreFrom(target) => Some(target.clone()),
         DataChoice::AdoptVolumes | DataChoice::NewVolumes | DataChoice::DiscardWrites => None,

@@ -115,7 +115,7 @@ impl RunningCheck {
             project.followed = true;
             project.volumes = follows::volume_choice(&approval);
         }
-        let options = Options { origin, ..follows::options(&approval, is_held) };
+        let options = Options { origin, ..approved.options(is_held) };
         let rights = approval.widen(&follow.settings.rights);
         let request = RequestContext::new(Caller { rights, ..self.caller() })?;
         let decided = gather::decide(cluster, &request.caller, documents, options, Goal::Act).await;
@@ -136,6 +136,8 @@ impl RunningCheck {
             ))));
         }
         approved.check_reach(&facts.state, &follow.settings.rights, &decision.command)?;
+        approved.check_privileges(&facts.state, &follow.settings.rights, &decision.command)?;
+        approved.check_guards_and_sharing(&decision)?;
         decision.objections.check()?;
         approved.check_data(&decision)?;
         if let Some(delay) = follows::await_backups(&facts, &follow, &decision.command) {

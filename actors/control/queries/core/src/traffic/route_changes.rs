@@ -10,12 +10,14 @@ use jaco_views::{RouteAction, RouteChange, Warning};
 /// Refuses a change whose `warnings` name a lost guard. The caller can repeat it with `drop_guards`.
 pub fn check_guards_kept(warnings: &[Warning]) -> Result<(), Fault> {
     let lost = warnings.iter().filter(|warning| warning.has_lost_guard());
-    let lost: Vec<&str> = lost.map(|warning| warning.message.as_str()).collect();
-    if lost.is_empty() {
-        return Ok(());
-    }
+    let lost = Vec::from_iter(lost.map(|warning| warning.message.clone()));
+    if lost.is_empty() { Ok(()) } else { Err(ask_to_drop_guards(&lost)) }
+}
+
+/// Builds the refusal of [`check_guards_kept`] from the messages of its warnings.
+pub fn ask_to_drop_guards(messages: &[String]) -> Fault {
     let hint = "keep the access rule, or confirm with --yes (jaco 0.7 or later; in the API, `drop_guards`)";
-    Err(lost_guard(lost.join("; ")).with_confirmation("drop_guards").with("hint", hint))
+    lost_guard(messages.join("; ")).with_confirmation("drop_guards").with("hint", hint)
 }
 
 /// Lists the routes that `after` adds, changes and removes.

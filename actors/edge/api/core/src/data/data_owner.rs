@@ -125,7 +125,7 @@ impl Writers {
     }
 }
 
-fn sharing_question(overlap: &Fault) -> Fault {
+pub(crate) fn sharing_question(overlap: &Fault) -> Fault {
     let hint = "give this deployment data of its own, or delete the other; --yes lets both write";
     overlap.clone().with("hint", hint)
 }

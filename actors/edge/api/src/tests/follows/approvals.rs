@@ -290,3 +290,14 @@ fn report_volume(server: &Server) {
         .commit(Command::Report { node: "a".into(), instances: Vec::new(), volumes })
         .unwrap();
 }
+
+#[actix_web::test]
+async fn an_approved_privilege_does_not_admit_one_that_was_not_shown() {
+    let server = following(request()).await;
+    let mounts = Vec::from_iter((10..35).map(|number| format!("'/srv/{number}:/{number}:ro'")));
+    let web = format!("image: 'nginx:1', volumes: ['data:/data', {}]", mounts.join(", "));
+    let shown = approve_all(&server, &web).await.join("\n");
+    for number in 10..35 {
+        assert!(shown.contains(&format!("/srv/{number}")), "{number}: {shown}");
+    }
+}

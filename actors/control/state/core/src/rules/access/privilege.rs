@@ -57,6 +57,27 @@ impl State {
         feature_level: u32,
         new: Candidate<'_>,
     ) -> Result<(), Fault> {
+        let refused = self.privileged_refusals(feature_level, new);
+        let hint = if refused.iter().all(|refusal| refusal.change == difference::IMAGE) {
+            "`jaco apply --resolve-image changed` keeps the deployed image"
+        } else {
+            "remove these fields, or leave the service as it is deployed"
+        };
+        if feature_level < level::FOLLOW_WORDS {
+            return refuse(&refused, hint);
+        }
+        // A revision may come from a follow, which has no token.
+        let hint = format!("{hint}; or have an admin grant the right with --allow-privileged");
+        refuse_for("this revision", &refused, &hint)
+    }
+
+    /// Returns all changes of a revision that need the privileged right, in the words of the refusal.
+    /// That names only the first fields of a service, so the others get further items.
+    pub fn privileged_changes(&self, new: Candidate<'_>) -> Vec<String> {
+        self.privileged_refusals(level::NEWEST, new).iter().flat_map(Refusal::describe).collect()
+    }
+
+    fn privileged_refusals(&self, feature_level: u32, new: Candidate<'_>) -> Vec<Refusal> {
         let judge = Judge::new(self, new.privileged_volumes);
         let current = self.current(&new.spec.name).map(AsRef::as_ref);
         let kept = current.map(|record| judge.project_paths(&record.spec)).unwrap_or_default();
@@ -83,17 +104,7 @@ impl State {
             }
         }
         refused.extend(backup::added_directories(self, new.spec));
-        let hint = if refused.iter().all(|refusal| refusal.change == difference::IMAGE) {
-            "`jaco apply --resolve-image changed` keeps the deployed image"
-        } else {
-            "remove these fields, or leave the service as it is deployed"
-        };
-        if feature_level < level::FOLLOW_WORDS {
-            return refuse(&refused, hint);
-        }
-        // A revision may come from a follow, which has no token.
-        let hint = format!("{hint}; or have an admin grant the right with --allow-privileged");
-        refuse_for("this revision", &refused, &hint)
+        refused
     }
 
     /// Rejects a new value for a secret or config that a privileged service mounts. With
@@ -151,6 +162,17 @@ struct Refusal {
     fields: BTreeSet<String>,
 }
 
+impl Refusal {
+    /// Returns phrases such as `add service web with cap_add`, each with a limited number of fields.
+    fn describe(&self) -> Vec<String> {
+        let fields = Vec::from_iter(self.fields.iter().map(String::as_str));
+        let phrase = |some: &[&str]| {
+            format!("{} service {} with {}", self.change, self.service, some.join(", "))
+        };
+        fields.chunks(NAMED_MAX).map(phrase).collect()
+    }
+}
+
 fn refuse(refused: &[Refusal], alternative: &str) -> Result<(), Fault> {
     let hint = format!("{alternative}; or use a token issued with --allow-privileged");
     refuse_for("the token", refused, &hint)
@@ -158,17 +180,14 @@ fn refuse(refused: &[Refusal], alternative: &str) -> Result<(), Fault> {
 
 fn refuse_for(subject: &str, refused: &[Refusal], hint: &str) -> Result<(), Fault> {
     let Some(first) = refused.first() else { return Ok(()) };
-    let fields = |refusal: &Refusal| {
-        refusal.fields.iter().take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ")
-    };
-    let describe = |refusal: &Refusal| {
-        format!("{} service {} with {}", refusal.change, refusal.service, fields(refusal))
-    };
-    let changes: Vec<_> = refused.iter().take(NAMED_MAX).map(describe).collect();
+    let fields = Vec::from_iter(first.fields.iter().take(NAMED_MAX).map(String::as_str));
+    let named = refused.iter().take(NAMED_MAX);
+    let changes = Vec::from_iter(named.filter_map(|refusal| refusal.describe().into_iter().next()));
     let message = format!("{subject} needs the privileged right to {}", changes.join("; to "));
     Err(Fault::new(ErrorCode::PrivilegedRequired, message)
         .with_service(&first.service)
-        .with("fields", fields(first))
+        .with("fields", fields.join(", "))
+        .with_privileged_changes(changes.join("; "))
         .with("needs", "token")
         .with("hint", hint))
 }
