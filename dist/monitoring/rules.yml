@@ -173,6 +173,12 @@ groups:
         annotations:
           summary: The deployment {{ $labels.subject }} would no longer survive the loss of a host.
           command: jaco status {{ $labels.deployment }}
+      - alert: JacoDataUnprotected
+        expr: cluster:jaco_alarm:max{code="data_unprotected"}
+        labels: {severity: warning}
+        annotations:
+          summary: The standby or the last backup of {{ $labels.subject }} lacks some of its data.
+          command: jaco status {{ $labels.deployment }}
       - alert: JacoDataDiverged
         expr: cluster:jaco_alarm:max{code="data_diverged"}
         labels: {severity: warning}

@@ -39,7 +39,7 @@ const PROCESSORS_MAX: usize = 4;
 pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     limit_processors();
     let parts = Part::open_all(&task)?;
-    let mut contents = restorable_contents(&task, &parts);
+    let mut contents = restorable_contents(&task, &parts)?;
     let target = Opened::open_or_create(daemon, &task.repository)?;
     daemon.call(&Request::Opened, &[])?;
 
@@ -93,14 +93,16 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     Ok(Outcome::BackedUp(backup, Maintenance { shrank_from, ..maintenance }))
 }
 
-/// Returns the contents without the parts that are single files. A restore replaces only
-/// directories, so such a file is only in the tar of the backup.
-fn restorable_contents(task: &BackUpTask, parts: &[Part]) -> Contents {
+/// Returns the contents without the parts that are sockets, pipes or devices. They hold no data,
+/// and a restore must leave them to the program that has made them.
+fn restorable_contents(task: &BackUpTask, parts: &[Part]) -> Result<Contents, Fault> {
     let mut contents = task.contents.clone();
-    for file in parts.iter().filter(|part| !part.tree.is_directory()) {
-        contents.parts.retain(|part| Path::new(&part.directory()) != file.tree.path);
+    for Part { tree, .. } in parts {
+        if !tree.is_directory() && tree.open_file(&tree.path)?.is_none() {
+            contents.parts.retain(|part| Path::new(&part.directory()) != tree.path);
+        }
     }
-    contents
+    Ok(contents)
 }
 
 /// Confines this thread and those that it starts. rustic has no setting for their number.

@@ -42,6 +42,11 @@ fn size_of_directory(directory: &Path) -> io::Result<DirectoryUse> {
     let mut usage = room_of_directory(directory)?;
     let root = match open_directory(CWD, directory.as_os_str()) {
         Err(Errno::NOENT) => return Ok(usage),
+        // The part is a single file.
+        Err(Errno::NOTDIR) => {
+            usage.size = Stat::at(CWD, directory.as_os_str())?.data_bytes();
+            return Ok(usage);
+        }
         root => root?,
     };
     let mut linked = BTreeSet::new();

@@ -59,13 +59,20 @@ pub(crate) fn visit_below(
 pub(crate) fn find_writes(directory: &Path, since: WallMs) -> Result<Outcome, Fault> {
     let since_ns = i128::from(since.0) * 1_000_000;
     let mut is_written = false;
-    let mut note = |found: &Found<'_>| {
-        is_written |= !found.is_directory() && found.stat.ctime > since_ns;
-        Ok(())
-    };
-    let root = open_directory(CWD, directory.as_os_str());
-    let root = root.map_err(|error| unreadable_copy(error.into()))?;
-    visit_below(&root, Path::new(""), &mut |_| false, &mut note).map_err(unreadable_copy)?;
+    let own =
+        Stat::at(CWD, directory.as_os_str()).map_err(|error| unreadable_copy(error.into()))?;
+    if own.is_file() {
+        // The rename that has retired a single file has set its ctime.
+        is_written = own.mtime > since_ns;
+    } else {
+        let mut note = |found: &Found<'_>| {
+            is_written |= !found.is_directory() && found.stat.ctime > since_ns;
+            Ok(())
+        };
+        let root = open_directory(CWD, directory.as_os_str());
+        let root = root.map_err(|error| unreadable_copy(error.into()))?;
+        visit_below(&root, Path::new(""), &mut |_| false, &mut note).map_err(unreadable_copy)?;
+    }
     Ok(if is_written { Outcome::Written } else { Outcome::Done })
 }
 

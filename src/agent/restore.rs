@@ -18,6 +18,7 @@ use crate::daemon::Daemon;
 use crate::snapshot::Snapshot;
 use base_backup::Nesting;
 use fill::fill;
+use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::{RestoreTask, RestoredPlace};
 use rustic_core::repofile::Node;
@@ -32,18 +33,44 @@ use std::path::{Path, PathBuf};
 /// The mode of an entry until it is complete.
 const PRIVATE: Mode = Mode::RWXU;
 
-/// One part of the backup, and its new directory.
+/// One part of the backup, and its new place.
 struct Destination {
     /// As in [`jaco_model::entity::Part::directory`].
     name: String,
+    /// A single file has the name that it gets in `root`.
     node: Node,
     nesting: Nesting,
+    /// The directory of the part, or that in which a single file is created.
     root: File,
     /// The paths that an overwrite has left in `root`. `None` for a new copy.
     kept: Option<BTreeSet<PathBuf>>,
 }
 
 impl Destination {
+    /// Prepares the restore of a part to `location`. `open` opens the directory of one that is no
+    /// single file.
+    fn new(
+        snapshot: &Snapshot,
+        saved: &Part,
+        location: &Path,
+        pgdata: Option<&Path>,
+        open: fn(&Path) -> io::Result<File>,
+    ) -> Result<Destination, Fault> {
+        let name = saved.directory();
+        let mut node = snapshot.find(&name)?;
+        let nesting = Nesting::of(snapshot, &node, pgdata)?;
+        let root = match location.parent().zip(location.file_name()) {
+            Some((above, file_name)) if node.is_file() => {
+                let renamed = Node::new_node(file_name, node.node_type, node.meta);
+                node = Node { content: node.content, ..renamed };
+                open_or_create(above)
+            }
+            Some(_) | None => open(location),
+        };
+        let root = root.map_err(failed("create", Path::new(&name)))?;
+        Ok(Destination { name, node, nesting, root, kept: None })
+    }
+
     /// Returns true for a path whose present entry takes the place of that in the backup.
     fn keeps(&self, path: &Path) -> bool {
         self.kept.as_ref().is_some_and(|kept| path.ancestors().any(|above| kept.contains(above)))
@@ -55,11 +82,8 @@ pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
     let snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
     let mut destinations = Vec::new();
     for RestoredPlace { saved, directory, pgdata } in &task.places {
-        let name = saved.directory();
-        let node = snapshot.find(&name)?;
-        let nesting = Nesting::of(&snapshot, &node, pgdata.as_deref())?;
-        let root = open_empty(directory).map_err(failed("create", Path::new(&name)))?;
-        destinations.push(Destination { name, node, nesting, root, kept: None });
+        let pgdata = pgdata.as_deref();
+        destinations.push(Destination::new(&snapshot, saved, directory, pgdata, open_empty)?);
     }
     room::check_all(&snapshot, &destinations)?;
     for destination in &destinations {
@@ -69,9 +93,13 @@ pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
     Ok(())
 }
 
-fn open_empty(directory: &Path) -> io::Result<File> {
+fn open_or_create(directory: &Path) -> io::Result<File> {
     std::fs::create_dir_all(directory)?;
-    let root = open_directory(fs::CWD, directory.as_os_str())?;
+    open_directory(fs::CWD, directory.as_os_str())
+}
+
+fn open_empty(directory: &Path) -> io::Result<File> {
+    let root = open_or_create(directory)?;
     if std::fs::read_dir(directory)?.next().is_some() {
         return Err(io::Error::other("its new directory is not empty"));
     }

@@ -12,6 +12,7 @@ mod server;
 mod session;
 mod setting;
 mod stream;
+mod volatility;
 
 use crate::daemon::{Connection, Daemon};
 use crate::entry::defect;
@@ -42,6 +43,8 @@ struct Tap {
     looking: Mutex<()>,
     /// The setting of a database or its owner that ruled out sync at the last look.
     found_override: Mutex<Option<TapObstacle>>,
+    /// The result of the last [`volatility::search`].
+    volatile_objects: Mutex<Vec<jaco_model::entity::Volatility>>,
 }
 
 /// Serves orders until the server has ended.
@@ -55,6 +58,7 @@ pub(crate) fn run(daemon: &Daemon, task: &TapTask) -> Result<(), Fault> {
         acknowledging: Mutex::default(),
         looking: Mutex::default(),
         found_override: Mutex::default(),
+        volatile_objects: Mutex::default(),
     });
     let daemon = daemon.clone();
     let orders = task::thread(Branch::Root, "tap-orders", move || accept_orders(&daemon, &tap));

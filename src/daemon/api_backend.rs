@@ -283,6 +283,7 @@ impl Backend for DaemonBackend {
             Some(StandbyReading {
                 as_of: status.as_of,
                 age: status.age,
+                worst_age: status.worst_age,
                 follows_log: status.follows_log,
                 log_obstacle: status.log_obstacle,
                 log_as_of: status.log_as_of,

@@ -152,6 +152,9 @@ endpoints! {
     /// Replaces or restarts the containers of a deployment, service or replica.
     Restart { body: RestartRequest } -> Json<RestartedView>
         = post("/v1/restart", Operate), on Target(body.target);
+    /// Lists the changes to data that a restart would make, and restarts nothing.
+    PlanRestart { body: RestartRequest } -> Json<RestartedView>
+        = post("/v1/restart/plan", Operate), on Target(body.target);
     /// Streams log lines, merged over replicas.
     GetLogs { query: LogsQuery } -> Lines<LogItem> = get("/v1/logs", Read), on Visible;
     /// Streams the logs of several targets, with the positions from which a client can resume.

@@ -21,7 +21,7 @@ mod yaml;
 pub use canonical::{canonical, to_json};
 pub use compile::{
     ALLOW_LABEL, Build, BuildStep, ClusterContext, DEFAULT_BIND_PATHS, DefaultPort, Field,
-    HostDirectories, ImagePort, Input, ObjectSource, Outcome, PathKind, Split, Treatment, Upload,
+    HostData, ImagePort, Input, ObjectSource, Outcome, PathKind, Split, Treatment, Upload,
     UploadSource, check_removed_proxy, compile, gated_fields, parse_duration, plan_builds,
     six_fields_notice, split_command, volume_key,
 };

@@ -23,6 +23,7 @@ mod image;
 mod image_follow;
 mod incident;
 mod instance;
+mod inventory;
 mod keyring;
 mod move_work;
 mod node;
@@ -56,6 +57,7 @@ pub use cluster_backup::{ClusterBackup, FailedBackup};
 pub use data::{
     Backup, BackupTarget, Contents, CopyKey, Divergence, Failures, ForgottenBackup, GroupKey,
     GroupRecord, Marker, Part, PartKind, Role, Takeover, Unsaved, VolumeCopy, numbered_copy,
+    without_copy_number,
 };
 pub use data_choice::DataChoice;
 pub use data_operation::{
@@ -80,6 +82,7 @@ pub use incident::{Forecast, Incident, IncidentCause, IncidentPhase, Promise};
 pub use instance::{
     Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, RunSpec, Slot, Transition,
 };
+pub use inventory::{Volatility, WritableMount};
 pub use keyring::{Keyring, KeyringMember};
 pub use move_work::{MoveEstimate, MoveOptions, MoveWork};
 pub use node::{

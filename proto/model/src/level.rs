@@ -342,12 +342,26 @@ pub const LOG_ERASURES: u32 = 8;
 /// volumes until its nodes report that they are gone, whatever its image is called.
 pub const REPORTED_VOLUMES: u32 = 9;
 
-/// Enables `is_directory` of [`crate::spec::MountKind::Bind`].
-pub const OBSERVED_DIRECTORIES: u32 = 9;
+/// Enables [`crate::spec::BindContent`] and [`crate::spec::ProjectData::kept_out`].
+pub const OBSERVED_BINDS: u32 = 9;
 
 /// Enables [`crate::entity::Approval::items`]. The approval of a privileged service's image needs
 /// the privileged right.
 pub const ITEMISED_APPROVALS: u32 = 9;
+
+/// Enables [`crate::entity::InstanceStatus::mounts`] and its `volatility`, and the alert
+/// `data_unprotected`. No standby is promoted unasked that lacks one of those mounts.
+pub const INVENTORY: u32 = 9;
+
+/// A group that has left sync needs no lease, because no promotion can follow. The promotion after a
+/// clean shutdown waits for nothing, and its old primary is reused if it has the same files.
+pub const QUIET_SYNC: u32 = 9;
+
+/// A retired copy belongs to the group that has used it last, also after a rename of its deployment.
+pub const RENAMED_COPIES: u32 = 9;
+
+/// Enables [`crate::spec::ServiceSpec::is_start_limit_fixed`].
+pub const FIXED_START_LIMITS: u32 = 9;
 
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
@@ -445,12 +459,16 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
         options().flat_map(|options| &options.basic_auth).any(BasicAuth::has_legacy_hash);
     let has_rate =
         options().any(|options| options.timeouts.min_rate != RouteTimeouts::default().min_rate);
-    let has_observed_directory = services()
+    let has_observed_bind = services()
         .flat_map(|service| &service.container.mounts)
-        .any(|mount| mount.observed_directory().is_some());
+        .any(|mount| mount.observed().is_some());
+    let has_kept_out = spec.project_data.as_ref().is_some_and(|data| !data.kept_out.is_empty());
+    let has_fixed_start_limit = services().any(|service| service.is_start_limit_fixed);
     // Ordered by descending level, so the first match is the strictest.
     let features = [
-        (has_observed_directory, OBSERVED_DIRECTORIES, "a directory with the name of a file"),
+        (has_observed_bind, OBSERVED_BINDS, "a finding about a host path"),
+        (has_kept_out, OBSERVED_BINDS, "a list of the services with `data: separate`"),
+        (has_fixed_start_limit, FIXED_START_LIMITS, "a fixed start_limit"),
         (uses_sync(spec), SYNC, "standby: sync"),
         (services().any(has_postgres_capture), SYNC, "capture: postgres"),
         (uses_project_data(spec), PROJECT_DATA, "a standby or backup for the whole project"),

@@ -20,4 +20,7 @@ pub struct SurvivalView {
     /// The nodes whose loss it would not survive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needed_nodes: Vec<String>,
+    /// True if a PostgreSQL runs with `fsync=off`, so that even a group in sync can lose commits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub risks_commits: bool,
 }

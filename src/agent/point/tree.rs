@@ -22,7 +22,7 @@ pub(crate) struct Tree {
     pub(crate) path: PathBuf,
     pub(crate) root: File,
     /// The name of a host path that is no directory. `root` is then the directory above it.
-    pub(super) single: Option<OsString>,
+    single: Option<OsString>,
     excludes: Excludes,
     /// A relative pattern may omit a whole data directory, as a service with a dump does on purpose.
     may_omit_database: bool,
@@ -32,43 +32,33 @@ pub(crate) struct Tree {
 impl Tree {
     /// `work` is an existing directory for the test of the file system.
     pub(super) fn open(place: &Place, task: &BackUpTask, work: &Path) -> Result<Tree, Fault> {
-        let path = PathBuf::from(place.part.directory());
-        let mut root = open_directory(CWD, place.directory.as_os_str());
+        let whole = Tree::of_part(&place.part, &place.directory, Some(work))?;
+        let exclude = task.exclude_of(&place.part);
+        let excludes = Excludes::new(&exclude, &place.part.target, &place.subpath)?;
+        Ok(Tree { excludes, may_omit_database: task.contents.members.is_empty(), ..whole })
+    }
+
+    /// Opens all of a part, which is at `location`. `work` is as in [`Tree::open`], if there is such
+    /// a directory.
+    pub(crate) fn of_part(
+        part: &Part,
+        location: &Path,
+        work: Option<&Path>,
+    ) -> Result<Tree, Fault> {
+        let path = PathBuf::from(part.directory());
+        let mut root = open_directory(CWD, location.as_os_str());
         let mut single = None;
-        // The state guesses the type from the name, and takes `Caddyfile` for a directory.
-        if place.part.kind == PartKind::Directory
+        if part.kind == PartKind::Directory
             && matches!(root, Err(Errno::NOTDIR))
-            && let Some((above, name)) = place.directory.parent().zip(place.directory.file_name())
+            && let Some((above, name)) = location.parent().zip(location.file_name())
         {
             root = open_directory(CWD, above.as_os_str());
             single = Some(name.to_owned());
         }
         let root = root.map_err(|error| unreadable(&path, error))?;
-        let trust = Trust::of(&root, Some(work)).map_err(|error| unreadable(&path, error))?;
-        let exclude = task.exclude_of(&place.part);
-        let excludes = Excludes::new(&exclude, &place.part.target, &place.subpath)?;
-        let may_omit_database = task.contents.members.is_empty();
-        Ok(Tree { path, root, single, excludes, may_omit_database, trust })
-    }
-
-    /// Opens a whole directory. `work` is as in [`Tree::open`], if there is such a directory.
-    pub(crate) fn of_directory(
-        part: &Part,
-        directory: &Path,
-        work: Option<&Path>,
-    ) -> Result<Tree, Fault> {
-        let path = PathBuf::from(part.directory());
-        let root =
-            open_directory(CWD, directory.as_os_str()).map_err(|error| unreadable(&path, error))?;
         let trust = Trust::of(&root, work).map_err(|error| unreadable(&path, error))?;
-        Ok(Tree {
-            path,
-            root,
-            single: None,
-            excludes: Excludes::default(),
-            may_omit_database: false,
-            trust,
-        })
+        let excludes = Excludes::default();
+        Ok(Tree { path, root, single, excludes, may_omit_database: false, trust })
     }
 
     pub(crate) fn without(self, excludes: Excludes) -> Tree {
@@ -77,6 +67,11 @@ impl Tree {
 
     pub(crate) fn is_directory(&self) -> bool {
         self.single.is_none()
+    }
+
+    /// Returns the name under which [`Tree::root`] has the part itself.
+    pub(crate) fn root_name(&self) -> &OsStr {
+        self.single.as_deref().unwrap_or(OsStr::new("."))
     }
 
     /// Returns the root and all below it, each directory before its entries, and these by name.
@@ -116,7 +111,12 @@ impl Tree {
 
     fn open_entry(&self, path: &Path) -> rustix::io::Result<(File, Stat)> {
         let mut names = self.below_root(path).iter();
-        let name = names.next_back().or(self.single.as_deref()).unwrap_or_default();
+        let name = match (names.next_back(), &self.single) {
+            // The other files in the directory of a single file are no part of it.
+            (Some(_), Some(_)) => return Err(Errno::NOTDIR),
+            (Some(name), None) => name,
+            (None, _) => self.root_name(),
+        };
         let mut parent = None;
         for directory in names {
             parent = Some(open_directory(parent.as_ref().unwrap_or(&self.root), directory)?);

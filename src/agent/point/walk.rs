@@ -68,8 +68,7 @@ impl Walk {
     }
 
     fn visit_root(&mut self) -> Result<Option<Entry>, Fault> {
-        let name = self.tree.single.as_deref().unwrap_or(OsStr::new("."));
-        let root = visit(&self.tree.root, name, &self.tree.path);
+        let root = visit(&self.tree.root, self.tree.root_name(), &self.tree.path);
         let (entry, directory) = root.map_err(|error| unreadable(&self.tree.path, error))?;
         if entry.stat.kind() == FileType::Socket {
             return Ok(None);

@@ -11,10 +11,8 @@ use jaco_refresh::{
 };
 use jaco_wire::agent::{IdShifts, ReceivedPlace};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 
 /// The copies and the work directory.
@@ -37,9 +35,11 @@ impl Copies {
     ) -> Result<Copies, Fault> {
         let mut roots = Vec::new();
         for place in places {
-            std::fs::create_dir_all(&place.directory).map_err(|error| {
-                unwritable("create", &format!("{:?}", place.part.directory()), error)
-            })?;
+            if !place.directory.is_file() {
+                std::fs::create_dir_all(&place.directory).map_err(|error| {
+                    unwritable("create", &format!("{:?}", place.part.directory()), error)
+                })?;
+            }
             roots.push(Root::open(&place.part, &place.directory, None)?);
         }
         let directories = Directories::new(roots)?;
@@ -50,15 +50,17 @@ impl Copies {
         self.id_shifts = id_shifts;
     }
 
-    /// Returns the directory that has the entry. For a root it is the root itself.
+    /// Returns the directory that has the entry.
     fn parent(&mut self, path: &EntryPath) -> io::Result<Arc<File>> {
-        let parent = path.parent().unwrap_or_else(|| path.clone());
+        let Some(parent) = path.parent() else {
+            return self.directories.parent_of(path).map(Arc::new);
+        };
         if let Some((last, directory)) = &self.last_parent
             && *last == parent
         {
             return Ok(Arc::clone(directory));
         }
-        let directory = Arc::new(self.directories.directory(&parent)?);
+        let directory = Arc::new(self.directories.parent_of(path)?);
         self.last_parent = Some((parent, Arc::clone(&directory)));
         Ok(directory)
     }
@@ -82,33 +84,41 @@ impl Copies {
             return Ok(Arc::clone(file));
         }
         let parent = self.parent(path)?;
-        let file = Arc::new(slot(&parent, path).open_file()?);
+        let file = Arc::new(self.slot(&parent, path)?.open_file()?);
         self.last_file = Some((path.clone(), Arc::clone(&file)));
         Ok(file)
     }
 
     fn create(&mut self, path: &EntryPath, kind: &Kind) -> io::Result<()> {
         self.last_file = None;
+        if path.name().is_none() {
+            self.last_parent = None;
+            return self.directories.create_root(path, kind);
+        }
         if let Kind::HardLink(first) = kind {
             let first_parent = self.parent(first)?;
             let parent = self.parent(path)?;
-            return slot(&parent, path).link_to(&slot(&first_parent, first));
+            return self.slot(&parent, path)?.link_to(&self.slot(&first_parent, first)?);
         }
         let parent = self.parent(path)?;
-        slot(&parent, path).create(kind)
+        self.slot(&parent, path)?.create(kind)
     }
 
     fn rename(&mut self, from: &EntryPath, to: &EntryPath) -> io::Result<()> {
         self.last_file = None;
         let Some(old_parent) = self.parent_if_present(from)? else { return Ok(()) };
         let parent = self.parent(to)?;
-        slot(&parent, to).rename_from(&slot(&old_parent, from))
+        self.slot(&parent, to)?.rename_from(&self.slot(&old_parent, from)?)
     }
 
     fn remove(&mut self, path: &EntryPath) -> io::Result<()> {
         self.last_file = None;
         let Some(parent) = self.parent_if_present(path)? else { return Ok(()) };
-        slot(&parent, path).remove()
+        self.slot(&parent, path)?.remove()
+    }
+
+    fn slot<'a>(&'a self, parent: &'a File, path: &'a EntryPath) -> io::Result<Slot<'a>> {
+        Ok(Slot { parent, name: self.directories.name_of(path)? })
     }
 
     fn failed(&self, verb: &str, path: &EntryPath, error: impl Into<io::Error>) -> Fault {
@@ -124,10 +134,6 @@ impl Copies {
         }
         Ok(disks)
     }
-}
-
-fn slot<'a>(parent: &'a File, path: &'a EntryPath) -> Slot<'a> {
-    Slot { parent, name: OsStr::from_bytes(path.name().unwrap_or(b".")) }
 }
 
 impl Files for Copies {
@@ -172,14 +178,15 @@ impl Destination for Copies {
             Change::Describe(metadata) => {
                 let parent = self.parent(path).map_err(|error| self.failed("open", path, error))?;
                 let failed = |verb: &str, error: io::Error| self.failed(verb, path, error);
-                return slot(&parent, path).describe(metadata, self.id_shifts, failed);
+                let slot = self.slot(&parent, path).map_err(|error| failed("open", error))?;
+                return slot.describe(metadata, self.id_shifts, failed);
             }
         };
         result.map_err(|error| self.failed(verb, path, error))
     }
 
     fn stamp(&mut self, path: &EntryPath) -> Result<Stamp, Fault> {
-        let stat = self.parent(path).and_then(|parent| Ok(slot(&parent, path).stat()?));
+        let stat = self.parent(path).and_then(|parent| Ok(self.slot(&parent, path)?.stat()?));
         Ok(self.directories.stamp(&stat.map_err(|error| self.failed("examine", path, error))?))
     }
 

@@ -1,11 +1,12 @@
 //! Lists and reads the parts of a source, or their copies.
 
+use super::entries::Slot;
 use super::random;
 use crate::parallel::{in_parallel, processors};
 use crate::point::{
     Entry, Excludes, ScratchDirectory, Stat, Tree, is_hole, may_have_stalled_write, open_directory,
 };
-use jaco_model::entity::Part;
+use jaco_model::entity::{Part, PartKind};
 use jaco_model::{ErrorCode, Fault};
 use jaco_refresh::{EntryPath, Files, Kind, Listed, Metadata, OpenFile, Stamp};
 use jaco_wire::agent::Place;
@@ -33,22 +34,24 @@ pub(super) struct Directories {
 
 /// An open part.
 pub(super) struct Root {
-    directory: PathBuf,
+    part: Part,
+    location: PathBuf,
     tree: Arc<Tree>,
 }
 
 impl Root {
     /// `work` is a new directory for the test of the file system, if there is one.
-    pub(super) fn open(part: &Part, directory: &Path, work: Option<&Path>) -> Result<Root, Fault> {
-        let tree = Tree::of_directory(part, directory, work).map_err(unreadable)?;
-        Ok(Root { directory: directory.to_owned(), tree: Arc::new(tree) })
+    pub(super) fn open(part: &Part, location: &Path, work: Option<&Path>) -> Result<Root, Fault> {
+        let tree = Tree::of_part(part, location, work).map_err(unreadable)?;
+        Ok(Root { part: part.clone(), location: location.to_owned(), tree: Arc::new(tree) })
     }
 
     /// Fails if the open directory is no longer the one at its path.
     fn check_in_place(&self) -> Result<(), Fault> {
         let identity = |stat: Stat| stat.identity();
-        let present = Stat::at(CWD, self.directory.as_os_str()).map(identity);
-        if present.is_ok() && present == Stat::of(&self.tree.root).map(identity) {
+        let present = Stat::at(CWD, self.location.as_os_str()).map(identity);
+        let opened = Stat::at(&self.tree.root, self.tree.root_name()).map(identity);
+        if present.is_ok() && present == opened {
             return Ok(());
         }
         let message = format!("{:?} was removed or replaced while it was copied", self.tree.path);
@@ -64,10 +67,9 @@ impl Directories {
             let work = ScratchDirectory::create(&place.work, "refresh").ok();
             let work = work.as_ref().map(ScratchDirectory::path);
             let excludes = Excludes::new(exclude, &place.part.target, &place.subpath)?;
-            let tree =
-                Tree::of_directory(&place.part, &place.directory, work).map_err(unreadable)?;
+            let tree = Tree::of_part(&place.part, &place.directory, work).map_err(unreadable)?;
             let tree = Arc::new(tree.without(excludes));
-            roots.push(Root { directory: place.directory.clone(), tree });
+            roots.push(Root { part: place.part.clone(), location: place.directory.clone(), tree });
         }
         Directories::new(roots)
     }
@@ -90,18 +92,56 @@ impl Directories {
         }
     }
 
-    /// Returns the root directory of each part.
+    /// Returns the root directory of each part, or the directory of a single file.
     pub(super) fn root_files(&self) -> impl Iterator<Item = &File> {
         self.roots.iter().map(|root| &root.tree.root)
     }
 
-    pub(super) fn root_of(&self, path: &EntryPath) -> io::Result<&File> {
-        self.root_files().nth(path.part()).ok_or_else(|| io::ErrorKind::InvalidInput.into())
+    fn root_of(&self, path: &EntryPath) -> io::Result<&Root> {
+        self.roots.get(path.part()).ok_or_else(|| io::ErrorKind::InvalidInput.into())
+    }
+
+    /// Returns the name under which [`Directories::parent_of`] has an entry.
+    pub(super) fn name_of<'a>(&'a self, path: &'a EntryPath) -> io::Result<&'a OsStr> {
+        match path.name() {
+            Some(name) => Ok(OsStr::from_bytes(name)),
+            None => Ok(self.root_of(path)?.tree.root_name()),
+        }
+    }
+
+    /// Gives the copy of a host path the type that its source has. A copy begins as a directory,
+    /// because only the source can tell that the path is a single file.
+    pub(super) fn create_root(&mut self, path: &EntryPath, kind: &Kind) -> io::Result<()> {
+        let Root { part, location, tree } = self.root_of(path)?;
+        if *kind == Kind::Directory && tree.is_directory() {
+            return Ok(());
+        }
+        let (Some(above), Some(name), PartKind::Directory) =
+            (location.parent(), location.file_name(), &part.kind)
+        else {
+            return Err(io::Error::other("a volume cannot be a single file"));
+        };
+        Slot { parent: &File::open(above)?, name }.create(kind)?;
+        let reopened = Root::open(part, location, None);
+        self.roots[path.part()] = reopened.map_err(|fault| io::Error::other(fault.message))?;
+        Ok(())
+    }
+
+    /// Opens the directory that has an entry.
+    pub(super) fn parent_of(&self, path: &EntryPath) -> io::Result<File> {
+        match path.parent() {
+            Some(parent) => self.directory(&parent),
+            None => self.root_of(path)?.tree.root.try_clone(),
+        }
     }
 
     /// Opens a directory name by name, through no link.
     pub(super) fn directory(&self, path: &EntryPath) -> io::Result<File> {
-        let mut directory = self.root_of(path)?.try_clone()?;
+        let tree = &self.root_of(path)?.tree;
+        if !tree.is_directory() {
+            return Err(Errno::NOTDIR.into());
+        }
+        let mut directory = tree.root.try_clone()?;
         for name in path.names() {
             directory = match open_directory(&directory, OsStr::from_bytes(name)) {
                 Err(Errno::LOOP) => return Err(Errno::NOTDIR.into()),

@@ -25,7 +25,7 @@ const WRITE_BACK_BYTES: u64 = 4 << 20;
 /// Shorter writes are taken for changes of single pages, whose neighbours should stay in the cache.
 const FILLING_BYTES_MIN: usize = 64 << 10;
 
-/// The place of an entry. A root is the name `.` in itself.
+/// The place of an entry. A root directory is the name `.` in itself.
 pub(super) struct Slot<'a> {
     pub(super) parent: &'a File,
     pub(super) name: &'a OsStr,

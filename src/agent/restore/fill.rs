@@ -42,10 +42,11 @@ pub(super) fn fill(
         }
     };
     destination.nesting.first_steps().into_iter().try_for_each(&mut perform)?;
-    for step in Walk::below(snapshot, &destination.node)? {
+    for step in Walk::of_part(snapshot, &destination.node)? {
         destination.nesting.steps_for(step?).into_iter().try_for_each(&mut perform)?;
     }
-    Ok(())
+    // A single file has no directory whose end would complete it.
+    filler.files.complete()
 }
 
 /// The progress of a walk through a destination.

@@ -4,10 +4,10 @@
 //! Nothing undoes this. So a trial comes first, while the services still run: it reads and verifies
 //! all of the backup, and checks that it fits. The files that no backup has are never removed.
 
-use super::{Destination, Nesting, failed, fill, metadata, open_directory, room};
+use super::{Destination, failed, fill, metadata, open_or_create, room};
 use crate::change;
 use crate::daemon::Daemon;
-use crate::point::{CONTROL_FILE, Excludes, is_needed_by_postgres};
+use crate::point::{CONTROL_FILE, Excludes, Stat, is_needed_by_postgres};
 use crate::present::{Found, visit_below};
 use crate::snapshot::{Snapshot, Step, Walk};
 use jaco_model::entity::{Marker, Role};
@@ -65,13 +65,14 @@ fn mark(task: &OverwriteTask, role: Role) -> Result<(), Fault> {
 
 impl<'a> Place<'a> {
     fn open(snapshot: &Snapshot, place: &'a OverwrittenPlace) -> Result<Place<'a>, Fault> {
-        let name = place.saved.directory();
-        let node = snapshot.find(&name)?;
-        let nesting = Nesting::of(snapshot, &node, place.pgdata.as_deref())?;
-        let root = std::fs::create_dir_all(&place.directory)
-            .and_then(|()| open_directory(fs::CWD, place.directory.as_os_str()))
-            .map_err(failed("open", Path::new(&name)))?;
-        let destination = Destination { name, node, nesting, root, kept: None };
+        let OverwrittenPlace { saved, directory, pgdata, .. } = place;
+        let destination =
+            Destination::new(snapshot, saved, directory, pgdata.as_deref(), open_or_create)?;
+        if destination.node.is_file() && directory.is_dir() {
+            let message = format!("{} is a file in the backup, but a directory now", place.target);
+            let hint = "a restore without --overwrite sets that directory aside";
+            return Err(Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint));
+        }
         let control_files = if snapshot.spares_postgres && !place.exclude.is_empty() {
             Some(find_control_files(snapshot, &destination)?)
         } else {
@@ -98,6 +99,14 @@ impl<'a> Place<'a> {
 
     /// Returns the bytes on the disk that [`Place::empty`] would free.
     fn bytes_freed(&self) -> io::Result<u64> {
+        let Destination { node, root, .. } = &self.destination;
+        if node.is_file() {
+            return match Stat::at(root, &node.name()) {
+                Ok(present) => Ok(present.allocated),
+                Err(Errno::NOENT) => Ok(0),
+                Err(error) => Err(error.into()),
+            };
+        }
         let mut bytes = 0;
         let mut linked = BTreeSet::new();
         let mut count = |found: &Found<'_>| {
@@ -107,13 +116,17 @@ impl<'a> Place<'a> {
             Ok(())
         };
         let mut stays = |path: &Path| self.stays(path);
-        visit_below(&self.destination.root, Path::new(""), &mut stays, &mut count)?;
+        visit_below(root, Path::new(""), &mut stays, &mut count)?;
         Ok(bytes)
     }
 
     /// Removes all entries but those that stay, the directories above them, and mount points.
     fn empty(&mut self) -> io::Result<()> {
         let mut kept = BTreeSet::new();
+        if self.destination.node.is_file() {
+            self.destination.kept = Some(kept);
+            return change::remove_entry(&self.destination.root, &self.destination.node.name());
+        }
         let mut mounted_files = Vec::new();
         let mut is_kept = |path: &Path| {
             let stays = self.stays(path);
@@ -143,7 +156,7 @@ fn find_control_files(
     destination: &Destination,
 ) -> Result<BTreeSet<PathBuf>, Fault> {
     let mut found = BTreeSet::new();
-    for step in Walk::below(snapshot, &destination.node)? {
+    for step in Walk::of_part(snapshot, &destination.node)? {
         if let Step::Leaf(path, _) = step?
             && path.ends_with(CONTROL_FILE)
         {
@@ -200,7 +213,7 @@ fn no_room(shown: &Path, needed: u64, room: u64) -> Fault {
 /// Reads and verifies the data of each file of a part.
 fn read_all(snapshot: &Snapshot, destination: &Destination) -> Result<(), Fault> {
     let mut wanted = Vec::new();
-    for step in Walk::below(snapshot, &destination.node)? {
+    for step in Walk::of_part(snapshot, &destination.node)? {
         let Step::Leaf(_, node) = step? else { continue };
         if !node.is_file() {
             continue;

@@ -25,10 +25,10 @@ pub(super) fn check_all(snapshot: &Snapshot, destinations: &[Destination]) -> Re
 }
 
 /// Returns the bytes on a disk, without holes and further links.
-pub(super) fn size_below(snapshot: &Snapshot, directory: &Node) -> Result<u64, Fault> {
+pub(super) fn size_below(snapshot: &Snapshot, part: &Node) -> Result<u64, Fault> {
     let mut bytes = 0;
     let mut seen = BTreeSet::new();
-    for step in Walk::below(snapshot, directory)? {
+    for step in Walk::of_part(snapshot, part)? {
         match step? {
             Step::Enter(..) => bytes += BLOCK,
             Step::Leaf(_, node) if node.is_file() => {

@@ -13,6 +13,7 @@ pub(crate) struct Walk<'a> {
     path: PathBuf,
     /// The entered directories, the innermost last.
     levels: Vec<Level>,
+    single: Option<Node>,
 }
 
 struct Level {
@@ -40,7 +41,15 @@ pub(crate) enum Step {
 impl<'a> Walk<'a> {
     pub(crate) fn below(snapshot: &'a Snapshot, directory: &Node) -> Result<Walk<'a>, Fault> {
         let levels = vec![Level::of(snapshot, directory)?];
-        Ok(Walk { snapshot, path: PathBuf::new(), levels })
+        Ok(Walk { snapshot, path: PathBuf::new(), levels, single: None })
+    }
+
+    /// Like [`Walk::below`], but a part that is a single file has one step, for that file.
+    pub(crate) fn of_part(snapshot: &'a Snapshot, part: &Node) -> Result<Walk<'a>, Fault> {
+        if !part.is_file() {
+            return Walk::below(snapshot, part);
+        }
+        Ok(Walk { snapshot, path: PathBuf::new(), levels: Vec::new(), single: Some(part.clone()) })
     }
 
     fn visit(&mut self, node: Node) -> Result<Step, Fault> {
@@ -63,6 +72,9 @@ impl Iterator for Walk<'_> {
     type Item = Result<Step, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        if let Some(file) = self.single.take() {
+            return Some(Ok(Step::Leaf(PathBuf::new(), file)));
+        }
         if let Some(node) = self.levels.last_mut()?.remaining.next() {
             return Some(self.visit(node));
         }

@@ -2,10 +2,11 @@
 
 use super::server::Server;
 use super::session::Session;
-use super::{CHECK_INTERVAL, Tap, overrides, send, send_obstacle};
+use super::{CHECK_INTERVAL, Tap, overrides, send, send_obstacle, volatility};
 use crate::backend::locked;
 use crate::daemon::Connection;
 use jaco_kit::Stopwatch;
+use jaco_model::entity::Volatility;
 use jaco_wal::RUN_FLAG;
 use jaco_wal::protocol::{SessionKind, malformed, parse_position, parse_size};
 use jaco_wal::sync_setting::STANDBY_NAMES;
@@ -46,6 +47,7 @@ fn watch_in_one_session(tap: &Arc<Tap>, daemon: &Connection) -> Result<Infallibl
     let is_wanted = || daemon.is_open();
     let mut session = Session::open(&tap.server, SessionKind::Checks, &is_wanted)?;
     let mut last_look: Option<Stopwatch> = None;
+    let mut last_search: Option<Stopwatch> = None;
     loop {
         mend_setting(tap);
         if tap.setting.is_some() {
@@ -54,6 +56,10 @@ fn watch_in_one_session(tap: &Arc<Tap>, daemon: &Connection) -> Result<Infallibl
             if last_look.as_ref().is_none_or(|look| look.elapsed() >= overrides::LOOK_INTERVAL) {
                 overrides::begin_look(tap);
                 last_look = Some(Stopwatch::start());
+            }
+            if last_search.is_none_or(|search| search.elapsed() >= volatility::SEARCH_INTERVAL) {
+                *locked(&tap.volatile_objects) = volatility::search(&tap.server);
+                last_search = Some(Stopwatch::start());
             }
         }
         send(daemon, TapNews::Checked(check(tap, &mut session)?), &[])?;
@@ -84,7 +90,12 @@ pub(super) fn check(tap: &Tap, session: &mut Session<'_>) -> Result<ServerCheck,
         Some(setting) => setting.is_written()?,
         None => false,
     };
+    let mut volatility = locked(&tap.volatile_objects).clone();
+    if session.show("fsync")? == "off" {
+        volatility.push(Volatility::FsyncOff);
+    }
     Ok(ServerCheck {
+        volatility,
         run,
         directory: tap.server.directory.display().to_string(),
         written,

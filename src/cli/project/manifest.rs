@@ -14,8 +14,8 @@ use jaco_endpoints::GetCluster;
 use jaco_endpoints::view::{DocumentsRequest, ProjectFiles, Warning};
 use jaco_manifest::node::Position;
 use jaco_manifest::{
-    ClusterContext, FileKind, Files, HostDirectories, Input, LoadOptions, Loaded, ObjectSource,
-    Outcome, PathKind, Problem, Problems, Variables,
+    ClusterContext, FileKind, Files, HostData, Input, LoadOptions, Loaded, ObjectSource, Outcome,
+    PathKind, Problem, Problems, Variables,
 };
 use jaco_model::spec::{Mount, OBJECT_MAX, SecretText};
 use jaco_model::{ErrorCode, level};
@@ -293,7 +293,7 @@ fn compile(loaded: &Loaded, rules: &Rules, contents: &Contents) -> Outcome {
             directory: loaded.compose_dir.to_str(),
             is_remote_client: rules.is_remote,
             freed_ports: rules.freed_ports.clone(),
-            host_directories: HostDirectories { is_provisional: true, ..Default::default() },
+            host_data: HostData { is_provisional: true, ..Default::default() },
             ..ClusterContext::default()
         },
         bind_paths,

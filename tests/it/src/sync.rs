@@ -5,6 +5,7 @@
 pub mod faults;
 pub mod gitea;
 pub mod installed;
+pub mod uploads;
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};

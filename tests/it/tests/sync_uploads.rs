@@ -5,16 +5,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use jaco_it::bank::{Bank, Storage};
+use anyhow::{Context, Result};
+use jaco_it::sync::uploads::{UPLOAD_EVERY, has_uploads, open_site};
 use jaco_it::sync::{self, HOLDER, Loss, THIRD, with_three_nodes};
-use jaco_it::{Cluster, Node, jaco_binary, now, standbys};
-use jaco_lab::ledger::{Commit, Database};
+use jaco_it::{jaco_binary, now, standbys};
 use jaco_lab::{Visitor, until};
-use serde_json::json;
-
-/// `ledger_site.py` stores an upload with each entry whose number is a multiple of this.
-const UPLOAD_EVERY: u64 = 50;
 
 /// The least number of uploads that the standby must have.
 const UPLOADS_MIN: usize = 3;
@@ -46,31 +41,4 @@ fn a_site_in_sync_keeps_its_commits_and_copied_uploads() -> Result<()> {
         bank.ledger(c.node(HOLDER), "db")?.verify(&acknowledged)?;
         has_uploads(c.node(HOLDER), &bank, &uploads)
     })
-}
-
-/// Gives the database an application with uploads, and keeps both off the clients' node.
-fn open_site(c: &Cluster) -> Result<Bank> {
-    let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
-    let constraint = format!("node.hostname != {}", c.node(THIRD).name());
-    let mut web = Database::Postgres.client("");
-    web["command"] = json!(["python3", "/ledger_site.py", "db", "/uploads"]);
-    web["volumes"] = json!(["uploads:/uploads"]);
-    web["deploy"]["placement"]["constraints"] = json!([constraint]);
-    web["x-jaco"] = json!({ "routes": [{ "domain": "shop.test", "port": 8000, "tls": "off" }] });
-    bank.compose["services"]["web"] = web;
-    bank.compose["volumes"]["uploads"] = json!({});
-    bank.compose["x-jaco"] = json!({ "standby": "sync" });
-    bank.apply(c)?;
-    Ok(bank)
-}
-
-/// The name and the content of an upload are the number of its entry.
-fn has_uploads(node: &Node, bank: &Bank, uploads: &[Commit]) -> Result<()> {
-    let web = node.container(bank.name(), "web")?.id;
-    for Commit { number, .. } in uploads {
-        let path = format!("/uploads/{number}");
-        let content = node.host().exec_between_pauses(&web, &["cat", &path])?;
-        ensure!(content == number.to_string(), "{path} has {content:?}");
-    }
-    Ok(())
 }

@@ -132,7 +132,7 @@ fn writer(name: &str, data: &[&str]) -> ServiceSpec {
                 propagation,
                 recursive,
                 selinux,
-                is_directory: false,
+                observed: None,
             }
         };
         spec.container.mounts.push(Mount {

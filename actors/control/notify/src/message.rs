@@ -135,6 +135,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::StandbyStale => "Standby stale",
         ProblemKind::StandbyNotInSync => "Standby not in sync",
         ProblemKind::ProtectionLost => "Protection lost",
+        ProblemKind::DataUnprotected => "Data unprotected",
         ProblemKind::DataDiverged => "Data diverged",
         ProblemKind::BackupFailed => "Backup failed",
         ProblemKind::BackupOverdue => "Backup overdue",

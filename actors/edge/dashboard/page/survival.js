@@ -7,24 +7,29 @@ import { note, prose } from "./parts.js";
 /** @param {DeploymentRow} status */
 export function survivalLine({ survival, standbys = [] }) {
   if (!survival) return null;
-  const { survives, summary, hint } = survival;
+  const { survives, summary, hint, risks_commits = false } = survival;
   return h(
     "p.survival",
     { "data-survives": String(survives) },
-    prose(survives ? summary + lostTime(standbys) : summary),
+    prose(survives ? summary + lostTime(standbys, risks_commits) : summary),
     hint && note(prose(` (${hint})`)),
   );
 }
 
-/** @param {StandbyView[]} standbys */
-function lostTime(standbys) {
+/**
+ * A loss may come at the worst moment, so the highest age of the last hour counts.
+ * @param {StandbyView[]} standbys
+ * @param {boolean} risksCommits
+ */
+function lostTime(standbys, risksCommits) {
   if (standbys.length === 0) return "";
   const lagging = standbys.filter(({ sync }) => !sync?.in_sync || sync.has_other_files);
-  if (lagging.length === 0) return ", loses no commit";
-  const oldest = Math.max(...lagging.map((standby) => standby.age_ms ?? Infinity));
+  if (lagging.length === 0) return risksCommits ? "" : ", loses no commit";
+  const ages = lagging.flatMap(({ age_ms, worst_age_ms }) => [age_ms ?? Infinity, worst_age_ms ?? 0]);
+  const oldest = Math.max(...ages);
   if (oldest === Infinity) return ", with data of unknown age";
   const time = `about ${Math.max(1, Math.ceil(oldest / 1000))}s`;
-  const keepsCommits = standbys.every(({ sync }) => sync?.in_sync);
+  const keepsCommits = !risksCommits && standbys.every(({ sync }) => sync?.in_sync);
   return keepsCommits ? `, loses no commit, but ${time} of other files` : `, loses ${time}`;
 }
 

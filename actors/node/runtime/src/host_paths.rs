@@ -46,8 +46,14 @@ pub async fn path_content(engine: Option<&Engine>, path: &str) -> Option<PathCon
 /// Like [`path_content`], for the type of a path.
 pub async fn path_type(engine: Option<&Engine>, path: &str) -> Option<PathType> {
     let found = look_up(path, |path| {
-        let is_directory = std::fs::metadata(path).ok()?.is_dir();
-        Some(if is_directory { PathType::Directory } else { PathType::File })
+        let found = std::fs::metadata(path).ok()?;
+        Some(if found.is_dir() {
+            PathType::Directory
+        } else if found.is_file() {
+            PathType::File
+        } else {
+            PathType::Special
+        })
     });
     match found.await? {
         Some(found) => Some(found),

@@ -3,8 +3,9 @@
 use crate::error::last_512;
 use bollard::models::{
     ContainerConfig, ContainerInspectResponse, ContainerState, ContainerStateStatusEnum,
-    EndpointSettings, Health as EngineHealth, HealthStatusEnum,
+    EndpointSettings, Health as EngineHealth, HealthStatusEnum, MountPoint,
 };
+use jaco_model::entity::WritableMount;
 use jaco_model::spec::{Probe, ProbeCheck};
 use jaco_model::{Generation, InstanceId, Millis, ReplicaId, WallMs};
 use jaco_runtime_core::{ContainerFacts, Health, Label};
@@ -37,13 +38,13 @@ pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFa
         .filter_map(|(name, endpoint)| Some((name, endpoint.ip_address?)))
         .filter(|(_, address)| !address.is_empty())
         .collect();
+    let mounts = response.mounts.unwrap_or_default();
     ContainerFacts {
         id: response.id.unwrap_or_default(),
         instance: instance(&labels),
         has_anonymous_volumes: labels.contains_key(Label::AnonymousVolumes.key()),
-        volumes: Arc::new(
-            response.mounts.into_iter().flatten().filter_map(|mount| mount.name).collect(),
-        ),
+        volumes: Arc::new(mounts.iter().filter_map(|mount| mount.name.clone()).collect()),
+        mounts: Arc::new(writable_mounts(mounts)),
         slow_healthcheck,
         healthcheck_limit,
         spec_hash: labels.get(Label::SpecHash.key()).cloned().unwrap_or_default(),
@@ -60,6 +61,23 @@ pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFa
         addresses,
         fixed_addresses,
     }
+}
+
+/// The engine lists mounts in a new order each time, which must not count as a change.
+fn writable_mounts(mounts: Vec<MountPoint>) -> Vec<WritableMount> {
+    let mut writable = Vec::new();
+    for mount in mounts.into_iter().filter(|mount| mount.rw == Some(true)) {
+        let source = match mount.typ.as_deref() {
+            Some("volume") => mount.name,
+            Some("bind") => mount.source,
+            _ => None,
+        };
+        if let Some((target, source)) = mount.destination.zip(source) {
+            writable.push(WritableMount { target, source });
+        }
+    }
+    writable.sort_by(|one, other| one.target.cmp(&other.target));
+    writable
 }
 
 fn is_never_started(state: &ContainerState) -> bool {
@@ -190,6 +208,7 @@ mod tests {
         let facts = container_facts(response);
         let expected = ContainerFacts {
             has_anonymous_volumes: false,
+            mounts: Arc::default(),
             volumes: Arc::new(["db.c1".to_owned()].into()),
             id: "abc".to_owned(),
             instance: "shop-web-0.g3".parse().ok(),

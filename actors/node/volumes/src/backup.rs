@@ -2,6 +2,7 @@
 
 mod empty_dump;
 mod hooks;
+pub(crate) mod inherited_hooks;
 mod live_point;
 mod places;
 mod session;

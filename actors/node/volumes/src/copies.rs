@@ -8,7 +8,7 @@ mod neighbours;
 pub(crate) mod takeover;
 mod whole;
 
-pub(crate) use host_directory::{HostDirectory, look_up};
+pub(crate) use host_directory::{HostDirectory, look_up, type_of};
 pub(crate) use neighbours::{Replaced, check_alone, check_name_alone};
 pub(crate) use whole::report_misjudged;
 

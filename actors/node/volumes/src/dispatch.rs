@@ -2,7 +2,7 @@
 
 use crate::purpose::Purpose;
 use crate::volumes::Volumes;
-use crate::{backup, copies, moves, promote, recover, restore, standbys};
+use crate::{backup, copies, moves, promote, recover, restore, standbys, volatility};
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -37,6 +37,9 @@ impl Volumes {
             never = standbys::work::remove_leftovers(&self) => match never {},
             never = standbys::history::remove_unneeded(&self) => match never {},
             never = standbys::keep_ages(&self) => match never {},
+            never = standbys::unclean_end::note_starts(&self) => match never {},
+            never = volatility::report(&self) => match never {},
+            never = backup::inherited_hooks::pay(&self) => match never {},
             never = standbys::synchronize(&self) => match never {},
             never = standbys::report_halts(&self) => match never {},
             never = copies::takeover::check_old_primaries(&self) => match never {},

@@ -42,6 +42,7 @@ mod standbys;
 mod tap;
 mod target;
 mod turns;
+mod volatility;
 mod volumes;
 
 pub use jaco_volumes_core::SyncPlan;

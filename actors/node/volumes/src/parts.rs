@@ -1,15 +1,16 @@
 //! Finds the volumes and host directories of a group on this node.
 
-use crate::copies::look_up;
+use crate::agent::Mounts;
+use crate::copies::{HostDirectory, type_of};
 use crate::purpose::Purpose;
 use jaco_agents::engine_fault;
-use jaco_model::data::DataSource;
+use jaco_model::data::{DataSource, PathType};
 use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Slot};
 use jaco_model::spec::{MountKind, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{Fault, NodeId, name};
 use jaco_queries::task_of;
-use jaco_runtime::{Engine, PathContent, VolumeLayout, volume_location};
+use jaco_runtime::{AgentSource, Engine, VolumeLayout, volume_location};
 use jaco_state::{DataGroup, State, host_of};
 use jaco_volumes_core::must_have_part;
 use std::collections::BTreeSet;
@@ -24,6 +25,24 @@ pub(crate) struct Found {
     pub(crate) source: String,
     /// `None` for a host directory.
     pub(crate) layout: Option<VolumeLayout>,
+    /// The path without links, if it is a single file of the host.
+    pub(crate) file: Option<PathBuf>,
+}
+
+impl Found {
+    /// Mounts the part so that an agent cannot change it, and returns its path in the container.
+    pub(crate) fn mount(&self, mounts: &mut Mounts) -> PathBuf {
+        // An agent judges the stamps of a file by the file system of the directory that has it.
+        if let Some(file) = &self.file
+            && let Some((above, name)) = file.parent().zip(file.file_name())
+        {
+            return mounts.readable(AgentSource::Path(above.display().to_string())).join(name);
+        }
+        mounts.readable(match self.layout {
+            Some(_) => AgentSource::Volume(self.source.clone()),
+            None => AgentSource::Path(self.source.clone()),
+        })
+    }
 }
 
 /// Returns the parts to back up, move or copy. Fails if one is missing that should have data.
@@ -146,16 +165,24 @@ async fn locate(
     source: &DataSource,
 ) -> Result<Option<Found>, Fault> {
     let name = source.copy_name(part);
-    let found = |source, layout| Found { part: part.clone(), name: name.clone(), source, layout };
+    let found = |source, layout, file| Found {
+        part: part.clone(),
+        name: name.clone(),
+        source,
+        layout,
+        file,
+    };
     if let DataSource::Directory(path) = source {
-        if look_up(engine, path).await? == PathContent::Missing {
-            return Ok(None);
-        }
-        return Ok(Some(found(path.clone(), None)));
+        let file = match type_of(engine, path).await? {
+            PathType::Missing => return Ok(None),
+            PathType::File => Some(HostDirectory::find(engine, path).await?.path().to_owned()),
+            PathType::Directory | PathType::Special => None,
+        };
+        return Ok(Some(found(path.clone(), None, file)));
     }
     let Some(volume) = volume_location(state, &name, me) else { return Ok(None) };
     let layout = engine.volume_layout(&volume).await.map_err(engine_fault)?;
-    Ok(layout.map(|layout| found(volume, Some(layout))))
+    Ok(layout.map(|layout| found(volume, Some(layout), None)))
 }
 
 /// Returns false for a part that may not have been created yet, such as that of a job that never ran.

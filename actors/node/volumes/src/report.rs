@@ -99,6 +99,9 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         DataReport::Found { .. } => true,
         // One that does not apply never shows, so its sender watches the state.
         DataReport::Sync { .. } => true,
+        DataReport::Volatile { instance, found } => {
+            state.instances.get(instance).is_none_or(|known| known.status.volatility == *found)
+        }
         DataReport::Checked { copies, .. } => {
             let mut takeovers =
                 copies.iter().filter_map(|key| state.volume_copies.get(key)?.takeover);

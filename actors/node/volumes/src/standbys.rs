@@ -11,7 +11,8 @@
 //!
 //! `history` has the files that name a source's data, and `halt` reports a source that cannot serve.
 //! `work` settles the copies and removes the work files once they are no standby any more. `age`
-//! passes the age of a standby on to the next daemon.
+//! passes the age of a standby on to the next daemon. `unclean_end` holds the refreshes back after a
+//! boot of the source.
 //!
 //! With `standby: sync`, the source runs `sync`, which makes commits wait, and `live_points`. The
 //! standby's node takes the log in `log_stream`, until `fence` ends that for a promotion.
@@ -30,6 +31,7 @@ mod looks;
 mod maintenance;
 mod monitor;
 mod sync;
+pub(crate) mod unclean_end;
 mod wal;
 pub(crate) mod work;
 
@@ -47,11 +49,11 @@ use crate::volumes::Volumes;
 use calls::{FeedStandby, FeedStatus, GetFeed, GetStandby, ListStandbyParts};
 use jaco_kit::Clock;
 use jaco_kit_core::Mono;
-use jaco_model::entity::{DataOperation, GroupKey};
+use jaco_model::entity::{DataOperation, GroupKey, Volatility};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_peers::rpc::Handlers;
 use jaco_state::State;
-use jaco_volumes_core::{Cadence, LiveCadence, Tracker, standby_at};
+use jaco_volumes_core::{Cadence, LiveCadence, Tracker, WorstAge, standby_at};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
@@ -73,6 +75,8 @@ pub(crate) struct Standbys {
     tidying: tokio::sync::Mutex<()>,
     /// Notified by each stream that has a history in the shared work volume.
     shares_histories: Notify,
+    /// `None` until they have been read.
+    starts: tokio::sync::Mutex<Option<unclean_end::StartRecords>>,
     sync: sync::SyncGroups,
 }
 
@@ -80,6 +84,7 @@ pub(crate) struct Standbys {
 #[derive(Debug)]
 struct Held {
     tracker: Tracker,
+    worst_age: WorstAge,
     progress: Option<MoveProgress>,
     log_obstacle: Option<String>,
     /// The time that the log of its point has reached.
@@ -109,6 +114,7 @@ impl Standbys {
             let tracker = Tracker::new(id, now());
             Arc::new(Mutex::new(Held {
                 tracker,
+                worst_age: WorstAge::default(),
                 progress: None,
                 log_obstacle: None,
                 log_time: None,
@@ -124,6 +130,13 @@ impl Standbys {
     pub(crate) fn silence(&self, state: &State, operation: &DataOperation) -> Option<Millis> {
         let held = self.held(state.record_of_promotion(operation)?.standby);
         Some(now().since(lock(&held).silent_since).into())
+    }
+
+    /// Returns what the tap of a group with `sync` has last found about its server.
+    pub(crate) fn volatility_of_server(&self, group: &GroupKey) -> Option<Vec<Volatility>> {
+        let sync = self.sync.group(group)?;
+        let check = sync.check.borrow();
+        Some(check.as_ref().ok()?.server.volatility.clone())
     }
 
     fn feed(&self, group: &GroupKey) -> Arc<Feed> {

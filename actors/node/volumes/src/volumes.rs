@@ -53,6 +53,8 @@ pub struct Volumes {
     pub(crate) readers: Arc<Semaphore>,
     /// The `after` hooks that are owed, by group.
     pub(crate) owed_hooks: Notes,
+    /// The promotions after which this node has run the hooks that the lost primary owed.
+    pub(crate) inherited_hooks: Notes,
     /// The copies that this node has made and that were never the primary.
     pub(crate) own_copies: Notes,
     /// The restores whose parts this node has overwritten.
@@ -62,6 +64,8 @@ pub struct Volumes {
     /// The work files of standbys, each with its copies.
     pub(crate) standby_work: Notes,
     pub(crate) standby_ages: Notes,
+    /// The services that have run on this node, for each standby of which it is the source.
+    pub(crate) standby_starts: Notes,
     /// The standbys on this node whose promotion in sync has begun.
     pub(crate) standby_fences: Notes,
     /// The servers whose commits may wait for a tap, by group.
@@ -90,11 +94,13 @@ impl Volumes {
             agents,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             owed_hooks: Notes(directory.join("owed-hooks")),
+            inherited_hooks: Notes(directory.join("inherited-hooks")),
             own_copies: Notes(directory.join("own-copies")),
             overwrites: Notes(directory.join("overwrites")),
             whole_copies: Notes(directory.join("whole-copies")),
             standby_work: Notes(directory.join("standby-work")),
             standby_ages: Notes(directory.join("standby-ages")),
+            standby_starts: Notes(directory.join("standby-starts")),
             standby_fences: Notes(directory.join("standby-fences")),
             waiting_servers: Notes(directory.join("waiting-servers")),
             moves: Arc::default(),

@@ -26,6 +26,9 @@ pub struct StandbyView {
     /// The time since `data_as_of`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
+    /// The highest `age_ms` of the last hour, or since the daemon of its node has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worst_age_ms: Option<u64>,
     /// The later time that PostgreSQL would have after a promotion, by its log. RFC 3339. Omitted if
     /// the log would be cut at `data_as_of`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -3,7 +3,7 @@
 use super::decode::context::{Context, Location};
 use super::deploy::deploy_section::default_restart;
 use super::deploy::service::Draft;
-use super::{HostDirectories, PathKind};
+use super::{HostData, PathKind};
 use jaco_model::data::is_broad;
 use jaco_model::entity::Node;
 use jaco_model::name::normalise_path;
@@ -44,7 +44,7 @@ pub struct ClusterContext<'a> {
     pub project_members: BTreeSet<ServiceName>,
     /// The node that has the data of that group.
     pub project_node: Option<NodeName>,
-    pub host_directories: HostDirectories,
+    pub host_data: HostData,
     /// `--rebind`: resolve paths as in a first apply from `directory`.
     pub rebinds: bool,
     /// `--new-volumes`: a written directory that no node has starts as an empty volume.
@@ -77,7 +77,7 @@ impl Default for ClusterContext<'_> {
             scattered_volumes: BTreeSet::new(),
             project_members: BTreeSet::new(),
             project_node: None,
-            host_directories: HostDirectories::default(),
+            host_data: HostData::default(),
             rebinds: false,
             has_new_volumes: false,
             is_followed: false,

@@ -29,7 +29,7 @@ mod traffic;
 
 pub use access::admission::{ALLOW_LABEL, DEFAULT_BIND_PATHS, gated_fields};
 pub use cluster::ClusterContext;
-pub use data::host_directories::HostDirectories;
+pub use data::host_data::HostData;
 pub use data::project_paths::volume_key;
 pub use decode::context::Field;
 pub use decode::schema::Treatment;

@@ -1,7 +1,7 @@
 //! Entry point of compilation: runs decoding, resolving and the cross checks in order.
 
 use super::access::admission::{ALLOW_LABEL, gated_fields, has_label};
-use super::data::{host_directories, project_data, project_paths, resolve_mounts, volumes};
+use super::data::{host_data, project_data, project_paths, resolve_mounts, volumes};
 use super::decode::context::{Context, Fields, Item, Spanned};
 use super::deploy::resolve_service::{self, Declarations};
 use super::deploy::service::{self, Draft};
@@ -23,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub fn compile(input: &Input<'_>) -> Outcome {
     let outcome = compile_once(input);
     let cluster = &input.cluster;
-    if cluster.host_directories.is_provisional && cluster.level >= level::OBSERVED_DIRECTORIES {
-        return host_directories::with_both_readings(input, outcome, compile_once);
+    if cluster.host_data.is_provisional && cluster.level >= level::OBSERVED_BINDS {
+        return host_data::with_both_readings(input, outcome, compile_once);
     }
     outcome
 }
@@ -75,7 +75,7 @@ pub(crate) fn compile_documents(
     templates::expand_volume_names(cx, &input.cluster, &name, &mut drafts, &mut volumes);
     let devices = super::data::volume_devices::resolve(cx, input, &drafts, &mut volumes);
     let pins = project_paths::resolve(cx, input, &mut drafts, &volumes, &devices);
-    host_directories::mark(cx, input, &mut drafts);
+    host_data::mark(cx, input, &mut drafts);
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = resolve_mounts::volumes(cx, &name, volumes, &services);
@@ -85,6 +85,7 @@ pub(crate) fn compile_documents(
         networks: &declared,
         volumes: &volumes,
         has_project_keys: keys.location().is_some(),
+        level: input.cluster.level,
     };
     let mut specs = resolve_services(cx, &services, &declarations);
     templates::mark_mounts(cx, &input.cluster, &drafts, &volumes, &mut specs);

@@ -244,6 +244,11 @@ pub enum DataReport {
     Found {
         copies: Vec<FoundCopy>,
     },
+    /// Replaces [`crate::entity::InstanceStatus::volatility`].
+    Volatile {
+        instance: crate::InstanceId,
+        found: Vec<crate::entity::Volatility>,
+    },
 }
 
 /// The steps of a move, in their order.
@@ -268,6 +273,7 @@ impl DataReport {
             }
             DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
             DataReport::TargetWait { .. } => level::TARGET_WAITS,
+            DataReport::Volatile { .. } => level::INVENTORY,
             DataReport::Move { .. } => return Feature { level: level::MOVES, name: "a move" },
             DataReport::Settled { log_as_of: Some(_), .. }
             | DataReport::Standby {

@@ -1,6 +1,6 @@
 //! The reports of a node about its instances and volumes.
 
-use crate::entity::{InstanceState, RoutePorts};
+use crate::entity::{InstanceState, RoutePorts, WritableMount};
 use crate::lease::LeaseClaim;
 use crate::{DeploymentName, Fault, InstanceId, WallMs};
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,9 @@ pub struct InstanceReport {
     /// True if the container has anonymous volumes, which the next instance inherits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_anonymous_volumes: bool,
+    /// Empty until the container has been inspected, and below feature level 9.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mounts: Vec<WritableMount>,
     /// As in [`crate::entity::InstanceStatus::memory_killed_at`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_killed_at: Option<WallMs>,

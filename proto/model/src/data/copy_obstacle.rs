@@ -12,7 +12,7 @@ pub enum CopyObstacle {
     BroadDirectory,
     /// A writable bind such as `/tmp`. It is no part, but may have the service's data.
     SystemDirectory,
-    /// A writable bind of a file that lies in no part.
+    /// A writable bind under the name of a file that lies in no part, and that may be data.
     SingleFile,
 }
 

@@ -107,7 +107,9 @@ impl MountTable {
             place.path.push(subpath);
         }
         match used.storage {
-            Storage::Node | Storage::Remote | Storage::SingleFile => Content::Data(place),
+            Storage::Node | Storage::Remote | Storage::SingleFile | Storage::CommonFile => {
+                Content::Data(place)
+            }
             Storage::ReadOnly | Storage::System => Content::Borrowed(place),
             Storage::Memory | Storage::Upload => Content::Transient,
         }

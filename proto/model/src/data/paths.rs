@@ -10,8 +10,9 @@ use std::path::Path;
 pub enum PathType {
     Missing,
     Directory,
-    /// A regular file, a socket, a pipe or a device.
     File,
+    /// A socket, a pipe or a device.
+    Special,
 }
 
 /// Parts of the host that containers often mount without `:ro`, although they store nothing there.

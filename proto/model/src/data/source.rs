@@ -12,7 +12,8 @@ pub enum DataSource {
     Volume { name: String, is_external: bool },
     /// The anonymous volumes of a replica.
     Anonymous(ReplicaId),
-    /// An absolute host path in normal form, also if a named volume binds it.
+    /// An absolute host path in normal form, also if a named volume binds it. It may be a single
+    /// file, which only the agents on its node treat differently.
     Directory(String),
     /// A node's copy of an uploaded project file, by its [`crate::spec::FileMount::copy_name`].
     File(String),

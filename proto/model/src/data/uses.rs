@@ -4,7 +4,7 @@ use super::{DataSource, holds_data};
 use crate::entity::{Part, PartKind, Slot};
 use crate::name::{normalise_path, replica_in};
 use crate::spec::{
-    DeploymentSpec, FileMount, FileSource, Mount, MountKind, ServiceSpec, VolumeSpec,
+    BindContent, DeploymentSpec, FileMount, FileSource, Mount, MountKind, ServiceSpec, VolumeSpec,
     is_file_target,
 };
 use crate::template::Task;
@@ -48,8 +48,10 @@ pub enum Storage {
     System,
     /// A host path that the service only reads. It may be the data of another service.
     ReadOnly,
-    /// A bind whose target has the name of a file, unless the nodes have a directory there.
+    /// A bind whose target has the name of a file, and about which no apply has asked the nodes.
     SingleFile,
+    /// As in [`BindContent::CommonFile`].
+    CommonFile,
     /// The content store, until a container writes to its node's copy.
     Upload,
 }
@@ -212,7 +214,9 @@ fn storage_of_bind(service: &ServiceSpec, mount: &Mount, path: &str, target: &st
         Storage::ReadOnly
     } else if !holds_data(path) {
         Storage::System
-    } else if is_file_target(target) && mount.observed_directory().is_none() {
+    } else if mount.observed() == Some(BindContent::CommonFile) {
+        Storage::CommonFile
+    } else if is_file_target(target) && mount.observed().is_none() {
         Storage::SingleFile
     } else if !service.has_local_binds() {
         Storage::Remote

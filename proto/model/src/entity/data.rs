@@ -71,7 +71,7 @@ pub enum PartKind {
     /// A named volume, by its compose key.
     Volume(String),
     Anonymous,
-    /// A bind of a host directory.
+    /// A bind of a host directory, or of a single file.
     #[serde(rename = "folder")]
     Directory,
 }
@@ -277,6 +277,14 @@ impl CopyKey {
 /// Like [`CopyKey::numbered`], for a copy that has no record or is at another path.
 pub fn numbered_copy(name: &str, number: u32) -> String {
     format!("{name}.c{number}")
+}
+
+/// Reverses [`numbered_copy`]. Returns any other name as it is.
+pub fn without_copy_number(location: &str) -> &str {
+    match location.rsplit_once(".c") {
+        Some((name, number)) if number.parse::<u32>().is_ok() => name,
+        Some(_) | None => location,
+    }
 }
 
 impl VolumeCopy {

@@ -1,6 +1,6 @@
 //! Replicas (stable slots) and instances (one container generation in a slot).
 
-use super::RoutePorts;
+use super::{RoutePorts, Volatility, WritableMount};
 use crate::lease::DataLease;
 use crate::spec::{DeploymentSpec, ServiceSpec};
 use crate::{
@@ -207,6 +207,12 @@ pub struct InstanceStatus {
     /// feature level 9.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_anonymous_volumes: bool,
+    /// The inventory of its container, which stays when that is gone. Empty below feature level 9.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mounts: Vec<WritableMount>,
+    /// Reported only in a deployment with a standby or a backup. Empty below feature level 9.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volatility: Vec<Volatility>,
 }
 
 impl InstanceStatus {
@@ -272,6 +278,8 @@ impl InstanceStatus {
             memory_killed_at: None,
             route_ports: None,
             has_anonymous_volumes: false,
+            mounts: Vec::new(),
+            volatility: Vec::new(),
         }
     }
 }

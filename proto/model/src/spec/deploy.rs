@@ -101,6 +101,10 @@ pub struct ServiceSpec {
     pub probe: Option<ProbeSpec>,
     /// Maximum time from container start to ready, excluding the image pull.
     pub start_limit: Millis,
+    /// True if the manifest sets `start_limit` to the value of its default, which the healthcheck of
+    /// an image would otherwise extend. False below feature level 9.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_start_limit_fixed: bool,
     /// Maximum wait for open connections before a stop.
     pub drain_timeout: Millis,
     /// Policy for rolling out a new revision.

@@ -55,4 +55,4 @@ pub use route::{
 pub use secret::SecretText;
 pub use standby::{Failover, StandbySpec};
 pub(crate) use storage::is_file_target;
-pub use storage::{BoundPath, Mount, MountKind, VolumeSpec, bound_device};
+pub use storage::{BindContent, BoundPath, Mount, MountKind, VolumeSpec, bound_device};

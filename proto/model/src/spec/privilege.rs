@@ -242,7 +242,7 @@ fn privileged_mount(
             recursive,
             selinux,
             create_host_path: _,
-            is_directory: _,
+            observed: _,
         } => {
             let is_safe = is_plain_path(source)
                 && propagation

@@ -17,4 +17,8 @@ pub struct ProjectData {
     /// The services that stay out: those with `data: separate`, those whose data can have no
     /// standby, and all that share data with one of them.
     pub separate: BTreeSet<ServiceName>,
+    /// Those of `separate` that stay out because of a `data: separate`. The data of the others is
+    /// named as unprotected. Empty below feature level 9.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub kept_out: BTreeSet<ServiceName>,
 }

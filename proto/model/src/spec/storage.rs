@@ -133,16 +133,19 @@ impl Mount {
         source.into_iter().chain([&mut self.target])
     }
 
-    /// Returns the host path if this is a writable bind of a directory.
+    /// Returns the host path if this is a writable bind of a directory, or of a file that is data.
     pub fn host_directory(&self) -> Option<&str> {
-        if self.read_only || is_file_target(&self.target) && self.observed_directory().is_none() {
+        if self.read_only {
+            return None;
+        }
+        if is_file_target(&self.target) && self.observed() != Some(BindContent::Data) {
             return None;
         }
         self.bind_source()
     }
 
-    /// Returns the host path of a writable bind whose target has the name of a file. Only a node can
-    /// tell whether it is one.
+    /// Returns the host path of a writable bind whose target has the name of a file. Only the nodes
+    /// can tell what is there.
     pub fn file_like_source(&self) -> Option<&str> {
         if self.read_only || !is_file_target(&self.target) {
             return None;
@@ -150,30 +153,41 @@ impl Mount {
         self.bind_source()
     }
 
-    /// Returns the [`Mount::file_like_source`] if the nodes have a directory there.
-    pub fn observed_directory(&self) -> Option<&str> {
-        match &self.kind {
-            MountKind::Bind { source, is_directory: true, .. } => Some(source),
-            _ => None,
-        }
+    /// Returns what an apply has found at the [`Mount::file_like_source`].
+    pub fn observed(&self) -> Option<BindContent> {
+        let MountKind::Bind { observed, .. } = &self.kind else { return None };
+        *observed
     }
 
-    /// Records that the [`Mount::file_like_source`] is a directory, if it is one of `directories`.
-    /// Returns true if that is news.
-    pub fn mark_directory(&mut self, directories: &BTreeSet<String>) -> bool {
-        if !self.file_like_source().is_some_and(|source| directories.contains(source)) {
+    /// Takes over the finding about the [`Mount::file_like_source`], if `findings` has one. Returns
+    /// true if that is news.
+    pub fn observe(&mut self, findings: &BTreeMap<String, BindContent>) -> bool {
+        let Some(&found) = self.file_like_source().and_then(|source| findings.get(source)) else {
             return false;
-        }
-        let MountKind::Bind { is_directory, .. } = &mut self.kind else { return false };
-        !std::mem::replace(is_directory, true)
+        };
+        let MountKind::Bind { observed, .. } = &mut self.kind else { return false };
+        observed.replace(found) != Some(found)
     }
 }
 
+/// The thing that the nodes have at a host path which is mounted under the name of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BindContent {
+    /// A directory, or a file that belongs to one node, such as a SQLite database. It is treated like
+    /// any host directory.
+    Data,
+    /// A file of which each node may have its own, such as a configuration that was installed on all
+    /// of them. No backup or standby has it, and it ties its service to no node.
+    CommonFile,
+}
+
 impl DeploymentSpec {
-    /// Returns each [`Mount::observed_directory`] of the services.
-    pub fn observed_directories(&self) -> BTreeSet<String> {
+    /// Returns the host path and the finding of each bind that is [`Mount::observed`].
+    pub fn observed_binds(&self) -> BTreeMap<String, BindContent> {
         let mounts = self.services.values().flat_map(|service| &service.container.mounts);
-        mounts.filter_map(Mount::observed_directory).map(str::to_owned).collect()
+        let finding = |mount: &Mount| Some((mount.bind_source()?.to_owned(), mount.observed()?));
+        mounts.filter_map(finding).collect()
     }
 }
 
@@ -212,10 +226,9 @@ pub enum MountKind {
         recursive: Option<String>,
         /// SELinux relabelling: `z` or `Z`.
         selinux: Option<String>,
-        /// True if the nodes have a directory at `source`, although the target has the name of a
-        /// file. It is not part of the spec hash.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        is_directory: bool,
+        /// Set only if the target has the name of a file. It is not part of the spec hash.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        observed: Option<BindContent>,
     },
     /// An in-memory file system.
     Tmpfs {

@@ -64,6 +64,8 @@ pub enum ProblemKind {
     StandbyNotInSync,
     /// A deployment with automatic failover has been unfit to survive the loss of a host for 15 minutes.
     ProtectionLost,
+    /// A standby or the last backup lacks a mount that it has had, or should have.
+    DataUnprotected,
     /// A copy of a data group may have writes that its primary lacks.
     DataDiverged,
     BackupFailed,
@@ -103,6 +105,7 @@ impl ProblemKind {
             ProblemKind::StandbyStale => "standby_stale",
             ProblemKind::StandbyNotInSync => "standby_not_in_sync",
             ProblemKind::ProtectionLost => "protection_lost",
+            ProblemKind::DataUnprotected => "data_unprotected",
             ProblemKind::DataDiverged => "data_diverged",
             ProblemKind::BackupFailed => "backup_failed",
             ProblemKind::BackupOverdue => "backup_overdue",

@@ -96,6 +96,9 @@ pub struct ServerCheck {
     pub has_setting: bool,
     /// A [`TapObstacle::OwnSetting`] that rules out sync, but not the stream.
     pub conflict: Option<TapObstacle>,
+    /// The settings and objects whose writes a promotion or a power cut would lose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volatility: Vec<jaco_model::entity::Volatility>,
 }
 
 /// The place of some bytes of the log. They may begin and end anywhere in a page or a segment.

@@ -3,6 +3,7 @@
 mod trial;
 
 use crate::refresh::postgres::command;
+use jaco_model::entity::Volatility;
 use jaco_wal::RUN_FLAG;
 use jaco_wal::protocol::position_text;
 use jaco_wal::sync_setting::{self, STANDBY_NAMES};
@@ -253,12 +254,13 @@ fn a_refusal_has_the_servers_message_and_a_remedy() {
     refuses("test", TapOrder::Watch, ["exceeds", "raise `max_wal_senders`"]);
     drop(senders);
 
+    let lines = r#"`local replication "test" trust` and `local all "test" trust`"#;
     for (line, message) in [("", "no pg_hba.conf entry"), ("local replication all md5", "password")]
     {
         fs::write(trial.server.data.join("pg_hba.conf"), format!("local all all trust\n{line}\n"))
             .unwrap();
         trial.server.sql(&[RELOAD]);
-        refuses("test", TapOrder::Watch, [message, "`local replication \"test\" trust`"]);
+        refuses("test", TapOrder::Watch, [message, lines]);
     }
 }
 
@@ -360,6 +362,44 @@ fn a_backup_does_not_hold_up_a_smart_shutdown() {
     succeeds(stop.spawn().unwrap());
     backup.send(TapOrder::EndBackup);
     assert_eq!(backup.next(), Err(TapObstacle::NotReady));
+}
+
+#[test]
+fn a_backup_does_not_keep_its_database_from_being_dropped() {
+    let trial = Trial::start("");
+    let tap = trial.tap();
+    let backup = tap.order(TapOrder::BeginBackup(tap.check().run));
+    backup.next().unwrap();
+    let mut dropdb = command("dropdb");
+    dropdb.args(["-U", "test", "postgres", "-h"]).arg(&trial.server.data);
+    succeeds(dropdb.spawn().unwrap());
+    backup.send(TapOrder::EndBackup);
+    assert!(matches!(backup.next(), Err(TapObstacle::Failed(_))));
+}
+
+#[test]
+fn the_checks_name_what_a_promotion_would_lose() {
+    let trial = Trial::start("");
+    trial.server.sql(&[
+        "CREATE UNLOGGED TABLE drafts (name text)",
+        "SELECT pg_create_physical_replication_slot('reader')",
+        "ALTER SYSTEM SET fsync = off",
+        RELOAD,
+    ]);
+    trial.until_prints("SHOW fsync", "off");
+    let expected = [Volatility::UnloggedTables, Volatility::ReplicationSlot, Volatility::FsyncOff];
+    assert_eq!(trial.tap().check().volatility, expected);
+
+    trial.server.sql(&[
+        "ALTER TABLE drafts SET LOGGED",
+        "SELECT pg_drop_replication_slot('reader')",
+        "ALTER SYSTEM SET fsync = on",
+        RELOAD,
+    ]);
+    trial.until_prints("SHOW fsync", "on");
+    let tap = trial.tap();
+    let _stream = tap.stream(None);
+    assert_eq!(tap.check().volatility, []);
 }
 
 #[test]

@@ -2,14 +2,15 @@
 
 use super::apply::print_warning;
 use crate::connect::client::Client;
+use crate::output::prompt::{has_terminal, require_yes};
 use crate::output::show;
 use crate::output::work;
 use crate::wait::progress::{parse_timeout, reach_replicas, wait_for};
-use crate::{Globals, Outcome, project};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ReplicaRow, ReplicaState, RestartRequest, WaitFor};
-use jaco_endpoints::{ListReplicas, ReplicasQuery};
-use jaco_model::Millis;
+use jaco_endpoints::{ListReplicas, PlanRestart, ReplicasQuery};
+use jaco_model::{Fault, Millis};
 
 /// restart services with new containers
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -43,9 +44,10 @@ fn restart(
     limit: Millis,
 ) -> Outcome {
     let body = RestartRequest { target: target.clone(), in_place: verb.in_place };
+    let shown = confirm_changes_to_data(globals, client, &body)?;
     let restarted = client.call(jaco_endpoints::Restart { body })?;
     work::announce(globals, &restarted.work);
-    for warning in &restarted.warnings {
+    for warning in restarted.warnings.iter().filter(|warning| !shown.contains(warning)) {
         print_warning(globals, warning);
     }
     let mut stranded = Vec::new();
@@ -70,6 +72,25 @@ fn restart(
         started.chain(restarted.restarted.iter().cloned()).map(line).collect()
     });
     Ok(())
+}
+
+/// Shows the changes to data before they are made, asks in a terminal, and returns them.
+fn confirm_changes_to_data(
+    globals: &Globals,
+    client: &Client,
+    body: &RestartRequest,
+) -> Result<Vec<Fault>, Failure> {
+    // The restart itself reports a wrong name, and an older daemon has no preview.
+    let Ok(plan) = client.call_once(PlanRestart { body: body.clone() }) else {
+        return Ok(Vec::new());
+    };
+    for warning in &plan.warnings {
+        print_warning(globals, warning);
+    }
+    if !plan.warnings.is_empty() && !globals.yes && has_terminal() {
+        require_yes(&format!("Restart {}?", body.target))?;
+    }
+    Ok(plan.warnings)
 }
 
 /// Returns the lost instances that have no successor. A rollout ends without them.

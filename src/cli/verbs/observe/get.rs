@@ -11,6 +11,7 @@ use crate::output::standbys;
 use crate::output::{Table, key_values, short_image, short_time, show, state};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::CopyRole;
 use jaco_endpoints::{ListDeployments, ListNetworks, ListReplicas, ListVolumes, ReplicasQuery};
 
 /// list deployments, replicas, routes, certificates and more
@@ -182,7 +183,11 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             if volume.replaced_in_sync {
                 return Some("replaced, no commit lost".to_owned());
             }
-            volume.former_standby.then(|| "former standby, may be newer".to_owned())
+            if volume.former_standby {
+                return Some("former standby, may be newer".to_owned());
+            }
+            let location = volume.location.as_ref().filter(|_| volume.role == CopyRole::Primary)?;
+            Some(format!("in Docker: {location}"))
         })
         .spare(spare)
         .whole("VOLUME");

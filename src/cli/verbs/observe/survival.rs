@@ -13,7 +13,7 @@ pub(super) fn section(rows: &[DeploymentRow]) -> String {
 pub(super) fn lines(rows: &[DeploymentRow]) -> Vec<String> {
     let of_row = |row: &DeploymentRow| {
         let verdict = row.survival.as_ref()?;
-        let loss = if verdict.survives { lost_time(row) } else { String::new() };
+        let loss = if verdict.survives { lost_time(row, verdict) } else { String::new() };
         Some(format!("{}: {}{loss}{}", row.name, verdict.summary, hint(verdict)))
     };
     rows.iter().filter_map(of_row).collect()
@@ -29,14 +29,16 @@ fn hint(verdict: &SurvivalView) -> String {
     verdict.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default()
 }
 
-/// A loss costs the writes that the oldest standby lacks.
-fn lost_time(row: &DeploymentRow) -> String {
+/// A loss costs the writes that the oldest standby lacks. It may come at the worst moment, so the
+/// highest age of the last hour counts.
+fn lost_time(row: &DeploymentRow, verdict: &SurvivalView) -> String {
     let lagging = row.standbys.iter().filter(|standby| can_lose_writes(standby));
-    let ages: Option<Vec<u64>> = lagging.map(|standby| standby.age_ms).collect();
+    let ages: Option<Vec<u64>> = lagging.map(worst_age_ms).collect();
     let Some(ages) = ages else { return ", with data of unknown age".to_owned() };
     let seconds = ages.into_iter().max().map(|age| age.div_ceil(1_000).max(1));
-    let keeps_commits =
-        !row.standbys.is_empty() && row.standbys.iter().all(StandbyView::is_in_sync);
+    let keeps_commits = !row.standbys.is_empty()
+        && row.standbys.iter().all(StandbyView::is_in_sync)
+        && !verdict.risks_commits;
     match seconds {
         Some(seconds) if keeps_commits => {
             format!(", loses no commit, but about {seconds}s of other files")
@@ -45,6 +47,10 @@ fn lost_time(row: &DeploymentRow) -> String {
         None if keeps_commits => ", loses no commit".to_owned(),
         None => String::new(),
     }
+}
+
+fn worst_age_ms(standby: &StandbyView) -> Option<u64> {
+    Some(standby.age_ms?.max(standby.worst_age_ms.unwrap_or(0)))
 }
 
 fn can_lose_writes(standby: &StandbyView) -> bool {
@@ -87,6 +93,21 @@ mod tests {
     }
 
     #[test]
+    fn the_worst_age_of_the_last_hour_counts() {
+        let mut shop = row(true, &[Some(1_000)]);
+        shop.standbys[0].worst_age_ms = Some(108_000);
+        assert_eq!(lines(&[shop]), ["shop: S, loses about 108s"]);
+    }
+
+    #[test]
+    fn a_server_that_does_not_flush_gets_no_promise() {
+        let mut shop = row(true, &[Some(1_000)]);
+        shop.standbys[0].sync = Some(SyncView { in_sync: true, ..SyncView::default() });
+        let verdict = SurvivalView { risks_commits: true, ..SurvivalView::default() };
+        assert_eq!(lost_time(&shop, &verdict), "");
+    }
+
+    #[test]
     fn no_commit_is_lost_only_if_each_standby_is_in_sync() {
         let in_sync = SyncView { in_sync: true, ..SyncView::default() };
         let with_files = SyncView { has_other_files: true, ..in_sync.clone() };
@@ -99,7 +120,7 @@ mod tests {
             (Some(in_sync), ", loses no commit"),
         ] {
             shop.standbys[1].sync = second;
-            assert_eq!(lost_time(&shop), expected);
+            assert_eq!(lost_time(&shop, &SurvivalView::default()), expected);
         }
     }
 }

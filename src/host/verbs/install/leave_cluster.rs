@@ -161,6 +161,11 @@ fn has_left(client: &Client, data_dir: &Path) -> bool {
 fn delete(globals: &Globals, client: &Client, name: &str, volumes: bool) -> Result<(), Failure> {
     notice(globals, &format!("Deleting deployment {name}"));
     let query = DeleteQuery { volumes };
-    work::announce(globals, &client.call(DeleteDeployment { name: name.to_owned(), query })?.work);
+    let deleted = client.call(DeleteDeployment { name: name.to_owned(), query })?;
+    work::announce(globals, &deleted.work);
+    for warning in &deleted.warnings {
+        let hint = warning.detail("hint").map(|hint| format!("; {hint}")).unwrap_or_default();
+        notice(globals, &format!("Warning: {}{hint}", warning.message));
+    }
     reach(globals, client, &wait_for(name, WaitFor::Deleted, None, DELETE_TIMEOUT))
 }

@@ -187,8 +187,8 @@ impl PurgePlan {
                     "diverged copy {} of {} (it may have writes that no other copy has)",
                     volume.copy, volume.name
                 ),
-                [] => volume.name.clone(),
-                users => format!("{} (used by {})", volume.name, users.join(", ")),
+                [] => name_in_docker(volume).to_owned(),
+                users => format!("{} (used by {})", name_in_docker(volume), users.join(", ")),
             });
             let effect =
                 if deletes_volumes { "is deleted" } else { "stays in Docker on this host" };
@@ -208,6 +208,11 @@ impl PurgePlan {
         }
         lines
     }
+}
+
+/// A restored or moved volume has the number of its copy in its name.
+fn name_in_docker(volume: &VolumeView) -> &str {
+    volume.location.as_deref().unwrap_or(&volume.name)
 }
 
 #[cfg(test)]

@@ -2,10 +2,12 @@
 
 #![expect(clippy::print_stdout, reason = "the tests show what each fault has cost")]
 
+mod damaged_primaries;
 mod departures;
 mod installations;
 mod layouts;
 mod losses;
+mod ordinary_days;
 mod restarts;
 mod restores;
 mod settings;

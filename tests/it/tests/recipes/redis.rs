@@ -27,12 +27,18 @@ fn follow_the_recipe(c: &mut Cluster, server: Server) -> Result<()> {
     shop.ask(c, "SAVE")?;
     let without_log = shop.back_up(c)?;
 
+    let is_warned_of = |c: &Cluster| -> Result<bool> {
+        Ok(c.node(0).jaco(&["doctor"])?.stdout.contains("has only in memory"))
+    };
+    wait_for("the advice to turn on the log", || is_warned_of(c))?;
+
     shop.add_order(c, 2)?;
     turn_on_the_log(c, &mut shop)?;
     shop.has_orders(c, "1 2")?;
     // Only the log has this order.
     shop.add_order(c, 3)?;
     shop.restores_a_new_backup(c, "1 2 3")?;
+    ensure!(!is_warned_of(c)?, "the advice outlasts its cause");
 
     shop.service["command"] = json!(server.program());
     shop.apply(c)?;

@@ -8,6 +8,7 @@ mod neighbours;
 mod pauses;
 mod prunes;
 mod undo;
+mod ways_back;
 mod worst_day;
 
 use std::time::Duration;

@@ -23,15 +23,19 @@ services:
     volumes: ["/srv/hidden/site:/var/www/example.com"]
   tool:
     <<: *idle
-    volumes: ["/srv/hidden/tool.json:/tool.json"]
+    volumes: ["/srv/hidden/app.db:/app.db", "/srv/hidden/Toolfile:/Toolfile"]
 "#;
 
 /// The file with a marker in each service of the project's group.
-const MARKERS: [(&str, &str); 2] =
-    [("db", "/var/lib/postgresql/data/marker"), ("web", "/var/www/example.com/marker")];
+const MARKERS: [(&str, &str); 4] = [
+    ("db", "/var/lib/postgresql/data/marker"),
+    ("web", "/var/www/example.com/marker"),
+    ("tool", "/app.db"),
+    ("tool", "/Toolfile"),
+];
 
 #[test]
-fn a_renamed_image_and_a_directory_with_a_dot_keep_their_data() -> Result<()> {
+fn a_renamed_image_a_directory_with_a_dot_and_single_files_keep_their_data() -> Result<()> {
     with_cluster("names", 2, 2, |c| {
         c.lab().import_postgres()?;
         for node in c.nodes() {
@@ -42,7 +46,8 @@ fn a_renamed_image_and_a_directory_with_a_dot_keep_their_data() -> Result<()> {
         DirBuilder::new().mode(0o700).create(&hidden)?;
         fs::create_dir(hidden.join("site"))?;
         fs::write(hidden.join("site/index.html"), "hello")?;
-        fs::write(hidden.join("tool.json"), "{}")?;
+        fs::write(hidden.join("app.db"), "SQLite format 3\0")?;
+        fs::write(hidden.join("Toolfile"), "rules")?;
         fs::create_dir_all(c.node(0).host().path("/srv/backups"))?;
         let url = format!("dir://{}/srv/backups", c.node(0).name());
         c.node(0).ok(&["volume", "target", "add", "offsite", &url])?;
@@ -50,8 +55,11 @@ fn a_renamed_image_and_a_directory_with_a_dot_keep_their_data() -> Result<()> {
         let mut shop = Shop { cluster: c, manual: Runbook::new()? };
         shop.apply(PROJECT)?;
         let said = shop.run("jaco plan 2>&1")?;
-        ensure!(said.contains("/tool.json of tool is a single file"), "{said}");
-        ensure!(!said.contains("example.com of web"), "{said}");
+        ensure!(!said.contains("stays out"), "{said}");
+        until("the advice about the journal", TIMEOUT, || {
+            let advice = shop.run("jaco doctor 2>&1 || true")?;
+            Ok(advice.contains("the journal of /app.db in tool").then_some(()))
+        })?;
         let db = shop.cluster.node(0).container("shop", "db")?.id;
         shop.apply(&PROJECT.replace("postgres:15", "mirror/postgres:15"))?;
         ensure!(shop.cluster.node(0).container("shop", "db")?.id == db, "db was replaced");
@@ -59,7 +67,10 @@ fn a_renamed_image_and_a_directory_with_a_dot_keep_their_data() -> Result<()> {
         mark(&mut shop, "saved")?;
         shop.run("jaco volume backup shop/db")?;
         mark(&mut shop, "damaged")?;
-        shop.run("jaco volume restore shop/db --yes && jaco volume restore shop/web --yes")?;
+        shop.run("for service in db web tool; do jaco volume restore shop/$service --yes; done")?;
+        has_markers(&mut shop, "saved")?;
+        mark(&mut shop, "damaged")?;
+        shop.run("jaco volume restore shop/ --overwrite --yes")?;
         has_markers(&mut shop, "saved")?;
 
         mark(&mut shop, "promoted")?;

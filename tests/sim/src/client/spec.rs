@@ -145,6 +145,7 @@ pub(crate) fn service(image: u64, replicas: u32) -> ServiceSpec {
         },
         probe: None,
         start_limit: Millis::secs(20),
+        is_start_limit_fixed: false,
         drain_timeout: Millis::secs(1),
         update: policy(),
         rollback: policy(),

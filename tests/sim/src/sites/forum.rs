@@ -112,7 +112,7 @@ impl Forum {
             propagation: None,
             recursive: None,
             selinux: None,
-            is_directory: false,
+            observed: None,
         };
         app.container.mounts.push(Mount { kind, target: "/uploads".to_owned(), read_only: false });
         let mut services = vec![with_volume("db", 1), app];

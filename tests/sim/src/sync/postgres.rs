@@ -128,6 +128,7 @@ impl Postgres {
             self.files.disk.change(&path(RUN_FLAG), &Change::Create(Kind::Directory))?;
         }
         Ok(ServerCheck {
+            volatility: Vec::new(),
             run: self.files.run(),
             directory: "/data".to_owned(),
             written: self.files.written(),

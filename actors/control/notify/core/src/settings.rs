@@ -67,6 +67,7 @@ impl Delays {
             | ProblemKind::JobFailed
             | ProblemKind::PathBroken
             | ProblemKind::StandbyStale
+            | ProblemKind::DataUnprotected
             | ProblemKind::DataDiverged
             | ProblemKind::BackupFailed
             | ProblemKind::ImageOutdated

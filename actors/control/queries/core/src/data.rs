@@ -9,4 +9,6 @@ pub(crate) mod foreign_paths;
 pub(crate) mod missing_volume;
 pub(crate) mod standby;
 pub(crate) mod takeover;
+pub(crate) mod unprotected;
+pub(crate) mod volatile;
 pub(crate) mod writers;

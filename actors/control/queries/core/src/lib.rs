@@ -42,6 +42,8 @@ pub use data::standby::{
     awaited_promotion, is_group_rolling_out, is_standby_suspended, may_refresh,
 };
 pub use data::takeover::{takeover_estimate, takeover_wait, wait_for_old_files, wait_for_writers};
+pub use data::unprotected::{GapCause, Protection, Unprotected, unprotected_data};
+pub use data::volatile::{Volatile, volatile_data};
 pub use data::writers::{SHARE_LABEL, Writer};
 pub use deploy::content::{content_of_every_node, earlier_versions, live_content};
 pub use deploy::given_up::{given_up_instances, was_given_up};

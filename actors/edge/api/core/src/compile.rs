@@ -5,8 +5,7 @@ use crate::wildcards;
 use jaco_endpoints::view::{ApplyRequest, DocumentsRequest, Warning};
 use jaco_manifest::node::{FileId, Node};
 use jaco_manifest::{
-    ClusterContext, HostDirectories, ImagePort, Input, Outcome, PathKind, Problems,
-    parse_document_of,
+    ClusterContext, HostData, ImagePort, Input, Outcome, PathKind, Problems, parse_document_of,
 };
 use jaco_model::access::Rights;
 use jaco_model::client_address::ClientOption;
@@ -82,7 +81,7 @@ pub fn compile(
     home: Option<&Home>,
     rules: AdmissionRules,
     rights: &Rights,
-    host_directories: HostDirectories,
+    host_data: HostData,
     request: DocumentsRequest,
 ) -> Result<Compiled, Rejection> {
     let name = DeploymentName::new(&request.name);
@@ -95,7 +94,7 @@ pub fn compile(
     let executable = |name: &str| project::executable(&project, name);
     let mut input = Input {
         executable: Some(&executable),
-        cluster: ClusterContext { adds_binds: rights.privileged, host_directories, ..site },
+        cluster: ClusterContext { adds_binds: rights.privileged, host_data, ..site },
         overlay: overlay.as_ref(),
         name: Some(&request.name),
         bind_paths: rules.bind_paths,

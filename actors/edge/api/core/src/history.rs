@@ -76,7 +76,7 @@ fn changed_settings(old: &ServiceSpec, new: &ServiceSpec) -> Vec<&'static str> {
     #[rustfmt::skip]
     let ServiceSpec {
         name: _, container, probe, mode, placement, ports, update, rollback, restart,
-        start_limit, drain_timeout, depends_on, labels, on_node_loss, singleton, partition_grace,
+        start_limit, is_start_limit_fixed, drain_timeout, depends_on, labels, on_node_loss, singleton, partition_grace,
         rebalance, job, schedules, capture, backup, standby, follow_image,
     } = new;
     // The default of `start_limit` follows from the checks.
@@ -88,7 +88,12 @@ fn changed_settings(old: &ServiceSpec, new: &ServiceSpec) -> Vec<&'static str> {
         ("update_config", old.update != *update),
         ("rollback_config", old.update == *update && old.rollback != *rollback),
         ("restart", old.restart != *restart),
-        ("start_limit", has_same_checks && old.start_limit != *start_limit),
+        (
+            "start_limit",
+            has_same_checks
+                && (old.start_limit, old.is_start_limit_fixed)
+                    != (*start_limit, *is_start_limit_fixed),
+        ),
         ("drain_timeout", old.drain_timeout != *drain_timeout),
         ("depends_on", old.depends_on != *depends_on),
         ("deploy.labels", old.labels != *labels),

@@ -26,7 +26,7 @@ mod decide;
 pub mod entry;
 pub mod follows;
 mod history;
-pub mod host_directories;
+pub mod host_data;
 mod move_hints;
 pub mod moves;
 mod plan;

@@ -1,7 +1,7 @@
 //! Binds an apply to the caller's project: the node that has its directory, and the paths in it.
 
 use jaco_endpoints::view::{PathKind, ProjectFiles, Warning};
-use jaco_manifest::{ClusterContext, HostDirectories};
+use jaco_manifest::{ClusterContext, HostData};
 use jaco_model::entity::{GroupKey, Node, NodeStatus};
 use jaco_model::spec::{BoundPath, DeploymentSpec, ServiceSpec};
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision, level};
@@ -61,7 +61,7 @@ pub(crate) fn site<'a>(
         project_node: group_node.map(|node| node.name.clone()),
         scattered_volumes: scattered_volumes(state, name),
         project_members: group.into_iter().flat_map(|group| group.services).collect(),
-        host_directories: HostDirectories::default(),
+        host_data: HostData::default(),
         level: state.feature_level(),
         directory: home.map(|_| project.directory.as_str()),
         node: home.map(|home| home.node.name.clone()),

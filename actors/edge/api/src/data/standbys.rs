@@ -59,6 +59,7 @@ fn complete(shown: &mut StandbyView, reading: StandbyReading) {
     if shown.is_whole() {
         shown.data_as_of = reading.as_of.map(|time| time.to_string());
         shown.age_ms = reading.age.map(|age| age.0);
+        shown.worst_age_ms = reading.worst_age.map(|age| age.0);
         shown.follows_log = reading.follows_log;
         if let (Some(as_of), Some(log_as_of)) = (reading.as_of, reading.log_as_of) {
             let lead_ms = log_as_of.0.saturating_sub(as_of.0);
@@ -116,6 +117,7 @@ pub(crate) fn with_coarse_ages(status: &StatusView) -> StatusView {
         standby.log_age_ms = None;
         standby.held_back = None;
         standby.age_ms = standby.age_ms.map(|age| age / AGE_STEP_MS);
+        standby.worst_age_ms = standby.worst_age_ms.map(|age| age / AGE_STEP_MS);
         if let Some(sync) = &mut standby.sync {
             sync.commit_delay_us = None;
             sync.log_bytes = None;

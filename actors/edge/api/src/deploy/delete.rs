@@ -10,7 +10,7 @@ use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
 use jaco_endpoints::view::{DeletedView, DirectoryView};
 use jaco_endpoints::{DeleteDeployment, PlanDelete};
 use jaco_model::command::Command;
-use jaco_model::entity::Role;
+use jaco_model::entity::{PartKind, Role};
 use jaco_model::name::is_deployment_name;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_queries::closed_routes;
@@ -84,6 +84,26 @@ async fn prepare_erasure(
     Ok((Command::EraseLogs { deployment }, view))
 }
 
+/// Names the volumes whose data a restore or a move has put under another name. Compose would mount
+/// the plain name, and find old data there, or none.
+fn numbered_volumes(state: &State, deployment: &DeploymentName) -> Vec<Fault> {
+    let mut warnings = Vec::new();
+    for copy in state.volume_copies.values().filter(|copy| copy.group.deployment == *deployment) {
+        let location = copy.location();
+        let PartKind::Volume(key) = &copy.part.kind else { continue };
+        if copy.role == Role::Primary && location != copy.key.name {
+            let host = host_of(state, &copy.key.node);
+            let message = format!("the data of the volume {key} is in {location} on {host}");
+            let hint = format!(
+                "`jaco apply` finds it there; to use it with Compose, write `{key}: {{name: \
+                 {location}, external: true}}` under `volumes`"
+            );
+            warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint));
+        }
+    }
+    warnings
+}
+
 /// Describes a removal that is about to begin.
 fn view(api: &Api, state: &State, deployment: &DeploymentName, with_volumes: bool) -> DeletedView {
     let current = state.current(deployment);
@@ -97,6 +117,9 @@ fn view(api: &Api, state: &State, deployment: &DeploymentName, with_volumes: boo
         ..DeletedView::default()
     };
     view.warnings.extend(diverged_warnings(state, deployment));
+    if !with_volumes {
+        view.warnings.extend(numbered_volumes(state, deployment));
+    }
     if with_volumes {
         let own = state.volumes.values().filter(|volume| volume.deployment == *deployment);
         let (kept, removed): (Vec<_>, Vec<_>) =

@@ -6,6 +6,7 @@ use crate::server::request::RequestContext;
 use crate::server::response::{ApiError, ApiResult, not_found, rfc3339, unexpected_reply};
 use crate::server::target::{Target, find_deployment};
 use jaco_api_core::restart_warnings;
+use jaco_endpoints::PlanRestart;
 use jaco_endpoints::view::{
     DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState, RestartedView,
     TransitionView,
@@ -70,10 +71,7 @@ impl Handle for Restart {
                 let after = api.preview(&command)?;
                 started.retain(|service| !after.is_stopped(&deployment, &service.as_str().into()));
             }
-            let facts = gather::facts(&api, api.states.unfiltered());
-            let name = deployment.clone();
-            let restart = command.clone();
-            warnings = compute(move || restart_warnings(&facts, &name, restart)).await?;
+            warnings = changes_to_data(&api, &deployment, &command).await?;
             Ok((command, (deployment.to_string(), started)))
         };
         let (reply, (deployment, started), work) =
@@ -84,6 +82,31 @@ impl Handle for Restart {
         let restarted = instances.iter().map(ToString::to_string).collect();
         Ok(RestartedView { deployment, restarted, started, work, warnings })
     }
+}
+
+impl Handle for PlanRestart {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<RestartedView> {
+        let state = api.state()?;
+        let target = Target::parse(&state, &self.body.target)?;
+        let deployment = target.deployment(&state).unwrap_or_else(|| "".into());
+        let command = Command::Restart { target: target.restart()?, in_place: self.body.in_place };
+        let warnings = changes_to_data(&api, &deployment, &command).await?;
+        Ok(RestartedView {
+            deployment: deployment.to_string(),
+            warnings,
+            ..RestartedView::default()
+        })
+    }
+}
+
+async fn changes_to_data(
+    api: &Api,
+    deployment: &DeploymentName,
+    restart: &Command,
+) -> Result<Vec<Fault>, Fault> {
+    let facts = gather::facts(api, api.states.unfiltered());
+    let (name, restart) = (deployment.clone(), restart.clone());
+    compute(move || restart_warnings(&facts, &name, restart)).await
 }
 
 fn matches(query: &ReplicasQuery, row: &ReplicaRow) -> bool {

@@ -57,6 +57,8 @@ pub struct StandbyReading {
     /// The time up to which it has all writes. `None` until it is whole.
     pub as_of: Option<WallMs>,
     pub age: Option<Millis>,
+    /// The highest age of the last hour.
+    pub worst_age: Option<Millis>,
     pub follows_log: bool,
     /// The reason why the log of a PostgreSQL server is not shipped.
     pub log_obstacle: Option<String>,

@@ -373,6 +373,15 @@ async fn an_apply_that_adds_the_key_warns_of_pauses_and_of_a_service_without_dat
 }
 
 #[actix_web::test]
+async fn a_lone_writer_with_sync_is_not_warned_of_pauses() {
+    let server = Server::of(TestDaemon::member_of(&["a", "b", "c"]));
+    let compose = "services: {db: {image: supabase, x-jaco: {standby: sync}, volumes: [/data], \
+                   healthcheck: {test: [CMD, ready]}}}";
+    let warnings = messages(&runs::apply(&server, compose).await.warnings);
+    assert!(!warnings.contains("pauses"), "{warnings}");
+}
+
+#[actix_web::test]
 async fn an_apply_says_that_it_gives_up_a_standby() {
     let server = whole().await;
     let kept = messages(&runs::apply(&server, &SHOP.replace("manual", "auto")).await.warnings);

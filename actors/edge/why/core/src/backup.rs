@@ -208,7 +208,7 @@ pub(crate) fn remedy(fault: &Fault) -> &str {
         }
         ErrorCode::ForeignWriter => "stop the other container that writes to the data",
         ErrorCode::NoSpace => "free space on that disk",
-        ErrorCode::NodeLost => "bring the node back",
+        ErrorCode::NodeLost => "wait until the data is on a node that is up",
         _ => "remove the cause",
     })
 }

@@ -9,6 +9,7 @@ mod forecast;
 mod images;
 mod lost_host;
 mod routes;
+mod unprotected;
 mod volumes;
 mod workload;
 
@@ -57,6 +58,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
             search.follows(&deployment.name);
             search.outdated_images(&deployment.name);
             search.data_groups(deployment);
+            search.unprotected_data(deployment);
             search.promise(deployment);
         }
         search.drop_consequences();

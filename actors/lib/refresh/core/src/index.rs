@@ -127,10 +127,12 @@ impl Index {
     }
 
     fn create(&mut self, path: &EntryPath, kind: &Kind) -> Result<(), Fault> {
+        require(path.part() < self.parts.len())?;
         if *kind == Kind::Directory {
-            require(self.kind(path) != Some(kind) && path.part() < self.parts.len())?;
+            require(self.kind(path) != Some(kind))?;
         }
-        let is_root = path.name().is_none() && *kind == Kind::Directory;
+        // A part is a directory, or a single file that is mounted from the host.
+        let is_root = path.name().is_none() && matches!(kind, Kind::Directory | Kind::File);
         if !is_root {
             self.touch_parent(path)?;
         }

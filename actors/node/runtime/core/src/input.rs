@@ -2,7 +2,7 @@
 
 use crate::{Condition, ContainerPlan, HoldRequest, Writer};
 use jaco_kit_core::{Mono, OpId, Policy, Queued};
-use jaco_model::entity::{Capacity, InstanceStatus, MeshFacts, Platform};
+use jaco_model::entity::{Capacity, InstanceStatus, MeshFacts, Platform, WritableMount};
 pub use jaco_model::error::PullReason;
 use jaco_model::spec::Probe;
 use jaco_model::{ErrorCode, Fault, InstanceId};
@@ -336,6 +336,8 @@ pub struct ContainerFacts {
     pub has_anonymous_volumes: bool,
     /// The engine's names of the volumes that it mounts.
     pub volumes: Arc<BTreeSet<String>>,
+    /// In the order of their targets.
+    pub mounts: Arc<Vec<WritableMount>>,
     pub never_started: bool,
     /// Exit code of the last run.
     pub exit_code: Option<i64>,

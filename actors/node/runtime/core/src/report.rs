@@ -60,7 +60,7 @@ struct Entry {
 /// The content of a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Payload {
-    Instance(Status),
+    Instance(Box<Status>),
     Volume(bool),
 }
 
@@ -136,7 +136,7 @@ impl Reporter {
             }
             let since = entry.current.map_or(WallMs(now.wall.0), |(_, since)| since);
             instances.extend(reports(task, since));
-            entry.send(now.mono, Payload::Instance(task.status()), settings);
+            entry.send(now.mono, Payload::Instance(Box::new(task.status())), settings);
             keys.push(Key::Instance(id.clone()));
         }
         // Once an instance has left the state, nothing would repeat the report of its volumes.
@@ -188,6 +188,10 @@ impl Entry {
             // The state would drop this fact, and the report would be repeated for ever.
             stored.has_anonymous_volumes = local.has_anonymous_volumes;
         }
+        if state.feature_level() < level::INVENTORY || local.mounts.is_empty() {
+            // The same holds for the inventory, and a report without one leaves the stored one.
+            stored.mounts.clone_from(&local.mounts);
+        }
         match self.current {
             Some((current, _)) if current == local.state => {}
             // Keep the stored transition time across a restart of the daemon.
@@ -208,11 +212,11 @@ impl Entry {
             if local.state == InstanceState::Pending && task.phase().is_preparing() {
                 self.preparing_since.get_or_insert(now.mono);
             }
-            return self.agrees(Payload::Instance(local));
+            return self.agrees(Payload::Instance(Box::new(local)));
         }
         self.differs_since = self.differs_since.or(self.preparing_since.take());
         let is_reachable = reachable(&stored, &local);
-        self.differs(now.mono, &Payload::Instance(local));
+        self.differs(now.mono, &Payload::Instance(Box::new(local)));
         if !is_reachable {
             self.differs_since = None;
         }
@@ -316,5 +320,6 @@ fn report(task: &Task, local: Status, at: WallMs) -> InstanceReport {
         memory_killed_at: local.memory_killed_at,
         route_ports: local.route_ports,
         has_anonymous_volumes: local.has_anonymous_volumes,
+        mounts: local.mounts.to_vec(),
     }
 }

@@ -142,14 +142,8 @@ pub(super) fn name_anonymous(
 /// Adds a bind mount. Only the short form supports SELinux labels and, before API 1.42, creates
 /// missing directories.
 fn bind(translation: &mut Translation, mounts: &mut Mounts, mount: &Mount, plain: EngineMount) {
-    let MountKind::Bind {
-        source,
-        create_host_path,
-        propagation,
-        recursive,
-        selinux,
-        is_directory: _,
-    } = &mount.kind
+    let MountKind::Bind { source, create_host_path, propagation, recursive, selinux, observed: _ } =
+        &mount.kind
     else {
         return;
     };

@@ -346,7 +346,7 @@ fn mounts(minor: u16) -> Vec<PlannedMount> {
             propagation: propagation.map(str::to_owned),
             recursive: recursive.map(str::to_owned),
             selinux,
-            is_directory: false,
+            observed: None,
         }
     };
     let mut kinds = vec![

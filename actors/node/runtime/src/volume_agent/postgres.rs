@@ -2,11 +2,15 @@
 
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
-use crate::processes;
+use crate::named_processes::{Status, statuses_in};
 use bollard::models::ContainerCreateBody;
 use jaco_model::InstanceId;
 use jaco_runtime_core::EngineFault;
-use std::{fmt, fs};
+use std::fmt;
+
+/// The kernel keeps 15 bytes of a name. Nix, with which Supabase builds its image, starts the server
+/// through a wrapper, and calls the program itself `.postgres-wrapped`.
+const SERVER_NAMES: [&str; 3] = ["postgres", "postmaster", ".postgres-wrapp"];
 
 const OP: &str = "find PostgreSQL";
 
@@ -48,13 +52,11 @@ impl Engine {
         };
         let userns_mode = found.host_config.and_then(|host| host.userns_mode);
         let profile = found.app_armor_profile.unwrap_or_default();
-        let all = statuses_in(container.clone()).await?;
+        let all = statuses_in(container.clone(), &SERVER_NAMES).await?;
         let describe = |status: &Status| {
-            let uid = status.uid.checked_sub(shift.uid)?;
-            let gid = status.gid.checked_sub(shift.gid)?;
             Some(PostgresProcess {
                 pid: status.inner_pid,
-                owner: format!("{uid}:{gid}"),
+                owner: status.owner(shift)?,
                 user: variable("POSTGRES_USER="),
                 user_file: variable("POSTGRES_USER_FILE="),
                 host_pid: status.pid,
@@ -63,7 +65,7 @@ impl Engine {
                 has_own_profile: !matches!(profile.as_str(), "" | "docker-default"),
             })
         };
-        Ok(all.iter().filter(|status| status.is_server(&all)).filter_map(describe).collect())
+        Ok(all.iter().filter(|status| is_server(status, &all)).filter_map(describe).collect())
     }
 }
 
@@ -90,67 +92,32 @@ impl fmt::Debug for PostgresProcess {
     }
 }
 
-/// A process of PostgreSQL, with the host's ids.
-struct Status {
-    pid: u32,
-    inner_pid: u32,
-    parent: u32,
-    uid: u32,
-    gid: u32,
-}
-
-impl Status {
-    /// Reads `proc_pid_status(5)`. Returns `None` for another program.
-    fn parse(text: &str) -> Option<Status> {
-        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
-        let last_number = |name| field(name)?.split_whitespace().next_back()?.parse().ok();
-        if !matches!(field("Name:")?.trim(), "postgres" | "postmaster") {
-            return None;
-        }
-        Some(Status {
-            pid: last_number("Pid:")?,
-            inner_pid: last_number("NSpid:")?,
-            parent: last_number("PPid:")?,
-            uid: last_number("Uid:")?,
-            gid: last_number("Gid:")?,
-        })
-    }
-
-    /// Unlike `postgres --single` and the backends of a killed server, a server has children. Between a
-    /// crash of a backend and the recovery, it has none for a moment.
-    fn is_server(&self, all: &[Status]) -> bool {
-        let has_children = all.iter().any(|other| other.parent == self.pid);
-        has_children && all.iter().all(|other| other.pid != self.parent)
-    }
-}
-
-async fn statuses_in(container: String) -> Result<Vec<Status>, EngineFault> {
-    let failed = |reason| EngineFault { op: OP, reason, retry: true };
-    let search = move || {
-        fs::read("/proc/1/cgroup").map_err(|error| {
-            failed(format!(
-                "/proc hides other users' processes: {error}; mount it without `hidepid`"
-            ))
-        })?;
-        let texts = processes::of(&container).filter_map(|pid| {
-            fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()
-        });
-        Ok(texts.filter_map(|text| Status::parse(&text)).collect())
-    };
-    tokio::task::spawn_blocking(search).await.map_err(|error| failed(error.to_string()))?
+/// Unlike `postgres --single` and the backends of a killed server, a server has children. Between a
+/// crash of a backend and the recovery, it has none for a moment.
+fn is_server(process: &Status, all: &[Status]) -> bool {
+    let has_children = all.iter().any(|other| other.parent == process.pid);
+    has_children && all.iter().all(|other| other.pid != process.parent)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn status((name, pid, parent): (&str, u32, u32)) -> Option<Status> {
+        let ids = "Uid:\t70\t70\t70\t70\nGid:\t70\t70\t70\t70";
+        let pids = format!("Pid:\t10{pid}\nPPid:\t10{parent}\nNSpid:\t10{pid}\t{pid}");
+        Status::parse(&format!("Name:\t{name}\n{pids}\n{ids}\n"), &SERVER_NAMES)
+    }
+
+    #[test]
+    fn a_server_behind_the_wrapper_of_nix_is_found() {
+        let processes = [(".postgres-wrapp", 1, 0), (".postgres-wrapp", 2, 1)];
+        let all = Vec::from_iter(processes.into_iter().filter_map(status));
+        assert_eq!(all.iter().filter(|status| is_server(status, &all)).count(), 1);
+    }
+
     #[test]
     fn only_the_first_process_of_a_server_counts() {
-        let status = |(name, pid, parent): (&str, u32, u32)| {
-            let ids = "Uid:\t70\t70\t70\t70\nGid:\t70\t70\t70\t70";
-            let pids = format!("Pid:\t10{pid}\nPPid:\t10{parent}\nNSpid:\t10{pid}\t{pid}");
-            Status::parse(&format!("Name:\t{name}\n{pids}\n{ids}\n"))
-        };
         let init = ("docker-init", 1, 0);
         let server = ("postgres", 2, 1);
         let archiver = ("postgres", 3, 2);
@@ -159,7 +126,7 @@ mod tests {
         let all = Vec::from_iter(
             [init, server, archiver, its_fork, single_user].into_iter().filter_map(status),
         );
-        let servers = all.iter().filter(|status| status.is_server(&all));
+        let servers = all.iter().filter(|status| is_server(status, &all));
         assert_eq!(Vec::from_iter(servers.map(|status| status.inner_pid)), [2]);
     }
 }

@@ -14,6 +14,8 @@
 //! cadence      the next round of a standby's source
 //! live_cadence the times of its live points
 //! freshness    the age of a standby on its node
+//! worst_age    its peak in the last hour
+//! unclean_end  the wait of a standby until its primary has started after a boot
 //! age_record   that age on the disk, and the reports about it
 //! sync         the way of a source into sync, and out of it
 //! ```
@@ -35,6 +37,8 @@ mod source;
 mod standby;
 mod sync;
 mod tracker;
+mod unclean_end;
+mod worst_age;
 
 pub use age_record::{AgeDuties, AgeRecord};
 pub use cadence::{Cadence, Circumstances, Round};
@@ -55,3 +59,5 @@ pub use sync::{
     synchronized_groups,
 };
 pub use tracker::Tracker;
+pub use unclean_end::StartRecord;
+pub use worst_age::WorstAge;

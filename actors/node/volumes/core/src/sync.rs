@@ -42,6 +42,9 @@ pub struct Synchronizer {
     progress: Progress,
     /// The end of the present record, once it is decided.
     ending: Option<Ending>,
+    /// The reason why the last attempt to enter sync has failed. The checks of the server do not show
+    /// it, so it is kept until an attempt succeeds or the server ends.
+    failed_entry: Option<OutOfSync>,
     reports: Reports,
     last_input: Option<Mono>,
 }
@@ -117,7 +120,10 @@ impl Synchronizer {
                 let is_recorded = record.is_some_and(|record| record.server == instance);
                 self.server.found(instance, is_recorded);
             }
-            SyncInput::ServerGone(obstacle) => self.server.gone(obstacle),
+            SyncInput::ServerGone(obstacle) => {
+                self.failed_entry = None;
+                self.server.gone(obstacle);
+            }
             SyncInput::TapStarted => self.server.tap_started(),
             SyncInput::TapEnded(obstacle) => self.server.tap_ended(obstacle),
             SyncInput::Checked(result) => {
@@ -142,9 +148,13 @@ impl Synchronizer {
                 }
             }
             SyncInput::PointSealed { start } => self.progress.point_sealed(start),
-            SyncInput::Proved(Ok(position)) => self.server.proved(position),
+            SyncInput::Proved(Ok(position)) => {
+                self.failed_entry = None;
+                self.server.proved(position);
+            }
             SyncInput::Proved(Err(obstacle)) => {
                 self.progress.count_departure(now);
+                self.failed_entry = Some(unfit(&obstacle));
                 self.leave(unfit(&obstacle));
             }
             SyncInput::Released { is_done } => self.server.released(is_done),
@@ -230,6 +240,11 @@ impl Synchronizer {
             None => {
                 effects.extend(self.server.prove(number));
                 let proof = self.server.proof(number)?;
+                // A user reads "in sync" as the promise of a takeover, which needs the lease. A node
+                // that cannot take that up still enters, so that a manual promotion loses nothing.
+                if self.terms.lacks_lease && !self.server.is_lease_late() {
+                    return None;
+                }
                 self.progress.has_log_until(proof).then_some(SyncReport::Held { number })
             }
         }
@@ -310,7 +325,7 @@ impl Synchronizer {
             let server = self.server.instance()?.clone();
             return Some(SyncReport::Wanted { standby: self.terms.standby?, server });
         }
-        reports::hindrance(&self.terms, &self.server, &self.progress)
+        reports::hindrance(&self.terms, &self.server, &self.progress, self.failed_entry.as_ref())
             .map(|reason| SyncReport::Hindered { reason })
     }
 

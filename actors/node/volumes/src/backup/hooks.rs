@@ -44,6 +44,22 @@ pub(super) async fn after_all(volumes: &Volumes, group: &DataGroup) -> Result<()
     failure.map_or(Ok(()), Err)
 }
 
+/// Runs the `after` hook of each service that also has a `before`, whether this node owes it or not.
+pub(super) async fn run_after_hooks(volumes: &Volumes, group: &DataGroup) -> Result<(), Fault> {
+    for (key, spec) in in_start_order(volumes, group) {
+        if spec.before.is_some() {
+            note_as_owed(volumes, &key, spec).await?;
+        }
+    }
+    after_all(volumes, group).await
+}
+
+async fn note_as_owed(volumes: &Volumes, key: &GroupKey, spec: &BackupSpec) -> Result<(), Fault> {
+    let Some(command) = &spec.after else { return Ok(()) };
+    let note = serde_json::to_vec(&(key, command)).expect("a hook is only text");
+    volumes.owed_hooks.write(&key.to_string(), note).await
+}
+
 fn in_start_order<'a>(volumes: &Volumes, group: &'a DataGroup) -> Vec<(GroupKey, &'a BackupSpec)> {
     let mut commands = group.backup_commands();
     if let Some(revision) = volumes.state().current(&group.key.deployment) {
@@ -78,10 +94,7 @@ fn replica_of_hook(volumes: &Volumes, key: &GroupKey) -> Option<Instance> {
 /// Runs the `before` hook. From then on the `after` hook is owed. A stopped service runs neither.
 async fn before(volumes: &Volumes, key: &GroupKey, spec: &BackupSpec) -> Result<(), Fault> {
     let Some(instance) = replica_of_hook(volumes, key) else { return Ok(()) };
-    if let Some(command) = &spec.after {
-        let note = serde_json::to_vec(&(key, command)).expect("a hook is only text");
-        volumes.owed_hooks.write(&key.to_string(), note).await?;
-    }
+    note_as_owed(volumes, key, spec).await?;
     let Some(command) = &spec.before else { return Ok(()) };
     run(volumes, key, &instance, command).await.map_err(|cause| failed("before", cause))
 }

@@ -23,21 +23,18 @@ pub(super) async fn mount(
     mounts: &mut Mounts,
 ) -> Result<Vec<Place>, Fault> {
     let mut places = Vec::new();
-    for Found { part, source, layout, .. } in parts {
-        let (directory, work) = match layout {
+    for found in parts {
+        let part = &found.part;
+        let (directory, work) = match &found.layout {
             // Before Linux 5.18, reflinks work only within one mount.
             Some(VolumeLayout::Below(above)) => {
                 let above = mounts.writable(AgentSource::Path(above.clone()));
                 (above.join(VolumeLayout::FILES), above.join(WORK))
             }
             _ => {
-                let source = match layout {
-                    Some(_) => AgentSource::Volume(source.clone()),
-                    None => AgentSource::Path(source.clone()),
-                };
                 let work = engine.ensure_work_volume(&group.to_string(), BTreeMap::new()).await;
                 let work = work.map_err(engine_fault)?;
-                (mounts.readable(source), mounts.writable(AgentSource::Volume(work)))
+                (found.mount(mounts), mounts.writable(AgentSource::Volume(work)))
             }
         };
         let subpath = subpath_of(state, group, part);
@@ -66,7 +63,7 @@ mod tests {
     fn a_reader_is_held_only_for_a_volume_of_its_image() {
         let found = |kind| {
             let part = Part { kind, service: "web".into(), target: "/data".to_owned(), replica: 0 };
-            [Found { part, name: String::new(), source: String::new(), layout: None }]
+            [Found { part, name: String::new(), source: String::new(), layout: None, file: None }]
         };
         let [writer, reader] = [false, true].map(|read_only| {
             let mut service = jaco_fixtures::service("web", &[]);

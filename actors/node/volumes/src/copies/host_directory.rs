@@ -1,12 +1,13 @@
-//! The copies of a host directory. They are beside it, and the primary has the plain name.
+//! The copies of a host directory or file. They are beside it, and the primary has the plain name.
 
 use crate::agent::Mounts;
 use crate::notes::unreadable;
 use crate::purpose::Purpose;
 use jaco_agents::engine_fault;
+use jaco_model::data::PathType;
 use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
 use jaco_model::{ErrorCode, Fault};
-use jaco_runtime::{AgentSource, Engine, PathContent, path_content};
+use jaco_runtime::{AgentSource, Engine, PathContent, path_content, path_type};
 use jaco_state::{State, host_of};
 use jaco_wire::agent::CopyAction;
 use std::collections::BTreeSet;
@@ -22,7 +23,7 @@ impl HostDirectory {
         let mut real = engine.real_paths([path.to_owned()].into()).await.map_err(engine_fault)?;
         real.remove(path)
             .map(HostDirectory)
-            .ok_or_else(|| refusal(format!("{path} is no directory")))
+            .ok_or_else(|| refusal(format!("{path} is a socket, a pipe or a device")))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -146,8 +147,15 @@ impl HostDirectory {
 
 /// Returns the content of a host path.
 pub(crate) async fn look_up(engine: &Engine, path: &str) -> Result<PathContent, Fault> {
-    let late = || Fault::new(ErrorCode::DockerError, format!("the lookup of {path} has no answer"));
-    path_content(Some(engine), path).await.ok_or_else(late)
+    path_content(Some(engine), path).await.ok_or_else(|| no_answer(path))
+}
+
+pub(crate) async fn type_of(engine: &Engine, path: &str) -> Result<PathType, Fault> {
+    path_type(Some(engine), path).await.ok_or_else(|| no_answer(path))
+}
+
+fn no_answer(path: &str) -> Fault {
+    Fault::new(ErrorCode::DockerError, format!("the lookup of {path} has no answer"))
 }
 
 async fn read_mount_table(file: &Path) -> Result<String, Fault> {

@@ -25,7 +25,7 @@ const MARK_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time after which an old primary without a fingerprint diverges, so that a standby can be filled.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Returns the fingerprint of the standby that a lossless promotion takes. Without one, the old
+/// Returns the fingerprint of the standby that a promotion without loss takes. Without one, the old
 /// primary diverges.
 ///
 /// It may run while the copies are settled. The log changes no file that counts, and a journal that
@@ -35,7 +35,7 @@ pub(crate) async fn fingerprint_for_promotion(
     operation: &DataOperation,
     copies: &[&VolumeCopy],
 ) -> Option<u64> {
-    if !volumes.state().is_lossless(operation) {
+    if !volumes.state().expects_same_data(operation) {
         return None;
     }
     match fingerprint(volumes, copies).await {

@@ -79,7 +79,7 @@ mod tests {
             };
             let source = if is_volume { "data".to_owned() } else { data.display().to_string() };
             let layout = is_volume.then(|| VolumeLayout::Below(above.path().display().to_string()));
-            let parts = [Found { part, name: source.clone(), source, layout }];
+            let parts = [Found { part, name: source.clone(), source, layout, file: None }];
             let mounted = MountedDirectories::of(&parts).await;
 
             fs::write(data.join("file"), "new").unwrap();

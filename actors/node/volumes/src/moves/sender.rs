@@ -78,7 +78,7 @@ async fn start_agent(
             histories.push(history::mount(&engine, &state, &key.name, layout, &mut mounts).await?);
         }
         let directory = match existing {
-            Some(found) => survey::mount(found, &mut mounts),
+            Some(found) => found.mount(&mut mounts),
             None => leftovers::mount_empty(&engine, &state, &operation, &mut mounts).await?,
         };
         // Both agents name a part as its copy does.

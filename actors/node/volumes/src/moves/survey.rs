@@ -10,17 +10,16 @@ use crate::purpose::Purpose;
 use crate::volumes::{Volumes, cluster_id, id_shift};
 use jaco_model::entity::{CopyKey, GroupKey, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId};
-use jaco_runtime::{AgentSource, Audit, Breach, Engine, Writer};
+use jaco_runtime::{Audit, Breach, Engine, Writer};
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::may_list;
 use jaco_wire::agent::{DirectoryUse, Outcome, Task};
-use std::path::PathBuf;
 
 /// Answers the API.
 pub(super) async fn measure(volumes: Volumes, key: GroupKey) -> Result<Survey, Fault> {
     let found = movable_parts(&volumes, &key).await?;
     let mut mounts = Mounts::default();
-    let directories = Vec::from_iter(found.iter().map(|found| mount(found, &mut mounts)));
+    let directories = Vec::from_iter(found.iter().map(|found| found.mount(&mut mounts)));
     let uses = measured(&volumes, mounts, Task::Measure(directories)).await?;
     let with_size = |(found, used): (Found, DirectoryUse)| MeasuredPart {
         part: found.part,
@@ -60,20 +59,14 @@ pub(super) async fn list(volumes: Volumes, caller: NodeId, id: u64) -> Result<Li
     })
 }
 
-/// Mounts a part so that its agent cannot change it.
-pub(crate) fn mount(found: &Found, mounts: &mut Mounts) -> PathBuf {
-    mounts.readable(match found.layout {
-        Some(_) => AgentSource::Volume(found.source.clone()),
-        None => AgentSource::Path(found.source.clone()),
-    })
-}
-
 /// Returns the parts of a group, unless something on this node stands in the way of their move.
 async fn movable_parts(volumes: &Volumes, key: &GroupKey) -> Result<Vec<Found>, Fault> {
     let me = volumes.member()?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let group = recorded_group(&state, key)?;
+    // A move overwrites the standby, or replaces it by a copy of the moved data.
+    crate::standbys::unclean_end::check(volumes, key).await?;
     prefetch::images_with_volumes(volumes, &state, &group, &me).await?;
     let parts = parts::find(&engine, &state, &group, &me, Purpose::Move).await?;
     for found in &parts {
@@ -88,16 +81,13 @@ async fn movable_parts(volumes: &Volumes, key: &GroupKey) -> Result<Vec<Found>, 
     Ok(parts)
 }
 
-/// Fails for a host path that is a file, or that could not be renamed once it is retired.
+/// Fails for a host path that could not be renamed once it is retired.
 async fn check_directory(
     engine: &Engine,
     state: &State,
     me: &NodeId,
     path: &str,
 ) -> Result<(), Fault> {
-    if tokio::fs::metadata(path).await.is_ok_and(|found| !found.is_dir()) {
-        return Err(single_file(path));
-    }
     let directory = HostDirectory::find(engine, path).await?;
     directory.check_renames(engine, state, &next_copy(state, me, path), Purpose::Move).await
 }
@@ -171,11 +161,6 @@ pub(super) fn breached(breach: Breach) -> Fault {
             Fault::new(ErrorCode::DockerError, format!("cannot watch the data: {reason}"))
         }
     }
-}
-
-fn single_file(path: &str) -> Fault {
-    Fault::new(ErrorCode::ValidationFailed, format!("{path} is a single file, which cannot move"))
-        .with("hint", "put the file into a directory or a volume, and mount that instead")
 }
 
 #[cfg(test)]

@@ -24,6 +24,9 @@ pub struct StandbyStatus {
     pub as_of: Option<WallMs>,
     /// The time since then.
     pub age: Option<Millis>,
+    /// The highest age that this daemon has seen in the last hour.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worst_age: Option<Millis>,
     /// PostgreSQL's log is shipped between points.
     pub follows_log: bool,
     /// The reason why the log of a PostgreSQL in the group is not shipped.
@@ -76,6 +79,7 @@ impl Volumes {
         Some(StandbyStatus {
             as_of,
             age: held.tracker.freshness.age(now()).map(Millis::from).or(by_wall),
+            worst_age: held.worst_age.get(now()).map(Millis::from),
             // The last point keeps the log that it has, also once no further pages arrive.
             follows_log: held.tracker.is_log_shipped && held.log_obstacle.is_none(),
             log_obstacle: held.log_obstacle.clone(),

@@ -4,11 +4,11 @@
 
 use super::calls::{FeedStandby, SourceParts};
 use super::looks::Looks;
-use super::{changed, history, interrupted, wal};
+use super::{changed, history, interrupted, unclean_end, wal};
 use crate::agent::{Agent, Mounts};
 use crate::moves::mounted_directories::MountedDirectories;
 use crate::moves::pipe::{self, Pipe};
-use crate::moves::{prefetch, survey};
+use crate::moves::prefetch;
 use crate::parts::{self, Found, subpath_of};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
@@ -21,14 +21,18 @@ use jaco_wire::agent::{FeedTask, Place, Task};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// The wait for a state that grants a request. The standby's node asks again.
 const PERMISSION_TIMEOUT: Duration = Duration::from_secs(20);
 
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const START_POLL: Duration = Duration::from_millis(250);
+
 /// Answers the standby's node before each stream.
 pub(super) async fn list(volumes: Volumes, caller: NodeId, id: u64) -> Result<SourceParts, Fault> {
     let me = permit(&volumes, &caller, id).await?;
+    until_primary_has_started(&volumes, id).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let group = fed_group(&state, id)?;
@@ -50,6 +54,7 @@ pub(super) async fn send(
 ) -> Result<(), Fault> {
     let id = call.standby;
     let me = permit(volumes, caller, id).await?;
+    until_primary_has_started(volumes, id).await?;
     // Both are dropped after the agent has gone, and its hold has been dropped.
     let mut closing = volumes.is_closing.subscribe();
     let mut turn = volumes.standbys.turns.take(id).await;
@@ -158,6 +163,19 @@ pub(super) async fn permit(volumes: &Volumes, caller: &NodeId, id: u64) -> Resul
     Ok(me)
 }
 
+/// Waits for an ordinary start after a boot, so that the standby's node need not back off.
+async fn until_primary_has_started(volumes: &Volumes, id: u64) -> Result<(), Fault> {
+    let key = fed_group(&volumes.state(), id)?.key;
+    let started = async {
+        while unclean_end::check(volumes, &key).await.is_err() {
+            sleep(START_POLL).await;
+        }
+    };
+    // The check that follows has the reason.
+    let _ = timeout(START_TIMEOUT, started).await;
+    unclean_end::check(volumes, &key).await
+}
+
 fn fed_group(state: &State, id: u64) -> Result<DataGroup, Fault> {
     let (standby, _) = standby_at(state, id).ok_or_else(changed)?;
     let group = state.group(&standby.group).ok_or_else(changed)?;
@@ -214,7 +232,7 @@ async fn task(
             Some(VolumeLayout::Below(above)) => {
                 mounts.writable(AgentSource::Path(above.clone())).join(VolumeLayout::FILES)
             }
-            _ => survey::mount(found, &mut mounts),
+            _ => found.mount(&mut mounts),
         };
         let subpath = subpath_of(state, &group.key, &found.part);
         let work = history.with_extension("work");

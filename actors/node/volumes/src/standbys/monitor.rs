@@ -7,7 +7,7 @@ use crate::volumes::Volumes;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
-use jaco_volumes_core::standby_at;
+use jaco_volumes_core::{primary_lost_since, standby_at};
 use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -47,8 +47,14 @@ async fn report_transitions(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> I
 fn next_report(state: &State, id: u64, held: &Mutex<Held>) -> Option<StandbyReport> {
     let (standby, _) = standby_at(state, id)?;
     let max_age = state.group(&standby.group)?.standby?.max_age;
-    let tracker = &mut lock(held).tracker;
+    let Held { tracker, worst_age, .. } = &mut *lock(held);
     tracker.credit_log(state, standby, now());
+    // A primary that is lost takes no writes, so its standby misses none while it ages.
+    if let Some(age) = tracker.freshness.age(now())
+        && primary_lost_since(state, standby).is_none()
+    {
+        worst_age.sample(age, now());
+    }
     tracker.next_report(standby, max_age.std(), now())
 }
 

@@ -141,6 +141,10 @@ fn omission(used: &DataUse<'_>) -> Option<&'static str> {
         (_, Storage::SingleFile) => {
             Some("it is a single file; mount the directory above it, or mount it read-only")
         }
+        (_, Storage::CommonFile) => Some(
+            "each node may have its own file there; mount the directory above it, or mount it \
+             read-only",
+        ),
         (Declaration::Volume(..), Storage::System) => Some("its device is a part of the system"),
         (Declaration::Anonymous, _) if used.service.has_explicit_start_first() => {
             Some("with start-first, an anonymous volume ends with its container; give it a name")

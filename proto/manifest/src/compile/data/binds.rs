@@ -42,7 +42,7 @@ pub(crate) fn decode(cx: &mut Context, location: &Location, bind: Bind) -> Optio
         propagation,
         recursive,
         selinux,
-        is_directory: false,
+        observed: None,
     };
     Some(MountDraft {
         project_path,

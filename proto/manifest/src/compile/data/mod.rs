@@ -7,7 +7,7 @@ pub(crate) mod capture;
 mod deployed_mounts;
 mod exclude;
 mod file_names;
-pub(crate) mod host_directories;
+pub(crate) mod host_data;
 pub(crate) mod mounts;
 mod path_advice;
 mod path_nodes;

@@ -90,8 +90,11 @@ pub(crate) fn resolve(
     check_own_keys(cx, input, spec, &services.filtered(|name| division.separate.contains(name)));
 
     let standby = keys.standby.as_ref().map(|standby| standby.value.clone());
-    spec.project_data =
-        Some(Box::new(ProjectData { standby, backup, separate: division.separate }));
+    let Division { separate, mut kept_out, .. } = division;
+    if input.cluster.level < level::OBSERVED_BINDS {
+        kept_out.clear();
+    }
+    spec.project_data = Some(Box::new(ProjectData { standby, backup, separate, kept_out }));
     shared_patterns::hand_over(cx, spec, &members);
 }
 
@@ -99,6 +102,8 @@ pub(crate) fn resolve(
 #[derive(Debug, Default)]
 struct Division {
     separate: BTreeSet<ServiceName>,
+    /// As in [`ProjectData::kept_out`].
+    kept_out: BTreeSet<ServiceName>,
     /// Those of `separate` whose backup takes the keys of the project.
     backed_up_alone: BTreeSet<ServiceName>,
     /// The keys of the volumes that become `shared`.
@@ -121,6 +126,7 @@ impl Division {
             let mut drafts = linked.iter().filter_map(|service| services.enabled(&service.name));
             if drafts.any(|draft| draft.options.separate.is_some()) {
                 division.separate.extend(linked.iter().map(|service| service.name.clone()));
+                division.kept_out.extend(linked.iter().map(|service| service.name.clone()));
             } else if let Some(obstacle) =
                 Obstacle::find(&input.cluster, spec, &linked, &new_volumes)
             {

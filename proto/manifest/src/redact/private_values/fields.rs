@@ -22,6 +22,7 @@ pub(super) fn collect(service: &ServiceSpec, deployment: &DeploymentSpec) -> Col
         mode: _,
         placement: _,
         start_limit: _,
+        is_start_limit_fixed: _,
         drain_timeout: _,
         update: _,
         rollback: _,
@@ -142,7 +143,7 @@ fn add_mount(values: &mut Collector, mount: &Mount) {
             propagation: _,
             recursive: _,
             selinux: _,
-            is_directory: _,
+            observed: _,
         } => values.show(source),
         MountKind::Volume { volume: name, subpath, no_copy: _ }
         | MountKind::Image { image: name, subpath } => {

@@ -227,7 +227,7 @@ fn a_path_in_the_container_omits_only_what_is_below_the_mounted_subpath() {
 }
 
 #[test]
-fn a_mounted_file_is_stored_but_is_no_part_that_a_restore_replaces() {
+fn a_mounted_file_is_a_part_but_a_socket_is_none() {
     let site = Site::with_file("x");
     fs::write(site.place("Caddyfile").directory, "rules").unwrap();
     rustix::fs::mknodat(CWD, site.place("socket").directory, FileType::Socket, Mode::RUSR, 0)
@@ -237,9 +237,10 @@ fn a_mounted_file_is_stored_but_is_no_part_that_a_restore_replaces() {
         task.places.extend(["Caddyfile", "socket"].map(|name| site.place(name)));
         task.places[1..].iter_mut().for_each(|place| place.part.kind = PartKind::Directory);
         task.contents.parts = task.places.iter().map(|place| place.part.clone()).collect();
+        let without_socket = task.contents.parts[..2].to_vec();
         let backup = site.run(task).unwrap().0;
         assert_eq!(site.restic(&["dump", &backup.id, "/mounts/db/srv%2FCaddyfile"]), "rules");
-        assert_eq!(backup.contents.parts, [site.place("data").part]);
+        assert_eq!(backup.contents.parts, without_socket);
     }
 }
 

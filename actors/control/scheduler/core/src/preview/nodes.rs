@@ -93,6 +93,7 @@ fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
         data_lease: instance.status.data_lease.map(DataLease::claim),
         listening: Vec::new(),
         has_anonymous_volumes: instance.status.has_anonymous_volumes,
+        mounts: Vec::new(),
         memory_killed_at: None,
         route_ports: None,
     }

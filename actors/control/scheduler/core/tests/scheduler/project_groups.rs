@@ -1,6 +1,7 @@
 //! Tests of a project's group: its members and their node.
 
 mod copies;
+mod inventory;
 mod observed;
 mod refusals;
 
@@ -29,7 +30,12 @@ fn plain(services: &str) -> DeploymentSpec {
 /// Builds a revision with `standby: auto`. A service `apart` has `data: separate`.
 fn project(services: &str) -> DeploymentSpec {
     let standby = Some(standbys::spec("auto"));
-    let keys = ProjectData { standby, backup: None, separate: ["apart".into()].into() };
+    let keys = ProjectData {
+        standby,
+        backup: None,
+        separate: ["apart".into()].into(),
+        kept_out: ["apart".into()].into(),
+    };
     DeploymentSpec { project_data: Some(Box::new(keys)), ..plain(services) }
 }
 

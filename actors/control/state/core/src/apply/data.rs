@@ -45,7 +45,7 @@ mod mounted_volumes;
 mod move_checks;
 mod moved_paths;
 pub(super) mod moves;
-pub(super) mod observed_directories;
+pub(super) mod observed_binds;
 pub(super) mod pinned;
 pub(super) mod project_members;
 mod promotions;

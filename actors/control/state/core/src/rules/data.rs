@@ -8,6 +8,7 @@ pub(crate) mod data_group;
 pub(crate) mod data_lease;
 pub(crate) mod data_operation;
 pub(crate) mod data_users;
+pub(crate) mod inventory;
 pub mod location;
 pub(crate) mod missing_volume;
 pub(crate) mod moves;

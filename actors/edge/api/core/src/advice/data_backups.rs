@@ -8,7 +8,9 @@ use jaco_model::data::DataSource;
 use jaco_model::entity::{Contents, Part, Role};
 use jaco_model::prose::list;
 use jaco_model::spec::DeploymentSpec;
+use jaco_model::{DeploymentName, Fault};
 use jaco_model::{ServiceName, WallMs};
+use jaco_queries::{GapCause, Unprotected, Volatile, unprotected_data, volatile_data};
 use jaco_reports::backup_overdue_at;
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
@@ -50,6 +52,7 @@ pub(super) fn advise(state: &State, now: WallMs) -> Vec<Advice> {
         written_files(state),
     ];
     let mut advice = Vec::from_iter(findings.into_iter().flatten());
+    advice.extend(state.deployments.keys().flat_map(|name| observed_gaps(state, name)));
     if state.is_partial() {
         let message = "This token may not see the data of other deployments than its own.";
         advice.push(Advice::not_checked(DataBackups, message));
@@ -184,6 +187,21 @@ fn beside_data(groups: &[&Group<'_>]) -> Option<Advice> {
         keys(groups)?
     );
     Some(Advice::not_checked(DataBackups, message))
+}
+
+/// Names what the nodes have observed that a standby or backup lacks.
+fn observed_gaps(state: &State, name: &DeploymentName) -> Vec<Advice> {
+    let mut gaps = unprotected_data(state, name);
+    // These two have their own advice.
+    gaps.retain(|gap| !matches!(gap.cause, GapCause::Newer | GapCause::WrittenUpload));
+    let volatile = volatile_data(state, name);
+    let warnings =
+        gaps.iter().map(Unprotected::warning).chain(volatile.iter().map(Volatile::warning));
+    let advise = |warning: Fault| {
+        let remedy = warning.detail("hint").unwrap_or_default();
+        Advice::to_do(DataBackups, format!("In {name}, {}; {remedy}.", warning.message))
+    };
+    warnings.map(advise).collect()
 }
 
 /// Names the project files that containers have changed. No backup includes those changes.

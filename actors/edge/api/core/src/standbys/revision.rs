@@ -134,7 +134,9 @@ fn unhealthy_in_pauses(state: &State, group: &DataGroup) -> Option<Warning> {
         let healthcheck = service.container.healthcheck.as_ref();
         healthcheck.is_some_and(|check| check.test != HealthcheckTest::Disabled)
     })?;
-    let has_live_points = group.wants_sync() && sync::has_only_postgres(state, group);
+    // With `sync`, a lone writer can only be PostgreSQL, whatever its image is called.
+    let is_lone_writer = |name: &jaco_model::ServiceName| !state.has_other_writers(group, name);
+    let has_live_points = group.wants_sync() && group.services.iter().any(is_lone_writer);
     if has_live_points || !matches!(group.capture.for_standby(), Capture::Pause { .. }) {
         return None;
     }

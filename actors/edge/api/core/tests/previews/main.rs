@@ -6,7 +6,7 @@ mod data_changes;
 mod former_homes;
 mod harmful_commits;
 mod histories;
-mod host_directories;
+mod host_data;
 mod images;
 mod kept_data;
 mod outcome;

@@ -1,7 +1,7 @@
 //! A cluster of the real state machine and scheduler, whose nodes converge at once.
 
 use crate::images;
-use jaco_api_core::host_directories::HostDirectories;
+use jaco_api_core::host_data::HostData;
 use jaco_api_core::{
     AdmissionRules, Compiled, Decision, Facts, Inventory, Need, Options, Request, Requester,
     Undecided, compile, decide, rollback,
@@ -72,7 +72,7 @@ impl World {
 
     /// Like [`World::compile`], with these keys in the top-level `x-jaco`.
     pub(crate) fn compile_with(&self, keys: &str, services: &str) -> DeploymentSpec {
-        self.compile_for(keys, services, HostDirectories::default()).spec
+        self.compile_for(keys, services, HostData::default()).spec
     }
 
     /// Like [`World::compile_with`], for nodes with these directories.
@@ -80,7 +80,7 @@ impl World {
         &self,
         keys: &str,
         services: &str,
-        directories: HostDirectories,
+        directories: HostData,
     ) -> Compiled {
         let volumes = "{data: {}, other: {}, common: {x-jaco: {shared: true}}, \
                        each: {x-jaco: {per_replica: true}}}";

@@ -1,5 +1,6 @@
 //! Shows and cancels the backups, restores and moves of data groups.
 
+use super::gaps;
 use super::source::backup_view;
 use super::{command, groups};
 use crate::data::moves;
@@ -13,6 +14,7 @@ use jaco_model::command::{DataChange, Reply};
 use jaco_model::entity::{Backup, DataOperation, DataWork, GroupKey, GroupRecord};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_queries::Protection;
 use jaco_reports::undo_command;
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
@@ -196,6 +198,7 @@ fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> 
                 omitted.extend(omission(&group, service));
             }
         }
+        omitted.extend(gaps::warnings(state, &group, Protection::Backup));
     }
     let paused = state.group(group).and_then(|group| pause_warning(state, &group, backup));
     shrank.into_iter().chain(untidy).chain(omitted).chain(paused).collect()

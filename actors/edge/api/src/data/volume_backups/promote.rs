@@ -7,7 +7,7 @@
 //! | no copy | is lost | a switch to the standby |
 //! | a lost node | is not lost there | a refusal |
 
-use super::{command, groups, switch};
+use super::{command, gaps, groups, switch};
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
 use crate::data::{moves, standbys};
@@ -22,6 +22,7 @@ use jaco_endpoints::{PlanPromotion, Promote};
 use jaco_model::command::{Command, DataChange, NewPromotion};
 use jaco_model::entity::{CopyKey, LostPrimary, NodeStatus, PromoteWork};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_queries::Protection;
 use jaco_reports::{SyncHindrance, sync_hindrance};
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
@@ -171,7 +172,9 @@ impl<'a> Wanted<'a> {
         // The recorded time of a standby is the earlier one, so no job is left out.
         let point = data_as_of.unwrap_or(work.data_as_of);
         let mut warnings = unreplaced_parts(group, &work.copies);
+        warnings.extend(gaps::of_image_volumes(&started, group));
         if work.takes_standby {
+            warnings.extend(gaps::warnings(state, group, Protection::Standby));
             warnings.extend(stale_warning(state, group));
             warnings.extend(out_of_sync_warning(state, group));
         } else {

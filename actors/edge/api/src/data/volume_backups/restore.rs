@@ -1,7 +1,7 @@
 //! Plans and starts a restore: selects the backup and the node, and says what differs.
 
 use super::source::{Source, backup_view};
-use super::{command, groups, switch};
+use super::{command, gaps, groups, switch};
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
 use crate::server::context::{Api, Handle};
@@ -16,6 +16,7 @@ use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, DataChange, NewRestore};
 use jaco_model::entity::{Backup, GroupKey, RestoreOptions};
 use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_queries::Protection;
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
 
@@ -92,6 +93,8 @@ async fn plan(
     let restore = command(DataChange::Restore(new));
     let started = switch::preview(api, &restore, &group)?;
     view.warnings.extend(omissions(&started, &group));
+    view.warnings.extend(gaps::of_image_volumes(&started, &group));
+    view.warnings.extend(gaps::warnings(&state, &group, Protection::Backup));
     view.warnings.extend(switch::excluded_warnings(&started, &group));
     view.warnings.extend(switch::standby_warning(&started, &group));
     Ok((restore, view))

@@ -10,7 +10,7 @@ use crate::server::response::{ApiError, ApiResult};
 use crate::traffic::custom_certificate;
 use futures_util::future::join_all;
 use jaco_api_core::backups::Listing;
-use jaco_api_core::host_directories::{self, HostDirectories};
+use jaco_api_core::host_data::{self, HostData};
 use jaco_api_core::{
     Answers, BackupQuery, Compiled, ConfigQuery, Decision, Facts, FilePair, FoundImage, Home,
     ImageQuery, Inventories, InventoryQuery, InventoryRequest, LayoutQuery, ListPurpose, Need,
@@ -128,7 +128,7 @@ async fn compile(
     cluster: &Cluster,
     facts: &Facts,
     rights: &Rights,
-    directories: HostDirectories,
+    directories: HostData,
     documents: DocumentsRequest,
 ) -> ApiResult<Compiled> {
     let state = facts.state.clone();
@@ -188,14 +188,14 @@ impl<'a> Gatherer<'a> {
         documents: DocumentsRequest,
     ) -> ApiResult<(Facts, Compiled)> {
         let Gatherer { cluster, rights, deployment, .. } = *self;
-        let known = host_directories::deployed(&facts.state, deployment);
+        let known = host_data::deployed(&facts.state, deployment);
         let first = compile(cluster, &facts, rights, known, documents.clone()).await?;
         if first.doubtful_sources.is_empty() {
             return Ok((facts, first));
         }
         let ask_nodes = {
             let (rights, first) = (rights.clone(), first.clone());
-            move |facts: &Facts| host_directories::observed(facts, &rights, &first)
+            move |facts: &Facts| host_data::observed(facts, &rights, &first)
         };
         let (facts, observed) = self.run(facts, ask_nodes).await?;
         let Some(observed) = observed else { return Ok((facts, first)) };

@@ -123,6 +123,7 @@ pub(super) const CASES: &[Case] = &[
     ("StartServices", Deploy, "$", "", ""),
     ("Restart", Deploy, "", "", r#"{"target": "$"}"#),
     ("Restart", Deploy, "", "", r#"{"target": "$-web-0"}"#),
+    ("PlanRestart", Deploy, "", "", r#"{"target": "$"}"#),
     ("PlanDelete", Deploy, "$", "volumes=true", ""),
     ("DeleteDeployment", Deploy, "$", "volumes=true", ""),
     ("CreateSecret", Deploy, "new", "deployment=$", VALUE),

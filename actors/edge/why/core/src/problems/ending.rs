@@ -31,6 +31,9 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
         (ProblemKind::ImageOutdated, Some(deployment)) => {
             images::outcome(state, &deployment.name, subject)
         }
+        (ProblemKind::DataUnprotected, Some(deployment)) => {
+            super::unprotected::outcome(state, deployment)?
+        }
         (ProblemKind::ProtectionLost, Some(deployment)) => {
             lost_host::outcome_of_promise(state, deployment)?
         }

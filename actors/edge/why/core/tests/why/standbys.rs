@@ -6,7 +6,7 @@ use crate::world::World;
 use jaco_model::command::{
     Command, DataChange, DataReport, DataStep, StandbyReport, StandbyStep, SyncReport,
 };
-use jaco_model::entity::{NodeStatus, OutOfSync, PathTraffic, Role};
+use jaco_model::entity::{NodeStatus, OutOfSync, PathTraffic, Role, WritableMount};
 use jaco_model::spec::{Failover, StandbySpec};
 use jaco_model::view::ProblemKind;
 use jaco_model::{WallMs, level};
@@ -261,4 +261,20 @@ fn a_failed_promotion_is_a_warning() {
     world.send(Command::ReportData { node: "n3".into(), report: Box::new(report) });
     let answer = why(&world, "vault");
     assert!(answer.contains("! promotion"), "{answer}");
+}
+
+#[test]
+fn a_mount_that_the_standby_lacks_raises_an_alert_after_a_minute() {
+    let mut state = with_standby(level::NEWEST).state;
+    let id = state.instances_of(&"vault-db-0".into()).next().unwrap().id.clone();
+    let status = &mut Arc::make_mut(state.instances.get_mut(&id).unwrap()).status;
+    status.mounts = vec![WritableMount { target: "/new".to_owned(), source: "0abc".to_owned() }];
+    status.started_at = Some(WallMs(0));
+    let state = Arc::new(state);
+    let summary_at = |seconds: u64| {
+        let mut problems = jaco_why::problems(&state, WallMs(seconds * 1_000)).into_iter();
+        problems.find(|problem| problem.kind == ProblemKind::DataUnprotected).map(|own| own.summary)
+    };
+    assert_eq!(summary_at(59), None);
+    assert_eq!(summary_at(60).unwrap(), "In vault, no standby has /new of db.");
 }

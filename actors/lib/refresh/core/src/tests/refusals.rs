@@ -89,7 +89,7 @@ fn a_change_that_does_not_fit_the_index_reaches_no_disk() {
         (path("new"), Change::Create(Kind::HardLink(path("")))),
         (in_other_part, Change::Create(Kind::HardLink(path("file")))),
         (path(""), Change::Remove),
-        (path(""), Change::Create(Kind::File)),
+        (path(""), Change::Create(Kind::Symlink(b"/etc".as_slice().into()))),
         (path(""), Change::Create(Kind::Directory)),
         (EntryPath::root(2), Change::Create(Kind::Directory)),
         (path("file"), Change::Resize(u64::MAX)),

@@ -101,10 +101,13 @@ impl Login {
     }
 
     fn line_to_add(&self) -> String {
-        let is_sql = matches!(self.kind, SessionKind::Sql { .. });
-        let database = if is_sql { "all" } else { "replication" };
         let user = self.user.replace('"', "\"\"");
-        format!("add the line `local {database} \"{user}\" trust` at the top of pg_hba.conf")
+        // In this file, `all` does not include the connections for replication.
+        format!(
+            "add the lines `local replication \"{user}\" trust` and `local all \"{user}\" trust` at \
+             the top of pg_hba.conf; for an image that writes that file at each start, such as \
+             Bitnami's, mount your own at /bitnami/postgresql/conf/pg_hba.conf or name it in `hba_file`"
+        )
     }
 }
 

@@ -4,7 +4,7 @@ use super::Assignment;
 use super::memory_kills::MemoryKills;
 use crate::{ContainerFacts, plan};
 use jaco_model::WallMs;
-use jaco_model::entity::InstanceStatus;
+use jaco_model::entity::{InstanceStatus, WritableMount};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -44,6 +44,8 @@ pub(crate) struct Container {
     pub(crate) addresses: BTreeMap<String, String>,
     /// The engine's names of the volumes that it mounts.
     pub(crate) volumes: Arc<BTreeSet<String>>,
+    /// Empty until it has been inspected.
+    pub(crate) mounts: Arc<Vec<WritableMount>>,
     /// It refers to a network that was replaced while it was stopped.
     pub(crate) has_stale_network: bool,
 }
@@ -207,6 +209,7 @@ impl TrackedContainer {
             finished_at: if facts.running { None } else { facts.finished_at_ms.map(WallMs) },
             addresses,
             volumes: facts.volumes.clone(),
+            mounts: facts.mounts.clone(),
             has_stale_network,
         });
         self.memory_kills.update(facts);

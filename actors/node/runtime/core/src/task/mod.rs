@@ -208,6 +208,7 @@ impl Task {
             memory_killed_at: self.container.memory_kills().reported_at(),
             route_ports: self.health.route_ports().cloned().map(Box::new),
             has_anonymous_volumes: self.container.has_anonymous_volumes(),
+            mounts: container.map(|container| container.mounts.clone()).unwrap_or_default(),
         }
     }
 

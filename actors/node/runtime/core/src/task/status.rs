@@ -1,9 +1,10 @@
 //! [`Status`]: the facts about an instance that its node keeps current in the replicated state.
 
-use jaco_model::entity::{Instance, InstanceState, RoutePorts};
+use jaco_model::entity::{Instance, InstanceState, RoutePorts, WritableMount};
 use jaco_model::lease::{DataLease, LeaseClaim};
 use jaco_model::{Fault, WallMs};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The part of an instance's status whose changes trigger a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +22,7 @@ pub(crate) struct Status {
     pub(crate) memory_killed_at: Option<WallMs>,
     pub(crate) route_ports: Option<Box<RoutePorts>>,
     pub(crate) has_anonymous_volumes: bool,
+    pub(crate) mounts: Arc<Vec<WritableMount>>,
 }
 
 impl Status {
@@ -41,6 +43,7 @@ impl Status {
             memory_killed_at: status.memory_killed_at,
             route_ports: status.route_ports.clone(),
             has_anonymous_volumes: status.has_anonymous_volumes,
+            mounts: Arc::new(status.mounts.clone()),
         }
     }
 }

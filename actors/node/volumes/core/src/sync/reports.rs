@@ -45,13 +45,16 @@ pub(super) fn hindrance(
     terms: &SyncTerms,
     server: &Server,
     progress: &Progress,
+    failed_entry: Option<&OutOfSync>,
 ) -> Option<OutOfSync> {
     let was_unfit = matches!(terms.reason, Some(OutOfSync::Unfit(_)));
     let reason = match server.obstacle() {
         Some(TapObstacle::NoServer) if !terms.is_serving => return None,
         Some(obstacle) => unfit(obstacle),
         None if progress.is_point_overdue() => overdue_point(),
-        None if was_unfit && server.sound_check().is_some() => OutOfSync::CatchingUp,
+        None if was_unfit && server.sound_check().is_some() => {
+            failed_entry.cloned().unwrap_or(OutOfSync::CatchingUp)
+        }
         None => return None,
     };
     (terms.reason.as_ref() != Some(&reason)).then_some(reason)

@@ -11,6 +11,8 @@ use std::time::Duration;
 const TAP_WITHIN: Duration = Duration::from_secs(5);
 /// The tap gives up sooner, and with a better reason.
 const PROOF_WITHIN: Duration = Duration::from_secs(40);
+/// Taking up a lease needs three entries of the Raft log.
+const LEASE_WITHIN: Duration = Duration::from_secs(10);
 const RELEASE_RETRY: Duration = Duration::from_secs(1);
 /// The releases that fail without a tap before the server is ended.
 const EXEC_FAILURES_MAX: u32 = 3;
@@ -170,6 +172,11 @@ impl Server {
         matches!(self.setting, Setting::Proving { .. })
             && self.proof_age >= PROOF_WITHIN
             && self.proof(number).is_none()
+    }
+
+    /// Returns true once the lease that the record has asked for should have been taken up.
+    pub(super) fn is_lease_late(&self) -> bool {
+        self.proof_age >= LEASE_WITHIN
     }
 
     /// Returns the next attempt to let commits go on, if one is due.

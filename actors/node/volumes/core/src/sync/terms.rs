@@ -17,6 +17,8 @@ pub struct SyncTerms {
     /// The id of the standby's place.
     pub standby: Option<u64>,
     pub record: Option<SyncRecord>,
+    /// A container of the group does not hold the lease that an automatic promotion needs.
+    pub lacks_lease: bool,
     /// The last reason that was reported.
     pub reason: Option<OutOfSync>,
     /// The instances on this node whose commits need not wait.
@@ -53,6 +55,7 @@ impl SyncTerms {
             obstacle,
             standby: standby.place.as_ref().map(|place| place.id),
             record: standby.sync.record.clone(),
+            lacks_lease: state.check_data_lease(&group).is_err(),
             reason: standby.sync.reason.clone(),
             free,
             starting: instances

@@ -12,3 +12,4 @@ mod samples;
 mod source;
 mod standby;
 mod sync;
+mod unclean_end;

@@ -100,6 +100,8 @@ impl Script {
                 self.terms.obstacle = Some(jaco_state::NoSync::Switching);
             }
             "promotion-refused" => self.terms.is_promotion_refused = true,
+            "no-lease" => self.terms.lacks_lease = true,
+            "lease" => self.terms.lacks_lease = false,
             "switch" => self.terms = SyncTerms::default(),
             "old-state" => self.end_record(),
             "late-wanted" => self.apply(&SyncReport::Wanted { standby: 1, server: server() }),
@@ -152,6 +154,7 @@ impl Script {
         let own =
             TapObstacle::OwnSetting { name: "synchronous_standby_names".into(), value: "*".into() };
         ServerCheck {
+            volatility: Vec::new(),
             run: ServerRun { id: u64::from(self.has("tablespace")), ..RUN },
             directory: String::new(),
             written: self.written,
@@ -170,6 +173,10 @@ impl Script {
             let works = !self.has("no-exec");
             match effect {
                 SyncEffect::Report(report) if !self.has("leaderless") => self.apply(&report),
+                SyncEffect::Prove(_) if self.has("crowded") => {
+                    let obstacle = TapObstacle::Failed("too many clients".to_owned());
+                    self.tell(SyncInput::Proved(Err(obstacle)));
+                }
                 SyncEffect::Prove(_) if !self.has("unproved") => {
                     self.has_setting = true;
                     self.tell(SyncInput::Proved(Ok(self.written + 1)));

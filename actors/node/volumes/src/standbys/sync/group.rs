@@ -29,7 +29,7 @@ pub(in crate::standbys) struct GroupSync {
     pub(super) waiting: Mutex<Option<InstanceId>>,
     pub(super) server: Mutex<Option<Server>>,
     pub(super) tap: watch::Sender<Option<Arc<RunningTap>>>,
-    pub(super) check: watch::Sender<Result<Check, TapObstacle>>,
+    pub(in crate::standbys) check: watch::Sender<Result<Check, TapObstacle>>,
     /// The time of the next attempt, if the server has refused the last stream.
     pub(super) refused_until: Mutex<Option<Mono>>,
     pub(super) slot: Mutex<Option<Arc<Slot>>>,
@@ -46,8 +46,8 @@ pub(super) struct RunningTap {
 }
 
 #[derive(Clone)]
-pub(super) struct Check {
-    pub(super) server: ServerCheck,
+pub(in crate::standbys) struct Check {
+    pub(in crate::standbys) server: ServerCheck,
     pub(super) received_at: WallMs,
 }
 

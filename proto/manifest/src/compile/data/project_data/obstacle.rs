@@ -119,9 +119,13 @@ fn fixed_mount<'a>(uses: &[DataUse<'a>]) -> Option<Obstacle<'a>> {
 /// Joining would start the service on an empty directory of the project's node.
 fn directory_apart<'a>(cluster: &ClusterContext<'_>, used: &DataUse<'a>) -> Option<Obstacle<'a>> {
     let Declaration::Bind(source) = used.declaration else { return None };
-    let node = cluster.host_directories.apart.get(source)?;
+    let node = cluster.host_data.apart.get(source)?;
     let service = &used.service.name;
-    let cause = format!("{} of {service} is on {node}, apart from the rest", used.target);
+    let cause = if used.is_part() {
+        format!("{} of {service} is on {node}, apart from the rest", used.target)
+    } else {
+        format!("the data of {service} is on {node}, apart from the rest")
+    };
     let remedy = "bring it to the rest with `jaco move` and apply again";
     Some(Obstacle { service, is_mount: true, cause, remedy })
 }

@@ -100,7 +100,7 @@ pub(crate) fn fingerprint_for(
     state: &State,
     operation: &DataOperation,
 ) -> Option<u64> {
-    if !state.is_lossless(operation) {
+    if !state.expects_same_data(operation) {
         return None;
     }
     let copies = state.standby_copies(state.whole_standby(&operation.group)?);

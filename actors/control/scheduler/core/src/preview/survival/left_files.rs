@@ -21,7 +21,9 @@ pub(super) fn on_lost_nodes(
             written_uploads.iter().any(|copy| copy.name == *name && lost.contains(&copy.node))
         }
         // No node reports writes to its own files, so each writable one counts.
-        (source, Storage::SingleFile) => service.has_local_binds() && !is_in_part(source, groups),
+        (source, Storage::SingleFile | Storage::CommonFile) => {
+            service.has_local_binds() && !is_in_part(source, groups)
+        }
         _ => false,
     };
     let left = declared_data(spec, service).into_iter().filter(is_left);

@@ -7,10 +7,13 @@ use super::{Subject, guards_of, left_files};
 use crate::placement::allocations::Allocations;
 use crate::preview::changes::mark_down;
 use crate::preview::promotions::{self, Promotion};
-use jaco_model::entity::PartKind;
+use jaco_model::entity::{PartKind, Volatility};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, Millis, NodeId, NodeName, ServiceName};
-use jaco_queries::{interrupted_services, is_serving, rescheduling_delay};
+use jaco_queries::{
+    GapCause, Protection, interrupted_services, is_serving, rescheduling_delay, unprotected_data,
+    volatile_data,
+};
 use jaco_state::{DataGroup, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,6 +31,10 @@ pub(super) struct Recovery {
     pub(super) emptied: BTreeSet<ServiceName>,
     /// The written files that stay on the lost nodes, each with its service.
     pub(super) left_files: BTreeSet<String>,
+    /// The other writes that the standbys lack, each with its remedy.
+    pub(super) uncopied: BTreeMap<String, String>,
+    /// True if a server on the lost nodes does not flush its commits.
+    pub(super) risks_commits: bool,
 }
 
 /// The cluster right after a loss.
@@ -174,6 +181,7 @@ impl Loss {
             }
         }
         obstacles::check_services(after, name, &interrupted)?;
+        self.add_uncopied(subject, &mut recovery);
         for service in interrupted {
             wait = wait.max(rescheduling_delay(subject.spec, service));
             recovery.outage = wait.std() + DETECTION_AND_START;
@@ -182,6 +190,34 @@ impl Loss {
             recovery.left_files.extend(left);
         }
         Ok(recovery)
+    }
+
+    /// Adds what the nodes have observed that the standbys of the lost groups lack.
+    fn add_uncopied(&self, subject: &Subject<'_>, recovery: &mut Recovery) {
+        let name = &subject.spec.name;
+        let lost = self.groups(subject);
+        let is_promoted = |service: &ServiceName| {
+            lost.iter().any(|group| group.standby.is_some() && group.services.contains(service))
+        };
+        for volatile in volatile_data(&self.state, name) {
+            if is_promoted(volatile.service) {
+                recovery.risks_commits |= *volatile.kind == Volatility::FsyncOff;
+                recovery.uncopied.insert(volatile.subject(), volatile.remedy());
+            }
+        }
+        for gap in unprotected_data(&self.state, name) {
+            let is_in_left_files = matches!(
+                gap.cause,
+                GapCause::WrittenUpload | GapCause::CommonFile | GapCause::UnexaminedPath
+            );
+            if gap.protection == Protection::Standby
+                && self.nodes.contains(&gap.instance.node)
+                && !is_in_left_files
+            {
+                let remedy = gap.warning().detail("hint").unwrap_or_default().to_owned();
+                recovery.uncopied.insert(gap.subject, remedy);
+            }
+        }
     }
 
     fn promotion_delay(&self, group: &DataGroup) -> Result<Millis, Obstacle> {

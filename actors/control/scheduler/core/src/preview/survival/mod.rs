@@ -128,6 +128,8 @@ impl Findings {
                 self.recovery.outage = self.recovery.outage.max(recovery.outage);
                 self.recovery.emptied.extend(recovery.emptied);
                 self.recovery.left_files.extend(recovery.left_files);
+                self.recovery.uncopied.extend(recovery.uncopied);
+                self.recovery.risks_commits |= recovery.risks_commits;
             }
             Err(obstacle) => {
                 self.needed_nodes.extend(absent.iter().map(ToString::to_string));
@@ -156,6 +158,7 @@ impl Findings {
                 hint: Some(obstacle.remedy),
                 back_in_seconds: None,
                 needed_nodes: self.needed_nodes,
+                risks_commits: false,
             };
         }
         let seconds = self.recovery.outage.as_secs();
@@ -171,6 +174,7 @@ impl Findings {
         if !self.recovery.left_files.is_empty() {
             losses.push(format!("the changes to {}", list(&self.recovery.left_files)));
         }
+        losses.extend(self.recovery.uncopied.keys().cloned());
         if !losses.is_empty() {
             summary += &format!(", but without {}", losses.join(", and "));
         }
@@ -180,6 +184,7 @@ impl Findings {
             hint: limits(state, name, &self.recovery),
             back_in_seconds: Some(seconds),
             needed_nodes: Vec::new(),
+            risks_commits: self.recovery.risks_commits,
         }
     }
 }
@@ -189,10 +194,11 @@ fn limits(state: &State, name: &DeploymentName, recovery: &Recovery) -> Option<S
     let outage_seconds = recovery.outage.as_secs();
     let mut limits = Vec::new();
     if !recovery.left_files.is_empty() {
-        let remedy = "a standby has no single files, so mount the directory above each, or add \
-                      `:ro` if the service only reads it";
+        let remedy = "no standby has these files, so mount the directory above each, or add `:ro` \
+                      if the service only reads it";
         limits.push(remedy.to_owned());
     }
+    limits.extend(BTreeSet::from_iter(recovery.uncopied.values().cloned()));
     if state.entry_settings().is_none() && !state.current(name)?.spec.routes.is_empty() {
         limits.push("visitors need an entry or a load balancer to find another host".to_owned());
     }

@@ -158,6 +158,10 @@ fn check_image(after: &State, name: &DeploymentName, spec: &ServiceSpec) -> Resu
     let Some(record) = after.current(name) else { return Ok(()) };
     let Some(pin) = record.images.get(service).filter(|pin| pin.local) else { return Ok(()) };
     let Some(stored) = after.images.get(&pin.digest) else {
+        // The node of a standby fetches the images of its group from the other engines in advance.
+        if after.standby_spec_of(name, service).is_some() {
+            return Ok(());
+        }
         // An apply stores the image unless each node that could run it has it.
         let mut up = after.nodes.values().filter(|node| after.can_act(&node.id));
         if up.any(|node| node.joined_at <= record.applied_at && spec.placement.admits(node)) {

@@ -7,9 +7,8 @@ use crate::world::{World, moves, shop};
 use jaco_fixtures::apply_request;
 use jaco_model::command::{Command, Rollback};
 use jaco_model::entity::InstanceState;
-use jaco_model::spec::DeploymentSpec;
+use jaco_model::spec::{BindContent, DeploymentSpec};
 use jaco_model::{InstanceId, level};
-use std::collections::BTreeSet;
 
 fn with_image(image: &str) -> DeploymentSpec {
     project(&format!("db image={image}; web volume=uploads"))
@@ -132,9 +131,9 @@ fn forgotten_volumes_stay_where_they_are_if_the_group_has_left_them() {
 fn with_site(is_observed: bool) -> DeploymentSpec {
     let mut spec = project("web bind=/srv/site target=/var/www/example.com");
     if is_observed {
-        let directories = BTreeSet::from(["/srv/site".to_owned()]);
+        let directories = [("/srv/site".to_owned(), BindContent::Data)].into();
         for service in spec.services.values_mut() {
-            assert!(service.container.mounts[0].mark_directory(&directories));
+            assert!(service.container.mounts[0].observe(&directories));
         }
     }
     spec
@@ -169,5 +168,5 @@ fn a_rollback_does_not_take_a_directory_for_a_file_again() {
 #[test]
 fn an_observed_directory_needs_its_level() {
     let needs = jaco_fixtures::apply(with_site(true)).describe().needs;
-    assert_eq!(needs.map(|feature| feature.level), Some(level::OBSERVED_DIRECTORIES));
+    assert_eq!(needs.map(|feature| feature.level), Some(level::OBSERVED_BINDS));
 }

@@ -66,8 +66,11 @@ fn replicas_that_cannot_share_the_node_are_refused() {
 
 #[test]
 fn the_keys_need_their_level_and_a_target() {
-    let needs = jaco_fixtures::apply(project(SITE)).describe().needs;
-    assert_eq!(needs.map(|feature| feature.level), Some(level::PROJECT_DATA));
+    let level_of = |spec| jaco_fixtures::apply(spec).describe().needs.map(|feature| feature.level);
+    let mut spec = project(SITE);
+    assert_eq!(level_of(spec.clone()), Some(level::OBSERVED_BINDS));
+    spec.project_data.as_mut().unwrap().kept_out.clear();
+    assert_eq!(level_of(spec), Some(level::PROJECT_DATA));
     let refusal = World::new(3).apply(backed_up(SITE, "offsite")).unwrap_err();
     assert_eq!(refusal.detail("field"), Some("x-jaco.backup.to"));
 }

@@ -172,6 +172,20 @@ fn an_image_that_only_its_node_has_does_not_survive_it() {
 }
 
 #[test]
+fn the_node_of_a_standby_has_fetched_an_image_that_is_in_no_registry() {
+    let mut cluster = Cluster::protected(AUTO);
+    let state = &mut cluster.world.state;
+    let key = (shop(), state.deployments[&shop()].revision);
+    let record = Arc::make_mut(state.revisions.get_mut(&key).unwrap());
+    record.images.values_mut().for_each(|pin| pin.local = true);
+    let later = record.applied_at.after(Millis(1));
+    for host in ["b", "c"] {
+        cluster.world.change_node(host, |node| node.joined_at = later);
+    }
+    assert!(cluster.verdict().survives, "{:?}", cluster.verdict());
+}
+
+#[test]
 fn a_command_is_judged_by_its_end() {
     let cluster = Cluster::started(AUTO);
     assert!(!cluster.verdict().survives && cluster.settled_verdict().survives);

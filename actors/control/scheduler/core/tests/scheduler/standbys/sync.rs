@@ -21,8 +21,8 @@ impl Cluster {
     }
 
     pub(super) fn enter_sync(&mut self) {
-        self.standby("leases");
         self.want_sync();
+        self.standby("leases");
         self.report_sync(SyncReport::Held { number: self.record().number });
     }
 

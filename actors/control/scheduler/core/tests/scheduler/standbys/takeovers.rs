@@ -48,6 +48,12 @@ fn check(cluster: &mut Cluster, fingerprint: Option<u64>) {
 }
 
 #[test]
+fn the_event_of_a_takeover_gives_no_time_for_the_commits() {
+    let events = format!("{:?}", after_takeover().world.state.events);
+    assert!(events.contains("promoted with every commit; any other files are as of"), "{events}");
+}
+
+#[test]
 fn a_takeover_waits_for_no_lease_but_one_that_follows_soon_waits_a_minute() {
     for (pause_seconds, expected) in [(60, 60), (600, 3)] {
         let mut cluster = after_takeover();
@@ -180,4 +186,44 @@ fn a_standby_reuses_only_an_old_primary_that_has_passed_each_check() {
         cluster.wait(0);
         assert_eq!(cluster.copies().join(", "), format!("{expected}, c.2 removing"));
     }
+}
+
+/// Announces the shutdown of the primary's node, after its last point.
+fn shut_down(cluster: &mut Cluster) {
+    cluster.report_sync(SyncReport::LastPoint { number: cluster.record().number });
+    let host = cluster.primary();
+    let node = cluster.world.node_id(&host);
+    let epoch = cluster.world.state.nodes[&node].liveness_epoch + 1;
+    let evidence = vec![host.as_str().into()];
+    cluster.world.send(Command::SetLiveness { node, up: false, epoch, evidence }).unwrap();
+}
+
+#[test]
+fn a_clean_shutdown_leaves_no_diverged_copy_of_a_site_with_uploads() {
+    let mut cluster = Cluster::in_sync("db volume=data standby=sync; web volume=data");
+    shut_down(&mut cluster);
+    seconds_until_switch(&mut cluster);
+    assert_eq!(cluster.copies()[0], "a.0 retired");
+}
+
+#[test]
+fn a_clean_shutdown_soon_after_a_takeover_does_not_wait() {
+    let mut cluster = after_takeover();
+    cluster.enter_sync();
+    shut_down(&mut cluster);
+    assert_eq!(seconds_until_switch(&mut cluster), 3);
+}
+
+#[test]
+fn a_group_needs_its_lease_only_from_its_next_attempt_to_enter_sync() {
+    let mut cluster = Cluster::in_sync(SYNC);
+    let needs_lease = |cluster: &Cluster| {
+        let state = &cluster.world.state;
+        state.instances.values().any(|instance| state.needs_data_lease(instance))
+    };
+    assert!(needs_lease(&cluster));
+    cluster.withdraw(cluster.record().number);
+    assert!(!needs_lease(&cluster));
+    cluster.enter_sync();
+    assert!(needs_lease(&cluster));
 }

@@ -10,7 +10,7 @@ use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
 use crate::apply::deploy::schedule::not_found;
 use jaco_model::command::{DataReport, Reply};
-use jaco_model::entity::{DataOperation, DataPhase};
+use jaco_model::entity::{DataOperation, DataPhase, Instance};
 use jaco_model::{ErrorCode, Fault, NodeId};
 
 pub(in crate::apply) fn report(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Reply {
@@ -56,6 +56,15 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
         DataReport::Found { copies } => {
             copies.iter().try_for_each(|found| check_sender(node, &found.key.node))?;
             found_copies::record(tx, copies);
+            return Ok(());
+        }
+        DataReport::Volatile { instance, found } => {
+            let instance =
+                tx.state.instances.get(instance).ok_or_else(|| not_found("instance", instance))?;
+            check_sender(node, &instance.node)?;
+            let mut instance = Instance::clone(instance);
+            instance.status.volatility.clone_from(found);
+            tx.state.put(instance);
             return Ok(());
         }
         DataReport::Phase { operation, .. }

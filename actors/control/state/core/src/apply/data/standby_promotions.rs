@@ -16,7 +16,9 @@ use jaco_model::entity::{
     DataOperation, DataPhase, DataWork, GroupKey, NodeStatus, Part, PromoteWork, PromotionCause,
     Role, Standby,
 };
+use jaco_model::prose::list;
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
+use std::collections::BTreeSet;
 
 impl State {
     /// Checks that the standby of a group whose primary is lost can be promoted. Returns its node and
@@ -31,8 +33,29 @@ impl State {
         if self.lost_primary(group).is_none() {
             return Err(primary_is_up(self, group));
         }
-        Ok((set.node.clone(), promotions::checked_work(self, group, &set)?))
+        let work = promotions::checked_work(self, group, &set)?;
+        check_complete(self, group, &work)?;
+        Ok((set.node.clone(), work))
     }
+}
+
+/// Rejects a standby on which a service would start without data that it has had. A user who
+/// accepts that names the copy.
+fn check_complete(state: &State, group: &DataGroup, work: &PromoteWork) -> Result<(), Fault> {
+    let missing = state.missing_from(group, &work.copies);
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let names = missing.iter().map(|data| format!("{} of {}", data.target, data.instance.service));
+    let message =
+        format!("the standby of {} lacks {}", group.key, list(BTreeSet::from_iter(names)));
+    let hint = format!(
+        "bring the lost node back, which has that data; `{} --copy {}` goes on without it",
+        group.promote_command(),
+        work.number
+    );
+    let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "standby");
+    Err(fault.with_name(&group.key).with("hint", hint))
 }
 
 fn no_whole_standby(state: &State, group: &DataGroup) -> Fault {

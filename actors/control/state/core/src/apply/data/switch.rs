@@ -208,7 +208,14 @@ fn retire(tx: &mut Tx<'_>, group: &DataGroup, part: &Part, key: CopyKey, is_left
         return copies::forget(tx, &key.name, &key.node);
     }
     let primary = tx.state.primary_copy(&key.name, &key.node).cloned();
-    let Some(old) = primary.or_else(|| original(tx, group, part, key, is_left)) else { return };
+    let Some(mut old) = primary.or_else(|| original(tx, group, part, key, is_left)) else { return };
+    // The way back is a promotion, which finds only the copies of its own deployment.
+    if tx.state.feature_level() >= level::RENAMED_COPIES
+        && old.group.deployment != group.key.deployment
+    {
+        old.group = group.key.clone();
+        old.part = part.clone();
+    }
     let has_excluded =
         tx.state.feature_level() >= level::UNSAVED_DATA && !group.excluded_from(part).is_empty();
     let unsaved = has_excluded.then_some(Unsaved::Excluded);

@@ -3,7 +3,7 @@
 //! | the old copy is | if |
 //! |---|---|
 //! | `diverged` | the promotion may have lost writes, or the copy has another fingerprint |
-//! | `retired` | the promotion was lossless |
+//! | `retired` | the promotion was lossless, or followed a clean shutdown in sync |
 //! | `filling` | it has the same fingerprint, and its node gets the standby of a group that serves |
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys/takeovers.rs`.
@@ -47,7 +47,7 @@ fn takeover_by(state: &State, operation: &DataOperation) -> Option<Takeover> {
     let fingerprint = operation.as_promotion()?.fingerprint?;
     // A disk that only claims to sync loses the end of the log with the power.
     let has_booted = state.standbys.get(&operation.group)?.boot.is_some();
-    if has_booted || !state.is_lossless(operation) {
+    if has_booted || !state.expects_same_data(operation) {
         return None;
     }
     Some(Takeover { fingerprint, checked_at: None })

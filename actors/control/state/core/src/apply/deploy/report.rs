@@ -89,6 +89,9 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     if tx.state.feature_level() >= level::REPORTED_VOLUMES {
         instance.status.has_anonymous_volumes = report.has_anonymous_volumes;
     }
+    if tx.state.feature_level() >= level::INVENTORY && !report.mounts.is_empty() {
+        instance.status.mounts.clone_from(&report.mounts);
+    }
     if tx.state.may_change_data_leases(node) {
         let stored = instance.status.data_lease;
         instance.status.data_lease = DataLease::after_report(stored, report.data_lease, tx.index);
@@ -129,6 +132,8 @@ fn next_status(
         memory_killed_at: old.memory_killed_at,
         route_ports: None,
         has_anonymous_volumes: false,
+        mounts: old.mounts.clone(),
+        volatility: old.volatility.clone(),
     };
     if old.state != report.state {
         status.record_transition(Transition {

@@ -2,7 +2,7 @@
 
 use super::spec_hash::spec_hash;
 use crate::apply::Tx;
-use crate::apply::data::{anonymous_volumes, former_homes, observed_directories, retired_services};
+use crate::apply::data::{anonymous_volumes, former_homes, observed_binds, retired_services};
 use crate::apply::jobs::{self, runs};
 use crate::apply::traffic::address;
 use crate::{Counter, ServiceKey, State};
@@ -28,7 +28,7 @@ pub(in crate::apply) struct RevisionContent {
 
 /// Stores the next revision and makes it current. The caller must have validated the content.
 pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revision {
-    observed_directories::adopt(tx, &content.spec);
+    observed_binds::adopt(tx, &content.spec);
     let name = content.spec.name.clone();
     let deployment = tx.state.deployments.get(&name).cloned();
     let current = tx.state.current(&name).cloned();

@@ -75,8 +75,8 @@ fn effective(container: &ContainerSpec) -> ContainerSpec {
     effective.image.clear();
     effective.pull_policy = PullPolicy::default();
     for mount in &mut effective.mounts {
-        if let MountKind::Bind { is_directory, .. } = &mut mount.kind {
-            *is_directory = false;
+        if let MountKind::Bind { observed, .. } = &mut mount.kind {
+            *observed = None;
         }
     }
     effective

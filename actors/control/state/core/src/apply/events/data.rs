@@ -34,6 +34,16 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
             let manner = if work.cause == PromotionCause::Auto { " automatically" } else { "" };
             ("promoting", format!("promoting the standby of {group} on {host}{manner}"))
         }
+        (DataPhase::Succeeded, DataWork::Promote(work))
+            if work.sync_record.is_some()
+                && tx.state.feature_level() >= jaco_model::level::QUIET_SYNC =>
+        {
+            let files = format!("any other files are as of {}", work.data_as_of);
+            (
+                "promoted",
+                format!("standby of {group} on {host} promoted with every commit; {files}"),
+            )
+        }
         (DataPhase::Succeeded, DataWork::Promote(work)) if work.takes_standby => (
             "promoted",
             format!("standby of {group} on {host} promoted, as of {}", work.data_as_of),

@@ -10,7 +10,7 @@ use super::data_lease::NoLease;
 use crate::State;
 use jaco_model::entity::{DataPhase, FlapDamping, LostPrimary, NodeStatus, Standby};
 use jaco_model::spec::{Failover, StandbySpec};
-use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use std::fmt;
 
 /// The time after a promotion in which `sync` waits for at least [`StandbySpec::MIN_AFTER`], so that
@@ -80,6 +80,9 @@ impl State {
         }
         let Some(lost) = self.lost_primary(group) else {
             let missing = self.why_no_lease_is_needed(group);
+            if missing == Some(NoLease::NotInSync) {
+                return Some(AutoObstacle::NotInSync);
+            }
             let unleased = missing.or(self.check_data_lease(group).err());
             return unleased
                 .map(AutoObstacle::Unleased)
@@ -121,6 +124,12 @@ impl State {
         if self.open_operation(&group.key).is_some_and(|open| open.phase == DataPhase::Switched) {
             return Some(AutoObstacle::Switching);
         }
+        // The lack of a lease is only a consequence of that.
+        if self.feature_level() >= level::QUIET_SYNC
+            && let Some(obstacle) = self.obstacle_of_sync(group)
+        {
+            return Some(obstacle);
+        }
         if node.status == NodeStatus::Down {
             return self.check_data_lease(group).err().map(AutoObstacle::Unleased);
         }
@@ -141,6 +150,9 @@ impl State {
         }
         if self.is_being_drained(&place.node) {
             return Some(NoLease::StandbyDrained);
+        }
+        if !self.missing_from(group, &place.copies).is_empty() {
+            return Some(NoLease::IncompleteStandby);
         }
         None
     }
@@ -184,6 +196,10 @@ impl State {
         if lost.is_some() && !has_files && self.has_other_writers(group, &record.service) {
             // The host may only be rebooting, which loses no file.
             return StandbySpec::AFTER;
+        }
+        // No load has stalled a host that was shut down in order.
+        if record.has_last_point && self.feature_level() >= level::QUIET_SYNC {
+            return Millis(0);
         }
         let lost_at = lost.map_or(self.cluster_time(), |lost| lost.since);
         if standby.sync.promoted_at.is_some_and(|last| lost_at < last.after(CAUTIOUS_FOR)) {

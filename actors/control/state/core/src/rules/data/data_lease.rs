@@ -6,7 +6,7 @@ use super::data_group::DataGroup;
 use crate::State;
 use crate::rules::deploy::lease::VOTERS_MIN;
 use jaco_model::entity::{Instance, NodeStatus, StandbyPhase};
-use jaco_model::spec::StandbySpec;
+use jaco_model::spec::{Failover, StandbySpec};
 use jaco_model::{NodeId, level};
 
 /// The reason why no automatic promotion could follow the loss of a group's node.
@@ -21,6 +21,10 @@ pub enum NoLease {
     StaleStandby,
     StandbyDown,
     StandbyDrained,
+    /// A container has mounted data that the standby lacks.
+    IncompleteStandby,
+    /// The group has left sync, and acts as `manual` until it enters again.
+    NotInSync,
     /// The group needs the lease, but a container does not hold it.
     NotHeld,
 }
@@ -36,6 +40,8 @@ impl NoLease {
             NoLease::StaleStandby => "its standby is stale",
             NoLease::StandbyDown => "the node of its standby is down",
             NoLease::StandbyDrained => "the node of its standby is drained",
+            NoLease::IncompleteStandby => "its standby lacks some of its data",
+            NoLease::NotInSync => "it is not in sync",
             NoLease::NotHeld => "its node has not promised to stop it when it is cut off",
         }
     }
@@ -91,7 +97,17 @@ impl State {
         if is_stale && reason != Some(NoLease::FewVoters) {
             return Some(NoLease::StaleStandby);
         }
+        if reason.is_none() && self.has_left_sync(group) {
+            return Some(NoLease::NotInSync);
+        }
         reason
+    }
+
+    /// A group that is entering sync has a record already, so it has its lease once it is in sync.
+    fn has_left_sync(&self, group: &DataGroup) -> bool {
+        self.feature_level() >= level::QUIET_SYNC
+            && self.effective_failover(group) == Failover::Manual
+            && self.sync_record(&group.key).is_none()
     }
 
     /// Judges the voters and the standby, but not its age.
@@ -136,6 +152,9 @@ impl State {
         }
         if self.is_being_drained(&place.node) {
             return Some(NoLease::StandbyDrained);
+        }
+        if !self.missing_from(group, &place.copies).is_empty() {
+            return Some(NoLease::IncompleteStandby);
         }
         None
     }

@@ -86,10 +86,19 @@ impl State {
         group: &DataGroup,
     ) -> impl Iterator<Item = &'a VolumeCopy> {
         self.volume_copies.values().map(AsRef::as_ref).filter(|copy: &&VolumeCopy| {
-            copy.group.deployment == group.key.deployment
+            (copy.group.deployment == group.key.deployment || self.is_inherited(copy))
                 && (group.key.is_project() || copy.slot() == group.key.slot)
                 && group.part_of(copy).is_some()
         })
+    }
+
+    /// Returns true for a copy of a volume that a deployment has left when it was deleted. It belongs
+    /// to whichever one mounts that volume now. The same host path may be other data on each node.
+    fn is_inherited(&self, copy: &VolumeCopy) -> bool {
+        self.feature_level() >= jaco_model::level::RENAMED_COPIES
+            && copy.role.is_set_aside()
+            && !copy.is_directory()
+            && !self.deployments.contains_key(&copy.group.deployment)
     }
 
     /// Returns the newest set that `number` names, or else the newest one with such a copy.

@@ -6,7 +6,7 @@ use super::data_group::DataGroup;
 use crate::State;
 use crate::rules::deploy::assessment::{Verdict, assess_instance};
 use jaco_model::entity::{DataOperation, Role, SyncRecord, VolumeCopy};
-use jaco_model::{Millis, NodeId, ReplicaId, WallMs};
+use jaco_model::{Millis, NodeId, ReplicaId, WallMs, level};
 use std::collections::BTreeMap;
 
 /// The time for which an old primary stays after its check.
@@ -25,6 +25,14 @@ impl State {
         let Some(record) = self.record_of_promotion(operation) else { return false };
         let group = self.group(&operation.group);
         group.is_some_and(|group| !self.has_other_writers(&group, &record.service))
+    }
+
+    /// Returns true if the old primary of a promotion should have nothing that its standby lacks, so
+    /// that a fingerprint can settle that. After a clean shutdown this holds for all writers.
+    pub fn expects_same_data(&self, operation: &DataOperation) -> bool {
+        let has_last_point =
+            self.record_of_promotion(operation).is_some_and(|record| record.has_last_point);
+        self.is_lossless(operation) || (has_last_point && self.feature_level() >= level::QUIET_SYNC)
     }
 
     /// Returns the copies that such promotions have retired on a node, in one set for each.

@@ -410,7 +410,7 @@ impl Checks {
 pub(super) fn extended_start_limit(service: &ServiceSpec, least: Millis) -> Millis {
     let default =
         default_start_limit(service.container.healthcheck.as_ref(), service.probe.as_ref());
-    if service.start_limit != default {
+    if service.start_limit != default || service.is_start_limit_fixed {
         return service.start_limit;
     }
     default.max(least)
@@ -423,4 +423,17 @@ fn docker_failure_time(service: &ServiceSpec) -> Duration {
     let interval = check.and_then(|check| check.interval).unwrap_or(DOCKER_INTERVAL);
     let retries = check.and_then(|check| check.retries).unwrap_or(DOCKER_RETRIES).max(1);
     interval.std().saturating_mul(retries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_healthcheck_of_an_image_extends_no_limit_that_the_user_has_set() {
+        let mut service = jaco_fixtures::service("web", &[]);
+        assert_eq!(extended_start_limit(&service, Millis::secs(90)), Millis::secs(90));
+        service.is_start_limit_fixed = true;
+        assert_eq!(extended_start_limit(&service, Millis::secs(90)), Millis::secs(60));
+    }
 }

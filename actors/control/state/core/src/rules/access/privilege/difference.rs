@@ -35,7 +35,7 @@ pub(super) fn of(
         // The key of another service may count for this one, so the deployments are compared.
         follow_image: _,
         // These decide when and how often it runs, which `timing.rs` compares.
-        mode: _, start_limit: _, drain_timeout: _, update: _, rollback: _, restart: _,
+        mode: _, start_limit: _, is_start_limit_fixed: _, drain_timeout: _, update: _, rollback: _, restart: _,
         depends_on: _, on_node_loss: _, singleton: _, partition_grace: _, rebalance: _, job: _,
     } = service;
     let Some(current) = current else { return Some("add") };

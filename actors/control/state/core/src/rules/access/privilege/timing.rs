@@ -14,7 +14,7 @@ pub(super) fn difference(new: &ServiceSpec, old: &ServiceSpec) -> Option<&'stati
         // `difference.rs` compares these.
         name: _, container: _, probe: _, ports: _, labels: _, placement: _, follow_image: _,
         // These only pace the replacement of its containers, which `restart` may ask for.
-        start_limit: _, drain_timeout: _, update: _, rollback: _, rebalance: _,
+        start_limit: _, is_start_limit_fixed: _, drain_timeout: _, update: _, rollback: _, rebalance: _,
     } = new;
     // An entry of `cron` may go. Without its own schedule, the service would run all the time.
     let keeps_schedules = schedules.iter().all(|schedule| old.schedules.contains(schedule))

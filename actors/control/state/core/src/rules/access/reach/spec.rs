@@ -66,6 +66,7 @@ impl Walk<'_> {
             // Probes go to the container's own address.
             probe: _,
             start_limit: _,
+            is_start_limit_fixed: _,
             drain_timeout: _,
             update: _,
             rollback: _,
@@ -158,7 +159,7 @@ impl Walk<'_> {
                 propagation: _,
                 recursive: _,
                 selinux: _,
-                is_directory: _,
+                observed: _,
             } => self.host_path(source, *read_only),
             // It is not pinned: the engine mounts whichever image has the name.
             MountKind::Image { image, subpath: _ } => {

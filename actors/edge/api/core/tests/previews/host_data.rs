@@ -2,10 +2,11 @@
 
 use crate::actions;
 use crate::world::{NODES, World, shop};
-use jaco_api_core::{Compiled, Inventory, Need, Scenario, Undecided, host_directories};
+use jaco_api_core::{Compiled, Inventory, Need, Scenario, Undecided, host_data};
 use jaco_model::access::Rights;
-use jaco_model::data::PathType::{self, Directory, File, Missing};
+use jaco_model::data::PathType::{self, Directory, File, Missing, Special};
 use jaco_model::entity::NodeStatus;
+use jaco_model::spec::BindContent::{self, CommonFile, Data};
 
 const LINE: &str = "standby: manual, backup: {to: offsite}";
 const PATH: &str = "/srv/site";
@@ -30,11 +31,10 @@ fn compile_as(
     services: &str,
     types: [PathType; 3],
 ) -> Compiled {
-    let first =
-        world.compile_for(keys, services, host_directories::deployed(&world.state, &shop()));
+    let first = world.compile_for(keys, services, host_data::deployed(&world.state, &shop()));
     let mut facts = world.facts();
     loop {
-        let need = match host_directories::observed(&facts, rights, &first) {
+        let need = match host_data::observed(&facts, rights, &first) {
             Ok(observed) => return world.compile_for(keys, services, observed.unwrap()),
             Err(Undecided::Needs(need)) => *need,
             Err(Undecided::Refused(fault)) => panic!("{fault}"),
@@ -50,8 +50,8 @@ fn compile_as(
     }
 }
 
-fn is_directory(world: &World, types: [PathType; 3]) -> bool {
-    compile(world, LINE, &site("", ""), types).spec.observed_directories().contains(PATH)
+fn finding(world: &World, keys: &str, types: [PathType; 3]) -> Option<BindContent> {
+    compile(world, keys, &site("", ""), types).spec.observed_binds().get(PATH).copied()
 }
 
 fn warnings(compiled: &Compiled) -> String {
@@ -67,29 +67,44 @@ fn with_web_on(host: &str) -> World {
 }
 
 #[test]
-fn the_nodes_decide_and_a_file_on_any_of_them_wins() {
+fn the_nodes_decide_and_a_file_is_data_only_where_protection_is_asked_for() {
     let mut world = World::running("db: {image: app}");
-    for (types, expected) in [
-        ([Missing, Directory, Missing], true),
-        ([Missing; 3], true),
-        ([File, Missing, Missing], false),
-        ([File, Directory, Missing], false),
+    for (types, with_line, without) in [
+        ([Missing, Directory, Missing], Some(Data), Some(Data)),
+        ([Missing; 3], Some(Data), Some(Data)),
+        ([File, Missing, Missing], Some(Data), None),
+        ([File, Directory, Missing], Some(Data), None),
+        ([File, File, Missing], Some(CommonFile), None),
+        ([Special, Missing, Missing], Some(CommonFile), None),
     ] {
-        assert_eq!(is_directory(&world, types), expected, "{types:?}");
+        assert_eq!(finding(&world, LINE, types), with_line, "{types:?}");
+        assert_eq!(finding(&world, "", types), without, "{types:?}");
     }
     world.set_status("c", NodeStatus::Down);
-    assert!(!is_directory(&world, [Missing; 3]));
+    assert_eq!(finding(&world, LINE, [Missing; 3]), None);
+    assert_eq!(finding(&world, LINE, [File, Missing, Missing]), Some(CommonFile));
 }
 
 #[test]
-fn only_a_file_draws_the_warning_and_only_after_the_nodes_have_answered() {
+fn only_a_common_file_draws_a_warning_and_only_after_the_nodes_have_answered() {
     let world = World::running("db: {image: app}");
     let services = site("", "");
-    let unasked = host_directories::deployed(&world.state, &shop());
+    let unasked = host_data::deployed(&world.state, &shop());
     assert_eq!(warnings(&world.compile_for(LINE, &services, unasked)), "");
     assert_eq!(warnings(&compile(&world, LINE, &services, [Directory; 3])), "");
+    assert_eq!(warnings(&compile(&world, LINE, &services, [File, Missing, Missing])), "");
     let said = warnings(&compile(&world, LINE, &services, [File; 3]));
-    assert!(said.contains("/var/www/example.com of web is a single file"), "{said}");
+    assert!(said.contains("omits /var/www/example.com: each node may have its own"), "{said}");
+}
+
+#[test]
+fn a_common_file_keeps_no_volume_out_of_the_standby() {
+    let mut world = World::running("other: {image: app}");
+    let services = format!("db: {{image: app, volumes: ['data:/data', '{PATH}:/etc/db.conf']}}");
+    world.apply(&compile(&world, LINE, &services, [File; 3]).spec);
+    let group = world.state.project_group(&shop()).unwrap();
+    assert_eq!(Vec::from_iter(group.parts.iter().map(|(part, _)| &part.target)), ["/data"]);
+    assert!(group.standby.is_some());
 }
 
 #[test]
@@ -107,7 +122,7 @@ fn a_directory_beside_the_data_joins_it_without_a_new_container_and_stays() {
     assert!(world.state.is_project_member(&shop(), &"web".into()));
 
     world.set_status("a", NodeStatus::Down);
-    assert!(is_directory(&world, [Directory, File, Missing]));
+    assert_eq!(finding(&world, LINE, [Directory, File, Missing]), Some(Data));
 }
 
 #[test]

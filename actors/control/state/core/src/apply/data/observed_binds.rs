@@ -1,7 +1,7 @@
-//! Tells the earlier revisions of a deployment that a host path is a directory.
+//! Tells the earlier revisions of a deployment that a host path is data.
 //!
-//! A bind whose target has an extension counts as a single file until an apply finds a directory
-//! on the nodes. That changes no container, so the running instances keep their revisions, by which
+//! A bind whose target has an extension counts as no data until an apply has asked the nodes
+//! about it. That changes no container, so the running instances keep their revisions, by which
 //! the state judges where they have data. Without this step it would take them for stateless, and
 //! could start them on an empty directory elsewhere. So could a rollback.
 //!
@@ -12,14 +12,15 @@ use crate::apply::Tx;
 use crate::apply::deploy::revisions::kept_revisions;
 use crate::rules::data::project_group::has_started;
 use jaco_model::entity::RevisionRecord;
-use jaco_model::spec::DeploymentSpec;
+use jaco_model::spec::{BindContent, DeploymentSpec};
 use jaco_model::{DeploymentName, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Marks the directories of `spec` in the stored revisions, and records where they are written.
+/// Marks the data of `spec` in the stored revisions, and records where it is written.
 pub(in crate::apply) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
-    let sources = spec.observed_directories();
+    let mut sources = spec.observed_binds();
+    sources.retain(|_, content| *content == BindContent::Data);
     if sources.is_empty() {
         return;
     }
@@ -31,7 +32,7 @@ pub(in crate::apply) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
         let mut changed = Vec::new();
         for service in marked.services.values_mut() {
             for mount in &mut service.container.mounts {
-                if mount.mark_directory(&sources) {
+                if mount.observe(&sources) {
                     changed.push(service.name.clone());
                 }
             }

@@ -1,0 +1,206 @@
+//! Finds the programs on this node that keep acknowledged writes off their mounts, and reports them.
+//!
+//! | program | sign |
+//! |---|---|
+//! | Redis, Valkey | its process has no append-only file open |
+//! | SQLite | a file that is mounted alone begins with its header |
+//! | PostgreSQL with `sync` | the checks of its tap |
+
+use crate::volumes::Volumes;
+use futures_util::StreamExt;
+use jaco_agents::engine_fault;
+use jaco_kit::Stopwatch;
+use jaco_model::command::DataReport;
+use jaco_model::data::{DataSource, PathType};
+use jaco_model::entity::{GroupKey, Instance, Volatility, WritableMount};
+use jaco_model::{Fault, InstanceId, level};
+use jaco_runtime::{Engine, path_type};
+use jaco_state::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::path::Path;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// A new container is examined after this time, and then ever more rarely, because a program may
+/// start late or create its database at the first request.
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+const INTERVAL_MAX: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+const REDIS_NAMES: [&str; 2] = ["redis-server", "valkey-server"];
+/// Lists the open files of the process `$1`.
+const OPEN_FILES: &str = r#"ls -l "/proc/$1/fd""#;
+
+const SQLITE_HEADER: &[u8] = b"SQLite format 3\0";
+/// The start of a tar archive of one file, with room for the extended headers before its contents.
+const ARCHIVE_START_BYTES: usize = 2_048;
+
+/// The times at which one container is examined.
+struct Schedule {
+    since: Stopwatch,
+    interval: Duration,
+}
+
+/// Runs for the life of the daemon. Without a standby or a backup, only a new state wakes it.
+pub(crate) async fn report(volumes: &Volumes) -> Infallible {
+    let mut schedules: BTreeMap<InstanceId, Schedule> = BTreeMap::new();
+    loop {
+        volumes.until(|state| has_protected_data(volumes, state)).await;
+        let instances = protected_instances(volumes, &volumes.state());
+        schedules.retain(|id, _| instances.iter().any(|(_, instance)| instance.id == *id));
+        for (group, instance) in instances {
+            let first = || Schedule { since: Stopwatch::start(), interval: INTERVAL_MIN };
+            let schedule = schedules.entry(instance.id.clone()).or_insert_with(first);
+            if schedule.since.elapsed() < schedule.interval {
+                continue;
+            }
+            let interval = (schedule.interval * 2).min(INTERVAL_MAX);
+            *schedule = Schedule { since: Stopwatch::start(), interval };
+            // A container that is paused or has no shell keeps its last finding.
+            let Ok(Ok(found)) = timeout(TIMEOUT, examine(volumes, &group, &instance)).await else {
+                continue;
+            };
+            if found != instance.status.volatility
+                && let Err(fault) =
+                    volumes.report(DataReport::Volatile { instance: instance.id, found }).await
+            {
+                tracing::warn!(%group, %fault, "cannot report the writes that no copy has");
+            }
+        }
+        sleep(INTERVAL_MIN).await;
+    }
+}
+
+fn has_protected_data(volumes: &Volumes, state: &State) -> bool {
+    let Some(me) = volumes.cluster.me() else { return false };
+    let is_protected = |instance: &Instance| {
+        let Instance { deployment, service, status, .. } = instance;
+        !status.mounts.is_empty()
+            && (state.standby_spec_of(deployment, service).is_some()
+                || state.backup_spec_of(deployment, service).is_some())
+    };
+    state.feature_level() >= level::INVENTORY
+        && state.instances_on(&me).any(|own| is_protected(own))
+}
+
+fn protected_instances(volumes: &Volumes, state: &State) -> Vec<(GroupKey, Instance)> {
+    let me = volumes.cluster.me();
+    let own = me.iter().flat_map(|me| state.instances_on(me));
+    let with_mounts = own.filter(|instance| !instance.status.mounts.is_empty());
+    let deployments = BTreeSet::from_iter(with_mounts.map(|instance| &instance.deployment));
+    let mut all = Vec::new();
+    for group in deployments.into_iter().flat_map(|name| state.groups_of(name)) {
+        if group.node != me || (group.standby.is_none() && group.backup.is_none()) {
+            continue;
+        }
+        for instance in state.group_instances(&group) {
+            let is_running =
+                instance.status.state.is_ready() && Some(&instance.node) == me.as_ref();
+            if is_running && instance.run.is_none() && !instance.status.mounts.is_empty() {
+                all.push((group.key.clone(), instance.clone()));
+            }
+        }
+    }
+    all
+}
+
+async fn examine(
+    volumes: &Volumes,
+    group: &GroupKey,
+    instance: &Instance,
+) -> Result<Vec<Volatility>, Fault> {
+    let engine = volumes.engine().await?;
+    let mut found = Vec::new();
+    if lacks_append_only_file(volumes, &engine, instance).await? {
+        found.push(Volatility::NoAppendOnlyFile);
+    }
+    for mount in &instance.status.mounts {
+        if is_lone_sqlite_file(&engine, instance, mount).await? {
+            found.push(Volatility::SqliteJournal(mount.target.clone()));
+        }
+    }
+    if let Some(of_server) = volumes.standbys.volatility_of_server(group)
+        && !engine.postgres_processes(&instance.id).await.map_err(engine_fault)?.is_empty()
+    {
+        found.extend(of_server);
+    }
+    Ok(found)
+}
+
+async fn lacks_append_only_file(
+    volumes: &Volumes,
+    engine: &Engine,
+    instance: &Instance,
+) -> Result<bool, Fault> {
+    let Some(container) = &instance.status.container_id else { return Ok(false) };
+    let processes = engine.processes_named(container, &REDIS_NAMES).await.map_err(engine_fault)?;
+    let Some(server) = processes.first() else { return Ok(false) };
+    let state = volumes.state();
+    let command = state.spec_of(instance).and_then(|spec| spec.container.command.as_deref());
+    if is_only_cache(command.unwrap_or_default()) {
+        return Ok(false);
+    }
+    // Only its own user may read the descriptors of a process.
+    let command = ["sh", "-c", OPEN_FILES, "sh", &server.pid.to_string()].map(str::to_owned);
+    let mut output =
+        volumes.driver()?.run_for_output(instance, &command, Some(&server.owner)).await?;
+    let mut listing = Vec::new();
+    while let Some(bytes) = output.next().await? {
+        listing.extend_from_slice(&bytes);
+    }
+    Ok(!String::from_utf8_lossy(&listing).contains(".aof"))
+}
+
+/// Returns true if the command turns the snapshots off too, so that its user expects to keep nothing.
+fn is_only_cache(command: &[String]) -> bool {
+    let in_words = command.windows(2).any(|pair| pair[0] == "--save" && pair[1].is_empty());
+    let in_script =
+        |script: &String| script.contains("--save ''") || script.contains(r#"--save """#);
+    in_words || command.iter().any(in_script)
+}
+
+async fn is_lone_sqlite_file(
+    engine: &Engine,
+    instance: &Instance,
+    mount: &WritableMount,
+) -> Result<bool, Fault> {
+    let is_above = |other: &WritableMount| {
+        other.target != mount.target && Path::new(&mount.target).starts_with(&other.target)
+    };
+    // In another mount, the journal is copied with that one.
+    if !DataSource::parse(&mount.source).is_directory()
+        || instance.status.mounts.iter().any(is_above)
+        || path_type(Some(engine), &mount.source).await != Some(PathType::File)
+    {
+        return Ok(false);
+    }
+    // The daemon may lack the right to read the file, but the engine has it.
+    let container = instance.id.to_string();
+    let mut archive = pin!(engine.download(&container, &mount.target));
+    let mut start = Vec::new();
+    while start.len() < ARCHIVE_START_BYTES
+        && let Some(bytes) = archive.next().await
+    {
+        start.extend_from_slice(&bytes.map_err(engine_fault)?);
+    }
+    let mut blocks = start.chunks(512).take(ARCHIVE_START_BYTES / 512);
+    Ok(blocks.any(|block| block.starts_with(SQLITE_HEADER)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_empty_save_declares_a_cache() {
+        let is_cache = |words: &[&str]| {
+            is_only_cache(&Vec::from_iter(words.iter().map(|word| (*word).to_owned())))
+        };
+        assert!(is_cache(&["redis-server", "--save", ""]));
+        assert!(is_cache(&["sh", "-c", "redis-server --save '' --port 1"]));
+        assert!(!is_cache(&["redis-server", "--save", "60", "1"]));
+        assert!(!is_cache(&[]));
+    }
+}
