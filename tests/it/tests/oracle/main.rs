@@ -1,0 +1,179 @@
+//! Generated projects keep each mount through a restore and the loss of their host, or JACO has named
+//! that mount beforehand.
+//!
+//! The oracle knows nothing of JACO's model. It writes a marker into each mount that the engine lists
+//! as writable, and looks for it afterwards. `PROJECTS` and `SEED` vary the test.
+
+#![expect(clippy::print_stdout, reason = "the test shows how many mounts it has checked")]
+
+mod markers;
+mod projects;
+
+use std::env;
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::{Cluster, Node, Random, Run, now, with_cluster};
+use jaco_lab::until;
+use markers::Mount;
+use projects::Project;
+use serde_json::json;
+
+/// The node with the files of the projects, which is lost; that of their standbys; and the client's.
+const HOME: usize = 0;
+const HEIR: usize = 1;
+const CLIENT: usize = 2;
+
+/// The projects that share a cluster, and so the loss of one host.
+const BATCH: u64 = 5;
+const PROJECTS_IN_CI: u64 = 3;
+
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The counts of a test, and the mounts that were lost without a word.
+#[derive(Default)]
+struct Tally {
+    n_back: usize,
+    n_named: usize,
+    silent_losses: Vec<String>,
+}
+
+#[test]
+fn each_marker_is_back_or_its_mount_was_named() -> Result<()> {
+    let number = |name, default| env::var(name).map_or(Ok(default), |text| text.parse::<u64>());
+    let first = number("SEED", 0)?;
+    let end = first + number("PROJECTS", PROJECTS_IN_CI)?;
+    let mut tally = Tally::default();
+    for start in (first..end).step_by(usize::try_from(BATCH)?) {
+        let seeds = start..end.min(start + BATCH);
+        with_cluster("oracle", 3, 3, |c| try_projects(c, seeds.clone(), &mut tally))
+            .with_context(|| format!("the seeds {seeds:?}"))?;
+        println!(
+            "until seed {}: {} markers back, {} named",
+            seeds.end, tally.n_back, tally.n_named
+        );
+    }
+    ensure!(tally.silent_losses.is_empty(), "{}", tally.silent_losses.join("\n"));
+    ensure!(tally.n_back > tally.n_named, "JACO names more mounts than it protects");
+    Ok(())
+}
+
+fn try_projects(c: &mut Cluster, seeds: std::ops::Range<u64>, tally: &mut Tally) -> Result<()> {
+    projects::import_images(c)?;
+    let client = c.node(CLIENT);
+    fs::create_dir_all(client.host().path("/srv/backups"))?;
+    client.ok(&[
+        "volume",
+        "target",
+        "add",
+        "offsite",
+        &format!("dir://{}/srv/backups", client.name()),
+    ])?;
+    client.ok(&["node", "cordon", client.name()])?;
+    client.ok(&["node", "cordon", c.node(HEIR).name()])?;
+    let mut projects = Vec::new();
+    for seed in seeds {
+        projects.push(Project::deploy(c, seed, &mut Random::new(seed))?);
+    }
+    client.ok(&["node", "uncordon", c.node(HEIR).name()])?;
+
+    for project in &projects {
+        try_restore(c, project, tally).with_context(|| project.describe())?;
+    }
+    let mut marked = Vec::new();
+    for project in &projects {
+        marked.push(markers::write(c.node(HOME), &project.name, "promoted")?);
+    }
+    let mut forecasts = Vec::new();
+    for project in &projects {
+        forecasts
+            .push(await_forecast(c.node(CLIENT), project).with_context(|| project.describe())?);
+    }
+    c.lose(HOME)?;
+    c.await_down(HOME, CLIENT)?;
+    for ((project, mounts), said) in projects.iter().zip(marked).zip(forecasts) {
+        let promoted = c.node(CLIENT).jaco(&["--yes", "promote", &format!("{}/", project.name)])?;
+        let said = said + &output(&promoted);
+        judge(c.node(HEIR), project, &mounts, "promoted", &said, tally)?;
+    }
+    Ok(())
+}
+
+fn try_restore(c: &Cluster, project: &Project, tally: &mut Tally) -> Result<()> {
+    let (home, client) = (c.node(HOME), c.node(CLIENT));
+    let mounts = markers::write(home, &project.name, "saved")?;
+    let all = format!("{}/", project.name);
+    let mut said = output(&client.jaco(&["volume", "backup", &all])?);
+    markers::write(home, &project.name, "damaged")?;
+    let restored = client.jaco(&["--yes", "volume", "restore", &all])?;
+    said += &output(&restored);
+    if restored.exits(0).is_err() {
+        // A project without data has no backup, and one that claims none has misled nobody.
+        tally.n_named += mounts.len();
+        println!("{}: no restore: {said}", project.name);
+        return Ok(());
+    }
+    said += &statements(client, project)?;
+    judge(home, project, &mounts, "saved", &said, tally)
+}
+
+/// Waits until each standby of the project is newer than the markers, and returns what JACO says then.
+fn await_forecast(client: &Node, project: &Project) -> Result<String> {
+    let marked_at = now();
+    let status = || client.ok(&["status", &project.name]);
+    until("a standby with the markers", TIMEOUT, || {
+        let since_marked = now().duration_since(marked_at)?.as_millis();
+        let standbys =
+            status()?["deployments"][0]["standbys"].as_array().cloned().unwrap_or_default();
+        let is_newer = |standby: &serde_json::Value| {
+            standby["age_ms"].as_u64().is_some_and(|age| u128::from(age) < since_marked)
+        };
+        Ok(standbys.iter().all(is_newer).then_some(()))
+    })
+    .with_context(|| format!("{:#}", status().unwrap_or(json!(null))))?;
+    statements(client, project)
+}
+
+/// Returns the lines of `status` and `doctor` about a project. The warnings of an apply do not count,
+/// because whoever relies on a standby may never have seen them.
+fn statements(client: &Node, project: &Project) -> Result<String> {
+    let status = output(&client.jaco(&["status", &project.name])?);
+    let doctor = output(&client.jaco(&["doctor"])?);
+    let own = doctor.lines().filter(|line| line.contains(&project.name));
+    Ok(Vec::from_iter(status.lines().chain(own)).join("\n") + "\n")
+}
+
+fn output(run: &Run) -> String {
+    format!("{}{}", run.stdout, run.stderr)
+}
+
+/// Looks for the markers on `node`, and counts each mount.
+fn judge(
+    node: &Node,
+    project: &Project,
+    mounts: &[Mount],
+    marker: &str,
+    said: &str,
+    tally: &mut Tally,
+) -> Result<()> {
+    for mount in mounts {
+        let Mount { service, target, .. } = mount;
+        let is_named =
+            ["of", "in"].iter().any(|word| said.contains(&format!("{target} {word} {service}")));
+        // A service with data that JACO has named may wait for its host for ever.
+        let patience = if is_named { Duration::ZERO } else { TIMEOUT };
+        let found = markers::read(node, &project.name, mount, patience);
+        if found.as_deref().is_ok_and(|found| found == marker) {
+            tally.n_back += 1;
+        } else if is_named {
+            tally.n_named += 1;
+        } else {
+            let loss = format!("{target} of {service} has {found:?} instead of {marker:?}");
+            tally
+                .silent_losses
+                .push(format!("{loss}\n{}\nJACO has said:\n{said}", project.describe()));
+        }
+    }
+    Ok(())
+}
