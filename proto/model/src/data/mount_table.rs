@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, PartialEq, Eq)]
 pub struct MountTable {
     mounts: BTreeMap<PathBuf, Content>,
+    /// The files of the host that it only reads, which `mounts` leaves out.
+    read_files: BTreeMap<PathBuf, Place>,
     /// The replica that its anonymous volumes are named after, if they are worth keeping.
     anonymous_owner: Option<ReplicaId>,
     pub(super) pgdata: Option<PathBuf>,
@@ -60,6 +62,7 @@ impl MountTable {
         let pgdata = service.container.environment.get("PGDATA").or(image.pgdata.as_ref());
         let mut table = MountTable {
             mounts: BTreeMap::new(),
+            read_files: BTreeMap::new(),
             anonymous_owner: anonymous_owner(spec, service, &slot),
             pgdata: pgdata.map(PathBuf::from),
         };
@@ -83,7 +86,14 @@ impl MountTable {
         let is_data = matches!(content, Content::Data(_));
         if is_data || !is_file_target(target) || self.mounts.contains_key(Path::new(target)) {
             self.mounts.insert(target.into(), content);
+        } else if let Content::Borrowed(place) = content {
+            self.read_files.insert(target.into(), place);
         }
+    }
+
+    /// Returns true if the container has the file at `place` as a read-only mount at `target`.
+    pub(super) fn reads_file(&self, target: &Path, place: &Place) -> bool {
+        self.read_files.get(target) == Some(place)
     }
 
     fn anonymous(&self, target: &str) -> Content {

@@ -82,6 +82,9 @@ impl DataMount<'_> {
     }
 
     fn changes_in(&self, name: &ServiceName, next: &MountTable) -> Vec<PathChange> {
+        if next.reads_file(self.target, self.place) {
+            return Vec::new();
+        }
         let is_lost = |path: &Path| self.has(path) && next.locate(path) != self.table.locate(path);
         let by_mounts = |path: &Path| self.change(path, PathCause::Mounts(name.clone()));
         if is_lost(self.target) {
