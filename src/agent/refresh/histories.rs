@@ -62,7 +62,7 @@ impl HistoryFiles for Histories {
         for HistoryFile { part, root, .. } in &self.0 {
             // Editors and git replace a file when they change it, which makes it no other data. So
             // a single file has the identity of its directory.
-            let root = root.parent().filter(|_| root.is_file()).unwrap_or(root);
+            let root = if root.is_file() { root.parent().unwrap_or(root) } else { root };
             let stat = statx(CWD, root, AtFlags::empty(), StatxFlags::INO | StatxFlags::BTIME)
                 .map_err(|error| failed("examine", part, &error.into()))?;
             let seconds = stat.stx_btime.tv_sec.cast_unsigned();

@@ -25,7 +25,10 @@ function lostTime(standbys, risksCommits) {
   if (standbys.length === 0) return "";
   const lagging = standbys.filter(({ sync }) => !sync?.in_sync || sync.has_other_files);
   if (lagging.length === 0) return risksCommits ? "" : ", loses no commit";
-  const ages = lagging.flatMap(({ age_ms, worst_age_ms }) => [age_ms ?? Infinity, worst_age_ms ?? 0]);
+  const ages = lagging.flatMap(({ age_ms, worst_age_ms }) => [
+    age_ms ?? Infinity,
+    worst_age_ms ?? 0,
+  ]);
   const oldest = Math.max(...ages);
   if (oldest === Infinity) return ", with data of unknown age";
   const time = `about ${Math.max(1, Math.ceil(oldest / 1000))}s`;

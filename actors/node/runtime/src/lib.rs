@@ -51,6 +51,7 @@ mod processes;
 mod prune_guard;
 mod published_ports;
 mod purge;
+mod replaced_mounts;
 mod run_log;
 mod runs;
 mod saved_logs;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | Redis, Valkey | its process has no append-only file open |
 //! | SQLite | a file that is mounted alone begins with its header |
+//! | any | its mount table has another inode than the host path of a bind |
 //! | PostgreSQL with `sync` | the checks of its tap |
 
 use crate::volumes::Volumes;
@@ -13,7 +14,7 @@ use jaco_kit::Stopwatch;
 use jaco_model::command::DataReport;
 use jaco_model::data::{DataSource, PathType};
 use jaco_model::entity::{GroupKey, Instance, Volatility, WritableMount};
-use jaco_model::{Fault, InstanceId, level};
+use jaco_model::{Fault, level};
 use jaco_runtime::{Engine, path_type};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,8 +31,14 @@ const INTERVAL_MAX: Duration = Duration::from_secs(300);
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 const REDIS_NAMES: [&str; 2] = ["redis-server", "valkey-server"];
-/// Lists the open files of the process `$1`.
-const OPEN_FILES: &str = r#"ls -l "/proc/$1/fd""#;
+/// Prints the append-only files that the process `$1` has open. Redis keeps them in its working
+/// directory, from version 7 one level down. A small image may have no program but its shell.
+const OPEN_APPEND_ONLY_FILES: &str = r#"
+    for file in /proc/"$1"/cwd/*.aof /proc/"$1"/cwd/*/*.aof; do
+        for open in /proc/"$1"/fd/*; do
+            if [ "$file" -ef "$open" ]; then echo "$file"; fi
+        done
+    done"#;
 
 const SQLITE_HEADER: &[u8] = b"SQLite format 3\0";
 /// The start of a tar archive of one file, with room for the extended headers before its contents.
@@ -45,14 +52,16 @@ struct Schedule {
 
 /// Runs for the life of the daemon. Without a standby or a backup, only a new state wakes it.
 pub(crate) async fn report(volumes: &Volumes) -> Infallible {
-    let mut schedules: BTreeMap<InstanceId, Schedule> = BTreeMap::new();
+    // A restart in place may end a finding, so each start has its own schedule.
+    let start_of = |instance: &Instance| (instance.id.clone(), instance.status.started_at);
+    let mut schedules = BTreeMap::new();
     loop {
         volumes.until(|state| has_protected_data(volumes, state)).await;
         let instances = protected_instances(volumes, &volumes.state());
-        schedules.retain(|id, _| instances.iter().any(|(_, instance)| instance.id == *id));
+        schedules.retain(|start, _| instances.iter().any(|(_, known)| start_of(known) == *start));
         for (group, instance) in instances {
             let first = || Schedule { since: Stopwatch::start(), interval: INTERVAL_MIN };
-            let schedule = schedules.entry(instance.id.clone()).or_insert_with(first);
+            let schedule = schedules.entry(start_of(&instance)).or_insert_with(first);
             if schedule.since.elapsed() < schedule.interval {
                 continue;
             }
@@ -121,12 +130,23 @@ async fn examine(
             found.push(Volatility::SqliteJournal(mount.target.clone()));
         }
     }
+    let replaced = replaced_paths(&engine, instance).await?;
+    found.extend(replaced.into_iter().map(|mount| Volatility::ReplacedPath(mount.target.clone())));
     if let Some(of_server) = volumes.standbys.volatility_of_server(group)
         && !engine.postgres_processes(&instance.id).await.map_err(engine_fault)?.is_empty()
     {
         found.extend(of_server);
     }
     Ok(found)
+}
+
+/// Returns the binds of an instance whose host path has been replaced since its start.
+pub(crate) async fn replaced_paths<'a>(
+    engine: &Engine,
+    instance: &'a Instance,
+) -> Result<Vec<&'a WritableMount>, Fault> {
+    let Some(container) = &instance.status.container_id else { return Ok(Vec::new()) };
+    engine.replaced_mounts(container, &instance.status.mounts).await.map_err(engine_fault)
 }
 
 async fn lacks_append_only_file(
@@ -143,14 +163,15 @@ async fn lacks_append_only_file(
         return Ok(false);
     }
     // Only its own user may read the descriptors of a process.
-    let command = ["sh", "-c", OPEN_FILES, "sh", &server.pid.to_string()].map(str::to_owned);
+    let command =
+        ["sh", "-c", OPEN_APPEND_ONLY_FILES, "sh", &server.pid.to_string()].map(str::to_owned);
     let mut output =
         volumes.driver()?.run_for_output(instance, &command, Some(&server.owner)).await?;
     let mut listing = Vec::new();
     while let Some(bytes) = output.next().await? {
         listing.extend_from_slice(&bytes);
     }
-    Ok(!String::from_utf8_lossy(&listing).contains(".aof"))
+    Ok(listing.is_empty())
 }
 
 /// Returns true if the command turns the snapshots off too, so that its user expects to keep nothing.

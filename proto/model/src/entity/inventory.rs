@@ -1,5 +1,5 @@
-//! What a node observes about the data of a container: its writable mounts, and the ways in which
-//! its programs keep writes off them.
+//! The observations of a node about the data of a container: its writable mounts, and the ways in
+//! which its programs keep writes off them.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,9 @@ pub enum Volatility {
     /// A SQLite database is mounted as a single file at this path. Its journal or WAL is beside it,
     /// in the container's own layer.
     SqliteJournal(String),
+    /// The host path that is mounted at this path has been replaced, as editors and `mv` do it. The
+    /// container writes to the old file or directory, and copies read the new one.
+    ReplacedPath(String),
     /// PostgreSQL does not flush its writes, so a power cut can corrupt it.
     FsyncOff,
     /// PostgreSQL empties these tables at each recovery, and so at a promotion.

@@ -186,8 +186,10 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             if volume.former_standby {
                 return Some("former standby, may be newer".to_owned());
             }
-            let location = volume.location.as_ref().filter(|_| volume.role == CopyRole::Primary)?;
-            Some(format!("in Docker: {location}"))
+            if volume.role != CopyRole::Primary {
+                return None;
+            }
+            Some(format!("in Docker: {}", volume.location.as_ref()?))
         })
         .spare(spare)
         .whole("VOLUME");

@@ -293,6 +293,17 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoProtectionLost",alertstate="firing",severity="warning",code="protection_lost",subject="shop",deployment="shop"}', value: 1}
+  - name: JacoDataUnprotected
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="data_unprotected",subject="shop",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="data_unprotected",subject="shop",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoDataUnprotected",alertstate="firing",severity="warning",code="data_unprotected",subject="shop",deployment="shop"}', value: 1}
   - name: JacoDataDiverged
     interval: 1m
     input_series:

@@ -28,7 +28,7 @@ fn follow_the_recipe(c: &mut Cluster, server: Server) -> Result<()> {
     let without_log = shop.back_up(c)?;
 
     let is_warned_of = |c: &Cluster| -> Result<bool> {
-        Ok(c.node(0).jaco(&["doctor"])?.stdout.contains("has only in memory"))
+        Ok(c.node(0).jaco(&["doctor"])?.stdout.contains("since its last snapshot"))
     };
     wait_for("the advice to turn on the log", || is_warned_of(c))?;
 

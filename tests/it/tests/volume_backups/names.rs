@@ -3,6 +3,8 @@
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 
+use std::path::Path;
+
 use anyhow::{Result, ensure};
 use jaco_it::{Runbook, with_cluster};
 use jaco_lab::until;
@@ -73,13 +75,37 @@ fn a_renamed_image_a_directory_with_a_dot_and_single_files_keep_their_data() -> 
         shop.run("jaco volume restore shop/ --overwrite --yes")?;
         has_markers(&mut shop, "saved")?;
 
+        a_replaced_file_is_named_and_not_moved(&mut shop, &hidden.join("Toolfile"))?;
+
         mark(&mut shop, "promoted")?;
         until("a promotion", TIMEOUT, || Ok(shop.run("jaco promote shop/db --yes").ok()))?;
         for (service, _) in MARKERS {
             shop.cluster.node(1).container("shop", service)?;
         }
-        has_markers(&mut shop, "promoted")
+        has_markers(&mut shop, "promoted")?;
+        let said = shop.run("jaco down --yes 2>&1")?;
+        ensure!(said.contains("the data of /srv/hidden/site is on node-2 now"), "{said}");
+        Ok(())
     })
+}
+
+/// Replaces a file as `sed -i` does. The container keeps the old one until its restart.
+fn a_replaced_file_is_named_and_not_moved(shop: &mut Shop<'_>, file: &Path) -> Result<()> {
+    let draft = file.with_extension("new");
+    fs::write(&draft, "edited")?;
+    fs::rename(draft, file)?;
+    let await_advice = |shop: &mut Shop<'_>, is_wanted| {
+        until("the advice about the replaced file to change", TIMEOUT, || {
+            let advice = shop.run("jaco doctor 2>&1 || true")?;
+            let is_named = advice.contains("/Toolfile of tool, because it has been replaced");
+            Ok((is_named == is_wanted).then_some(()))
+        })
+    };
+    await_advice(shop, true)?;
+    let refusal = shop.run("! jaco move shop/ --to node-2 --yes 2>&1")?;
+    ensure!(refusal.contains("tool still writes to the old one"), "{refusal}");
+    shop.run("jaco restart tool")?;
+    await_advice(shop, false)
 }
 
 fn mark(shop: &mut Shop<'_>, value: &str) -> Result<()> {

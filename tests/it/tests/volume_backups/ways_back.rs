@@ -56,8 +56,8 @@ fn the_after_hook_follows_a_backup_whose_host_is_lost() -> Result<()> {
     with_cluster("lost-hook", 3, 3, |c| {
         let others = [0, 1].map(|node| c.node(node).name().to_owned());
         let mut shop = open_shop(c)?;
-        let hooks = "    x-jaco: {backup: {before: [sh, -c, 'touch maintenance; sleep 600'], \
-                     after: [rm, -f, maintenance]}}\nvolumes:";
+        let hooks = "    x-jaco: {backup: {before: [sh, -c, 'echo on > maintenance; sleep 600'], \
+                     after: [sh, -c, 'echo off > maintenance']}}\nvolumes:";
         let project = PROJECT
             .replace("{backup:", "{standby: manual, backup:")
             .replace("\nvolumes:", &format!("\n{hooks}"));
@@ -76,6 +76,8 @@ fn the_after_hook_follows_a_backup_whose_host_is_lost() -> Result<()> {
         shop.cluster.lose(PRIMARY)?;
         shop.cluster.await_down(PRIMARY, 0)?;
         shop.run("jaco promote shop/ --yes")?;
-        until("the end of the maintenance", TIMEOUT, || Ok((!flag.try_exists()?).then_some(())))
+        until("the end of the maintenance", TIMEOUT, || {
+            Ok((fs::read_to_string(&flag)? == "off\n").then_some(()))
+        })
     })
 }

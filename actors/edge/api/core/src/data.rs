@@ -9,9 +9,10 @@
 //! | `moved_paths` | refuses to lead a service back to a path that was moved away |
 //! | `project_node` | refuses a project's group that would have no single node |
 //! | `left_data` | finds the data of a new service under another name |
-//! | `changes` | makes the list of changes to data, from the next five rows |
+//! | `changes` | makes the list of changes to data, from the next six rows |
 //! | `lost_paths`, `layouts` | find the paths in containers that lose their data, also by their images |
 //! | `emptied_uploads` | finds the mounted directories that the project has lost |
+//! | `append_only` | finds a Redis that would start empty on a new append-only file |
 //! | `left_nodes` | finds the data that stays on a node which its service leaves |
 //! | `former_homes` | finds the replicas that move away from their data, or do not get back to it |
 //! | `protection` | finds the backups and standbys that end or get weaker |
@@ -20,6 +21,7 @@
 //! | `lost_data` | gives up the data of removed nodes |
 
 mod adoption;
+mod append_only;
 mod changes;
 pub(crate) mod data_owner;
 mod earlier_copies;

@@ -10,7 +10,7 @@ pub(crate) mod view;
 
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
-use crate::data::volume_backups::{command, groups, operations};
+use crate::data::volume_backups::{command, gaps, groups, operations};
 use crate::deploy::files::collect_writes;
 use crate::server::backend::DataSizes;
 use crate::server::context::{Api, Handle};
@@ -201,6 +201,7 @@ impl Wanted {
         let mut view = moves::describe(state, measured, &new);
         let start = command(DataChange::Move(new));
         api.checked_preview(&start)?;
+        view.warnings.extend(gaps::of_move(state, group));
         view.warnings.extend(api.ended_promises(&start, &caller.rights).await);
         let work = api.work_in(Impact::of_move(api.states.unfiltered(), group)).await;
         Ok((start, MovePlanView { work, ..view }))

@@ -12,7 +12,7 @@
 //!
 //! The rules that an apply follows too are in [`jaco_api_core::backups`].
 
-mod gaps;
+pub(crate) mod gaps;
 pub(crate) mod groups;
 pub(crate) mod operations;
 mod promote;

@@ -10,7 +10,7 @@ use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
 use jaco_endpoints::view::{DeletedView, DirectoryView};
 use jaco_endpoints::{DeleteDeployment, PlanDelete};
 use jaco_model::command::Command;
-use jaco_model::entity::{PartKind, Role};
+use jaco_model::entity::{CopyKey, PartKind, Role};
 use jaco_model::name::is_deployment_name;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_queries::closed_routes;
@@ -104,6 +104,31 @@ fn numbered_volumes(state: &State, deployment: &DeploymentName) -> Vec<Fault> {
     warnings
 }
 
+/// Names the host paths that a move or a promotion has taken to another node. The project's directory
+/// on the old one has only a retired copy, under another name.
+fn moved_paths(state: &State, deployment: &DeploymentName) -> Vec<Fault> {
+    let own = || state.volume_copies.values().filter(|copy| copy.group.deployment == *deployment);
+    let mut warnings = Vec::new();
+    for copy in own().filter(|copy| copy.role == Role::Primary && copy.is_directory()) {
+        let has_left_a_node = own().any(|other| {
+            let CopyKey { name, node, .. } = &other.key;
+            *name == copy.key.name
+                && other.role.is_set_aside()
+                && state.primary_copy(name, node).is_none()
+        });
+        if has_left_a_node {
+            let host = host_of(state, &copy.key.node);
+            let message = format!("the data of {} is on {host} now", copy.key.name);
+            let hint = format!(
+                "to go on with it, put the compose file at its old path on {host}, and run `jaco \
+                 apply` or Compose there"
+            );
+            warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint));
+        }
+    }
+    warnings
+}
+
 /// Describes a removal that is about to begin.
 fn view(api: &Api, state: &State, deployment: &DeploymentName, with_volumes: bool) -> DeletedView {
     let current = state.current(deployment);
@@ -119,6 +144,7 @@ fn view(api: &Api, state: &State, deployment: &DeploymentName, with_volumes: boo
     view.warnings.extend(diverged_warnings(state, deployment));
     if !with_volumes {
         view.warnings.extend(numbered_volumes(state, deployment));
+        view.warnings.extend(moved_paths(state, deployment));
     }
     if with_volumes {
         let own = state.volumes.values().filter(|volume| volume.deployment == *deployment);

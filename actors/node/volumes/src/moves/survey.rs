@@ -7,13 +7,16 @@ use crate::agent::{Agent, Mounts, unexpected};
 use crate::copies::{HostDirectory, Replaced};
 use crate::parts::{self, Found};
 use crate::purpose::Purpose;
+use crate::volatility;
 use crate::volumes::{Volumes, cluster_id, id_shift};
-use jaco_model::entity::{CopyKey, GroupKey, Role, VolumeCopy};
+use jaco_model::entity::{CopyKey, GroupKey, Role, VolumeCopy, WritableMount};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId};
+use jaco_queries::GapCause;
 use jaco_runtime::{Audit, Breach, Engine, Writer};
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::may_list;
 use jaco_wire::agent::{DirectoryUse, Outcome, Task};
+use std::path::Path;
 
 /// Answers the API.
 pub(super) async fn measure(volumes: Volumes, key: GroupKey) -> Result<Survey, Fault> {
@@ -78,7 +81,33 @@ async fn movable_parts(volumes: &Volumes, key: &GroupKey) -> Result<Vec<Found>, 
         }
     }
     check_writers(&engine, &state, &group, &parts).await?;
+    check_mounted_inodes(&engine, &state, &group, &parts).await?;
     Ok(parts)
+}
+
+/// Fails if a container writes to a file or directory that has been replaced on the host. The move
+/// would send the new one, and its stop would end the last way to the old one.
+async fn check_mounted_inodes(
+    engine: &Engine,
+    state: &State,
+    group: &DataGroup,
+    parts: &[Found],
+) -> Result<(), Fault> {
+    let is_part = |mount: &&WritableMount| {
+        parts.iter().any(|found| Path::new(&found.name) == Path::new(&mount.source))
+    };
+    for instance in state.group_instances(group) {
+        let replaced = volatility::replaced_paths(engine, instance).await?;
+        let Some(mount) = replaced.into_iter().find(is_part) else { continue };
+        let service = &instance.service;
+        let message = format!(
+            "{} has been replaced on the host, and {service} still writes to the old one",
+            mount.source
+        );
+        return Err(Fault::new(ErrorCode::ValidationFailed, message)
+            .with("hint", GapCause::ReplacedPath.remedy()));
+    }
+    Ok(())
 }
 
 /// Fails for a host path that could not be renamed once it is retired.

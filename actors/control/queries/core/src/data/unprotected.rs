@@ -6,7 +6,7 @@
 //! Tested by the scheduler's `tests/scheduler/project_groups/inventory.rs`.
 
 use jaco_model::data::{CopyObstacle, DataSource, Declaration, Storage};
-use jaco_model::entity::{Backup, Instance, Part, PartKind, Role};
+use jaco_model::entity::{Backup, Instance, Part, PartKind, Role, Volatility};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{DataGroup, MountedData, State};
@@ -39,6 +39,8 @@ pub enum GapCause {
     CommonFile,
     /// A host path under the name of a file, about which no apply has asked the nodes.
     UnexaminedPath,
+    /// As in [`Volatility::ReplacedPath`].
+    ReplacedPath,
     /// An obstacle keeps the service out of the project's group.
     LeftOut,
     /// An anonymous volume of a further replica, outside a project's group.
@@ -63,6 +65,10 @@ impl Unprotected<'_> {
 }
 
 impl GapCause {
+    pub const fn remedy(self) -> &'static str {
+        self.explain().1
+    }
+
     /// Returns the end of the sentence about the data, and the remedy.
     const fn explain(self) -> (&'static str, &'static str) {
         match self {
@@ -77,6 +83,11 @@ impl GapCause {
             GapCause::UnexaminedPath => (
                 ", because no apply has asked the nodes what that path is",
                 "run `jaco apply` again, with the privileged right",
+            ),
+            GapCause::ReplacedPath => (
+                ", because it has been replaced on the host, and the container still has the old one",
+                "read what you need from the old one with `jaco exec`, and then `jaco restart` the \
+                 service, which mounts the new one",
             ),
             GapCause::LeftOut => (
                 ", because that service stays out of the project's data",
@@ -167,6 +178,10 @@ impl Check<'_> {
             let is_asked = project_has(self.spec, &self.mounted.instance.service, protection);
             return is_asked.then(|| self.cause_in_plan().unwrap_or(GapCause::LeftOut));
         };
+        let replaced = Volatility::ReplacedPath(self.mounted.target.to_owned());
+        if self.mounted.is_part() && self.mounted.instance.status.volatility.contains(&replaced) {
+            return Some(GapCause::ReplacedPath);
+        }
         match protection {
             Protection::Standby => {
                 if self.mounted.is_in_any(&self.state.whole_standby(&group.key)?.copies) {

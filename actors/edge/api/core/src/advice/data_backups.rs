@@ -216,7 +216,7 @@ fn written_files(state: &State) -> Option<Advice> {
         "Containers have written to {}, and no backup includes the changes to a project's files.",
         list(names)
     );
-    let instruction = "Save the changes, and let the service keep such files in a volume";
+    let instruction = "Save the changes, and let the service keep such files in a volume, or in a mounted directory";
     let command = "jaco cp DEPLOYMENT/SERVICE:PATH .";
     Some(Advice::to_do(DataBackups, message).step(instruction, [command]))
 }

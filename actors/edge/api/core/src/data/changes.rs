@@ -1,6 +1,8 @@
 //! The list of what an apply, a rollback, a scaling or a restart takes from data or its protection.
 
-use super::{emptied_uploads, former_homes, layouts, left_nodes, lost_paths, protection};
+use super::{
+    append_only, emptied_uploads, former_homes, layouts, left_nodes, lost_paths, protection,
+};
 use crate::decision::{Findings, settled};
 use crate::facts::{Facts, Pull, Undecided};
 use crate::images;
@@ -133,6 +135,7 @@ fn compare_revisions(
     left_nodes::check(state, &current.spec, spec, next.is_start_meant, &listed, findings);
     let emptied = emptied_uploads::warnings(&current.spec, spec, next.project);
     findings.warn(WarningKind::EmptyStart, emptied);
+    findings.warn(WarningKind::EmptyStart, append_only::warnings(state, spec));
     findings.warn(WarningKind::LessProtection, protection::warnings(current, spec, facts.now));
     findings.warn(WarningKind::RolledBackImage, images::rolled_back(state, current, next.images));
     Ok(())

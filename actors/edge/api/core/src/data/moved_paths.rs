@@ -109,8 +109,8 @@ fn would_start_empty(
         format!("let {name} run on both nodes, apply, and bring it back with `jaco move`")
     } else {
         format!(
-            "keep the path on {host} and bring it back with `jaco move`, or add --new-volumes to \
-             start without the data"
+            "keep the path on {host}, as an apply on that node does, and bring it back with `jaco \
+             move`; or add --new-volumes to start without the data"
         )
     };
     let mut fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "path");

@@ -4,8 +4,9 @@ use crate::actions;
 use crate::world::{NODES, World, shop};
 use jaco_api_core::{Compiled, Inventory, Need, Scenario, Undecided, host_data};
 use jaco_model::access::Rights;
+use jaco_model::command::DataReport;
 use jaco_model::data::PathType::{self, Directory, File, Missing, Special};
-use jaco_model::entity::NodeStatus;
+use jaco_model::entity::{NodeStatus, Volatility};
 use jaco_model::spec::BindContent::{self, CommonFile, Data};
 
 const LINE: &str = "standby: manual, backup: {to: offsite}";
@@ -148,4 +149,27 @@ fn an_unchanged_apply_without_the_privileged_right_changes_nothing() {
         assert_eq!(Some(&spec), world.state.live_spec(&shop()));
         world.apply(&compile(&world, LINE, &site("", ""), [Directory; 3]).spec);
     }
+}
+
+#[test]
+fn a_file_that_becomes_read_only_is_still_there() {
+    let web = |mode| format!("web: {{image: app, volumes: ['/srv/app.ini:/etc/app.ini{mode}']}}");
+    assert_eq!(World::running(&web("")).data_changes(&web(":ro")), [""; 0]);
+}
+
+#[test]
+fn a_redis_that_would_start_on_no_append_only_file_is_a_change_to_data() {
+    let cache = |options| {
+        format!("cache: {{image: app, volumes: ['data:/data'], command: redis-server {options}}}")
+    };
+    let mut world = World::running(&cache(""));
+    assert_eq!(world.data_changes(&cache("--appendonly yes")), [""; 0]);
+
+    let instance = world.state.instances.values().next().unwrap().clone();
+    let found = vec![Volatility::NoAppendOnlyFile];
+    let report = DataReport::Volatile { instance: instance.id.clone(), found };
+    world.send(jaco_fixtures::data::report(&instance.node, report)).unwrap();
+    assert_eq!(world.data_changes(&cache("--port 1")), [""; 0]);
+    let changes = world.data_changes(&cache("--appendonly yes"));
+    assert!(changes.concat().contains("cache starts empty"), "{changes:?}");
 }

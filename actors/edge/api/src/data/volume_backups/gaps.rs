@@ -1,4 +1,4 @@
-//! Adds to the result of a backup, restore or promotion the data that it does not have.
+//! Adds to the result of a backup, restore, promotion or move the data that it does not have.
 
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::Volatility;
@@ -25,6 +25,17 @@ pub(super) fn warnings(state: &State, group: &DataGroup, protection: Protection)
     volatile.retain(|volatile| is_member(volatile.service) && is_lost(volatile, protection));
     let of_gaps = gaps.iter().map(|gap| gap.warning());
     of_gaps.chain(volatile.iter().map(Volatile::warning)).collect()
+}
+
+/// A move stops the programs in order, so that they write out what they have in memory. But the
+/// journal of a SQLite database stays unless its program closes the database.
+pub(crate) fn of_move(state: &State, group: &DataGroup) -> Vec<Warning> {
+    let mut volatile = volatile_data(state, &group.key.deployment);
+    volatile.retain(|volatile| {
+        group.services.contains(volatile.service)
+            && matches!(volatile.kind, Volatility::SqliteJournal(_))
+    });
+    volatile.iter().map(Volatile::warning).collect()
 }
 
 /// A backup has the files as PostgreSQL has written them, flushed or not, and with its slots.

@@ -198,7 +198,12 @@ fn limits(state: &State, name: &DeploymentName, recovery: &Recovery) -> Option<S
                       if the service only reads it";
         limits.push(remedy.to_owned());
     }
-    limits.extend(BTreeSet::from_iter(recovery.uncopied.values().cloned()));
+    // The verdict is one line, which several remedies would make unreadable.
+    if recovery.uncopied.len() > 1 {
+        limits.push("`jaco doctor` has a remedy for each".to_owned());
+    } else {
+        limits.extend(recovery.uncopied.values().cloned());
+    }
     if state.entry_settings().is_none() && !state.current(name)?.spec.routes.is_empty() {
         limits.push("visitors need an entry or a load balancer to find another host".to_owned());
     }

@@ -130,6 +130,6 @@ fn the_verdict_names_what_a_program_keeps_off_its_disk() {
 
     let verdict = survey(&site.world.state).remove(&shop()).unwrap();
     assert!(verdict.survives && verdict.risks_commits, "{verdict:?}");
-    assert!(verdict.summary.ends_with("and what db has only in memory"), "{verdict:?}");
-    assert!(verdict.hint.unwrap().contains("`--appendonly yes`"));
+    assert!(verdict.summary.ends_with("the writes of db since its last snapshot"), "{verdict:?}");
+    assert_eq!(verdict.hint.unwrap(), "`jaco doctor` has a remedy for each");
 }
