@@ -157,12 +157,15 @@ fn judge(
     said: &str,
     tally: &mut Tally,
 ) -> Result<()> {
+    // The mounts share one wait, because a project that does not start lacks all of them.
+    let began = now();
     for mount in mounts {
         let Mount { service, target, .. } = mount;
         let is_named =
             ["of", "in"].iter().any(|word| said.contains(&format!("{target} {word} {service}")));
         // A service with data that JACO has named may wait for its host for ever.
-        let patience = if is_named { Duration::ZERO } else { TIMEOUT };
+        let time_left = TIMEOUT.saturating_sub(now().duration_since(began)?);
+        let patience = if is_named { Duration::ZERO } else { time_left };
         let found = markers::read(node, &project.name, mount, patience);
         if found.as_deref().is_ok_and(|found| found == marker) {
             tally.n_back += 1;
@@ -170,6 +173,7 @@ fn judge(
             tally.n_named += 1;
         } else {
             let loss = format!("{target} of {service} has {found:?} instead of {marker:?}");
+            println!("{}: {loss}", project.name);
             tally
                 .silent_losses
                 .push(format!("{loss}\n{}\nJACO has said:\n{said}", project.describe()));
