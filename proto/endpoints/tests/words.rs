@@ -60,7 +60,7 @@ const WORDS: &[(&str, &str)] = &[
          service_down \
          route_failing restore_failed rollout_failed disk_full clock_skew entry_degraded \
          certificate_expiring job_failed job_overdue follow_stuck standby_stale \
-         standby_not_in_sync protection_lost data_diverged \
+         standby_not_in_sync protection_lost data_unprotected data_diverged \
          backup_failed backup_overdue backup_shrank backup_maintenance_failed image_outdated \
          service_degraded",
     ),
