@@ -5,22 +5,17 @@
 //! container's mount table shows this, because it has the present name of each mounted inode.
 
 use crate::engine::Engine;
+use crate::mount_table::MountTable;
 use crate::processes;
+use jaco_kit::task;
 use jaco_model::data::DataSource;
 use jaco_model::entity::WritableMount;
 use jaco_runtime_core::EngineFault;
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 /// The kernel appends this to the root of a mount whose inode has no name any more.
 const DELETED: &str = "//deleted";
-
-/// One line of `proc_pid_mountinfo(5)`.
-struct MountLine {
-    /// The mounted file or directory, as a path within its file system.
-    root: String,
-    point: String,
-}
 
 impl Engine {
     /// Returns those of `mounts` that the container with this id has under an outdated inode. A
@@ -38,7 +33,7 @@ impl Engine {
         let (of_container, of_host) = read_tables(container.to_owned()).await?;
         let mut replaced = Vec::new();
         for bind in binds {
-            let Some(root) = root_at(&of_container, &bind.target) else { continue };
+            let Some(root) = of_container.root_at(&bind.target) else { continue };
             if !is_outdated(root, &bind.source, &of_host) {
                 continue;
             }
@@ -52,49 +47,39 @@ impl Engine {
     }
 }
 
-/// Returns the mounts of the container, and those of the host.
-async fn read_tables(container: String) -> Result<(Vec<MountLine>, Vec<MountLine>), EngineFault> {
-    let failed = |reason| EngineFault { op: "read the mounts of a container", reason, retry: true };
+/// Returns the mounts of the container, and the tables that show those of the host.
+async fn read_tables(container: String) -> Result<(MountTable, Vec<MountTable>), EngineFault> {
     let read = move || -> io::Result<_> {
         // A process may end between the listing and the read.
         let of_container = processes::of(&container)
-            .find_map(|pid| read_table(&pid.as_raw_nonzero().to_string()).ok())
+            .find_map(|pid| {
+                MountTable::read(format!("/proc/{}/mountinfo", pid.as_raw_nonzero())).ok()
+            })
             .unwrap_or_default();
-        // The sandbox of the daemon may hide a mount, which the first process has.
-        let mut of_host = read_table("self")?;
-        of_host.extend(read_table("1")?);
-        Ok((of_container, of_host))
+        Ok((of_container, tables_of_host(Path::new("/proc"))?))
     };
-    let tables = tokio::task::spawn_blocking(read).await;
-    tables.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
+    task::blocking(read).await.map_err(|error| EngineFault {
+        op: "read the mounts of a container",
+        reason: error.to_string(),
+        retry: true,
+    })
 }
 
-fn read_table(process: &str) -> io::Result<Vec<MountLine>> {
-    Ok(parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{process}/mountinfo"))?)))
-}
-
-fn parse(table: &str) -> Vec<MountLine> {
-    let unescape = |field: &str| field.replace(r"\040", " ").replace(r"\134", r"\");
-    let parse_line = |line: &str| {
-        let mut fields = line.split(' ').skip(3);
-        Some(MountLine { root: unescape(fields.next()?), point: unescape(fields.next()?) })
-    };
-    table.lines().filter_map(parse_line).collect()
-}
-
-/// A later mount covers an earlier one at the same point.
-fn root_at<'a>(table: &'a [MountLine], point: &str) -> Option<&'a str> {
-    let line = table.iter().rfind(|line| Path::new(&line.point) == Path::new(point))?;
-    Some(&line.root)
+fn tables_of_host(proc: &Path) -> io::Result<Vec<MountTable>> {
+    let mut tables = vec![MountTable::read(proc.join("self/mountinfo"))?];
+    // The sandbox of the daemon may hide a mount, which the first process has. With `hidepid`, that
+    // process is hidden in turn, and so are most of those in containers.
+    tables.extend(MountTable::read(proc.join("1/mountinfo")).ok());
+    Ok(tables)
 }
 
 /// Returns true if the inode at `root` has been deleted, or has another name than `source`.
-fn is_outdated(root: &str, source: &str, of_host: &[MountLine]) -> bool {
+fn is_outdated(root: &str, source: &str, of_host: &[MountTable]) -> bool {
     if root.ends_with(DELETED) {
         return true;
     }
     // The name of a mount point says nothing about what is mounted there.
-    root_at(of_host, source).is_none()
+    of_host.iter().all(|table| table.root_at(source).is_none())
         && Path::new(root).file_name() != Path::new(source).file_name()
 }
 
@@ -104,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_deleted_or_renamed_inode_is_outdated() {
-        let of_host = parse("30 1 8:2 /@data /srv/disk rw - btrfs /dev/sdb rw");
+        let of_host = [MountTable::parse("30 1 8:2 /@data /srv/disk rw - btrfs /dev/sdb rw")];
         for (root, source, expected) in [
             (r"/srv/my\040app.db", "/srv/my app.db", false),
             ("/srv/app.db//deleted", "/srv/app.db", true),
@@ -112,9 +97,20 @@ mod tests {
             ("/@data", "/srv/disk", false),
             ("/@data/uploads", "/srv/disk/uploads/", false),
         ] {
-            let of_container = parse(&format!("40 39 8:1 {root} /data rw - ext4 /dev/sda rw"));
-            let root = root_at(&of_container, "/data").unwrap();
+            let of_container =
+                MountTable::parse(&format!("40 39 8:1 {root} /data rw - ext4 /dev/sda rw"));
+            let root = of_container.root_at("/data").unwrap();
             assert_eq!(is_outdated(root, source, &of_host), expected, "{root}");
         }
+    }
+
+    #[test]
+    fn a_hidden_first_process_is_no_error() {
+        let proc = tempfile::tempdir().unwrap();
+        tables_of_host(proc.path()).unwrap_err();
+
+        std::fs::create_dir(proc.path().join("self")).unwrap();
+        std::fs::write(proc.path().join("self/mountinfo"), "1 0 8:1 / / rw\n").unwrap();
+        assert_eq!(tables_of_host(proc.path()).unwrap()[0].root_at("/"), Some("/"));
     }
 }

@@ -4,10 +4,11 @@ use crate::agent::Mounts;
 use crate::notes::unreadable;
 use crate::purpose::Purpose;
 use jaco_agents::engine_fault;
+use jaco_kit::task;
 use jaco_model::data::PathType;
 use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
 use jaco_model::{ErrorCode, Fault};
-use jaco_runtime::{AgentSource, Engine, PathContent, path_content, path_type};
+use jaco_runtime::{AgentSource, Engine, MountTable, PathContent, path_content, path_type};
 use jaco_state::{State, host_of};
 use jaco_wire::agent::CopyAction;
 use std::collections::BTreeSet;
@@ -41,8 +42,10 @@ impl HostDirectory {
 
     /// Returns a mount point that is this directory or below it.
     pub(super) async fn mount_point(&self) -> Result<Option<String>, Fault> {
-        let table = read_mount_table(Path::new("/proc/self/mountinfo")).await?;
-        Ok(mount_within(&table, &self.0))
+        let file = Path::new("/proc/self/mountinfo");
+        let table = task::blocking(move || MountTable::read(file)).await;
+        let table = table.map_err(|error| unreadable(file, &error))?;
+        Ok(table.point_within(&self.0).map(str::to_owned))
     }
 
     /// Fails if the renames after the switch would fail, because nothing can be undone by then.
@@ -158,19 +161,6 @@ fn no_answer(path: &str) -> Fault {
     Fault::new(ErrorCode::DockerError, format!("the lookup of {path} has no answer"))
 }
 
-async fn read_mount_table(file: &Path) -> Result<String, Fault> {
-    let table = tokio::fs::read(file).await.map_err(|error| unreadable(file, &error))?;
-    // One name that is not UTF-8 must not hide the other mounts.
-    Ok(String::from_utf8_lossy(&table).into_owned())
-}
-
-/// Returns a mount point of `/proc/self/mountinfo` that is `path` or below it.
-fn mount_within(table: &str, path: &str) -> Option<String> {
-    let points = table.lines().filter_map(|line| line.split(' ').nth(4));
-    let mut points = points.map(|point| point.replace(r"\040", " ").replace(r"\134", r"\"));
-    points.find(|point| Path::new(point).starts_with(path))
-}
-
 /// Returns true if a switch may set aside a directory that has no record, and so no number.
 fn needs_spare_name(primary: Option<&VolumeCopy>, content: &PathContent) -> bool {
     primary.is_none() && *content != PathContent::Missing
@@ -264,24 +254,5 @@ mod tests {
         assert_eq!(renames(None, &[0], &[0]), "");
         assert_eq!(renames(None, &[0, 1], &[1]), "d>d.c0", "it has missed its own switch");
         assert_eq!(renames(None, &[0, 1], &[]), "d>d.c1");
-    }
-
-    #[test]
-    fn mounts_at_and_below_a_directory_are_found() {
-        let table = "1 0 8:1 / / rw - ext4 a rw\n2 1 8:2 / /srv/my\\040db/wal rw - xfs b rw\n";
-        let found = ["/srv/my db/wal", "/srv/my db", "/srv/my", "/srv/my db/wal/x"]
-            .map(|path| mount_within(table, path).is_some());
-        assert_eq!(found, [true, true, false, false]);
-    }
-
-    #[tokio::test]
-    async fn a_mount_table_is_never_taken_for_empty() {
-        let directory = tempfile::tempdir().unwrap();
-        read_mount_table(directory.path()).await.unwrap_err();
-
-        let file = directory.path().join("mountinfo");
-        std::fs::write(&file, b"1 0 8:1 / /mnt/\xff rw\n2 0 8:2 / /srv/db rw\n").unwrap();
-        let table = read_mount_table(&file).await.unwrap();
-        assert_eq!(mount_within(&table, "/srv").as_deref(), Some("/srv/db"));
     }
 }
