@@ -71,6 +71,7 @@ fn a_renamed_image_a_directory_with_a_dot_and_single_files_keep_their_data() -> 
         mark(&mut shop, "damaged")?;
         shop.run("for service in db web tool; do jaco volume restore shop/$service --yes; done")?;
         has_markers(&mut shop, "saved")?;
+        a_single_file_of_a_retired_copy_is_cloned(&mut shop)?;
         mark(&mut shop, "damaged")?;
         shop.run("jaco volume restore shop/ --overwrite --yes")?;
         has_markers(&mut shop, "saved")?;
@@ -87,6 +88,13 @@ fn a_renamed_image_a_directory_with_a_dot_and_single_files_keep_their_data() -> 
         ensure!(said.contains("the data of /srv/hidden/site is on node-2 now"), "{said}");
         Ok(())
     })
+}
+
+fn a_single_file_of_a_retired_copy_is_cloned(shop: &mut Shop<'_>) -> Result<()> {
+    let run = "jaco run --copy 0 shop/tool sh -c";
+    shop.prints(&format!("{run} 'echo changed > /app.db; cat /app.db'"), "changed")?;
+    shop.prints(&format!("{run} 'cat /app.db'"), "damaged")?;
+    shop.prints(&format!("{run} 'cat /Toolfile'"), "damaged")
 }
 
 /// Replaces a file as `sed -i` does. The container keeps the old one until its restart.

@@ -42,6 +42,9 @@ const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const OOM_SCORE_ADJUSTMENT: i64 = 800;
 /// Pieces of an archive that wait for the engine. With more, the reading waits.
 const QUEUED_PIECES: usize = 4;
+/// A volume cannot be mounted on a file. So a clone has each single file in a numbered volume below
+/// this directory, and the command gets a bind of that file.
+const SINGLE_FILES: &str = "/.jaco-copy";
 
 /// One part of a copy, where a service would see it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +62,17 @@ pub struct CopyContainer {
     id: String,
     /// The settings that all three containers share.
     base: ContainerCreateBody,
+    /// Empty but in a clone.
+    single_files: Vec<ClonedFile>,
     _removal: Removal,
+}
+
+/// The clone of a file that the service mounts alone.
+#[derive(Debug)]
+struct ClonedFile {
+    /// Its path on the host, in one of the clone's volumes.
+    source: String,
+    target: String,
 }
 
 impl CopyContainer {
@@ -85,35 +98,85 @@ impl CopyContainer {
         &self.id
     }
 
-    /// Copies the directories that this reader mounts into the volumes of a new container.
+    /// Copies what this reader mounts into the volumes of a new container.
     pub async fn into_clone(self, mounts: &[CopyMount]) -> Result<CopyContainer, EngineFault> {
-        let mut targets = Vec::new();
-        for mount in mounts {
-            match self.engine.path_entry(&self.id, &mount.target).await? {
-                PathEntry::Directory => targets.push(mount.target.clone()),
-                PathEntry::Link(end) => targets.push(end),
-                PathEntry::File | PathEntry::Missing => {}
+        let (directories, mut files) = self.directories_and_files(mounts).await?;
+        // The archive of a directory has the mounts below it.
+        let is_outermost = |target: &&String| {
+            !directories
+                .iter()
+                .any(|other| other != *target && Path::new(target).starts_with(other))
+        };
+        files.retain(|file| is_outermost(&file));
+        let holders =
+            Vec::from_iter((0..files.len()).map(|index| format!("{SINGLE_FILES}/{index}")));
+        let volumes =
+            directories.iter().chain(&holders).map(|target| empty_volume(target)).collect();
+        let mut clone =
+            create(&self.engine, self.base.clone(), unstarted(&self.base, volumes)).await?;
+        let copy_all = async {
+            for directory in directories.iter().filter(is_outermost) {
+                // Only an archive that names the directory itself carries its owner and mode.
+                let parent = Path::new(directory).parent().and_then(Path::to_str).unwrap_or("/");
+                self.copy_into(directory, &clone, parent).await?;
             }
+            for (file, holder) in files.iter().zip(&holders) {
+                self.copy_into(file, &clone, holder).await?;
+            }
+            Ok(())
+        };
+        let volumes_directory = self.engine.volumes_directory().await?;
+        tokio::select! {
+            copied = copy_all => copied?,
+            fault = until_nearly_full(&volumes_directory) => return Err(fault),
         }
-        let volumes = targets.iter().map(|target| empty_volume(target)).collect();
-        let clone = create(&self.engine, self.base.clone(), unstarted(&self.base, volumes)).await?;
-        let directory = self.engine.volumes_directory().await?;
-        for target in &targets {
-            // The archive of a directory has the mounts below it.
-            if targets.iter().any(|other| other != target && Path::new(target).starts_with(other)) {
-                continue;
-            }
-            tokio::select! {
-                copied = self.copy_directory(target, &clone) => copied?,
-                fault = until_nearly_full(&directory) => return Err(fault),
-            }
+        for (target, holder) in files.into_iter().zip(&holders) {
+            let name = target.rsplit('/').next().unwrap_or_default();
+            let source = format!("{}/{name}", clone.host_path_of(holder).await?);
+            clone.single_files.push(ClonedFile { source, target });
         }
         Ok(clone)
     }
 
-    async fn copy_directory(&self, path: &str, clone: &CopyContainer) -> Result<(), EngineFault> {
-        // Only an archive that names the directory itself carries its owner and mode.
-        let parent = Path::new(path).parent().and_then(Path::to_str).unwrap_or("/");
+    /// Returns the paths at which this container has `mounts`. The engine follows a link in the image.
+    async fn directories_and_files(
+        &self,
+        mounts: &[CopyMount],
+    ) -> Result<(Vec<String>, Vec<String>), EngineFault> {
+        let (mut directories, mut files) = (Vec::new(), Vec::new());
+        for mount in mounts {
+            let mut target = mount.target.clone();
+            let mut entry = self.engine.path_entry(&self.id, &target).await?;
+            if let PathEntry::Link(end) = entry {
+                entry = self.engine.path_entry(&self.id, &end).await?;
+                target = end;
+            }
+            match entry {
+                PathEntry::Directory => directories.push(target),
+                PathEntry::File => files.push(target),
+                PathEntry::Link(_) | PathEntry::Missing => {}
+            }
+        }
+        Ok((directories, files))
+    }
+
+    /// Returns the directory on the host of the volume that this container mounts at `target`.
+    async fn host_path_of(&self, target: &str) -> Result<String, EngineFault> {
+        let found =
+            self.engine.inspect_container(&self.id).await.map_err(|error| fault(OP, &error))?;
+        let mut mounts = found.mounts.into_iter().flatten();
+        let mount = mounts.find(|mount| mount.destination.as_deref() == Some(target));
+        let path = mount.and_then(|mount| mount.source);
+        path.ok_or_else(|| refusal(format!("the engine lists no volume at {target}")))
+    }
+
+    /// Copies a file or directory of this container into a directory of `clone`.
+    async fn copy_into(
+        &self,
+        path: &str,
+        clone: &CopyContainer,
+        parent: &str,
+    ) -> Result<(), EngineFault> {
         let (sender, mut pieces) = mpsc::channel(QUEUED_PIECES);
         let read = async move {
             let mut archive = pin!(self.engine.download(&self.id, path));
@@ -138,6 +201,9 @@ impl CopyContainer {
     ) -> Result<(CopyContainer, Process), EngineFault> {
         let engine = &self.engine;
         let mut request = self.command_request(service, terminal);
+        for ClonedFile { source, target } in &self.single_files {
+            request.bind(source.clone(), target, false, false);
+        }
         let shift = if service.security.userns_host {
             IdShift::default()
         } else {
@@ -209,7 +275,8 @@ async fn create(
         let created = engine.command_client().create_container(None, body).await;
         let id = created.map_err(|error| fault(OP, &error))?.id;
         let removal = Removal(Some((engine.clone(), id.clone())));
-        Ok::<_, EngineFault>(CopyContainer { engine, id, base, _removal: removal })
+        let single_files = Vec::new();
+        Ok::<_, EngineFault>(CopyContainer { engine, id, base, single_files, _removal: removal })
     }));
     creation.await.map_err(|error| refusal(error.to_string()))?
 }
