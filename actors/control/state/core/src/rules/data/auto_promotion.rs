@@ -148,13 +148,7 @@ impl State {
         if !self.can_act(&place.node) {
             return Some(NoLease::StandbyDown);
         }
-        if self.is_being_drained(&place.node) {
-            return Some(NoLease::StandbyDrained);
-        }
-        if !self.missing_from(group, &place.copies).is_empty() {
-            return Some(NoLease::IncompleteStandby);
-        }
-        None
+        self.why_standby_is_unusable(group)
     }
 
     /// Returns the time from which `auto` promotes a group's standby, if its primary is lost and there

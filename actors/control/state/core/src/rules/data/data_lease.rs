@@ -143,7 +143,9 @@ impl State {
         self.feature_level() >= level::STANDBYS && self.is_alive(node)
     }
 
-    fn why_standby_is_unusable(&self, group: &DataGroup) -> Option<NoLease> {
+    /// Judges a standby for both the lease and the promotion, so that a lease stops a primary only
+    /// if its standby would be promoted.
+    pub(super) fn why_standby_is_unusable(&self, group: &DataGroup) -> Option<NoLease> {
         let Some(place) = self.whole_standby(&group.key) else {
             return Some(NoLease::NoWholeStandby);
         };
