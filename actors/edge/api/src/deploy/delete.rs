@@ -10,7 +10,7 @@ use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
 use jaco_endpoints::view::{DeletedView, DirectoryView};
 use jaco_endpoints::{DeleteDeployment, PlanDelete};
 use jaco_model::command::Command;
-use jaco_model::entity::{CopyKey, PartKind, Role};
+use jaco_model::entity::{PartKind, Role};
 use jaco_model::name::is_deployment_name;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_queries::closed_routes;
@@ -107,16 +107,10 @@ fn numbered_volumes(state: &State, deployment: &DeploymentName) -> Vec<Fault> {
 /// Names the host paths that a move or a promotion has taken to another node. The project's directory
 /// on the old one has only a retired copy, under another name.
 fn moved_paths(state: &State, deployment: &DeploymentName) -> Vec<Fault> {
-    let own = || state.volume_copies.values().filter(|copy| copy.group.deployment == *deployment);
+    let own = state.volume_copies.values().filter(|copy| copy.group.deployment == *deployment);
     let mut warnings = Vec::new();
-    for copy in own().filter(|copy| copy.role == Role::Primary && copy.is_directory()) {
-        let has_left_a_node = own().any(|other| {
-            let CopyKey { name, node, .. } = &other.key;
-            *name == copy.key.name
-                && other.role.is_set_aside()
-                && state.primary_copy(name, node).is_none()
-        });
-        if has_left_a_node {
+    for copy in own.filter(|copy| copy.role == Role::Primary && copy.is_directory()) {
+        if state.nodes.keys().any(|node| state.has_data_left(&copy.key.name, node)) {
             let host = host_of(state, &copy.key.node);
             let message = format!("the data of {} is on {host} now", copy.key.name);
             let hint = format!(

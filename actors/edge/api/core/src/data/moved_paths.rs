@@ -68,10 +68,8 @@ fn find<'a>(
         None => members().find(has_written)?,
     };
     let has_left = |other: &&Node| {
-        let mut copies = state.copies_named(path).filter(|copy| copy.key.node == other.id);
-        let is_set_aside = copies.any(|copy| copy.role.is_set_aside())
-            && state.primary_copy(path, &other.id).is_none();
-        is_set_aside || place.is_some_and(|place| place.moved_from.contains(&other.name))
+        state.has_data_left(path, &other.id)
+            || place.is_some_and(|place| place.moved_from.contains(&other.name))
     };
     let left = members().filter(|other| other.id != node.id).filter(has_left).collect();
     Some(MovedPath { node, left })

@@ -26,6 +26,15 @@ impl State {
         self.copies_named(name).find(|copy| copy.key.node == *node && copy.role == Role::Primary)
     }
 
+    /// Returns true if a switch has taken this data away from a node, which has only a retired or
+    /// diverged copy of it.
+    pub fn has_data_left(&self, name: &str, node: &NodeId) -> bool {
+        self.primary_copy(name, node).is_none()
+            && self
+                .copies_named(name)
+                .any(|copy| copy.key.node == *node && copy.role.is_set_aside())
+    }
+
     /// Returns true while a service is declared, has replicas, or is retired.
     pub fn keeps_anonymous_volumes(&self, key: &ServiceKey) -> bool {
         let (name, service) = key;
