@@ -43,7 +43,7 @@ pub(crate) fn preview(plan: &MovePlanView) -> String {
     let size = ByteSize(plan.size);
     let mut text = format!("{group}: {size} from {from} to {to}\n{}", String::from_iter(parts));
     if let Some(others) = other_services(group, &plan.services) {
-        text += &format!("  The services that share its data move too: {others}\n");
+        text += &format!("  These services move with it: {others}\n");
     }
     text
 }
@@ -182,7 +182,7 @@ impl Move {
         let mut text = format!("Moved {group} from {from} to {node}{downtime}\n");
         let services = moving.as_ref().map_or(&[][..], |moving| &moving.services);
         if let Some(others) = other_services(group, services) {
-            text += &format!("The services that share its data have moved too: {others}\n");
+            text += &format!("These services have moved with it: {others}\n");
         }
         if moving.as_ref().is_some_and(|moving| moving.leaves_standby) {
             text += &format!("The data on {from} is now the standby\n");
@@ -317,13 +317,13 @@ mod tests {
         };
         assert_eq!(
             preview(&plan),
-            "shop/db@1: 0 B from a to b\n  The services that share its data move too: exporter\n"
+            "shop/db@1: 0 B from a to b\n  These services move with it: exporter\n"
         );
         let mut moved = ended();
         moved.operation.moving.as_mut().unwrap().services = services;
         assert_eq!(
             moved.result(),
-            "Moved shop/db from a to b\nThe services that share its data have moved too: exporter\n"
+            "Moved shop/db from a to b\nThese services have moved with it: exporter\n"
         );
         assert_eq!(other_services("shop/db", &["db".to_owned()]), None);
     }
