@@ -1,9 +1,10 @@
-//! The ways back after a rename, to Compose, and out of the hook of a backup whose host was lost.
+//! The ways back after a rename, to Compose, out of the hook of a backup whose host was lost, and out
+//! of a restart that would leave data.
 
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Runbook, with_cluster};
+use jaco_it::{Cluster, Runbook, jaco_binary, with_cluster};
 use jaco_lab::until;
 
 use crate::TIMEOUT;
@@ -79,5 +80,33 @@ fn the_after_hook_follows_a_backup_whose_host_is_lost() -> Result<()> {
         until("the end of the maintenance", TIMEOUT, || {
             Ok((fs::read_to_string(&flag)? == "off\n").then_some(()))
         })
+    })
+}
+
+#[test]
+fn a_restart_that_would_leave_data_can_be_declined() -> Result<()> {
+    let on = |host: &str| {
+        format!(
+            "\nservices: {{db: {{image: 'postgres:15', command: [sleep, '600'], stop_grace_period: 1s, \
+             deploy: {{placement: {{constraints: ['node.hostname == {host}']}}}}}}}}"
+        )
+    };
+    with_cluster("declined", 2, 2, |c| {
+        let mut shop = open_shop(c)?;
+        shop.apply(&on("node-1"))?;
+        // A new constraint alone moves no running replica.
+        shop.apply(&on("node-2"))?;
+        let before = shop.cluster.node(0).container("shop", "db")?.id;
+        // The runbook's `jaco` would answer by itself.
+        let jaco = jaco_binary()?;
+        let restart = format!("script -qec '{} restart db' /dev/null", jaco.display());
+
+        let said = shop.run(&format!("! echo n | {restart}"))?;
+        let (listed, _) = said.split_once("Restart shop/db? [y/N]").context(said.clone())?;
+        ensure!(listed.contains("moves to node-2 without the data"), "{said}");
+        ensure!(shop.cluster.node(0).container("shop", "db")?.id == before, "db was restarted");
+
+        shop.run(&format!("echo y | {restart}"))?;
+        shop.cluster.node(1).container("shop", "db").map(drop)
     })
 }
