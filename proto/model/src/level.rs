@@ -349,7 +349,7 @@ pub const OBSERVED_BINDS: u32 = 9;
 /// the privileged right.
 pub const ITEMISED_APPROVALS: u32 = 9;
 
-/// Enables [`crate::entity::InstanceStatus::mounts`] and its `volatility`, and the alert
+/// Enables [`crate::entity::InstanceStatus::mounts`], the report `Examined`, and the alert
 /// `data_unprotected`. No standby is promoted unasked that lacks one of those mounts.
 pub const INVENTORY: u32 = 9;
 

@@ -99,8 +99,11 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         DataReport::Found { .. } => true,
         // One that does not apply never shows, so its sender watches the state.
         DataReport::Sync { .. } => true,
-        DataReport::Volatile { instance, found } => {
-            state.instances.get(instance).is_none_or(|known| known.status.volatility == *found)
+        DataReport::Examined { instance, volatility, replaced_mounts } => {
+            state.instances.get(instance).is_none_or(|known| {
+                known.status.volatility == *volatility
+                    && known.status.replaced_mounts == *replaced_mounts
+            })
         }
         DataReport::Checked { copies, .. } => {
             let mut takeovers =

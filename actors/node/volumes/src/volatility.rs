@@ -50,6 +50,12 @@ struct Schedule {
     interval: Duration,
 }
 
+/// The result of one examination.
+struct Findings {
+    volatility: Vec<Volatility>,
+    replaced_mounts: Vec<String>,
+}
+
 /// Runs for the life of the daemon. Without a standby or a backup, only a new state wakes it.
 pub(crate) async fn report(volumes: &Volumes) -> Infallible {
     // A restart in place may end a finding, so each start has its own schedule.
@@ -71,10 +77,13 @@ pub(crate) async fn report(volumes: &Volumes) -> Infallible {
             let Ok(Ok(found)) = timeout(TIMEOUT, examine(volumes, &group, &instance)).await else {
                 continue;
             };
-            if found != instance.status.volatility
-                && let Err(fault) =
-                    volumes.report(DataReport::Volatile { instance: instance.id, found }).await
-            {
+            let Findings { volatility, replaced_mounts } = found;
+            let Instance { id, status, .. } = instance;
+            if volatility == status.volatility && replaced_mounts == status.replaced_mounts {
+                continue;
+            }
+            let report = DataReport::Examined { instance: id, volatility, replaced_mounts };
+            if let Err(fault) = volumes.report(report).await {
                 tracing::warn!(%group, %fault, "cannot report the writes that no copy has");
             }
         }
@@ -119,25 +128,25 @@ async fn examine(
     volumes: &Volumes,
     group: &GroupKey,
     instance: &Instance,
-) -> Result<Vec<Volatility>, Fault> {
+) -> Result<Findings, Fault> {
     let engine = volumes.engine().await?;
-    let mut found = Vec::new();
+    let mut volatility = Vec::new();
     if lacks_append_only_file(volumes, &engine, instance).await? {
-        found.push(Volatility::NoAppendOnlyFile);
+        volatility.push(Volatility::NoAppendOnlyFile);
     }
     for mount in &instance.status.mounts {
         if is_lone_sqlite_file(&engine, instance, mount).await? {
-            found.push(Volatility::SqliteJournal(mount.target.clone()));
+            volatility.push(Volatility::SqliteJournal(mount.target.clone()));
         }
     }
-    let replaced = replaced_paths(&engine, instance).await?;
-    found.extend(replaced.into_iter().map(|mount| Volatility::ReplacedPath(mount.target.clone())));
     if let Some(of_server) = volumes.standbys.volatility_of_server(group)
         && !engine.postgres_processes(&instance.id).await.map_err(engine_fault)?.is_empty()
     {
-        found.extend(of_server);
+        volatility.extend(of_server);
     }
-    Ok(found)
+    let replaced = replaced_paths(&engine, instance).await?;
+    let replaced_mounts = replaced.into_iter().map(|mount| mount.target.clone()).collect();
+    Ok(Findings { volatility, replaced_mounts })
 }
 
 /// Returns the binds of an instance whose host path has been replaced since its start.

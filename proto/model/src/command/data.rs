@@ -244,10 +244,11 @@ pub enum DataReport {
     Found {
         copies: Vec<FoundCopy>,
     },
-    /// Replaces [`crate::entity::InstanceStatus::volatility`].
-    Volatile {
+    /// Replaces the fields of the same names in [`crate::entity::InstanceStatus`].
+    Examined {
         instance: crate::InstanceId,
-        found: Vec<crate::entity::Volatility>,
+        volatility: Vec<crate::entity::Volatility>,
+        replaced_mounts: Vec<String>,
     },
 }
 
@@ -273,7 +274,7 @@ impl DataReport {
             }
             DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
             DataReport::TargetWait { .. } => level::TARGET_WAITS,
-            DataReport::Volatile { .. } => level::INVENTORY,
+            DataReport::Examined { .. } => level::INVENTORY,
             DataReport::Move { .. } => return Feature { level: level::MOVES, name: "a move" },
             DataReport::Settled { log_as_of: Some(_), .. }
             | DataReport::Standby {

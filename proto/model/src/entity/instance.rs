@@ -213,6 +213,11 @@ pub struct InstanceStatus {
     /// Reported only in a deployment with a standby or a backup. Empty below feature level 9.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volatility: Vec<Volatility>,
+    /// The targets of those `mounts` whose host path has been replaced, as editors and `mv` do it.
+    /// The container writes to the old file or directory, and copies read the new one. Reported
+    /// with `volatility`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced_mounts: Vec<String>,
 }
 
 impl InstanceStatus {
@@ -280,6 +285,7 @@ impl InstanceStatus {
             has_anonymous_volumes: false,
             mounts: Vec::new(),
             volatility: Vec::new(),
+            replaced_mounts: Vec::new(),
         }
     }
 }

@@ -21,9 +21,6 @@ pub enum Volatility {
     /// A SQLite database is mounted as a single file at this path. Its journal or WAL is beside it,
     /// in the container's own layer.
     SqliteJournal(String),
-    /// The host path that is mounted at this path has been replaced, as editors and `mv` do it. The
-    /// container writes to the old file or directory, and copies read the new one.
-    ReplacedPath(String),
     /// PostgreSQL does not flush its writes, so a power cut can corrupt it.
     FsyncOff,
     /// PostgreSQL empties these tables at each recovery, and so at a promotion.

@@ -7,7 +7,7 @@ use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, DataReport, DataStep, MoveReport, Step, VolumeReport};
-use jaco_model::entity::{ClusterMeta, InstanceState, MoveEstimate, Node, NodeStatus};
+use jaco_model::entity::{ClusterMeta, InstanceState, MoveEstimate, Node, NodeStatus, Volatility};
 use jaco_model::work::{OpenSession, SessionKind};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::sync::Arc;
@@ -416,4 +416,18 @@ volumes: {db: {}, files: {}}
     assert_eq!(nodes([of_db(Some("a")), of_files(Some("b"))]).await.unwrap(), ["a", "b"]);
     let twice = nodes([of_db(None), of_db(None)]).await.unwrap_err();
     assert_eq!(twice.message, "shop/db is named twice");
+}
+
+#[actix_web::test]
+async fn a_move_warns_of_a_sqlite_journal_but_not_of_what_a_stop_writes_out() {
+    let server = shop().await;
+    let examined = DataReport::Examined {
+        instance: "shop-db-0.g1".parse().expect("an id"),
+        volatility: vec![Volatility::NoAppendOnlyFile, Volatility::SqliteJournal("/app.db".into())],
+        replaced_mounts: Vec::new(),
+    };
+    report(&server, "a", examined);
+    let warnings = server.call(plan(of_db(None))).await.expect("a plan").warnings;
+    let messages = Vec::from_iter(warnings.iter().map(|warning| warning.message.as_str()));
+    assert_eq!(messages, ["a copy of the data may lack the journal of /app.db in db"]);
 }

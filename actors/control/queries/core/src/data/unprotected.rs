@@ -6,7 +6,7 @@
 //! Tested by the scheduler's `tests/scheduler/project_groups/inventory.rs`.
 
 use jaco_model::data::{CopyObstacle, DataSource, Declaration, Storage};
-use jaco_model::entity::{Backup, Instance, Part, PartKind, Role, Volatility};
+use jaco_model::entity::{Backup, Instance, Part, PartKind, Role};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{DataGroup, MountedData, State};
@@ -39,7 +39,7 @@ pub enum GapCause {
     CommonFile,
     /// A host path under the name of a file, about which no apply has asked the nodes.
     UnexaminedPath,
-    /// As in [`Volatility::ReplacedPath`].
+    /// The container still writes to the file or directory that its host path had at its start.
     ReplacedPath,
     /// An obstacle keeps the service out of the project's group.
     LeftOut,
@@ -178,8 +178,8 @@ impl Check<'_> {
             let is_asked = project_has(self.spec, &self.mounted.instance.service, protection);
             return is_asked.then(|| self.cause_in_plan().unwrap_or(GapCause::LeftOut));
         };
-        let replaced = Volatility::ReplacedPath(self.mounted.target.to_owned());
-        if self.mounted.is_part() && self.mounted.instance.status.volatility.contains(&replaced) {
+        let replaced = &self.mounted.instance.status.replaced_mounts;
+        if self.mounted.is_part() && replaced.iter().any(|target| target == self.mounted.target) {
             return Some(GapCause::ReplacedPath);
         }
         match protection {

@@ -1,6 +1,5 @@
 //! Words what the nodes have found about programs that keep acknowledged writes off their mounts.
 
-use super::unprotected::GapCause;
 use jaco_model::entity::Volatility;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::State;
@@ -21,7 +20,6 @@ impl Volatile<'_> {
                 format!("the writes of {service} since its last snapshot")
             }
             Volatility::SqliteJournal(target) => format!("the journal of {target} in {service}"),
-            Volatility::ReplacedPath(target) => format!("{target} of {service}"),
             Volatility::FsyncOff => format!("the commits that {service} has not flushed"),
             Volatility::UnloggedTables => format!("the unlogged tables of {service}"),
             Volatility::ReplicationSlot => format!("the replication slots of {service}"),
@@ -36,7 +34,6 @@ impl Volatile<'_> {
                  command only once it has written that file, or it starts empty; for a mere cache, \
                  add `--save ''`"
             ),
-            Volatility::ReplacedPath(_) => GapCause::ReplacedPath.remedy().to_owned(),
             Volatility::SqliteJournal(target) => format!(
                 "SQLite writes its journal beside {target}, so a copy of that file may lack \
                  commits or be damaged; mount its directory instead"
@@ -66,8 +63,6 @@ pub fn volatile_data<'a>(state: &'a State, name: &DeploymentName) -> Vec<Volatil
         let service = &instance.service;
         found.extend(instance.status.volatility.iter().map(|kind| Volatile { service, kind }));
     }
-    // That matters only for a part, and the comparison with the inventory names those.
-    found.retain(|volatile| !matches!(volatile.kind, Volatility::ReplacedPath(_)));
     found.sort();
     found.dedup();
     found

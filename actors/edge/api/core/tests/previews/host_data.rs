@@ -166,8 +166,11 @@ fn a_redis_that_would_start_on_no_append_only_file_is_a_change_to_data() {
     assert_eq!(world.data_changes(&cache("--appendonly yes")), [""; 0]);
 
     let instance = world.state.instances.values().next().unwrap().clone();
-    let found = vec![Volatility::NoAppendOnlyFile];
-    let report = DataReport::Volatile { instance: instance.id.clone(), found };
+    let report = DataReport::Examined {
+        instance: instance.id.clone(),
+        volatility: vec![Volatility::NoAppendOnlyFile],
+        replaced_mounts: Vec::new(),
+    };
     world.send(jaco_fixtures::data::report(&instance.node, report)).unwrap();
     assert_eq!(world.data_changes(&cache("--port 1")), [""; 0]);
     let changes = world.data_changes(&cache("--appendonly yes"));

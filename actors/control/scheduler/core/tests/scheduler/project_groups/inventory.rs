@@ -33,6 +33,17 @@ impl Site {
         self.world.send(command).unwrap();
     }
 
+    fn report_findings(
+        &mut self,
+        service: &str,
+        volatility: Vec<Volatility>,
+        replaced_mounts: Vec<String>,
+    ) {
+        let Instance { id, node, .. } = self.instance(service);
+        let report = DataReport::Examined { instance: id, volatility, replaced_mounts };
+        self.world.send(fixtures::report(&node, report)).unwrap();
+    }
+
     fn target_of(&self, service: &str) -> String {
         let spec = self.world.state.live_spec(&shop()).unwrap();
         spec.services[service].container.mounts[0].target.clone()
@@ -122,9 +133,7 @@ fn data_that_an_obstacle_keeps_out_is_named_but_not_that_which_the_user_keeps_ou
 fn the_verdict_names_what_a_program_keeps_off_its_disk() {
     let mut site = Site::started(project(SITE));
     site.run(standbys::run, "leases");
-    let Instance { id, node, .. } = site.instance("db");
-    let found = vec![Volatility::NoAppendOnlyFile, Volatility::FsyncOff];
-    site.world.send(fixtures::report(&node, DataReport::Volatile { instance: id, found })).unwrap();
+    site.report_findings("db", vec![Volatility::NoAppendOnlyFile, Volatility::FsyncOff], vec![]);
     // The next report of the container's state leaves the finding.
     site.report_mounts("db", &[]);
 
@@ -132,4 +141,17 @@ fn the_verdict_names_what_a_program_keeps_off_its_disk() {
     assert!(verdict.survives && verdict.risks_commits, "{verdict:?}");
     assert!(verdict.summary.ends_with("the writes of db since its last snapshot"), "{verdict:?}");
     assert_eq!(verdict.hint.unwrap(), "`jaco doctor` has a remedy for each");
+}
+
+#[test]
+fn a_replaced_mount_is_a_gap_although_the_standby_has_its_path() {
+    let mut site = Site::started(project(SITE));
+    let target = site.target_of("db");
+    site.report_findings("db", Vec::new(), vec![target.clone()]);
+    site.report_mounts("db", &[(&target, "jaco_shop_data")]);
+    let gaps = site.gaps().concat();
+    assert!(gaps.contains(&format!("{target} of db, because it has been replaced")), "{gaps}");
+
+    site.report_findings("db", Vec::new(), Vec::new());
+    assert_eq!(site.gaps(), [""; 0]);
 }

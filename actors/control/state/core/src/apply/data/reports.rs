@@ -58,12 +58,13 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
             found_copies::record(tx, copies);
             return Ok(());
         }
-        DataReport::Volatile { instance, found } => {
+        DataReport::Examined { instance, volatility, replaced_mounts } => {
             let instance =
                 tx.state.instances.get(instance).ok_or_else(|| not_found("instance", instance))?;
             check_sender(node, &instance.node)?;
             let mut instance = Instance::clone(instance);
-            instance.status.volatility.clone_from(found);
+            instance.status.volatility.clone_from(volatility);
+            instance.status.replaced_mounts.clone_from(replaced_mounts);
             tx.state.put(instance);
             return Ok(());
         }

@@ -134,6 +134,7 @@ fn next_status(
         has_anonymous_volumes: false,
         mounts: old.mounts.clone(),
         volatility: old.volatility.clone(),
+        replaced_mounts: old.replaced_mounts.clone(),
     };
     if old.state != report.state {
         status.record_transition(Transition {
