@@ -114,7 +114,7 @@ fn visible<T>(lookup: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 /// Runs a blocking lookup. Returns `None` if it does not finish in time.
-async fn look_up<T: Send + 'static>(path: &str, lookup: fn(&Path) -> T) -> Option<T> {
+pub(crate) async fn look_up<T: Send + 'static>(path: &str, lookup: fn(&Path) -> T) -> Option<T> {
     let stuck = || STUCK.lock().unwrap_or_else(PoisonError::into_inner);
     if stuck().contains(path) {
         return None;

@@ -3,6 +3,7 @@
 //! It lacks the cluster's label, so the runtime core neither sees nor adopts it.
 
 mod copy_container;
+mod file_head;
 mod image;
 mod keeper;
 mod postgres;

@@ -8,7 +8,6 @@
 //! | PostgreSQL with `sync` | the checks of its tap |
 
 use crate::volumes::Volumes;
-use futures_util::StreamExt;
 use jaco_agents::engine_fault;
 use jaco_kit::Stopwatch;
 use jaco_model::command::DataReport;
@@ -20,7 +19,6 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::Path;
-use std::pin::pin;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -41,8 +39,6 @@ const OPEN_APPEND_ONLY_FILES: &str = r#"
     done"#;
 
 const SQLITE_HEADER: &[u8] = b"SQLite format 3\0";
-/// The start of a tar archive of one file, with room for the extended headers before its contents.
-const ARCHIVE_START_BYTES: usize = 2_048;
 
 /// The times at which one container is examined.
 struct Schedule {
@@ -206,17 +202,8 @@ async fn is_lone_sqlite_file(
     {
         return Ok(false);
     }
-    // The daemon may lack the right to read the file, but the engine has it.
-    let container = instance.id.to_string();
-    let mut archive = pin!(engine.download(&container, &mount.target));
-    let mut start = Vec::new();
-    while start.len() < ARCHIVE_START_BYTES
-        && let Some(bytes) = archive.next().await
-    {
-        start.extend_from_slice(&bytes.map_err(engine_fault)?);
-    }
-    let mut blocks = start.chunks(512).take(ARCHIVE_START_BYTES / 512);
-    Ok(blocks.any(|block| block.starts_with(SQLITE_HEADER)))
+    let head = engine.file_head(&mount.source).await.map_err(engine_fault)?;
+    Ok(head.starts_with(SQLITE_HEADER))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Runbook, with_cluster};
+use jaco_it::{Run, Runbook, with_cluster};
 use jaco_lab::until;
 
 use crate::TIMEOUT;
@@ -62,6 +62,12 @@ fn a_renamed_image_a_directory_with_a_dot_and_single_files_keep_their_data() -> 
             let advice = shop.run("jaco doctor 2>&1 || true")?;
             Ok(advice.contains("the journal of /app.db in tool").then_some(()))
         })?;
+        // A copy from the service's own container would void a pause.
+        let node = shop.cluster.node(0);
+        let of_tool = format!("--filter=container={}", node.container("shop", "tool")?.id);
+        let args = ["events", "--since=1h", "--until=0s", "--filter=event=archive-path", &of_tool];
+        let copies = Run::of(&mut node.host().docker(args))?.exits(0)?.stdout;
+        ensure!(copies.is_empty(), "{copies}");
         let db = shop.cluster.node(0).container("shop", "db")?.id;
         shop.apply(&PROJECT.replace("postgres:15", "mirror/postgres:15"))?;
         ensure!(shop.cluster.node(0).container("shop", "db")?.id == db, "db was replaced");
