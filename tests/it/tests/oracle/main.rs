@@ -106,14 +106,8 @@ fn try_restore(c: &Cluster, project: &Project, tally: &mut Tally) -> Result<()> 
     let all = format!("{}/", project.name);
     let mut said = output(&client.jaco(&["volume", "backup", &all])?);
     markers::write(home, &project.name, "damaged")?;
-    let restored = client.jaco(&["--yes", "volume", "restore", &all])?;
-    said += &output(&restored);
-    if restored.exits(0).is_err() {
-        // A project without data has no backup, and one that claims none has misled nobody.
-        tally.n_named += mounts.len();
-        println!("{}: no restore: {said}", project.name);
-        return Ok(());
-    }
+    // A refusal excuses no mount that it does not name.
+    said += &output(&client.jaco(&["--yes", "volume", "restore", &all])?);
     said += &statements(client, project)?;
     judge(home, project, &mounts, "saved", &said, tally)
 }
