@@ -141,11 +141,12 @@ impl State {
         if self.why_no_lease_is_needed(group) == Some(NoLease::FewVoters) {
             return Some(NoLease::FewVoters);
         }
-        let Some(place) = standby.whole() else { return Some(NoLease::NoWholeStandby) };
         if self.has_stale_standby(group) {
             return Some(NoLease::StaleStandby);
         }
-        if !self.can_act(&place.node) {
+        // A node without its engine only delays the promotion, so that ends no lease.
+        let holder = standby.whole().and_then(|place| self.nodes.get(&place.node));
+        if holder.is_some_and(|node| node.lacks_engine()) {
             return Some(NoLease::StandbyDown);
         }
         self.why_standby_is_unusable(group)
