@@ -107,12 +107,16 @@ fn numbered_volumes(state: &State, deployment: &DeploymentName) -> Vec<Fault> {
 /// Names the host paths that a move or a promotion has taken to another node. The project's directory
 /// on the old one has only a retired copy, under another name.
 fn moved_paths(state: &State, deployment: &DeploymentName) -> Vec<Fault> {
-    let own = state.volume_copies.values().filter(|copy| copy.group.deployment == *deployment);
     let mut warnings = Vec::new();
-    for copy in own.filter(|copy| copy.role == Role::Primary && copy.is_directory()) {
-        if state.nodes.keys().any(|node| state.has_data_left(&copy.key.name, node)) {
+    for copy in state.volume_copies.values().filter(|copy| copy.group.deployment == *deployment) {
+        if copy.role != Role::Primary || !copy.is_directory() {
+            continue;
+        }
+        let name = &copy.key.name;
+        let mut own = state.copies_named(name).filter(|old| old.group.deployment == *deployment);
+        if own.any(|old| old.role.is_set_aside() && state.has_data_left(name, &old.key.node)) {
             let host = host_of(state, &copy.key.node);
-            let message = format!("the data of {} is on {host} now", copy.key.name);
+            let message = format!("the data of {name} is on {host} now");
             let hint = format!(
                 "to go on with it, put the compose file at its old path on {host}, and run `jaco \
                  apply` or Compose there"

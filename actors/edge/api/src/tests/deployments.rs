@@ -8,11 +8,13 @@ use jaco_endpoints::view::{
 use jaco_endpoints::{
     Apply, AuditQuery, DeleteDeployment, DeploymentQuery, GetCertificate, GetDeployment,
     GetHistory, GetLogs, GetReplica, GetRoute, GetStatus, ListAudit, ListDeployments, ListReplicas,
-    LogsQuery, Plan, ReplicasQuery, Restart, Rollback, Scale, StatusQuery, Wait, WaitQuery,
+    LogsQuery, Plan, PlanDelete, ReplicasQuery, Restart, Rollback, Scale, StatusQuery, Wait,
+    WaitQuery,
 };
-use jaco_fixtures as fixtures;
+use jaco_fixtures::{self as fixtures, data};
 use jaco_model::ErrorCode;
-use jaco_model::entity::AuditType;
+use jaco_model::entity::{AuditType, Role, VolumeCopy};
+use std::sync::Arc;
 
 fn scale(deployment: &str, service: &str, replicas: u32) -> Scale {
     let services = [(service.to_owned(), replicas)].into();
@@ -93,6 +95,26 @@ async fn replicas_are_listed_by_node_and_deleted_with_their_deployment() {
     let delete = DeleteDeployment { name: "shop".into(), query: Default::default() };
     assert_eq!(server.call(delete).await.unwrap().deployment, "shop");
     assert_eq!(server.call(ListDeployments {}).await.unwrap()[0].state, DeploymentState::Deleting);
+}
+
+#[actix_web::test]
+async fn a_removal_names_a_host_path_only_if_its_own_data_has_moved() {
+    let server = Server::with_shop().await;
+    let moved = ["the data of /srv/data is on b now"];
+    for (owner_of_retired, expected) in [("blog", &[][..]), ("shop", &moved)] {
+        let copy = |node: &str, role| data::directory_copy(&node.into(), "/srv/data", 0, role);
+        let group = data::group_key(owner_of_retired, "db", 0);
+        let copies = [copy("b", Role::Primary), VolumeCopy { group, ..copy("a", Role::Retired) }];
+        server.daemon.change(|state| {
+            for copy in &copies {
+                state.volume_copies.insert(copy.key.clone(), Arc::new(copy.clone()));
+            }
+        });
+        let removal = PlanDelete { name: "shop".into(), query: Default::default() };
+        let warnings = server.call(removal).await.unwrap().warnings;
+        let messages = warnings.iter().map(|warning| warning.message.as_str());
+        assert_eq!(Vec::from_iter(messages.filter(|text| text.contains("/srv/data"))), expected);
+    }
 }
 
 #[actix_web::test]
