@@ -69,7 +69,6 @@ pub(crate) async fn report(volumes: &Volumes) -> Infallible {
             }
             let interval = (schedule.interval * 2).min(INTERVAL_MAX);
             *schedule = Schedule { since: Stopwatch::start(), interval };
-            // A container that is paused or has no shell keeps its last finding.
             let Ok(Ok(found)) = timeout(TIMEOUT, examine(volumes, &group, &instance)).await else {
                 continue;
             };
@@ -120,28 +119,37 @@ fn protected_instances(volumes: &Volumes, state: &State) -> Vec<(GroupKey, Insta
     all
 }
 
+/// Runs each check. One that fails, as in a container that is paused or has no shell, keeps its last
+/// finding, and does not hold back the others.
 async fn examine(
     volumes: &Volumes,
     group: &GroupKey,
     instance: &Instance,
 ) -> Result<Findings, Fault> {
     let engine = volumes.engine().await?;
+    let was_found = |finding: &Volatility| instance.status.volatility.contains(finding);
     let mut volatility = Vec::new();
-    if lacks_append_only_file(volumes, &engine, instance).await? {
-        volatility.push(Volatility::NoAppendOnlyFile);
-    }
+    let mut record = |finding: Volatility, check: Result<bool, Fault>| {
+        if check.unwrap_or_else(|_| was_found(&finding)) {
+            volatility.push(finding);
+        }
+    };
+    record(Volatility::NoAppendOnlyFile, lacks_append_only_file(volumes, &engine, instance).await);
     for mount in &instance.status.mounts {
-        if is_lone_sqlite_file(&engine, instance, mount).await? {
-            volatility.push(Volatility::SqliteJournal(mount.target.clone()));
+        let is_lone = is_lone_sqlite_file(&engine, instance, mount).await;
+        record(Volatility::SqliteJournal(mount.target.clone()), is_lone);
+    }
+    if let Some(of_server) = volumes.standbys.volatility_of_server(group) {
+        let processes = engine.postgres_processes(&instance.id).await.map_err(engine_fault);
+        let is_server = processes.map(|processes| !processes.is_empty());
+        for finding in of_server {
+            record(finding, is_server.clone());
         }
     }
-    if let Some(of_server) = volumes.standbys.volatility_of_server(group)
-        && !engine.postgres_processes(&instance.id).await.map_err(engine_fault)?.is_empty()
-    {
-        volatility.extend(of_server);
-    }
-    let replaced = replaced_paths(&engine, instance).await?;
-    let replaced_mounts = replaced.into_iter().map(|mount| mount.target.clone()).collect();
+    let replaced_mounts = match replaced_paths(&engine, instance).await {
+        Ok(replaced) => replaced.into_iter().map(|mount| mount.target.clone()).collect(),
+        Err(_) => instance.status.replaced_mounts.clone(),
+    };
     Ok(Findings { volatility, replaced_mounts })
 }
 

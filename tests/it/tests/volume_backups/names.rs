@@ -2,12 +2,12 @@
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
-
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Run, Runbook, with_cluster};
+use jaco_it::{Run, Runbook, Stack, with_cluster};
 use jaco_lab::until;
+use serde_json::json;
 
 use crate::TIMEOUT;
 use crate::members::Shop;
@@ -103,11 +103,8 @@ fn a_single_file_of_a_retired_copy_is_cloned(shop: &mut Shop<'_>) -> Result<()> 
     shop.prints(&format!("{run} 'cat /Toolfile'"), "damaged")
 }
 
-/// Replaces a file as `sed -i` does. The container keeps the old one until its restart.
 fn a_replaced_file_is_named_and_not_moved(shop: &mut Shop<'_>, file: &Path) -> Result<()> {
-    let draft = file.with_extension("new");
-    fs::write(&draft, "edited")?;
-    fs::rename(draft, file)?;
+    replace(file)?;
     let await_advice = |shop: &mut Shop<'_>, is_wanted| {
         until("the advice about the replaced file to change", TIMEOUT, || {
             let advice = shop.run("jaco doctor 2>&1 || true")?;
@@ -120,6 +117,38 @@ fn a_replaced_file_is_named_and_not_moved(shop: &mut Shop<'_>, file: &Path) -> R
     ensure!(refusal.contains("tool still writes to the old one"), "{refusal}");
     shop.run("jaco restart tool")?;
     await_advice(shop, false)
+}
+
+#[test]
+fn a_replaced_file_is_named_although_a_redis_has_no_shell() -> Result<()> {
+    with_cluster("no-shell", 1, 1, |c| {
+        let files = [("redis-server".to_owned(), fs::read(c.probe())?)];
+        let config = json!({ "Entrypoint": ["/redis-server"] });
+        c.lab().import_image_everywhere(&files, &config, "bare-redis:1")?;
+        let node = c.node(0);
+        fs::create_dir_all(node.host().path("/srv/backups"))?;
+        let url = format!("dir://{}/srv/backups", node.name());
+        node.ok(&["volume", "target", "add", "offsite", &url])?;
+        let file = node.host().path("/srv/users.acl");
+        fs::write(&file, "installed")?;
+        let cache = json!({ "image": "bare-redis:1", "volumes": ["/srv/users.acl:/users.acl"] });
+        let keys = json!({ "backup": { "to": "offsite" } });
+        let stack = Stack::new("shop", json!({ "x-jaco": keys, "services": { "cache": cache } }))?;
+        node.ok(&["apply", &stack.path()])?;
+
+        replace(&file)?;
+        until("the advice about the replaced file", TIMEOUT, || {
+            let advice = node.jaco(&["doctor"])?.stdout;
+            Ok(advice.contains("/users.acl of cache, because it has been replaced").then_some(()))
+        })
+    })
+}
+
+/// Replaces a file as `sed -i` does. A container keeps the old one until its restart.
+fn replace(file: &Path) -> Result<()> {
+    let draft = file.with_extension("new");
+    fs::write(&draft, "edited")?;
+    Ok(fs::rename(draft, file)?)
 }
 
 fn mark(shop: &mut Shop<'_>, value: &str) -> Result<()> {
