@@ -28,6 +28,22 @@ fn a_follow_retries_fails_or_is_blocked_by_the_cause() -> Result<()> {
     })
 }
 
+#[test]
+fn an_approval_admits_no_port_beyond_its_list() -> Result<()> {
+    with_cluster("follow-approval", 1, 0, |cluster| {
+        let git = Git::start(cluster, 1)?;
+        let shop = git.project(cluster.node(0), "shop");
+        shop.push(&version("first"))?;
+        shop.add("")?.exits(0)?;
+        let head = shop.push(&web(json!({ "ports": ["9000-9024:9000-9024"] })))?;
+        shop.is_refused("blocked", "forbidden", "9019/tcp")?;
+        let rest = shop.jaco(&format!("follow approve shop {head} --timeout 90s"))?.exits(1)?;
+        ensure!(rest.stderr.contains("9024/tcp") && shop.history()?.len() == 1, "{rest:?}");
+        shop.approve(&head)?;
+        shop.reaches("current", &head).map(drop)
+    })
+}
+
 fn an_outage_passes(shop: &Project<'_>) -> Result<()> {
     let Git { server, checkout } = shop.git;
     let is_retrying = |words| shop.is_refused("retrying", "repository_unavailable", words);

@@ -2,18 +2,27 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::{Bank, FIRST_VOLUME, Storage, copy_entries};
-use jaco_it::sync::{self, HOLDER, PRIMARY, THIRD, is_in_sync, with_three_nodes};
-use jaco_it::{Cluster, Stack, jaco_binary, standbys, with_cluster};
+use jaco_it::sync::{self, HOLDER, Loss, PRIMARY, THIRD, is_in_sync, with_three_nodes};
+use jaco_it::{Cluster, Stack, jaco_binary, pause, standbys, with_cluster};
 use jaco_lab::ledger::{DATA, Database, Ledger};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-use crate::{await_departure, commits_through, in_sync, query};
+use crate::{await_departure, commits_through, in_sync, query, survives};
 
 const SETTING: &str = "synchronous_standby_names";
+
+/// Fills the file system in which JACO keeps that setting.
+const FILL_SHARED_MEMORY: &str = "import os; room = os.statvfs('/dev/shm'); \
+    open('/dev/shm/ballast', 'wb').write(bytes(room.f_bavail * room.f_frsize))";
+const NO_SPACE: &str = "No space left";
+
+/// One check in each second spans several attempts to enter sync.
+const REASON_CHECKS: usize = 30;
 
 #[test]
 fn the_data_takes_commits_wherever_it_is_started() -> Result<()> {
@@ -70,6 +79,10 @@ fn a_server_that_cannot_have_sync_gives_the_reason() -> Result<()> {
         sync::request(c, &mut bank)?;
         let standby = await_reason(c, &bank, "pg_hba.conf")?;
         ensure!(standby["sync"]["acts_as"] == "auto", "{standby:#}");
+        // An image such as Bitnami's lacks both lines, and would undo an edit at its next start.
+        for advice in ["local replication", "local all", "Bitnami"] {
+            ensure!(standby["sync"].to_string().contains(advice), "{standby:#}");
+        }
         standbys::await_view(c.node(THIRD), &bank, "the log", |view| view["follows_log"] == true)?;
         reload_with(c, &bank, &logins, &usual_logins)?;
         sync::await_entry(c)?;
@@ -100,6 +113,53 @@ fn a_second_server_ends_sync(c: &Cluster, bank: &Bank) -> Result<()> {
     c.node(PRIMARY).host().run_docker(&["exec", "--detach", &replica, "sh", "-c", &script])?;
     await_reason(c, bank, "`data: separate`")?;
     bank.writer().await_more().map(drop)
+}
+
+#[test]
+fn the_reason_stays_while_the_setting_cannot_be_written() -> Result<()> {
+    with_three_nodes(&jaco_binary()?, "sync-no-room", |c| {
+        let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
+        let server = c.node(PRIMARY).container(bank.name(), "db")?.id;
+        let in_server = |script: &str| {
+            c.node(PRIMARY).host().exec_between_pauses(&server, &["python3", "-c", script])
+        };
+        in_server(FILL_SHARED_MEMORY)?;
+        sync::request(c, &mut bank)?;
+        await_reason(c, &bank, NO_SPACE)?;
+        for _ in 0..REASON_CHECKS {
+            pause(Duration::from_secs(1));
+            let status = c.node(HOLDER).ok(&["status"])?;
+            let shown = &status["deployments"][0]["standbys"][0]["sync"];
+            ensure!(shown.to_string().contains(NO_SPACE), "{shown:#}");
+        }
+        in_server("open('/dev/shm/ballast', 'w')")?;
+        sync::await_entry(c).map(drop)
+    })
+}
+
+#[test]
+fn a_copy_of_the_data_directory_is_no_second_server() -> Result<()> {
+    in_sync("sync-copied", |c, bank| {
+        let server = c.node(PRIMARY).container(bank.name(), "db")?.id;
+        let host = c.node(PRIMARY).host();
+        host.run_docker(&["pause", &server])?;
+        copy_entries(&volume(c).join("db"), &volume(c).join("old"))?;
+        host.run_docker(&["unpause", &server])?;
+        bank.compose["services"]["db"]["environment"]["REVISION"] = json!("2");
+        bank.apply(c)?;
+        survives(c, bank, Loss::PowerCut)
+    })
+}
+
+#[test]
+fn a_server_with_the_process_name_of_supabase_gets_into_sync() -> Result<()> {
+    with_three_nodes(&jaco_binary()?, "sync-wrapped", |c| {
+        let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
+        let environment = &mut bank.compose["services"]["db"]["environment"];
+        environment["SERVER_LINK"] = json!("/run/.postgres-wrapped");
+        sync::request(c, &mut bank)?;
+        survives(c, &bank, Loss::PowerCut)
+    })
 }
 
 #[test]

@@ -167,7 +167,7 @@ fn judge(
             tally.n_named += 1;
         } else {
             let loss = format!("{target} of {service} has {found:?} instead of {marker:?}");
-            println!("{}: {loss}", project.name);
+            println!("{loss} in {}", project.describe());
             tally
                 .silent_losses
                 .push(format!("{loss}\n{}\nJACO has said:\n{said}", project.describe()));

@@ -1,5 +1,5 @@
 //! The ways back after a rename, to Compose, out of the hook of a backup whose host was lost, and out
-//! of a restart that would leave data.
+//! of a bad apply or a restart that would leave data.
 
 use std::fs;
 
@@ -31,17 +31,40 @@ fn open_shop(c: &mut Cluster) -> Result<Shop<'_>> {
     Ok(Shop { cluster: c, manual: Runbook::new()? })
 }
 
+fn open_restored_shop(c: &mut Cluster) -> Result<Shop<'_>> {
+    let mut shop = open_shop(c)?;
+    shop.apply(PROJECT)?;
+    shop.run("jaco volume backup shop/ && jaco volume restore shop/ --yes")?;
+    Ok(shop)
+}
+
 #[test]
-fn a_restore_is_undone_after_a_rename_and_compose_is_told_the_name() -> Result<()> {
-    with_cluster("renamed", 1, 1, |c| {
-        let mut shop = open_shop(c)?;
-        shop.apply(PROJECT)?;
-        shop.run("jaco volume backup shop/ && jaco volume restore shop/ --yes")?;
+fn compose_is_told_the_name_of_a_restored_volume() -> Result<()> {
+    with_cluster("numbered", 1, 1, |c| {
+        let mut shop = open_restored_shop(c)?;
         let listed = shop.run("jaco volume ls")?;
         ensure!(listed.contains("in Docker: jaco_shop_data.c1"), "{listed}");
         let said = shop.run("jaco down --yes 2>&1")?;
         ensure!(said.contains("data: {name: jaco_shop_data.c1, external: true}"), "{said}");
+        Ok(())
+    })
+}
 
+#[test]
+fn a_bad_apply_soon_after_a_restore_is_reported_as_rolled_back() -> Result<()> {
+    with_cluster("bad-apply", 1, 1, |c| {
+        let shop = open_restored_shop(c)?;
+        let crashing = PROJECT.replace("while sleep 1; do :; done", "exit 3");
+        fs::write(shop.manual.dir().join("compose.yaml"), format!("name: shop{crashing}"))?;
+        shop.manual.shell(shop.cluster, 0, "jaco apply --yes")?.exits(4).map(drop)
+    })
+}
+
+#[test]
+fn a_restore_is_undone_after_a_rename() -> Result<()> {
+    with_cluster("renamed", 1, 1, |c| {
+        let mut shop = open_restored_shop(c)?;
+        shop.run("jaco down --yes")?;
         let renamed = PROJECT.replace("data: {}", "data: {name: jaco_shop_data}");
         fs::write(shop.manual.dir().join("compose.yaml"), format!("name: store{renamed}"))?;
         shop.run("jaco apply --yes && jaco volume backup store/")?;

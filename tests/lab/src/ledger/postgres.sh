@@ -29,8 +29,13 @@ END $$;
 CREATE TRIGGER book AFTER INSERT ON entries FOR EACH ROW EXECUTE FUNCTION book();
 SQL
     fi
+    # A Nix package starts its server through a wrapper, so that the process has another name.
+    server=${SERVER_LINK:-postgres}
+    if ! command -v "$server" >/dev/null; then
+        python3 -c 'import os, sys; os.symlink(*sys.argv[1:])' "$(command -v postgres)" "$server"
+    fi
     # With the default limit, the log of `fill` would be as large as the tables.
-    exec $as postgres -D "$2" -h '*' -k $PGHOST -p "$PORT" -c max_wal_size="${MAX_WAL_SIZE:-128MB}" -c checkpoint_warning=0
+    exec $as "$server" -D "$2" -h '*' -k $PGHOST -p "$PORT" -c max_wal_size="${MAX_WAL_SIZE:-128MB}" -c checkpoint_warning=0
     ;;
 session)
     exec $sql --host="$2" --port="$PORT"
