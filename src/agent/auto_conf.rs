@@ -3,16 +3,15 @@
 //! `ALTER SYSTEM` copies it into the data for a moment. A server that started with it would wait for
 //! a standby that it does not have.
 
+use jaco_postgres::files::AUTO_SETTINGS;
 use rustic_core::repofile::Node;
 use std::ffi::OsStr;
-
-pub(crate) const NAME: &str = "postgresql.auto.conf";
 
 /// No server has written a larger file of that name.
 pub(crate) const BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) fn may_have_setting(node: &Node) -> bool {
-    node.is_file() && node.name() == OsStr::new(NAME) && node.meta.size <= BYTES_MAX
+    node.is_file() && node.name() == OsStr::new(AUTO_SETTINGS) && node.meta.size <= BYTES_MAX
 }
 
 /// Returns `None` for a file without the setting. The result has the same size, so one write replaces it.

@@ -21,7 +21,6 @@ use std::io;
 use std::path::Path;
 
 pub(crate) use blocks::is_hole;
-pub(crate) use data_directory::CONTROL_FILE;
 pub(crate) use entry::{Entry, SPECIAL_BITS, Stat};
 pub(crate) use exclude::Excludes;
 pub(crate) use pause::{Listed, Listing, Part, Spooled, rehearse, under_pause};

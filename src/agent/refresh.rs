@@ -34,6 +34,7 @@ use directories::Directories;
 use histories::Histories;
 use jaco_kit::{Branch, Entropy, Stopwatch};
 use jaco_model::{ByteSize, ErrorCode, Fault, Millis, WallMs};
+use jaco_postgres::files::AUTO_SETTINGS;
 use jaco_refresh::{Change, Demand, Destination, Files, History, Passed, Pipe, Receiver, Sender};
 use jaco_wire::agent::{Answer, PassKind, PassResult, ReceiveTask, Request, SendTask};
 use peer::Peer;
@@ -153,7 +154,7 @@ fn pass(
 
 /// Keeps a moved PostgreSQL from waiting for the standby that it had.
 fn lift_sync_setting(receiver: &Receiver, copies: &mut Copies) -> Result<(), Fault> {
-    for path in receiver.entries_named(auto_conf::NAME) {
+    for path in receiver.entries_named(AUTO_SETTINGS) {
         let mut bytes = vec![0; auto_conf::BYTES_MAX as usize + 1];
         let length = copies.open(&path)?.map_or(Ok(0), |file| file.read(0, &mut bytes))?;
         if let Some(cleaned) = auto_conf::cleaned_in_place(&bytes[..length]) {

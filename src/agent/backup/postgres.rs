@@ -11,6 +11,7 @@ use crate::daemon::Daemon;
 use crate::point::{Entry, Part, Stat, Tree};
 use crate::refresh::Replica;
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::files::{ARCHIVE_STATUS, BACKUP_LABEL};
 use jaco_refresh::{Database, DatabaseStamps, EntryPath, read_untorn};
 use jaco_wal::{Obstacle, Source, segment_names};
 use jaco_wire::agent::{LivePointLog, Place};
@@ -130,7 +131,7 @@ impl ServerFiles {
 
     fn label_and_log(&self, log: &LivePointLog) -> Result<Vec<Item>, Fault> {
         let (tree, directory) = self.in_backup(&self.database.log);
-        let (_, label) = self.in_backup(&self.database.entry("backup_label"));
+        let (_, label) = self.in_backup(&self.database.entry(BACKUP_LABEL));
         let mut items = Vec::new();
         let mut last_segment = None;
         for name in segment_names(log) {
@@ -139,7 +140,7 @@ impl ServerFiles {
             // An archive may consist of hard links, which a restore must not join with other files.
             let entry = Entry { path, stat: Stat { links: 1, ..stat }, ..Entry::default() };
             // The source archives the segment, and many commands refuse to do that twice.
-            let done = directory.join("archive_status").join(name + ".done");
+            let done = directory.join(ARCHIVE_STATUS).join(name + ".done");
             items.push(Item::with_bytes(Entry { path: done, ..entry.clone() }, Vec::new()));
             let tree = Arc::clone(tree);
             let path = entry.path.clone();

@@ -4,12 +4,11 @@
 
 use super::{Entry, Tree, unreadable};
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::files::{CONTROL, PID};
 use rustix::fs::FileType;
 use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
-
-pub(crate) const CONTROL_FILE: &str = "global/pg_control";
 
 /// The first bytes of the control file, which each `initdb` chooses anew.
 pub(super) type SystemId = [u8; 8];
@@ -40,10 +39,10 @@ pub(super) fn find(tree: &Arc<Tree>, system: SystemId) -> Result<Vec<Entry>, Fau
 }
 
 fn runs_in(tree: &Tree, directory: &Path, system: SystemId) -> Result<bool, Fault> {
-    if tree.open_file(&directory.join("postmaster.pid"))?.is_none() {
+    if tree.open_file(&directory.join(PID))?.is_none() {
         return Ok(false);
     }
-    let path = directory.join(CONTROL_FILE);
+    let path = directory.join(CONTROL);
     let Some((control, _)) = tree.open_file(&path)? else { return Ok(false) };
     let mut start = Vec::new();
     let read = control.take(system.len() as u64).read_to_end(&mut start);

@@ -2,10 +2,11 @@
 //!
 //! The tar is spooled, because its entries come in any order and those of a restic tree are sorted.
 
-use super::data_directory::{self, CONTROL_FILE, SystemId};
+use super::data_directory::{self, SystemId};
 use super::spool::unwritable;
 use super::{Entry, Listed, Listing, Part, Spooled, Stat, unreadable};
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::files::{BACKUP_LABEL, CONTROL};
 use rustix::fs::{FileType, makedev};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -204,10 +205,10 @@ fn add_directories(members: &mut Members, root: &Entry) -> io::Result<()> {
 
 /// Returns `None` unless the tar is a base backup of PostgreSQL.
 fn system_of_base_backup(members: &Members, spooled: &Path) -> io::Result<Option<SystemId>> {
-    if !members.contains_key(Path::new("backup_label")) {
+    if !members.contains_key(Path::new(BACKUP_LABEL)) {
         return Ok(None);
     }
-    let Some(control) = members.get(Path::new(CONTROL_FILE)) else { return Ok(None) };
+    let Some(control) = members.get(Path::new(CONTROL)) else { return Ok(None) };
     let mut system = SystemId::default();
     File::open(spooled)?.read_exact_at(&mut system, control.offset)?;
     Ok(Some(system))

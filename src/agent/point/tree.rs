@@ -3,9 +3,10 @@
 use super::exclude::Excludes;
 use super::trust::Trust;
 use super::walk::Walk;
-use super::{CONTROL_FILE, Entry, Stat, is_needed_by_postgres, unreadable};
+use super::{Entry, Stat, is_needed_by_postgres, unreadable};
 use jaco_model::Fault;
 use jaco_model::entity::{Part, PartKind};
+use jaco_postgres::files::CONTROL;
 use jaco_wire::agent::{BackUpTask, Place};
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
@@ -98,7 +99,7 @@ impl Tree {
     }
 
     fn may_be_data_directory(&self, directory: &Path) -> bool {
-        let opened = self.open_entry(&self.path.join(directory).join(CONTROL_FILE));
+        let opened = self.open_entry(&self.path.join(directory).join(CONTROL));
         // A pattern must still omit a directory that the agent may not read.
         !matches!(opened, Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::ACCESS))
     }

@@ -8,7 +8,7 @@ use crate::point::ScratchDirectory;
 use jaco_kit::Stopwatch;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_refresh::{EntryPath, Files, History, Listing, Rehearsal, Selection};
+use jaco_refresh::{Files, History, Listing, Rehearsal, Selection, data_directory_of};
 use jaco_wire::agent::{Answer, Finding, Look, Request};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -160,11 +160,9 @@ fn scratch_directory(agent: &SourceAgent<'_>) -> Result<ScratchDirectory, Fault>
 }
 
 fn check_no_postgres(source: &dyn Files) -> Result<(), Fault> {
-    let is_named = |path: &EntryPath, name: &str| path.name() == Some(name.as_bytes());
-    source.list(&mut |listed| {
-        let is_control_file = is_named(&listed.path, "pg_control")
-            && listed.path.parent().is_some_and(|parent| is_named(&parent, "global"));
-        if is_control_file { Err(postgres_read_live()) } else { Ok(()) }
+    source.list(&mut |listed| match data_directory_of(&listed.path) {
+        Some(_) => Err(postgres_read_live()),
+        None => Ok(()),
     })
 }
 

@@ -11,6 +11,7 @@ use crate::daemon::Daemon;
 use jaco_kit::Stopwatch;
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_postgres::files::CONTROL_NAME;
 use jaco_refresh::{
     Comparison, Database, Effort, EntryPath, Files, Listing, ListingCost, Pace, QuietPoint, Scope,
     Selection, SourceSide, Timing, largest_entry, rest_after,
@@ -262,7 +263,7 @@ impl<'a> SourceAgent<'a> {
             self.prepare(order.now)?;
         }
         let has_control_file =
-            listing.as_ref().is_none_or(|listing| listing.has_name("pg_control"));
+            listing.as_ref().is_none_or(|listing| listing.has_name(CONTROL_NAME));
         let may_leave_log = self.task.has_file_points && !order.is_forced;
         let logged: &[EntryPath] = if may_leave_log { &look.logged } else { &[] };
         let mut quiet =

@@ -5,6 +5,7 @@ use crate::daemon::Daemon;
 use crate::entry::defect;
 use jaco_kit::Stopwatch;
 use jaco_model::Fault;
+use jaco_postgres::files::{PID, VERSION};
 use jaco_refresh::{Database, DatabaseStamps, Files, Listing, Need, Scope, Selection};
 use jaco_wal::{Layout, Obstacle, StreamedPoint};
 use jaco_wire::agent::{Answer, Finding, LivePointLog, LogState, LogStream, Request};
@@ -35,7 +36,7 @@ pub(super) fn look(
         return flowing.perform(has_point, is_live_point_due).map(Some);
     }
     // `initdb` writes this file first.
-    let parts = agent.parts_at(Listing::of(&agent.source)?.parts_with_name("PG_VERSION"));
+    let parts = agent.parts_at(Listing::of(&agent.source)?.parts_with_name(VERSION));
     if matches!(agent.daemon.call(&Request::PlainPoint(parts), &[])?, (Answer::Done, _)) {
         return Ok(None);
     }
@@ -52,7 +53,7 @@ fn running_layout(agent: &mut SourceAgent<'_>, run: u64) -> Result<Option<Layout
         *known = agent.log.find_layout().ok().map(|layout| (run, layout));
     }
     let Some((_, layout)) = known else { return Ok(None) };
-    let is_running = agent.source.open(&layout.database().entry("postmaster.pid"))?.is_some();
+    let is_running = agent.source.open(&layout.database().entry(PID))?.is_some();
     Ok(is_running.then(|| layout.clone()))
 }
 

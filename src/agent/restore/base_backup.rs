@@ -5,10 +5,9 @@
 
 use crate::snapshot::{Snapshot, Step};
 use jaco_model::Fault;
+use jaco_postgres::files::{BACKUP_LABEL, VERSION};
 use rustic_core::repofile::{Metadata, Node, NodeType};
 use std::path::{Component, Path, PathBuf};
-
-const VERSION_FILE: &str = "PG_VERSION";
 
 /// The directories that a restore puts between the root of a part and its entries. Most have none.
 #[derive(Default)]
@@ -27,12 +26,12 @@ impl Nesting {
         let Some(pgdata) = pgdata else { return Ok(Nesting::default()) };
         let is_plain = pgdata.components().all(|name| matches!(name, Component::Normal(_)));
         let is_misplaced = is_plain
-            && snapshot.find_below(root, Path::new("backup_label"))?.is_some()
-            && snapshot.find_below(root, &pgdata.join(VERSION_FILE))?.is_none();
+            && snapshot.find_below(root, Path::new(BACKUP_LABEL))?.is_some()
+            && snapshot.find_below(root, &pgdata.join(VERSION))?.is_none();
         if !is_misplaced {
             return Ok(Nesting::default());
         }
-        let version = snapshot.find_below(root, Path::new(VERSION_FILE))?;
+        let version = snapshot.find_below(root, Path::new(VERSION))?;
         Ok(version.map(|file| Nesting::down_to(pgdata, &file.meta)).unwrap_or_default())
     }
 

@@ -7,11 +7,12 @@
 use super::{Destination, failed, fill, metadata, open_or_create, room};
 use crate::change;
 use crate::daemon::Daemon;
-use crate::point::{CONTROL_FILE, Excludes, Stat, is_needed_by_postgres};
+use crate::point::{Excludes, Stat, is_needed_by_postgres};
 use crate::present::{Found, visit_below};
 use crate::snapshot::{Snapshot, Step, Walk};
 use jaco_model::entity::{Marker, Role};
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::files::CONTROL;
 use jaco_wire::agent::{CopyAction, MarkerFile, OverwriteTask, OverwrittenPlace};
 use rustix::fs::{self, AtFlags};
 use rustix::io::Errno;
@@ -94,7 +95,7 @@ impl<'a> Place<'a> {
     /// A newer file must not stay among those of a restored database.
     fn is_of_saved_database(&self, entry: &Path) -> bool {
         let Some(saved) = &self.control_files else { return false };
-        is_needed_by_postgres(entry, |directory| saved.contains(&directory.join(CONTROL_FILE)))
+        is_needed_by_postgres(entry, |directory| saved.contains(&directory.join(CONTROL)))
     }
 
     /// Returns the bytes on the disk that [`Place::empty`] would free.
@@ -158,7 +159,7 @@ fn find_control_files(
     let mut found = BTreeSet::new();
     for step in Walk::of_part(snapshot, &destination.node)? {
         if let Step::Leaf(path, _) = step?
-            && path.ends_with(CONTROL_FILE)
+            && path.ends_with(CONTROL)
         {
             found.insert(path);
         }

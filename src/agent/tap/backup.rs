@@ -5,6 +5,7 @@ use super::session::{Session, new_slot_name};
 use super::{CHECK_INTERVAL, Tap, cancelled, send};
 use crate::daemon::Connection;
 use jaco_kit::Stopwatch;
+use jaco_postgres::version::backup_calls;
 use jaco_wal::protocol::parse_position;
 use jaco_wire::agent::{BackupEnd, ServerRun, TapNews, TapObstacle, TapOrder};
 
@@ -26,7 +27,7 @@ pub(super) fn serve(tap: &Tap, daemon: &Connection, run: ServerRun) -> Result<()
             "SELECT pg_create_physical_replication_slot('{slot}', true, true)"
         ))?;
     }
-    let (start_call, stop_call) = calls(run.version);
+    let (start_call, stop_call) = backup_calls(run.version);
     let [start] = session.row(&format!("SELECT {start_call}"))?;
     send(daemon, TapNews::BackupBegun(parse_position(&start)?), &[])?;
 
@@ -64,14 +65,4 @@ fn keep_until_order<'a>(
         session.poll()?;
     }
     Ok(session)
-}
-
-/// Returns the start and the stop of a backup that is not exclusive, makes its checkpoint at once, and
-/// does not wait for the user's archive.
-fn calls(version: u32) -> (&'static str, &'static str) {
-    if version >= 15 {
-        ("pg_backup_start('jaco', true)", "pg_backup_stop(false)")
-    } else {
-        ("pg_start_backup('jaco', true, false)", "pg_stop_backup(false, false)")
-    }
 }

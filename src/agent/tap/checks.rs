@@ -7,7 +7,7 @@ use crate::backend::locked;
 use crate::daemon::Connection;
 use jaco_kit::Stopwatch;
 use jaco_model::entity::Volatility;
-use jaco_wal::RUN_FLAG;
+use jaco_postgres::files::RUN_FLAG;
 use jaco_wal::protocol::{SessionKind, malformed, parse_position, parse_size};
 use jaco_wal::sync_setting::STANDBY_NAMES;
 use jaco_wire::agent::{ServerCheck, ServerRun, TapNews, TapObstacle};

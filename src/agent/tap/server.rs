@@ -3,27 +3,22 @@
 use super::failed;
 use jaco_kit::with_short_path;
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::files::{PID, RECOVERY_SIGNAL, STANDBY_SIGNAL, TABLESPACES, VERSION, WAL};
+use jaco_postgres::pid_file::{self, Line};
+use jaco_postgres::version;
 use jaco_wire::agent::{TapObstacle, TapTask};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::ops::RangeInclusive;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Component, Path, PathBuf};
 
-const VERSIONS: RangeInclusive<u32> = 13..=18;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The most links in one path, as in Linux.
 const LINKS_MAX: usize = 40;
-
-// The lines of `postmaster.pid`, from 0.
-const START_LINE: usize = 2;
-const PORT_LINE: usize = 3;
-const SOCKET_LINE: usize = 4;
-const STATUS_LINE: usize = 7;
 
 // The fields of proc_pid_stat(5) after the name, from 0.
 const STATE_FIELD: usize = 0;
@@ -56,14 +51,11 @@ impl Server {
     }
 
     pub(super) fn is_stopping(&self) -> bool {
-        self.pid_file_line(STATUS_LINE).is_ok_and(|status| status == "stopping")
+        self.read_text(PID).is_ok_and(|text| pid_file::is_stopping(&text))
     }
 
     pub(super) fn version(&self) -> Result<u32, TapObstacle> {
-        match self.read_text("PG_VERSION")?.trim().parse() {
-            Ok(version) if VERSIONS.contains(&version) => Ok(version),
-            _ => Err(TapObstacle::UnknownVersion),
-        }
+        version::of_file(&self.read_text(VERSION)?).ok_or(TapObstacle::UnknownVersion)
     }
 
     pub(super) fn user(&self) -> Result<String, TapObstacle> {
@@ -77,7 +69,8 @@ impl Server {
 
     /// Returns [`jaco_wire::agent::ServerRun::id`].
     pub(super) fn run_id(&self) -> Result<u64, TapObstacle> {
-        let facts = (self.pid_file_line(START_LINE)?, &self.start_ticks, self.tablespaces_stamp()?);
+        let facts =
+            (self.pid_file_line(Line::StartTime)?, &self.start_ticks, self.tablespaces_stamp()?);
         let facts = serde_json::json!(facts).to_string();
         let mut id = [0; 8];
         blake3::Hasher::new().update(facts.as_bytes()).finalize_xof().fill(&mut id);
@@ -86,21 +79,21 @@ impl Server {
 
     /// Returns a value that changes before the server logs a new or dropped tablespace.
     pub(super) fn tablespaces_stamp(&self) -> Result<(i64, i64), TapObstacle> {
-        let links = fs::metadata(self.in_data("pg_tblspc"));
-        let links = links.map_err(|error| unreadable("pg_tblspc", &error))?;
+        let links = fs::metadata(self.in_data(TABLESPACES));
+        let links = links.map_err(|error| unreadable(TABLESPACES, &error))?;
         Ok((links.mtime(), links.mtime_nsec()))
     }
 
     pub(super) fn free_bytes(&self) -> Result<u64, TapObstacle> {
-        let log = self.in_replica(&self.directory.join("pg_wal"));
+        let log = self.in_replica(&self.directory.join(WAL));
         let disk = log.and_then(|log| Ok(rustix::fs::statvfs(log)?));
-        let disk = disk.map_err(|error| unreadable("pg_wal", &error))?;
+        let disk = disk.map_err(|error| unreadable(WAL, &error))?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
     pub(super) fn connect(&self) -> Result<UnixStream, TapObstacle> {
         self.require_production()?;
-        let directory = self.pid_file_line(SOCKET_LINE)?;
+        let directory = self.pid_file_line(Line::SocketDirectory)?;
         // An abstract socket is in the replica's network namespace.
         if directory.is_empty() || directory.starts_with('@') {
             return Err(TapObstacle::Refused {
@@ -109,8 +102,8 @@ impl Server {
             });
         }
         let port: u16 =
-            self.pid_file_line(PORT_LINE)?.parse().map_err(|_| TapObstacle::NotReady)?;
-        let name = format!(".s.PGSQL.{port}");
+            self.pid_file_line(Line::Port)?.parse().map_err(|_| TapObstacle::NotReady)?;
+        let name = pid_file::socket_name(port);
         self.in_replica(&self.directory.join(directory))
             .and_then(|found| with_short_path(&found, &name, |path| UnixStream::connect(path)))
             .map_err(|error| failed("connect to the socket", error))
@@ -118,12 +111,12 @@ impl Server {
 
     fn require_production(&self) -> Result<(), TapObstacle> {
         let has = |name| self.in_data(name).try_exists().map_err(|error| unreadable(name, &error));
-        if has("standby.signal")? {
+        if has(STANDBY_SIGNAL)? {
             return Err(TapObstacle::Failed(
                 "PostgreSQL is a standby of another server".to_owned(),
             ));
         }
-        if has("recovery.signal")? || self.pid_file_line(STATUS_LINE)? != "ready" {
+        if has(RECOVERY_SIGNAL)? || !pid_file::is_ready(&self.read_text(PID)?) {
             return Err(TapObstacle::NotReady);
         }
         Ok(())
@@ -158,9 +151,9 @@ impl Server {
         resolve(Path::new(&format!("/proc/{}/root", self.task.pid)), path)
     }
 
-    fn pid_file_line(&self, index: usize) -> Result<String, TapObstacle> {
-        let text = self.read_text("postmaster.pid")?;
-        Ok(text.lines().nth(index).ok_or(TapObstacle::NotReady)?.trim().to_owned())
+    fn pid_file_line(&self, line: Line) -> Result<String, TapObstacle> {
+        let text = self.read_text(PID)?;
+        Ok(pid_file::line(&text, line).ok_or(TapObstacle::NotReady)?.to_owned())
     }
 
     fn read_text(&self, name: &str) -> Result<String, TapObstacle> {

@@ -14,6 +14,7 @@ use super::server::{Server, read};
 use crate::backend::locked;
 use crate::entry::defect;
 use jaco_model::Fault;
+use jaco_postgres::files::{AUTO_SETTINGS, AUTO_SETTINGS_DRAFT};
 use jaco_wal::{sync_setting, without_sync_setting};
 use jaco_wire::agent::{TapObstacle, TapTask};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -26,16 +27,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::UNIX_EPOCH;
 
-const AUTO_FILE: &str = "postgresql.auto.conf";
-/// Base backups omit the files with this prefix.
-const NEW_AUTO_FILE: &str = "pgsql_tmp.jaco";
-
 /// The setting of one server.
 pub(super) struct Setting {
     server: Server,
     /// The path of the file in the replica.
     file: String,
-    /// False once the include is removed. It is held while [`AUTO_FILE`] is changed.
+    /// False once the include is removed. It is held while [`AUTO_SETTINGS`] is changed.
     keeps_line: Mutex<bool>,
     /// True if the file may have had the setting since the last release.
     was_written: AtomicBool,
@@ -110,10 +107,10 @@ impl Setting {
         self.mend()
     }
 
-    /// Gives [`AUTO_FILE`] the include, and takes out the setting that `ALTER SYSTEM` has copied.
+    /// Gives [`AUTO_SETTINGS`] the include, and takes out the setting that `ALTER SYSTEM` has copied.
     pub(super) fn mend(&self) -> Result<(), TapObstacle> {
         let keeps_line = locked(&self.keeps_line);
-        let unchangeable = |error| failed(&format!("change {AUTO_FILE}"), error);
+        let unchangeable = |error| failed(&format!("change {AUTO_SETTINGS}"), error);
         loop {
             let old = self.read_auto_file().map_err(unchangeable)?;
             let cleaned = without_sync_setting(&old);
@@ -141,7 +138,7 @@ impl Setting {
     }
 
     fn read_auto_file(&self) -> io::Result<Vec<u8>> {
-        match read(&self.server.in_data(AUTO_FILE)) {
+        match read(&self.server.in_data(AUTO_SETTINGS)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
             result => result,
         }
@@ -151,13 +148,13 @@ impl Setting {
     fn replace_auto_file(&self, old: &[u8], new: &[u8]) -> io::Result<bool> {
         let directory = File::open(self.server.in_data("."))?;
         let mode = directory.metadata()?.mode() & 0o640;
-        let path = self.server.in_data(NEW_AUTO_FILE);
+        let path = self.server.in_data(AUTO_SETTINGS_DRAFT);
         let mut file =
             File::options().write(true).create(true).truncate(true).mode(mode).open(&path)?;
         file.write_all(new)?;
         file.sync_all()?;
         let is_replaced = self.read_auto_file()? == old
-            && replace_if_unchanged(&self.server.in_data(AUTO_FILE), old, &path)?;
+            && replace_if_unchanged(&self.server.in_data(AUTO_SETTINGS), old, &path)?;
         match fs::remove_file(path) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}

@@ -3,30 +3,29 @@
 
 use super::server::Server;
 use jaco_model::entity::Volatility;
+use jaco_postgres::files::{self, DATABASES, REPLICATION_SLOTS};
 use std::ffi::OsString;
 use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A search lists the files of every table.
 pub(super) const SEARCH_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Each unlogged relation has an empty template with this ending, which a recovery puts in its place.
-const INIT_FORK: &str = "_init";
-
 /// A file that cannot be read only costs the warning.
 pub(super) fn search(server: &Server) -> Vec<Volatility> {
     let mut found = Vec::new();
-    let is_init_fork = |name: OsString| name.to_string_lossy().ends_with(INIT_FORK);
-    if entries(&server.in_data("base")).any(|(database, _)| names(&database).any(is_init_fork)) {
+    let is_init_fork = |name: OsString| files::is_init_fork(name.as_bytes());
+    if entries(&server.in_data(DATABASES)).any(|(database, _)| names(&database).any(is_init_fork)) {
         found.push(Volatility::UnloggedTables);
     }
     // The slots of taps are temporary, and so is that of a `pg_basebackup`.
     let is_permanent = |name: OsString| {
-        let name = name.to_string_lossy();
-        !name.starts_with("jaco") && !name.starts_with("pg_basebackup_")
+        let name = name.as_bytes();
+        !name.starts_with(b"jaco") && !files::is_slot_of_base_backup(name)
     };
-    if names(&server.in_data("pg_replslot")).any(is_permanent) {
+    if names(&server.in_data(REPLICATION_SLOTS)).any(is_permanent) {
         found.push(Volatility::ReplicationSlot);
     }
     found

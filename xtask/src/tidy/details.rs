@@ -14,13 +14,12 @@ const ADVICE: [&str; 2] = ["\"hint\"", "\"next\""];
 /// Returns true if the rule applies to the file at this path below the root.
 pub(super) fn applies_to(path: &str) -> bool {
     let is_below = |starts: &[&str]| starts.iter().any(|start| path.starts_with(start));
-    let is_test = path.split(['/', '.', '_']).any(|part| matches!(part, "test" | "tests"));
-    is_below(&CHECKED) && !is_below(&EXEMPT) && !is_test
+    is_below(&CHECKED) && !is_below(&EXEMPT) && !super::sources::is_test_file(path)
 }
 
 /// Returns the violations in one file, each starting with `:LINE`.
 pub(super) fn violations(text: &str) -> Vec<String> {
-    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+    let code = super::sources::without_tests(text);
     let mut found = Vec::new();
     for (start, _) in code.match_indices(".detail") {
         let (before, rest) = code.split_at(start);

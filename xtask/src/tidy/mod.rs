@@ -10,6 +10,7 @@ mod lookups;
 mod manifests;
 mod pauses;
 mod plain;
+mod postgres;
 mod readers;
 mod sources;
 mod spawns;
@@ -75,6 +76,9 @@ fn check_rust(path: &str, text: &str) -> Vec<String> {
     }
     if plain::applies_to(path) {
         found.extend(plain::violations(text));
+    }
+    if postgres::applies_to(path) {
+        found.extend(postgres::violations(text));
     }
     if readers::applies_to(path) {
         found.extend(readers::violations(text));

@@ -26,7 +26,7 @@ pub(super) fn applies_to(path: &str) -> bool {
 
 /// Returns the violations in one file, each starting with `:LINE`.
 pub(super) fn violations(text: &str) -> Vec<String> {
-    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+    let code = super::sources::without_tests(text);
     let calls = (1..).zip(code.lines()).filter(|(_, line)| line.contains("read_to_string("));
     calls.map(|(number, _)| format!(":{number}: read a user's file with jaco_text::read")).collect()
 }

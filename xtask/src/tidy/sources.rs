@@ -73,6 +73,15 @@ fn has_untracked_marker(comment: &str) -> bool {
     words(comment) && !comment.contains(tracked) || comment.contains(concat!("FIX", "ME"))
 }
 
+pub(super) fn is_test_file(path: &str) -> bool {
+    path.split(['/', '.', '_']).any(|part| matches!(part, "test" | "tests"))
+}
+
+/// Returns the text of a file before its own module of tests.
+pub(super) fn without_tests(text: &str) -> &str {
+    text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,7 +18,7 @@ pub(super) fn applies_to(path: &str) -> bool {
 
 /// Returns the violations in one file, each starting with `:LINE`.
 pub(super) fn violations(text: &str) -> Vec<String> {
-    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+    let code = super::sources::without_tests(text);
     let calls = ["spawn(", "spawn_local("].into_iter().flat_map(|call| code.match_indices(call));
     let bare = calls.filter(|(at, call)| is_bare(&code[..*at], &code[at + call.len()..]));
     let lines = bare.map(|(at, _)| code[..at].matches('\n').count() + 1);

@@ -9,10 +9,10 @@ use crate::member::{Member, members_of};
 use crate::processes::{self, POLL_EVERY, signal_each};
 use jaco_kit::Clock;
 use jaco_model::Millis;
+use jaco_postgres::container::PROGRAMS;
 use rustix::process::{Pid, Signal};
 use tokio::time::sleep;
 
-const SERVERS: [&str; 2] = ["postgres", "postmaster"];
 /// The time for a resumed parent to reap its children.
 const REAP_WITHIN: Millis = Millis(200);
 /// After this time, a kill takes the remaining processes at once.
@@ -30,7 +30,7 @@ pub(crate) struct Delivery {
 pub(crate) fn is_needed(container: &str) -> bool {
     let first = members_of(container).find(|member| member.is_first);
     let program = first.and_then(|first| processes::command_line(first.pid));
-    program.is_some_and(|(program, _)| SERVERS.contains(&program.as_str()))
+    program.is_some_and(|(program, _)| PROGRAMS.contains(&program.as_str()))
 }
 
 impl Delivery {

@@ -1,5 +1,6 @@
 //! The part of an image that decides where its containers keep data.
 
+use jaco_postgres::container::DATA_VARIABLE;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -19,7 +20,8 @@ impl ImageLayout {
     pub fn of_config(config: &serde_json::Value) -> ImageLayout {
         let paths = config["Volumes"].as_object().into_iter().flat_map(|volumes| volumes.keys());
         let mut variables = config["Env"].as_array().into_iter().flatten();
-        let pgdata = variables.find_map(|variable| variable.as_str()?.strip_prefix("PGDATA="));
+        let pgdata = variables
+            .find_map(|variable| variable.as_str()?.strip_prefix(DATA_VARIABLE)?.strip_prefix('='));
         ImageLayout {
             volumes: paths.filter(|path| path.starts_with('/')).cloned().collect(),
             pgdata: pgdata.map(str::to_owned),

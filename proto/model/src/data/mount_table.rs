@@ -6,6 +6,7 @@ use crate::entity::Slot;
 use crate::name::replica_in;
 use crate::spec::{DeploymentSpec, Mount, MountKind, ServiceMode, ServiceSpec, is_file_target};
 use crate::template::Task;
+use jaco_postgres::container::DATA_VARIABLE;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -59,7 +60,7 @@ impl MountTable {
             ServiceMode::Global => Slot::Node("NODE".into()),
         };
         let task = Task::of_slot(spec, service, &slot);
-        let pgdata = service.container.environment.get("PGDATA").or(image.pgdata.as_ref());
+        let pgdata = service.container.environment.get(DATA_VARIABLE).or(image.pgdata.as_ref());
         let mut table = MountTable {
             mounts: BTreeMap::new(),
             read_files: BTreeMap::new(),

@@ -5,6 +5,7 @@
 //!
 //! A position is the address of a byte in the log, which PostgreSQL calls an LSN.
 
+use jaco_postgres::version::SUPPORTED;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -157,7 +158,9 @@ impl fmt::Display for TapObstacle {
             TapObstacle::NoServer => "no replica runs PostgreSQL on this data",
             TapObstacle::SeveralServers => "the data belongs to several servers of PostgreSQL",
             TapObstacle::NotReady => "PostgreSQL is not running, or is not ready",
-            TapObstacle::UnknownVersion => "the version of PostgreSQL is not one of 13 to 18",
+            TapObstacle::UnknownVersion => {
+                &format!("the version of PostgreSQL is not one of {SUPPORTED}")
+            }
             TapObstacle::Refused { message, remedy } => {
                 &format!("PostgreSQL refuses JACO: {message}; {remedy}")
             }

@@ -4,7 +4,7 @@ mod trial;
 
 use crate::refresh::postgres::command;
 use jaco_model::entity::Volatility;
-use jaco_wal::RUN_FLAG;
+use jaco_postgres::files::RUN_FLAG;
 use jaco_wal::protocol::position_text;
 use jaco_wal::sync_setting::{self, STANDBY_NAMES};
 use jaco_wire::agent::{TapNews, TapObstacle, TapOrder, TapTask};

@@ -6,10 +6,11 @@ use crate::moves::path;
 use crate::queue::Micros;
 use crate::standbys::Site;
 use jaco_model::{ErrorCode, Fault, InstanceId};
+use jaco_postgres::files::RUN_FLAG;
 use jaco_refresh::memory::Disk;
 use jaco_refresh::{Change, Kind};
 use jaco_wal::memory::Server;
-use jaco_wal::{RUN_FLAG, sync_setting, without_sync_setting};
+use jaco_wal::{sync_setting, without_sync_setting};
 use jaco_wire::agent::ServerCheck;
 use std::collections::VecDeque;
 

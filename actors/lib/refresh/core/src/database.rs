@@ -2,34 +2,7 @@
 
 use crate::{EntryPath, Files, Listed, OpenFile};
 use jaco_model::{ErrorCode, Fault};
-
-/// The entries of a data directory that describe one run or one backup. `postmaster.opts` stays,
-/// because it shows whether an old primary was started again (ADR 0103).
-const OMITTED: [&[u8]; 6] = [
-    b"backup_label",
-    b"backup_manifest",
-    b"current_logfiles.tmp",
-    b"postgresql.auto.conf.tmp",
-    b"postmaster.pid",
-    b"tablespace_map",
-];
-
-/// The directories that must exist, and whose entries no recovery uses.
-const EMPTIED: [&[u8]; 7] = [
-    b"pg_dynshmem",
-    b"pg_notify",
-    b"pg_replslot",
-    b"pg_serial",
-    b"pg_snapshots",
-    b"pg_stat_tmp",
-    b"pg_subtrans",
-];
-
-/// The endings of settings, and of the files for TLS without which they keep a server from starting.
-const CONFIGURATION: [&[u8]; 5] = [b".conf", b".crl", b".crt", b".key", b".pem"];
-
-/// The files that each checkpoint rewrites, and whose checksums a server verifies before it recovers.
-const CHECKSUMMED: [&[u8]; 2] = [b"pg_control", b"replorigin_checkpoint"];
+use jaco_postgres::files::{self, InBackup};
 
 /// The limits of [`read_untorn`].
 const UNTORN_BYTES_MAX: usize = 4 << 20;
@@ -62,44 +35,38 @@ impl Database {
     pub fn is_transient(&self, path: &EntryPath) -> bool {
         let (Some(parent), Some(name)) = (path.parent(), path.name()) else { return false };
         if parent == self.log {
-            // A server that archives needs the history of its timeline to begin another.
-            return name != b"archive_status" && !name.ends_with(b".history");
+            return !files::is_copied_from_wal(name);
         }
         if parent == self.data {
-            return OMITTED.contains(&name);
+            return files::in_backup(name) == InBackup::Omitted;
         }
-        let is_emptied = parent.name().is_some_and(|name| EMPTIED.contains(&name))
-            && parent.parent().as_ref() == Some(&self.data);
-        let is_temporary = name.starts_with(b"pgsql_tmp")
-            || name.starts_with(b"pg_internal.init")
-            || (matches!(name, [b't', b'0'..=b'9', ..]) && has_relations(&parent));
+        let is_emptied = parent.parent().as_ref() == Some(&self.data)
+            && parent.name().map(files::in_backup) == Some(InBackup::Emptied);
+        let is_temporary = files::is_temporary(name)
+            || (files::is_temporary_relation(name) && has_relations(&parent));
         is_emptied || parent.is_within(&self.log) || (is_temporary && self.contains(&parent))
     }
 
     /// Returns the file whose existence shows that this one has data of an unlogged relation, which
     /// a live point omits.
     pub fn init_fork(&self, path: &EntryPath) -> Option<EntryPath> {
-        let name = path.name()?;
+        let init_fork = files::init_fork_of(path.name()?)?;
         let parent = path.parent()?;
-        let n_digits = name.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        let (relation, fork) = name.split_at(n_digits);
-        let is_data = n_digits > 0 && !fork.starts_with(b"_init");
-        if !is_data || !has_relations(&parent) || !self.contains(&parent) {
+        if !has_relations(&parent) || !self.contains(&parent) {
             return None;
         }
-        parent.child(&[relation, b"_init"].concat())
+        parent.child(&init_fork)
     }
 
     pub(crate) fn is_configuration(&self, path: &EntryPath) -> bool {
         let (Some(parent), Some(name)) = (path.parent(), path.name()) else { return false };
-        let has_ending = CONFIGURATION.iter().any(|ending| name.ends_with(ending));
         // A file such as PGroonga's `base/5/pgrn.conf` is data, and must stay with its neighbours.
-        has_ending && self.contains(path) && !has_relations(&parent)
+        files::is_configuration(name) && self.contains(path) && !has_relations(&parent)
     }
 
     /// Returns true for a file that no recovery repairs if it changes while it is read.
     pub fn must_be_untorn(&self, path: &EntryPath) -> bool {
-        let has_checksum = path.name().is_some_and(|name| CHECKSUMMED.contains(&name));
+        let has_checksum = path.name().is_some_and(files::has_checksum);
         self.is_configuration(path) || (has_checksum && self.contains(path))
     }
 }
@@ -108,8 +75,19 @@ impl Database {
 pub(crate) fn has_relations(directory: &EntryPath) -> bool {
     let names = Vec::from_iter(directory.names());
     let [.., tablespace, database] = names[..] else { return false };
-    (tablespace == b"base" || tablespace.starts_with(b"PG_"))
-        && database.iter().all(u8::is_ascii_digit)
+    files::is_database(tablespace, database)
+}
+
+/// Returns the data directory that has this path as its control file.
+pub fn data_directory_of(control: &EntryPath) -> Option<EntryPath> {
+    if control.name()? != files::CONTROL_NAME.as_bytes() {
+        return None;
+    }
+    let global = control.parent()?;
+    if global.name()? != files::GLOBAL.as_bytes() {
+        return None;
+    }
+    global.parent()
 }
 
 /// Reads a small file until two readings are equal. Returns `None` if it is gone.

@@ -6,6 +6,7 @@
 use crate::database::has_relations;
 use crate::{Database, EntryPath, Files, Stamp};
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::files::VERSION;
 use std::collections::BTreeMap;
 
 /// The stamps of each database's `PG_VERSION`, by its OID. Only a move writes that file again.
@@ -23,7 +24,7 @@ impl DatabaseStamps {
             if !server.contains(path) {
                 return !server.directories().any(|directory| directory.is_within(path));
             }
-            database_oid(path).is_some() && path.name() != Some(b"PG_VERSION")
+            database_oid(path).is_some() && path.name() != Some(VERSION.as_bytes())
         };
         files.list_except(&is_skipped, &mut |listed| {
             if let Some(oid) = database_oid(&listed.path) {

@@ -33,7 +33,7 @@ mod work;
 
 pub use blocks::BLOCK_BYTES;
 pub use change::{Change, Kind, Metadata, Xattr};
-pub use database::{Database, Selection, read_untorn};
+pub use database::{Database, Selection, data_directory_of, read_untorn};
 pub use database_stamps::DatabaseStamps;
 pub use files::{Destination, Files, OpenFile, Pipe, WorkFile};
 pub use history::{History, HistoryFiles, RootId};

@@ -10,10 +10,10 @@ use crate::geometry::Geometry;
 use crate::layout::Owner;
 use crate::message::Beginning;
 use jaco_model::Fault;
+use jaco_postgres::files::{ARCHIVE_STATUS, has_names_of_segments};
 use jaco_refresh::{Change, Destination, EntryPath, Kind, Metadata};
 use std::collections::BTreeSet;
 
-pub(crate) const MARKS: &str = "archive_status";
 pub(crate) const SEGMENT_NAME_BYTES: usize = 24;
 
 /// Returns the address before which the server has archived or removed all segments. A failed
@@ -21,10 +21,10 @@ pub(crate) const SEGMENT_NAME_BYTES: usize = 24;
 pub(crate) fn progress(source: &dyn Source, geometry: Geometry, log: &EntryPath) -> Option<u64> {
     // In this order, a segment that is recycled in between only lowers the result.
     let names = source.names(log).ok()?;
-    if !names.iter().any(|name| name == MARKS) {
+    if !names.iter().any(|name| name == ARCHIVE_STATUS) {
         return None;
     }
-    let marks = BTreeSet::from_iter(source.names(&below(log, MARKS)).ok()?);
+    let marks = BTreeSet::from_iter(source.names(&below(log, ARCHIVE_STATUS)).ok()?);
     let waiting = names.iter().filter(|name| !marks.contains(&format!("{name}.done")));
     let address = |name: &String| address_of(geometry, name.as_bytes());
     let last = names.iter().filter_map(address).max()?;
@@ -40,7 +40,7 @@ pub(crate) fn mark(
     end: u64,
 ) -> Result<(), Fault> {
     let geometry = beginning.geometry;
-    let marks = below(log, MARKS);
+    let marks = below(log, ARCHIVE_STATUS);
     let mut segments = Vec::new();
     let mut has_marks = false;
     let mut has_archive = false;
@@ -76,9 +76,7 @@ fn is_archived_segment(geometry: Geometry, path: &EntryPath) -> bool {
 
 /// Returns true in the directories where the server itself names files after segments.
 pub(crate) fn is_of_server(path: &EntryPath) -> bool {
-    let parent = path.parent();
-    let directory = parent.as_ref().and_then(EntryPath::name);
-    matches!(directory, Some(b"pg_wal" | b"archive_status" | b"summaries"))
+    path.parent().is_some_and(|parent| parent.name().is_some_and(has_names_of_segments))
 }
 
 /// Returns the first address of a segment of the present timeline.

@@ -6,6 +6,7 @@ use crate::geometry::Geometry;
 use crate::message::{Beginning, Message, Position, Record};
 use crate::tail::{Pages, Tail};
 use crate::{Layout, Obstacle, Source, archive};
+use jaco_postgres::files::{OPTIONS, PID, TABLESPACES};
 use jaco_wire::agent::ControlQuery;
 
 /// The most bytes that are read of `postmaster.pid` and `postmaster.opts`.
@@ -107,7 +108,7 @@ impl Chain {
         if present.is_none_or(|present| present.run != self.pid_file.run) {
             return Err(Obstacle::NewRun);
         }
-        if source.stamp(&below(&self.layout.data, "pg_tblspc"))? != self.layout.tablespaces_stamp {
+        if source.stamp(&below(&self.layout.data, TABLESPACES))? != self.layout.tablespaces_stamp {
             return Err(Obstacle::TablespacesChanged);
         }
         Ok(())
@@ -125,7 +126,7 @@ pub(crate) fn ready_run(source: &dyn Source, layout: &Layout) -> Option<Run> {
 }
 
 fn pid_file(source: &dyn Source, layout: &Layout) -> Result<Option<PidFile>, Obstacle> {
-    let path = below(&layout.data, "postmaster.pid");
+    let path = below(&layout.data, PID);
     Ok(PidFile::parse(&read(source.files(), &path, 0, TEXT_BYTES_MAX)?))
 }
 
@@ -134,9 +135,9 @@ fn ask_server(
     layout: &Layout,
     pid_file: &PidFile,
 ) -> Result<Geometry, Obstacle> {
-    let options = read(source.files(), &below(&layout.data, "postmaster.opts"), 0, TEXT_BYTES_MAX)?;
+    let options = read(source.files(), &below(&layout.data, OPTIONS), 0, TEXT_BYTES_MAX)?;
     let mut programs = Vec::from_iter(control::program_beside_server(&options));
-    programs.push("pg_controldata".to_owned());
+    programs.push(jaco_postgres::control::PROGRAM.to_owned());
     let query = ControlQuery {
         programs,
         directory: pid_file.directory().to_owned(),

@@ -2,16 +2,12 @@
 
 use crate::Obstacle;
 use crate::geometry::Geometry;
-use std::ops::RangeInclusive;
+use jaco_postgres::control::PROGRAM;
+use jaco_postgres::pid_file::{self, Line};
+use jaco_postgres::version;
 use std::str::FromStr;
 
-/// The values of `PG_CONTROL_VERSION` in PostgreSQL 13 to 18.
-pub(crate) const VERSIONS: RangeInclusive<u32> = 1300..=1800;
-
 const SEGMENT_LABEL: &str = "Bytes per WAL segment";
-
-/// The number of lines of `postmaster.pid` before the one with the server's status.
-const LINES_BEFORE_STATUS: usize = 7;
 
 /// Returns the geometry of the log, if a recovery can repeat all changes from it.
 pub(crate) fn geometry(output: &str) -> Result<Geometry, Obstacle> {
@@ -19,7 +15,7 @@ pub(crate) fn geometry(output: &str) -> Result<Geometry, Obstacle> {
     if output.to_ascii_lowercase().contains("warning") {
         return Err(Obstacle::Failed("`pg_controldata` has printed a warning".to_owned()));
     }
-    if !VERSIONS.contains(&value::<u32>(output, "pg_control version number")?) {
+    if !version::is_supported_control(value::<u32>(output, "pg_control version number")?) {
         return Err(Obstacle::UnknownVersion);
     }
     let state: String = value(output, "Database cluster state")?;
@@ -61,10 +57,10 @@ pub(crate) struct PidFile {
 
 impl PidFile {
     pub(crate) fn parse(bytes: &[u8]) -> Option<PidFile> {
-        let lines = Vec::from_iter(str::from_utf8(bytes).ok()?.lines());
-        let run = lines.first_chunk::<3>()?.map(str::to_owned);
-        let is_ready = lines.get(LINES_BEFORE_STATUS).is_some_and(|line| line.trim() == "ready");
-        Some(PidFile { run, is_ready })
+        let text = str::from_utf8(bytes).ok()?;
+        let line = |line| pid_file::line(text, line).map(str::to_owned);
+        let run = [line(Line::Pid)?, line(Line::DataDirectory)?, line(Line::StartTime)?];
+        Some(PidFile { run, is_ready: pid_file::is_ready(text) })
     }
 
     /// Returns the data directory, as a path in the replica.
@@ -78,5 +74,5 @@ pub(crate) fn program_beside_server(options: &[u8]) -> Option<String> {
     let line = str::from_utf8(options).ok()?.lines().next()?;
     let server = line.split_once(" \"").map_or(line, |(server, _)| server);
     let (directory, _) = server.rsplit_once('/')?;
-    directory.starts_with('/').then(|| format!("{directory}/pg_controldata"))
+    directory.starts_with('/').then(|| format!("{directory}/{PROGRAM}"))
 }

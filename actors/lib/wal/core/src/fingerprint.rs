@@ -8,44 +8,18 @@
 //!
 //! A copy has the times of its source, and they are only compared for equality. So no clock matters.
 
-use crate::archive::MARKS;
 use crate::files::{below, read};
-use crate::first_start::SYNCFS_FILE;
-use crate::layout::data_directory_of;
 use crate::settings::{FILE_BYTES_MAX, parse_line};
 use crate::sync_setting::without_sync_setting;
-use crate::timeline::{DRAFT_FILE, SIGNAL_FILE};
+use crate::timeline::DRAFT_FILE;
 use blake3::Hasher;
 use jaco_model::Fault;
-use jaco_refresh::{EntryPath, Files, Kind, Listed};
+use jaco_postgres::files::{
+    ARCHIVE_STATUS, BACKUP_LABEL, FIRST_START_SETTINGS, OPTIONS, RECOVERY_SIGNAL, RUN_FLAG,
+    TABLESPACES, WAL, is_of_server, is_settings, is_tablespace,
+};
+use jaco_refresh::{EntryPath, Files, Kind, Listed, data_directory_of};
 use std::collections::BTreeMap;
-
-/// An empty directory that the tap keeps. Each start removes it as a half-made slot, also one by
-/// `postgres --single`, which writes no `postmaster.opts`.
-pub const RUN_FLAG: &str = "pg_replslot/jaco-run.tmp";
-
-/// A live point has this file in place of the flag, and each start renames it.
-const LABEL_FILE: &str = "backup_label";
-
-const OPTIONS_FILE: &str = "postmaster.opts";
-
-/// Entries of a data directory that the server or a promotion writes.
-const SERVER_NAMES: [&str; 14] = [
-    "PG_VERSION",
-    LABEL_FILE,
-    "backup_label.old",
-    "backup_manifest",
-    "base",
-    "current_logfiles",
-    "global",
-    DRAFT_FILE,
-    "log",
-    "postgresql.auto.conf.tmp",
-    "postmaster.pid",
-    SIGNAL_FILE,
-    "tablespace_map",
-    "tablespace_map.old",
-];
 
 type Entries = BTreeMap<EntryPath, Listed>;
 
@@ -57,14 +31,15 @@ pub fn fingerprint(files: &dyn Files) -> Result<Option<u64>, Fault> {
         Ok(())
     })?;
     let Some(data) = last_started(&entries) else { return Ok(None) };
-    if ![RUN_FLAG, LABEL_FILE].iter().any(|name| entries.contains_key(&below(&data, name))) {
+    // A live point has the label in place of the flag, and each start renames it.
+    if ![RUN_FLAG, BACKUP_LABEL].iter().any(|name| entries.contains_key(&below(&data, name))) {
         return Ok(None);
     }
     let of_server = server_paths(&entries, &data);
     let mut hasher = Hasher::new();
     for (path, listed) in &entries {
         let is_inside = of_server.iter().any(|own| path.is_within(own));
-        let is_configuration = path.name().is_some_and(|name| name.ends_with(b".conf"));
+        let is_configuration = path.name().is_some_and(is_settings);
         if is_inside && !is_configuration {
             continue;
         }
@@ -90,7 +65,7 @@ pub fn fingerprint(files: &dyn Files) -> Result<Option<u64>, Fault> {
 /// Returns the data directory that is in use. An upgrade or a base backup may have left others.
 fn last_started(entries: &Entries) -> Option<EntryPath> {
     let directories = entries.keys().filter_map(data_directory_of);
-    let options = directories.filter_map(|data| entries.get(&below(&data, OPTIONS_FILE)));
+    let options = directories.filter_map(|data| entries.get(&below(&data, OPTIONS)));
     options.max_by_key(|listed| modified_at(listed))?.path.parent()
 }
 
@@ -100,29 +75,24 @@ fn modified_at(listed: &Listed) -> (i64, u32) {
 
 /// Finds the log and the tablespaces by their names, because links hold only in the replica.
 fn server_paths(entries: &Entries, data: &EntryPath) -> Vec<EntryPath> {
-    let has_own_log = entries.contains_key(&below(&below(data, "pg_wal"), MARKS));
-    let links = below(data, "pg_tblspc");
+    let has_own_log = entries.contains_key(&below(&below(data, WAL), ARCHIVE_STATUS));
+    let links = below(data, TABLESPACES);
     let has_tablespaces = entries.keys().any(|path| path.parent().as_ref() == Some(&links));
     let is_own = |path: &&EntryPath| {
-        path.name().is_some_and(is_server_name) && path.parent().as_ref() == Some(data)
+        let name = path.name().unwrap_or_default();
+        (is_of_server(name) || name == DRAFT_FILE.as_bytes())
+            && path.parent().as_ref() == Some(data)
     };
     let mut paths = Vec::from_iter(entries.keys().filter(is_own).cloned());
     for listed in entries.values().filter(|listed| listed.kind == Kind::Directory) {
         let name = listed.path.name().unwrap_or_default();
-        if name == MARKS.as_bytes() && !has_own_log {
+        if name == ARCHIVE_STATUS.as_bytes() && !has_own_log {
             paths.extend(listed.path.parent());
-        } else if name.starts_with(b"PG_1") && has_tablespaces {
+        } else if is_tablespace(name) && has_tablespaces {
             paths.push(listed.path.clone());
         }
     }
     paths
-}
-
-/// Users keep dumps and keys in the data directory too, because it is often their only volume.
-fn is_server_name(name: &[u8]) -> bool {
-    SERVER_NAMES.iter().any(|own| own.as_bytes() == name)
-        || name.starts_with(b"pgsql_tmp")
-        || (name.starts_with(b"pg_") && !name.contains(&b'.'))
 }
 
 fn lines_of_user(text: &[u8]) -> Vec<u8> {
@@ -133,7 +103,7 @@ fn lines_of_user(text: &[u8]) -> Vec<u8> {
 
 fn is_of_promotion(line: &[u8]) -> bool {
     let setting = str::from_utf8(line).ok().and_then(parse_line);
-    matches!(setting, Some(("include_if_exists", SIGNAL_FILE | SYNCFS_FILE)))
+    matches!(setting, Some(("include_if_exists", RECOVERY_SIGNAL | FIRST_START_SETTINGS)))
 }
 
 #[cfg(test)]
@@ -175,7 +145,7 @@ mod tests {
 
     #[test]
     fn only_changes_that_no_log_has_change_the_fingerprint() {
-        let of_standby = fingerprint(&copy_on(1, LABEL_FILE)).unwrap();
+        let of_standby = fingerprint(&copy_on(1, BACKUP_LABEL)).unwrap();
         for (name, text, is_equal) in [
             ("data/base/5/1259", "rows", true),
             ("data/postmaster.pid", "1", true),

@@ -4,31 +4,25 @@
 //! after a failure at any step, and repeating a call is harmless.
 
 use crate::files::{below, read};
-use crate::layout::data_directory_of;
-use crate::settings::AUTO_FILE;
 use crate::timeline::{self, Entries, list_entries, replace, settings_file};
 use crate::{StreamedPoint, without_sync_setting};
 use jaco_model::Fault;
-use jaco_refresh::{Destination, EntryPath};
-
-/// A recovery empties this directory, so a file in it counts for one start.
-const SNAPSHOTS: &str = "pg_snapshots";
-pub(crate) const SYNCFS_FILE: &str = "pg_snapshots/jaco_first_start";
+use jaco_postgres::files::{AUTO_SETTINGS, FIRST_START_SETTINGS, SNAPSHOTS, VERSION};
+use jaco_postgres::version;
+use jaco_refresh::{Destination, EntryPath, data_directory_of};
 
 /// By default a recovery syncs each file on its own, which takes seconds with many tables.
 const SYNCFS: &[u8] = b"recovery_init_sync_method = syncfs\n";
 
-/// An earlier server refuses to start with that setting.
-const FIRST_VERSION_WITH_SYNCFS: u32 = 14;
 const VERSION_BYTES_MAX: u64 = 16;
 
 /// Keeps the servers of a copy from waiting for a tap that they do not have.
 pub fn remove_sync_setting(copy: &mut dyn Destination) -> Result<(), Fault> {
     let entries = list_entries(&*copy)?;
     for data in entries.keys().filter_map(data_directory_of) {
-        let Some(auto) = settings_file(&entries, &data, AUTO_FILE) else { continue };
+        let Some(auto) = settings_file(&entries, &data, AUTO_SETTINGS) else { continue };
         if let Some(text) = without_sync_setting(&read(&*copy, &auto.path, 0, auto.size)?) {
-            replace(copy, &data, AUTO_FILE, &text, &auto.metadata)?;
+            replace(copy, &data, AUTO_SETTINGS, &text, &auto.metadata)?;
         }
     }
     Ok(())
@@ -49,20 +43,22 @@ fn request_syncfs(
     entries: &mut Entries,
     data: &EntryPath,
 ) -> Result<(), Fault> {
-    let version = read(&*copy, &below(data, "PG_VERSION"), 0, VERSION_BYTES_MAX)?;
-    let version = String::from_utf8_lossy(&version).trim().parse().unwrap_or(0_u32);
-    if version < FIRST_VERSION_WITH_SYNCFS || !entries.contains_key(&below(data, SNAPSHOTS)) {
+    let text = read(&*copy, &below(data, VERSION), 0, VERSION_BYTES_MAX)?;
+    let major = version::of_file(&String::from_utf8_lossy(&text));
+    if !major.is_some_and(version::has_syncfs) || !entries.contains_key(&below(data, SNAPSHOTS)) {
         return Ok(());
     }
-    let Some(mut auto) = settings_file(entries, data, AUTO_FILE).cloned() else { return Ok(()) };
-    replace(copy, data, SYNCFS_FILE, SYNCFS, &auto.metadata)?;
-    let include = format!("\ninclude_if_exists = '{SYNCFS_FILE}'\n");
+    let Some(mut auto) = settings_file(entries, data, AUTO_SETTINGS).cloned() else {
+        return Ok(());
+    };
+    replace(copy, data, FIRST_START_SETTINGS, SYNCFS, &auto.metadata)?;
+    let include = format!("\ninclude_if_exists = '{FIRST_START_SETTINGS}'\n");
     let mut text = read(&*copy, &auto.path, 0, auto.size)?;
     if String::from_utf8_lossy(&text).contains(&include) {
         return Ok(());
     }
     text.extend_from_slice(include.as_bytes());
-    replace(copy, data, AUTO_FILE, &text, &auto.metadata)?;
+    replace(copy, data, AUTO_SETTINGS, &text, &auto.metadata)?;
     auto.size = text.len() as u64;
     entries.insert(auto.path.clone(), auto);
     Ok(())

@@ -3,12 +3,13 @@
 use crate::Obstacle;
 use crate::files::{below, read};
 use jaco_model::ServiceName;
-use jaco_refresh::{Database, EntryPath, Files, Kind, Listed, Stamp};
+use jaco_postgres::files::{CONTROL_NAME, PID, TABLESPACES, WAL};
+use jaco_postgres::pid_file::{self, Line};
+use jaco_refresh::{Database, EntryPath, Files, Kind, Listed, Stamp, data_directory_of};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-const PID_FILE: &str = "postmaster.pid";
-/// Has room for its second line, which is the path of the data directory.
+/// Has room for the line with the path of the data directory.
 const PID_FILE_BYTES_MAX: u64 = 8_192;
 
 /// The place of a part in the replica.
@@ -48,7 +49,8 @@ impl Layout {
     pub fn find(files: &dyn Files, mounts: &[Mount]) -> Result<Layout, Obstacle> {
         let mut listing = Vec::new();
         files.list(&mut |listed| {
-            let is_sought = matches!(listed.path.name(), Some(b"pg_control" | b"postmaster.pid"));
+            let name = listed.path.name().unwrap_or_default();
+            let is_sought = name == CONTROL_NAME.as_bytes() || name == PID.as_bytes();
             if is_sought || listed.kind != Kind::File {
                 listing.push(listed);
             }
@@ -57,7 +59,7 @@ impl Layout {
         let (data, control) = running_server(files, &listing, mounts)?;
         let mounts = &mounts_of_server(&data, mounts);
         let entries = Entries::from_iter(listing.iter().map(|listed| (&listed.path, listed)));
-        let links = below(&data, "pg_tblspc");
+        let links = below(&data, TABLESPACES);
         let tablespaces_stamp = match entries.get(&links) {
             Some(listed) if listed.kind == Kind::Directory => listed.stamp,
             _ => return Err(outside(&links)),
@@ -68,7 +70,7 @@ impl Layout {
                 tablespaces.push(directory_at(&listed.path, &entries, mounts)?);
             }
         }
-        let log = directory_at(&below(&data, "pg_wal"), &entries, mounts)?;
+        let log = directory_at(&below(&data, WAL), &entries, mounts)?;
         let metadata = &control.metadata;
         let owner = Owner { uid: metadata.uid, gid: metadata.gid, mode: metadata.mode & 0o660 };
         Ok(Layout { data, log, tablespaces, tablespaces_stamp, owner })
@@ -116,7 +118,7 @@ fn running_server<'a>(
         return Err(Obstacle::NoDatabase);
     }
     servers.retain(|(data, _)| {
-        let pid_file = below(data, PID_FILE);
+        let pid_file = below(data, PID);
         listing.iter().any(|listed| listed.path == pid_file)
     });
     if servers.len() <= 1 {
@@ -125,9 +127,9 @@ fn running_server<'a>(
     // A `cp -a` of a running server has its pid file too, which names the directory of the original.
     let mut originals = Vec::new();
     for (data, control) in servers {
-        let text = read(files, &below(&data, PID_FILE), 0, PID_FILE_BYTES_MAX)?;
+        let text = read(files, &below(&data, PID), 0, PID_FILE_BYTES_MAX)?;
         let text = String::from_utf8_lossy(&text);
-        let named = text.lines().nth(1).map(plain_names);
+        let named = pid_file::line(&text, Line::DataDirectory).map(plain_names);
         let seen = in_replica(&data, mounts);
         if named.is_none() || named == seen.as_deref().map(plain_names) {
             originals.push((data, control));
@@ -137,17 +139,6 @@ fn running_server<'a>(
         Some(only) if originals.is_empty() => Ok(only),
         Some(_) | None => Err(Obstacle::SeveralServers),
     }
-}
-
-pub(crate) fn data_directory_of(control: &EntryPath) -> Option<EntryPath> {
-    if control.name()? != b"pg_control" {
-        return None;
-    }
-    let global = control.parent()?;
-    if global.name()? != b"global" {
-        return None;
-    }
-    global.parent()
 }
 
 /// Returns the directory that is at this path, or to which one link at this path leads.

@@ -33,7 +33,7 @@ mod tests;
 mod timeline;
 
 pub use files::{Pieces, Source};
-pub use fingerprint::{RUN_FLAG, fingerprint};
+pub use fingerprint::fingerprint;
 pub use first_start::{prepare_live_point, remove_sync_setting};
 pub use geometry::segment_names;
 pub use layout::{Layout, Mount};

@@ -1,6 +1,7 @@
 //! The reasons why a log is not shipped.
 
 use jaco_model::Fault;
+use jaco_postgres::version::SUPPORTED;
 use std::fmt;
 
 /// A reason why a log is not shipped now. Its text completes "the log is not followed, because".
@@ -48,7 +49,9 @@ impl fmt::Display for Obstacle {
             Obstacle::UnknownOutput(label) => {
                 &format!("`pg_controldata` has printed no valid line {label:?}")
             }
-            Obstacle::UnknownVersion => "the version of PostgreSQL is not one of 13 to 18",
+            Obstacle::UnknownVersion => {
+                &format!("the version of PostgreSQL is not one of {SUPPORTED}")
+            }
             Obstacle::NotInProduction(state) => {
                 &format!("PostgreSQL is {state:?}, and not \"in production\"")
             }

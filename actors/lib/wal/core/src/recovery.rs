@@ -2,8 +2,8 @@
 //!
 //! That recovery must replay what a crash recovery would, and must not fail where that succeeds.
 
-use crate::control::VERSIONS;
 use crate::settings::Settings;
+use jaco_postgres::control::ControlFile;
 
 /// The first line of the settings, which tells them from a signal of the user.
 pub(crate) const MARKER: &str = "# jaco:new-timeline\n";
@@ -24,20 +24,6 @@ recovery_end_command = ''
 archive_cleanup_command = ''
 ";
 
-// Offsets in `pg_control`, on 64-bit processors.
-const VERSION_OFFSET: usize = 8;
-const STATE_OFFSET: usize = 16;
-const LEVEL_OFFSET: usize = 172;
-
-/// A hot standby refuses to start with a lower value than `pg_control` has at the offset.
-const LIMITS: [(&str, usize); 5] = [
-    ("max_connections", 180),
-    ("max_worker_processes", 184),
-    ("max_wal_senders", 188),
-    ("max_prepared_transactions", 192),
-    ("max_locks_per_transaction", 196),
-];
-
 /// Returns the settings of the recovery, or `None` if the server must start as it is.
 ///
 /// `has_marks` tells whether `archive_status` has a file. It decides if `archive_mode` is not found.
@@ -45,7 +31,9 @@ pub(crate) fn plan(control: &[u8], settings: &Settings, has_marks: bool) -> Opti
     // A file outside the copies may turn it on, and a timeline that nothing needs does no harm.
     let may_archive = has_marks || !settings.uses_main_file();
     let archives = settings.get("archive_mode").map_or(may_archive, is_on);
-    if !archives || !is_recoverable(control) || has_fixed_recovery(settings) {
+    let control = ControlFile::parse(control)?;
+    let is_recoverable = control.is_primary() && control.is_above_minimal();
+    if !archives || !is_recoverable || has_fixed_recovery(settings) {
         return None;
     }
     if may_lack_shell(settings) {
@@ -53,8 +41,8 @@ pub(crate) fn plan(control: &[u8], settings: &Settings, has_marks: bool) -> Opti
     }
     let mut lines = vec![format!("{MARKER}{OVERRIDES}")];
     if settings.options.contains_key("hot_standby") {
-        for (name, offset) in LIMITS {
-            lines.push(format!("{name} = {}\n", field(control, offset)?));
+        for (name, value) in control.limits()? {
+            lines.push(format!("{name} = {value}\n"));
         }
     }
     Some(lines.concat())
@@ -62,14 +50,6 @@ pub(crate) fn plan(control: &[u8], settings: &Settings, has_marks: bool) -> Opti
 
 fn is_on(value: &str) -> bool {
     matches!(value.to_ascii_lowercase().as_str(), "on" | "always" | "true" | "yes" | "1")
-}
-
-fn is_recoverable(control: &[u8]) -> bool {
-    let is_known = field(control, VERSION_OFFSET).is_some_and(|number| VERSIONS.contains(&number));
-    // The states are: shut down, shutting down, in crash recovery, in production.
-    let is_primary = matches!(field(control, STATE_OFFSET), Some(1 | 3 | 4 | 6));
-    let is_above_minimal = matches!(field(control, LEVEL_OFFSET), Some(1 | 2));
-    is_known && is_primary && is_above_minimal
 }
 
 /// No file overrides the command line, and a line cancels an earlier one only in the same spelling.
@@ -91,8 +71,4 @@ fn steers_recovery(name: &str) -> bool {
 /// Each `restore_command` needs a shell, as an `archive_command` does.
 fn may_lack_shell(settings: &Settings) -> bool {
     settings.get("archive_library").is_some_and(|library| !library.is_empty())
-}
-
-fn field(control: &[u8], offset: usize) -> Option<u32> {
-    Some(u32::from_ne_bytes(*control.get(offset..)?.first_chunk()?))
 }

@@ -2,12 +2,10 @@
 
 use crate::files::{below, read};
 use jaco_model::Fault;
+use jaco_postgres::files::{AUTO_SETTINGS, MAIN_SETTINGS, OPTIONS};
 use jaco_refresh::{EntryPath, Files};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const MAIN_FILE: &str = "postgresql.conf";
-/// The file of `ALTER SYSTEM`, which the server reads last.
-pub(crate) const AUTO_FILE: &str = "postgresql.auto.conf";
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The most files that are read, which ends a cycle of includes.
@@ -30,17 +28,17 @@ impl Settings {
         paths: &BTreeSet<EntryPath>,
         data: &EntryPath,
     ) -> Result<Settings, Fault> {
-        let command = read(files, &below(data, "postmaster.opts"), 0, FILE_BYTES_MAX)?;
+        let command = read(files, &below(data, OPTIONS), 0, FILE_BYTES_MAX)?;
         let options = parse_options(&String::from_utf8_lossy(&command));
         let mut settings = Settings { options, ..Settings::default() };
         if settings.uses_main_file() {
-            settings.include(files, paths, &below(data, MAIN_FILE))?;
+            settings.include(files, paths, &below(data, MAIN_SETTINGS))?;
         }
-        settings.include(files, paths, &below(data, AUTO_FILE))?;
+        settings.include(files, paths, &below(data, AUTO_SETTINGS))?;
         Ok(settings)
     }
 
-    /// Returns false if the command line names a file in the place of [`MAIN_FILE`].
+    /// Returns false if the command line names a file in the place of [`MAIN_SETTINGS`].
     pub(crate) fn uses_main_file(&self) -> bool {
         !self.options.contains_key("config_file")
     }

@@ -3,9 +3,9 @@
 //! The data has only an include of a file that ends with its container. `ALTER SYSTEM` replaces that
 //! line by the included setting, with which a copy of the data would wait for ever.
 
-use crate::first_start::SYNCFS_FILE;
 use crate::settings::parse_line;
 use jaco_model::InstanceId;
+use jaco_postgres::files::FIRST_START_SETTINGS;
 
 /// The application name of the streams for which commits wait.
 pub const STANDBY_NAME: &str = "jaco";
@@ -63,7 +63,7 @@ fn is_include(line: &[u8]) -> bool {
 }
 
 fn is_for_first_start(line: &[u8]) -> bool {
-    value_of(line, "include_if_exists") == Some(SYNCFS_FILE)
+    value_of(line, "include_if_exists") == Some(FIRST_START_SETTINGS)
 }
 
 fn value_of<'a>(line: &'a [u8], wanted: &str) -> Option<&'a str> {
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_tap_removes_the_include_for_the_first_start() {
-        let promoted = format!("a = 1\ninclude_if_exists = '{SYNCFS_FILE}'\n");
+        let promoted = format!("a = 1\ninclude_if_exists = '{FIRST_START_SETTINGS}'\n");
         assert_eq!(with_include(promoted.as_bytes(), "f"), b"include_if_exists = 'f'\na = 1\n");
         assert_eq!(without_sync_setting(promoted.as_bytes()), None);
     }

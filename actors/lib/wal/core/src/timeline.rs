@@ -4,17 +4,21 @@
 //! `postgresql.auto.conf` includes. The server removes the signal, so they count for one start.
 //! `postgresql.conf` includes them too, because an entrypoint may overwrite either file.
 
-use crate::archive::{MARKS, SEGMENT_NAME_BYTES, is_of_server};
+use crate::archive::{SEGMENT_NAME_BYTES, is_of_server};
 use crate::files::{below, read};
 use crate::geometry::{Geometry, SYSTEM};
-use crate::layout::data_directory_of;
 use crate::recovery::{self, MARKER};
-use crate::settings::{AUTO_FILE, FILE_BYTES_MAX, MAIN_FILE, Settings};
+use crate::settings::{FILE_BYTES_MAX, Settings};
 use jaco_model::Fault;
-use jaco_refresh::{Change, Destination, EntryPath, Files, Kind, Listed, Metadata};
+use jaco_postgres::files::{
+    ARCHIVE_STATUS, AUTO_SETTINGS, BACKUP_LABEL, CONTROL, MAIN_SETTINGS, OPTIONS, PID,
+    RECOVERY_SIGNAL, STANDBY_SIGNAL, WAL, is_settings,
+};
+use jaco_refresh::{
+    Change, Destination, EntryPath, Files, Kind, Listed, Metadata, data_directory_of,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const SIGNAL_FILE: &str = "recovery.signal";
 pub(crate) const DRAFT_FILE: &str = "jaco-timeline.tmp";
 const INCLUDE: &[u8] = b"\ninclude_if_exists = 'recovery.signal'\n";
 
@@ -33,13 +37,13 @@ pub fn request_new_timeline(copy: &mut dyn Destination) -> Result<(), Fault> {
     let has = |data: &EntryPath, name: &str| entries.contains_key(&below(data, name));
     let directories = entries.keys().filter_map(data_directory_of);
     // A base backup has no `postmaster.opts`.
-    let servers = Vec::from_iter(directories.filter(|data| has(data, "postmaster.opts")));
+    let servers = Vec::from_iter(directories.filter(|data| has(data, OPTIONS)));
     for data in &servers {
-        let is_in_use = servers.len() == 1 || has(data, "postmaster.pid");
-        let signal = read(&*copy, &below(data, SIGNAL_FILE), 0, MARKER.len() as u64)?;
-        let is_recovering = has(data, "standby.signal")
-            || has(data, "backup_label")
-            || (has(data, SIGNAL_FILE) && signal != MARKER.as_bytes());
+        let is_in_use = servers.len() == 1 || has(data, PID);
+        let signal = read(&*copy, &below(data, RECOVERY_SIGNAL), 0, MARKER.len() as u64)?;
+        let is_recovering = has(data, STANDBY_SIGNAL)
+            || has(data, BACKUP_LABEL)
+            || (has(data, RECOVERY_SIGNAL) && signal != MARKER.as_bytes());
         if is_in_use && !is_recovering {
             prepare(copy, &entries, data)?;
         }
@@ -65,28 +69,28 @@ pub(crate) fn prepare(
     data: &EntryPath,
 ) -> Result<(), Fault> {
     let Some(log) = log_directory(entries, data) else { return Ok(()) };
-    let Some(auto) = settings_file(entries, data, AUTO_FILE) else { return Ok(()) };
-    let is_config = |path: &&EntryPath| path.name().is_some_and(|name| name.ends_with(b".conf"));
+    let Some(auto) = settings_file(entries, data, AUTO_SETTINGS) else { return Ok(()) };
+    let is_config = |path: &&EntryPath| path.name().is_some_and(is_settings);
     let configs = BTreeSet::from_iter(entries.keys().filter(is_config).cloned());
     let settings = Settings::read(&*copy, &configs, data)?;
-    let control = read(&*copy, &below(data, "global/pg_control"), 0, FILE_BYTES_MAX)?;
-    let marks = below(&log, MARKS);
+    let control = read(&*copy, &below(data, CONTROL), 0, FILE_BYTES_MAX)?;
+    let marks = below(&log, ARCHIVE_STATUS);
     let has_marks = entries.keys().any(|path| path.parent().as_ref() == Some(&marks));
     let Some(signal) = recovery::plan(&control, &settings, has_marks) else { return Ok(()) };
 
     // The includes come first, because the server refuses a signal without its settings.
     if settings.uses_main_file()
-        && let Some(main) = settings_file(entries, data, MAIN_FILE)
+        && let Some(main) = settings_file(entries, data, MAIN_SETTINGS)
     {
-        include_signal(copy, data, MAIN_FILE, main)?;
+        include_signal(copy, data, MAIN_SETTINGS, main)?;
     } else if read(&*copy, &auto.path, 0, AUTO_HEADER.len() as u64)? != AUTO_HEADER {
         // Another program has written the only file that can include them, and may do so again.
         return Ok(());
     }
-    include_signal(copy, data, AUTO_FILE, auto)?;
+    include_signal(copy, data, AUTO_SETTINGS, auto)?;
     // The server opens the signal for writing, as it does `pg_control`.
-    let metadata = &entries[&below(data, "global/pg_control")].metadata;
-    replace(copy, data, SIGNAL_FILE, signal.as_bytes(), metadata)?;
+    let metadata = &entries[&below(data, CONTROL)].metadata;
+    replace(copy, data, RECOVERY_SIGNAL, signal.as_bytes(), metadata)?;
 
     // An archive in the copy is as old as the marks. Any other may have each of the segments.
     let mut segments = entries.keys().filter(|path| segment_name(path).is_some());
@@ -111,11 +115,11 @@ pub(crate) fn prepare(
 /// If `pg_wal` is a link or a mount point, the log is the only other directory with marks.
 fn log_directory(entries: &Entries, data: &EntryPath) -> Option<EntryPath> {
     let is_marks = |listed: &&Listed| {
-        listed.kind == Kind::Directory && listed.path.name() == Some(MARKS.as_bytes())
+        listed.kind == Kind::Directory && listed.path.name() == Some(ARCHIVE_STATUS.as_bytes())
     };
     let marks = entries.values().filter(is_marks);
     let mut logs = Vec::from_iter(marks.filter_map(|listed| listed.path.parent()));
-    let own = below(data, "pg_wal");
+    let own = below(data, WAL);
     if logs.contains(&own) {
         return Some(own);
     }

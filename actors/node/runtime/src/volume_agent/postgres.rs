@@ -5,12 +5,9 @@ use crate::error::{fault, is_not_found};
 use crate::named_processes::{Status, statuses_in};
 use bollard::models::ContainerCreateBody;
 use jaco_model::InstanceId;
+use jaco_postgres::container::{PROCESS_NAMES, USER_FILE_VARIABLE, USER_VARIABLE};
 use jaco_runtime_core::EngineFault;
 use std::fmt;
-
-/// The kernel keeps 15 bytes of a name. Nix, with which Supabase builds its image, starts the server
-/// through a wrapper, and calls the program itself `.postgres-wrapped`.
-const SERVER_NAMES: [&str; 3] = ["postgres", "postmaster", ".postgres-wrapp"];
 
 const OP: &str = "find PostgreSQL";
 
@@ -46,19 +43,20 @@ impl Engine {
         let container = found.id.unwrap_or_default();
         let shift = self.id_shift(&container).await?;
         let environment = found.config.and_then(|config| config.env).unwrap_or_default();
-        let variable = |prefix: &str| {
-            let value = environment.iter().find_map(|line| line.strip_prefix(prefix));
+        let variable = |name: &str| {
+            let value =
+                environment.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
             value.filter(|value| !value.is_empty()).map(str::to_owned)
         };
         let userns_mode = found.host_config.and_then(|host| host.userns_mode);
         let profile = found.app_armor_profile.unwrap_or_default();
-        let all = statuses_in(container.clone(), &SERVER_NAMES).await?;
+        let all = statuses_in(container.clone(), &PROCESS_NAMES).await?;
         let describe = |status: &Status| {
             Some(PostgresProcess {
                 pid: status.inner_pid,
                 owner: status.owner(shift)?,
-                user: variable("POSTGRES_USER="),
-                user_file: variable("POSTGRES_USER_FILE="),
+                user: variable(USER_VARIABLE),
+                user_file: variable(USER_FILE_VARIABLE),
                 host_pid: status.pid,
                 container: container.clone(),
                 userns_mode: userns_mode.clone(),
@@ -106,7 +104,7 @@ mod tests {
     fn status((name, pid, parent): (&str, u32, u32)) -> Option<Status> {
         let ids = "Uid:\t70\t70\t70\t70\nGid:\t70\t70\t70\t70";
         let pids = format!("Pid:\t10{pid}\nPPid:\t10{parent}\nNSpid:\t10{pid}\t{pid}");
-        Status::parse(&format!("Name:\t{name}\n{pids}\n{ids}\n"), &SERVER_NAMES)
+        Status::parse(&format!("Name:\t{name}\n{pids}\n{ids}\n"), &PROCESS_NAMES)
     }
 
     #[test]

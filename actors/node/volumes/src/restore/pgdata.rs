@@ -5,6 +5,7 @@ use crate::volumes::Volumes;
 use jaco_model::entity::{DataOperation, RestoreWork};
 use jaco_model::spec::ContainerSpec;
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::container::DATA_VARIABLE;
 use jaco_runtime::PullFault;
 use jaco_state::State;
 use std::path::{Path, PathBuf};
@@ -47,7 +48,7 @@ async fn choose(
     if !matches!(capture, "tar" | "") {
         return Ok(None);
     }
-    if let Some(pgdata) = container.environment.get("PGDATA") {
+    if let Some(pgdata) = container.environment.get(DATA_VARIABLE) {
         return Ok(Some(pgdata.clone()));
     }
     of_image.await

@@ -10,6 +10,7 @@ use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::entity::{DataOperation, Part, Role, Standby, StandbyPlace, VolumeCopy};
 use jaco_model::spec::{ContainerSpec, IdShift, StandbySpec};
 use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_postgres::files::AUTO_SETTINGS;
 use jaco_runtime::Engine;
 use jaco_state::State;
 use jaco_volumes_core::{PromotionChecks, standby_at};
@@ -234,7 +235,7 @@ fn reads_own_settings(state: &State, operation: &DataOperation) -> bool {
 fn hides_settings(container: &ContainerSpec) -> bool {
     let mounts = container.mounts.iter().map(|mount| &mount.target);
     let files = container.files.iter().map(|file| &file.target);
-    mounts.chain(files).any(|target| Path::new(target).ends_with("postgresql.auto.conf"))
+    mounts.chain(files).any(|target| Path::new(target).ends_with(AUTO_SETTINGS))
 }
 
 /// Returns `None` while the cluster would reject a report with that time.

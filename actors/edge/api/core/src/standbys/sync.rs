@@ -7,11 +7,11 @@ use jaco_endpoints::view::{StandbyView, SyncView};
 use jaco_model::Millis;
 use jaco_model::name::repository;
 use jaco_model::spec::ServiceSpec;
+use jaco_postgres::container::is_image;
 use jaco_queries::{takeover_estimate, wait_for_old_files};
 use jaco_reports::sync_hindrance;
 use jaco_state::{DataGroup, State};
 
-const POSTGRES_IMAGES: [&str; 5] = ["pgvector", "postgis", "postgres", "postgresql", "timescaledb"];
 const MYSQL_IMAGES: [&str; 2] = ["mariadb", "mysql"];
 
 /// The figures of a group in sync, as the node of its primary measures them.
@@ -52,16 +52,17 @@ pub fn complete(standby: &mut StandbyView, state: &State, group: &DataGroup, rea
 
 pub(crate) fn has_only_postgres(state: &State, group: &DataGroup) -> bool {
     members(state, group).iter().any(|service| {
-        has_image(service, &POSTGRES_IMAGES) && !state.has_other_writers(group, &service.name)
+        is_image(repository(&service.container.image))
+            && !state.has_other_writers(group, &service.name)
     })
 }
 
 /// Returns a MySQL or MariaDB of the group.
 pub(super) fn mysql_member<'a>(state: &'a State, group: &DataGroup) -> Option<&'a ServiceSpec> {
-    members(state, group).into_iter().find(|service| has_image(service, &MYSQL_IMAGES))
+    members(state, group).into_iter().find(|service| has_mysql_image(service))
 }
 
-fn has_image(service: &ServiceSpec, names: &[&str]) -> bool {
+fn has_mysql_image(service: &ServiceSpec) -> bool {
     let name = repository(&service.container.image).rsplit('/').next();
-    name.is_some_and(|name| names.contains(&name))
+    name.is_some_and(|name| MYSQL_IMAGES.contains(&name))
 }

@@ -4,6 +4,7 @@ use crate::database::has_relations;
 use crate::index::{Entry, Index};
 use crate::listing::Listing;
 use crate::{EntryPath, Kind, Listed};
+use jaco_postgres::files;
 
 /// The relation of the source to its standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,22 +101,18 @@ fn is_equal(listed: &Listed, entry: &Entry, accepts_provisional: bool) -> bool {
 
 /// A log has no change of a server's configuration.
 fn is_logged(path: &EntryPath, logged: &[EntryPath]) -> bool {
-    let is_configuration = path.name().is_some_and(|name| name.ends_with(b".conf"));
+    let is_configuration = path.name().is_some_and(files::is_settings);
     !is_configuration && !is_of_extension(path) && is_within_any(path, logged)
 }
 
 /// The log lacks the end of a slot. One that returned would make the server keep its log for ever.
 fn is_replication_slot(path: &EntryPath) -> bool {
-    path.parent().is_some_and(|parent| matches!(parent.name(), Some(b"pg_replslot")))
+    path.parent().is_some_and(|parent| parent.name() == Some(files::REPLICATION_SLOTS.as_bytes()))
 }
 
-/// Returns true for an entry in the directory of a database that PostgreSQL has not named, such as
-/// `base/5/pgrn` of PGroonga. A recovery does not write such files.
 fn is_of_extension(path: &EntryPath) -> bool {
-    let (Some(parent), Some(name)) = (path.parent(), path.name()) else { return false };
-    // The name of a relation begins with its number, or if it is temporary with `t` and a number.
-    let is_relation = matches!(name, [b'0'..=b'9', ..] | [b't', b'0'..=b'9', ..]);
-    has_relations(&parent) && !is_relation && !name.starts_with(b"pg_") && name != b"PG_VERSION"
+    path.name().is_some_and(files::is_of_extension)
+        && path.parent().is_some_and(|parent| has_relations(&parent))
 }
 
 /// Returns a digest that differs if any entry of a settled listing has changed.

@@ -12,6 +12,7 @@ use crate::sender::{Deferred, Outgoing};
 use crate::{BLOCK_BYTES, Change, Database, EntryPath, Files, Kind, Listed, Listing, Pipe};
 use crate::{Selection, read_untorn};
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::files::{BACKUP_LABEL, VERSION};
 use jaco_wire::agent::PassKind;
 use std::collections::BTreeSet;
 
@@ -74,8 +75,8 @@ impl Stage<'_> {
         let all = Listing::collect(|visit| lasting.list_except(&is_other, visit))?;
         let mut listing =
             all.only(|path| database.init_fork(path).is_none_or(|init| all.get(&init).is_none()));
-        let label = database.entry("backup_label");
-        let model = all.get(&database.entry("PG_VERSION")).ok_or_else(no_database)?;
+        let label = database.entry(BACKUP_LABEL);
+        let model = all.get(&database.entry(VERSION)).ok_or_else(no_database)?;
         let position = listing.entries.partition_point(|listed| listed.path < label);
         let empty = Listed { path: label.clone(), size: 0, data_bytes: 0, ..model.clone() };
         listing.entries.insert(position, empty);

@@ -1,6 +1,7 @@
 //! The messages of a tap to its server, and the explanation of a login that is refused.
 
 use crate::sync_setting::STANDBY_NAME;
+use jaco_postgres::version::timeouts;
 use jaco_wire::agent::TapObstacle;
 
 /// The last message of a session.
@@ -10,15 +11,6 @@ const PROTOCOL_VERSION: u32 = 3 << 16;
 
 /// A backup without `sync` has no `standby.user`.
 const NAME_A_SUPERUSER: &str = "name a superuser in `standby.user` or `POSTGRES_USER`";
-
-/// The limits of the user that would end a session, each with the first version that has it.
-const TIMEOUTS: [(&str, u32); 5] = [
-    ("statement_timeout", 13),
-    ("lock_timeout", 13),
-    ("wal_sender_timeout", 13),
-    ("idle_session_timeout", 14),
-    ("transaction_timeout", 17),
-];
 
 /// The start of a session.
 #[derive(Clone, Debug)]
@@ -72,8 +64,7 @@ impl Login {
         parameters.push(("user", &self.user));
         // The checks would fill the server's log. Only a superuser may set this.
         parameters.push(("log_replication_commands", "off"));
-        let known = TIMEOUTS.iter().filter(|(_, since)| self.version >= *since);
-        parameters.extend(known.map(|(name, _)| (*name, "0")));
+        parameters.extend(timeouts(self.version).map(|name| (name, "0")));
         parameters
     }
 

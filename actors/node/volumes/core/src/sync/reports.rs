@@ -7,6 +7,7 @@ use jaco_kit_core::Mono;
 use jaco_model::command::SyncReport;
 use jaco_model::entity::OutOfSync;
 use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::version::SUPPORTED;
 use jaco_state::NoSync;
 use jaco_wire::agent::TapObstacle;
 use std::time::Duration;
@@ -63,7 +64,7 @@ pub(super) fn hindrance(
 pub(super) fn unfit(obstacle: &TapObstacle) -> OutOfSync {
     let hint = match obstacle {
         TapObstacle::NoServer | TapObstacle::UnknownVersion => {
-            "`sync` is for PostgreSQL 13 to 18; use `standby: auto` for other data"
+            &format!("`sync` is for PostgreSQL {SUPPORTED}; use `standby: auto` for other data")
         }
         TapObstacle::SeveralServers => "give each server `data: separate`",
         TapObstacle::Refused { message, remedy } => {
