@@ -363,6 +363,9 @@ pub const RENAMED_COPIES: u32 = 9;
 /// Enables [`crate::spec::ServiceSpec::is_start_limit_fixed`].
 pub const FIXED_START_LIMITS: u32 = 9;
 
+/// A run that passes options to any well-known image of PostgreSQL counts as a second server.
+pub const POSTGRES_IMAGES: u32 = 9;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),

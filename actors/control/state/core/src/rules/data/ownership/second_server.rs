@@ -9,9 +9,10 @@ use super::DataUser;
 use crate::{State, host_of};
 use jaco_model::entity::{Instance, Slot};
 use jaco_model::spec::{ContainerSpec, DeploymentSpec, RunOptions, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, name};
+use jaco_model::{ErrorCode, Fault, level, name};
+use jaco_postgres::container as postgres;
 
-/// Programs that serve a data directory, and the images that pass leading options on to them.
+/// Programs that serve a data directory.
 const SERVERS: [&str; 8] = [
     "etcd",
     "mariadbd",
@@ -22,6 +23,9 @@ const SERVERS: [&str; 8] = [
     "redis-server",
     "valkey-server",
 ];
+
+/// The images that pass leading options on to such a program. The state machine must decide the entries
+/// of older levels as before, so its two of PostgreSQL stay here.
 const SERVER_IMAGES: [&str; 7] =
     ["mariadb", "mongo", "mysql", "postgis", "postgres", "redis", "valkey"];
 
@@ -36,7 +40,7 @@ impl State {
         is_scheduled: bool,
     ) -> Result<(), Fault> {
         let run = service.for_run(options);
-        if !serves(DataUser { spec, service: &run, slot: &Slot::Index(0) }) {
+        if !self.serves_data(DataUser { spec, service: &run, slot: &Slot::Index(0) }) {
             return Ok(());
         }
         let is_peer = |instance: &Instance| {
@@ -66,7 +70,7 @@ impl State {
         all.filter(|instance: &&Instance| {
             let has_ended = instance.status.state.has_ended()
                 && instance.status.in_place_done >= instance.in_place;
-            !has_ended && DataUser::of(self, instance).is_some_and(serves)
+            !has_ended && DataUser::of(self, instance).is_some_and(|user| self.serves_data(user))
         })
     }
 
@@ -84,26 +88,29 @@ impl State {
         let fault = Fault::new(ErrorCode::InUse, message).with("kind", kind).with_name(source);
         fault.with_user(by).with_host(host)
     }
-}
 
-fn serves(user: DataUser<'_>) -> bool {
-    let has_its_command = |declared: &ServiceSpec| {
-        let (ours, theirs) = (&user.service.container, &declared.container);
-        (&ours.command, &ours.entrypoint) == (&theirs.command, &theirs.entrypoint)
-    };
-    let declared = user.spec.runnable(user.service.name.as_str());
-    (declared.is_some_and(has_its_command) || starts_database(&user.service.container))
-        && !user.mounts().is_empty()
+    fn serves_data(&self, user: DataUser<'_>) -> bool {
+        let has_its_command = |declared: &ServiceSpec| {
+            let (ours, theirs) = (&user.service.container, &declared.container);
+            (&ours.command, &ours.entrypoint) == (&theirs.command, &theirs.entrypoint)
+        };
+        let declared = user.spec.runnable(user.service.name.as_str());
+        (declared.is_some_and(has_its_command)
+            || starts_database(&user.service.container, self.feature_level()))
+            && !user.mounts().is_empty()
+    }
 }
 
 /// The locks of most databases rely on process ids, which do not cross containers.
-fn starts_database(container: &ContainerSpec) -> bool {
+fn starts_database(container: &ContainerSpec, feature_level: u32) -> bool {
     let is_among = |names: &[&str], path: &str| {
         path.rsplit('/').next().is_some_and(|last| names.contains(&last))
     };
     match container.entrypoint.iter().chain(&container.command).flatten().next() {
         Some(word) if word.starts_with('-') => {
-            is_among(&SERVER_IMAGES, name::repository(&container.image))
+            let repository = name::repository(&container.image);
+            is_among(&SERVER_IMAGES, repository)
+                || (feature_level >= level::POSTGRES_IMAGES && postgres::is_image(repository))
         }
         Some(program) => is_among(&SERVERS, program),
         None => false,
@@ -125,7 +132,16 @@ mod tests {
         ] {
             let command = Some(command.split(' ').map(str::to_owned).collect());
             let container = ContainerSpec { image: image.into(), command, ..Default::default() };
-            assert_eq!(starts_database(&container), is_server, "{container:?}");
+            assert_eq!(starts_database(&container, level::NEWEST), is_server, "{container:?}");
         }
+    }
+
+    #[test]
+    fn the_further_images_of_postgres_count_from_their_level() {
+        let command = Some(vec!["-cfsync=off".to_owned()]);
+        let image = "pgvector/pgvector:pg17".into();
+        let container = ContainerSpec { image, command, ..Default::default() };
+        assert!(starts_database(&container, level::POSTGRES_IMAGES));
+        assert!(!starts_database(&container, level::POSTGRES_IMAGES - 1));
     }
 }
