@@ -17,6 +17,7 @@
 //! | `former_homes` | finds the replicas that move away from their data, or do not get back to it |
 //! | `protection` | finds the backups and standbys that end or get weaker |
 //! | `separate_volumes` | tells of replicas that do not share a volume as under Compose |
+//! | `unknown_postgres` | warns of a version of PostgreSQL that a standby or backup does not support |
 //! | `data_owner` | finds the other containers that write to the data |
 //! | `lost_data` | gives up the data of removed nodes |
 
@@ -38,6 +39,7 @@ mod project_node;
 mod project_paths;
 mod protection;
 mod separate_volumes;
+mod unknown_postgres;
 
 use crate::decision::Findings;
 use crate::facts::{Facts, Undecided};
@@ -56,6 +58,7 @@ pub(crate) use existing_data::settle_constraints;
 pub(crate) use left_data::has_data;
 pub(crate) use lost_data::{given_up, loss_warnings};
 pub(crate) use project_node::check as check_project_node;
+pub(crate) use unknown_postgres::unknown_postgres;
 
 /// Adjusts the volumes and placement in `spec` to the data on the hosts. Returns a warning for each
 /// node that was not searched.

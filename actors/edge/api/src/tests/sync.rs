@@ -146,6 +146,24 @@ async fn an_apply_warns_of_two_nodes_of_mariadb_and_of_the_end_of_sync() {
 }
 
 #[actix_web::test]
+async fn an_apply_names_a_version_of_postgres_that_its_standby_does_not_support() {
+    let server = Server::of(TestDaemon::member_of(&["a", "b"]));
+    for (tag, standby, consequence) in [
+        ("12-alpine", "sync", Some("`sync` acts as `auto`")),
+        ("12-alpine", "manual", Some("the standby gets no WAL")),
+        ("17", "sync", None),
+        ("latest", "sync", None),
+    ] {
+        let image = format!("image: 'postgres:{tag}'");
+        let compose = SHOP.replace("manual", standby).replace("image: db", &image);
+        let said = messages(&runs::apply(&server, &compose).await.warnings);
+        let is_named = said.contains("the image of db names PostgreSQL");
+        assert_eq!(is_named, consequence.is_some(), "{tag}: {said}");
+        assert!(said.contains(consequence.unwrap_or_default()), "{tag}: {said}");
+    }
+}
+
+#[actix_web::test]
 async fn a_lead_of_the_log_shows_other_files_only_if_some_are_held_back() {
     let server = in_sync().await;
     for (held_back, expected) in [(None, (false, 2_000)), (Some("a dump grows"), (true, 40_000))] {
