@@ -57,3 +57,27 @@ impl<'a> ControlFile<'a> {
 fn field(bytes: &[u8], offset: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(*bytes.get(offset..)?.first_chunk()?))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file_with(fields: &[(usize, u32)]) -> Vec<u8> {
+        let mut bytes = vec![0; 512];
+        for (offset, value) in fields {
+            bytes[*offset..offset + 4].copy_from_slice(&value.to_ne_bytes());
+        }
+        bytes
+    }
+
+    #[test]
+    fn the_settings_follow_the_longer_checkpoint_record_of_version_19() {
+        for (control_version, level, connections) in [(1800, 172, 180), (1905, 180, 188)] {
+            let bytes = file_with(&[(8, control_version), (16, 6), (level, 1), (connections, 100)]);
+            let control = ControlFile::parse(&bytes).unwrap();
+            assert!(control.is_primary() && control.is_above_minimal(), "{control_version}");
+            assert_eq!(control.limits().unwrap()[0], ("max_connections", 100));
+        }
+        assert!(ControlFile::parse(&file_with(&[(8, 1900)])).is_none());
+    }
+}

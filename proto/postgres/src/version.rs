@@ -8,7 +8,7 @@
 //! 3. Add it to the labs of `cargo xtask test --sync` and `--standby`.
 
 /// The supported versions, for messages.
-pub const SUPPORTED: &str = "13 to 18";
+pub const SUPPORTED: &str = "13 to 19";
 
 /// The layout of `pg_control` in one major version.
 #[derive(Debug)]
@@ -20,13 +20,14 @@ pub(crate) struct Version {
     pub(crate) wal_level_offset: usize,
 }
 
-static VERSIONS: [Version; 6] = [
+static VERSIONS: [Version; 7] = [
     Version { major: 13, control_version: 1300, wal_level_offset: 172 },
     Version { major: 14, control_version: 1300, wal_level_offset: 172 },
     Version { major: 15, control_version: 1300, wal_level_offset: 172 },
     Version { major: 16, control_version: 1300, wal_level_offset: 172 },
     Version { major: 17, control_version: 1700, wal_level_offset: 172 },
     Version { major: 18, control_version: 1800, wal_level_offset: 172 },
+    Version { major: 19, control_version: 1905, wal_level_offset: 180 },
 ];
 
 /// The settings that would end a session of JACO, each with the first version that has it.

@@ -28,7 +28,13 @@ impl Apt {
         // An empty status file makes apt download all dependencies.
         fs::write(directory.join("status"), "")?;
         ensure!(Path::new(KEYS).is_file(), "no {KEYS}: install debian-archive-keyring");
-        let source = format!("deb [signed-by={KEYS}] {} {suite} main\n", mirror());
+        let mirror = mirror();
+        let line_of = |suite| format!("deb [signed-by={KEYS}] {mirror} {suite} main\n");
+        let mut source = line_of(suite);
+        // That suite has only single packages, which depend on those of `unstable`.
+        if suite == "experimental" {
+            source += &line_of("unstable");
+        }
         fs::write(directory.join("sources.list"), source)?;
         Ok(Self { directory })
     }

@@ -1,5 +1,7 @@
 //! The files of images with real programs, made from Debian's packages because a lab cannot pull.
 
+mod experimental;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

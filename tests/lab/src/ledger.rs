@@ -64,8 +64,10 @@ pub enum Database {
     Postgres,
     /// The oldest version whose log is shipped to a standby. It needs `micromamba`.
     Postgres13,
-    /// The newest such version. It needs `micromamba`.
+    /// The newest version of conda-forge. It needs `micromamba`.
     Postgres18,
+    /// The newest supported version, from Debian experimental.
+    Postgres19,
     MariaDb,
     Sqlite,
     /// It keeps an append-only file.
@@ -94,6 +96,7 @@ impl Database {
             Database::Postgres => "ledger-postgres:dev",
             Database::Postgres13 => "ledger-postgres:13",
             Database::Postgres18 => "ledger-postgres:18",
+            Database::Postgres19 => "ledger-postgres:19",
             Database::Redis => "ledger-redis:dev",
             Database::MariaDb => "ledger-mariadb:dev",
             Database::Sqlite => "ledger-sqlite:dev",
@@ -102,7 +105,10 @@ impl Database {
 
     #[must_use]
     pub fn is_postgres(self) -> bool {
-        matches!(self, Database::Postgres | Database::Postgres13 | Database::Postgres18)
+        matches!(
+            self,
+            Database::Postgres | Database::Postgres13 | Database::Postgres18 | Database::Postgres19
+        )
     }
 
     /// Imports the image on every host.
@@ -123,6 +129,12 @@ impl Database {
                 let version = if self == Database::Postgres13 { 13 } else { 18 };
                 path = format!("{path}:{}", files.add_conda_postgres(version)?);
                 files.add_program("coreutils", "mktemp")?;
+                (include_str!("ledger/postgres.sh"), "SIGINT")
+            }
+            Database::Postgres19 => {
+                let programs;
+                (files, programs) = ImageFiles::experimental_postgres(19)?;
+                path = format!("{path}:{programs}");
                 (include_str!("ledger/postgres.sh"), "SIGINT")
             }
             Database::Redis => {

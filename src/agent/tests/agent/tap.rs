@@ -421,7 +421,7 @@ fn the_flag_of_a_run_outlasts_its_end_but_no_session_of_a_single_user() {
 #[test]
 fn another_version_is_an_obstacle() {
     let trial = Trial::start("");
-    for version in ["12\n", "19\n"] {
+    for version in ["12\n", "99\n"] {
         fs::write(trial.server.data.join("PG_VERSION"), version).unwrap();
         assert_eq!(trial.tap().order(TapOrder::Watch).next(), Err(TapObstacle::UnknownVersion));
     }

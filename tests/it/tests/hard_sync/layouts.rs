@@ -18,6 +18,8 @@ struct Base {
 const DEBIAN: Base = Base { uid: 999, link: "/run" };
 const ALPINE: Base = Base { uid: 70, link: "../run" };
 
+const NEWEST_OF_CONDA_FORGE: u8 = 18;
+
 const ENTRYPOINT: &str = r#"set -e
 [ -z "$POSTGRES_USER_FILE" ] || POSTGRES_USER=$(cat "$POSTGRES_USER_FILE")
 as="setpriv --reuid postgres --regid $OWNER --clear-groups"
@@ -42,6 +44,7 @@ fn a_tap_reaches_each_version_in_the_layouts_of_the_official_images() -> Result<
             (16, ALPINE, json!({ "init": true })),
             (17, DEBIAN, json!({ "userns_mode": "host" })),
             (18, ALPINE, json!({})),
+            (19, DEBIAN, json!({})),
         ] {
             let name = format!("pg{version}");
             import(c, &name, version, base)?;
@@ -62,19 +65,18 @@ fn remap_users(host: &Host) -> Result<()> {
 }
 
 /// Returns the volume and the data directory.
-fn directories(version: u8) -> (&'static str, &'static str) {
+fn directories(version: u8) -> (&'static str, String) {
     if version >= 18 {
-        ("/var/lib/postgresql", "/var/lib/postgresql/18/docker")
+        ("/var/lib/postgresql", format!("/var/lib/postgresql/{version}/docker"))
     } else {
-        ("/var/lib/postgresql/data", "/var/lib/postgresql/data")
+        ("/var/lib/postgresql/data", "/var/lib/postgresql/data".to_owned())
     }
 }
 
 fn import(c: &Cluster, name: &str, version: u8, base: Base) -> Result<()> {
     let Base { uid, link } = base;
     let (volume, data) = directories(version);
-    let mut image = ImageFiles::program("coreutils", "ln")?;
-    let programs = image.add_conda_postgres(version)?;
+    let (image, programs) = files_of(version)?;
     let texts = [("entrypoint", ENTRYPOINT), ("run/user", "shop\n"), ("var/.keep", "")];
     let environment = [
         format!("PATH={programs}:/usr/bin:/bin"),
@@ -88,6 +90,16 @@ fn import(c: &Cluster, name: &str, version: u8, base: Base) -> Result<()> {
     let script = format!("ln -s {link} /var/run && echo postgres:x:{uid}:{uid}::/: >/etc/passwd");
     host.run_docker(&["run", "--network=none", "--name", name, "files:1", "sh", "-c", &script])?;
     host.run_docker(&["commit", name, &format!("{name}:1")])
+}
+
+/// Returns the files, and the directory of the server's programs.
+fn files_of(version: u8) -> Result<(ImageFiles, String)> {
+    if version > NEWEST_OF_CONDA_FORGE {
+        return ImageFiles::experimental_postgres(version);
+    }
+    let mut image = ImageFiles::program("coreutils", "ln")?;
+    let programs = image.add_conda_postgres(version)?;
+    Ok((image, programs))
 }
 
 fn back_up(c: &Cluster, name: &str, version: u8, mut service: Value) -> Result<()> {

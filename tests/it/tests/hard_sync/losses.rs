@@ -24,6 +24,31 @@ fn postgres_18_loses_its_power() -> Result<()> {
     lose_after_chores("sync-18", Database::Postgres18, Loss::PowerCut)
 }
 
+#[test]
+fn postgres_19_loses_its_power() -> Result<()> {
+    lose_after_chores("sync-19", Database::Postgres19, Loss::PowerCut)
+}
+
+#[test]
+fn postgres_19_loses_no_commit_in_ten_takeovers() -> Result<()> {
+    with_three_nodes(&jaco_binary()?, "sync-ten", |c| {
+        let bank = sync::open(c, Database::Postgres19)?;
+        let mut primary = PRIMARY;
+        for round in 1..=10 {
+            let heir = if primary == PRIMARY { HOLDER } else { PRIMARY };
+            bank.writer().await_more()?;
+            let lost_at = c.node_mut(primary).daemon().pull_plug()?;
+            let outage = sync::await_outage(bank.writer(), lost_at)?;
+            bank.has_commits_on(c.node(heir)).with_context(|| format!("takeover {round}"))?;
+            println!("takeover {round}: commits again after {outage:.1?}");
+            c.node_mut(primary).daemon().plug_in()?;
+            sync::await_entry(c)?;
+            primary = heir;
+        }
+        bank.is_whole_on(c, primary)
+    })
+}
+
 fn lose_after_chores(name: &str, database: Database, loss: Loss) -> Result<()> {
     with_three_nodes(&jaco_binary()?, name, |c| {
         let bank = sync::open(c, database)?;

@@ -32,10 +32,11 @@ const CLIENTS: usize = 2;
 const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The name of each service and its volume.
-const DATABASES: [(&str, Database); 6] = [
+const DATABASES: [(&str, Database); 7] = [
     ("postgres", Database::Postgres),
     ("postgres13", Database::Postgres13),
     ("postgres18", Database::Postgres18),
+    ("postgres19", Database::Postgres19),
     ("mariadb", Database::MariaDb),
     ("sqlite", Database::Sqlite),
     ("redis", Database::Redis),
@@ -165,7 +166,7 @@ pub(crate) fn pause_up_to(longest: Duration, random: &mut Random) {
 impl Branch {
     /// Returns true if the test performs an [`Event`] now and then.
     pub(crate) fn is_eventful(&self) -> bool {
-        matches!(self.database, Database::Postgres13 | Database::Postgres18)
+        matches!(self.database, Database::Postgres13 | Database::Postgres18 | Database::Postgres19)
     }
 
     /// `primary` is the node on which the database runs.
