@@ -43,7 +43,7 @@ jobs:
           path: |
             target/tools
             target/releases/*/jaco
-          key: tools-${{ hashFiles('tests/lab/src/release.rs', 'xtask/src/test/nextest.rs') }}
+          key: tools-${{ hashFiles('tests/lab/src/binaries/release.rs', 'xtask/src/test/nextest.rs') }}
       - run: ${{ inputs.command || 'bash .ci/run' }}
 
   # Finds a test that needs root or a program, and does not say so.

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_lab::{Program, until};
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, jaco_binary};
+use crate::cluster::builder::{Cluster, jaco_binary};
 use crate::run::Run;
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");

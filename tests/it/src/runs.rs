@@ -6,8 +6,8 @@ use anyhow::{Context, Result};
 use jaco_lab::until_every;
 use serde_json::Value;
 
+use crate::cluster::node::Node;
 use crate::json_checks::list;
-use crate::node::Node;
 
 /// Long enough for two times of a schedule that fires every minute.
 const TIMEOUT: Duration = Duration::from_secs(150);

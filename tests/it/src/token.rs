@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::node::Node;
+use crate::cluster::node::Node;
 use crate::run::Run;
 
 impl Node {

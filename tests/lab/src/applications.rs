@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 pub use rows::{Findings, Rows};
 pub use user::User;
 
-use crate::host::Host;
+use crate::hosts::host::Host;
 use crate::lab::Lab;
 use image::Image;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cpu_group::CpuGroup;
-use crate::host::Host;
+use crate::hosts::host::Host;
 use crate::layout::{HostLayout, LabLayout};
 
 /// The variable with the path of the file.

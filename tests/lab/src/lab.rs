@@ -6,12 +6,12 @@ use std::thread;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::engine;
-use crate::engine_release::{self, EngineRelease};
-use crate::host::Host;
+use crate::hosts::engine;
+use crate::hosts::engine_release::{self, EngineRelease};
+use crate::hosts::host::Host;
 use crate::inventory::{self, Owner, Record};
 use crate::layout::{DATA_ROOT, HOSTS_MAX, LabLayout};
-use crate::network;
+use crate::network::links;
 use crate::report::report;
 use crate::teardown;
 
@@ -95,8 +95,8 @@ impl Lab {
     fn build(&self, engines: &[EngineRelease]) -> Result<()> {
         // A lab with the same number may have left data before a reboot.
         teardown::remove_data(self.layout())?;
-        network::open_bridge_filter()?;
-        network::create_bridge(self.layout())?;
+        links::open_bridge_filter()?;
+        links::create_bridge(self.layout())?;
         thread::scope(|scope| {
             let releases = engines.iter().map(Some).chain(iter::repeat(None));
             let starts: Vec<_> = self
@@ -113,7 +113,7 @@ impl Lab {
     }
 
     fn build_host(&self, host: &Host, release: Option<&EngineRelease>) -> Result<()> {
-        network::create_host(self.layout(), &host.layout)?;
+        links::create_host(self.layout(), &host.layout)?;
         if let Some(release) = release {
             engine_release::install(&host.layout, *release)?;
         }
@@ -147,7 +147,7 @@ impl Lab {
     /// Connects one more host to the bridge. It has no engine, and is not among [`Lab::hosts`].
     pub fn add_outsider(&self) -> Result<Host> {
         let layout = self.layout().host(HOSTS_MAX + 1);
-        network::create_host(self.layout(), &layout)?;
+        links::create_host(self.layout(), &layout)?;
         Ok(Host { layout })
     }
 

@@ -29,8 +29,8 @@ use serde_json::{Value, json};
 pub use entries::Entries;
 pub use writer::{Commit, Writer};
 
-use crate::host::Host;
-use crate::image_files::ImageFiles;
+use crate::hosts::host::Host;
+use crate::images::files::ImageFiles;
 use crate::lab::Lab;
 use crate::run::output;
 use crate::wait::until;

@@ -15,7 +15,7 @@ use anyhow::{Context, Result, anyhow};
 use rustix::process::Signal;
 
 use crate::layout::{LabLayout, NUMBERS, RUN_ROOT};
-use crate::network;
+use crate::network::links;
 use crate::process::{self, Namespace, Process};
 use crate::run::run;
 use crate::wait::until;
@@ -53,7 +53,7 @@ pub(crate) fn unregister(lab: &LabLayout) -> Result<()> {
     remove_directory(&lab.run_dir())?;
     let mut others = NUMBERS.map(|number| Path::new(RUN_ROOT).join(number.to_string()));
     if others.all(|run_dir| !run_dir.is_dir()) {
-        network::restore_bridge_filter()?;
+        links::restore_bridge_filter()?;
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ fn thaw_disks(lab: &LabLayout) -> Result<()> {
     let small_disks =
         table.lines().filter(|line| line.contains(" /dev/loop")).flat_map(mount_points);
     for point in small_disks.filter(|point| point.starts_with(&lab.data_dir)) {
-        crate::disk::thaw(&point);
+        crate::hosts::disk::thaw(&point);
     }
     Ok(())
 }
@@ -130,7 +130,7 @@ fn processes(lab: &LabLayout) -> BTreeSet<Process> {
 }
 
 fn remove_links(lab: &LabLayout) -> Result<()> {
-    network::links(lab).iter().try_for_each(|link| network::remove_link(link))
+    links::links(lab).iter().try_for_each(|link| links::remove_link(link))
 }
 
 /// Unmounts everything at and below a directory, the latest mount first.

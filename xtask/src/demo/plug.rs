@@ -3,7 +3,8 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Container, entry, now};
+use jaco_it::traffic::entry;
+use jaco_it::{Container, now};
 use jaco_lab::Lab;
 use jaco_lab::ledger::Database;
 use jaco_lab::site::Site;

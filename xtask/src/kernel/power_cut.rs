@@ -17,7 +17,7 @@ use std::thread::{self, Scope};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use jaco_it::agent::{self, AgentSocket, Connection, Whole};
+use jaco_it::data::agent::{self, AgentSocket, Connection, Whole};
 use jaco_it::{pause, unix_ms};
 use jaco_lab::ledger::{DATA, Database, Entries, Ledger, Writer};
 use jaco_lab::{Host, Lab, LabOptions, until};

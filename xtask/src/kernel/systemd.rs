@@ -32,8 +32,8 @@ pub(super) fn test_stops(cache: &Path, system: &System) -> Result<bool> {
 
 /// Writes the project and the image of the connections that must outlast a daemon.
 fn add_streams(directory: &Path) -> Result<()> {
-    let compose = include_str!("../../../tests/it/tests/continuity/compose.yaml");
-    let script = include_str!("../../../tests/it/tests/continuity/streams.py");
+    let compose = include_str!("../../../tests/it/tests/traffic/continuity/compose.yaml");
+    let script = include_str!("../../../tests/it/tests/traffic/continuity/streams.py");
     let texts = [("streams.py", script), ("password", "secret")];
     let image = ImageFiles::plain_python()?.into_postgres_image(&texts, "streams:1")?;
     fs::create_dir(directory)?;

@@ -13,7 +13,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use jaco_it::{Cluster, Random, entry, unix_ms, with_cluster_of};
+use jaco_it::traffic::entry;
+use jaco_it::{Cluster, Random, unix_ms, with_cluster_of};
 use jaco_lab::ledger::Database;
 use jaco_lab::{ensure_tools, probe_binary};
 use serde_json::json;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use jaco_it::{Cluster, Random, entry, list, now, pause};
+use jaco_it::traffic::entry;
+use jaco_it::{Cluster, Random, list, now, pause};
 use jaco_lab::{Host, until_every};
 use serde_json::Value;
 

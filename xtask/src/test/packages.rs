@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::{env, path};
 
 use anyhow::Result;
-use jaco_it::release::{LAB_URL, PACKAGES_VARIABLE};
+use jaco_it::install::release::{LAB_URL, PACKAGES_VARIABLE};
 use jaco_lab::DevBuild;
 
 use crate::dist::{Binary, Contents, Format, SigningKey, install_script};

@@ -5,7 +5,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use jaco_it::release::PACKAGES_VARIABLE;
+use jaco_it::install::release::PACKAGES_VARIABLE;
 use jaco_lab::{DevBuild, ensure_basic_test_tools, ensure_test_tools, ensure_tools, probe_binary};
 
 use super::journal::Journal;

@@ -1,46 +1,14 @@
 //! Tests of the handlers: requests pass the real routes to a [`TestDaemon`], without a socket.
 
-mod backup_lists;
-mod dashboard;
+mod access;
+mod data;
 mod defects;
-mod deployments;
-mod drains_with_data;
-mod entry;
-mod events;
+mod deploy;
 mod every_endpoint;
-mod failed_rollouts;
 mod follows;
-mod guards;
-mod history;
 mod jobs;
-mod kept_logs;
-mod matrix;
-mod monitoring;
-mod move_views;
-mod moves;
-mod one_off_output;
-mod overview;
-mod ports;
-mod previews;
-mod project_backups;
-mod promotions;
-mod reach;
-mod resources;
-mod restores;
-mod run_logs;
-mod runs;
-mod schedules;
-mod sessions;
-mod standbys;
-mod stop;
-mod survival;
-mod sync;
-mod tokens;
-mod unused_backups;
-mod uploads;
-mod usage;
-mod volume_backups;
-mod watching;
+mod observe;
+mod traffic;
 mod work;
 
 use crate::access::caller::Caller;
@@ -64,7 +32,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 /// A daemon with its API, and one of its callers.
-struct Server {
+pub(crate) struct Server {
     daemon: Arc<TestDaemon>,
     api: Arc<Api>,
     caller: Caller,

@@ -1,18 +1,18 @@
 //! Containers: list, inspect, create, start, stop, remove.
 
-use crate::attached_run::Clients;
 use crate::confinement::Confinement;
-use crate::copies::{require_directories, require_primary_mounts};
 use crate::create::{CreateRequest, ImageDefaults, create_request, whole_seconds};
+use crate::data::copies::{require_directories, require_primary_mounts};
 use crate::early_stop::EarlyStop;
 use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
 use crate::inspect::{container_facts, parse_rfc3339_ms};
+use crate::jobs::attached_run::Clients;
+use crate::jobs::terminal::console_size;
+use crate::jobs::waiting_shell::WaitingShell;
 use crate::kept_logs::{LogStore, keep_container_log};
-use crate::runs::{note_restart, restarts_file};
-use crate::terminal::console_size;
-use crate::waiting_shell::WaitingShell;
+use crate::observe::runs::{note_restart, restarts_file};
 use crate::watch::Deliver;
 use bollard::errors::Error as ClientError;
 use bollard::models::{EndpointSettings, NetworkConnectRequest};
@@ -185,7 +185,8 @@ impl Engine {
             request.bind(source.clone(), &file.target, file.read_only, has_selinux);
             uploads.push((file, source));
         }
-        crate::mount_points::create_all(crate::mount_points::find(request, &uploads)).await
+        crate::data::mount_points::create_all(crate::data::mount_points::find(request, &uploads))
+            .await
     }
 
     /// Returns the host's ids of the root of all containers without `userns_mode: host`.

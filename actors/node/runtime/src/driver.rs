@@ -1,24 +1,24 @@
 //! Executes the core's effects against the engine and delivers their results as inputs.
 
-use crate::attached_run::Clients;
-use crate::background_exec;
-use crate::commands::{CommandGuard, Commands};
 use crate::engine::Engine;
 use crate::error::last_512;
 use crate::files::{Content, Files};
 use crate::hold::Holds;
 use crate::image::{ImageSources, ImageUser, PullTable, WantedImage};
+use crate::jobs::attached_run::Clients;
+use crate::jobs::background_exec;
+use crate::jobs::commands::{CommandGuard, Commands};
+use crate::jobs::terminal::TerminalSize;
 use crate::kept_logs::LogStore;
 use crate::lease_watchdog::Watchdog;
-use crate::logs::{LogQuery, LogStream};
-use crate::meters::{self, Request};
-use crate::port_trial::try_ports;
+use crate::observe::logs::{LogQuery, LogStream};
+use crate::observe::meters::{self, Request};
+use crate::observe::saved_logs::SavedLogs;
 use crate::private_output;
 use crate::probe::probe;
 use crate::process::Process;
 use crate::processes;
-use crate::saved_logs::SavedLogs;
-use crate::terminal::TerminalSize;
+use crate::traffic::port_trial::try_ports;
 use crate::watch::{Deliver, watch};
 use jaco_kit::{Branch, task};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
@@ -401,7 +401,7 @@ impl Inner {
         files: &[(DeploymentName, FileMount)],
         directories: &[String],
     ) -> Result<(), EngineFault> {
-        crate::copies::require_directories(directories).await?;
+        crate::data::copies::require_directories(directories).await?;
         for (deployment, file) in files {
             let shift = self.engine("start")?.id_shift(container).await?;
             self.files.unpack(deployment, file, shift).await?;

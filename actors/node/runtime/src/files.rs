@@ -1,7 +1,7 @@
 //! Files on the host that belong to a container: its `resolv.conf`, its stop deadline, and mounts
 //! from the content store.
 
-use crate::saved_logs::SavedLogs;
+use crate::observe::saved_logs::SavedLogs;
 use futures_util::future::BoxFuture;
 use jaco_model::spec::{FileMount, IdShift};
 use jaco_model::{DeploymentName, Fault, InstanceId};

@@ -7,76 +7,47 @@
 #![forbid(unsafe_code)]
 
 mod archives;
-mod attach;
-mod attached_run;
-mod background_exec;
-mod children_first;
-mod command_output;
-mod commands;
 mod confinement;
-mod connections;
 mod container;
-mod copies;
 mod create;
-mod debug_container;
+mod data;
 mod driver;
 mod early_stop;
 mod engine;
 mod error;
-mod exec;
 mod files;
 mod first_process;
 mod hold;
-mod host_paths;
 mod image;
 mod inspect;
+mod jobs;
 mod kept_logs;
 mod lease_watchdog;
-mod left_volumes;
-mod load_sampler;
 mod locks;
-mod log_driver;
-mod logs;
 mod member;
-mod meters;
-mod mount_points;
-mod mount_table;
 mod named_processes;
 mod networks_volumes;
-mod open_input;
-mod port_trial;
+mod observe;
 mod private_output;
 mod probe;
 pub mod process;
 mod processes;
-mod prune_guard;
-mod published_ports;
 mod purge;
-mod replaced_mounts;
-mod run_log;
-mod runs;
-mod saved_logs;
-mod shortages;
-mod terminal;
+mod traffic;
 mod trial;
-mod usage;
 mod volume_agent;
-mod waiting_shell;
 mod watch;
-mod writers;
 
 pub use archives::{PathEntry, Storage};
-pub use background_exec::{BackgroundExec, ExecEnd, ExecResult, Recorder};
-pub use command_output::CommandOutput;
-pub use commands::CommandGuard;
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
-pub use debug_container::DebugContainer;
+pub use data::host_paths::{PathContent, path_content, path_type};
+pub use data::left_volumes::LeftVolume;
+pub use data::mount_table::MountTable;
 pub use driver::{DriverHandle, EngineConfig, Observer, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;
 pub use hold::{Audit, Breach, Hold};
-pub use host_paths::{PathContent, path_content, path_type};
 pub use image::{
     Archive, ArchiveReader, ImageSources, ImageUser, Lookup, PullProgress, PullTable,
     ResolvedImage, WantedImage, check_archive, check_layers, pin_of,
@@ -86,20 +57,22 @@ pub use jaco_runtime_core::{
     EngineFault, HoldKind, PullFault, PullReason, Writer, guarded_options, recorded_volumes,
     volume_location,
 };
+pub use jobs::background_exec::{BackgroundExec, ExecEnd, ExecResult, Recorder};
+pub use jobs::command_output::CommandOutput;
+pub use jobs::commands::CommandGuard;
+pub use jobs::debug_container::DebugContainer;
+pub use jobs::terminal::TerminalSize;
 pub use kept_logs::{
     KeptItem, KeptStream, LineFilter, LogStore, claim_logs, format_time, remove_logs,
 };
 pub use lease_watchdog::Watchdog;
-pub use left_volumes::LeftVolume;
-pub use load_sampler::{HostCounters, LoadSampler};
 pub use locks::CopyLock;
-pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
-pub use mount_table::MountTable;
 pub use named_processes::NamedProcess;
+pub use observe::load_sampler::{HostCounters, LoadSampler};
+pub use observe::logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
+pub use observe::shortages::scarce_memory;
+pub use observe::usage::{Cgroup, Counters};
 pub use processes::{has_process, terminate};
-pub use shortages::scarce_memory;
-pub use terminal::TerminalSize;
-pub use usage::{Cgroup, Counters};
 pub use volume_agent::{
     AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, AgentWeight, CopyContainer,
     CopyMount, KEEPER_VERB, PostgresProcess, VolumeLayout,

@@ -1,12 +1,12 @@
 //! A user's command in a container, or the first process of an attached run, with its standard streams.
 
-use crate::attach::{DETACH_KEYS, Output};
-use crate::commands::CommandGuard;
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
-use crate::open_input::OpenInput;
+use crate::jobs::attach::{DETACH_KEYS, Output};
+use crate::jobs::commands::CommandGuard;
+use crate::jobs::open_input::OpenInput;
+use crate::jobs::terminal::{RELEASE, TerminalSize, console_size, delayed};
 use crate::processes;
-use crate::terminal::{RELEASE, TerminalSize, console_size, delayed};
 use bollard::models::{ExecConfig, ExecInspectResponse};
 use bollard::query_parameters::{ResizeContainerTTYOptionsBuilder, ResizeExecOptionsBuilder};
 use jaco_kit::{doubled, task};

@@ -1,6 +1,6 @@
 //! Finds and signals the processes of containers by their cgroup, without the engine.
 
-use crate::children_first::{self, Delivery};
+use crate::jobs::children_first::{self, Delivery};
 use jaco_kit::task;
 use jaco_runtime_core::{EngineFault, Processes};
 use rustix::io::Errno;

@@ -19,9 +19,9 @@ pub use request::{AgentMount, AgentPlan, AgentSource};
 pub use storage::VolumeLayout;
 pub use weight::AgentWeight;
 
-use crate::attach::Output;
 use crate::engine::Engine;
 use crate::error::{fault, ignore_not_found, is_not_found, last_512};
+use crate::jobs::attach::Output;
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
 };

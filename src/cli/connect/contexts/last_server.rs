@@ -2,7 +2,7 @@
 //! for a dead host again.
 //!
 //! The note is a file of its own, because a rewrite of `contexts.yaml` drops the user's comments. It
-//! only saves time, so its errors are ignored. Tested by `tests/it/tests/access.rs`.
+//! only saves time, so its errors are ignored. Tested by `tests/it/tests/access/contexts.rs`.
 
 use super::{check_name, directory};
 use crate::connect::access::Target;

@@ -8,10 +8,10 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use super::{read, source};
-use crate::artifacts::WORKSPACE;
-use crate::debian::Program;
-use crate::debian_suite::{cache_key, once, unpack_packages};
+use crate::binaries::artifacts::WORKSPACE;
 use crate::lab::Lab;
+use crate::packages::debian::Program;
+use crate::packages::debian_suite::{cache_key, once, unpack_packages};
 use crate::run::run;
 
 const BUILD_SCRIPT: &str = "images/build.sh";

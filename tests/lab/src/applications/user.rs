@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::{Application, Rows, source};
-use crate::host::Host;
+use crate::hosts::host::Host;
 use crate::ledger::{Entries, Writer};
-use crate::python::PYTHON;
+use crate::packages::python::PYTHON;
 use crate::run::{output, run};
 use crate::wait::until_every;
 

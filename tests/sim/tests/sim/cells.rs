@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// The lab test of the cells that the simulator cannot play, and its file in the repository.
 const LAB_TEST: &str = "work_meets_each_disruption_as_the_table_says";
-const LAB_FILE: &str = "tests/it/tests/work.rs";
+const LAB_FILE: &str = "tests/it/tests/jobs/disruptions.rs";
 
 /// The test of a cell.
 enum Coverage {

@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
-use jaco_it::sites::Keys;
+use jaco_it::data::sites::Keys;
 use jaco_lab::Host;
 use jaco_lab::applications::Application::{GiteaWithPostgres, GiteaWithSqlite, WordPress};
 use serde_json::Value;

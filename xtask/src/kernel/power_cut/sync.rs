@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::{self, Scope};
 
 use anyhow::{Context, Result, bail, ensure};
-use jaco_it::agent::{self, AgentSocket, Connection};
+use jaco_it::data::agent::{self, AgentSocket, Connection};
 use jaco_it::{pause, unix_ms};
 use jaco_lab::until;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Describes the entry for `cluster status` and the dashboard.
 //!
-//! Tested by `actors/edge/api/src/tests/entry.rs`.
+//! Tested by `actors/edge/api/src/tests/traffic/entry.rs`.
 
 use jaco_endpoints::view::{EntryState, EntryView};
 use jaco_model::WallMs;

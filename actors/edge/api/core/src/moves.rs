@@ -7,7 +7,7 @@
 //! | measure the data and the room | the API, which returns a [`Measurement`] |
 //! | choose the new nodes | [`Request::choose`] |
 //!
-//! Tested by `actors/edge/api/src/tests/moves.rs` and `drains_with_data.rs`.
+//! Tested by `actors/edge/api/src/tests/data/moves.rs` and `drains_with_data.rs`.
 
 mod choice;
 mod warnings;

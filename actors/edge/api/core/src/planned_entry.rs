@@ -1,6 +1,6 @@
 //! Says what becomes of the entry in `jaco plan --without-node`.
 //!
-//! Tested by `actors/edge/api/src/tests/entry.rs`.
+//! Tested by `actors/edge/api/src/tests/traffic/entry.rs`.
 
 use jaco_endpoints::view::PlannedEntry;
 use jaco_model::NodeName;

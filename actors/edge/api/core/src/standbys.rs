@@ -7,7 +7,7 @@
 //! | `revision` | the warnings of a plan or an apply |
 //! | `removal` | the warnings of `node remove` and `delete` |
 //!
-//! Tested by `actors/edge/api/src/tests/standbys.rs`.
+//! Tested by `actors/edge/api/src/tests/data/standbys.rs`.
 
 mod removal;
 mod revision;

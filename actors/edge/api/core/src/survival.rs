@@ -1,7 +1,7 @@
 //! The verdict of `plan --without-node`, and the warnings of a command after which a deployment with
 //! `standby: auto` would no longer survive a host.
 //!
-//! Tested by `actors/edge/api/src/tests/survival.rs`.
+//! Tested by `actors/edge/api/src/tests/observe/survival.rs`.
 
 pub use jaco_scheduler::{Survey, survey};
 

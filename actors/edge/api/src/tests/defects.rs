@@ -1,6 +1,6 @@
 //! Responses about an unfit node, and of one that applies no entries.
 
-use super::Server;
+use crate::tests::Server;
 use jaco_endpoints::view::{NodeCondition, Progress};
 use jaco_endpoints::{GetCluster, GetReadiness, Wait, WaitQuery};
 use jaco_model::ErrorCode;

@@ -1,8 +1,8 @@
 //! Rules that hold for all endpoints: routing and the handling of bad requests.
 
-use super::Server;
 use crate::server::dispatch::BODY_MAX;
 use crate::testing::TestDaemon;
+use crate::tests::Server;
 use jaco_endpoints::{
     AddChunk, Chunk, Chunks, Endpoint, GetCluster, GetOpenApi, GetStatus, InitCluster, ListNodes,
     Method, OPENAPI, RaiseLevel, Request, Route, Visit, visit_all,

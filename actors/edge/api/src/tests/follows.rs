@@ -3,9 +3,9 @@
 mod approvals;
 mod directories;
 
-use super::Server;
 use crate::serve_follow_agent;
 use crate::testing::TestDaemon;
+use crate::tests::Server;
 use jaco_endpoints::follow_agent::{Ending, Finish, GetTask};
 use jaco_endpoints::reply::Whole;
 use jaco_endpoints::view::*;
@@ -26,7 +26,7 @@ use tokio::net::UnixStream;
 const V1: &str = "image: 'app:1', volumes: ['data:/data']";
 const V2: &str = "image: 'app:2', volumes: ['data:/data']";
 
-pub(super) fn request() -> FollowRequest {
+pub(crate) fn request() -> FollowRequest {
     let secret = SecretText::new("hush");
     FollowRequest {
         url: "https://hush@git.example.com/stacks.git".into(),

@@ -1,6 +1,8 @@
 //! The work that requests name, and the words "drained", "stopped" and "deleted".
 
-use super::{Server, runs, schedules, volume_backups};
+use crate::tests::Server;
+use crate::tests::data::volume_backups;
+use crate::tests::jobs::{runs, schedules};
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;

@@ -1,4 +1,4 @@
-// The browser's part of tests/it/tests/dashboard. One tab stays open from `open` to the end.
+// The browser's part of tests/it/tests/observe/dashboard. One tab stays open from `open` to the end.
 
 import assert from "node:assert/strict";
 import { totalmem } from "node:os";

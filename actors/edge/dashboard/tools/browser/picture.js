@@ -1,4 +1,4 @@
-// The browser's part of tests/it/tests/dashboard/picture.rs. With `UPDATE_PICTURE`, it rewrites the
+// The browser's part of tests/it/tests/observe/dashboard/picture.rs. With `UPDATE_PICTURE`, it rewrites the
 // README's picture.
 
 import assert from "node:assert/strict";

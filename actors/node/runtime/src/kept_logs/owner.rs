@@ -1,7 +1,7 @@
 //! Ties the logs on a host to their cluster, so that the host's next cluster cannot read them.
 
 use super::LogStore;
-use crate::saved_logs::SavedLogs;
+use crate::observe::saved_logs::SavedLogs;
 use jaco_model::ClusterId;
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};

@@ -3,7 +3,7 @@
 
 use super::directory::LogDirectory;
 use super::part::{PartWriter, format_time};
-use crate::logs::{Assembler, LogLine, LogQuery, LogSource, parse_time_ns};
+use crate::observe::logs::{Assembler, LogLine, LogQuery, LogSource, parse_time_ns};
 use jaco_runtime_core::kept_logs::{GapCause, KeptLog, Span};
 use serde::{Deserialize, Serialize};
 use std::fs::File;

@@ -4,7 +4,7 @@
 //! touches, and never yields a changed line.
 
 use super::directory::LogDirectory;
-use crate::logs::{LogLine, LogSource, parse_time_ns};
+use crate::observe::logs::{LogLine, LogSource, parse_time_ns};
 use jaco_model::WallMs;
 use jaco_runtime_core::kept_logs::{Part, Span};
 use std::fs::File;

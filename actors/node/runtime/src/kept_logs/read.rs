@@ -3,7 +3,7 @@
 
 use super::part::{PartReader, StoredLine};
 use super::{LineFilter, LogStore};
-use crate::logs::{LogLine, LogQuery};
+use crate::observe::logs::{LogLine, LogQuery};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use jaco_kit::task;
 use jaco_runtime_core::kept_logs::{Gap, GapCause, KeptLog, Part, Span};

@@ -5,7 +5,7 @@ use super::directory::run_named_by;
 use super::source::{Lines, Source};
 use crate::driver::DriverHandle;
 use crate::engine::Engine;
-use crate::logs::{LogQuery, parse_time_ns};
+use crate::observe::logs::{LogQuery, parse_time_ns};
 use bollard::models::ContainerInspectResponse;
 use jaco_kit::{Clock, task};
 use jaco_model::entity::{Instance, Run};

@@ -4,7 +4,7 @@
 
 use super::pack::RawRecord;
 use crate::engine::Engine;
-use crate::logs::{LogError, LogQuery, LogStream};
+use crate::observe::logs::{LogError, LogQuery, LogStream};
 use bollard::models::ContainerInspectResponse;
 use futures_util::TryStreamExt as _;
 use jaco_kit::task;

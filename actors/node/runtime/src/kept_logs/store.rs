@@ -4,7 +4,7 @@ use super::LineFilter;
 use super::directory::LogDirectory;
 use super::pack::pack;
 use super::read::{self, KeptStream};
-use crate::logs::LogQuery;
+use crate::observe::logs::LogQuery;
 use jaco_kit::task;
 use jaco_model::{InstanceId, WallMs};
 use jaco_runtime_core::kept_logs::KeptLog;

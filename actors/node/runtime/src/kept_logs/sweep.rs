@@ -3,7 +3,7 @@
 use super::LogStore;
 use super::save::now;
 use crate::driver::DriverHandle;
-use crate::saved_logs::SavedLogs;
+use crate::observe::saved_logs::SavedLogs;
 use jaco_model::WallMs;
 use jaco_runtime_core::LogSettings;
 use jaco_runtime_core::kept_logs::{Change, KeptLog, disk_shortfall, is_time_to_pack, retain};

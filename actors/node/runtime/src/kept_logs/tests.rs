@@ -6,7 +6,7 @@ mod saving;
 use super::save::save;
 use super::source::Source;
 use super::{KeptItem, LineFilter, LogStore, format_time};
-use crate::logs::LogQuery;
+use crate::observe::logs::LogQuery;
 use futures_util::StreamExt as _;
 use jaco_model::WallMs;
 use jaco_runtime_core::kept_logs::{GapCause, KeptLog};

@@ -14,8 +14,8 @@ use crate::create::{CreateRequest, with_restrictions};
 use crate::driver::DriverHandle;
 use crate::engine::Engine;
 use crate::error::fault;
+use crate::jobs::terminal::{TerminalSize, console_size};
 use crate::process::{Process, pid_of};
-use crate::terminal::{TerminalSize, console_size};
 use bollard::models::{
     ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, Mount, MountType,
     MountVolumeOptions,

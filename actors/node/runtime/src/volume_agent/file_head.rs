@@ -5,8 +5,8 @@
 //! a container of its own, which is never started.
 
 use super::{CopyContainer, CopyMount, image, refusal};
+use crate::data::host_paths::look_up;
 use crate::engine::Engine;
-use crate::host_paths::look_up;
 use futures_util::TryStreamExt as _;
 use jaco_model::spec::ContainerSpec;
 use jaco_runtime_core::EngineFault;

@@ -8,9 +8,9 @@
 
 use super::request::{self, AgentMount, AgentPlan, AgentSource};
 use super::{AGENT_LABEL, image, is_agent};
+use crate::data::host_paths::{PathContent, path_content};
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
-use crate::host_paths::{PathContent, path_content};
 use bollard::models::{
     ContainerCreateBody, ContainerSummary, ContainerSummaryStateEnum as Status, MountVolumeOptions,
     MountVolumeOptionsDriverConfig, RestartPolicy, RestartPolicyNameEnum, Volume,

@@ -1,10 +1,10 @@
 //! The places of volumes as an agent mounts them, and the volumes for its work files.
 
 use super::{AgentPlan, AgentSource, refusal};
-use crate::copies::read_marker;
+use crate::data::copies::read_marker;
+use crate::data::host_paths::real_path;
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
-use crate::host_paths::real_path;
 use bollard::models::Volume;
 use bollard::query_parameters::ListVolumesOptionsBuilder;
 use jaco_model::data::ImageLayout;

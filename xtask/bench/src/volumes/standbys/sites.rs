@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jaco_it::Cluster;
-use jaco_it::sites::{self, AFTER, Keys, Project, Website, standby_keys, with_three_nodes};
+use jaco_it::data::sites::{self, AFTER, Keys, Project, Website, standby_keys, with_three_nodes};
 use jaco_lab::applications::Application;
 use jaco_lab::ensure_tools;
 use serde_json::{Value, json};

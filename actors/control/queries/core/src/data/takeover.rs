@@ -1,6 +1,6 @@
 //! The time that a standby would take to replace a primary that is lost now.
 //!
-//! Tested by `actors/edge/api/src/tests/sync.rs` and the scheduler's `standbys/sync_outlook.rs`.
+//! Tested by `actors/edge/api/src/tests/data/sync.rs` and the scheduler's `standbys/sync_outlook.rs`.
 
 use jaco_model::entity::StandbySync;
 use jaco_model::spec::StandbySpec;

@@ -25,7 +25,7 @@
 //! | `groups` | the records and operations of groups that another command has changed |
 //! | `reports` | which reports of a node count |
 //!
-//! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
+//! Tested by `tests/state/data/backups.rs`, and with the scheduler by its scripts `70_backups.txt` to
 //! `87_drains_with_data.txt` and its `tests/scheduler/data.rs`.
 
 pub(super) mod anonymous_volumes;

@@ -158,7 +158,7 @@ fn a_follow_is_blocked_once_its_token_has_ended() {
 #[test]
 fn a_restore_pauses_the_follow() {
     let mut harness = following(follow::settings("shop"));
-    accept(&mut harness, crate::entry::restore());
+    accept(&mut harness, crate::traffic::entry::restore());
     accept(&mut harness, Command::Resume);
     assert_eq!(view(&harness.state).state, FollowState::Paused);
 }

@@ -32,9 +32,9 @@ pub(crate) fn play(harness: &mut Harness, script: &str) -> String {
 fn run(harness: &mut Harness, line: &Line<'_>) -> String {
     match line.word(0) {
         "state" => summary(&harness.state),
-        "members" => crate::members::summary(&harness.state),
-        "certificates" => crate::acme::summary(&harness.state),
-        "entry" => crate::entry::run(harness, line),
+        "members" => crate::cluster::members::summary(&harness.state),
+        "certificates" => crate::traffic::acme::summary(&harness.state),
+        "entry" => crate::traffic::entry::run(harness, line),
         "voters" => {
             let raft_ids: Vec<u64> =
                 line.word(1).split(',').map(|id| id.parse().expect("a number")).collect();

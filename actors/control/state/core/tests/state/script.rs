@@ -1,7 +1,7 @@
 //! Parser for the test scripts, which have one command per line.
 
+use crate::cluster::members;
 use crate::fixture::{self, Harness};
-use crate::members;
 use jaco_model::command::{Command, RestartTarget, Rollback, Step, VolumeReport};
 use jaco_model::entity::{
     InstanceState, NodeFacts, NodeStatus, RevisionStatus, Rollout, Scope, Slot,
@@ -80,7 +80,7 @@ pub(crate) fn command(harness: &Harness, line: &Line<'_>) -> Command {
         "restart" => {
             Command::Restart { target: target(line.word(1)), in_place: line.has("in-place") }
         }
-        "acme" => crate::acme::command(&harness.state, line),
+        "acme" => crate::traffic::acme::command(&harness.state, line),
         "job" => crate::runs::command(&harness.state, line),
         "step" => Command::Schedule { based_on: 0, steps: vec![step(line)] },
         "report" => report(harness, line),
@@ -128,7 +128,7 @@ fn apply(line: &Line<'_>) -> Command {
         request.documents.jaco = note.to_owned();
     }
     if let Some(domain) = line.option("route") {
-        request.spec.routes.push(crate::acme::route(domain));
+        request.spec.routes.push(crate::traffic::acme::route(domain));
     }
     if let Some(key) = line.option("network") {
         request.spec.networks.insert(key.to_owned(), NetworkSpec::default());

@@ -120,7 +120,7 @@ fn format_6_is_unchanged() {
     let golden = std::fs::read_to_string(testdata().join("snapshot-v6.golden")).unwrap();
     let restored = State::from_sections(&from_text(&golden)).unwrap();
     assert_eq!(to_text(&restored.to_sections()), golden);
-    let same = crate::slot_addresses::upgraded().state;
+    let same = crate::traffic::slot_addresses::upgraded().state;
     assert_eq!(
         (restored.slot_addresses.len(), &restored.slot_addresses),
         (2, &same.slot_addresses)

@@ -1,6 +1,6 @@
 //! Judges the price of `sync` for the groups that have it, and suggests it to those that it suits.
 //!
-//! Tested by `actors/edge/api/src/tests/sync.rs`.
+//! Tested by `actors/edge/api/src/tests/data/sync.rs`.
 
 use crate::standbys::sync::{SyncReading, has_only_postgres};
 use jaco_endpoints::view::Advice;

@@ -2,7 +2,7 @@
 //!
 //! Only the tag of the image tells the version before the server has run. So this is no refusal.
 //!
-//! Tested by `actors/edge/api/src/tests/sync.rs`.
+//! Tested by `actors/edge/api/src/tests/data/sync.rs`.
 
 use crate::backups;
 use crate::facts::Facts;

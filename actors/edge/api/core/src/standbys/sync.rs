@@ -1,6 +1,6 @@
 //! Describes a group with `sync`, and guesses from the names of images which groups suit it.
 //!
-//! Tested by `actors/edge/api/src/tests/sync.rs`.
+//! Tested by `actors/edge/api/src/tests/data/sync.rs`.
 
 use super::members;
 use jaco_endpoints::view::{StandbyView, SyncView};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use jaco_it::Cluster;
-use jaco_it::sites::{Loss, Project, container_of};
+use jaco_it::data::sites::{Loss, Project, container_of};
 use jaco_lab::ledger::{Commit, Database, Ledger, Writer};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use jaco_it::Cluster;
-use jaco_it::sites::container_of;
+use jaco_it::data::sites::container_of;
 use jaco_lab::ledger::Database;
 use serde_json::json;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::Cluster;
-use jaco_it::bank::{self, Bank};
-use jaco_it::sync::{self, HOLDER, NODES, PRIMARY, longest_wait, with_three_nodes};
+use jaco_it::data::bank::{self, Bank};
+use jaco_it::data::sync::{self, HOLDER, NODES, PRIMARY, longest_wait, with_three_nodes};
 use jaco_lab::ledger::{DATA, Database, Ledger, PORT};
 use jaco_lab::until_every;
 

@@ -5,8 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use jaco_it::bank::Bank;
-use jaco_it::sync::{self, Loss, NODES, PRIMARY, Takeover, with_three_nodes};
+use jaco_it::data::bank::Bank;
+use jaco_it::data::sync::{self, Loss, NODES, PRIMARY, Takeover, with_three_nodes};
 use jaco_it::{Cluster, Random, unix_ms};
 use jaco_lab::ledger::{Database, Ledger};
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_it::bank::copy_entries;
-use jaco_it::sync::{Takeover, await_outage};
+use jaco_it::data::bank::copy_entries;
+use jaco_it::data::sync::{Takeover, await_outage};
 use jaco_it::{Random, Run, unix_ms};
 use jaco_lab::ledger::{DATA, Database, FILES, Ledger, Writer};
 use jaco_lab::{Host, Lab, LabOptions, unpack_packages};

@@ -5,9 +5,10 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use jaco_it::bank::Bank;
-use jaco_it::sync::{self, PRIMARY, THIRD, longest_wait, with_three_nodes};
-use jaco_it::{Cluster, standbys};
+use jaco_it::Cluster;
+use jaco_it::data::bank::Bank;
+use jaco_it::data::standbys;
+use jaco_it::data::sync::{self, PRIMARY, THIRD, longest_wait, with_three_nodes};
 use jaco_lab::ledger::Database;
 use jaco_lab::until;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use jaco_it::Cluster;
-use jaco_it::bank::Bank;
+use jaco_it::data::bank::Bank;
 use jaco_lab::ledger::{DATA, Database, Ledger};
 use jaco_lab::{Lab, LabOptions};
 

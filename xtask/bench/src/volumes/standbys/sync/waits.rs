@@ -4,9 +4,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use jaco_it::Cluster;
-use jaco_it::bank::Bank;
-use jaco_it::sync::installed::with_installation;
-use jaco_it::sync::{self, HOLDER, PRIMARY, faults, longest_wait, with_three_nodes};
+use jaco_it::data::bank::Bank;
+use jaco_it::data::sync::installed::with_installation;
+use jaco_it::data::sync::{self, HOLDER, PRIMARY, faults, longest_wait, with_three_nodes};
 use jaco_lab::ledger::Database;
 
 use super::{ANY_WAIT, FAILED_STANDBY_WAIT, PLANNED_WAIT, wait};

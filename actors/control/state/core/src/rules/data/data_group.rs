@@ -9,7 +9,7 @@
 //!
 //! The members of a project's group form one instead, which `project_group.rs` builds.
 //!
-//! Tested by `tests/state/data_groups.rs`.
+//! Tested by `tests/state/data/groups.rs`.
 
 use super::location::{Location, Seeker};
 use crate::State;

@@ -4,7 +4,7 @@
 //! [`Seeker::choose`] decides among them. The scheduler gives the same function the records that
 //! its pass has added to, so it places a slot where backups and restores look for the data.
 //!
-//! Tested by `tests/state/data_groups.rs`, and by `tests/scheduler/data_model.rs` of the scheduler.
+//! Tested by `tests/state/data/groups.rs`, and by `tests/scheduler/data_model.rs` of the scheduler.
 
 mod directories;
 mod lost;

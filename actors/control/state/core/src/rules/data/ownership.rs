@@ -1,6 +1,6 @@
 //! Ownership of data: what a replica writes to, and when a run would be a second server on it.
 //!
-//! `jaco_queries::Claim` judges containers by these mounts. Tested by `tests/state/ownership.rs`.
+//! `jaco_queries::Claim` judges containers by these mounts. Tested by `tests/state/data/ownership.rs`.
 
 mod mounts;
 mod second_server;

@@ -4,7 +4,7 @@
 //! The copies that one switch has retired on one node form a set, and have the same `data_as_of`.
 //! Their numbers differ if a part has joined the group later, or if 0.6.0 has filled them.
 //!
-//! Tested by `76_promotions.txt` of the scheduler, and `tests/state/data_copies.rs`.
+//! Tested by `76_promotions.txt` of the scheduler, and `tests/state/data/copies.rs`.
 
 use super::data_group::DataGroup;
 use crate::State;

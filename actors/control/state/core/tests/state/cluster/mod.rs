@@ -1,0 +1,7 @@
+//! Tests of nodes, settings and the cluster's clock.
+
+mod clock;
+mod defects;
+mod incidents;
+pub(crate) mod members;
+mod settings;

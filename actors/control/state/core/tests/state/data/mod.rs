@@ -1,0 +1,11 @@
+//! Tests of volumes and mounts, their backups, moves and standbys.
+
+mod backup_findings;
+mod backups;
+mod copies;
+mod groups;
+mod mounts;
+mod moves;
+mod ownership;
+mod standbys;
+mod written_files;

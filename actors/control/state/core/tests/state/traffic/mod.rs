@@ -1,0 +1,9 @@
+//! Tests of addresses, domains and the entry.
+
+pub(crate) mod acme;
+mod addresses;
+mod dashboard;
+pub(crate) mod entry;
+mod entry_properties;
+mod pool_growth;
+pub(crate) mod slot_addresses;

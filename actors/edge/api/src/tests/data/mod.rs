@@ -1,0 +1,13 @@
+//! Tests of backups, restores, moves and standbys.
+
+mod backup_lists;
+mod drains_with_data;
+mod move_views;
+pub(crate) mod moves;
+mod project_backups;
+mod promotions;
+mod restores;
+mod standbys;
+mod sync;
+mod unused_backups;
+pub(crate) mod volume_backups;

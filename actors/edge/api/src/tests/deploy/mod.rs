@@ -1,0 +1,9 @@
+//! Tests of applies, rollouts and what they need.
+
+mod deployments;
+mod failed_rollouts;
+mod history;
+mod previews;
+pub(crate) mod resources;
+mod stop;
+mod uploads;

@@ -1,0 +1,10 @@
+//! Tests of the views that show all topics.
+
+mod dashboard;
+mod events;
+mod kept_logs;
+mod logs_and_stats;
+mod monitoring;
+mod overview;
+mod survival;
+pub(crate) mod usage;

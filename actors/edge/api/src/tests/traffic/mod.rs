@@ -1,0 +1,4 @@
+//! Tests of ports and the entry.
+
+mod entry;
+mod ports;

@@ -1,0 +1,10 @@
+//! Volumes and mounts, and the containers that write to them.
+
+pub(crate) mod copies;
+pub(crate) mod host_paths;
+pub(crate) mod left_volumes;
+pub(crate) mod mount_points;
+pub(crate) mod mount_table;
+mod prune_guard;
+mod replaced_mounts;
+mod writers;

@@ -1,0 +1,116 @@
+//! Finds the binds of a container whose host path now leads to another file or directory.
+//!
+//! A bind holds on to the inode that the path had when the container started. After `sed -i` or `mv`
+//! on the host, the container goes on writing to that inode, which no copy of the path contains. The
+//! container's mount table shows this, because it has the present name of each mounted inode.
+
+use crate::data::mount_table::MountTable;
+use crate::engine::Engine;
+use crate::processes;
+use jaco_kit::task;
+use jaco_model::data::DataSource;
+use jaco_model::entity::WritableMount;
+use jaco_runtime_core::EngineFault;
+use std::io;
+use std::path::Path;
+
+/// The kernel appends this to the root of a mount whose inode has no name any more.
+const DELETED: &str = "//deleted";
+
+impl Engine {
+    /// Returns those of `mounts` that the container with this id has under an outdated inode. A
+    /// container without a process has none.
+    pub async fn replaced_mounts<'a>(
+        &self,
+        container: &str,
+        mounts: &'a [WritableMount],
+    ) -> Result<Vec<&'a WritableMount>, EngineFault> {
+        let is_bind = |mount: &&WritableMount| DataSource::parse(&mount.source).is_directory();
+        let binds = Vec::from_iter(mounts.iter().filter(is_bind));
+        if binds.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (of_container, of_host) = read_tables(container.to_owned()).await?;
+        let mut replaced = Vec::new();
+        for bind in binds {
+            let Some(root) = of_container.root_at(&bind.target) else { continue };
+            if !is_outdated(root, &bind.source, &of_host) {
+                continue;
+            }
+            // A link has another name than the file to which it leads.
+            let real = self.likely_paths([bind.source.clone()].into()).await?.remove(&bind.source);
+            if real.is_some_and(|real| is_outdated(root, &real, &of_host)) {
+                replaced.push(bind);
+            }
+        }
+        Ok(replaced)
+    }
+}
+
+/// Returns the mounts of the container, and the tables that show those of the host.
+async fn read_tables(container: String) -> Result<(MountTable, Vec<MountTable>), EngineFault> {
+    let read = move || -> io::Result<_> {
+        // A process may end between the listing and the read.
+        let of_container = processes::of(&container)
+            .find_map(|pid| {
+                MountTable::read(format!("/proc/{}/mountinfo", pid.as_raw_nonzero())).ok()
+            })
+            .unwrap_or_default();
+        Ok((of_container, tables_of_host(Path::new("/proc"))?))
+    };
+    task::blocking(read).await.map_err(|error| EngineFault {
+        op: "read the mounts of a container",
+        reason: error.to_string(),
+        retry: true,
+    })
+}
+
+fn tables_of_host(proc: &Path) -> io::Result<Vec<MountTable>> {
+    let mut tables = vec![MountTable::read(proc.join("self/mountinfo"))?];
+    // The sandbox of the daemon may hide a mount, which the first process has. With `hidepid`, that
+    // process is hidden in turn, and so are most of those in containers.
+    tables.extend(MountTable::read(proc.join("1/mountinfo")).ok());
+    Ok(tables)
+}
+
+/// Returns true if the inode at `root` has been deleted, or has another name than `source`.
+fn is_outdated(root: &str, source: &str, of_host: &[MountTable]) -> bool {
+    if root.ends_with(DELETED) {
+        return true;
+    }
+    // The name of a mount point says nothing about what is mounted there.
+    of_host.iter().all(|table| table.root_at(source).is_none())
+        && Path::new(root).file_name() != Path::new(source).file_name()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deleted_or_renamed_inode_is_outdated() {
+        let of_host = [MountTable::parse("30 1 8:2 /@data /srv/disk rw - btrfs /dev/sdb rw")];
+        for (root, source, expected) in [
+            (r"/srv/my\040app.db", "/srv/my app.db", false),
+            ("/srv/app.db//deleted", "/srv/app.db", true),
+            ("/srv/app.db.old", "/srv/app.db", true),
+            ("/@data", "/srv/disk", false),
+            ("/@data/uploads", "/srv/disk/uploads/", false),
+        ] {
+            let of_container =
+                MountTable::parse(&format!("40 39 8:1 {root} /data rw - ext4 /dev/sda rw"));
+            let root = of_container.root_at("/data").unwrap();
+            assert_eq!(is_outdated(root, source, &of_host), expected, "{root}");
+        }
+    }
+
+    #[test]
+    fn a_hidden_first_process_is_no_error() {
+        let proc = tempfile::tempdir().unwrap();
+        tables_of_host(proc.path()).unwrap_err();
+
+        std::fs::create_dir(proc.path().join("self")).unwrap();
+        std::fs::write(proc.path().join("self/mountinfo"), "1 0 8:1 / / rw\n").unwrap();
+        assert_eq!(tables_of_host(proc.path()).unwrap()[0].root_at("/"), Some("/"));
+    }
+}

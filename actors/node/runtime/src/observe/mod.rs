@@ -1,0 +1,10 @@
+//! The logs of containers, and their use of resources.
+
+pub(crate) mod load_sampler;
+mod log_driver;
+pub(crate) mod logs;
+pub(crate) mod meters;
+pub(crate) mod runs;
+pub(crate) mod saved_logs;
+pub(crate) mod shortages;
+pub(crate) mod usage;

@@ -1,0 +1,10 @@
+//! Deployments with data, and the checks of their backups, moves and standbys.
+
+pub mod agent;
+pub mod bank;
+pub(crate) mod database;
+pub mod moves;
+pub(crate) mod prune;
+pub mod sites;
+pub mod standbys;
+pub mod sync;

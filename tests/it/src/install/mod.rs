@@ -1,0 +1,4 @@
+//! Hosts without JACO, and the releases that are installed on them.
+
+pub mod release;
+pub mod site;

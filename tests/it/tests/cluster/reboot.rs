@@ -1,0 +1,96 @@
+//! Reboots and replaced members: the firewall is installed before any container runs, and removed
+//! members leave nothing behind.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::traffic::network_matrix::{Matrix, echo};
+use jaco_it::traffic::startup_watch::StartupWatch;
+use jaco_it::{Stack, pause, row_of, with_cluster};
+use jaco_lab::until;
+use serde_json::json;
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+/// Timeout for failure detection and rescheduling.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Delay between starting the engine and the daemon, in either order.
+const ALONE: Duration = Duration::from_secs(3);
+
+#[test]
+fn isolation_holds_through_reboots_and_node_replacement() -> Result<()> {
+    with_cluster("reboot", 3, 3, |c| {
+        for name in ["alpha", "beta"] {
+            let web = echo(&json!({ "deploy": { "replicas": 3 } }));
+            let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
+            c.node(0).ok(&["apply", &stack.path()])?;
+        }
+        let mut matrix = Matrix::new(c, &ALL, &["alpha", "beta"])?;
+        let outcome = all_faults(&mut matrix);
+        eprintln!("{}", matrix.summary());
+        outcome
+    })
+}
+
+fn all_faults(m: &mut Matrix<'_>) -> Result<()> {
+    m.under_watch("reboot, engine first", |m| reboots(m, true))?;
+    m.under_watch("reboot, daemon first", |m| reboots(m, false))?;
+    m.under_watch("new mesh key", new_mesh_key)?;
+    // While removed, the node is an ordinary external host that containers may reach.
+    m.exempt.insert(m.cluster.node(2).host().address());
+    m.under_watch("removed by force and rejoined", replaced).map(drop)
+}
+
+fn reboots(m: &mut Matrix<'_>, is_engine_first: bool) -> Result<()> {
+    let host = m.cluster.node(2).host().clone();
+    m.cluster.node_mut(2).daemon().kill()?;
+    host.power_off()?;
+    let watch = StartupWatch::watch(&host);
+    if is_engine_first {
+        host.power_on()?;
+        pause(ALONE);
+        m.cluster.node_mut(2).daemon().start_again()?;
+    } else {
+        m.cluster.node_mut(2).daemon().start_again()?;
+        pause(ALONE);
+        host.power_on()?;
+    }
+    m.cluster.healthy(&ALL)?;
+    until("the containers of the host", TIMEOUT, || {
+        let running = host.engine().get("/containers/json")?;
+        Ok((running.as_array().map_or(0, Vec::len) == 2).then_some(()))
+    })?;
+    watch.finish()
+}
+
+/// A node that lost its mesh key generates a new one, and its peers must drop the old key.
+fn new_mesh_key(m: &mut Matrix<'_>) -> Result<()> {
+    let key = m.cluster.node(1).daemon_dir().join("keys/wg.key");
+    let before = fs::read(&key)?;
+    m.cluster.node_mut(1).daemon().kill()?;
+    fs::remove_file(&key)?;
+    m.cluster.node_mut(1).daemon().start_again()?;
+    m.cluster.healthy(&ALL)?;
+    ensure!(fs::read(&key)? != before, "the key is the same");
+    Ok(())
+}
+
+/// A partitioned member is removed, discovers its removal, and joins as a new node.
+fn replaced(m: &mut Matrix<'_>) -> Result<()> {
+    let c = &mut *m.cluster;
+    let name = c.node(2).name().to_owned();
+    c.lab().isolate(&name)?;
+    until("the loss to be known", TIMEOUT, || {
+        Ok((row_of(&c.node(0).view()?, &name)["status"] == "down").then_some(()))
+    })?;
+    c.node(0).ok(&["node", "remove", "--force", &name])?;
+    for deployment in ["alpha", "beta"] {
+        c.node(0).ok(&["wait", deployment, "--timeout", "60s"])?;
+    }
+    c.lab().heal()?;
+    c.node_mut(2).restart_after_removal().context("the removed member")?;
+    c.join(2, 0)?;
+    c.healthy(&ALL).map(drop)
+}

@@ -1,0 +1,158 @@
+//! A drain before a loss, a power cut of all hosts, and a link that keeps failing.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::data::bank::Bank;
+use jaco_it::data::standbys;
+use jaco_it::{Cluster, now, pause, with_cluster};
+use jaco_lab::ledger::{Commit, Database};
+use jaco_lab::{until, until_every};
+use serde_json::json;
+
+use crate::{HOLDER, NODES, PRIMARY, THIRD, open, protect};
+
+/// The wait of `auto` after a boot.
+const AFTER_BOOT: Duration = Duration::from_secs(600);
+
+/// Longer than the interval at which a standby's node notes its age.
+const NOTE_TIME: Duration = Duration::from_secs(6);
+
+/// The outages within ten minutes from which a node is flapping.
+const N_OUTAGES: u32 = 4;
+
+/// The length of each outage of a flapping link.
+const DOWN_TIME: Duration = Duration::from_secs(12);
+
+#[test]
+fn a_database_survives_its_new_host_after_a_drain_with_data() -> Result<()> {
+    with_cluster("standby-drain", 3, 3, |c| {
+        let mut bank = protected(c)?;
+        bank.keep_standby(c, &json!({ "failover": "auto", "after": "1m" }))?;
+        c.node(THIRD).ok(&["--yes", "node", "drain", c.node(PRIMARY).name(), "--with-data"])?;
+        bank.is_whole_on(c, HOLDER)?;
+        standbys::await_copy(c.node(THIRD), &bank, "standby")?;
+        standbys::await_copy(c.node(PRIMARY), &bank, "retired")?;
+        standbys::await_lease(c.node(THIRD), &bank)?;
+
+        c.lose(HOLDER)?;
+        c.await_down(HOLDER, THIRD)?;
+        bank.accept_loss(standbys::time(c.node(THIRD), &bank)?..now());
+        standbys::await_start(c.node(THIRD), &bank)?;
+        bank.has_commits_on(c.node(THIRD))
+    })
+}
+
+#[test]
+fn the_standby_takes_over_when_two_of_three_hosts_return_from_a_power_cut() -> Result<()> {
+    with_cluster("standby-power", 3, 3, |c| {
+        let bank = protected(c)?;
+        pause(NOTE_TIME);
+        let standby_time = standbys::time(c.node(HOLDER), &bank)?;
+        cut_power(c)?;
+        let powered_at = now();
+        return_without_primary(c)?;
+        await_reason(c, "takes over at")?;
+
+        let limit = AFTER_BOOT + standbys::TIMEOUT;
+        until_every("the takeover", limit, Duration::from_secs(2), || {
+            Ok(standbys::runs_on(c.node(HOLDER), &bank)?.then_some(()))
+        })
+        .with_context(|| format!("{:#?}", standbys::view(c.node(HOLDER), &bank)))?;
+        let waited = now().duration_since(powered_at)?;
+        ensure!(waited >= AFTER_BOOT, "the standby took over after only {waited:?}");
+        let commits = bank.commits();
+        let verify =
+            || bank.ledger(c.node(HOLDER), "db")?.verify(Commit::before(&commits, standby_time));
+        // The server first recovers. The last try gives the error.
+        until("the commits", standbys::TIMEOUT, || Ok(verify().ok())).or_else(|_| verify())
+    })
+}
+
+#[test]
+fn a_standby_without_its_note_asks_for_the_command_at_once() -> Result<()> {
+    with_cluster("standby-note", 3, 3, |c| {
+        let bank = protected(c)?;
+        pause(NOTE_TIME);
+        cut_power(c)?;
+        std::fs::remove_dir_all(c.node(HOLDER).daemon_dir().join("agents/standby-ages"))?;
+        return_without_primary(c)?;
+        await_reason(c, "by itself, because the age of the standby is not known")?;
+        c.node(THIRD).ok(&["--yes", "promote", &bank.group()])?;
+        standbys::await_start(c.node(HOLDER), &bank)
+    })
+}
+
+#[test]
+fn a_database_leaves_a_flapping_node_and_loses_nothing() -> Result<()> {
+    with_cluster("standby-flap", 3, 3, |c| {
+        let bank = protected(c)?;
+        flap_until_takeover(c, &bank, Duration::from_secs(45))?;
+        bank.is_whole_on(c, HOLDER)?;
+        ensure!(standbys::copies(c.node(THIRD), &bank, "diverged")?.is_empty());
+        Ok(())
+    })
+}
+
+#[test]
+fn the_standby_takes_over_from_a_node_that_flaps_too_fast_for_a_move() -> Result<()> {
+    with_cluster("standby-hold", 3, 3, |c| {
+        let mut bank = protected(c)?;
+        let standby_time = flap_until_takeover(c, &bank, Duration::from_secs(4))?;
+        bank.accept_loss(standby_time..now());
+        bank.has_commits_on(c.node(HOLDER))?;
+        standbys::await_copy(c.node(PRIMARY), &bank, "diverged").map(drop)
+    })
+}
+
+/// Cuts the primary's link again and again, until the database runs on the standby's node. Returns
+/// the time of the standby in the outage from which the node is flapping.
+fn flap_until_takeover(c: &Cluster, bank: &Bank, up_time: Duration) -> Result<SystemTime> {
+    let holder = c.node(HOLDER);
+    let mut standby_time = standbys::time(holder, bank)?;
+    let mut n_outages = 0;
+    let limit = (DOWN_TIME + up_time) * N_OUTAGES + standbys::TIMEOUT;
+    until_every("the takeover", limit, up_time, || {
+        c.lab().isolate(c.node(PRIMARY).name())?;
+        pause(DOWN_TIME);
+        n_outages += 1;
+        let has_taken_over = standbys::runs_on(holder, bank)?;
+        if n_outages == N_OUTAGES && !has_taken_over {
+            standby_time = standbys::time(holder, bank)?;
+        }
+        c.lab().heal()?;
+        Ok(has_taken_over.then_some(standby_time))
+    })
+    .with_context(|| format!("{:#?}", standbys::view(holder, bank)))
+}
+
+fn protected(c: &Cluster) -> Result<Bank> {
+    Database::Postgres.import(c.lab())?;
+    let mut bank = open(c, "bank", Database::Postgres)?;
+    protect(c, &mut bank, "auto", HOLDER)?;
+    standbys::await_lease(c.node(THIRD), &bank)?;
+    Ok(bank)
+}
+
+/// The daemons end first, so that none sees another host go down.
+fn cut_power(c: &mut Cluster) -> Result<()> {
+    for node in NODES {
+        c.node_mut(node).daemon().kill()?;
+    }
+    NODES.into_iter().try_for_each(|node| c.node(node).host().power_off())
+}
+
+fn return_without_primary(c: &mut Cluster) -> Result<()> {
+    c.bring_back(HOLDER)?;
+    c.bring_back(THIRD)?;
+    c.await_down(PRIMARY, THIRD)
+}
+
+/// Waits until the database's replica gives this reason. A new leader sends its first alert later.
+fn await_reason(c: &Cluster, text: &str) -> Result<()> {
+    let replica = || c.node(THIRD).replica("bank-db-0");
+    until(text, Duration::from_secs(20), || {
+        Ok(replica()?.filter(|row| row.to_string().contains(text)).map(drop))
+    })
+    .with_context(|| format!("{:#?}", replica()))
+}

@@ -1,0 +1,104 @@
+//! All hosts lose their power, and the primary returns without some of the WAL that it had flushed.
+//! Its standby is then the only copy with each commit, and nothing may overwrite it.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::Cluster;
+use jaco_it::data::bank::{Bank, FIRST_VOLUME};
+use jaco_it::data::standbys;
+use jaco_it::data::sync::{HOLDER, NODES, PRIMARY, THIRD};
+use jaco_lab::ledger::Commit;
+use jaco_lab::until;
+
+use crate::{in_sync, query};
+
+const SEGMENT_BYTES: u64 = 16 << 20;
+
+/// A place in the WAL.
+struct Position {
+    segment: PathBuf,
+    offset: u64,
+}
+
+#[test]
+fn a_primary_that_writes_over_its_lost_commits_leaves_its_standby_alone() -> Result<()> {
+    in_sync("sync-lost-tail", |c, bank| {
+        // The last checkpoint stays, so the server starts, and soon has more WAL than before.
+        query(c, bank, "CHECKPOINT")?;
+        let position = position_of(c, bank, "pg_current_wal_flush_lsn()")?;
+        let acknowledged = cut_power_and_erase(c, bank, &position)?;
+        c.bring_back(PRIMARY)?;
+        standbys::await_start(c.node(PRIMARY), bank)?;
+        // The standby's node returns only once the length of the WAL tells nothing any more.
+        let filler = "CREATE TABLE filler AS SELECT generate_series(1, 100000)";
+        until("a write", standbys::TIMEOUT, || Ok(query(c, bank, filler).ok()))?;
+        c.bring_back(HOLDER)?;
+        let copy = standbys::await_copy(c.node(HOLDER), bank, "diverged")?;
+        go_on_from(c, bank, &copy["copy"].to_string(), &acknowledged)
+    })
+}
+
+#[test]
+fn a_primary_that_cannot_start_leaves_its_standby_alone() -> Result<()> {
+    in_sync("sync-lost-checkpoint", |c, bank| {
+        query(c, bank, "CHECKPOINT")?;
+        let position =
+            position_of(c, bank, "(SELECT checkpoint_lsn FROM pg_control_checkpoint())")?;
+        let acknowledged = cut_power_and_erase(c, bank, &position)?;
+        c.bring_back(PRIMARY)?;
+        c.bring_back(HOLDER)?;
+        standbys::await_view(c.node(THIRD), bank, "the reason", |standby| {
+            standby.to_string().contains("db has not started since its host booted")
+        })?;
+        let moved = c.node(THIRD).jaco(&["--yes", "promote", &bank.group()])?;
+        ensure!(moved.stderr.contains("has not started since"), "{}", moved.stderr);
+        let copy = standbys::await_copy(c.node(HOLDER), bank, "standby")?;
+        go_on_from(c, bank, &copy["copy"].to_string(), &acknowledged)
+    })
+}
+
+fn position_of(c: &Cluster, bank: &Bank, lsn: &str) -> Result<Position> {
+    let row = query(c, bank, &format!("SELECT * FROM pg_walfile_name_offset({lsn})"))?;
+    let (name, offset) = row.split_once('|').context(row.clone())?;
+    let volume = c.node(PRIMARY).host().data_dir().join(FIRST_VOLUME);
+    Ok(Position { segment: volume.join("db/pg_wal").join(name), offset: offset.parse()? })
+}
+
+/// Zeroes the WAL from `position` on, as a disk does that only claims to flush. Returns the commits
+/// until then, and leaves only the third host running.
+fn cut_power_and_erase(c: &mut Cluster, bank: &Bank, position: &Position) -> Result<Vec<Commit>> {
+    bank.writer().await_more()?;
+    let acknowledged = bank.writer().await_more()?;
+    // The daemons end first, so that none sees another host go down.
+    for node in NODES {
+        c.node_mut(node).daemon().kill()?;
+    }
+    NODES.into_iter().try_for_each(|node| c.node(node).host().power_off())?;
+    let directory = position.segment.parent().context("a segment has a directory")?;
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_file() && path >= position.segment {
+            let from = if path == position.segment { position.offset } else { 0 };
+            let zeros = vec![0; usize::try_from(SEGMENT_BYTES - from)?];
+            File::options().write(true).open(path)?.write_all_at(&zeros, from)?;
+        }
+    }
+    c.bring_back(THIRD)?;
+    Ok(acknowledged)
+}
+
+fn go_on_from(c: &Cluster, bank: &Bank, copy: &str, acknowledged: &[Commit]) -> Result<()> {
+    let holder = c.node(HOLDER);
+    let promote = ["--yes", "promote", &bank.group(), "--copy", copy, "--node", holder.name()];
+    // The state has a copy as diverged a moment before its node has set it aside.
+    let promoted = until("an answer", standbys::TIMEOUT, || {
+        let run = c.node(THIRD).jaco(&promote)?;
+        Ok((!run.stderr.contains("has yet to set it aside")).then_some(run))
+    })?;
+    promoted.exits(0)?;
+    standbys::await_start(holder, bank)?;
+    bank.ledger(holder, "db")?.verify(acknowledged)
+}

@@ -1,0 +1,13 @@
+//! Labs of volumes and mounts, their backups, moves and standbys.
+
+mod cp;
+mod database;
+mod deletions;
+mod mounted_files;
+mod moves;
+mod oracle;
+mod ownership;
+mod standbys;
+mod sync;
+mod sync_uploads;
+mod volume_backups;

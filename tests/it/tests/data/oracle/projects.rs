@@ -1,0 +1,176 @@
+//! Generates projects from the forms of mounts that Compose allows, and edits them as their users do.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use jaco_it::{Cluster, Random, Stack};
+use serde_json::{Value, json};
+
+use super::{CLIENT, HEIR, HOME};
+
+/// The same program with and without a `VOLUME`, each also under the name of a mirror.
+const IMAGES: [&str; 2] = ["plain", "with-volume"];
+const MIRROR: &str = "mirror/";
+
+/// Names that look like a directory, like a file, and like either.
+const NAMES: [&str; 6] = ["data", "example.com", "app.db", "Caddyfile", "conf.d", "v1.2"];
+
+const SERVICES: [&str; 3] = ["db", "web", "worker"];
+
+pub(crate) fn import_images(c: &Cluster) -> Result<()> {
+    let files = [("probe".to_owned(), fs::read(c.probe())?)];
+    for (image, volumes) in IMAGES.into_iter().zip([json!({}), json!({ "/image": {} })]) {
+        let config = json!({ "Entrypoint": ["/probe"], "Volumes": volumes });
+        let tag = format!("{image}:1");
+        c.lab().import_image_everywhere(&files, &config, &tag)?;
+        for node in c.nodes() {
+            node.host().run_docker(&["tag", &tag, &format!("{MIRROR}{tag}")])?;
+        }
+    }
+    Ok(())
+}
+
+/// A deployed project.
+pub(crate) struct Project {
+    pub(crate) name: String,
+    compose: Value,
+    /// The sources that its services mount, which a later mount may share or lie in.
+    sources: Vec<Source>,
+    history: Vec<String>,
+}
+
+/// The left side of a mount.
+#[derive(Clone)]
+enum Source {
+    Volume(String),
+    Directory(String),
+    File(String),
+}
+
+impl Project {
+    /// Applies a new project, and then up to three edits and rollbacks.
+    pub(crate) fn deploy(c: &Cluster, seed: u64, random: &mut Random) -> Result<Project> {
+        let keys = json!({ "standby": "manual", "backup": { "to": "offsite" } });
+        let mut project = Project {
+            name: format!("p{seed:03}"),
+            compose: json!({ "x-jaco": keys, "services": {}, "volumes": {} }),
+            sources: Vec::new(),
+            history: Vec::new(),
+        };
+        for service in &SERVICES[..2 + index(random, 2)] {
+            project.compose["services"][service] = json!({
+                "image": format!("{}:1", pick(random, &IMAGES)),
+                "pull_policy": "never",
+                "stop_grace_period": "1s",
+                "deploy": { "update_config": jaco_it::quick_update() },
+                "volumes": [],
+            });
+            for _ in 0..random.below(3) {
+                project.add_mount(c, service, random)?;
+            }
+        }
+        let stack = Stack::new(&project.name, project.compose.clone())?;
+        let refusal = project.apply(c, &stack)?;
+        ensure!(refusal.is_none(), "{refusal:?}\n{}", project.describe());
+        for _ in 0..random.below(4) {
+            project.edit(c, &stack, random)?;
+        }
+        Ok(project)
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        format!("{}: {}", self.name, self.history.join("\n  then "))
+    }
+
+    /// Returns the error if JACO refuses the file.
+    fn apply(&mut self, c: &Cluster, stack: &Stack) -> Result<Option<String>> {
+        stack.write(self.compose.clone())?;
+        self.history.push(self.compose["services"].to_string());
+        let applied = c.node(CLIENT).jaco(&["--yes", "apply", &stack.path()])?;
+        Ok(applied.exits(0).err().map(|error| error.to_string()))
+    }
+
+    fn edit(&mut self, c: &Cluster, stack: &Stack, random: &mut Random) -> Result<()> {
+        let before = self.compose.clone();
+        let service = pick(random, &SERVICES[..2]);
+        let own = &mut self.compose["services"][service];
+        match random.below(6) {
+            0 | 1 => {
+                let image = own["image"].as_str().unwrap_or_default().to_owned();
+                let renamed = image.strip_prefix(MIRROR).map(str::to_owned);
+                own["image"] = json!(renamed.unwrap_or(format!("{MIRROR}{image}")));
+            }
+            2 => own["image"] = json!(format!("{}:1", pick(random, &IMAGES))),
+            3 => own["environment"] = json!({ "EDIT": self.history.len().to_string() }),
+            4 => drop(own["volumes"].as_array_mut().and_then(Vec::pop)),
+            _ => self.add_mount(c, service, random)?,
+        }
+        if self.apply(c, stack)?.is_some() {
+            self.history.push("a refusal".to_owned());
+            self.compose = before;
+        } else if random.below(3) == 0 && self.compose != before {
+            let rolled_back = c.node(CLIENT).jaco(&["--yes", "rollback", &self.name])?.exits(0);
+            self.history.push(format!("a rollback, with success: {}", rolled_back.is_ok()));
+        }
+        Ok(())
+    }
+
+    fn add_mount(&mut self, c: &Cluster, service: &str, random: &mut Random) -> Result<()> {
+        let number = self.sources.len() + self.history.len() * 10 + index(random, 10) * 100;
+        let own = format!("/srv/{}/{number}-{}", self.name, pick(random, &NAMES));
+        let earlier = self.sources.get(index(random, self.sources.len() + 1)).cloned();
+        let source = match (random.below(9), earlier) {
+            (0, _) => None,
+            (1, Some(shared)) => Some(shared),
+            (2, Some(Source::Directory(outer))) => {
+                Some(Source::Directory(format!("{outer}/in.{number}")))
+            }
+            (3 | 4, _) => Some(Source::Directory(own)),
+            (5 | 6, _) => Some(Source::File(own)),
+            _ => Some(Source::Volume(format!("v{number}"))),
+        };
+        let mut mount = format!("/mnt{number}/{}", pick(random, &NAMES));
+        if let Some(source) = source {
+            mount = format!("{}:{mount}", self.create(c, &source, random)?);
+            self.sources.push(source);
+        }
+        if let Some(mounts) = self.compose["services"][service]["volumes"].as_array_mut() {
+            mounts.push(json!(mount));
+        }
+        Ok(())
+    }
+
+    /// Prepares a source as its user would, and returns its text in the compose file.
+    fn create(&mut self, c: &Cluster, source: &Source, random: &mut Random) -> Result<String> {
+        let home = c.node(HOME).host();
+        match source {
+            Source::Volume(key) => {
+                self.compose["volumes"][key] = json!({});
+                Ok(key.clone())
+            }
+            Source::Directory(path) => {
+                fs::create_dir_all(home.path(path))?;
+                fs::write(home.path(path).join("index.html"), "hello")?;
+                Ok(path.clone())
+            }
+            Source::File(path) => {
+                // Some files are a configuration that was installed on two hosts.
+                let hosts: &[usize] = if random.below(3) == 0 { &[HOME, HEIR] } else { &[HOME] };
+                for node in hosts {
+                    let host = c.node(*node).host();
+                    fs::create_dir_all(host.path(format!("/srv/{}", self.name)))?;
+                    fs::write(host.path(path), "installed")?;
+                }
+                Ok(path.clone())
+            }
+        }
+    }
+}
+
+fn index(random: &mut Random, end: usize) -> usize {
+    usize::try_from(random.below(end as u64)).unwrap_or_default()
+}
+
+fn pick<'a>(random: &mut Random, choices: &[&'a str]) -> &'a str {
+    choices[index(random, choices.len())]
+}

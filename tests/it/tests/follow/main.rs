@@ -1,0 +1,4 @@
+//! Labs of followed branches and tags.
+
+mod branches;
+mod image_updates;

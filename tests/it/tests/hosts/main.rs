@@ -1,0 +1,7 @@
+//! Labs of the installation, upgrade and removal of JACO.
+
+mod cluster_upgrade;
+mod provisioning;
+mod self_upgrade;
+mod uninstall;
+mod upgrade;

@@ -1,0 +1,143 @@
+//! The files that users of a release keep outside their cluster bring it back with this version.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::{Cluster, Run, Runbook, list, only, with_cluster};
+use jaco_lab::{ImageFiles, Release, until};
+
+use super::TIMEOUT;
+use super::jobs_and_backups::data_of;
+
+const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../releases");
+
+/// The flags with which `jaco restore` reads the cluster's backup from its file, or from the target.
+const FROM_FILE: &str = "--input cluster.backup --key-file recovery.key";
+const FROM_TARGET: &str = "--from dir://node-1/srv/vault --key-file recovery.key";
+
+#[test]
+fn the_kept_files_of_the_third_release_restore_its_cluster_and_data() -> Result<()> {
+    with_cluster("kept-6", 1, 0, |c| {
+        let manual = unpack(c, Release::THIRD)?;
+        restore(c, &manual, "10.213.6.1")
+    })
+}
+
+#[test]
+fn the_kept_files_of_the_fourth_release_restore_its_cluster_and_data() -> Result<()> {
+    with_cluster("kept-7", 1, 0, |c| {
+        let manual = unpack(c, Release::FOURTH)?;
+        restore(c, &manual, "10.213.1.1")?;
+        the_repository_and_its_key_give_the_restored_secret(c, &manual)
+    })
+}
+
+#[test]
+fn the_kept_files_of_the_fifth_release_restore_its_cluster_and_data() -> Result<()> {
+    with_cluster("kept-8", 1, 0, |c| {
+        let manual = unpack(c, Release::FIFTH)?;
+        // This `cluster.backup` has no images, but the earlier backup in the target has them.
+        manual.shell(c, 0, &format!("jaco restore --extract earlier {FROM_TARGET}"))?.exits(0)?;
+        manual.shell(c, 0, "ls earlier/_images/* | xargs -n 1 docker load --input")?.exits(0)?;
+        restore(c, &manual, "10.213.1.1")?;
+        the_repository_and_its_key_give_the_restored_secret(c, &manual)?;
+        c.node(0).ok(&["--yes", "volume", "restore", "site/@project"])?;
+        has_the_row(c, "jaco_site_db.c1")?;
+        has_the_row(c, "jaco_site_uploads.c1")?;
+        postgresql_starts_from_its_backup(c, &manual)
+            .context("the restore of PostgreSQL 15, which needs that version from apt (Debian 12)")
+    })
+}
+
+/// Returns a shell whose directory has the kept files, and puts the target in its place.
+fn unpack(c: &mut Cluster, release: Release) -> Result<Runbook> {
+    let manual = Runbook::new()?;
+    let kept = format!("{RELEASES}/{}/kept", release.commit);
+    let unpack = format!("cp {kept}/* . && chmod 600 *.* && tar -xJf vault.tar.xz -C /srv");
+    manual.shell(c, 0, &unpack)?.exits(0)?;
+    Ok(manual)
+}
+
+/// `old_server` is the address in the kept context.
+fn restore(c: &mut Cluster, manual: &Runbook, old_server: &str) -> Result<()> {
+    manual.shell(c, 0, &format!("jaco restore --check {FROM_TARGET}"))?.exits(0)?;
+
+    c.node_mut(0).daemon().stop()?;
+    manual.shell(c, 0, &format!("jaco restore {FROM_FILE}"))?.exits(0)?;
+    c.node_mut(0).daemon().start_again()?;
+    c.healthy(&[0])?;
+    the_token_and_the_context_work(c, manual.dir(), old_server)?;
+
+    let login = "jaco volume target add vault dir://node-1/srv/vault \
+                 --password-file vault.password --take-over";
+    manual.shell(c, 0, login)?.exits(0)?;
+    let listed = c.node(0).ok(&["volume", "backups", "shop/db"])?;
+    ensure!(list(&listed["backups"])?.len() == 2, "{listed:#}");
+    c.node(0).ok(&["--yes", "volume", "restore", "shop/db"])?;
+    has_the_row(c, "jaco_shop_data.c2")?;
+    c.node(0).ok(&["volume", "backup", "shop/db"]).map(drop)
+}
+
+fn has_the_row(c: &Cluster, volume: &str) -> Result<()> {
+    let rows = fs::read_to_string(data_of(c, volume)?.join("rows"))?;
+    ensure!(rows.trim() == "canary-row-7730", "{volume} has {rows}");
+    Ok(())
+}
+
+fn postgresql_starts_from_its_backup(c: &mut Cluster, manual: &Runbook) -> Result<()> {
+    let mut files = ImageFiles::default();
+    // The `postgresql.conf` in the backup names this time zone.
+    files.add(Path::new("usr/share/zoneinfo/UTC"), Path::new("/usr/share/zoneinfo/UTC"))?;
+    c.lab().load_everywhere(&files.into_postgres_image(&[], "postgres:15")?)?;
+    // The image that the deployment has pinned was not kept, so an apply pins that of the lab.
+    manual.shell(c, 0, &format!("jaco restore --extract latest {FROM_FILE}"))?.exits(0)?;
+    manual.shell(c, 0, "jaco apply --detach latest/bank")?.exits(0)?;
+    let node = c.node(0);
+    node.ok(&["--yes", "volume", "restore", "bank/db"])?;
+
+    let server = node.container("bank", "db")?.id;
+    let psql = ["exec", &server, "psql", "--username=postgres", "--command=TABLE rows"];
+    let rows = until("the end of the recovery", TIMEOUT, || {
+        Ok(Run::of(&mut node.host().docker(psql))?.exits(0).ok())
+    })?;
+    ensure!(rows.stdout.contains("canary-bank-6104"), "{}", rows.stdout);
+    Ok(())
+}
+
+fn the_repository_and_its_key_give_the_restored_secret(
+    c: &mut Cluster,
+    manual: &Runbook,
+) -> Result<()> {
+    let node = c.node(0);
+    let follows = node.ok(&["follow", "ls"])?;
+    ensure!(only(&follows)?["deployment"] == "wiki", "{follows:#}");
+    node.ok(&["wait", "wiki"])?;
+    let container = node.engine().inspect(&node.container("wiki", "web")?.id)?;
+    let path = format!("/proc/{}/root/run/secrets/password", container["State"]["Pid"]);
+    ensure!(fs::read_to_string(path)?.trim() == "canary-wiki-2207", "the secret has changed");
+
+    let compare = "git clone --quiet --branch main wiki.bundle && \
+                   jaco -o json diff wiki --age-key-file age.key";
+    let compared = manual.shell(c, 0, compare)?.exits(0)?.json()?;
+    ensure!(compared["differs"] == false, "{compared:#}");
+    Ok(())
+}
+
+fn the_token_and_the_context_work(c: &Cluster, directory: &Path, old_server: &str) -> Result<()> {
+    let node = c.node(0);
+    let token = fs::read_to_string(directory.join("ci.token"))?;
+    let by_token = until("the TLS port", TIMEOUT, || {
+        Ok(node.with_token(token.trim(), &["whoami"])?.exits(0).ok())
+    })?;
+    ensure!(by_token.json()?["identity"] == "ci", "{}", by_token.stdout);
+
+    let contexts = fs::read_to_string(directory.join("contexts.yaml"))?;
+    let path = directory.join("contexts.yaml");
+    fs::write(&path, contexts.replace(old_server, &node.host().address().to_string()))?;
+    let mut whoami = node.command(&["-o", "json", "whoami"]);
+    whoami.env_remove("JACO_SOCKET").env("JACO_CONFIG_DIR", directory);
+    let by_context = Run::of(&mut whoami)?.exits(0)?.json()?;
+    ensure!(by_context["identity"] == "ci", "{by_context:#}");
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! Simulates a power cycle of a host: in-memory state is lost, and the disk is kept.
+
+use std::fs::File;
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::hosts::engine;
+use crate::hosts::file_system;
+use crate::hosts::host::{Host, enter};
+use crate::network::links;
+use crate::process::{self, Namespace, Process};
+use crate::run::{run, run_with_input};
+use crate::teardown::remove_directory;
+use crate::wait::until;
+
+/// Timeout for killed processes to disappear.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Does the work of systemd on a host with its own system directories.
+const BOOT_SCRIPT: &str = "/etc/lab-boot.sh";
+
+impl Host {
+    /// Kills the host's processes and removes the state that a reboot clears: links, addresses,
+    /// routes, firewall rules, `/dev/shm`, its own `/run`, the boot id and the engine's runtime state.
+    /// The caller's own children are spared, so it must stop the daemon first.
+    pub fn power_off(&self) -> Result<()> {
+        let containers = self.init_processes();
+        let mine = std::process::id();
+        until("the host's processes to die", KILL_TIMEOUT, || {
+            let namespace = Namespace::mounted_on(&self.layout.net_namespace());
+            let mut left = namespace.map(Namespace::processes).unwrap_or_default();
+            left.retain(|process| process::parent(process.pid) != Some(mine));
+            left.extend(containers.iter().filter(|one| is_alive(one)).cloned());
+            left.iter().for_each(|process| process::signal(process, Signal::KILL));
+            Ok(left.is_empty().then_some(()))
+        })?;
+        let volatile = ["exec", "containerd"].map(|name| self.layout.run_dir.join(name));
+        let mounted = [&volatile[..], &[self.layout.data_dir.join("docker")]].concat();
+        file_system::reset(&self.layout, &mounted)?;
+        volatile.iter().try_for_each(|directory| remove_directory(directory))?;
+        self.reset_network()
+    }
+
+    /// Boots the host after [`Host::power_off`]: starts its engine, its sshd if it has one, and on a
+    /// bare host the daemon if that is enabled.
+    pub fn power_on(&self) -> Result<()> {
+        ensure!(self.engine_pid().is_err(), "{} is already running", self.name());
+        engine::start_containerd(&self.layout)?;
+        self.start_engine()?;
+        if self.has_sshd() {
+            self.run_boot_script()?;
+            self.start_sshd()?;
+        }
+        Ok(())
+    }
+
+    /// Runs a line of shell now, and at each later boot. The host must have its own `/etc`.
+    pub(crate) fn run_at_each_boot(&self, line: &str) -> Result<()> {
+        let mut script = File::options().create(true).append(true).open(self.path(BOOT_SCRIPT))?;
+        writeln!(script, "{line}")?;
+        run(enter(&self.layout, "sh").args(["-ec", line]))
+    }
+
+    fn run_boot_script(&self) -> Result<()> {
+        run(enter(&self.layout, "sh").args(["-e", BOOT_SCRIPT]))
+    }
+
+    /// Returns the init processes of running containers, or nothing if the engine is down.
+    fn init_processes(&self) -> Vec<Process> {
+        let engine = self.engine();
+        let ids = engine.containers().unwrap_or_default();
+        let ids = ids.iter().filter_map(|one| one["Id"].as_str().map(str::to_owned));
+        let process = |id: String| {
+            let pid = engine.inspect(&id).ok()?["State"]["Pid"].as_i64().filter(|pid| *pid > 0)?;
+            Some(Process { pid: i32::try_from(pid).ok()?, program: id })
+        };
+        ids.filter_map(process).collect()
+    }
+
+    /// Flushes the host's nftables ruleset, then restores the lab's DNS reject rules.
+    pub fn flush_ruleset(&self) -> Result<()> {
+        run(enter(&self.layout, "nft").args(["flush", "ruleset"]))?;
+        links::refuse_name_servers(&self.layout)
+    }
+
+    fn reset_network(&self) -> Result<()> {
+        for link in self.links()? {
+            // Fails for a veth end whose other end was already deleted.
+            let _gone = run(enter(&self.layout, "ip").args(["link", "delete", &link]));
+        }
+        self.remove_dynamic_addresses()?;
+        // Routes through a link were deleted with it. The connected route of `eth0` stays.
+        let kept = "route flush proto 201\nroute flush type unreachable\n";
+        run_with_input(enter(&self.layout, "ip").args(["-force", "-batch", "-"]), kept).ok();
+        run(enter(&self.layout, "sh").args(["-c", "echo 0 > /proc/sys/net/ipv4/ip_forward"]))?;
+        self.flush_ruleset()
+    }
+
+    /// Lists all links except `lo` and `eth0`.
+    fn links(&self) -> Result<Vec<String>> {
+        let shown = enter(&self.layout, "ip").args(["-j", "link", "show"]).output()?;
+        let rows: Value = serde_json::from_slice(&shown.stdout)?;
+        let names = rows.as_array().into_iter().flatten().filter_map(|row| row["ifname"].as_str());
+        let names = names.filter(|name| !["lo", "eth0"].contains(name));
+        Ok(names.map(str::to_owned).collect())
+    }
+}
+
+fn is_alive(process: &Process) -> bool {
+    u32::try_from(process.pid).is_ok_and(|pid| process::start_time(pid).is_some())
+}
