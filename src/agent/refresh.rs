@@ -2,7 +2,6 @@
 //!
 //! This file has the two agents of a move. `source_agent` and `standby_agent` have those of a standby.
 
-mod capture;
 mod copies;
 mod directories;
 mod entries;
@@ -10,11 +9,9 @@ mod fingerprint;
 mod histories;
 mod log_agent;
 mod peer;
-mod quiet;
 mod source_agent;
 mod spool;
 mod standby_agent;
-mod streamed;
 mod tar;
 mod wal;
 mod work;
@@ -23,7 +20,6 @@ pub(crate) use fingerprint::fingerprint;
 pub(crate) use log_agent::keep_log;
 pub(crate) use source_agent::feed;
 pub(crate) use standby_agent::{maintain, settle};
-pub(crate) use streamed::end_live_point;
 pub(crate) use wal::Replica;
 
 use crate::daemon::Daemon;
@@ -36,12 +32,13 @@ use jaco_kit::{Branch, Entropy, Stopwatch};
 use jaco_model::{ByteSize, ErrorCode, Fault, Millis, WallMs};
 use jaco_postgres::files::AUTO_SETTINGS;
 use jaco_refresh::{Change, Demand, Destination, Files, History, Passed, Pipe, Receiver, Sender};
+use jaco_standby::StoredWal;
 use jaco_wire::agent::{Answer, PassKind, PassResult, ReceiveTask, Request, SendTask};
 use peer::Peer;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
-use wal::KeptLog;
+use wal::WalDirectories;
 use work::WorkDirectory;
 
 /// The shortest time between two reports of progress.
@@ -101,8 +98,8 @@ pub(crate) fn receive(daemon: &Daemon, task: ReceiveTask) -> Result<(), Fault> {
             Receiver::open(&mut copies, random()?)?
         };
         if let Some(ledger) = receiver.ledger() {
-            let logged = KeptLog::open(&task.work)?.histories(ledger);
-            receiver.require(&logged);
+            let wal = StoredWal::open(&mut WalDirectories::open(&task.work)?)?;
+            receiver.require(&wal.histories(ledger));
         }
         while let (Answer::Pass(kind), _) = daemon.call(&Request::NextPass, &[])? {
             let result = pass(kind, &mut receiver, &mut copies, daemon, peer)?;

@@ -10,8 +10,8 @@ use super::postgres::ServerFiles;
 use super::source::Items;
 use super::{dump, items};
 use crate::daemon::Daemon;
+use crate::entry::defect;
 use crate::point::{self, Entry, Listing, Part, Tree};
-use crate::refresh::end_live_point;
 use jaco_kit::Stopwatch;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
@@ -126,7 +126,9 @@ impl Run<'_, '_> {
         }
         let live =
             self.live_pass(&first, parts, |part| Some(server.live(&part.tree, &first.files)))?;
-        let log = end_live_point(self.daemon)?;
+        let (Answer::LivePoint(log), _) = self.daemon.call(&Request::EndLivePoint, &[])? else {
+            return Err(defect("its daemon has sent no label"));
+        };
         let items = items::joined(&self.dumps, server.completed(&log)?);
         let pass = self.archive.add(items, &[live.snapshot.id])?;
         server.check_in_place(&log)?;

@@ -6,20 +6,14 @@ use crate::room;
 use jaco_kit::Stopwatch;
 use jaco_model::{ByteSize, ErrorCode, Fault, Millis};
 use jaco_refresh::Pipe;
+use jaco_standby::{MAKE_ROOM_ON_SOURCE, SHORTEN_PAUSE, Spool};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
 
-/// The advice for a pause that is too long.
-pub(super) const SHORTEN: &str =
-    "raise `max_pause`, use `capture: {tar: …}`, or lower the load on the service's node";
-
-/// The advice for a disk that is too full.
-pub(super) const MAKE_ROOM: &str = "make room on the service's node";
-
 /// A file that loses its name with its directory, so that not even a killed agent leaves it behind.
-pub(super) struct Spool {
+pub(super) struct SpoolFile {
     file: File,
     /// The length of each message in the file.
     lengths: Mutex<Vec<usize>>,
@@ -27,25 +21,25 @@ pub(super) struct Spool {
     pause: Option<(Stopwatch, Millis)>,
 }
 
-impl Spool {
-    pub(super) fn create(directory: &ScratchDirectory) -> Result<Spool, Fault> {
+impl SpoolFile {
+    pub(super) fn create(directory: &ScratchDirectory) -> Result<SpoolFile, Fault> {
         let path = directory.path().join("point");
         let file = File::options().read(true).write(true).create_new(true).open(path);
-        Ok(Spool { file: file.map_err(unwritable)?, lengths: Mutex::default(), pause: None })
+        Ok(SpoolFile { file: file.map_err(unwritable)?, lengths: Mutex::default(), pause: None })
     }
+}
 
-    /// Fails each message that comes later than `limit` from now.
-    pub(super) fn limit_to(&mut self, limit: Millis) {
+impl Spool for SpoolFile {
+    fn limit_to(&mut self, limit: Millis) {
         self.pause = Some((Stopwatch::start(), limit));
     }
 
-    pub(super) fn check_room(&self, bytes: u64) -> Result<(), Fault> {
+    fn check_room(&self, bytes: u64) -> Result<(), Fault> {
         let room = room::bytes_left(&self.file).map_err(|error| unwritable(error.into()))?;
         if bytes > room { Err(no_room(bytes, room)) } else { Ok(()) }
     }
 
-    /// Sends all messages on, in their order.
-    pub(super) fn drain(self, pipe: &dyn Pipe) -> Result<(), Fault> {
+    fn drain(self: Box<Self>, pipe: &dyn Pipe) -> Result<(), Fault> {
         let lengths = std::mem::take(&mut *locked(&self.lengths));
         let mut offset = 0;
         for length in lengths {
@@ -58,7 +52,7 @@ impl Spool {
     }
 }
 
-impl Pipe for Spool {
+impl Pipe for SpoolFile {
     fn send(&self, message: Vec<u8>) -> Result<(), Fault> {
         let mut lengths = locked(&self.lengths);
         if let Some((since, limit)) = self.pause
@@ -78,7 +72,7 @@ fn too_long(limit: Millis) -> Fault {
     let message = format!(
         "the pause has reached `max_pause`, {limit}, before all files that change were read"
     );
-    Fault::new(ErrorCode::PauseTooLong, message).with("hint", SHORTEN)
+    Fault::new(ErrorCode::PauseTooLong, message).with("hint", SHORTEN_PAUSE)
 }
 
 fn no_room(bytes: u64, room: u64) -> Fault {
@@ -87,7 +81,7 @@ fn no_room(bytes: u64, room: u64) -> Fault {
         ByteSize(bytes),
         ByteSize(room)
     );
-    Fault::new(ErrorCode::NoSpace, message).with("hint", MAKE_ROOM)
+    Fault::new(ErrorCode::NoSpace, message).with("hint", MAKE_ROOM_ON_SOURCE)
 }
 
 fn unwritable(error: io::Error) -> Fault {

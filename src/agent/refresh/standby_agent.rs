@@ -1,20 +1,18 @@
-//! The agents on a standby's node: the one that takes the refreshes, and the one that settles the
-//! copies for a promotion.
+//! Runs [`StandbyAgent`] and [`jaco_standby::settle`] on the real disks of a standby's node.
 
 use super::copies::Copies;
 use super::histories::Histories;
 use super::peer::{self, Peer};
-use super::wal::{KeptLog, Laid, streamed_point};
+use super::wal::{WalDirectories, WalThread};
 use super::work::WorkDirectory;
 use super::{PROGRESS_INTERVAL, random};
 use crate::change;
 use crate::daemon::Daemon;
 use jaco_kit::Stopwatch;
-use jaco_model::{ErrorCode, Fault, Millis, WallMs};
-use jaco_refresh::{History, Inheritance, Ledger, Scope, StandbySide, Step};
-use jaco_wire::agent::{
-    IdShifts, MaintainTask, Outcome, Request, StandbyCopies, StandbyNews, StandbyState,
-};
+use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::{Destination, History, HistoryFiles, Inheritance, Step};
+use jaco_standby::{Opened, Settled, StandbyAgent, StandbyDisk, StoredWal};
+use jaco_wire::agent::{IdShifts, MaintainTask, Outcome, Request, StandbyCopies, StandbyState};
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -41,124 +39,106 @@ fn open_and_take(
         return Ok(StandbyState::Damaged(copy_gone()));
     }
     change::run(&task.marks)?;
-    let mut copies = Copies::open(&task.copies.places, task.copies.id_shifts, work)?;
-    let mut side = StandbySide::open(&mut copies, random()?, inheritance(&task.copies)?)?;
-    let mut log = KeptLog::open(&task.copies.work)?;
-    side.require(&log.histories(side.ledger()));
-    if let Some(kept) = &task.copies.kept {
-        let files = Histories::of_copies(&task.copies.places, &kept.histories)?;
-        side.keep(&files.positions_of(&kept.parts), &files)?;
+    let mut disk = Disk::open(&task.copies, work)?;
+    let mut files = WalDirectories::open(&task.copies.work)?;
+    let mut wal = StoredWal::open(&mut files)?;
+    let tell = &mut |request| daemon.call(&request, &[]).map(drop);
+    let opened =
+        StandbyAgent::open(&mut disk, &mut wal, &mut files, random()?, task.is_whole, tell);
+    let mut agent = match opened? {
+        Opened::Ready(agent) => agent,
+        Opened::Refused(state) => return Ok(state),
+    };
+    let mut wal_thread = WalThread::start(wal, files, daemon, peer)?;
+    let taken = take_all(&mut agent, &mut disk.copies, &mut wal_thread, peer, tell);
+    if taken == Err(peer::closed()) {
+        wal_thread.finish();
     }
-    match log.state(side.ledger()) {
-        StandbyState::Filling if task.is_whole => {
-            return Ok(StandbyState::Damaged(time_gone()));
-        }
-        StandbyState::Diverged { .. } | StandbyState::Damaged(_) => {}
-        state @ (StandbyState::Filling | StandbyState::Whole { .. }) => {
-            daemon.call(&Request::StandbyNews(StandbyNews { state, age: None }), &[])?;
-            side.check_no_point_dropped(&mut copies)?;
-            log.receive(daemon, peer)?;
-            let taken = take_all(&mut side, &mut copies, &log, daemon, peer);
-            if taken == Err(peer::closed()) {
-                log.finish();
-            }
-            taken?;
-        }
-    }
-    // Copies that have diverged outlast the work directory, so they get their log now.
-    Ok(log.lay(side.ledger(), &mut copies)?.state)
+    taken
 }
 
 /// Returns once the copies have diverged.
 fn take_all(
-    side: &mut StandbySide,
+    agent: &mut StandbyAgent,
     copies: &mut Copies,
-    log: &KeptLog,
-    daemon: &Daemon,
+    wal_thread: &mut WalThread,
     peer: &Peer,
-) -> Result<(), Fault> {
-    let mut answered = Stopwatch::start();
-    let mut reported = Stopwatch::start();
+    tell: &mut dyn FnMut(Request) -> Result<(), Fault>,
+) -> Result<StandbyState, Fault> {
+    let clock = Stopwatch::start();
+    let mut since_progress = Stopwatch::start();
     loop {
         let message = peer.receive()?;
-        // A mark counts only once the log before it is stored.
-        log.await_stored(peer)?;
-        match side.receive(&message, copies, peer)? {
-            Step::Taken => {
-                if let Some(progress) = side.progress()
-                    && side.ledger().point().is_none()
-                    && reported.elapsed() >= PROGRESS_INTERVAL
-                {
-                    daemon.call(&Request::Progress(progress), &[])?;
-                    reported = Stopwatch::start();
-                }
+        wal_thread.await_earlier_batches(peer)?;
+        let step = agent.receive(&message, copies, peer, || clock.elapsed())?;
+        if step != Step::Taken {
+            let (wal, files) = &mut *wal_thread.lock();
+            if let Some(state) = agent.follow_up(step, copies, wal, files, clock.elapsed(), tell)? {
+                return Ok(state);
             }
-            Step::Answered => {
-                answered = Stopwatch::start();
-                log.trim(side.ledger())?;
-            }
-            Step::Advanced(scope, timing) => {
-                let age = timing.age_after(Millis::from(answered.elapsed()));
-                answered = Stopwatch::start();
-                let state = log.state(side.ledger());
-                let lag = lag_behind(&state, timing.time);
-                let age = Some(Millis(age.0 + lag.0 + Millis::from(answered.elapsed()).0));
-                daemon.call(&Request::StandbyNews(StandbyNews { state, age }), &[])?;
-                log.announce(side.ledger(), daemon)?;
-                log.trim(side.ledger())?;
-                if scope == Scope::All {
-                    log.remove_former_stream(side.ledger())?;
-                }
-            }
-            Step::Diverged => return Ok(()),
+        } else if let Some(progress) = agent.filling_progress()
+            && since_progress.elapsed() >= PROGRESS_INTERVAL
+        {
+            tell(Request::Progress(progress))?;
+            since_progress = Stopwatch::start();
         }
     }
 }
 
-/// Returns the time by which the log ends before the instant that was confirmed.
-fn lag_behind(state: &StandbyState, confirmed: WallMs) -> Millis {
-    let StandbyState::Whole { time, .. } = state else { return Millis(0) };
-    Millis(confirmed.0.saturating_sub(time.0))
-}
-
-/// Makes the copies one whole point if they can be, lays their log in, and returns their state.
 pub(crate) fn settle(standby: &StandbyCopies) -> Result<Outcome, Fault> {
-    open_and_lay(standby).map_err(with_standby_advice)
+    open_and_settle(standby).map_err(with_standby_advice)
 }
 
-fn open_and_lay(standby: &StandbyCopies) -> Result<Outcome, Fault> {
+fn open_and_settle(standby: &StandbyCopies) -> Result<Outcome, Fault> {
     let work = WorkDirectory::lock(&standby.work)?;
     if lacks_directory(standby) {
         return Ok(Outcome::Standby(StandbyState::Damaged(copy_gone())));
     }
-    let mut copies = Copies::open(&standby.places, standby.id_shifts, work)?;
-    let mut ledger = Ledger::settle(&mut copies, inheritance(standby)?)?;
-    let log = KeptLog::open(&standby.work)?;
-    let Laid { state, is_short } = log.lay(&ledger, &mut copies)?;
-    if let Some(kept) = &standby.kept {
-        let mut files = Histories::of_copies(&standby.places, &kept.histories)?;
-        let parts = files.positions_of(&kept.parts);
-        let logged = log.histories(&ledger);
-        ledger.hand_over(&parts, &logged, &mut files)?;
-    }
-    let is_whole = matches!(state, StandbyState::Whole { .. } | StandbyState::Diverged { .. });
-    copies.set_id_shifts(IdShifts::default());
-    if is_whole && log.was_streamed()? {
-        jaco_wal::remove_sync_setting(&mut copies)?;
-    }
-    if is_whole && standby.wants_new_timeline {
-        match streamed_point(&ledger) {
-            Some(point) => jaco_wal::prepare_live_point(&mut copies, &point)?,
-            None => jaco_wal::request_new_timeline(&mut copies)?,
-        }
-    }
-    Ok(if is_short { Outcome::ShortLog(state) } else { Outcome::Standby(state) })
+    let mut disk = Disk::open(standby, work)?;
+    let mut files = WalDirectories::open(&standby.work)?;
+    let Settled { state, has_short_wal } =
+        jaco_standby::settle(&mut disk, &mut files, standby.wants_new_timeline)?;
+    Ok(if has_short_wal { Outcome::ShortLog(state) } else { Outcome::Standby(state) })
 }
 
-fn inheritance(standby: &StandbyCopies) -> Result<Option<Inheritance>, Fault> {
-    let Some(former) = &standby.former else { return Ok(None) };
-    let histories = History::stored(&Histories::of_copies(&standby.places, &former.histories)?)?;
-    Ok(Some(Inheritance { time: former.time, histories }))
+struct Disk<'a> {
+    standby: &'a StandbyCopies,
+    copies: Copies,
+    kept: Option<(Vec<usize>, Histories)>,
+}
+
+impl Disk<'_> {
+    fn open(standby: &StandbyCopies, work: WorkDirectory) -> Result<Disk<'_>, Fault> {
+        let copies = Copies::open(&standby.places, standby.id_shifts, work)?;
+        let mut disk = Disk { standby, copies, kept: None };
+        if let Some(kept) = &standby.kept {
+            let histories = Histories::of_copies(&standby.places, &kept.histories)?;
+            disk.kept = Some((histories.positions_of(&kept.parts), histories));
+        }
+        Ok(disk)
+    }
+}
+
+impl StandbyDisk for Disk<'_> {
+    fn copies(&mut self) -> &mut dyn Destination {
+        &mut self.copies
+    }
+
+    fn unshifted_copies(&mut self) -> &mut dyn Destination {
+        self.copies.set_id_shifts(IdShifts::default());
+        &mut self.copies
+    }
+
+    fn inheritance(&self) -> Result<Option<Inheritance>, Fault> {
+        let Some(former) = &self.standby.former else { return Ok(None) };
+        let files = Histories::of_copies(&self.standby.places, &former.histories)?;
+        Ok(Some(Inheritance { time: former.time, histories: History::stored(&files)? }))
+    }
+
+    fn kept_parts(&mut self) -> Option<(&[usize], &mut dyn HistoryFiles)> {
+        let (positions, histories) = self.kept.as_mut()?;
+        Some((positions, histories))
+    }
 }
 
 fn lacks_directory(standby: &StandbyCopies) -> bool {
@@ -179,10 +159,6 @@ pub(super) fn with_standby_advice(fault: Fault) -> Fault {
 
 fn copy_gone() -> Fault {
     Fault::new(ErrorCode::NotFound, "a volume of the standby has been removed")
-}
-
-fn time_gone() -> Fault {
-    Fault::new(ErrorCode::NotFound, "the file with the time of the standby has been removed")
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use crate::plan::{FAULTS, Fault, NetworkConditions, Plan};
 use crate::queue::{MILLI, SECOND};
+use jaco_standby::InjectedBug;
 
 /// An injectable bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +56,8 @@ pub enum Bug {
     NoLastPass,
     /// A rekey is sent while the stolen host is still a member.
     EarlyRekey,
-    /// A point of a standby gets the time at which it is sent, and not that at which it was read.
-    LatePointTime,
+    /// A mistake in the shipped sequencing of standbys.
+    Standby(InjectedBug),
     /// A standby takes refreshes from a source that has other data.
     NoHistoryGuard,
     /// Only the daemon stops a data group whose lease has expired.
@@ -85,8 +86,6 @@ pub enum Bug {
     UnprovenAddress,
     /// Each port of a route counts as open.
     UntriedPorts,
-    /// The promotion of a project's group uses all log of its database.
-    UncutLog,
     /// A standby that waits for `jaco promote` counts as a survival.
     ManualSurvival,
     /// A restore looks only into the repository that its group has now.
@@ -105,7 +104,7 @@ pub enum Bug {
     SwitchAsWithdrawal,
 }
 
-const ALL: [(Bug, &str); 47] = [
+const ALL: [(Bug, &str); 52] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -129,7 +128,13 @@ const ALL: [(Bug, &str); 47] = [
     (Bug::StoppedBesideSchedules, "stopped-beside-schedules"),
     (Bug::NoLastPass, "no-last-pass"),
     (Bug::EarlyRekey, "early-rekey"),
-    (Bug::LatePointTime, "late-point-time"),
+    (Bug::Standby(InjectedBug::LatePointTime), "late-point-time"),
+    (Bug::Standby(InjectedBug::SealBeforeWal), "seal-before-wal"),
+    (Bug::Standby(InjectedBug::UncutWal), "uncut-wal"),
+    (Bug::Standby(InjectedBug::UnsentUploads), "unsent-uploads"),
+    (Bug::Standby(InjectedBug::KeptSyncSetting), "kept-sync-setting"),
+    (Bug::Standby(InjectedBug::StarvedHealthCheck), "starved-health-check"),
+    (Bug::Standby(InjectedBug::UncomparedWal), "uncompared-wal"),
     (Bug::NoHistoryGuard, "no-history-guard"),
     (Bug::UnwatchedData, "unwatched-data"),
     (Bug::EarlyHandover, "early-handover"),
@@ -144,7 +149,6 @@ const ALL: [(Bug, &str); 47] = [
     (Bug::UnreportedRoutes, "unreported-routes"),
     (Bug::UnprovenAddress, "unproven-address"),
     (Bug::UntriedPorts, "untried-ports"),
-    (Bug::UncutLog, "uncut-log"),
     (Bug::ManualSurvival, "manual-survival"),
     (Bug::ForgottenRepositories, "forgotten-repositories"),
     (Bug::NoFence, "no-fence"),
@@ -172,6 +176,13 @@ impl Bug {
                 | Bug::EndlessAddress
                 | Bug::LeaderlessCommand
                 | Bug::BlindRecords
+        )
+    }
+
+    pub(crate) fn is_of_standbys(self) -> bool {
+        matches!(
+            self,
+            Bug::Standby(InjectedBug::LatePointTime) | Bug::NoHistoryGuard | Bug::UnwatchedData
         )
     }
 
@@ -248,7 +259,7 @@ impl Bug {
             | Bug::StoppedBesideSchedules
             | Bug::NoLastPass
             | Bug::EarlyRekey
-            | Bug::LatePointTime
+            | Bug::Standby(_)
             | Bug::NoHistoryGuard
             | Bug::UnwatchedData
             | Bug::EarlyHandover
@@ -269,7 +280,6 @@ impl Bug {
             | Bug::UnnumberedReports
             | Bug::SwitchWithoutRecord
             | Bug::SwitchAsWithdrawal
-            | Bug::UncutLog
             | Bug::ManualSurvival
             | Bug::ForgottenRepositories => &[],
         }

@@ -41,7 +41,10 @@ struct Container {
     mounts: Vec<DataMount>,
     /// The host directories of its last start. Only the scenario of sites binds any.
     directories: Vec<String>,
-    has_healthcheck: bool,
+    /// The interval of its health check.
+    check_every: Option<Micros>,
+    /// The time of its last pause or resumption, which restarts that interval.
+    paused_at: Micros,
     origin: Origin,
 }
 
@@ -183,10 +186,19 @@ impl Engine {
             ..ContainerFacts::default()
         };
         let mounts = plan.mounts.iter().filter_map(data_mount).collect();
-        let has_healthcheck = plan.spec.services[&plan.service].container.healthcheck.is_some();
+        let check = plan.spec.services[&plan.service].container.healthcheck.as_ref();
+        let check_every =
+            check.map(|check| check.interval.map_or(30_000, |interval| interval.0) * 1_000);
         let origin = Origin { spec: plan.spec.clone(), service: plan.service.clone() };
-        let container =
-            Container { facts, networks, mounts, directories: Vec::new(), has_healthcheck, origin };
+        let container = Container {
+            facts,
+            networks,
+            mounts,
+            directories: Vec::new(),
+            check_every,
+            paused_at: 0,
+            origin,
+        };
         self.containers.insert(id.clone(), container);
         Ok((id, Vec::new()))
     }
@@ -194,7 +206,7 @@ impl Engine {
     pub(crate) fn start(&mut self, id: &str, now: Micros) -> Outcome<Option<EngineEvent>> {
         self.inspect(id).map_or(Ok(()), |container| self.require_primaries(&container.volumes))?;
         let made = self.made;
-        let Some(Container { facts, networks, has_healthcheck, .. }) = self.containers.get_mut(id)
+        let Some(Container { facts, networks, check_every, .. }) = self.containers.get_mut(id)
         else {
             return Err(transient_error("start", "no such container"));
         };
@@ -203,7 +215,7 @@ impl Engine {
         }
         facts.running = true;
         facts.never_started = false;
-        facts.health = if *has_healthcheck { Health::Healthy } else { Health::None };
+        facts.health = if check_every.is_some() { Health::Healthy } else { Health::None };
         facts.exit_code = None;
         facts.started_at_ms = Some(START + now / 1_000);
         let chosen = format!("10.0.0.{}", made % 250 + 2);
@@ -236,17 +248,36 @@ impl Engine {
         Some(EngineEvent::Died { exit_code })
     }
 
-    /// Pauses or resumes a container. Its health check does not run again before the simulation ends.
-    pub(crate) fn set_paused(&mut self, id: &str, is_paused: bool) -> Option<EngineEvent> {
-        let facts = &mut self.containers.get_mut(id)?.facts;
+    /// Pauses or resumes a container.
+    pub(crate) fn set_paused(
+        &mut self,
+        id: &str,
+        is_paused: bool,
+        now: Micros,
+    ) -> Option<EngineEvent> {
+        let Container { facts, paused_at, .. } = self.containers.get_mut(id)?;
         if !facts.running || facts.paused == is_paused {
             return None;
         }
         facts.paused = is_paused;
+        *paused_at = now;
         if facts.health != Health::None {
             facts.health = Health::Suspended;
         }
         Some(EngineEvent::Paused(is_paused))
+    }
+
+    /// Runs the suspended health checks that are due, and returns their containers.
+    pub(crate) fn run_health_checks(&mut self, now: Micros) -> Vec<String> {
+        let mut checked = Vec::new();
+        for Container { facts, check_every, paused_at, .. } in self.containers.values_mut() {
+            let is_due = check_every.is_some_and(|interval| now >= *paused_at + interval);
+            if is_due && facts.health == Health::Suspended && facts.running && !facts.paused {
+                facts.health = Health::Healthy;
+                checked.push(facts.id.clone());
+            }
+        }
+        checked
     }
 
     pub(crate) fn remove(&mut self, id: &str) -> Outcome<Option<EngineEvent>> {

@@ -32,11 +32,19 @@ pub(crate) struct Parts<D = Disk> {
     pub(crate) disks: Vec<D>,
 }
 
-impl<D> Parts<D> {
-    fn new(disks: Vec<D>) -> Parts<D> {
-        let name = |part| if part == 0 { "data".to_owned() } else { format!("data{part}") };
-        Parts { names: (0..disks.len()).map(name).collect(), disks }
+impl<D: Borrow<Disk>> Parts<D> {
+    pub(crate) fn new(disks: Vec<D>) -> Parts<D> {
+        Parts { names: names(disks.len()), disks }
     }
+
+    pub(crate) fn open_file(&self, path: &EntryPath) -> Option<Box<dyn OpenFile>> {
+        self.disks[path.part()].borrow().open_file(&in_part(0, path))
+    }
+}
+
+pub(crate) fn names(n_parts: usize) -> Vec<String> {
+    let name = |part| if part == 0 { "data".to_owned() } else { format!("data{part}") };
+    (0..n_parts).map(name).collect()
 }
 
 impl Parts<&Disk> {
@@ -88,8 +96,7 @@ impl<D: Borrow<Disk> + Sync> Files for Parts<D> {
     }
 
     fn open(&self, path: &EntryPath) -> Result<Option<Box<dyn OpenFile + '_>>, Fault> {
-        let disk: &Disk = self.disks[path.part()].borrow();
-        disk.open(&in_part(0, path))
+        Ok(self.open_file(path))
     }
 
     fn in_parallel(&self, work: &(dyn Fn() -> Result<(), Fault> + Sync)) -> Result<(), Fault> {

@@ -78,7 +78,7 @@ thread_local! {
 /// Runs one seed.
 pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     keep_panics_quiet();
-    inject_state_bug(bug);
+    inject_core_bug(bug);
     let mut world = match world(seed, bug, detail) {
         Ok(world) => world,
         Err(what) => return failed(seed, what),
@@ -184,8 +184,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let rescues_moves = has_moves && seed.is_multiple_of(8);
     let rescue = if rescues_moves { Some(Rescue::without_fork(&mut random)) } else { rescue };
     let plan = if rescues_moves { plan.until_rescue() } else { plan };
-    let has_standbys = STANDBY_SEEDS.contains(&seed)
-        || matches!(bug, Some(Bug::LatePointTime | Bug::NoHistoryGuard | Bug::UnwatchedData));
+    let has_standbys = STANDBY_SEEDS.contains(&seed) || bug.is_some_and(Bug::is_of_standbys);
     let standbys = has_standbys.then(|| Standbys::new(seed, bug, &mut random));
     let plan = plan.with_standbys(standbys.as_ref(), &mut random);
     let sync = SyncScenario::draw(seed, bug, &mut random);
@@ -254,7 +253,8 @@ fn trace_scenario(world: &mut World, seed: u64) {
     }
 }
 
-fn inject_state_bug(bug: Option<Bug>) {
+fn inject_core_bug(bug: Option<Bug>) {
+    jaco_standby::inject_bug(if let Some(Bug::Standby(bug)) = bug { Some(bug) } else { None });
     jaco_state::inject_bug(match bug {
         Some(Bug::TokenTwice) => Some(jaco_state::InjectedBug::ReusableJoinToken),
         Some(Bug::ForgetfulApply) => Some(jaco_state::InjectedBug::NoDeduplication),

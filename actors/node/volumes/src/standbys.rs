@@ -5,7 +5,7 @@
 //!  the source                                                 the standby's node
 //!  feed    ◀──────────────── ListStandbyParts ──────────── maintenance ── monitor
 //!    │     ◀───────────────── FeedStandby ──────────────────▶    │
-//!  looks                                                       copies
+//!  scans                                                       copies
 //!  agent ══ pipe ═══════════════════════════════════════ pipe ══ agent
 //! ```
 //!
@@ -14,7 +14,7 @@
 //! passes the age of a standby on to the next daemon. `unclean_end` holds the refreshes back after a
 //! boot of the source.
 //!
-//! With `standby: sync`, the source runs `sync`, which makes commits wait, and `live_points`. The
+//! With `standby: sync`, the source runs `sync`, which makes commits wait. The
 //! standby's node takes the log in `log_stream`, until `fence` ends that for a promotion.
 
 mod age;
@@ -25,11 +25,11 @@ mod fence;
 mod halt;
 mod held_back;
 pub(crate) mod history;
-mod live_points;
 mod log_stream;
-mod looks;
 mod maintenance;
 mod monitor;
+mod node;
+mod scans;
 mod sync;
 pub(crate) mod unclean_end;
 mod wal;
@@ -37,23 +37,23 @@ pub(crate) mod work;
 
 pub(crate) use age::keep_ages;
 pub use calls::StandbyStatus;
-pub(crate) use copies::settle_for_promotion;
 pub(crate) use halt::report_halts;
 pub(crate) use maintenance::maintain;
+pub(crate) use node::settle_for_promotion;
 pub use sync::SyncFigures;
 pub(crate) use sync::synchronize;
 
 use crate::moves::{MoveProgress, naming_this_node};
 use crate::turns::Turns;
 use crate::volumes::Volumes;
-use calls::{FeedStandby, FeedStatus, GetFeed, GetStandby, ListStandbyParts};
+use calls::{FeedStandby, GetFeed, GetStandby, ListStandbyParts};
 use jaco_kit::Clock;
 use jaco_kit_core::Mono;
 use jaco_model::entity::{DataOperation, GroupKey, Volatility};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_peers::rpc::Handlers;
 use jaco_state::State;
-use jaco_volumes_core::{Cadence, LiveCadence, Tracker, WorstAge, standby_at};
+use jaco_volumes_core::{ScanScheduler, Tracker, WorstAge, standby_at};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
@@ -100,12 +100,11 @@ struct Held {
 /// A group on this node that has a standby.
 #[derive(Debug, Default)]
 struct Feed {
-    cadence: Mutex<Cadence>,
-    live_cadence: Mutex<LiveCadence>,
-    status: Mutex<FeedStatus>,
+    scheduler: Mutex<ScanScheduler>,
     /// The callers that wait for a look which has not begun.
     requests: Mutex<Vec<oneshot::Sender<Result<(), Fault>>>>,
-    is_requested: Notify,
+    /// Notified by each such caller, and by news of the WAL.
+    has_news: Notify,
 }
 
 impl Standbys {
@@ -167,9 +166,7 @@ pub(crate) fn register(volumes: &Volumes, handlers: &mut Handlers) {
         Ok(volumes.own_standby(&call.group))
     });
     handlers.call(volumes.clone(), |volumes, _, call: GetFeed| async move {
-        let feed = volumes.standbys.feed(&call.feed);
-        let status = lock(&feed.status).clone();
-        Ok(status)
+        Ok(volumes.feed_status(&call.feed))
     });
     handlers.stream(volumes.clone(), |volumes, caller, call: FeedStandby, input| {
         volumes.worker.clone().stream(|output| async move {

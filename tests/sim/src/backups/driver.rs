@@ -268,7 +268,9 @@ fn fill(
             if !copies.all(|copy| copy.is_some_and(|copy| engine.has_volume(&copy.location()))) {
                 return Err("the copy is gone");
             }
-            let report = confirm_promotion(world, host, state, operation);
+            let Some(report) = confirm_promotion(world, host, state, operation).transpose() else {
+                return Ok((step, None));
+            };
             if has_trouble(world, host, Trouble::SlowPromotion) {
                 return Ok((step, None));
             }
@@ -299,27 +301,14 @@ fn confirm_promotion(
     host: HostId,
     state: &State,
     operation: &DataOperation,
-) -> Result<DataReport, Fault> {
-    let anonymous = Vec::new();
+) -> Result<Option<DataReport>, Fault> {
     if operation.takes_standby() {
-        if let Some(damage) = standbys::fence_and_lay(world, host, state, operation)? {
-            return Ok(damage);
-        }
-        let data_as_of = standbys::settle_for_promotion(world, host, state, operation)?;
-        return Ok(DataReport::Settled {
-            operation: operation.id,
-            data_as_of,
-            log_as_of: None,
-            fingerprint: standbys::fingerprint_for(world, host, state, operation),
-            // Only the switch of a group with other writers depends on it.
-            silence: None,
-            anonymous,
-        });
+        return standbys::settle_for_promotion(world, host, state, operation);
     }
     for key in operation.incoming() {
         world.host_mut(host).engine.close_work(state, key)?;
     }
-    Ok(DataReport::Filled { operation: operation.id, anonymous })
+    Ok(Some(DataReport::Filled { operation: operation.id, anonymous: Vec::new() }))
 }
 
 /// Marks one copy, the primary last. The work is chosen again for the others.

@@ -29,6 +29,7 @@ use jaco_model::command::{Command, DataChange, NewPromotion, RestartTarget};
 use jaco_model::entity::{DataPhase, DataWork, NodeStatus, Role};
 use jaco_model::spec::Capture;
 use jaco_model::{DeploymentName, Millis, NodeId, WallMs};
+use jaco_runtime_core::{EngineEvent, Health};
 use jaco_state::{DataGroup, State};
 use records::restore;
 use std::collections::BTreeSet;
@@ -125,6 +126,9 @@ pub(crate) fn advance_backups(world: &mut World) {
 pub(crate) fn drive_all_volumes(world: &mut World) {
     for host in world.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
         holds::end_abandoned_pauses(world, host);
+        for container in world.hosts[host.0].engine.run_health_checks(world.now) {
+            world.announce(host, container, EngineEvent::Health(Health::Healthy));
+        }
         driver::drive_volumes(world, host);
     }
 }

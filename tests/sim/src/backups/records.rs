@@ -5,8 +5,8 @@ use crate::client::{apply, service};
 use jaco_model::command::{Command, DataChange, NewRestore};
 use jaco_model::entity::{Backup, BackupTarget, Contents, ImagePin, RestoreOptions};
 use jaco_model::spec::{
-    BackupSpec, Capture, Mount, MountKind, NodeLossAction, Retention, ServiceMode, ServiceSpec,
-    UpdateOrder, VolumeSpec,
+    BackupSpec, Capture, Healthcheck, HealthcheckTest, Mount, MountKind, NodeLossAction, Retention,
+    ServiceMode, ServiceSpec, UpdateOrder, VolumeSpec,
 };
 use jaco_model::{DeploymentName, Millis, NodeId, WallMs};
 use jaco_state::{DataGroup, State};
@@ -62,6 +62,19 @@ pub(crate) fn with_volume(name: &str, replicas: u32) -> ServiceSpec {
     }
     spec.on_node_loss.action = NodeLossAction::Wait;
     spec
+}
+
+/// Adds a health check whose interval is longer than that between the pauses of a standby.
+pub(crate) fn with_slow_check(mut service: ServiceSpec) -> ServiceSpec {
+    service.container.healthcheck = Some(Healthcheck {
+        test: HealthcheckTest::Shell("true".to_owned()),
+        interval: Some(Millis::secs(30)),
+        timeout: None,
+        retries: None,
+        start_period: None,
+        start_interval: None,
+    });
+    service
 }
 
 pub(crate) fn volume_mount(key: &str) -> Mount {

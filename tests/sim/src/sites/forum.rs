@@ -2,12 +2,12 @@
 //!
 //! | service | data |
 //! |---|---|
-//! | `db` | PostgreSQL in a volume |
+//! | `db` | PostgreSQL in a volume, with a health check |
 //! | `app` | a volume and a host directory |
 //! | `search` | a volume; the service may come later, and may stay out of the project's group |
 //! | `web` | none |
 
-use crate::backups::records::{backup_spec, volume_spec, with_volume};
+use crate::backups::records::{backup_spec, volume_spec, with_slow_check, with_volume};
 use crate::client::{apply, service};
 use crate::random::Random;
 use jaco_model::command::Command;
@@ -115,7 +115,7 @@ impl Forum {
             observed: None,
         };
         app.container.mounts.push(Mount { kind, target: "/uploads".to_owned(), read_only: false });
-        let mut services = vec![with_volume("db", 1), app];
+        let mut services = vec![with_slow_check(with_volume("db", 1)), app];
         if self.search != Search::Absent {
             services.push(with_volume("search", 1));
         }

@@ -20,7 +20,9 @@ mod repositories;
 mod story;
 mod writes;
 
-pub(crate) use programs::{running_server, start_program, write_row};
+pub(crate) use programs::{
+    append_row, rest_briefly, rows_of, running_server, start_program, write_row,
+};
 pub(crate) use repositories::{capture_backup, restore_files, store_backup};
 pub(crate) use writes::{check_standby, track_parts};
 

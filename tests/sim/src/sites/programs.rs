@@ -45,7 +45,7 @@ impl Programs {
 }
 
 /// Returns the rows that a program would find in a part, or `None` if that is corrupt.
-pub(super) fn rows_of(disk: &Disk) -> Option<Vec<u64>> {
+pub(crate) fn rows_of(disk: &Disk) -> Option<Vec<u64>> {
     if has_database(disk) {
         return recover(disk);
     }
@@ -105,7 +105,7 @@ pub(super) fn run_programs(world: &mut World) {
     }
 }
 
-fn rest_briefly(world: &mut World, host: HostId) {
+pub(crate) fn rest_briefly(world: &mut World, host: HostId) {
     world.host_mut(host).engine.files.values_mut().for_each(Disk::tick_briefly);
 }
 
@@ -147,7 +147,7 @@ fn commit_row(
     Ok(())
 }
 
-fn append_row(disk: &mut Disk, row: u64) -> Result<(), Fault> {
+pub(crate) fn append_row(disk: &mut Disk, row: u64) -> Result<(), Fault> {
     let end = disk.read(&path(ROWS)).unwrap_or_default().len() as u64;
     disk.write(&path(ROWS), end, &row.to_le_bytes())?;
     disk.write(&path(LAST_ROW), 0, &row.to_le_bytes())

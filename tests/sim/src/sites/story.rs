@@ -5,6 +5,7 @@ use super::operator::Action;
 use crate::bug::Bug;
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
+use jaco_standby::InjectedBug;
 
 /// The first seeds of each round have these stories. The first power cut lasts for over ten minutes.
 const BAD_DAYS: [Story; 6] = [
@@ -86,7 +87,10 @@ impl Story {
     /// Returns `None` for a run of another scenario.
     pub(super) fn of(seed: u64, bug: Option<Bug>) -> Option<Story> {
         match bug {
-            Some(Bug::UncutLog | Bug::ManualSurvival) => Some(Story::Verdict),
+            Some(
+                Bug::Standby(InjectedBug::UncutWal | InjectedBug::SealBeforeWal)
+                | Bug::ManualSurvival,
+            ) => Some(Story::Verdict),
             Some(Bug::ForgottenRepositories) => Some(Story::Regrouping),
             _ if SITE_SEEDS.contains(&seed) => {
                 let turn = ((seed - SITE_SEEDS.start) % ROUND) as usize;

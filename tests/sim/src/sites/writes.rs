@@ -7,7 +7,7 @@ use super::programs::rows_of;
 use crate::backups::name_of;
 use crate::engine::Engine;
 use crate::parts::PartSet;
-use crate::standbys::{Milestone, count, milestone_of, settle_and_lay};
+use crate::standbys::{Milestone, count, milestone_of, settle_after_crash};
 use crate::world::World;
 use jaco_model::entity::{CopyKey, DataOperation, DataWork, Role};
 use jaco_model::{NodeId, WallMs};
@@ -110,16 +110,12 @@ pub(crate) fn check_standby(world: &mut World, source: &PartSet, copy: &PartSet)
     );
 }
 
-fn try_promotion(world: &mut World, source: &PartSet, copy: &PartSet) -> Result<(), String> {
+fn try_promotion(world: &World, source: &PartSet, copy: &PartSet) -> Result<(), String> {
     let Some(scenario) = &world.sites else { return Ok(()) };
-    let engine = &mut world.hosts[copy.host.0].engine;
-    let mut parts = engine.parts(&copy.volumes).map_err(|fault| fault.message)?.duplicate();
-    let mut pieces = engine.notes.pieces(&copy.volumes).map_err(|fault| fault.message)?.clone();
-    pieces.crash(world.now);
-    parts.disks.iter_mut().for_each(|disk| disk.crash(world.now));
-    let time = match settle_and_lay(&mut parts, pieces, None) {
-        Ok(StandbyState::Whole { time, .. }) => time,
-        other => return Err(format!("a promotion finds {other:?}")),
+    let (settled, parts) =
+        settle_after_crash(world, &copy.first()).map_err(|fault| fault.message)?;
+    let StandbyState::Whole { time, .. } = settled.state else {
+        return Err(format!("a promotion finds {settled:?}"));
     };
     let mut ends = BTreeMap::new();
     for (volume, disk) in source.volumes.iter().zip(&parts.disks) {

@@ -1,30 +1,30 @@
-//! A daemon's part in standbys, as in `actors/node/volumes/src/standbys`.
+//! The drivers of the real sequencing of standbys, which is in `jaco-standby` and `jaco-volumes-core`.
 //!
 //! ```text
-//! maintenance   the standby's node and its agent
-//! feed          the source's daemon, and its report of a halt
-//! source_agent  the source's agent
-//! sent_log      PostgreSQL's log in that agent
-//! kept_log      the same log beside the standby
+//! feed          the source's connection, and its report of a halt
+//! scans         the containers and the server that the source's daemon reaches
+//! source_host   the disks and the clocks of the source's agent
+//! maintenance   the standby's connection
+//! node          the disks and the peers that the standby's daemon reaches
+//! standby_disk  the disks of the standby's agents
 //! notes         the work files, and the notes of copies that outlast a daemon
-//! sync          the tap, the streamed log and the fence
+//! sync          the WAL receiver, and both ends of its stream
 //! ```
 
 mod feed;
-mod kept_log;
 mod maintenance;
+mod node;
 mod notes;
-mod sent_log;
-mod source_agent;
+mod scans;
+mod source_host;
+mod standby_disk;
 mod sync;
 
 pub(crate) use feed::{location_of, request_point};
-pub(crate) use kept_log::settle_and_lay;
-pub(crate) use maintenance::{maintain_standby, settle_for_promotion};
-pub(crate) use notes::{Notes, locations, report_found_copies};
-pub(crate) use sync::{
-    drive_log_agents, drive_supervisors, fence_and_lay, fingerprint_for, plan_sync, trial_promotion,
-};
+pub(crate) use maintenance::maintain_standby;
+pub(crate) use node::settle_for_promotion;
+pub(crate) use notes::{Notes, locations, report_found_copies, settle_after_crash};
+pub(crate) use sync::{drive_log_agents, drive_supervisors, plan_sync};
 
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
@@ -71,6 +71,7 @@ pub(crate) enum Duty {
     Monitor(u64),
     /// The reports about its age after a boot or a loss.
     Age(u64),
+    WalStore,
     Halts,
     FoundCopies,
     OldPrimaries,
@@ -80,6 +81,10 @@ impl Memory {
     /// Returns the id and the group of each standby whose agent runs here.
     pub(crate) fn maintained(&self) -> impl Iterator<Item = (u64, &GroupKey)> {
         self.held.iter().filter_map(|(id, held)| Some((*id, held.streamed_group()?)))
+    }
+
+    fn held(&mut self, id: u64, now: Mono) -> &mut Held {
+        self.held.entry(id).or_insert_with(|| Held::new(id, now))
     }
 
     /// Returns the time of a standby on this node.

@@ -8,7 +8,7 @@
 //! versions  the tree of acknowledged writes
 //! data      invariants 251, 252 and 254
 //! switches  invariants 253 and 255
-//! daemon    both nodes of a standby, around `jaco-volumes-core` and `jaco-refresh`
+//! daemon    both nodes of a standby, around `jaco-volumes-core` and `jaco-standby`
 //! ```
 
 mod bank;
@@ -21,9 +21,9 @@ mod switches;
 mod versions;
 
 pub(crate) use daemon::{
-    Duty, Memory, Notes, drive_log_agents, drive_standby_duties, drive_supervisors, fence_and_lay,
-    fingerprint_for, location_of, locations, maintain_standby, plan_sync, report_found_copies,
-    settle_and_lay, settle_for_promotion, trial_promotion,
+    Duty, Memory, Notes, drive_log_agents, drive_standby_duties, drive_supervisors, location_of,
+    locations, maintain_standby, plan_sync, report_found_copies, settle_after_crash,
+    settle_for_promotion,
 };
 pub(crate) use data::{
     check_writes_listed, checking_refresh, forgive_loss, note_copy_removal, write_version,
@@ -153,6 +153,8 @@ pub enum Milestone {
     SyncPromotion,
     /// An old primary has become the standby.
     ReusedPrimary,
+    /// The standby of a database with `sync` has got a file from beside it.
+    CopiedUpload,
 }
 
 impl Milestone {
@@ -197,7 +199,10 @@ impl Milestone {
         Milestone::Evacuation,
     ];
 
-    pub const OF_SYNC: [Milestone; 9] = [
+    pub const OF_SYNC: [Milestone; 12] = [
+        Milestone::CopiedUpload,
+        Milestone::PausedPoint,
+        Milestone::Divergence,
         Milestone::InSync,
         Milestone::LivePoint,
         Milestone::SyncPromotion,

@@ -5,6 +5,7 @@ use crate::bug::Bug;
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
 use jaco_runtime_core::DaemonPlan;
+use jaco_standby::InjectedBug;
 
 /// The seeds take turns.
 pub(super) const STORIES: [Story; 19] = [
@@ -147,7 +148,7 @@ pub(super) struct Setting {
 impl Story {
     pub(super) fn of(seed: u64, bug: Option<Bug>) -> Story {
         match bug {
-            Some(Bug::LatePointTime) => Story::Calm,
+            Some(Bug::Standby(InjectedBug::LatePointTime)) => Story::Calm,
             Some(Bug::NoHistoryGuard) => Story::Return(Loss::OldImage),
             Some(Bug::UnwatchedData) => Story::Outage(Outage::Daemon),
             _ => STORIES[(seed % STORIES.len() as u64) as usize],

@@ -1,4 +1,4 @@
-//! Invariants 328, 329, 332 and 333: the acknowledged commits, and the copies that must have them.
+//! Invariants 252, 328, 329, 332 and 333: the acknowledged commits, and the copies that must have them.
 
 use super::database;
 use super::postgres::has_setting_in_data;
@@ -6,6 +6,8 @@ use crate::queue::SECOND;
 use crate::standbys::{self, Milestone, Site, count, disk_of, location_of, milestone_of};
 use crate::world::World;
 use jaco_model::entity::{DataOperation, DataPhase, Role};
+use jaco_refresh::HistoryFiles;
+use jaco_refresh::memory::Disk;
 use jaco_runtime_core::copy_at;
 use jaco_state::State;
 use jaco_wal::memory::recover;
@@ -23,6 +25,8 @@ pub(super) struct Commits {
     pub(super) old_primaries: BTreeMap<Site, OldPrimary>,
     /// The story has damaged the standby's log.
     pub(super) is_log_damaged: bool,
+    /// The standby of a primary that has lost synced writes, and the rows that it must keep.
+    last_good_copy: Option<(Site, BTreeSet<u64>)>,
     has_been_in_sync: bool,
     tracked: Option<Arc<State>>,
     /// The copies on which a server has started since the group last entered sync.
@@ -82,6 +86,24 @@ pub(super) fn note_start(world: &mut World, site: &Site, rows: &[u64]) {
     }
 }
 
+/// Sets the files of the primary back to an earlier state, as a disk does that has lied about a flush.
+/// Its history file is not affected, so only the WAL can show the loss.
+pub(super) fn lose_writes(world: &mut World, primary: &Site, mut earlier: Disk, standby: &Site) {
+    if let Some(Ok(Some(history))) = disk_of(world, primary).map(|disk| disk.read_history(0)) {
+        earlier.replace_history(0, &history).expect("the disk of a primary does not stop");
+    }
+    earlier.crash(world.now);
+    let rows = recover(&earlier).unwrap_or_default();
+    world.host_mut(primary.host).engine.files.insert(primary.volume.clone(), earlier);
+    let commits = commits_mut(world);
+    commits.last_good_copy = Some((standby.clone(), commits.acknowledged.clone()));
+    commits.acknowledged.retain(|row| rows.contains(row));
+}
+
+pub(crate) fn has_lost_writes(world: &World) -> bool {
+    world.sync.as_ref().is_some_and(|scenario| scenario.commits.last_good_copy.is_some())
+}
+
 /// Tracks that a node has taken the fingerprint of a copy.
 pub(crate) fn note_check(world: &mut World, site: &Site) {
     if let Some(old) = commits_mut(world).old_primaries.get_mut(site) {
@@ -97,7 +119,7 @@ pub(crate) fn track_records(world: &mut World) {
     if Arc::ptr_eq(&before, &state) {
         return;
     }
-    let key = database();
+    let key = database(world);
     if before.sync_record(&key) != state.sync_record(&key) {
         world.trace.note(world.now, &[30], || {
             format!("sync: {:?}", state.standbys.get(&key).map(|standby| &standby.sync))
@@ -124,7 +146,7 @@ pub(crate) fn track_records(world: &mut World) {
 }
 
 fn primary_in(world: &World, state: &State) -> Option<Site> {
-    let group = state.group(&database())?;
+    let group = state.group(&database(world))?;
     let node = group.node.as_ref()?;
     Some(Site { host: world.host_of(node)?, volume: location_of(state, &group, node)? })
 }
@@ -189,23 +211,45 @@ pub(super) fn role_of(world: &World, state: &State, site: &Site) -> Option<Role>
 
 pub(super) fn standby_site(world: &World) -> Option<Site> {
     let state = &world.ledger.newest;
-    let place = state.whole_standby(&database())?;
+    let place = state.whole_standby(&database(world))?;
     let volume = state.standby_copies(place).first()?.location();
     Some(Site { host: world.host_of(&place.node)?, volume })
 }
 
 pub(super) fn check_standby_each_second(world: &mut World) {
-    if world.now.is_multiple_of(SECOND) && world.ledger.newest.is_in_sync(&database()) {
+    if !world.now.is_multiple_of(SECOND) {
+        return;
+    }
+    if world.ledger.newest.is_in_sync(&database(world)) {
         world.require(check_standby(world));
     }
+    if let Some((site, owed)) = commits_mut(world).last_good_copy.clone() {
+        // A diverged copy has got its WAL, and has no work files any more.
+        let rows =
+            rows_after_promotion(world, &site).ok().or_else(|| recover(disk_of(world, &site)?));
+        if !owed.is_subset(&BTreeSet::from_iter(rows.unwrap_or_default())) {
+            world.violate(format!(
+                "invariant 252: a primary that has lost commits overwrites {site}"
+            ));
+        }
+    }
+}
+
+fn rows_after_promotion(world: &World, standby: &Site) -> Result<Vec<u64>, String> {
+    let (settled, parts) =
+        standbys::settle_after_crash(world, standby).map_err(|fault| fault.message)?;
+    if settled.has_short_wal {
+        return Err("its WAL lacks commits that were confirmed".to_owned());
+    }
+    Ok(recover(&parts.disks[0]).unwrap_or_default())
 }
 
 /// Invariant 328, for a promotion of the group in sync that would follow a power cut of all hosts now.
 fn check_standby(world: &World) -> Result<(), String> {
     let Some(scenario) = &world.sync else { return Ok(()) };
     let site = standby_site(world).ok_or("invariant 328: a group in sync has no standby")?;
-    match standbys::trial_promotion(world, &site) {
-        Ok(disk) => scenario.commits.check_all_in(&recover(&disk).unwrap_or_default(), &site),
+    match rows_after_promotion(world, &site) {
+        Ok(rows) => scenario.commits.check_all_in(&rows, &site),
         // Damage may prevent the promotion, but must not make it lose a commit.
         Err(_) if scenario.commits.is_log_damaged => Ok(()),
         Err(fault) => Err(format!("invariant 328: {site} could not take over: {fault}")),

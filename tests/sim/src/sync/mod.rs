@@ -6,6 +6,7 @@
 //! till      the deployment
 //! postgres  a server, its clients, and the effects of a tap
 //! servers   the servers in the containers
+//! uploads   the files beside the database
 //! commits   invariants 328, 329, 332 and 333
 //! waits     invariants 330 and 331
 //! script    the faults, commands and expectations that a script can have
@@ -20,12 +21,14 @@ mod script;
 mod servers;
 mod story;
 mod till;
+mod uploads;
 mod waits;
 
-pub(crate) use commits::{note_check, track_records};
+pub(crate) use commits::{has_lost_writes, note_check, track_records};
 pub(crate) use postgres::Postgres;
 pub(crate) use servers::{server_on, start_server, with_server};
 pub(crate) use till::database;
+pub(crate) use uploads::check_uploads;
 pub(crate) use waits::{check_expiry, note_confirmation};
 
 use crate::backups::{self, records};
@@ -102,11 +105,17 @@ impl SyncScenario {
             bug.is_some() || SYNC_STORY_SEEDS.contains(&seed) || story.needs_quiet();
         let is_quiet = must_be_quiet || random.chance(400);
         let is_late = story == Story::LateReports || (!is_quiet && random.chance(500));
-        let is_busy = bug.is_some() || random.chance(700);
+        let is_busy =
+            bug.is_some() || matches!(story, Story::LostWrites { .. }) || random.chance(700);
+        let upload_rate = match story {
+            Story::Uploads { rate } => Some(rate),
+            _ if is_quiet => None,
+            _ => [None, Some(100), Some(1_000)][random.weighted(&[3, 1, 1])],
+        };
         Some(SyncScenario {
             story,
             is_quiet,
-            till: Till::draw(is_quiet, random),
+            till: Till::draw(is_quiet, upload_rate, random),
             commit_rate: if is_busy { 800 } else { 50 },
             lag: if is_late { random.between(250, 1_500) * MILLI } else { 0 },
             repeats_reports: is_late,
@@ -160,6 +169,7 @@ pub(crate) fn advance_sync(world: &mut World) {
     let is_quiet = scenario.is_quiet;
     moves::age_files(world);
     servers::take_commits(world);
+    uploads::take_uploads(world);
     standbys::drive_supervisors(world);
     servers::alter_systems(world);
     backups::drive_all_volumes(world);
@@ -191,10 +201,13 @@ pub(crate) fn check_in_sync(world: &World) -> Result<(), String> {
         return Ok(());
     }
     backups::check_operations_ended(world)?;
-    backups::check_groups_run(world, &database().deployment, 1)?;
+    backups::check_groups_run(world, &database(world).deployment, 1)?;
     let state = &world.ledger.newest;
-    if !state.is_in_sync(&database()) {
-        return Err(format!("the database is not in sync: {:?}", state.standbys.get(&database())));
+    if !state.is_in_sync(&database(world)) {
+        return Err(format!(
+            "the database is not in sync: {:?}",
+            state.standbys.get(&database(world))
+        ));
     }
     waits::check_commits_flow(world)
 }

@@ -1,6 +1,6 @@
 //! Performs the script of a story, and checks the facts that it expects of a quiet seed.
 
-use super::commits::{role_of, standby_site};
+use super::commits::{lose_writes, role_of, standby_site};
 use super::script::{Actor, Blow, Fact, Line, Wish};
 use super::waits::{longest_wait, primary_server};
 use super::{database, server_on, servers};
@@ -8,12 +8,13 @@ use crate::backups::records;
 use crate::event::{Event, HostId};
 use crate::queue::{Micros, SECOND};
 use crate::requests::{Owner, RequestKind, start_request};
-use crate::standbys::{self, Site, move_to, power_on, promotion_of};
+use crate::standbys::{self, Site, disk_of, move_to, power_on, promotion_of};
 use crate::world::{FOREVER, World};
 use crate::{faults, rescue};
 use jaco_model::command::Command;
 use jaco_model::entity::Role;
 use jaco_model::spec::Failover;
+use jaco_refresh::memory::Disk;
 use jaco_runtime_core::copy_at;
 use jaco_volumes_core::SyncPlan;
 use jaco_wiring::Delivery;
@@ -29,6 +30,8 @@ pub(super) struct Play {
     /// The time at which the first line has begun.
     began: Option<Micros>,
     cast: Option<Cast>,
+    /// The database's files at the time of the cast.
+    first_files: Option<Disk>,
     kept: &'static [Fact],
     /// The hosts that lack their power, their daemon or their engine.
     lost: BTreeSet<HostId>,
@@ -86,6 +89,8 @@ impl Play {
         match line {
             Line::Cast => {
                 self.cast = find_cast(world);
+                self.first_files =
+                    primary_site(world).and_then(|site| disk_of(world, site)).cloned();
                 // Random faults have kept the story from its beginning.
                 if self.cast.is_none() {
                     self.lines.clear();
@@ -175,6 +180,10 @@ impl Play {
                 drop(servers::open_volume(world, &self.cast().primary, start))
             }
             Blow::DamagedLog => damage_log(world, &self.cast().standby),
+            Blow::LostWrites => {
+                let earlier = self.first_files.take().expect("a story loses writes once");
+                lose_writes(world, &self.cast().primary, earlier, &self.cast().standby);
+            }
             Blow::Trouble(trouble) => {
                 if let Some(scenario) = &mut world.sync {
                     scenario.troubles.insert((host, trouble));
@@ -198,7 +207,7 @@ impl Play {
 
     fn command_for(&self, world: &mut World, wish: Wish) -> Option<Command> {
         let state = world.ledger.newest.clone();
-        let group = state.group(&database())?;
+        let group = state.group(&database(world))?;
         let till = &mut world.sync.as_mut()?.till;
         match wish {
             Wish::Promote => promotion_of(&state, &group),
@@ -216,7 +225,7 @@ impl Play {
 
     fn holds(&self, world: &World, fact: Fact) -> bool {
         let state = &world.ledger.newest;
-        let key = database();
+        let key = database(world);
         let record = state.sync_record(&key);
         let server = primary_server(world);
         match fact {
@@ -239,6 +248,9 @@ impl Play {
             Fact::ShortWaits => {
                 let has_led = self.cast().leader == Some(self.cast().standby.host);
                 self.holds(world, Fact::WaitsAtMost(if has_led { 10 } else { 5 }))
+            }
+            Fact::StandbyDiverged => {
+                role_of(world, state, &self.cast().standby) == Some(Role::Diverged)
             }
             Fact::OldPrimaryDiverged => {
                 role_of(world, state, &self.cast().primary) == Some(Role::Diverged)
@@ -280,10 +292,10 @@ fn is_clean(world: &World, old: &Site) -> bool {
 }
 
 fn damage_log(world: &mut World, standby: &Site) {
-    if let Ok(files) = world.hosts[standby.host.0].engine.notes.stream_mut(&standby.volume)
+    if let Ok(files) = world.hosts[standby.host.0].engine.notes.wal_mut(&standby.volume)
         && let Some(scenario) = &mut world.sync
     {
-        files.damage();
+        files.streamed.damage();
         scenario.commits.is_log_damaged = true;
     }
 }

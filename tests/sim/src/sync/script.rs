@@ -58,6 +58,8 @@ pub(super) enum Blow {
     /// `docker run` starts a server on the primary's volume, and stops it.
     ForeignStart(Start),
     DamagedLog,
+    /// The database loses all that it has written and synced since the parts were assigned.
+    LostWrites,
     Trouble(Trouble),
 }
 
@@ -92,6 +94,7 @@ pub(super) enum Fact {
     WaitsAtMost(u64),
     /// No commit has waited for more than 5 s, or 10 s if the standby's node was the leader.
     ShortWaits,
+    StandbyDiverged,
     OldPrimaryDiverged,
     /// The first primary is the standby, or has passed its check.
     OldPrimaryClean,

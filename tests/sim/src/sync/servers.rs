@@ -1,7 +1,9 @@
 //! Runs a [`Postgres`] in each container, for as long as that has a process.
 
 use super::postgres::{Postgres, Start, open_database};
+use super::till::UPLOADS;
 use super::{Trouble, commits, has_trouble};
+use crate::backups::name_of;
 use crate::engine::empty_volume;
 use crate::event::HostId;
 use crate::standbys::{Site, disk_of};
@@ -20,6 +22,9 @@ pub(crate) fn start_server(world: &mut World, host: HostId, container: &str) {
     let (Some(volume), Some(instance)) = (facts.volumes.first().cloned(), facts.instance) else {
         return;
     };
+    if name_of(&volume) == UPLOADS {
+        return;
+    }
     let site = Site { host, volume };
     let Some(files) = open_volume(world, &site, Start::Ordinary) else { return };
     let mut server = Postgres::new(site, facts.id, instance, files);
@@ -78,7 +83,8 @@ pub(super) fn take_commits(world: &mut World) {
         if world.host(site.host).is_disk_full() {
             continue;
         }
-        if world.random.chance(CHECKPOINT_RATE) {
+        // A real server keeps the segment of its crash until a checkpoint some minutes later.
+        if world.random.chance(CHECKPOINT_RATE) && !commits::has_lost_writes(world) {
             with_server(world, run, Postgres::checkpoint);
         }
         if world.random.chance(commit_rate) {

@@ -10,12 +10,13 @@ use crate::random::Random;
 use Actor::{Bystander, Primary, Standby};
 use Line::{Ask, Await, Keep, Plan, Recover, Strike};
 use jaco_model::spec::Failover;
+use jaco_standby::InjectedBug;
 use jaco_volumes_core::SyncPlan;
 
 pub(super) const N_STORIES: u64 = STORIES.len() as u64;
 
 /// The seeds take turns.
-const STORIES: [Story; 43] = [
+const STORIES: [Story; 47] = [
     Story::Takeover(Takeover::Loss(Blow::PowerCut)),
     Story::Takeover(Takeover::Suspicion),
     Story::Departure(Departure::StandbyLoss(Blow::PowerCut)),
@@ -59,6 +60,10 @@ const STORIES: [Story; 43] = [
     Story::Takeover(Takeover::ForeignStart(Start::SingleUser)),
     Story::Departure(Departure::LongAbsence(Standby)),
     Story::Departure(Departure::LongAbsence(Bystander)),
+    Story::Uploads { rate: 100 },
+    Story::Uploads { rate: 1_000 },
+    Story::LostWrites { overtakes: false },
+    Story::LostWrites { overtakes: true },
 ];
 
 /// Waits until the group is in sync, also after a departure for slowness.
@@ -84,6 +89,15 @@ pub(super) enum Story {
     Rescue,
     /// The group enters sync again over a slow link, while its earlier reports arrive once more.
     LateReports,
+    /// A second service stores uploads at this many per mille of the ticks, and the host is lost.
+    Uploads {
+        rate: u64,
+    },
+    /// The primary returns from a power cut with less than it had synced. If it `overtakes`, it has
+    /// written more WAL than it has lost by the time that its stream begins.
+    LostWrites {
+        overtakes: bool,
+    },
 }
 
 /// A story in which the standby takes over by itself.
@@ -148,6 +162,15 @@ impl Story {
             Some(Bug::EarlyHeld | Bug::UnnumberedReports) => Some(Story::LateReports),
             Some(Bug::ReleaseByTimeout) => Some(Story::Takeover(Takeover::Loss(Blow::Partition))),
             Some(Bug::SwitchWithoutRecord) => Some(Story::Refusal(Refusal::LateWithdrawal)),
+            Some(Bug::Standby(InjectedBug::UnsentUploads | InjectedBug::StarvedHealthCheck)) => {
+                Some(Story::Uploads { rate: 1_000 })
+            }
+            Some(Bug::Standby(InjectedBug::KeptSyncSetting)) => {
+                Some(Story::Takeover(Takeover::AlterSystem))
+            }
+            Some(Bug::Standby(InjectedBug::UncomparedWal)) => {
+                Some(Story::LostWrites { overtakes: true })
+            }
             _ if SYNC_SEEDS.contains(&seed) => {
                 Some(STORIES[((seed - SYNC_SEEDS.start) % N_STORIES) as usize])
             }
@@ -171,6 +194,7 @@ impl Story {
         matches!(
             self,
             Story::Rescue
+                | Story::LostWrites { .. }
                 | Story::Refusal(Refusal::DamagedLog)
                 | Story::Takeover(
                     Takeover::Blackout | Takeover::ForeignStart(_) | Takeover::AlterSystem
@@ -184,6 +208,8 @@ impl Story {
             Story::Takeover(story) => story.script(random),
             Story::Departure(story) => story.script(random),
             Story::Refusal(story) => story.script(random),
+            Story::Uploads { .. } => uploads_script(random),
+            Story::LostWrites { overtakes } => lost_writes_script(overtakes),
             Story::Stall => vec![
                 Keep(&[Fact::SameServer, Fact::SamePrimary]),
                 Strike(Primary, Blow::Stall),
@@ -419,6 +445,36 @@ impl Refusal {
         }
         lines
     }
+}
+
+fn uploads_script(random: &mut Random) -> Vec<Line> {
+    vec![
+        Keep(&[Fact::SameServer, Fact::InSync, Fact::WaitsAtMost(1)]),
+        wait(random, 110, 130),
+        Keep(&[]),
+        Strike(Primary, Blow::PowerCut),
+        // The switch also waits for the lease of the other writer.
+        Await(Fact::Switched, 30),
+        Recover(Primary),
+        ENTER,
+    ]
+}
+
+fn lost_writes_script(overtakes: bool) -> Vec<Line> {
+    let mut lines = vec![
+        Keep(&[Fact::SamePrimary]),
+        Line::Wait(20 * SECOND),
+        Strike(Standby, Blow::Trouble(Trouble::SlowPromotion)),
+        Strike(Primary, Blow::PowerCut),
+        Strike(Primary, Blow::LostWrites),
+        Recover(Primary),
+    ];
+    if overtakes {
+        lines.push(Strike(Primary, Blow::Trouble(Trouble::NoAgent)));
+        lines.extend([Line::Wait(60 * SECOND), Recover(Primary)]);
+    }
+    lines.extend([Await(Fact::StandbyDiverged, 60), ENTER]);
+    lines
 }
 
 fn planned_stop(blows: &[Blow]) -> Vec<Line> {

@@ -59,7 +59,7 @@ fn check_lease(world: &World, waits: &Waits, server: &Postgres) -> Result<(), St
     let is_confirmed = first + ANSWER_TIME < last && world.now < last + ANSWER_TIME;
     let kill_at = host.kill_list.get(&server.container);
     if is_confirmed
-        && state.is_some_and(|state| state.is_in_sync(&database()))
+        && state.is_some_and(|state| state.is_in_sync(&database(world)))
         && kill_at.is_some_and(|kill_at| *kill_at <= world.now + STOP_TO_KILL)
     {
         return Err(format!(

@@ -98,7 +98,7 @@ impl World {
     }
 
     pub(crate) fn set_paused(&mut self, host: HostId, container: String, is_paused: bool) {
-        if let Some(event) = self.host_mut(host).engine.set_paused(&container, is_paused) {
+        if let Some(event) = self.hosts[host.0].engine.set_paused(&container, is_paused, self.now) {
             self.announce(host, container, event);
         }
     }

@@ -232,51 +232,7 @@ fn inject_bug(world: &World, config: &mut Config) {
         Some(Bug::MessagesEarly) => Some(InjectedBug::PersistedMessagesEarly),
         Some(Bug::SkipEmptyConf) => Some(InjectedBug::SkipEmptyConfEntry),
         Some(Bug::LeaseReads) => Some(InjectedBug::LeaseReads),
-        Some(
-            Bug::RaftIdReused
-            | Bug::TokenTwice
-            | Bug::ForgetfulApply
-            | Bug::UnfilteredStarts
-            | Bug::TwoWriters
-            | Bug::CompletedServers
-            | Bug::AlwaysInProgress
-            | Bug::AlwaysHealthy
-            | Bug::ForgottenStarts
-            | Bug::UnrecordedData
-            | Bug::LostTables
-            | Bug::SimultaneousHolds
-            | Bug::LostInstancesKept
-            | Bug::DrainedBesideRuns
-            | Bug::StoppedBesideSchedules
-            | Bug::NoLastPass
-            | Bug::EarlyRekey
-            | Bug::LatePointTime
-            | Bug::NoHistoryGuard
-            | Bug::UnwatchedData
-            | Bug::EarlyHandover
-            | Bug::EndlessProxy
-            | Bug::UnretiredProxy
-            | Bug::EarlyTable
-            | Bug::UnaskedAddress
-            | Bug::DeafHolder
-            | Bug::EndlessAddress
-            | Bug::LeaderlessCommand
-            | Bug::BlindRecords
-            | Bug::UnreportedRoutes
-            | Bug::UnprovenAddress
-            | Bug::NoFence
-            | Bug::EarlyHeld
-            | Bug::ReleaseByTimeout
-            | Bug::UnnumberedReports
-            | Bug::SwitchWithoutRecord
-            | Bug::SwitchAsWithdrawal
-            | Bug::UncutLog
-            | Bug::ManualSurvival
-            | Bug::ForgottenRepositories
-            | Bug::UntriedPorts
-            | Bug::NoWatchdog,
-        )
-        | None => None,
+        _ => None,
     };
 }
 

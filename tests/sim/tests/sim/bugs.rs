@@ -1,6 +1,7 @@
 //! Checks that the simulator finds each injected bug within a few seeds.
 
 use jaco_sim::{Bug, Detail, run};
+use jaco_standby::InjectedBug;
 
 /// A run with a bug favours the faults that expose it, so the first few seeds usually find it.
 const SEEDS_MAX: u64 = 30;
@@ -26,7 +27,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 33] = [
+const INVARIANTS: [(Bug, &str); 38] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -36,7 +37,13 @@ const INVARIANTS: [(Bug, &str); 33] = [
     (Bug::StoppedBesideSchedules, "invariant 291"),
     (Bug::NoLastPass, "invariant 250"),
     (Bug::EarlyRekey, "invariant 299"),
-    (Bug::LatePointTime, "invariant 251"),
+    (Bug::Standby(InjectedBug::LatePointTime), "invariant 251"),
+    (Bug::Standby(InjectedBug::SealBeforeWal), "invariant 324"),
+    (Bug::Standby(InjectedBug::UncutWal), "invariant 324"),
+    (Bug::Standby(InjectedBug::UnsentUploads), "invariant 251"),
+    (Bug::Standby(InjectedBug::KeptSyncSetting), "invariant 332"),
+    (Bug::Standby(InjectedBug::StarvedHealthCheck), "invariant 257"),
+    (Bug::Standby(InjectedBug::UncomparedWal), "invariant 252"),
     (Bug::NoHistoryGuard, "invariant 252"),
     (Bug::UnwatchedData, "invariant 253"),
     (Bug::EarlyHandover, "invariant 127"),
@@ -51,7 +58,6 @@ const INVARIANTS: [(Bug, &str); 33] = [
     (Bug::UnreportedRoutes, "invariant 320"),
     (Bug::UnprovenAddress, "invariant 321"),
     (Bug::UntriedPorts, "invariant 321"),
-    (Bug::UncutLog, "invariant 324"),
     (Bug::ManualSurvival, "invariant 325"),
     (Bug::ForgottenRepositories, "invariant 326"),
     (Bug::NoFence, "invariant 328"),

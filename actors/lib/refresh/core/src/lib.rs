@@ -44,5 +44,5 @@ pub use receiver::{Passed, Receiver};
 pub use sender::{Demand, Sender};
 pub use standby::{
     Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Need, Pace, Point, QuietPoint,
-    Rehearsal, Scope, Seal, SourceSide, StandbySide, Step, Timing, rest_after,
+    Rehearsal, Scope, Seal, SourceSide, StandbySide, Step, Timing, UnlabelledBackup, rest_after,
 };

@@ -22,7 +22,7 @@ mod standby_side;
 
 pub use comparison::Comparison;
 pub use ledger::{Inheritance, Ledger, Point};
-pub use live::Need;
+pub use live::{Need, UnlabelledBackup};
 pub use note::{Scope, Seal, Timing};
 pub use quiet::{Attempt, QuietPoint};
 pub use rest::{Effort, ListingCost, Pace, rest_after};

@@ -5,5 +5,5 @@ pub(crate) mod server;
 mod stream;
 
 pub use pieces::MemoryPieces;
-pub use server::{Server, recover};
+pub use server::{Server, names_in, recover};
 pub use stream::MemoryStream;

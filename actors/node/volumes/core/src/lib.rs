@@ -31,10 +31,14 @@ mod freshness;
 mod live_cadence;
 mod mover;
 mod plan;
+mod promotion;
+mod relay;
 mod retries;
 mod room;
+mod scans;
 mod source;
 mod standby;
+mod standby_node;
 mod sync;
 mod tracker;
 mod unclean_end;
@@ -48,11 +52,18 @@ pub use freshness::{AgeNote, Freshness};
 pub use live_cadence::{LiveCadence, LogExtent};
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};
+pub use promotion::{damaged_copy, promoted_standby, settle_for_promotion};
+pub use relay::{Beats, OpeningStep, WalEnd, has_wal_of_backup, opening_steps};
 pub use room::{Need, room_after, unfilled_moves};
+pub use scans::{ScanFacts, ScanScheduler, StreamState, StreamedScans, may_spare_server};
 pub use source::{Permission, may_list, may_pause, may_send};
 pub use standby::{
-    is_lent_to_move, is_misjudged, may_feed, must_have_part, needs_histories, needs_settling,
-    primary_lost_since, should_maintain, should_retry_promotion, standby_at,
+    is_check_due, is_checked, is_lent_to_move, is_misjudged, may_feed, must_have_part,
+    needs_histories, needs_settling, primary_lost_since, should_maintain, should_retry_promotion,
+    standby_at,
+};
+pub use standby_node::{
+    Preparation, StandbyNode, has_same_copies, prepare_connection, report_of_end,
 };
 pub use sync::{
     SLOT_KEPT_FOR, SyncEffect, SyncInput, SyncPlan, SyncTerms, Synchronizer, must_give_up_slot,

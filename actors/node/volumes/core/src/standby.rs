@@ -113,3 +113,12 @@ pub fn is_misjudged(record: Option<&VolumeCopy>, marker: &Marker) -> bool {
         }
     }
 }
+
+/// Returns true if the copies of an old primary are ready for their fingerprint, and have none.
+pub fn is_check_due(copies: &[&VolumeCopy]) -> bool {
+    copies.iter().all(|copy| copy.is_marked) && !is_checked(copies)
+}
+
+pub fn is_checked(copies: &[&VolumeCopy]) -> bool {
+    copies.iter().all(|copy| copy.takeover.is_some_and(|takeover| takeover.checked_at.is_some()))
+}

@@ -10,7 +10,7 @@ use jaco_model::entity::{DataOperation, VolumeCopy};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{Audit, Breach};
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::standby_at;
+use jaco_volumes_core::{is_check_due, is_checked, standby_at};
 use jaco_wire::agent::{Outcome, Task};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -50,7 +50,7 @@ pub(crate) async fn fingerprint_for_promotion(
 /// Runs for the life of the daemon.
 pub(crate) async fn check_old_primaries(volumes: &Volumes) -> Infallible {
     loop {
-        volumes.until(|state| own_sets(volumes, state).iter().any(|set| is_due(set))).await;
+        volumes.until(|state| own_sets(volumes, state).iter().any(|set| is_check_due(set))).await;
         repeat(&"the check of an old primary", || check_due(volumes)).await;
     }
 }
@@ -59,7 +59,7 @@ async fn check_due(volumes: &Volumes) -> Result<(), Fault> {
     let state = volumes.state();
     let mut result = Ok(());
     for set in own_sets(volumes, &state) {
-        if is_due(&set) {
+        if is_check_due(&set) {
             result = result.and(check(volumes, &set).await);
         }
     }
@@ -86,7 +86,7 @@ pub(crate) async fn check_before_reuse(volumes: &Volumes, standby: u64) -> Resul
     for set in sets_of_group(volumes, &state, &group) {
         if is_checked(&set) {
             check(volumes, &set).await?;
-        } else if is_due(&set)
+        } else if is_check_due(&set)
             && let Err(fault) = check(volumes, &set).await
         {
             tracing::info!(standby, %fault, "a standby cannot reuse an old primary yet");
@@ -111,14 +111,6 @@ fn sets_of_group<'a>(
 
 fn own_sets<'a>(volumes: &Volumes, state: &'a State) -> Vec<Vec<&'a VolumeCopy>> {
     volumes.cluster.me().map(|me| state.old_primaries(&me)).unwrap_or_default()
-}
-
-fn is_due(set: &[&VolumeCopy]) -> bool {
-    set.iter().all(|copy| copy.is_marked) && !is_checked(set)
-}
-
-fn is_checked(set: &[&VolumeCopy]) -> bool {
-    set.iter().all(|copy| copy.takeover.is_some_and(|takeover| takeover.checked_at.is_some()))
 }
 
 async fn check(volumes: &Volumes, set: &[&VolumeCopy]) -> Result<(), Fault> {

@@ -2,6 +2,7 @@
 
 use super::{held_back, interrupted, lock, now};
 use crate::moves::MoveProgress;
+use crate::parts::subpath_of;
 use crate::volumes::Volumes;
 use jaco_model::entity::{GroupKey, Part};
 use jaco_model::spec::IdShift;
@@ -90,6 +91,18 @@ impl Volumes {
         })
     }
 
+    pub(super) fn feed_status(&self, key: &GroupKey) -> FeedStatus {
+        let state = self.state();
+        let feed = self.standbys.feed(key);
+        let scheduler = lock(&feed.scheduler);
+        let held_back = scheduler.held_back_by.as_ref().map(|file| {
+            let is_divisible = state.group(key).is_some_and(|group| state.is_divisible(&group));
+            held_back::by_file(file, &subpath_of(&state, key, &file.part), is_divisible)
+        });
+        let log_obstacle = scheduler.wal.obstacle.clone();
+        FeedStatus { fault: scheduler.fault.clone(), log_obstacle, held_back }
+    }
+
     /// Sends the rest of a group that was stopped on this node, and returns once its standby has it.
     /// It waits for a standby that is not connected, so the caller limits the time. Call it before
     /// [`Volumes::close`].
@@ -109,7 +122,7 @@ impl Volumes {
         let feed = self.standbys.feed(group);
         let (request, outcome) = oneshot::channel();
         lock(&feed.requests).push(request);
-        feed.is_requested.notify_one();
+        feed.has_news.notify_one();
         outcome.await.unwrap_or_else(|_| Err(interrupted("the connection has ended")))
     }
 }

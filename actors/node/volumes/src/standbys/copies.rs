@@ -1,21 +1,19 @@
 //! The copies of a standby on its node, and the tasks of their agents.
 
-use super::work::{Settled, StandbyWork};
-use super::{age, changed, fence, history, lock, not_begun, now};
+use super::work::StandbyWork;
+use super::{changed, history, not_begun};
 use crate::agent::Mounts;
 use crate::copies::{self, filling, recorded_copy};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
-use jaco_model::command::{DataReport, StandbyReport};
-use jaco_model::entity::{DataOperation, Part, Role, Standby, StandbyPlace, VolumeCopy};
-use jaco_model::spec::{ContainerSpec, IdShift, StandbySpec};
-use jaco_model::{ErrorCode, Fault, WallMs, level};
-use jaco_postgres::files::AUTO_SETTINGS;
+use jaco_model::Fault;
+use jaco_model::entity::{Part, Role, Standby, StandbyPlace, VolumeCopy};
+use jaco_model::spec::IdShift;
 use jaco_runtime::Engine;
+use jaco_standby::Settled;
 use jaco_state::State;
-use jaco_volumes_core::{PromotionChecks, standby_at};
+use jaco_volumes_core::standby_at;
 use jaco_wire::agent::{FormerPrimary, IdShifts, MaintainTask, StandbyCopies, StandbyState, Task};
-use std::path::Path;
 
 /// The copies of one standby, as one state has them.
 pub(super) struct Copies<'a> {
@@ -74,9 +72,6 @@ impl<'a> Copies<'a> {
     /// Creates the copies that an earlier attempt has not left.
     pub(super) async fn create(&self) -> Result<(), Fault> {
         let Copies { volumes, engine, state, place, .. } = self;
-        if place.phase.is_whole() {
-            return Ok(());
-        }
         if StandbyWork::of(place, &self.copies).close_earlier(volumes).await? {
             filling::reopen(volumes, engine, &self.copies).await?;
         }
@@ -134,7 +129,7 @@ impl<'a> Copies<'a> {
         Ok(self.settle_with(false).await?.state)
     }
 
-    async fn settle_with(&self, wants_new_timeline: bool) -> Result<Settled, Fault> {
+    pub(super) async fn settle_with(&self, wants_new_timeline: bool) -> Result<Settled, Fault> {
         copies::check_refreshable(self.volumes, &self.engine, &self.copies).await?;
         let work = self.work(None).await?;
         let mut mounts = Mounts::default();
@@ -182,99 +177,5 @@ impl<'a> Copies<'a> {
         let histories =
             history::mount_of_copies(&self.engine, self.state, &self.copies, mounts).await?;
         Ok(Some(FormerPrimary { time, histories }))
-    }
-}
-
-/// Makes the standby that a promotion takes one whole point, and returns the times of its data and of
-/// its log. Its maintenance has ended by then.
-pub(crate) async fn settle_for_promotion(
-    volumes: &Volumes,
-    state: &State,
-    operation: &DataOperation,
-) -> Result<(WallMs, Option<WallMs>), Fault> {
-    let standby = state.standbys.get(&operation.group);
-    let id = standby.and_then(|standby| standby.whole()).ok_or_else(no_standby)?.id;
-    let checks = PromotionChecks::of(state, operation);
-    if checks.is_in_sync {
-        fence::store(volumes, state, id).await?;
-    }
-    let copies = Copies::of_standby(volumes, state, id).await?;
-    let wants_new_timeline = reads_own_settings(state, operation);
-    let settled = copies.settle_with(wants_new_timeline).await?;
-    if checks.is_in_sync && settled.has_short_log {
-        volumes.report(DataReport::Standby { id, step: StandbyReport::LogDamaged }).await?;
-        return Err(short_log());
-    }
-    let (as_of, log_time) = match settled.state {
-        StandbyState::Whole { time, log_time, .. }
-        | StandbyState::Diverged { time, log_time, .. } => (time, log_time),
-        StandbyState::Filling => return Err(no_standby()),
-        StandbyState::Damaged(reason) => return Err(super::work::damaged(&reason)),
-    };
-    if checks.limits_age {
-        let spec = state.group(&operation.group).and_then(|group| group.standby);
-        let max_age = spec.map_or(StandbySpec::MAX_AGE, |spec| spec.max_age);
-        let held = volumes.standbys.held(id);
-        age::recall(volumes, id, &held, as_of).await;
-        lock(&held).tracker.found(as_of);
-        let freshness = lock(&held).tracker.freshness;
-        freshness.check_age_at_loss(max_age.std(), now())?;
-    }
-    Ok((as_of, reported_log_time(&volumes.state(), log_time)))
-}
-
-/// Returns true if PostgreSQL would read the `postgresql.auto.conf` of the copies. Otherwise it would
-/// refuse to start with the signal for a new timeline.
-fn reads_own_settings(state: &State, operation: &DataOperation) -> bool {
-    let Some(group) = state.group(&operation.group) else { return false };
-    let Some(revision) = state.current(&group.key.deployment) else { return false };
-    let mut services = group.services.iter().filter_map(|name| revision.spec.services.get(name));
-    !services.any(|service| hides_settings(&service.container))
-}
-
-fn hides_settings(container: &ContainerSpec) -> bool {
-    let mounts = container.mounts.iter().map(|mount| &mount.target);
-    let files = container.files.iter().map(|file| &file.target);
-    mounts.chain(files).any(|target| Path::new(target).ends_with(AUTO_SETTINGS))
-}
-
-/// Returns `None` while the cluster would reject a report with that time.
-pub(super) fn reported_log_time(state: &State, log_time: Option<WallMs>) -> Option<WallMs> {
-    if state.feature_level() >= level::LOG_TIMES { log_time } else { None }
-}
-
-fn short_log() -> Fault {
-    Fault::new(
-        ErrorCode::StorageFailed,
-        "the log of the standby lacks commits that it has confirmed",
-    )
-    .with("hint", "wait for the primary's node, or give these commits up with `jaco promote`")
-}
-
-fn no_standby() -> Fault {
-    Fault::new(ErrorCode::NotFound, "the service has no complete standby any more")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use jaco_fixtures::{bind, project_file, service};
-    use jaco_model::spec::Mount;
-
-    #[test]
-    fn only_a_mount_over_the_file_of_alter_system_hides_the_settings() {
-        for (path, is_hidden) in [
-            ("data/postgresql.auto.conf", true),
-            ("data/postgresql.conf", false),
-            ("data/old-postgresql.auto.conf", false),
-            ("data", false),
-        ] {
-            let mut with_bind = service("db", &[]).container;
-            with_bind.mounts.push(Mount { target: format!("/{path}"), ..bind("/srv/db") });
-            assert_eq!(hides_settings(&with_bind), is_hidden, "{path}");
-            let mut with_file = service("db", &[]).container;
-            with_file.files.push(project_file(path, "v1"));
-            assert_eq!(hides_settings(&with_file), is_hidden, "{path}");
-        }
     }
 }

@@ -3,7 +3,7 @@
 //! The source keeps nothing for a standby that is away. Without a stream, it does not even list.
 
 use super::calls::{FeedStandby, SourceParts};
-use super::looks::Looks;
+use super::scans::Scans;
 use super::{changed, history, interrupted, unclean_end, wal};
 use crate::agent::{Agent, Mounts};
 use crate::moves::mounted_directories::MountedDirectories;
@@ -73,7 +73,7 @@ pub(super) async fn send(
     if found.iter().any(|found| !matches!(found.layout, Some(VolumeLayout::Below(_)))) {
         volumes.standbys.shares_histories.notify_one();
     }
-    let session = &Looks::new(volumes, group, found, mounted, agent.weight());
+    let session = &Scans::new(volumes, group, found, mounted, agent.weight());
     let has_changed = volumes.until(|state| {
         may_feed(state, &me, caller, id) != Permission::Granted
             || FeedTerms::of(state, id).as_ref() != Some(&terms)

@@ -5,9 +5,8 @@ use jaco_model::Fault;
 use jaco_state::State;
 use jaco_volumes_core::Fence;
 
-/// The state must have the promotion, and the standby's maintenance must have ended.
-pub(super) async fn store(volumes: &Volumes, state: &State, id: u64) -> Result<(), Fault> {
-    let note = serde_json::to_vec(&Fence::at(state)).expect("records always serialise");
+pub(super) async fn store(volumes: &Volumes, fence: Fence, id: u64) -> Result<(), Fault> {
+    let note = serde_json::to_vec(&fence).expect("records always serialise");
     volumes.standby_fences.write(&id.to_string(), note).await
 }
 

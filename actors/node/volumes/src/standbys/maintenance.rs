@@ -1,13 +1,12 @@
 //! The standby's side: attempts without end, each with one stream and one agent. With `sync`, the
 //! log's agent runs beside them.
 
-use super::calls::{FeedStandby, ListStandbyParts, SourceParts};
-use super::copies::{Copies, reported_log_time};
+use super::calls::FeedStandby;
 use super::log_stream::LogStream;
-use super::{Held, age, changed, fence, lock, monitor, now};
+use super::node::Node;
+use super::{Held, changed, lock, monitor, now};
 use crate::agent::{Agent, Session, unexpected};
 use crate::copies::note_as_own;
-use crate::copies::takeover;
 use crate::moves::pipe::{self, Pipe};
 use crate::moves::{MoveProgress, naming_this_node};
 use crate::volumes::Volumes;
@@ -17,9 +16,11 @@ use jaco_model::Fault;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::entity::{CopyKey, StandbyPlace};
 use jaco_state::State;
-use jaco_volumes_core::{should_maintain, should_stream, standby_at};
+use jaco_volumes_core::{
+    Preparation, has_same_copies, prepare_connection, report_of_end, should_maintain,
+    should_stream, standby_at,
+};
 use jaco_wire::agent::{Answer, Outcome, PassProgress, Request, StandbyNews, StandbyState, Task};
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
@@ -117,44 +118,24 @@ impl Maintenance<'_> {
     }
 
     async fn prepare(&self, place: &StandbyPlace) -> Result<Prepared, Fault> {
-        fence::until_lifted(self.volumes, self.id).await?;
-        if place.phase.is_whole()
-            && let Some(step) = self.examine().await?
-        {
-            return Ok(Prepared::Transition(step));
-        }
-        let rpc = self.volumes.cluster.rpc();
-        let SourceParts { parts, id_shift } =
-            rpc.call(&place.source, ListStandbyParts { standby: self.id }).await?;
-        lock(&self.held).tracker.reached_source();
-        let listed = BTreeSet::from_iter(parts.iter().map(|(name, _)| name));
-        if listed != BTreeSet::from_iter(place.copies.iter().map(|key| &key.name)) {
-            takeover::check_before_reuse(self.volumes, self.id).await?;
-            let parts = parts.into_iter().map(|(_, part)| part).collect();
-            return Ok(Prepared::Transition(StandbyReport::Listed { parts }));
-        }
-        let state = self.volumes.state();
-        let copies = Copies::of_standby(self.volumes, &state, self.id).await?;
-        if !place.kept.is_empty() && copies.lack_one().await? {
-            return Ok(Prepared::Transition(StandbyReport::Gone));
-        }
         if !place.phase.is_whole() {
             // New copies get new work files, which no agent may mount at their removal.
             self.prepared.send_replace(None);
         }
-        match copies.create().await {
-            // The state answers with copies of another number.
-            Err(taken) if taken.free_copy().is_some() => {
-                return Ok(Prepared::Transition(StandbyReport::Hindered { cause: Some(taken) }));
-            }
-            created => created?,
+        let mut node = Node::new(self.volumes, self.volumes.state(), self.id);
+        match prepare_connection(&mut node, place).await? {
+            Preparation::Ready => {}
+            Preparation::Report(step) => return Ok(Prepared::Transition(step)),
+            Preparation::Unusable(found) => return self.ending(found).map(Prepared::Transition),
         }
-        let (mounts, task) = copies.maintain_task(id_shift).await?;
+        let copies = node.copies().await?;
+        let (mounts, task) = copies.maintain_task(node.source_shift).await?;
         self.prepared.send_replace(Some(place.clone()));
         let call = FeedStandby { standby: self.id, parts: copies.named_parts() };
         // The source starts no agent for a node that cannot start its own.
         let agent = Agent::start(self.volumes, mounts, Task::Maintain(task)).await?;
-        let pipe = Pipe::open(|input| rpc.duplex(&place.source, call, input));
+        let pipe =
+            Pipe::open(|input| self.volumes.cluster.rpc().duplex(&place.source, call, input));
         Ok(Prepared::Started(Box::new((agent, pipe))))
     }
 
@@ -224,51 +205,22 @@ impl Maintenance<'_> {
         has_same_copies(state, place) && should_stream(state, &place.node, self.id)
     }
 
-    /// Checks whole copies without the source, and finds their time after a start of the daemon.
-    async fn examine(&self) -> Result<Option<StandbyReport>, Fault> {
-        let state = self.volumes.state();
-        let copies = Copies::of_standby(self.volumes, &state, self.id).await?;
-        copies.check_marked().await?;
-        if copies.lack_one().await? {
-            return Ok(Some(StandbyReport::Gone));
-        }
-        let has_time = lock(&self.held).tracker.as_of.is_some();
-        if has_time {
-            return Ok(None);
-        }
-        match copies.settle().await? {
-            whole @ StandbyState::Whole { time, log_time, .. } => {
-                lock(&self.held).log_time = log_time;
-                age::recall(self.volumes, self.id, &self.held, time).await;
-                lock(&self.held).tracker.record(&StandbyNews { state: whole, age: None }, now());
-                Ok(None)
-            }
-            other => self.ending(other).map(Some),
-        }
-    }
-
     /// Returns the report of copies that cannot be refreshed.
     fn ending(&self, found: StandbyState) -> Result<StandbyReport, Fault> {
         let id = self.id;
-        match found {
-            StandbyState::Diverged { time, log_time, reason } => {
+        match &found {
+            StandbyState::Diverged { reason, .. } => {
                 tracing::warn!(id, %reason, "a standby is kept, because its source has other data");
-                let log_as_of = reported_log_time(&self.volumes.state(), log_time);
-                Ok(StandbyReport::Diverged { data_as_of: time, log_as_of })
             }
             StandbyState::Damaged(reason) => {
                 tracing::warn!(id, %reason, "a standby is damaged, and is filled anew");
-                Ok(StandbyReport::Gone)
             }
-            StandbyState::Filling => Ok(StandbyReport::Gone),
-            StandbyState::Whole { .. } => Err(changed()),
+            StandbyState::Filling | StandbyState::Whole { .. } => {}
         }
+        report_of_end(&self.volumes.state(), &found).ok_or_else(changed)
     }
 
     async fn report(&self, step: StandbyReport) -> Result<(), Fault> {
-        if matches!(step, StandbyReport::Listed { .. }) {
-            lock(&self.held).tracker.listed();
-        }
         tokio::select! {
             reported = self.volumes.report(DataReport::Standby { id: self.id, step }) => reported,
             () = self.until_unwanted() => Ok(()),
@@ -298,11 +250,6 @@ impl Maintenance<'_> {
         }
         self.has_ended.send_replace(true);
     }
-}
-
-fn has_same_copies(state: &State, place: &StandbyPlace) -> bool {
-    standby_at(state, place.id)
-        .is_some_and(|(_, new)| new.source == place.source && new.copies == place.copies)
 }
 
 /// The result of the steps before a stream.

@@ -23,7 +23,7 @@ mod tapping;
 pub use calls::SyncFigures;
 pub(super) use calls::register;
 pub(super) use group::GroupSync;
-pub(super) use live_point::{Flow, LivePoint, StreamState};
+pub(super) use live_point::LivePoint;
 
 use super::lock;
 use crate::dispatch::repeat;

@@ -11,12 +11,13 @@ use crate::dispatch::repeat;
 use crate::moves::ensure_work_volume;
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
+use jaco_model::Fault;
 use jaco_model::entity::{CopyKey, GroupKey, Role, StandbyPlace, VolumeCopy};
 use jaco_model::spec::IdShift;
-use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::Engine;
+use jaco_standby::Settled;
 use jaco_state::State;
-use jaco_volumes_core::{is_lent_to_move, needs_settling, standby_at};
+use jaco_volumes_core::{damaged_copy, is_lent_to_move, needs_settling, standby_at};
 use jaco_wire::agent::{
     FormerPrimary, IdShifts, KeptParts, Outcome, ReceivedPlace, StandbyCopies, StandbyState, Task,
 };
@@ -31,14 +32,6 @@ pub(super) struct StandbyWork {
     id: u64,
     copies: Vec<VolumeCopy>,
     pub(super) id_shifts: IdShifts,
-}
-
-/// The findings of an agent that has settled the copies.
-#[derive(Debug)]
-pub(super) struct Settled {
-    pub(super) state: StandbyState,
-    /// They lack log that this node has confirmed.
-    pub(super) has_short_log: bool,
 }
 
 impl StandbyWork {
@@ -127,8 +120,8 @@ impl StandbyWork {
         let agent = Agent::start(volumes, mounts, Task::Settle(copies)).await?;
         agent.weight().raise().await;
         match agent.run(None, &()).await? {
-            Outcome::Standby(state) => Ok(Settled { state, has_short_log: false }),
-            Outcome::ShortLog(state) => Ok(Settled { state, has_short_log: true }),
+            Outcome::Standby(state) => Ok(Settled { state, has_short_wal: false }),
+            Outcome::ShortLog(state) => Ok(Settled { state, has_short_wal: true }),
             other => Err(unexpected(&other)),
         }
     }
@@ -242,7 +235,7 @@ pub(crate) async fn close_before_promotion(
     for work in notes.readable {
         let is_promoted = keys.iter().any(|key| work.has_copy(key));
         if is_promoted && let Some(reason) = work.close(volumes).await? {
-            return Err(damaged(&reason));
+            return Err(damaged_copy(&reason));
         }
     }
     Ok(())
@@ -258,12 +251,6 @@ pub(crate) async fn close_before_removal(volumes: &Volumes, key: &CopyKey) -> Re
         }
     }
     Ok(())
-}
-
-pub(super) fn damaged(reason: &Fault) -> Fault {
-    let message = format!("the copy is damaged, and cannot be promoted: {}", reason.message);
-    Fault::new(ErrorCode::RestoreFailed, message)
-        .with("hint", "`jaco volume restore` brings a backup back")
 }
 
 /// Runs for the life of the daemon.

@@ -1,66 +1,62 @@
 //! The daemon of a standby's source. It starts and ends the source's agents, and reports halts.
 
-use super::sent_log::SentLog;
-use super::source_agent::{SourceAgent, step_source_agent};
+use super::maintenance::{boot_id, silent_source};
+use super::scans::Scans;
+use super::source_host::{AgentProcess, Ports};
 use super::{
     Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, interrupted, is_reporting, memory_mut,
-    report_for,
+    report_for, since_boot,
 };
-use crate::backups;
 use crate::bug::Bug;
+use crate::clock::START;
 use crate::engine::Mode;
 use crate::event::HostId;
-use crate::moves::Peer;
+use crate::moves::{self, Peer};
 use crate::parts::PartSet;
-use crate::queue::{Micros, SECOND};
+use crate::queue::{MILLI, Micros, SECOND};
 use crate::standbys::{Milestone, count, disk_of};
 use crate::world::World;
 use jaco_model::command::DataReport;
-use jaco_model::entity::{GroupKey, Part, Role};
-use jaco_model::{ErrorCode, Fault, NodeId};
-use jaco_refresh::memory::Messages;
-use jaco_refresh::{History, Ledger, SourceSide};
+use jaco_model::entity::{GroupKey, Part, Role, StandbyPlace};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId};
+use jaco_refresh::{History, Ledger};
 use jaco_runtime_core::volume_location;
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{Cadence, FeedTerms, LiveCadence, Permission, may_feed, standby_at};
-use std::collections::VecDeque;
+use jaco_volumes_core::{FeedTerms, Permission, ScanScheduler, may_feed, standby_at};
+use jaco_wire::agent::FeedTask;
+use std::sync::MutexGuard;
 
 const HALT_CHECK_INTERVAL: Micros = 2 * SECOND;
 
 /// A group that has a standby, in the daemon of its source.
 #[derive(Debug, Default)]
 pub(super) struct Feed {
-    pub(super) cadence: Cadence,
-    pub(super) live_cadence: LiveCadence,
-    /// A caller waits for a point with all writes so far.
+    pub(super) scheduler: ScanScheduler,
+    /// A caller waits for a recovery point with all writes so far.
     pub(super) is_requested: bool,
     stream: Option<Stream>,
 }
 
-/// The source's end of a stream.
+/// The source's end of a connection.
 #[derive(Debug)]
 struct Stream {
     number: u64,
+    /// As in [`ScanScheduler::connect`].
+    connection: u64,
     standby: u64,
-    terms: Option<FeedTerms>,
+    terms: FeedTerms,
     engine_start: u64,
-    agent: SourceAgent,
+    agent: AgentProcess,
+    scans: Scans,
+    /// The last time at which the standby's node had the connection.
+    heard_at: Micros,
 }
 
-/// The messages that are on their way between two agents.
-#[derive(Debug)]
-pub(super) struct Link {
-    pub(super) to_standby: VecDeque<Frame>,
-    pub(super) to_source: VecDeque<Vec<u8>>,
-    /// The last time at which the standby's node had the stream.
-    pub(super) heard_at: Micros,
-}
-
-/// A message to a standby. Both lanes share one queue, so no mark arrives before its log.
+/// A message to a standby. Both lanes share one queue, so no cut-off LSN arrives before its WAL.
 #[derive(Debug)]
 pub(super) enum Frame {
     Refresh(Vec<u8>),
-    Log(Vec<u8>),
+    Wal(Vec<u8>),
 }
 
 /// A part that a source has.
@@ -68,12 +64,12 @@ pub(super) struct FoundPart {
     pub(super) part: Part,
     /// The name under which its copies are recorded.
     pub(super) name: String,
-    pub(super) volume: String,
+    volume: String,
 }
 
 impl Feed {
     pub(super) fn hold(&self) -> Option<u64> {
-        self.stream.as_ref()?.agent.hold
+        self.stream.as_ref()?.scans.hold.map(|(id, _)| id)
     }
 }
 
@@ -81,7 +77,7 @@ impl Feed {
 pub(super) fn find_source(
     world: &World,
     peer: &Peer,
-    group: &DataGroup,
+    key: &GroupKey,
 ) -> Result<Vec<FoundPart>, Fault> {
     let engine = &world.host(peer.host).engine;
     let is_primary = |volume: &String| {
@@ -89,53 +85,78 @@ pub(super) fn find_source(
             && engine.marked_role(volume).is_none_or(|role| role == Role::Primary)
     };
     let mut found = Vec::new();
-    for (part, source) in &group.parts {
-        let name = source.copy_name(part);
+    for (part, source) in peer.state.group(key).ok_or_else(changed)?.parts {
+        let name = source.copy_name(&part);
         if let Some(volume) = volume_location(&peer.state, &name, &peer.node).filter(is_primary) {
-            found.push(FoundPart { part: part.clone(), name, volume });
-        } else if peer.state.standby_needs(&group.key, part, source) {
-            let message = format!("the data of {} does not exist", group.key);
+            found.push(FoundPart { part, name, volume });
+        } else if peer.state.standby_needs(key, &part, &source) {
+            let message = format!("the data of {key} does not exist");
             return Err(Fault::new(ErrorCode::VolumeWaiting, message));
         }
     }
     Ok(found)
 }
 
-/// Starts the agent of a stream, in place of an earlier one.
+/// Updates the source's `StartRecord`. Returns true while that keeps the standby as it is.
+pub(super) fn awaits_start(world: &mut World, host: HostId, state: &State, key: &GroupKey) -> bool {
+    let Some((place, group)) = state.whole_standby(key).zip(state.group(key)) else { return false };
+    let boot_id = boot_id(world, host);
+    let engine = &mut world.hosts[host.0].engine;
+    let mut record = engine.notes.starts.remove(&place.id).unwrap_or_default();
+    record.update(state, &group, &boot_id);
+    for instance in record.candidates(state, &group) {
+        let running = engine.by_instance(&instance.id).filter(|facts| facts.running);
+        let start = running.and_then(|facts| facts.started_at_ms);
+        record.observe(instance, start.map(|start| Millis(START + world.now / MILLI - start)));
+    }
+    engine.notes.starts.entry(place.id).or_insert(record).check(&group).is_err()
+}
+
+/// Starts the agent of a connection, in place of an earlier one. Returns the parts that it reads.
 pub(super) fn start_source_agent(
     world: &mut World,
-    peer: &Peer,
-    id: u64,
+    place: &StandbyPlace,
     number: u64,
-    (source, copy): (&PartSet, &PartSet),
-) -> Result<(), Fault> {
-    let (standby, _) = standby_at(&peer.state, id).ok_or_else(changed)?;
+    copy: &PartSet,
+) -> Result<PartSet, Fault> {
+    let peer = moves::reach(world, copy.host, &place.source).ok_or_else(silent_source)?;
+    let (standby, _) = standby_at(&peer.state, place.id).ok_or_else(changed)?;
     let group = peer.state.group(&standby.group).ok_or_else(changed)?;
+    let mut found = find_source(world, &peer, &group.key)?;
+    found.sort_by_key(|found| place.copies.iter().position(|key| key.name == found.name));
+    let (parts, volumes) = found.into_iter().map(|found| (found.part, found.volume)).unzip();
+    let source = PartSet { host: peer.host, volumes };
     if world.plan.bug == Some(Bug::NoHistoryGuard) {
-        forge_history(world, source, copy)?;
+        forge_history(world, &source, copy)?;
     }
-    let pipe = Messages::default();
-    let engine = &mut world.host_mut(peer.host).engine;
-    let engine_start = engine.started_at_ms;
-    let side =
-        engine.write_parts(&source.volumes, |parts| SourceSide::greet(parts, number, &pipe))?;
-    let to_standby = pipe.take().into_iter().map(Frame::Refresh).collect();
-    let link = Link { to_standby, to_source: VecDeque::new(), heard_at: world.now };
-    let terms = FeedTerms::of(&peer.state, id);
-    let cut_within = match &terms {
-        Some(terms) if world.plan.bug != Some(Bug::UncutLog) => terms.cut_log_within,
-        _ => None,
+    let terms = FeedTerms::of(&peer.state, place.id).ok_or_else(changed)?;
+    let task = FeedTask {
+        places: Vec::new(),
+        histories: Vec::new(),
+        log_prohibition: None,
+        exclude: Vec::new(),
+        has_file_points: terms.has_file_points,
+        cut_log_within: terms.cut_log_within,
     };
-    let log = SentLog::new(number, source.clone(), cut_within);
-    let agent = SourceAgent::new(group, (source.clone(), copy.first()), side, link, log);
+    let engine_start = world.host(peer.host).engine.started_at_ms;
+    let heard_at = world.now;
+    let now = since_boot(world);
     let memory = memory_mut(world, peer.host).ok_or_else(changed)?;
-    let feed = memory.feeds.entry(standby.group.clone()).or_default();
-    feed.cadence.connected();
-    let stream = Stream { number, standby: id, terms, engine_start, agent };
-    if let Some(hold) = feed.stream.replace(stream).and_then(|earlier| earlier.agent.hold) {
-        backups::release_hold(world, peer.host, hold);
+    let feed = memory.feeds.entry(group.key.clone()).or_default();
+    let stream = Stream {
+        number,
+        connection: feed.scheduler.connect(&peer.state, &group, now),
+        standby: place.id,
+        terms,
+        engine_start,
+        agent: AgentProcess::start(source.clone(), parts, task, number)?,
+        scans: Scans::new(group, source.clone(), copy.first()),
+        heard_at,
+    };
+    if let Some(mut earlier) = feed.stream.replace(stream) {
+        earlier.scans.release(world);
     }
-    Ok(())
+    Ok(source)
 }
 
 /// Gives the source the history that its standby expects, whatever its data is.
@@ -147,21 +168,25 @@ fn forge_history(world: &mut World, source: &PartSet, copy: &PartSet) -> Result<
     engine.write_parts(&source.volumes, |parts| History::adopt(parts, &point.histories))
 }
 
-/// Returns the link of a stream. Fails if the source has ended that stream.
-pub(super) fn link_mut<'a>(
+/// Lets the standby's node reach the source's agent. Fails if the source has ended that connection.
+pub(super) fn reach_agent<'a>(
     world: &'a mut World,
     source: HostId,
     group: &GroupKey,
     number: u64,
-) -> Result<&'a mut Link, Fault> {
+) -> Result<MutexGuard<'a, Ports>, Fault> {
+    let now = world.now;
     let feed = memory_mut(world, source).and_then(|memory| memory.feeds.get_mut(group));
     match feed.and_then(|feed| feed.stream.as_mut()) {
-        Some(stream) if stream.number == number => Ok(&mut stream.agent.link),
+        Some(stream) if stream.number == number => {
+            stream.heard_at = now;
+            Ok(stream.agent.ports())
+        }
         _ => Err(interrupted("the source has ended the stream")),
     }
 }
 
-/// Asks for a point with all writes so far, as a daemon does before it stops.
+/// Asks for a recovery point with all writes so far, as a daemon does before it stops.
 pub(crate) fn request_point(world: &mut World, host: HostId, group: &GroupKey) {
     if let Some(memory) = memory_mut(world, host) {
         memory.feeds.entry(group.clone()).or_default().is_requested = true;
@@ -173,7 +198,10 @@ pub(super) fn drive_feeds(world: &mut World, host: HostId, state: &State, me: &N
     let mut feeds = std::mem::take(&mut memory.feeds);
     for (group, feed) in &mut feeds {
         let Some(mut stream) = feed.stream.take() else { continue };
-        let Err(fault) = drive_stream(world, host, (state, me), feed, &mut stream) else {
+        if world.now.is_multiple_of(SECOND) {
+            awaits_start(world, host, state, group);
+        }
+        let Err(fault) = drive_stream(world, (state, me), feed, &mut stream) else {
             feed.stream = Some(stream);
             continue;
         };
@@ -183,9 +211,8 @@ pub(super) fn drive_feeds(world: &mut World, host: HostId, state: &State, me: &N
         if fault.code == ErrorCode::Internal {
             world.violate(format!("the feed of {group} has a defect: {fault}"));
         }
-        if let Some(hold) = stream.agent.hold {
-            backups::release_hold(world, host, hold);
-        }
+        stream.scans.release(world);
+        feed.scheduler.disconnect(stream.connection, since_boot(world));
     }
     feeds.retain(|group, _| state.standbys.contains_key(group));
     if let Some(memory) = memory_mut(world, host) {
@@ -195,28 +222,41 @@ pub(super) fn drive_feeds(world: &mut World, host: HostId, state: &State, me: &N
 
 fn drive_stream(
     world: &mut World,
-    host: HostId,
     (state, me): (&State, &NodeId),
     feed: &mut Feed,
     stream: &mut Stream,
 ) -> Result<(), Fault> {
+    let Stream { agent, scans, .. } = stream;
     let (_, place) = standby_at(state, stream.standby).ok_or_else(changed)?;
     if may_feed(state, me, &place.node, place.id) != Permission::Granted
-        || FeedTerms::of(state, place.id) != stream.terms
+        || FeedTerms::of(state, place.id).as_ref() != Some(&stream.terms)
     {
         return Err(changed());
     }
-    check_agent(&world.host(host).engine, stream.engine_start)?;
-    if world.now > stream.agent.link.heard_at + SILENCE_MAX {
+    check_agent(&world.host(agent.source.host).engine, stream.engine_start)?;
+    if world.now > stream.heard_at + SILENCE_MAX {
         return Err(interrupted("the standby's node does not answer"));
     }
-    if world.now.is_multiple_of(SECOND) {
-        stream.agent.send_round(world, feed)?;
+    if let Some(wal) = agent.ship(world)? {
+        feed.scheduler.wal_changed(wal, since_boot(world));
     }
-    for _ in 0..world.random.between(1, STEPS_MAX) {
-        step_source_agent(world, state, feed, &mut stream.agent)?;
+    // Only the waits of the agent count as steps, because its daemon answers at once if it can.
+    let mut n_steps = world.random.between(1, STEPS_MAX);
+    loop {
+        let request = agent.ports().request.take();
+        if let Some(request) = request {
+            let Some(reply) = scans.answer(world, state, feed, &request).transpose() else {
+                agent.ports().request = Some(request);
+                return Ok(());
+            };
+            agent.ports().reply = Some(reply);
+        } else if n_steps == 0 {
+            return Ok(());
+        } else {
+            n_steps -= 1;
+        }
+        agent.resume(world)?;
     }
-    Ok(())
 }
 
 pub(super) fn report_halts(world: &mut World, host: HostId, state: &State, me: &NodeId) {

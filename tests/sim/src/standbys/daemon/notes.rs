@@ -2,21 +2,20 @@
 //!
 //! The work files are on the disk in memory of the first copy, which has those of one standby at most.
 
-use super::kept_log::log_name;
-use super::sync::lay_stream;
-use super::{Duty, changed, report_for, settle_and_lay};
+use super::standby_disk::{Copies, MemoryWal};
+use super::{Duty, changed, report_for};
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
-use crate::standbys::{Milestone, count};
+use crate::parts::Parts;
+use crate::standbys::{Milestone, Site, count};
 use crate::world::World;
 use jaco_model::command::{DataReport, FoundCopy};
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
-use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_refresh::{Destination, History, Inheritance, Ledger, WorkFile};
+use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::{Destination, History, Inheritance, WorkFile};
+use jaco_standby::Settled;
 use jaco_state::State;
-use jaco_volumes_core::{AgeRecord, Fence, is_misjudged, needs_settling};
-use jaco_wal::memory::{MemoryPieces, MemoryStream};
-use jaco_wal::{Store, Watermark};
+use jaco_volumes_core::{AgeRecord, Fence, StartRecord, is_misjudged, needs_settling};
 use jaco_wire::agent::StandbyState;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +33,7 @@ pub(crate) struct Notes {
     /// By the id of the standby.
     pub(crate) ages: BTreeMap<u64, AgeRecord>,
     pub(super) fences: BTreeMap<u64, Fence>,
+    pub(super) starts: BTreeMap<u64, StartRecord>,
     /// A tap has begun to make commits wait, and nothing has released them.
     pub(super) may_commits_wait: bool,
 }
@@ -44,9 +44,7 @@ struct StandbyWork {
     id: u64,
     keys: Vec<CopyKey>,
     volumes: Vec<String>,
-    pieces: MemoryPieces,
-    /// `None` until a log is streamed.
-    stream: Option<MemoryStream>,
+    wal: MemoryWal,
 }
 
 pub(crate) fn locations(copies: &[&VolumeCopy]) -> Vec<String> {
@@ -67,31 +65,13 @@ impl Notes {
         self.work.values().flat_map(|work| &work.volumes)
     }
 
-    /// Returns the files of the log beside the copies of a standby.
-    pub(crate) fn pieces(&mut self, volumes: &[String]) -> Result<&mut MemoryPieces, Fault> {
-        Ok(&mut self.work.get_mut(&volumes[0]).ok_or_else(changed)?.pieces)
-    }
-
-    /// Returns the files of the streamed log beside the first copy of a standby.
-    pub(super) fn stream(&self, first: &str) -> Option<&MemoryStream> {
-        self.work.get(first)?.stream.as_ref()
-    }
-
-    pub(crate) fn stream_mut(&mut self, first: &str) -> Result<&mut MemoryStream, Fault> {
-        Ok(self.work.get_mut(first).ok_or_else(changed)?.stream.get_or_insert_default())
-    }
-
-    pub(super) fn streamed_time(&self, first: &str) -> Option<WallMs> {
-        Watermark::read(self.stream(first)?).ok()?.time()
+    /// Returns the WAL beside the first copy of a standby.
+    pub(crate) fn wal_mut(&mut self, first: &str) -> Result<&mut MemoryWal, Fault> {
+        Ok(&mut self.work.get_mut(first).ok_or_else(changed)?.wal)
     }
 
     pub(crate) fn lose_unsynced_log(&mut self, seed: u64) {
-        for work in self.work.values_mut() {
-            work.pieces.crash(seed);
-            if let Some(stream) = &mut work.stream {
-                stream.crash(seed);
-            }
-        }
+        self.work.values_mut().for_each(|work| work.wal.crash(seed));
     }
 
     /// Returns true while a state that was set back misjudges a copy.
@@ -148,8 +128,8 @@ impl Engine {
         if self.notes.work.get(&first).is_none_or(|work| work.id != id) {
             self.remove_work(&first)?;
             let keys = copies.iter().map(|copy| copy.key.clone()).collect();
-            let pieces = MemoryPieces::default();
-            self.notes.work.insert(first, StandbyWork { id, keys, volumes, pieces, stream: None });
+            let wal = MemoryWal::default();
+            self.notes.work.insert(first, StandbyWork { id, keys, volumes, wal });
         }
         Ok(())
     }
@@ -211,26 +191,30 @@ impl Engine {
         Some(Inheritance { time: copies.iter().map(|copy| copy.data_as_of).min()?, histories })
     }
 
-    /// Applies or drops the journal of a standby, and lays its log in.
+    /// Runs a step of an agent on the copies of a standby and on its WAL.
+    pub(super) fn write_standby<T>(
+        &mut self,
+        volumes: &[String],
+        step: impl FnOnce(&mut Parts, &mut MemoryWal) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        let mut wal = std::mem::take(self.notes.wal_mut(&volumes[0])?);
+        let result = self.write_parts(volumes, |parts| step(parts, &mut wal));
+        *self.notes.wal_mut(&volumes[0])? = wal;
+        result
+    }
+
     pub(super) fn settle(
         &mut self,
         copies: &[&VolumeCopy],
         id: u64,
-    ) -> Result<StandbyState, Fault> {
+        wants_new_timeline: bool,
+    ) -> Result<Settled, Fault> {
         self.open_work(copies, id)?;
-        self.settle_work(&locations(copies), self.inheritance(copies))
-    }
-
-    fn settle_work(
-        &mut self,
-        volumes: &[String],
-        inheritance: Option<Inheritance>,
-    ) -> Result<StandbyState, Fault> {
-        if let Some(files) = self.notes.stream(&volumes[0]).cloned() {
-            return Ok(self.write_parts(volumes, |parts| lay_stream(parts, &files))?.state);
-        }
-        let pieces = self.notes.pieces(volumes)?.clone();
-        self.write_parts(volumes, |parts| settle_and_lay(parts, pieces, inheritance))
+        let inheritance = self.inheritance(copies);
+        self.write_standby(&locations(copies), |parts, wal| {
+            let mut disk = Copies { parts, inheritance, kept: Vec::new() };
+            jaco_standby::settle(&mut disk, wal, wants_new_timeline)
+        })
     }
 
     /// Opens the work files for a move. Copies that another move has left get their histories first.
@@ -240,7 +224,7 @@ impl Engine {
         id: u64,
     ) -> Result<(), Fault> {
         if self.inheritance(copies).is_some() {
-            return self.settle(copies, id).map(drop);
+            return self.settle(copies, id, false).map(drop);
         }
         self.open_work(copies, id)
     }
@@ -253,11 +237,11 @@ impl Engine {
         let volumes = work.volumes.clone();
         let kept = kept_parts(state, &work.keys);
         if self.should_settle(state, work) {
-            if let StandbyState::Damaged(reason) = self.settle_work(&volumes, None)? {
+            let settled = self.write_standby(&volumes, |parts, wal| {
+                jaco_standby::settle(&mut Copies { parts, inheritance: None, kept }, wal, false)
+            })?;
+            if let StandbyState::Damaged(reason) = settled.state {
                 return Err(reason);
-            }
-            if !kept.is_empty() {
-                self.hand_over(&volumes, &kept)?;
             }
         }
         self.remove_work(&volumes[0])
@@ -277,21 +261,24 @@ impl Engine {
         Ok(())
     }
 
-    fn hand_over(&mut self, volumes: &[String], kept: &[usize]) -> Result<(), Fault> {
-        let log = Store::open(self.notes.pieces(volumes)?)?;
-        self.write_parts(volumes, |parts| {
-            let mut ledger = Ledger::settle(parts, None)?;
-            let logged = log.histories(log_name(&ledger).unwrap_or_default()).to_vec();
-            ledger.hand_over(kept, &logged, parts)
-        })
-    }
-
     fn should_settle(&self, state: &State, work: &StandbyWork) -> bool {
         let is_intact = |volume: &String| {
             self.has_volume(volume) && self.marked_role(volume) != Some(Role::Primary)
         };
         needs_settling(state, &work.keys) && work.volumes.iter().all(is_intact)
     }
+}
+
+/// Returns what a promotion would get of the standby with this first copy, if its power were cut now.
+pub(crate) fn settle_after_crash(world: &World, first: &Site) -> Result<(Settled, Parts), Fault> {
+    let engine = &world.host(first.host).engine;
+    let work = engine.notes.work.get(&first.volume).ok_or_else(changed)?;
+    let mut parts = engine.parts(&work.volumes)?.duplicate();
+    let mut wal = work.wal.clone();
+    wal.crash(world.now);
+    parts.disks.iter_mut().for_each(|disk| disk.crash(world.now));
+    let mut disk = Copies { parts: &mut parts, inheritance: None, kept: Vec::new() };
+    Ok((jaco_standby::settle(&mut disk, &mut wal, false)?, parts))
 }
 
 /// Returns the positions of the copies that a standby keeps of an earlier one.

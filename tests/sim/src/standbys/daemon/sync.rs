@@ -4,7 +4,7 @@
 //! supervisor  the source's core, its tap and its orders
 //! relay       the source's end of a streamed log
 //! log_agent   the standby's end
-//! takeover    the fence, the laying of the log, and the check of an old primary
+//! takeover    the fingerprints of a promoted standby and of an old primary
 //! ```
 
 mod log_agent;
@@ -16,8 +16,7 @@ pub(super) use log_agent::LogAgent;
 pub(crate) use log_agent::drive_log_agents;
 pub(super) use supervisor::{Supervisor, with_supervisor};
 pub(crate) use supervisor::{drive_supervisors, plan_sync};
-pub(super) use takeover::{awaits_old_primary, check_old_primaries, is_fenced, lay_stream};
-pub(crate) use takeover::{fence_and_lay, fingerprint_for, trial_promotion};
+pub(super) use takeover::{awaits_old_primary, check_old_primaries, fingerprint_for};
 
 use crate::event::HostId;
 use crate::world::World;

@@ -78,6 +78,14 @@ impl Disk {
         self.tree.get(path).map(|(_, inode)| &inode.node.bytes[..])
     }
 
+    /// Like [`Files::open`], but the file keeps its present contents and does not borrow the disk.
+    pub fn open_file(&self, path: &EntryPath) -> Option<Box<dyn OpenFile>> {
+        let (number, inode) =
+            self.tree.get(path).filter(|(_, inode)| inode.node.kind == Kind::File)?;
+        let stamp = self.stamp_of(number, inode);
+        Some(Box::new(File { bytes: Arc::clone(&inode.node.bytes), stamp }))
+    }
+
     pub fn contents(&self) -> Contents {
         self.tree.contents()
     }
@@ -195,13 +203,7 @@ impl Files for Disk {
     }
 
     fn open(&self, path: &EntryPath) -> Result<Option<Box<dyn OpenFile + '_>>, Fault> {
-        match self.tree.get(path) {
-            Some((number, inode)) if inode.node.kind == Kind::File => {
-                let stamp = self.stamp_of(number, inode);
-                Ok(Some(Box::new(File { bytes: &inode.node.bytes, stamp })))
-            }
-            _ => Ok(None),
-        }
+        Ok(self.open_file(path))
     }
 
     fn in_parallel(&self, work: &(dyn Fn() -> Result<(), Fault> + Sync)) -> Result<(), Fault> {
@@ -209,12 +211,12 @@ impl Files for Disk {
     }
 }
 
-struct File<'a> {
-    bytes: &'a [u8],
+struct File {
+    bytes: Arc<Vec<u8>>,
     stamp: Stamp,
 }
 
-impl OpenFile for File<'_> {
+impl OpenFile for File {
     fn stamp(&self) -> Result<Stamp, Fault> {
         Ok(self.stamp)
     }
@@ -232,7 +234,7 @@ impl OpenFile for File<'_> {
     }
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Fault> {
-        Ok(copy_from(self.bytes, offset as usize, buffer))
+        Ok(copy_from(&self.bytes, offset as usize, buffer))
     }
 }
 

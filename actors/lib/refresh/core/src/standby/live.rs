@@ -5,7 +5,7 @@
 //! directories, so it stays harmless to apply the journal again.
 
 use super::comparison::differing;
-use crate::index::Index;
+use crate::index::{Aside, Index};
 use crate::message::Batch;
 use crate::record::Record;
 use crate::sender::{Deferred, Outgoing};
@@ -63,11 +63,8 @@ impl Stage<'_> {
         Ok(())
     }
 
-    /// Sends the database, after `pg_backup_start`. `stop` ends that backup and returns its label.
-    pub(super) fn send_database(
-        mut self,
-        stop: &mut dyn FnMut() -> Result<Vec<u8>, Fault>,
-    ) -> Result<(), Fault> {
+    /// Sends the database with an empty `backup_label`, after `pg_backup_start`.
+    pub(super) fn send_database(mut self) -> Result<UnlabelledBackup, Fault> {
         let database = self.database;
         let above = BTreeSet::from_iter(database.directories().flat_map(EntryPath::ancestors));
         let is_other = |path: &EntryPath| !database.contains(path) && !above.contains(path);
@@ -84,10 +81,7 @@ impl Stage<'_> {
 
         let aside = self.index.set_aside(is_other);
         let outgoing = self.read(listing)?;
-        self.write(&label, &stop()?)?;
-        outgoing.end(self.index, self.pipe)?;
-        self.index.take_back(aside);
-        Ok(())
+        Ok(UnlabelledBackup { label, outgoing, aside })
     }
 
     fn read(&mut self, listing: Listing) -> Result<Outgoing, Fault> {
@@ -112,7 +106,7 @@ impl Stage<'_> {
         // The copy of a new file that has vanished has zeros, which in `pg_twophase` stop a recovery.
         for listed in &new {
             if self.source.open(&listed.path)?.is_none() {
-                self.send(&listed.path, [Change::Remove])?;
+                send(self.index, &listed.path, [Change::Remove], self.pipe)?;
                 outgoing.forget(&listed.path);
             }
         }
@@ -125,31 +119,48 @@ impl Stage<'_> {
             return Ok(());
         }
         match read_untorn(self.source, &listed.path)? {
-            Some(bytes) => self.write(&listed.path, &bytes),
+            Some(bytes) => write(self.index, &listed.path, &bytes, self.pipe),
             None => Ok(()),
         }
     }
+}
 
-    /// Replaces the contents of a listed file.
-    fn write(&mut self, path: &EntryPath, bytes: &[u8]) -> Result<(), Fault> {
-        let blocks = (0..).step_by(BLOCK_BYTES).zip(bytes.chunks(BLOCK_BYTES));
-        let writes = blocks.map(|(offset, bytes)| Change::Write { offset, bytes });
-        self.send(path, std::iter::once(Change::Resize(bytes.len() as u64)).chain(writes))
-    }
+/// A base backup of which all is sent but its label, which only `pg_backup_stop` returns.
+#[derive(Debug)]
+pub struct UnlabelledBackup {
+    label: EntryPath,
+    outgoing: Outgoing,
+    aside: Aside,
+}
 
-    fn send<'c>(
-        &mut self,
-        path: &EntryPath,
-        changes: impl IntoIterator<Item = Change<'c>>,
-    ) -> Result<(), Fault> {
-        let pipe = self.pipe;
-        let mut batch = Batch::new(|message| pipe.send(message));
-        for change in changes {
-            self.index.apply(path, &change)?;
-            batch.push(&Record::Change(path.clone(), change))?;
-        }
-        batch.flush()
+impl UnlabelledBackup {
+    pub(super) fn end(self, label: &[u8], index: &mut Index, pipe: &dyn Pipe) -> Result<(), Fault> {
+        write(index, &self.label, label, pipe)?;
+        self.outgoing.end(index, pipe)?;
+        index.take_back(self.aside);
+        Ok(())
     }
+}
+
+/// Replaces the contents of a listed file.
+fn write(index: &mut Index, path: &EntryPath, bytes: &[u8], pipe: &dyn Pipe) -> Result<(), Fault> {
+    let blocks = (0..).step_by(BLOCK_BYTES).zip(bytes.chunks(BLOCK_BYTES));
+    let writes = blocks.map(|(offset, bytes)| Change::Write { offset, bytes });
+    send(index, path, std::iter::once(Change::Resize(bytes.len() as u64)).chain(writes), pipe)
+}
+
+fn send<'c>(
+    index: &mut Index,
+    path: &EntryPath,
+    changes: impl IntoIterator<Item = Change<'c>>,
+    pipe: &dyn Pipe,
+) -> Result<(), Fault> {
+    let mut batch = Batch::new(|message| pipe.send(message));
+    for change in changes {
+        index.apply(path, &change)?;
+        batch.push(&Record::Change(path.clone(), change))?;
+    }
+    batch.flush()
 }
 
 fn no_database() -> Fault {

@@ -6,7 +6,7 @@
 use super::comparison::{
     Comparison, compare, differing, digest_of_stamps, is_left_to_log, is_resting,
 };
-use super::live::{self, Need, Stage};
+use super::live::{self, Need, Stage, UnlabelledBackup};
 use super::note::{Note, Scope, Seal, Timing};
 use super::quiet::{Attempt, QuietPoint, Withheld};
 use crate::blocks::Hash;
@@ -412,22 +412,29 @@ impl SourceSide {
         self.end_stages()
     }
 
-    /// Sends a live point, after the other files if those have been sent. It can then be sealed.
-    ///
-    /// Call it after `pg_backup_start`. `stop` ends that backup, and returns its label.
+    /// Sends a base backup, after `pg_backup_start` and after any other files of the point.
     pub fn send_database(
         &mut self,
         database: &Database,
         source: &dyn Files,
-        stop: &mut dyn FnMut() -> Result<Vec<u8>, Fault>,
         pipe: &dyn Pipe,
-    ) -> Result<(), Fault> {
+    ) -> Result<UnlabelledBackup, Fault> {
         self.is_database_only = self.end.is_none();
         if self.is_database_only {
             Note::Begin(PassKind::Point).send(pipe)?;
         }
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
-        Stage { index, database, source, pipe }.send_database(stop)?;
+        Stage { index, database, source, pipe }.send_database()
+    }
+
+    /// Completes a base backup with the result of `pg_backup_stop`. It can then be sealed.
+    pub fn send_label(
+        &mut self,
+        backup: UnlabelledBackup,
+        label: &[u8],
+        pipe: &dyn Pipe,
+    ) -> Result<(), Fault> {
+        backup.end(label, self.sender.index.as_mut().ok_or_else(malformed)?, pipe)?;
         self.end_stages()
     }
 

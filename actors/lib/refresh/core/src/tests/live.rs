@@ -80,8 +80,8 @@ fn point(group: &mut Group, need: Need, later: Option<&Disk>, time: u64) -> Resu
     if need == Need::Files {
         side.send_configuration(&listing(source), &database, &changing, &agents.pipe)?;
     } else {
-        let mut stop = || Ok(format!("label {time}").into_bytes());
-        side.send_database(&database, &changing, &mut stop, &agents.pipe)?;
+        let backup = side.send_database(&database, &changing, &agents.pipe)?;
+        side.send_label(backup, format!("label {time}").as_bytes(), &agents.pipe)?;
     }
     side.seal(Timing::at(WallMs(time)), Some(format!("log {time}")), source, &agents.pipe)?;
     agents.exchange(copy)

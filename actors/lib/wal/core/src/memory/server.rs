@@ -183,6 +183,18 @@ impl Server {
         Layout::find(&self.disk, &[mount])
     }
 
+    /// Returns the output of `pg_controldata`.
+    pub fn control_output(&self) -> String {
+        let Geometry { system, page_bytes, segment_bytes, .. } = GEOMETRY;
+        let Server { state, level, timeline, .. } = self;
+        format!(
+            "pg_control version number: 1300\nDatabase system identifier: {system}\n\
+             Database cluster state: {state}\nLatest checkpoint's TimeLineID: {timeline}\n\
+             wal_level setting: {level}\nWAL block size: {page_bytes}\n\
+             Bytes per WAL segment: {segment_bytes}\n"
+        )
+    }
+
     fn append(&mut self, record: u64) -> Result<(), Fault> {
         if self.insert.is_multiple_of(PAGE_BYTES) {
             self.page = vec![0; PAGE_BYTES as usize];
@@ -220,16 +232,7 @@ impl Source for Server {
     }
 
     fn names(&self, directory: &EntryPath) -> Result<Vec<String>, Fault> {
-        let mut names = Vec::new();
-        for listed in listing(&self.disk)? {
-            if listed.path.parent().as_ref() == Some(directory) {
-                names.push(
-                    String::from_utf8_lossy(listed.path.name().unwrap_or_default()).into_owned(),
-                );
-            }
-        }
-        names.sort();
-        Ok(names)
+        names_in(&self.disk, directory)
     }
 
     fn stamp(&self, directory: &EntryPath) -> Result<Stamp, Fault> {
@@ -242,14 +245,7 @@ impl Source for Server {
     }
 
     fn control_data(&self, _: &ControlQuery) -> Result<String, Fault> {
-        let Geometry { system, page_bytes, segment_bytes, .. } = GEOMETRY;
-        let Server { state, level, timeline, .. } = self;
-        Ok(format!(
-            "pg_control version number: 1300\nDatabase system identifier: {system}\n\
-             Database cluster state: {state}\nLatest checkpoint's TimeLineID: {timeline}\n\
-             wal_level setting: {level}\nWAL block size: {page_bytes}\n\
-             Bytes per WAL segment: {segment_bytes}\n"
-        ))
+        Ok(self.control_output())
     }
 }
 
@@ -290,7 +286,20 @@ fn numbers(bytes: &[u8]) -> Vec<u64> {
     numbers.iter().map(|number| u64::from_ne_bytes(*number)).collect()
 }
 
-fn listing(disk: &Disk) -> Result<Vec<Listed>, Fault> {
+/// Implements [`Source::names`] by a listing.
+pub fn names_in(files: &dyn Files, directory: &EntryPath) -> Result<Vec<String>, Fault> {
+    let mut names = Vec::new();
+    for listed in listing(files)? {
+        if listed.path.parent().as_ref() == Some(directory) {
+            names
+                .push(String::from_utf8_lossy(listed.path.name().unwrap_or_default()).into_owned());
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
+fn listing(disk: &dyn Files) -> Result<Vec<Listed>, Fault> {
     let mut listing = Vec::new();
     disk.list(&mut |listed| {
         listing.push(listed);

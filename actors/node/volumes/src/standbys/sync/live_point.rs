@@ -2,27 +2,12 @@
 
 use super::GroupSync;
 use crate::standbys::lock;
-use crate::tap::{BackupSession, Server};
-use jaco_model::{ErrorCode, Fault};
-use jaco_volumes_core::{SLOT_KEPT_FOR, SyncInput};
-use jaco_wire::agent::{BackupEnd, LogConfirmation, ServerRun, TapObstacle};
+use crate::tap::BackupSession;
+use jaco_model::{ErrorCode, Fault, InstanceId};
+use jaco_volumes_core::{SLOT_KEPT_FOR, StreamState, SyncInput, has_wal_of_backup};
+use jaco_wire::agent::{BackupEnd, ServerRun, TapObstacle};
 use std::sync::Arc;
 use tokio::time::timeout;
-
-/// The way in which the log of a group reaches its standby.
-pub(in crate::standbys) enum StreamState {
-    /// The server cannot have a stream, so its log is followed by its files.
-    Refused,
-    Awaited,
-    Flowing(Flow),
-}
-
-/// A stream that the standby confirms.
-pub(in crate::standbys) struct Flow {
-    pub(in crate::standbys) server: Box<Server>,
-    pub(in crate::standbys) run: ServerRun,
-    pub(in crate::standbys) confirmed: LogConfirmation,
-}
 
 /// The time in which the data directory may be read. Dropping it gives the point up.
 pub(in crate::standbys) struct LivePoint {
@@ -40,16 +25,25 @@ impl GroupSync {
         }
         let check = self.check.borrow().clone();
         let confirmed = *self.confirmed.borrow();
-        match (check, lock(&self.server).clone(), confirmed) {
-            (Ok(check), Some(server), Some((run, confirmed))) if run == check.server.run => {
-                StreamState::Flowing(Flow { server: Box::new(server), run, confirmed })
+        let has_server = lock(&self.server).is_some();
+        match (check, confirmed) {
+            (Ok(check), Some((run, confirmed))) if has_server && run == check.server.run => {
+                StreamState::Flowing(run, confirmed)
             }
             (Err(Refused { .. } | SeveralServers | UnknownVersion), ..) => StreamState::Refused,
             _ => StreamState::Awaited,
         }
     }
 
-    pub(in crate::standbys) async fn begin_point(self: &Arc<Self>) -> Result<LivePoint, Fault> {
+    /// Returns the server's instance while its stream flows.
+    pub(in crate::standbys) fn streamed_server(&self) -> Option<InstanceId> {
+        let StreamState::Flowing(..) = self.stream_state() else { return None };
+        lock(&self.server).as_ref().map(|server| server.instance.id.clone())
+    }
+
+    pub(in crate::standbys) async fn begin_base_backup(
+        self: &Arc<Self>,
+    ) -> Result<LivePoint, Fault> {
         let (run, log) = (*self.confirmed.borrow()).ok_or_else(no_stream)?;
         let begun = self.with_tap(|tap| async move { tap.handle.begin_backup(run).await });
         let begun = begun.await;
@@ -60,11 +54,6 @@ impl GroupSync {
         let session = begun.map_err(|obstacle| no_point(&obstacle))?;
         Ok(LivePoint { run, start: session.start, group: self.clone(), session })
     }
-
-    /// As in [`jaco_volumes_core::Synchronizer::give_up_point`].
-    pub(in crate::standbys) fn give_up_point(&self) -> bool {
-        self.core().give_up_point()
-    }
 }
 
 impl LivePoint {
@@ -73,17 +62,12 @@ impl LivePoint {
         let LivePoint { run, start, group, mut session } = self;
         let ended =
             group.with_tap(|_| session.end()).await.map_err(|obstacle| no_point(&obstacle))?;
-        let segment_start = start - start.checked_rem(run.segment_bytes).unwrap_or(0);
         let mut confirmations = group.confirmed.subscribe();
         loop {
             let confirmed = *confirmations.borrow_and_update();
-            match confirmed {
-                Some((other, _)) if other != run => return Err(no_point(&TapObstacle::NewRun)),
-                Some((_, log)) if log.start > segment_start => {
-                    return Err(no_point(&TapObstacle::Gap));
-                }
-                Some((_, log)) if log.end >= ended.end => break,
-                _ => {}
+            let has_wal = has_wal_of_backup(run, start, ended.end, confirmed);
+            if has_wal.map_err(|obstacle| no_point(&obstacle))? {
+                break;
             }
             let changed = group
                 .with_tap(|_| async { Ok(timeout(SLOT_KEPT_FOR, confirmations.changed()).await) });

@@ -3,19 +3,19 @@
 //! Each commit in sync passes here twice, so neither way reads the state or touches a disk.
 
 use super::GroupSync;
-use super::group::{Check, RunningTap};
+use super::group::RunningTap;
 use super::slot::Slot;
 use crate::standbys::feed::permit;
 use crate::standbys::{changed, interrupted, lock, not_begun, now};
 use crate::volumes::Volumes;
 use futures_util::StreamExt;
 use jaco_kit::Stopwatch;
-use jaco_kit_core::Mono;
-use jaco_model::{Fault, NodeId, WallMs};
+use jaco_model::{Fault, NodeId};
 use jaco_peers::rpc::{Items, Raw};
-use jaco_volumes_core::{Permission, SyncInput, may_feed, must_give_up_slot, standby_at};
+use jaco_volumes_core::{
+    Beats, OpeningStep, Permission, SyncInput, WalEnd, may_feed, opening_steps, standby_at,
+};
 use jaco_wire::agent::{LogConfirmation, LogFrame, LogReply, LogResume, ServerCheck, TapObstacle};
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -24,8 +24,6 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 const BEAT_EVERY: Duration = Duration::from_secs(1);
-/// An answer to an older beat would renew no lease.
-const OPEN_BEATS_MAX: usize = 16;
 /// The number of samples over which the delay of commits is smoothed.
 const DELAY_SAMPLES: u32 = 32;
 
@@ -69,14 +67,9 @@ struct Relay<'a> {
 /// The frames that are on their way.
 #[derive(Default)]
 struct Sent {
-    /// The end of the log.
-    end: Option<u64>,
-    /// The number and the time of each beat without an answer.
-    beats: VecDeque<(u64, Mono)>,
+    beats: Beats,
     /// The end of the chunk whose confirmation is being timed.
     sample: Option<(u64, Stopwatch)>,
-    /// The earliest check since the last beat with a time.
-    awaited: Option<Check>,
 }
 
 impl Relay<'_> {
@@ -96,7 +89,7 @@ impl Relay<'_> {
             *lock(&self.group.refused_until) = None;
             let written = check.written.max(tap.streamed.load(Ordering::Relaxed));
             self.send(&LogFrame::Begin { run: slot.run, start: slot.start, written }, &[]).await?;
-            lock(&self.sent).end = Some(slot.start);
+            lock(&self.sent).beats.sent_lsn = Some(slot.start);
             tokio::select! {
                 biased;
                 () = slot.is_given_up.notified() => Err(TapObstacle::Gap),
@@ -121,7 +114,6 @@ impl Relay<'_> {
         }
     }
 
-    /// Continues the standby's log if it can. Other log follows only once the group has left sync.
     async fn open(
         &self,
         tap: &RunningTap,
@@ -130,30 +122,17 @@ impl Relay<'_> {
     ) -> Result<Slot, TapObstacle> {
         let GroupSync { volumes, key, .. } = self.group;
         let run = check.run;
-        if let Some(resume) = resume
-            && resume.run == run
-            && !must_give_up_slot(check, resume.from)
-        {
-            match tap.handle.stream(run, Some(resume.from)).await {
-                Ok((reader, confirmer)) => return Ok(Slot::new(run, reader, confirmer)),
-                Err(TapObstacle::Gap) => {}
-                Err(obstacle) => return Err(obstacle),
-            }
-        }
-        self.group.tell(SyncInput::StreamFailed(TapObstacle::Gap));
-        volumes.until(|state| state.sync_record(key).is_none()).await;
-        // The standby compares the end of its log with that of the new run, which a power cut may
-        // have shortened. So the stream begins in that segment, if the server still has it.
-        if let Some(resume) = resume
-            && resume.run.id != run.id
-            && (resume.run.system, resume.run.timeline) == (run.system, run.timeline)
-            && !must_give_up_slot(check, resume.from)
-        {
-            let segment = resume.from - resume.from % run.segment_bytes;
-            match tap.handle.stream(run, Some(segment)).await {
-                Ok((reader, confirmer)) => return Ok(Slot::new(run, reader, confirmer)),
-                Err(TapObstacle::Gap) => {}
-                Err(obstacle) => return Err(obstacle),
+        for step in opening_steps(check, resume) {
+            match step {
+                OpeningStep::StreamFrom(lsn) => match tap.handle.stream(run, Some(lsn)).await {
+                    Ok((reader, confirmer)) => return Ok(Slot::new(run, reader, confirmer)),
+                    Err(TapObstacle::Gap) => {}
+                    Err(obstacle) => return Err(obstacle),
+                },
+                OpeningStep::LeaveSync => {
+                    self.group.tell(SyncInput::StreamFailed(TapObstacle::Gap));
+                    volumes.until(|state| state.sync_record(key).is_none()).await;
+                }
             }
         }
         let (reader, confirmer) = tap.handle.stream(run, None).await?;
@@ -177,7 +156,7 @@ impl Relay<'_> {
             tap.streamed.fetch_max(end, Ordering::Relaxed);
             lock(&self.sent).sample.get_or_insert_with(|| (end, Stopwatch::start()));
             self.send(&LogFrame::Log { start: chunk.start }, &bytes).await?;
-            lock(&self.sent).end = Some(end);
+            lock(&self.sent).beats.sent_lsn = Some(end);
         }
     }
 
@@ -187,7 +166,7 @@ impl Relay<'_> {
         mut input: Items<LogReply>,
     ) -> Result<Infallible, TapObstacle> {
         while let Some(Ok(LogReply::Confirmed(log))) = input.next().await {
-            let beat_sent = lock(&self.sent).take_beat(log.beat);
+            let beat_sent = lock(&self.sent).beats.answered(&log);
             let confirmed =
                 SyncInput::Confirmed { standby: self.standby, run: slot.run, log, beat_sent };
             if let Some(position) = self.group.tell(confirmed) {
@@ -215,13 +194,12 @@ impl Relay<'_> {
     }
 
     async fn send_beats(&self) -> Result<Infallible, TapObstacle> {
-        let mut number = 0;
         loop {
-            number += 1;
             let check = self.group.check.borrow().clone().ok();
-            let time = lock(&self.sent).time_reached(check);
-            lock(&self.sent).add_beat(number);
-            self.send(&LogFrame::Beat { number, time }, &[]).await?;
+            let latest =
+                check.map(|check| WalEnd { lsn: check.server.written, time: check.received_at });
+            let beat = lock(&self.sent).beats.next(latest, now());
+            self.send(&beat, &[]).await?;
             sleep(BEAT_EVERY).await;
         }
     }
@@ -237,33 +215,6 @@ impl Relay<'_> {
 impl Drop for Relay<'_> {
     fn drop(&mut self) {
         self.group.confirmed.send_replace(None);
-    }
-}
-
-impl Sent {
-    fn add_beat(&mut self, number: u64) {
-        if self.beats.len() == OPEN_BEATS_MAX {
-            self.beats.pop_front();
-        }
-        self.beats.push_back((number, now()));
-    }
-
-    /// Returns the time at which a beat was sent, at its first answer.
-    fn take_beat(&mut self, answered: Option<u64>) -> Option<Mono> {
-        let index = self.beats.iter().position(|(number, _)| Some(*number) == answered)?;
-        self.beats.drain(..=index).next_back().map(|(_, sent_at)| sent_at)
-    }
-
-    /// Returns the time of a check whose log has all been sent. A stream that lags never reaches
-    /// the latest one, so it gets the time of an earlier one.
-    fn time_reached(&mut self, latest: Option<Check>) -> Option<WallMs> {
-        let end = self.end?;
-        let mut checks = latest.iter().chain(&self.awaited);
-        let time = checks.find(|check| check.server.written <= end).map(|check| check.received_at);
-        if time.is_some() || self.awaited.is_none() {
-            self.awaited = latest;
-        }
-        time
     }
 }
 

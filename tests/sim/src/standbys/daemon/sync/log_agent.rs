@@ -1,23 +1,32 @@
-//! The standby's end of a streamed log, as in `src/agent/refresh/log_agent.rs`, with its daemon's calls.
+//! Runs the real [`WalStoreAgent`] on a simulated disk, with its daemon's calls of the source.
 
 use super::active_daemon;
 use super::relay::Relay;
-use super::takeover::streamed_point;
 use crate::bug::Bug;
+use crate::engine::Engine;
 use crate::engine::Mode;
 use crate::event::HostId;
 use crate::moves::{gone, killed};
 use crate::queue::{Micros, SECOND};
-use crate::standbys::daemon::{check_agent, memory_mut, since_boot};
-use crate::standbys::{Site, disk_of};
-use crate::sync::{Trouble, has_trouble};
+use crate::standbys::daemon::{
+    Duty, changed, check_agent, is_reporting, memory_mut, report_for, since_boot,
+};
+use crate::standbys::{Milestone, Site, count};
+use crate::sync::{Trouble, has_lost_writes, has_trouble};
 use crate::world::World;
+use jaco_model::command::DataReport;
 use jaco_model::entity::StandbyPlace;
 use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::memory::Disk;
 use jaco_refresh::{Destination, Ledger, WorkFile};
-use jaco_volumes_core::{Permission, may_feed, should_maintain, should_stream, standby_at};
-use jaco_wal::{Received, StreamStore};
-use jaco_wire::agent::LogConfirmation;
+use jaco_standby::{WalStoreAgent, WalStoreFiles};
+use jaco_volumes_core::{
+    Permission, has_same_copies, may_feed, report_of_end, should_maintain, should_stream,
+};
+use jaco_wal::StreamFiles;
+use jaco_wal::memory::MemoryStream;
+use jaco_wire::agent::{LogConfirmation, LogResume, StandbyState};
+use std::time::Duration;
 
 /// A piece has a few commits.
 const PIECE_BYTES: usize = 4_096;
@@ -34,7 +43,7 @@ pub(crate) struct LogAgent {
     /// The copy that has the work files.
     copy: Site,
     /// The store of the agent that runs, and the start of its engine.
-    running: Option<(StreamStore, u64)>,
+    running: Option<(WalStoreAgent, u64)>,
     /// As in [`Relay::opened_at`].
     call: Option<Micros>,
     heard_at: Micros,
@@ -47,8 +56,8 @@ pub(crate) fn drive_log_agents(world: &mut World) {
         let Some(mut agent) = agent else { continue };
         let id = agent.place.id;
         let never_ends = world.plan.bug == Some(Bug::NoFence);
-        let is_maintained = should_maintain(&state, &me, id)
-            && standby_at(&state, id).is_some_and(|(_, place)| agent.is_for(place));
+        let is_maintained =
+            should_maintain(&state, &me, id) && has_same_copies(&state, &agent.place);
         if !is_maintained && !never_ends {
             continue;
         }
@@ -76,6 +85,10 @@ impl LogAgent {
             && place.copies == self.place.copies
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
     fn step(&mut self, world: &mut World) -> Result<(), Fault> {
         let host = self.copy.host;
         let is_full = world.host(host).is_disk_full() || has_trouble(world, host, Trouble::NoRoom);
@@ -83,11 +96,12 @@ impl LogAgent {
             return Err(killed());
         }
         let engine = &mut world.host_mut(host).engine;
-        let files = engine.notes.stream_mut(&self.copy.volume)?;
-        files.capacity = is_full.then_some(0);
+        WorkFiles::of(engine, &self.copy)?.stream.capacity = is_full.then_some(0);
         let Some((mut store, engine_start)) = self.running.take() else {
             if engine.mode == Mode::Up {
-                self.running = Some((StreamStore::open(files, PIECE_BYTES)?, engine.started_at_ms));
+                let mut files = WorkFiles::of(engine, &self.copy)?;
+                self.running =
+                    Some((WalStoreAgent::open(&mut files, PIECE_BYTES)?, engine.started_at_ms));
                 self.call = None;
             }
             return Ok(());
@@ -126,10 +140,12 @@ impl LogAgent {
         &mut self,
         world: &mut World,
         source: HostId,
-        store: &mut StreamStore,
+        store: &mut WalStoreAgent,
     ) -> Result<(), Fault> {
         let Some(frames) = self.take_frames(world, source) else {
-            self.call = self.open_call(world, source, store);
+            let engine = &mut world.host_mut(self.copy.host).engine;
+            let resume = store.connect(&mut WorkFiles::of(engine, &self.copy)?)?;
+            self.call = self.open_call(world, source, resume);
             self.heard_at = world.now;
             return Ok(());
         };
@@ -137,14 +153,14 @@ impl LogAgent {
             return Ok(());
         }
         self.heard_at = world.now;
-        let Some(confirmation) = self.store_frames(world, &frames, store)? else { return Ok(()) };
+        let confirmation = self.store_frames(world, &frames, store)?;
         if let Some(relay) = self.relay(world, source) {
-            relay.replies.push_back(confirmation);
+            relay.replies.extend(confirmation);
         }
         let now = since_boot(world);
-        let held = memory_mut(world, self.copy.host)
-            .and_then(|memory| memory.held.get_mut(&self.place.id));
-        if let (Some(held), Some(time)) = (held, confirmation.time) {
+        let held = memory_mut(world, self.copy.host).ok_or_else(changed)?.held(self.place.id, now);
+        held.silent_since = now;
+        if let Some(time) = confirmation.and_then(|confirmation| confirmation.time) {
             held.tracker.log_reached(time, now);
         }
         Ok(())
@@ -172,13 +188,13 @@ impl LogAgent {
         &self,
         world: &mut World,
         source: HostId,
-        store: &mut StreamStore,
+        resume: Option<LogResume>,
     ) -> Option<Micros> {
         let (state, node) = active_daemon(world, source)?;
         if may_feed(&state, &node, &self.place.node, self.place.id) != Permission::Granted {
             return None;
         }
-        let relay = Relay::new(self.place.node.clone(), self.place.id, store.connect(), world.now);
+        let relay = Relay::new(self.place.node.clone(), self.place.id, resume, world.now);
         memory_mut(world, source)?.supervisor.as_mut()?.relay = Some(relay);
         Some(world.now)
     }
@@ -187,24 +203,57 @@ impl LogAgent {
         &self,
         world: &mut World,
         frames: &[Vec<u8>],
-        store: &mut StreamStore,
+        store: &mut WalStoreAgent,
     ) -> Result<Option<LogConfirmation>, Fault> {
-        let disk = disk_of(world, &self.copy).ok_or_else(|| gone(&self.copy.volume))?;
-        let has_journal = disk.read_work(WorkFile::OpenJournal, 0, &mut [])?
-            || disk.read_work(WorkFile::CompleteJournal, 0, &mut [])?;
-        store.point = streamed_point(&Ledger::decode(disk.read_ledger()?));
-        let files = world.host_mut(self.copy.host).engine.notes.stream_mut(&self.copy.volume)?;
+        let mut files = WorkFiles::of(&mut world.hosts[self.copy.host.0].engine, &self.copy)?;
         for frame in frames {
-            if store.receive(frame, files)? == Received::OlderSource {
-                return Err(Fault::new(
-                    ErrorCode::Internal,
-                    "a source with all its log is refused",
-                ));
+            if let Some(found) = store.receive(frame, &mut files)? {
+                self.report_divergence(world, &found);
+                return Err(changed());
             }
         }
-        if !has_journal {
-            store.trim(files)?;
+        store.confirm(&mut files, Duration::from_micros(world.now))
+    }
+
+    fn report_divergence(&self, world: &mut World, found: &StandbyState) {
+        if !has_lost_writes(world) {
+            world.violate(format!("{} refuses a source that has all its WAL", self.copy));
         }
-        store.confirm(files)
+        let id = self.place.id;
+        if !is_reporting(world, self.copy.host, Duty::WalStore)
+            && let Some(step) = report_of_end(&world.ledger.newest, found)
+        {
+            count(world, Milestone::Divergence);
+            report_for(world, self.copy.host, Duty::WalStore, DataReport::Standby { id, step });
+        }
+    }
+}
+
+struct WorkFiles<'a> {
+    first_copy: &'a Disk,
+    stream: &'a mut MemoryStream,
+}
+
+impl<'a> WorkFiles<'a> {
+    fn of(engine: &'a mut Engine, copy: &Site) -> Result<WorkFiles<'a>, Fault> {
+        let first_copy = engine.files.get(&copy.volume).ok_or_else(|| gone(&copy.volume))?;
+        let wal = engine.notes.wal_mut(&copy.volume)?;
+        wal.was_streamed = true;
+        Ok(WorkFiles { first_copy, stream: &mut wal.streamed })
+    }
+}
+
+impl WalStoreFiles for WorkFiles<'_> {
+    fn stream(&mut self) -> &mut dyn StreamFiles {
+        self.stream
+    }
+
+    fn has_journal(&self) -> Result<bool, Fault> {
+        Ok(self.first_copy.read_work(WorkFile::OpenJournal, 0, &mut [])?
+            || self.first_copy.read_work(WorkFile::CompleteJournal, 0, &mut [])?)
+    }
+
+    fn read_ledger(&self) -> Result<Ledger, Fault> {
+        self.first_copy.read_ledger().map(Ledger::decode)
     }
 }

@@ -2,17 +2,19 @@
 
 use super::Supervisor;
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::standbys::daemon::since_boot;
 use crate::sync::{database, note_confirmation};
 use crate::world::World;
-use jaco_kit_core::Mono;
-use jaco_model::{NodeId, WallMs};
+use jaco_model::NodeId;
 use jaco_state::State;
-use jaco_volumes_core::{Permission, SyncInput, may_feed};
+use jaco_volumes_core::{
+    Beats, OpeningStep, Permission, SyncInput, WalEnd, may_feed, opening_steps,
+};
 use jaco_wal::encode_frame;
 use jaco_wire::agent::{LogConfirmation, LogFrame, LogResume, ServerCheck, TapObstacle};
 use std::collections::VecDeque;
 
-/// One call. The number of each beat is the time at which it was sent.
+/// One call.
 #[derive(Debug)]
 pub(super) struct Relay {
     /// Tells the call from a later one.
@@ -24,8 +26,7 @@ pub(super) struct Relay {
     caller: NodeId,
     standby: u64,
     resume: Option<LogResume>,
-    /// The end of the log that was sent, once the stream has begun.
-    sent: Option<u64>,
+    beats: Beats,
     beat_at: Micros,
 }
 
@@ -39,15 +40,17 @@ pub(super) fn drive_relay(
     let Some(mut relay) = supervisor.relay.take() else { return };
     if let Some(check) = supervisor.check.clone() {
         relay.receive_confirmations(world, supervisor, &check);
-        if relay.sent.is_none() {
+        if relay.beats.sent_lsn.is_none() {
             relay.begin(world, supervisor, state, &check);
         }
     }
-    let is_current = relay.send_log(world, supervisor).is_some();
+    relay.send_log(world, supervisor);
     if world.now >= relay.beat_at {
         relay.beat_at = world.now + SECOND;
-        let time = is_current.then(|| WallMs(world.true_time()));
-        relay.send(world, &LogFrame::Beat { number: world.now, time }, &[]);
+        let time = supervisor.checked_at;
+        let latest = supervisor.check.as_ref().map(|check| WalEnd { lsn: check.written, time });
+        let beat = relay.beats.next(latest, since_boot(world));
+        relay.send(world, &beat, &[]);
     }
     if may_feed(state, me, &relay.caller, relay.standby) == Permission::Granted {
         supervisor.relay = Some(relay);
@@ -69,7 +72,7 @@ impl Relay {
             caller,
             standby,
             resume,
-            sent: None,
+            beats: Beats::default(),
             beat_at: now,
         }
     }
@@ -81,12 +84,11 @@ impl Relay {
         check: &ServerCheck,
     ) {
         while let Some(log) = self.replies.pop_front() {
-            let answered = self.confirmed.replace(log).and_then(|earlier| earlier.beat);
-            let new_beat = log.beat.filter(|beat| Some(*beat) != answered);
-            if let (Some(sent_at), Some(_)) = (new_beat, log.point) {
-                note_confirmation(world, sent_at);
+            self.confirmed = Some(log);
+            let beat_sent = self.beats.answered(&log);
+            if let (Some(sent_at), Some(_)) = (beat_sent, log.point) {
+                note_confirmation(world, sent_at.0 * MILLI);
             }
-            let beat_sent = new_beat.map(|sent_at| Mono(sent_at / MILLI));
             supervisor.tell(
                 world,
                 SyncInput::Confirmed { standby: self.standby, run: check.run, log, beat_sent },
@@ -94,7 +96,6 @@ impl Relay {
         }
     }
 
-    /// Continues the standby's log if it can. Other log follows only once the group has left sync.
     fn begin(
         &mut self,
         world: &mut World,
@@ -103,29 +104,39 @@ impl Relay {
         check: &ServerCheck,
     ) {
         let run = check.run;
-        let from = self.resume.filter(|resume| resume.run == run).map(|resume| resume.from);
-        let found = supervisor.through_tap(world, |server| {
-            Ok((from.filter(|from| server.files.log_from(*from).is_some()), server.files.written()))
-        });
-        let Some((resumed, written)) = found else { return };
-        if resumed.is_none() {
-            supervisor.tell(world, SyncInput::StreamFailed(TapObstacle::Gap));
-            if state.sync_record(&database()).is_some() {
-                return;
+        let Some(written) = supervisor.through_tap(world, |server| Ok(server.files.written()))
+        else {
+            return;
+        };
+        let mut start = written - written % run.segment_bytes;
+        for step in opening_steps(check, self.resume) {
+            match step {
+                OpeningStep::StreamFrom(lsn) => {
+                    let wal =
+                        supervisor.through_tap(world, |server| Ok(server.files.log_from(lsn)));
+                    if wal.flatten().is_some() {
+                        start = lsn;
+                        break;
+                    }
+                }
+                OpeningStep::LeaveSync => {
+                    supervisor.tell(world, SyncInput::StreamFailed(TapObstacle::Gap));
+                    if state.sync_record(&database(world)).is_some() {
+                        return;
+                    }
+                }
             }
         }
-        let start = resumed.unwrap_or(written - written % run.segment_bytes);
         supervisor.through_tap(world, |server| Ok(server.slot.replace(start)));
-        self.sent = Some(start);
+        self.beats.sent_lsn = Some(start);
         self.send(world, &LogFrame::Begin { run, start, written }, &[]);
     }
 
-    /// Returns `None` unless all log is on its way.
     fn send_log(&mut self, world: &mut World, supervisor: &Supervisor) -> Option<()> {
-        let start = self.sent?;
+        let start = self.beats.sent_lsn?;
         let bytes = supervisor.through_tap(world, |server| Ok(server.files.log_from(start)))??;
         if !bytes.is_empty() {
-            self.sent = Some(start + bytes.len() as u64);
+            self.beats.sent_lsn = Some(start + bytes.len() as u64);
             self.send(world, &LogFrame::Log { start }, &bytes);
         }
         Some(())

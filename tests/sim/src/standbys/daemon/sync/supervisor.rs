@@ -14,7 +14,7 @@ use crate::sync::{Postgres, Trouble, database, has_trouble, server_on, with_serv
 use crate::world::World;
 use jaco_kit_core::Mono;
 use jaco_model::command::{Command, DataReport, SyncReport};
-use jaco_model::{Fault, NodeId};
+use jaco_model::{Fault, NodeId, WallMs};
 use jaco_runtime_core::{DaemonPlan, Input};
 use jaco_state::State;
 use jaco_volumes_core::{
@@ -41,6 +41,7 @@ pub(crate) struct Supervisor {
     tap: Option<Tap>,
     /// The last check of that tap.
     pub(super) check: Option<ServerCheck>,
+    pub(super) checked_at: WallMs,
     pub(super) relay: Option<Relay>,
     /// The order that is open, and its time.
     order: Option<(SyncEffect, Micros)>,
@@ -59,6 +60,7 @@ struct Tap {
 }
 
 pub(crate) fn drive_supervisors(world: &mut World) {
+    let key = database(world);
     for host in world.host_ids() {
         let Some((state, me)) = active_daemon(world, host) else { continue };
         let has_note = world.host(host).engine.notes.may_commits_wait;
@@ -67,7 +69,7 @@ pub(crate) fn drive_supervisors(world: &mut World) {
         let plan = memory.plan;
         if memory.supervisor.is_none() && (has_note || !synchronized_groups(&state, &me).is_empty())
         {
-            let core = Synchronizer::new(SyncTerms::of(&state, &me, &database()), has_note);
+            let core = Synchronizer::new(SyncTerms::of(&state, &me, &key), has_note);
             memory.supervisor = Some(Supervisor::new(core, host, newest_index));
         }
         with_supervisor(world, host, |world, supervisor| supervisor.step(world, &state, &me, plan));
@@ -118,6 +120,7 @@ impl Supervisor {
             host,
             tap: None,
             check: None,
+            checked_at: WallMs(0),
             relay: None,
             order: None,
             awaited_index: Some(newest_index),
@@ -156,7 +159,7 @@ impl Supervisor {
     }
 
     fn step(&mut self, world: &mut World, state: &State, me: &NodeId, plan: SyncPlan) {
-        let mut terms = SyncTerms::of(state, me, &database());
+        let mut terms = SyncTerms::of(state, me, &database(world));
         if world.plan.bug == Some(Bug::SwitchAsWithdrawal) && terms.record.is_none() {
             terms.free.extend(server_on(world, self.host).map(|server| server.instance.clone()));
         }
@@ -169,11 +172,12 @@ impl Supervisor {
             && let Some(check) = self.through_tap(world, Postgres::check)
         {
             self.check = Some(check.clone());
+            self.checked_at = WallMs(world.true_time());
             self.tell(world, SyncInput::Checked(Ok(check)));
         }
         drive_relay(world, self, state, me);
         self.repeat_some_report(world, state);
-        if plan == SyncPlan::Stop && server_on(world, self.host).is_none() {
+        if plan == SyncPlan::Stop && world.host(self.host).engine.running().is_empty() {
             self.send_last_point(world, state);
         }
     }
@@ -309,7 +313,7 @@ impl Supervisor {
 
     /// A proposal that was given up may still become an entry, at any later time.
     fn repeat_some_report(&self, world: &mut World, state: &State) {
-        let is_entering = state.sync_record(&database()).is_some_and(|record| !record.is_held);
+        let is_entering = state.sync_record(&database(world)).is_some_and(|record| !record.is_held);
         let rate = if is_entering { REPEAT_RATES.0 } else { REPEAT_RATES.1 };
         if world.phase == Phase::Chaos
             && world.sync.as_ref().is_some_and(|scenario| scenario.repeats_reports)
@@ -322,11 +326,12 @@ impl Supervisor {
 
     fn send_last_point(&mut self, world: &mut World, state: &State) {
         if !std::mem::replace(&mut self.has_requested_last_point, true) {
-            request_point(world, self.host, &database());
+            request_point(world, self.host, &database(world));
         }
-        let feed = memory_mut(world, self.host).and_then(|memory| memory.feeds.get(&database()));
+        let key = database(world);
+        let feed = memory_mut(world, self.host).and_then(|memory| memory.feeds.get(&key));
         if feed.is_some_and(|feed| !feed.is_requested)
-            && let Some(record) = state.sync_record(&database())
+            && let Some(record) = state.sync_record(&key)
             && !record.has_last_point
         {
             propose_report(world, self.host, SyncReport::LastPoint { number: record.number });
@@ -336,6 +341,6 @@ impl Supervisor {
 
 fn propose_report(world: &mut World, host: HostId, step: SyncReport) {
     let Some(node) = world.host(host).node.clone() else { return };
-    let report = Box::new(DataReport::Sync { group: database(), step });
+    let report = Box::new(DataReport::Sync { group: database(world), step });
     propose_once(world, host, Command::ReportData { node, report });
 }

@@ -1,0 +1,234 @@
+//! [`ScanScheduler`]: orders the scans of a standby's source, and says which of them may pause.
+//!
+//! The source's agent reads the files, but only its daemon sees the cluster and the containers. So the
+//! agent asks for an order, performs that scan (`jaco_standby::SourceAgent`), and reports its finding.
+//!
+//! | the agent sends | the daemon calls |
+//! |---|---|
+//! | `Round` | [`ScanScheduler::next`] until a scan is due, and then [`ScanScheduler::begin`] |
+//! | `Pause`, `Resume` | [`ScanScheduler::capturing`], [`ScanScheduler::captured`] |
+//! | `PlainPoint`, `BeginLivePoint`, `EndLivePoint` | the methods of [`StreamedScans`] |
+//! | `Wal` | [`ScanScheduler::wal_changed`] |
+//! | `Looked` | [`ScanScheduler::end`] |
+//!
+//! [`Cadence`] has the intervals. This module adds the reasons to deviate from them.
+
+mod streamed;
+
+pub use streamed::{StreamState, StreamedScans, may_spare_server};
+
+use crate::cadence::{Cadence, Circumstances, Round};
+use jaco_kit_core::Mono;
+use jaco_model::entity::DataPhase;
+use jaco_model::spec::Capture;
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_queries::last_job_success;
+use jaco_standby::{InjectedBug, is_injected};
+use jaco_state::{DataGroup, State};
+use jaco_wire::agent::{BusyFile, Finding, LogState, Look, Looked};
+
+/// The scan that makes the first recovery point for a server's WAL, or shortens that WAL.
+const FORCED: Round = Round::Capture { is_forced: true };
+
+/// A source's memory of the scans of one group. It outlasts the connections to a standby, so that one
+/// which keeps failing causes no further pauses.
+#[derive(Debug, Default)]
+pub struct ScanScheduler {
+    /// The error of the last capture, as long as no recovery point has followed.
+    pub fault: Option<Fault>,
+    /// The agent's last news of PostgreSQL's WAL.
+    pub wal: LogState,
+    /// The file whose changes keep the standby old.
+    pub held_back_by: Option<BusyFile>,
+    pub streamed: StreamedScans,
+    cadence: Cadence,
+    /// The number of the present connection.
+    connection: u64,
+    running: Option<RunningScan>,
+    /// The end of the latest job for which a recovery point was demanded.
+    last_job: Option<WallMs>,
+    /// True after a pause that has not waited for a health check, until all checks have decided.
+    has_skipped_check: bool,
+    /// News of the WAL has come between two scans, which ends the delay.
+    is_woken: bool,
+}
+
+#[derive(Debug)]
+struct RunningScan {
+    kind: Round,
+    began: Mono,
+    /// The start of its pause or its `tar`.
+    capture_began: Option<Mono>,
+}
+
+/// The daemon's present view of a group.
+#[derive(Clone, Copy, Debug)]
+pub struct ScanFacts<'a> {
+    pub state: &'a State,
+    pub group: &'a DataGroup,
+    pub stream: StreamState,
+    /// A caller waits for a recovery point with all writes so far, as before a shutdown.
+    pub is_requested: bool,
+    /// True if a writer's health check has not run since its last pause. It costs requests to the
+    /// engine, so it is `None` until [`ScanScheduler::next`] needs it.
+    pub awaits_health_check: Option<bool>,
+    pub now: Mono,
+}
+
+impl ScanScheduler {
+    /// Records a new agent, and returns the number of its connection.
+    pub fn connect(&mut self, state: &State, group: &DataGroup, now: Mono) -> u64 {
+        self.disconnect(self.connection, now);
+        self.cadence.connected();
+        *self = ScanScheduler {
+            fault: self.fault.take(),
+            streamed: std::mem::take(&mut self.streamed),
+            cadence: std::mem::take(&mut self.cadence),
+            connection: self.connection + 1,
+            last_job: last_job_success(state, group),
+            ..ScanScheduler::default()
+        };
+        self.connection
+    }
+
+    /// Records the end of an agent, which may be seen only after the start of the next one.
+    pub fn disconnect(&mut self, connection: u64, now: Mono) {
+        if connection == self.connection {
+            self.streamed.disconnect(now);
+        }
+    }
+
+    /// Returns the scan that is due, or the time to wait for. Returns `None` if that depends on
+    /// [`ScanFacts::awaits_health_check`].
+    pub fn next(&mut self, facts: &ScanFacts<'_>) -> Option<Round> {
+        let ScanFacts { state, group, now, .. } = *facts;
+        if facts.is_requested {
+            return Some(Round::Capture { is_forced: false });
+        }
+        // A job such as a migration is not run again after a failover, so its writes are urgent.
+        let last_job = last_job_success(state, group);
+        if last_job > self.last_job {
+            self.last_job = last_job;
+            self.cadence.demand_point(now);
+        }
+        let around = Circumstances {
+            every: group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std),
+            is_whole: state.whole_standby(&group.key).is_some(),
+            is_pause: matches!(group.capture, Capture::Pause { .. }),
+            may_capture: self.streamed.may_capture(facts),
+        };
+        let mut next = self.cadence.next(around, now);
+        if matches!(next, Round::Capture { .. }) && !self.may_capture(next, facts)? {
+            next = self.cadence.next(Circumstances { may_capture: false, ..around }, now);
+        }
+        let is_woken = std::mem::take(&mut self.is_woken);
+        if matches!(next, Round::Wait(_)) && (is_woken || self.streamed.has_come_due(facts)) {
+            return Some(Round::Look);
+        }
+        Some(next)
+    }
+
+    fn may_capture(&mut self, kind: Round, facts: &ScanFacts<'_>) -> Option<bool> {
+        Some(match facts.group.capture {
+            Capture::Pause { .. } | Capture::Postgres => {
+                self.may_pause(kind, facts.awaits_health_check?)
+            }
+            // A stop would cut the dump of a backup short.
+            Capture::Stop { .. } => {
+                let operation = facts.state.open_operation(&facts.group.key);
+                operation.is_none_or(|operation| operation.phase != DataPhase::Capturing)
+            }
+            Capture::Live | Capture::Tar { .. } => true,
+        })
+    }
+
+    /// Each pause restarts the timer of Docker's health check, so frequent ones would switch it off.
+    ///
+    /// But no commit reaches the standby until the WAL has its first recovery point. So that pause
+    /// does not wait, unless the one before it has not waited either.
+    fn may_pause(&mut self, kind: Round, awaits_health_check: bool) -> bool {
+        if !awaits_health_check || is_injected(InjectedBug::StarvedHealthCheck) {
+            self.has_skipped_check = false;
+            return true;
+        }
+        let is_first_point = kind == FORCED && self.wal.obstacle.is_some();
+        if !is_first_point || self.has_skipped_check {
+            return false;
+        }
+        self.has_skipped_check = true;
+        true
+    }
+
+    /// Returns the order for a result of [`ScanScheduler::next`]. `time` is the cluster's, and
+    /// `must_stop_writers` is true while a service with `capture: stop` runs.
+    pub fn begin(
+        &mut self,
+        kind: Round,
+        facts: &ScanFacts<'_>,
+        time: WallMs,
+        must_stop_writers: bool,
+    ) -> Look {
+        self.running = Some(RunningScan { kind, began: facts.now, capture_began: None });
+        let may_capture = matches!(kind, Round::Capture { .. });
+        Look {
+            now: time,
+            is_quiet_allowed: !must_stop_writers,
+            capture: may_capture.then(|| facts.group.capture.clone()),
+            is_forced: kind == FORCED,
+            stream: self.streamed.begin_scan(facts),
+        }
+    }
+
+    /// Records that a pause or a `tar` begins or goes on. The rehearsals before it do not count,
+    /// because the default `every` is a multiple of its length.
+    pub fn capturing(&mut self, now: Mono) {
+        let began =
+            self.running.as_mut().map_or(now, |scan| *scan.capture_began.get_or_insert(now));
+        self.cadence.capturing(now.since(began), now);
+    }
+
+    /// Records the exact length of a pause that has ended.
+    pub fn captured(&mut self, length: Millis, now: Mono) {
+        self.cadence.capturing(length.std(), now);
+    }
+
+    /// Records news of the WAL. Between two scans, it makes the next one due.
+    pub fn wal_changed(&mut self, wal: LogState, now: Mono) {
+        if self.streamed.is_streamed() {
+            self.streamed.set_demand(wal.is_point_due);
+        } else if wal.is_point_due {
+            self.cadence.force_point(now);
+        }
+        self.wal = wal;
+        self.is_woken |= self.running.is_none();
+    }
+
+    /// Records the end of a scan. Fails unless the standby's files have all writes up to its start.
+    pub fn end(&mut self, report: Looked, now: Mono) -> Result<(), Fault> {
+        let RunningScan { kind, began, .. } = self.running.take().ok_or_else(no_point)?;
+        // A capture that was never tried must not delay the next one.
+        let kind = if self.streamed.has_only_waited() { Round::Look } else { kind };
+        self.streamed.end_scan(now);
+        self.cadence.looked(kind, &report, began, now);
+        // The files that have disturbed a forced point are covered by the WAL from now on.
+        let has_begun_wal = kind == FORCED && matches!(report.finding, Finding::Captured { .. });
+        self.held_back_by = if has_begun_wal { None } else { report.held_back_by };
+        match report.finding {
+            Finding::Unchanged | Finding::Quiet | Finding::Captured { .. } => {
+                self.fault = None;
+                Ok(())
+            }
+            Finding::Failed(fault) => Err(self.fault.insert(fault).clone()),
+            // The files were quiescent after all, so the pause that has failed is not needed.
+            Finding::Logged if !self.wal.is_point_due => {
+                self.fault = None;
+                Err(no_point())
+            }
+            Finding::Logged | Finding::Busy | Finding::Filled => Err(no_point()),
+        }
+    }
+}
+
+fn no_point() -> Fault {
+    Fault::new(ErrorCode::Conflict, "the files were still changing, so the standby lacks writes")
+}

@@ -1,0 +1,133 @@
+//! [`StandbyNode`], and the steps that such a node takes before each connection to its source.
+//!
+//! The node first checks what it has, because it must know its standby's age also while the source is
+//! lost. It then asks the source which parts the group has. Other parts than the state has recorded
+//! are reported first, so that no volume copy exists without a record.
+//!
+//! As in `jaco-standby`, `async` only marks the waits, and needs no runtime (ADR 0106).
+
+use crate::{Fence, Tracker};
+use jaco_kit_core::Mono;
+use jaco_model::command::StandbyReport;
+use jaco_model::entity::{Part, StandbyPlace};
+use jaco_model::{Fault, WallMs, level};
+use jaco_standby::Settled;
+use jaco_state::State;
+use jaco_wire::agent::{StandbyNews, StandbyState};
+use std::collections::BTreeSet;
+
+/// The disks and the peers of the daemon that has one standby.
+#[expect(async_fn_in_trait, reason = "each caller has a concrete node, whose futures it can send")]
+pub trait StandbyNode {
+    /// Calls `work` with the standby's tracker and the time.
+    fn track<T>(&mut self, work: impl FnOnce(&mut Tracker, Mono) -> T) -> T;
+
+    /// Gives the tracker the age that an earlier daemon of this boot has stored for data of this time.
+    async fn recall_age(&mut self, as_of: WallMs);
+
+    /// Stores the fence durably.
+    async fn store_fence(&mut self, fence: Fence) -> Result<(), Fault>;
+
+    /// Waits while there is a stored fence that is not [lifted](Fence::is_lifted).
+    async fn until_unfenced(&mut self) -> Result<(), Fault>;
+
+    /// Fails until the markers on the disk say that the copies are a standby.
+    async fn check_marked(&mut self) -> Result<(), Fault>;
+
+    /// Returns true if a copy is gone that should have a recovery point.
+    async fn lacks_copy(&mut self) -> Result<bool, Fault>;
+
+    /// Creates the copies that an earlier attempt has not left.
+    async fn create_copies(&mut self) -> Result<(), Fault>;
+
+    /// Runs [`jaco_standby::settle`].
+    async fn settle(&mut self, wants_new_timeline: bool) -> Result<Settled, Fault>;
+
+    /// Asks the source for its parts, each with the name under which its copies are recorded.
+    async fn list_source(&mut self) -> Result<Vec<(String, Part)>, Fault>;
+
+    /// Checks whether old primaries on this node may become the standby's copies.
+    async fn check_old_primaries(&mut self) -> Result<(), Fault>;
+
+    async fn report(&mut self, step: StandbyReport) -> Result<(), Fault>;
+}
+
+/// The result of [`prepare_connection`].
+#[derive(Debug)]
+pub enum Preparation {
+    /// Both agents can start.
+    Ready,
+    /// The state must first have this report.
+    Report(StandbyReport),
+    /// The copies take no recovery point. [`report_of_end`] says what becomes of them.
+    Unusable(StandbyState),
+}
+
+pub async fn prepare_connection(
+    node: &mut impl StandbyNode,
+    place: &StandbyPlace,
+) -> Result<Preparation, Fault> {
+    node.until_unfenced().await?;
+    if place.phase.is_whole() {
+        node.check_marked().await?;
+        if node.lacks_copy().await? {
+            return Ok(Preparation::Report(StandbyReport::Gone));
+        }
+        // Only a daemon that has just started lacks the time.
+        if node.track(|tracker, _| tracker.as_of.is_none()) {
+            let state = node.settle(false).await?.state;
+            let StandbyState::Whole { time, .. } = state else {
+                return Ok(Preparation::Unusable(state));
+            };
+            node.recall_age(time).await;
+            node.track(|tracker, now| tracker.record(&StandbyNews { state, age: None }, now));
+        }
+    }
+
+    let parts = node.list_source().await?;
+    node.track(|tracker, _| tracker.reached_source());
+    let listed = BTreeSet::from_iter(parts.iter().map(|(name, _)| name));
+    let recorded = BTreeSet::from_iter(place.copies.iter().map(|key| &key.name));
+    if listed != recorded {
+        node.check_old_primaries().await?;
+        node.track(|tracker, _| tracker.listed());
+        let parts = parts.into_iter().map(|(_, part)| part).collect();
+        return Ok(Preparation::Report(StandbyReport::Listed { parts }));
+    }
+    if !place.kept.is_empty() && node.lacks_copy().await? {
+        return Ok(Preparation::Report(StandbyReport::Gone));
+    }
+    if place.phase.is_whole() {
+        return Ok(Preparation::Ready);
+    }
+    match node.create_copies().await {
+        // The state answers with copies of another number.
+        Err(taken) if taken.free_copy().is_some() => {
+            Ok(Preparation::Report(StandbyReport::Hindered { cause: Some(taken) }))
+        }
+        created => created.map(|()| Preparation::Ready),
+    }
+}
+
+/// Returns the report about copies whose agent has ended, or `None` if they are still a standby.
+pub fn report_of_end(state: &State, found: &StandbyState) -> Option<StandbyReport> {
+    match *found {
+        StandbyState::Diverged { time, log_time, .. } => Some(StandbyReport::Diverged {
+            data_as_of: time,
+            log_as_of: reported_wal_time(state, log_time),
+        }),
+        StandbyState::Damaged(_) | StandbyState::Filling => Some(StandbyReport::Gone),
+        StandbyState::Whole { .. } => None,
+    }
+}
+
+/// Returns `None` while the cluster would reject a report with that time.
+pub(crate) fn reported_wal_time(state: &State, log_time: Option<WallMs>) -> Option<WallMs> {
+    if state.feature_level() >= level::LOG_TIMES { log_time } else { None }
+}
+
+/// Returns false once a connection for this place must end.
+pub fn has_same_copies(state: &State, place: &StandbyPlace) -> bool {
+    crate::standby_at(state, place.id)
+        .is_some_and(|(_, new)| new.source == place.source && new.copies == place.copies)
+}
