@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
-use jaco_lab::site::{Binaries, PROBE_IMAGE, Site};
+use jaco_it::{Cluster, IMAGE, Node};
+use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions};
 use serde_json::Value;
 
 use crate::lab_reaper::LabReaper;
@@ -50,24 +51,30 @@ impl Demo {
         }
         println!("==> install missing tools and build");
         jaco_lab::ensure_tools()?;
-        let binaries = Binaries { jaco: jaco_it::jaco_binary()?, probe: jaco_lab::probe_binary()? };
+        let jaco = jaco_it::jaco_binary()?;
+        jaco_lab::probe_binary()?;
         let _reaper = LabReaper::start()?;
-        let (site, outcome) = if self.nodes == 1 {
+        if self.nodes == 1 {
             println!("==> start a host with its own Docker Engine, and a daemon on it");
-            let site = Site::up("demo", &binaries)?;
-            let outcome = run_demo(&site);
-            (site, outcome)
         } else {
             println!(
                 "==> start {} hosts, each with its own Docker Engine and a daemon",
                 self.nodes
             );
-            let mut site = Site::with_acme_ca("demo", self.nodes, &binaries)?;
-            let outcome = cluster::run_demo(&mut site).and_then(|()| plug::run_demo(&mut site));
-            (site, outcome)
+        }
+        let lab = Lab::up(LabOptions::new("demo", self.nodes))?;
+        let (c, outcome) = if self.nodes == 1 {
+            let c = Cluster::start(&jaco, lab, &[])?;
+            let outcome = run_demo(c.node(0));
+            (c, outcome)
+        } else {
+            let ca = Pebble::start(&lab.hosts()[0], &PebbleOptions::default())?;
+            let mut c = Cluster::start(&jaco, lab, &ca.env())?;
+            let outcome = cluster::run_demo(&mut c, &ca).and_then(|()| plug::run_demo(&mut c));
+            (c, outcome)
         };
         println!("==> clean up");
-        let cleaned = site.down();
+        let cleaned = c.down();
         outcome.and(cleaned)?;
         println!("The demo is over, and its hosts are removed.");
         Ok(ExitCode::SUCCESS)
@@ -75,55 +82,70 @@ impl Demo {
 }
 
 /// Applies, updates and deletes the example on one node.
-fn run_demo(site: &Site) -> Result<()> {
+fn run_demo(node: &Node) -> Result<()> {
+    node.init("demo")?;
     let path = &example("hello")?;
-    site.show(&["cluster", "status"])?;
+    show_alone(node, &["cluster", "status"])?;
     println!("==> apply {path}");
-    site.show(&["apply", path])?;
-    site.show(&["status", "hello"])?;
+    show_alone(node, &["apply", path])?;
+    show_alone(node, &["status", "hello"])?;
     println!("==> responses from the containers");
-    print_greetings(site)?;
+    print_greetings(node)?;
 
     println!("==> change the greeting while a client sends 20 requests per second");
-    site.show(&["plan", path, "--env", "GREETING=goodbye"])?;
-    let client = Client::start(site)?;
-    let lowest = watch(site, || site.show(&["apply", path, "--env", "GREETING=goodbye"]))?;
+    show_alone(node, &["plan", path, "--env", "GREETING=goodbye"])?;
+    let client = Client::start(node)?;
+    let lowest = watch(node, || show_alone(node, &["apply", path, "--env", "GREETING=goodbye"]))?;
     let (answered, failed) = client.stop()?;
-    print_greetings(site)?;
+    print_greetings(node)?;
     println!("client: {answered} responses, {failed} failures; never fewer than {lowest} ready");
     ensure!(lowest >= 3, "a replica was missing during the replacement: {lowest} of 3");
     ensure!(answered > 0 && failed == 0, "{failed} requests failed during the replacement");
 
-    site.show(&["history", "hello"])?;
-    site.show(&["logs", "hello/web", "--tail", "1"])?;
-    site.show(&["delete", "hello", "--volumes", "--yes"])
+    show_alone(node, &["history", "hello"])?;
+    show_alone(node, &["logs", "hello/web", "--tail", "1"])?;
+    show_alone(node, &["delete", "hello", "--volumes", "--yes"])
+}
+
+/// Prints a `jaco` command after the node's name, and runs it with inherited output.
+fn show(node: &Node, args: &[&str]) -> Result<()> {
+    print!("{}", node.name());
+    show_alone(node, args)
+}
+
+/// Like [`show`], without the name.
+fn show_alone(node: &Node, args: &[&str]) -> Result<()> {
+    println!("$ jaco {}", args.join(" "));
+    let status = node.command(args).status()?;
+    ensure!(status.success(), "jaco {}: {status}", args.join(" "));
+    Ok(())
 }
 
 /// Prints the greeting of every running replica.
-fn print_greetings(site: &Site) -> Result<()> {
+fn print_greetings(node: &Node) -> Result<()> {
     // Old replicas may still be stopping.
-    for replica in replicas(site)?.iter().filter(|replica| replica["state"] == "running") {
+    for replica in replicas(node)?.iter().filter(|replica| replica["state"] == "running") {
         let address = replica["ips"].as_object().and_then(|ips| ips.values().next());
         let address = address.and_then(Value::as_str).context("a replica without address")?;
-        let page = site.get(&format!("http://{address}:8080/env?name=GREETING"))?;
+        let page = node.get(&format!("http://{address}:8080/env?name=GREETING"))?;
         println!("{}: {}", replica["id"].as_str().unwrap_or("?"), page.trim());
     }
     Ok(())
 }
 
-fn replicas(site: &Site) -> Result<Vec<Value>> {
-    let list = site.json(&["ps", &format!("hello/{SERVICE}")])?;
+fn replicas(node: &Node) -> Result<Vec<Value>> {
+    let list = node.ok(&["ps", &format!("hello/{SERVICE}")])?;
     Ok(list.as_array().cloned().unwrap_or_default())
 }
 
 /// Returns the lowest number of ready replicas observed while `work` ran.
-fn watch(site: &Site, work: impl FnOnce() -> Result<()>) -> Result<usize> {
+fn watch(node: &Node, work: impl FnOnce() -> Result<()>) -> Result<usize> {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let watcher = scope.spawn(|| -> Result<usize> {
             let mut lowest = usize::MAX;
             while !done.load(Ordering::Relaxed) {
-                let list = replicas(site)?;
+                let list = replicas(node)?;
                 lowest = lowest.min(list.iter().filter(|r| r["state"] == "running").count());
                 thread::park_timeout(Duration::from_millis(100));
             }
@@ -138,27 +160,33 @@ fn watch(site: &Site, work: impl FnOnce() -> Result<()>) -> Result<usize> {
 
 /// A container on the deployment's network that continuously requests the service by name.
 struct Client<'a> {
-    site: &'a Site,
+    node: &'a Node,
 }
 
 /// Name of the client's container.
 const CLIENT: &str = "demo-client";
 
 impl Client<'_> {
-    fn start(site: &Site) -> Result<Client<'_>> {
-        let network = site.docker(&["network", "ls", "--quiet", "--filter", "name=jaco_hello_"])?;
+    fn start(node: &Node) -> Result<Client<'_>> {
+        let network = node.host().docker_output(&[
+            "network",
+            "ls",
+            "--quiet",
+            "--filter",
+            "name=jaco_hello_",
+        ])?;
         let network = network.lines().next().context("the deployment has no network")?;
         let peer = format!("PROBE_PEER=http://{SERVICE}:8080/");
         let run = ["run", "--detach", "--name", CLIENT, "--network", network];
-        let env = ["--env", &peer, "--env", "PROBE_EVERY_MS=50", PROBE_IMAGE, "worker"];
-        site.docker(&[&run[..], &env[..]].concat())?;
-        Ok(Client { site })
+        let env = ["--env", &peer, "--env", "PROBE_EVERY_MS=50", IMAGE, "worker"];
+        node.host().docker_output(&[&run[..], &env[..]].concat())?;
+        Ok(Client { node })
     }
 
     /// Stops the client and returns the numbers of successful and failed requests.
     fn stop(self) -> Result<(usize, usize)> {
-        let log = self.site.docker(&["logs", CLIENT])?;
-        self.site.docker(&["rm", "--force", CLIENT])?;
+        let log = self.node.host().docker_output(&["logs", CLIENT])?;
+        self.node.host().docker_output(&["rm", "--force", CLIENT])?;
         let ticks: Vec<&str> = log.lines().filter(|line| line.starts_with("tick ")).collect();
         let answered = ticks.iter().filter(|line| line.ends_with(" peer 200")).count();
         ticks.iter().filter(|l| !l.ends_with(" peer 200")).take(5).for_each(|l| println!("{l}"));

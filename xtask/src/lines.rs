@@ -5,7 +5,7 @@ use std::process::{Command, ExitCode};
 
 use anyhow::Result;
 use argh::FromArgs;
-use jaco_lab::site::output;
+use jaco_lab::output;
 
 use crate::workspace::root;
 

@@ -14,7 +14,7 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use argh::FromArgs;
-use jaco_lab::site::output;
+use jaco_lab::output;
 
 use crate::workspace::{cargo, empty_directory, root, step, target_dir};
 use sources::Sources;

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod background;
 pub mod cluster;
 pub mod data;
 pub mod deploy;
@@ -19,6 +20,7 @@ mod runs;
 pub mod token;
 pub mod traffic;
 
+pub use background::repeat_during;
 pub use cluster::api_writers::{WriteLog, with_writers};
 pub use cluster::builder::{
     Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_engines, with_node,
@@ -41,5 +43,5 @@ pub use random::Random;
 pub use run::Run;
 pub use runbook::Runbook;
 pub use runs::run_id;
-pub use traffic::load::Load;
+pub use traffic::load::{Load, LoadReport, Requests};
 pub use traffic::served_stack::{import_client, served_stack, without_failed_requests};

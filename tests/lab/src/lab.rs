@@ -86,6 +86,13 @@ impl Lab {
         Self::from_record(record.clone(), false)
     }
 
+    /// Returns the lab of a host. Dropping the result does not remove the lab.
+    pub fn of_host(host: &Host) -> Result<Self> {
+        let mut labs = inventory::list().into_iter().map(|record| Self::of(&record));
+        labs.find(|lab| lab.hosts.iter().any(|own| own.address() == host.address()))
+            .context("the lab of the host is gone")
+    }
+
     fn from_record(record: Record, removes_on_drop: bool) -> Self {
         let hosts = (1..=record.hosts).map(|index| Host { layout: record.layout.host(index) });
         let hosts = hosts.collect();

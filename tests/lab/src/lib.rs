@@ -27,7 +27,6 @@ mod process;
 mod report;
 mod run;
 mod servers;
-pub mod site;
 mod teardown;
 mod wait;
 
@@ -67,6 +66,7 @@ pub use packages::python::{
 pub use packages::tools::{
     ensure_basic_test_tools, ensure_programs, ensure_ssh_tools, ensure_test_tools, ensure_tools,
 };
+pub use run::output;
 pub use servers::git::{GitBehaviour, GitRepository, GitServer, GitSshServer, Gitea};
 pub use servers::http_relay::{HttpRelay, Relayed, Treatment};
 pub use servers::mock_dns::{MockDns, loopback};

@@ -32,7 +32,7 @@ pub(crate) fn run_with_input(command: &mut Command, input: &str) -> Result<()> {
 }
 
 /// Standard output of a command that must succeed.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
+pub fn output(command: &mut Command) -> Result<String> {
     let shown = shown(command);
     let output = command.stdin(Stdio::null()).output();
     let output = output.with_context(|| format!("cannot start {shown}"))?;

@@ -32,7 +32,7 @@ fn a_new_service_neither_starts_nor_stays_enabled() {
         let mut shell = Command::new("unshare");
         shell.args(["--mount", "sh", "-ec", MACHINE, "sh"]);
         shell.args([include_str!("../src/packages/install_packages.sh"), code]);
-        let printed = jaco_lab::site::output(&mut shell).unwrap();
+        let printed = jaco_lab::output(&mut shell).unwrap();
         assert_eq!(printed.trim_end(), format!("policy 101\nexit {code}\nssh.service"));
     }
 }

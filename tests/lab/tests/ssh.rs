@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use jaco_lab::site::output;
-use jaco_lab::{Lab, LabOptions, Laptop, SUDO_USER};
+use jaco_lab::{Lab, LabOptions, Laptop, SUDO_USER, output};
 
 #[test]
 fn servers_have_their_own_system_and_accept_the_laptop() {

@@ -5,8 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use jaco_it::IMAGE;
 use jaco_lab::Host;
-use jaco_lab::site::PROBE_IMAGE;
 use serde_json::{Value, json};
 
 use crate::measure::stopwatch;
@@ -52,7 +52,7 @@ impl Bare<'_> {
 
     /// Starts one container of a service, with the settings in `config`.
     pub(crate) fn start(&self, number: usize, service: &str, mut config: Value) -> Result<()> {
-        config["Image"] = json!(PROBE_IMAGE);
+        config["Image"] = json!(IMAGE);
         config["Labels"] = json!({ NAME: service });
         config["HostConfig"] = json!({ "NetworkMode": NAME });
         config["NetworkingConfig"] =

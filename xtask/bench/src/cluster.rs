@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
-use jaco_lab::site::PROBE_IMAGE;
+use jaco_it::IMAGE;
 use jaco_lab::{Host, until_every};
 use serde_json::json;
 
@@ -111,7 +111,7 @@ impl Site<'_> {
     /// Returns the duration of `jaco apply`.
     fn deploy(&self, version: &str) -> Result<Duration> {
         let web = json!({
-            "image": PROBE_IMAGE,
+            "image": IMAGE,
             "pull_policy": "never",
             "environment": { "PROBE_VERSION": version },
             "deploy": { "replicas": self.hosts.len() },
@@ -128,9 +128,9 @@ impl Site<'_> {
     }
 
     fn lose_leader(&self) -> Result<Duration> {
-        let leader = self.jaco.wait_until_healthy()?;
+        let leader = self.jaco.cluster.ready()?;
         let lost = &self.hosts[leader];
-        let api = self.jaco.api((leader + 1) % self.hosts.len())?;
+        let api = self.jaco.node((leader + 1) % self.hosts.len()).api();
         let all_run_elsewhere = || {
             let replicas = api.get("/v1/replicas")?;
             let running =

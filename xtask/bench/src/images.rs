@@ -127,7 +127,7 @@ impl Images {
         let jaco = Jaco::start(binary, &hosts[usize::from(self.laptop)..])?;
         let mut apply = match &laptop {
             Some(laptop) => laptop.command(binary),
-            None => jaco.command(0, &[])?,
+            None => jaco.node(0).command(&[]),
         };
         if self.laptop {
             apply.args(["--server", &format!("ssh://{}", hosts[1].name())]);

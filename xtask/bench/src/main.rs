@@ -29,7 +29,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use argh::FromArgs;
-use jaco_lab::site::PROBE_IMAGE;
+use jaco_it::IMAGE;
 use jaco_lab::{Host, Lab, LabOptions, Profile, build_static, ensure_tools, probe_binary};
 
 use crate::reporter::{PartSpec, Reporter, parse_part};
@@ -116,7 +116,7 @@ fn on_lab(
     ensure_tools()?;
     let jaco = given_or_release(jaco)?;
     let lab = Lab::up(LabOptions::new(name, hosts))?;
-    lab.import_probe_everywhere(&probe_binary()?, PROBE_IMAGE)?;
+    lab.import_probe_everywhere(&probe_binary()?, IMAGE)?;
     measure(&jaco, lab.hosts()).and(lab.down())
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
-use jaco_lab::site::{Binaries, PROBE_IMAGE, Site};
-use jaco_lab::{probe_binary, until_every};
+use jaco_it::{IMAGE, Node, with_cluster_of};
+use jaco_lab::{ensure_tools, until_every};
 use serde_json::json;
 
 use super::bare::Bare;
@@ -42,18 +42,19 @@ impl SingleNode {
         let mut reporter = Reporter::new("house", self.json, recorded)?;
         let jaco = given_or_release(self.jaco)?;
         reporter.record(&cli_start(&jaco)?)?;
-        let site = Site::up("bench", &Binaries { jaco, probe: probe_binary()? })?;
-        let outcome = on_a_node(&site, &mut reporter, Duration::from_secs(self.rest));
-        let cleaned = site.down();
-        outcome.and(cleaned)?;
+        ensure_tools()?;
+        with_cluster_of(&jaco, "bench", 1, 0, |cluster| {
+            cluster.node(0).init("bench")?;
+            on_a_node(cluster.node(0), &mut reporter, Duration::from_secs(self.rest))
+        })?;
         reporter.finish_section(None, METHOD)?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
-fn on_a_node(site: &Site, reporter: &mut Reporter, rest: Duration) -> Result<()> {
-    reporter.record(&apply(site)?)?;
-    for figure in measure_idle(site, rest)? {
+fn on_a_node(node: &Node, reporter: &mut Reporter, rest: Duration) -> Result<()> {
+    reporter.record(&apply(node)?)?;
+    for figure in measure_idle(node, rest)? {
         reporter.record(&figure)?;
     }
     Ok(())
@@ -85,22 +86,22 @@ fn cli_start(jaco: &PathBuf) -> Result<Figure> {
 }
 
 /// Times an apply until 30 containers run, compared with the same containers on the bare engine.
-fn apply(site: &Site) -> Result<Figure> {
-    let peer = Bare::new(std::slice::from_ref(site.host()))?.start_replicas(0..REPLICAS)?;
-    let dir = site.host().data_dir().join("bench");
+fn apply(node: &Node) -> Result<Figure> {
+    let peer = Bare::new(std::slice::from_ref(node.host()))?.start_replicas(0..REPLICAS)?;
+    let dir = node.host().data_dir().join("bench");
     fs::create_dir_all(&dir)?;
     let compose = json!({
         "name": "bench",
-        "services": { "web": { "image": PROBE_IMAGE, "deploy": { "replicas": REPLICAS } } },
+        "services": { "web": { "image": IMAGE, "deploy": { "replicas": REPLICAS } } },
     });
     // JSON is YAML.
     fs::write(dir.join("compose.yaml"), compose.to_string())?;
     let path = dir.to_str().context("the lab's path is not UTF-8")?;
     let (ours, ()) = timed(|| {
-        site.jaco(&["apply", path, "--detach"])?;
-        wait_for_containers(site, "jaco.deployment=bench")
+        node.ok(&["apply", path, "--detach"])?;
+        wait_for_containers(node, "jaco.deployment=bench")
     })?;
-    site.jaco(&["wait", "bench"])?;
+    node.ok(&["wait", "bench"])?;
     Ok(Figure {
         name: "apply to 30 running containers".into(),
         value: ours.as_secs_f64(),
@@ -111,8 +112,8 @@ fn apply(site: &Site) -> Result<Figure> {
 }
 
 /// Polls the engine's API, because repeatedly starting its client would slow the measurement down.
-fn wait_for_containers(site: &Site, label: &str) -> Result<()> {
-    let engine = site.host().engine();
+fn wait_for_containers(node: &Node, label: &str) -> Result<()> {
+    let engine = node.host().engine();
     let path = format!("/containers/json?filters=%7B%22label%22%3A%5B%22{label}%22%5D%7D");
     until_every(
         "30 running containers",
@@ -126,14 +127,11 @@ fn wait_for_containers(site: &Site, label: &str) -> Result<()> {
 }
 
 /// Measures the memory, CPU time and new log entries of an idle daemon and its proxy.
-fn measure_idle(site: &Site, rest: Duration) -> Result<Vec<Figure>> {
-    let pid = site.daemon().pid().context("the daemon is not running")?;
-    let index = || -> Result<f64> {
-        let status = site.json(&["cluster", "status"])?;
-        status["raft_index"].as_f64().context("no raft_index")
-    };
+fn measure_idle(node: &Node, rest: Duration) -> Result<Vec<Figure>> {
+    let pid = node.process().pid().context("the daemon is not running")?;
+    let index = || node.raft_index().map(|index| index as f64);
     // An earlier release has no proxy.
-    let processes = [vec![pid], site.host().proxies()].concat();
+    let processes = [vec![pid], node.host().proxies()].concat();
     let total = |value: fn(u32) -> Result<f64>| -> Result<f64> {
         processes.iter().copied().map(value).sum()
     };

@@ -5,10 +5,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use jaco_lab::site::{Member, Site, output};
-use jaco_lab::until_every;
+use jaco_it::Cluster;
+use jaco_lab::{Pebble, output, until_every};
 
 use crate::workspace::example;
+
+use super::show;
 
 /// The domain of the example.
 const DOMAIN: &str = "door.example.com";
@@ -23,25 +25,24 @@ const LIMIT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Applies the example, waits for its certificate, and sends a request through every node.
-pub(super) fn run_demo(site: &Site) -> Result<()> {
+pub(super) fn run_demo(c: &Cluster, ca: &Pebble) -> Result<()> {
     println!("\n==> ingress: a domain with a certificate from an ACME CA (Pebble)");
-    let ca = site.acme_ca()?;
-    let addresses: Vec<_> = site.members().iter().map(Member::address).collect();
+    let addresses: Vec<_> = c.nodes().iter().map(|node| node.host().address()).collect();
     ca.names().resolve(DOMAIN, &addresses)?;
     let path = example(DEPLOYMENT)?;
-    site.member(0).show(&["apply", &path])?;
+    show(c.node(0), &["apply", &path])?;
 
     let root = ca.server_root().with_file_name("issuing.crt");
     fs::write(&root, ca.issuing_root()?)?;
-    for member in site.members() {
-        let to = format!("{DOMAIN}:443:{}", member.address());
+    for member in c.nodes() {
+        let to = format!("{DOMAIN}:443:{}", member.host().address());
         let url = format!("https://{DOMAIN}/env?name=GREETING");
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--show-error", "--fail", "--max-time", "10", "--resolve", &to]);
         curl.arg("--cacert").arg(&root).arg(&url);
         let page = until_every("an HTTPS response", LIMIT, PAUSE, || Ok(output(&mut curl).ok()))?;
-        println!("{url} through {} ({}): {}", member.name(), member.address(), page.trim());
+        println!("{url} through {} ({}): {}", member.name(), member.host().address(), page.trim());
     }
-    site.member(1).show(&["get", "route", DOMAIN])?;
-    site.member(0).show(&["delete", DEPLOYMENT, "--yes"])
+    show(c.node(1), &["get", "route", DOMAIN])?;
+    show(c.node(0), &["delete", DEPLOYMENT, "--yes"])
 }

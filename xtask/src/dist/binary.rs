@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use jaco_lab::BuildPaths;
-use jaco_lab::site::output;
+use jaco_lab::{BuildPaths, output};
 use jaco_release::Processor;
 
 use super::namespace;

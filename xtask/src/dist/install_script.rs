@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::output;
+use jaco_lab::output;
 
 use super::source::VERSION;
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::site::output;
+use jaco_lab::output;
 use jaco_release::Processor;
 use serde_json::{Value, json};
 

@@ -74,7 +74,7 @@ fn processor_of(file: &[u8]) -> Option<Processor> {
 mod tests {
     use std::process::Command;
 
-    use jaco_lab::site::output;
+    use jaco_lab::output;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::output;
+use jaco_lab::output;
 
 /// Returns an `unshare` whose program runs as root, with only `PATH` in its environment.
 pub(super) fn unshare() -> Result<Command> {

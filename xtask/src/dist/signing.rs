@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::site::output;
+use jaco_lab::output;
 use jaco_release::Key;
 
 use super::source::VERSION;

@@ -4,7 +4,7 @@ use std::env;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::output;
+use jaco_lab::output;
 
 use crate::workspace::root;
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::output;
 use jaco_lab::{
-    BuildPaths, Profile, build_static, ensure_programs, release_command, unpack_packages_into,
+    BuildPaths, Profile, build_static, ensure_programs, output, release_command,
+    unpack_packages_into,
 };
 use jaco_release::Processor;
 

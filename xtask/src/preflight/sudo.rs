@@ -9,8 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
-use jaco_lab::quoted;
-use jaco_lab::site::output;
+use jaco_lab::{output, quoted};
 
 /// Returns the task with its arguments, as the user has typed it.
 pub(super) fn task_line() -> String {

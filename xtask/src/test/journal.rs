@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::output;
+use jaco_lab::output;
 
 use super::suites::Part;
 use crate::workspace::{root, target_dir};

@@ -1,4 +1,5 @@
-//! Test clusters: a lab with one daemon per host, some or all of which are members.
+//! The clusters of tests, benchmarks and the demo: a lab with one daemon per host, some or all of
+//! which are members.
 //!
 //! Node indices start at 0; the host of node 0 is `node-1`.
 
@@ -6,10 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::{DevBuild, Engine, EngineRelease, GitServer, Lab, LabOptions, probe_binary, until};
+use jaco_lab::{
+    DevBuild, Engine, EngineRelease, GitServer, Host, Lab, LabOptions, probe_binary, until,
+};
 use serde_json::Value;
 
-use crate::cluster::node::{IMAGE, Node, Programs, row_of};
+use crate::cluster::node::{IMAGE, Node, row_of};
 use crate::deploy::container::Container;
 use crate::pause::pause;
 use crate::run::Run;
@@ -81,7 +84,7 @@ fn run_on(
     test: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
     let name = lab.name.clone();
-    let mut cluster = Cluster::up(jaco, lab)?;
+    let mut cluster = Cluster::start(jaco, Lab::up(lab)?, &[])?;
     let formed = cluster.form(&name, members);
     if let Err(error) = formed.and_then(|()| test(&mut cluster)) {
         let report = format!("{}\n\n{}", cause_first(&error), cluster.log_tails());
@@ -99,14 +102,18 @@ fn cause_first(error: &anyhow::Error) -> String {
 }
 
 impl Cluster {
-    /// Starts a lab with an uninitialized daemon on each host.
-    fn up(jaco: &Path, lab: LabOptions) -> Result<Cluster> {
-        let programs = Programs { jaco: jaco.to_owned(), probe: probe_binary()? };
-        let lab = Lab::up(lab)?;
-        lab.import_probe_everywhere(&programs.probe, IMAGE)?;
-        let nodes = lab.hosts().iter().map(|host| Node::start(host, &programs));
-        let nodes = nodes.collect::<Result<Vec<_>>>()?;
-        Ok(Cluster { nodes, lab })
+    /// Imports the probe, and starts an uninitialized daemon with the variables `env` on each host.
+    pub fn start(jaco: &Path, lab: Lab, env: &[(String, String)]) -> Result<Cluster> {
+        lab.import_probe_everywhere(&probe_binary()?, IMAGE)?;
+        let nodes = lab.hosts().iter().map(|host| Node::start(host, jaco, env));
+        Ok(Cluster { nodes: nodes.collect::<Result<_>>()?, lab })
+    }
+
+    /// Starts an uninitialized daemon on some hosts of a lab that outlives the cluster.
+    pub fn on_hosts(jaco: &Path, hosts: &[Host]) -> Result<Cluster> {
+        let lab = Lab::of_host(hosts.first().context("no hosts")?)?;
+        let nodes = hosts.iter().map(|host| Node::start(host, jaco, &[]));
+        Ok(Cluster { nodes: nodes.collect::<Result<_>>()?, lab })
     }
 
     /// Restarts each daemon with the `jacod.yaml` that `settings` returns for its index.
@@ -138,9 +145,14 @@ impl Cluster {
         if members == 0 {
             return Ok(());
         }
-        self.node(0).init(name)?;
-        (1..members).try_for_each(|node| self.join(node, 0))?;
+        self.init_and_join(name, members)?;
         self.healthy(&(0..members).collect::<Vec<_>>()).map(drop)
+    }
+
+    /// Like [`Cluster::form`], without the wait.
+    pub fn init_and_join(&self, name: &str, members: usize) -> Result<()> {
+        self.node(0).init(name)?;
+        (1..members).try_for_each(|node| self.join(node, 0))
     }
 
     /// Stops all daemons and removes the lab.
@@ -251,10 +263,31 @@ impl Cluster {
     /// Waits until exactly these nodes are members, all are ready, the voter count is right, and
     /// all views agree. Returns the leader.
     pub fn healthy(&self, members: &[usize]) -> Result<usize> {
-        self.poll("a healthy cluster", members, |cluster| cluster.healthy_leader(members))
+        // A flapping node works normally, and labs have no gateway to act as witness.
+        let is_harmless = |condition: &Value| {
+            condition == "flapping" || (condition == "witness_missing" && members.len() == 2)
+        };
+        self.poll("a healthy cluster", members, |cluster| {
+            cluster.healthy_leader(members, is_harmless)
+        })
     }
 
-    fn healthy_leader(&self, members: &[usize]) -> Option<usize> {
+    /// Like [`Cluster::healthy`] for all hosts, but accepts conditions such as a lack of memory.
+    pub fn ready(&self) -> Result<usize> {
+        self.poll("a ready cluster", &Vec::from_iter(0..self.nodes.len()), Cluster::ready_leader)
+    }
+
+    /// Returns the leader if the cluster is [`Cluster::ready`] now.
+    #[must_use]
+    pub fn ready_leader(&self) -> Option<usize> {
+        self.healthy_leader(&Vec::from_iter(0..self.nodes.len()), |_| true)
+    }
+
+    fn healthy_leader(
+        &self,
+        members: &[usize],
+        is_harmless: impl Fn(&Value) -> bool,
+    ) -> Option<usize> {
         let views = members.iter().map(|node| self.node(*node).view().ok());
         let views = views.collect::<Option<Vec<_>>>()?;
         let is_healthy = |view: &Value| {
@@ -262,13 +295,8 @@ impl Cluster {
             let votes = rows.iter().filter(|row| row["suffrage"] == "voter").count();
             let ready = |node: &usize| {
                 let row = row_of(view, self.node(*node).name());
-                // A flapping node works normally, and labs have no gateway to act as witness.
                 let mut conditions = row["conditions"].as_array().into_iter().flatten();
-                let is_healthy = conditions.all(|condition| {
-                    condition == "flapping"
-                        || (condition == "witness_missing" && members.len() == 2)
-                });
-                row["status"] == "ready" && is_healthy
+                row["status"] == "ready" && conditions.all(&is_harmless)
             };
             rows.len() == members.len()
                 && votes == voters_of(members.len())

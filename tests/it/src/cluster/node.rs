@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use jaco_lab::{Daemon, Engine, Host, until};
+use jaco_lab::{Daemon, Engine, Host, probe_binary, until};
 use serde_json::Value;
 
 use crate::deploy::container::Container;
@@ -47,15 +47,9 @@ const HELPER_LINES: usize = 20;
 pub struct Node {
     daemon: Daemon,
     host: Host,
-    programs: Programs,
-}
-
-/// The binaries that a node runs.
-#[derive(Debug, Clone)]
-pub(crate) struct Programs {
-    pub(crate) jaco: PathBuf,
+    jaco: PathBuf,
     /// The static test workload.
-    pub(crate) probe: PathBuf,
+    probe: PathBuf,
 }
 
 /// Builds `jaco` commands for one host.
@@ -77,9 +71,10 @@ impl Caller {
 
 impl Node {
     /// Starts a daemon on a host that has the image.
-    pub(crate) fn start(host: &Host, programs: &Programs) -> Result<Node> {
-        let daemon = Daemon::start(host, &programs.jaco)?;
-        Ok(Node { daemon, host: host.clone(), programs: programs.clone() })
+    pub(crate) fn start(host: &Host, jaco: &Path, env: &[(String, String)]) -> Result<Node> {
+        let probe = probe_binary()?;
+        let daemon = Daemon::start_with(host, jaco, env)?;
+        Ok(Node { daemon, host: host.clone(), jaco: jaco.to_owned(), probe })
     }
 
     /// Creates a cluster with this node as its first member.
@@ -152,7 +147,7 @@ impl Node {
     /// Returns the path of the test workload's binary.
     #[must_use]
     pub fn probe(&self) -> &Path {
-        &self.programs.probe
+        &self.probe
     }
 
     pub fn daemon(&mut self) -> &mut Daemon {
@@ -185,7 +180,7 @@ impl Node {
     /// Returns a CLI handle that does not borrow the node and survives daemon restarts.
     #[must_use]
     pub fn caller(&self) -> Caller {
-        let (host, jaco) = (self.host.clone(), self.programs.jaco.clone());
+        let (host, jaco) = (self.host.clone(), self.jaco.clone());
         Caller { host, jaco, socket: self.daemon.socket() }
     }
 
@@ -292,13 +287,13 @@ impl Node {
 
     /// Sends a GET from inside the host and returns the body. Fails unless the status is 2xx.
     pub fn get(&self, url: &str) -> Result<String> {
-        let mut command = self.host().command(&self.programs.probe);
+        let mut command = self.host().command(&self.probe);
         Ok(Run::of(command.args(["client", "get", url]))?.exits(0)?.stdout)
     }
 
     /// Dials an echo server from inside the host. A missing echo shows only in the exit code.
     pub fn dial(&self, protocol: &str, address: &str) -> Result<Run> {
-        let mut command = self.host().command(&self.programs.probe);
+        let mut command = self.host().command(&self.probe);
         Run::of(command.args(["client", "dial", protocol, address, "hello"]))
     }
 

@@ -1,58 +1,126 @@
-//! Steady requests for the route `shop.test`, through the ingress of one host.
+//! The HTTP load of all labs: the probe's open-loop generator, and its report.
 
-use std::io::Write;
-use std::process::{Child, Stdio};
+use std::io::{Read, Write};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::{Host, probe_binary, until};
 
-/// 100 requests per second on ten connections.
+/// A running load.
 #[derive(Debug)]
 pub struct Load {
-    host: String,
+    command: Command,
     child: Child,
 }
 
+/// The kind and rate of the requests of a [`Load`].
+#[derive(Clone, Copy, Debug)]
+pub struct Requests<'a> {
+    /// `get`, `post`, `ws`, or `fresh` for a GET on a connection of its own.
+    pub method: &'a str,
+    /// The host and port to connect to.
+    pub server: &'a str,
+    pub domain: &'a str,
+    pub path: &'a str,
+    pub connections: u32,
+    pub per_second: u32,
+    pub seconds: u32,
+    /// `None` leaves the probe's default.
+    pub timeout_ms: Option<u32>,
+}
+
+/// The counts of a load that has ended.
+#[derive(Debug)]
+pub struct LoadReport {
+    pub good: u64,
+    pub failed: u64,
+    /// The first hundred failures, as (send time in seconds since the start, reason).
+    pub failures: Vec<(f64, String)>,
+}
+
+impl Requests<'_> {
+    /// The timeout is long: a request that waits for a lost node is slow but has not failed.
+    pub const STEADY: Requests<'static> = Requests {
+        method: "get",
+        server: "127.0.0.1",
+        domain: "shop.test",
+        path: "/",
+        connections: 10,
+        per_second: 100,
+        seconds: 300,
+        timeout_ms: Some(30_000),
+    };
+
+    pub fn start_on(self, host: &Host) -> Result<Load> {
+        self.start_with(host.command(probe_binary()?))
+    }
+
+    /// Starts the load with a command that runs the probe, such as a `docker exec`.
+    pub(crate) fn start_with(self, mut command: Command) -> Result<Load> {
+        let numbers = [self.connections, self.per_second, self.seconds];
+        command.args(["client", "load", self.method]);
+        command.args(numbers.map(|number| number.to_string()));
+        command.arg(format!("http://{}{}", self.server, self.path)).arg(self.domain);
+        if let Some(timeout_ms) = self.timeout_ms {
+            command.env("PROBE_TIMEOUT_MS", timeout_ms.to_string());
+        }
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        Ok(Load { child: command.spawn().context("cannot start a load")?, command })
+    }
+}
+
 impl Load {
+    /// Starts [`Requests::STEADY`] through the ingress of a host.
     pub fn start(host: &Host) -> Result<Load> {
-        Load::for_seconds(host, "300")
+        Requests::STEADY.start_on(host)
     }
 
     /// Waits until the host serves the route for a second without a failure.
     pub fn until_served(host: &Host, timeout: Duration) -> Result<()> {
-        until("an answer", timeout, || {
-            Ok(Load::for_seconds(host, "1")?.child.wait()?.success().then_some(()))
-        })
+        let requests = Requests { seconds: 1, ..Requests::STEADY };
+        until("an answer", timeout, || Ok(requests.start_on(host)?.succeeds().ok()))
+    }
+
+    /// `docker exec` can take longer than the work that the load is to observe.
+    pub(crate) fn await_start(&mut self) -> Result<()> {
+        self.child.stdin.as_mut().context("no stdin")?.write_all(b"ping\n")?;
+        let mut answer = *b"pong\n";
+        let output = self.child.stdout.as_mut().context("no stdout")?;
+        output.read_exact(&mut answer).context("a load has ended")
     }
 
     /// Ends the load, and checks that no request has failed.
     pub fn finish(mut self) -> Result<()> {
         self.child.stdin.take().context("no stdin")?.write_all(b"stop\n")?;
-        let output = self.child.wait_with_output()?;
-        let report = String::from_utf8_lossy(&output.stdout);
-        ensure!(
-            report.contains(" failed 0") && !report.contains("good 0 "),
-            "{}: {report}",
-            self.host
-        );
+        self.succeeds()
+    }
+
+    /// Waits for the planned end, and checks that no request has failed.
+    pub fn succeeds(self) -> Result<()> {
+        let command = format!("{:?}", self.command);
+        let report = self.report()?;
+        ensure!(report.good > 0 && report.failed == 0, "{command}: {report:?}");
         Ok(())
     }
 
-    fn for_seconds(host: &Host, seconds: &str) -> Result<Load> {
-        let mut command = host.command(probe_binary()?);
-        command.args([
-            "client",
-            "load",
-            "get",
-            "10",
-            "100",
-            seconds,
-            "http://127.0.0.1/",
-            "shop.test",
-        ]);
-        command.env("PROBE_TIMEOUT_MS", "30000").stdin(Stdio::piped()).stdout(Stdio::piped());
-        let child = command.stderr(Stdio::null()).spawn().context("cannot start a load")?;
-        Ok(Load { host: host.name().to_owned(), child })
+    /// Waits for the planned end.
+    pub fn report(self) -> Result<LoadReport> {
+        let output = String::from_utf8(self.child.wait_with_output()?.stdout)?;
+        let mut words = output.split_ascii_whitespace();
+        let mut after = |word: &str| {
+            words.find(|found| *found == word)?;
+            words.next()?.parse().ok()
+        };
+        let (good, failed) = (after("good"), after("failed"));
+        let failures = output.lines().filter_map(|line| {
+            let (at, why) = line.strip_prefix("failed sent at ")?.split_once(" s: ")?;
+            Some((at.parse().ok()?, why.to_owned()))
+        });
+        Ok(LoadReport {
+            good: good.with_context(|| format!("no number of answers in {output:?}"))?,
+            failed: failed.context("no number of failures")?,
+            failures: failures.collect(),
+        })
     }
 }

@@ -1,18 +1,15 @@
 //! Open-loop load on a service through its route, its published port and its DNS name.
 
-use std::io::{Read, Write};
-use std::process::{Child, Command, Stdio};
-
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use jaco_lab::Program;
 use serde_json::{Value, json};
 
-use crate::Cluster;
 use crate::deploy::image_files::with_libraries;
 use crate::deploy::stack::probe;
+use crate::{Cluster, Load, Requests};
 
 /// The route's domain and the published port.
-const DOMAIN: &str = "shop.test";
+const DOMAIN: &str = Requests::STEADY.domain;
 const PORT: u16 = 8000;
 
 /// The image of `client`: an nginx, and the probe.
@@ -74,32 +71,23 @@ pub fn without_failed_requests(
     work: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
     let (host, client) = (c.node(from).host(), c.node(from).container("shop", "client")?);
-    let start = |mut probe: Command, url: String| {
-        probe.args(["client", "load", "fresh", "4", "40", "200", &url, DOMAIN]);
-        probe.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map(|load| (url, load))
+    let requests = Requests {
+        method: "fresh",
+        connections: 4,
+        per_second: 40,
+        seconds: 200,
+        timeout_ms: None,
+        ..Requests::STEADY
     };
     let inside = || host.docker(["exec", "-i", &client.id, "/probe"]);
     let mut loads = [
-        start(host.command(c.probe()), "http://127.0.0.1/".to_owned())?,
-        start(host.command(c.probe()), format!("http://127.0.0.1:{PORT}/"))?,
-        start(inside(), "http://web:8080/".to_owned())?,
-        start(inside(), "http://127.0.0.1/?nginx".to_owned())?,
+        requests.start_on(host)?,
+        Requests { server: &format!("127.0.0.1:{PORT}"), ..requests }.start_on(host)?,
+        Requests { server: "web:8080", ..requests }.start_with(inside())?,
+        Requests { path: "/?nginx", ..requests }.start_with(inside())?,
     ];
-    let started = loads.iter_mut().try_for_each(|(_, load)| await_start(load));
+    let started = loads.iter_mut().try_for_each(Load::await_start);
     let worked = started.and_then(|()| work(c));
-    let tallies = loads.map(|(url, mut load)| {
-        load.stdin.take().context("no stdin")?.write_all(b"stop\n")?;
-        let output = load.wait_with_output()?;
-        let tally = String::from_utf8_lossy(&output.stdout);
-        ensure!(output.status.success() && !tally.starts_with("good 0 "), "{url}: {tally}");
-        Ok(())
-    });
+    let tallies = loads.map(Load::finish);
     worked.and(tallies.into_iter().collect()).with_context(|| format!("during {what}"))
-}
-
-/// `docker exec` can take longer than the work that the load is to observe.
-fn await_start(load: &mut Child) -> Result<()> {
-    load.stdin.as_mut().context("no stdin")?.write_all(b"ping\n")?;
-    let mut answer = *b"pong\n";
-    load.stdout.as_mut().context("no stdout")?.read_exact(&mut answer).context("a load has ended")
 }

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Node, Run, Stack, probe, with_node};
+use jaco_it::{Node, Requests, Run, Stack, probe, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -71,13 +71,19 @@ fn requests_are_held_while_the_only_replica_is_replaced(node: &Node) -> Result<(
     let route = json!({ "domain": "blog.test", "port": 8080, "tls": "off" });
     let stack = Stack::new("blog", compose(json!({ "x-jaco": { "routes": [route] } })))?;
     node.ok(&["apply", &stack.path()])?;
-    let mut load = node.host().command(node.probe());
-    load.args(["client", "load", "post", "4", "40", "4", "http://127.0.0.1/upload", "blog.test"]);
-    let load = load.env("PROBE_TIMEOUT_MS", "20000").stdout(Stdio::piped()).spawn()?;
+    let uploads = Requests {
+        method: "post",
+        domain: "blog.test",
+        path: "/upload",
+        connections: 4,
+        per_second: 40,
+        seconds: 4,
+        timeout_ms: Some(20_000),
+        ..Requests::STEADY
+    };
+    let load = uploads.start_on(node.host())?;
     node.ok(&["restart", "blog"])?;
-    let tally = load.wait_with_output()?;
-    ensure!(tally.status.success(), "{}", String::from_utf8_lossy(&tally.stdout));
-    Ok(())
+    load.succeeds()
 }
 
 /// The replica may be migrating its data, so the rollout pauses and later resumes automatically.

@@ -2,14 +2,16 @@
 //! restart, the leader dies, and finally a node is lost.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Caller, Cluster, Run, Stack, pause, probe, unix_ms, with_cluster};
+use jaco_it::{
+    Caller, Cluster, Load, LoadReport, Requests, Run, Stack, pause, probe, unix_ms, with_cluster,
+};
 use jaco_lab::{Host, until};
 use serde_json::{Value, json};
 
@@ -18,69 +20,18 @@ const ALL: [usize; 3] = [0, 1, 2];
 /// Timeout for a change to take effect.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Duration of the load. At the rates in [`LOADS`] this gives more than 100,000 requests.
-const SECONDS: u32 = 200;
-const LOADS: [Load; 4] = [
-    Load { method: "get", path: "/", connections: 20, rate: 400 },
-    Load { method: "post", path: "/upload", connections: 10, rate: 50 },
-    Load { method: "get", path: "/sse?n=3&ms=20", connections: 10, rate: 40 },
-    Load { method: "ws", path: "/ws", connections: 10, rate: 40 },
+/// At the rates in [`LOADS`] this duration gives more than 100,000 requests.
+const LONG: Requests<'_> = Requests { seconds: 200, ..Requests::STEADY };
+const LOADS: [Requests<'_>; 4] = [
+    Requests { method: "get", path: "/", connections: 20, per_second: 400, ..LONG },
+    Requests { method: "post", path: "/upload", connections: 10, per_second: 50, ..LONG },
+    Requests { method: "get", path: "/sse?n=3&ms=20", connections: 10, per_second: 40, ..LONG },
+    Requests { method: "ws", path: "/ws", connections: 10, per_second: 40, ..LONG },
 ];
 const REQUESTS: u64 = 100_000;
 
 /// The least number of applies before a node is lost.
 const APPLIES: u32 = 25;
-
-/// One kind of request and its rate.
-#[derive(Clone, Copy, Debug)]
-struct Load {
-    method: &'static str,
-    path: &'static str,
-    connections: u32,
-    /// Requests per second.
-    rate: u32,
-}
-
-impl Load {
-    fn start(self, c: &Cluster, node: usize) -> Result<Child> {
-        let mut command = c.node(node).host().command(c.probe());
-        let numbers = [self.connections, self.rate, SECONDS].map(|number| number.to_string());
-        command.args(["client", "load", self.method]).args(numbers);
-        command.args([&format!("http://127.0.0.1{}", self.path), "shop.test"]);
-        // Use a long timeout: a request that waits for a lost node is slow but has not failed.
-        command.env("PROBE_TIMEOUT_MS", "30000").stdout(Stdio::piped()).stderr(Stdio::null());
-        command.spawn().context("cannot start a load")
-    }
-}
-
-/// The final output of a load generator.
-#[derive(Debug)]
-struct LoadReport {
-    good: u64,
-    failed: u64,
-    /// The first hundred failures, as (send time in seconds since the start, reason).
-    failures: Vec<(f64, String)>,
-}
-
-impl LoadReport {
-    fn of(output: &str) -> Result<LoadReport> {
-        let mut words = output.split_ascii_whitespace();
-        let mut after = |word: &str| {
-            words.find(|found| *found == word)?;
-            words.next()?.parse().ok()
-        };
-        let (good, failed) = (after("good"), after("failed"));
-        let failures = output.lines().filter_map(|line| {
-            let (at, why) = line.strip_prefix("failed sent at ")?.split_once(" s: ")?;
-            Some((at.parse().ok()?, why.to_owned()))
-        });
-        Ok(LoadReport {
-            good: good.with_context(|| format!("no number of answers in {output:?}"))?,
-            failed: failed.context("no number of failures")?,
-            failures: failures.collect(),
-        })
-    }
-}
 
 /// The currently desired state of the deployment.
 #[derive(Clone, Debug)]
@@ -257,18 +208,14 @@ fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
         })?;
 
         let begun = unix_ms();
-        let loads = LOADS.map(|load| load.start(c, entry));
-        let loads = loads.into_iter().collect::<Result<Vec<Child>>>()?;
+        let loads = LOADS.map(|load| load.start_on(c.node(entry).host()));
+        let loads = loads.into_iter().collect::<Result<Vec<Load>>>()?;
         let handshakes = Handshakes::start(c.node(entry).host(), trust);
         let changer = Changer::start(c.node(entry).caller(), stack, first);
         let changes = everything_changes(c, &changer, entry);
         let settled = Duration::from_millis(unix_ms() - begun).as_secs_f64();
         let lost = changer.wait_for_more().and_then(|()| lose_a_node(c, entry));
-        let reports = loads.into_iter().map(|load| {
-            let output = load.wait_with_output()?;
-            LoadReport::of(&String::from_utf8_lossy(&output.stdout))
-        });
-        let reports = reports.collect::<Result<Vec<LoadReport>>>()?;
+        let reports = loads.into_iter().map(Load::report).collect::<Result<Vec<LoadReport>>>()?;
         let (made, refused) = handshakes.stop()?;
         let (applied, _stack) = changer.stop()?;
         changes.and(lost)?;

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, pause, probe, with_cluster, with_node};
+use jaco_it::{Cluster, Load, Node, Requests, Run, Stack, pause, probe, with_cluster, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -282,8 +282,9 @@ fn no_request_fails_while_everything_changes() -> Result<()> {
             .try_for_each(|node| wait_for_status(node, "shop.test", "/", 200).map(|_| ()))?;
         let leader = c.leader(&[0, 1, 2])?;
         let entry = (leader + 1) % 3;
+        let short = Requests { seconds: 30, timeout_ms: Some(20_000), ..Requests::STEADY };
         let loads = [("get", "/"), ("post", "/upload"), ("get", "/sse?n=3&ms=20")]
-            .map(|(method, path)| load(c, entry, method, path))
+            .map(|(method, path)| Requests { method, path, ..short }.start_on(c.node(entry).host()))
             .into_iter()
             .collect::<Result<Vec<_>>>()?;
         for (round, (color, replicas)) in
@@ -297,23 +298,8 @@ fn no_request_fails_while_everything_changes() -> Result<()> {
             ensure!(drained["replicas"] == 0, "{drained:#}");
             c.node(entry).ok(&["node", "uncordon", c.node(node).name()])?;
         }
-        for load in loads {
-            let output = load.wait_with_output()?;
-            let text = String::from_utf8_lossy(&output.stdout).into_owned();
-            ensure!(output.status.success(), "{text}");
-            println!("{}", text.trim());
-        }
-        Ok(())
+        loads.into_iter().try_for_each(Load::succeeds)
     })
-}
-
-/// Starts 30 s of load through one node.
-fn load(c: &Cluster, node: usize, method: &str, path: &str) -> Result<std::process::Child> {
-    let mut command = c.node(node).host().command(c.probe());
-    command.args(["client", "load", method, "10", "100", "30"]);
-    command.args([&format!("http://127.0.0.1{path}"), "shop.test"]);
-    command.env("PROBE_TIMEOUT_MS", "20000").stdout(Stdio::piped()).stderr(Stdio::null());
-    command.spawn().context("cannot start the load")
 }
 
 /// Prefix of the status line that curl prints after each body.

@@ -3,6 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -51,13 +52,19 @@ pub fn cargo() -> Command {
 
 /// Returns the probe binary: `JACO_TEST_PROBE` (set by `cargo xtask test`), or a fresh build.
 pub fn probe_binary() -> Result<PathBuf> {
+    // A second run of cargo would count in the time of a benchmark.
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    if let Some(path) = BUILT.get() {
+        return Ok(path.clone());
+    }
     if let Some(path) = env::var_os("JACO_TEST_PROBE") {
         return Ok(path.into());
     }
     let mut command = build_command(Path::new(WORKSPACE), "jaco-probe");
     command.args(["--target", STATIC_TARGET]);
     command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags());
-    run_build(&mut command, "jaco-probe")
+    let path = run_build(&mut command, "jaco-probe")?;
+    Ok(BUILT.get_or_init(|| path).clone())
 }
 
 /// Builds the static binary of a package, with variables for the compiler, and returns its path.

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::binaries::artifacts::WORKSPACE;
-use crate::site::output;
+use crate::run::output;
 
 /// The directories with the sources of a build.
 #[derive(Debug)]

@@ -150,6 +150,11 @@ impl Host {
         crate::run::run(&mut self.docker(args))
     }
 
+    /// Like [`Host::run_docker`], and returns the output.
+    pub fn docker_output(&self, args: &[&str]) -> Result<String> {
+        output(&mut self.docker(args))
+    }
+
     /// Returns the output of a command in a container. Docker starts none while the container is
     /// paused for a standby, so this waits for the end of the pause.
     pub fn exec_between_pauses(&self, container: &str, command: &[&str]) -> Result<String> {

@@ -2,7 +2,7 @@
 
 It prints the number of each acknowledged entry, the milliseconds since its own start, and the
 nanoseconds since 1970. It ends when its input is closed. Several hosts, with commas between them,
-are tried in turn.
+are tried in turn. Further arguments are a command that replaces `/ledger session`.
 """
 
 import contextlib
@@ -23,6 +23,7 @@ REPLY_TIMEOUT_S = 10
 
 HOSTS = sys.argv[1].split(",")
 INTERVAL_S = float(sys.argv[2])
+CLIENT = sys.argv[3:]
 STARTED = time.monotonic()
 # The entries of an earlier writer have lower numbers.
 NUMBERS = itertools.count(time.time_ns() // 1000)
@@ -48,9 +49,11 @@ def write(session: subprocess.Popen[bytes]) -> None:
 
 
 def connect_and_write(host: str) -> None:
-    socket.create_connection((host, int(os.environ["PORT"])), CONNECT_TIMEOUT_S).close()
+    if not CLIENT:
+        socket.create_connection((host, int(os.environ["PORT"])), CONNECT_TIMEOUT_S).close()
+    client = CLIENT or ["/ledger", "session"]
     pipe = subprocess.PIPE
-    with subprocess.Popen(["/ledger", "session", host], 0, stdin=pipe, stdout=pipe) as session:
+    with subprocess.Popen([*client, host], 0, stdin=pipe, stdout=pipe) as session:
         try:
             write(session)
         finally:

@@ -32,6 +32,15 @@ pub struct Commit {
 }
 
 impl Writer {
+    /// Runs the writer on the machine, for a server in another image than the ledger's. The shell
+    /// script `session` opens a session, with one of `servers` as `$1`.
+    pub fn through(session: &str, servers: &[String], interval: Duration) -> Result<Writer> {
+        let mut python = Command::new("/usr/bin/python3");
+        python.args(["-c", include_str!("ledger_writer.py"), &servers.join(",")]);
+        python.arg(interval.as_secs_f64().to_string()).args(["sh", "-c", session, "sh"]);
+        Writer::start(python)
+    }
+
     pub(crate) fn start(mut command: Command) -> Result<Writer> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut process = command.spawn().context("cannot start the writer")?;

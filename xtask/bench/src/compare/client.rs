@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::site::output;
-use jaco_lab::{Host, Program};
+use jaco_lab::{Host, Program, output};
 
 use crate::ingress::load::parse_wrk;
 use crate::measure::{sleep, stopwatch, timed};

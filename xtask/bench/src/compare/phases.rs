@@ -3,8 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use jaco_lab::Host;
-use jaco_lab::site::output;
+use jaco_lab::{Host, output};
 
 use super::stack::VERSION_LABEL;
 

@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::output;
-use jaco_lab::{Host, Program};
+use jaco_lab::{Host, Program, output};
 
 use super::stack::{DIRECTORY, Stack};
 use crate::measure::{private_mb, rss_mb};
@@ -68,7 +67,7 @@ impl<'a> System<'a> {
         let (host, name) = (&self.hosts[0], stack.name());
         let (mut command, line) = match &self.orchestrator {
             Orchestrator::Jaco(jaco) => (
-                jaco.command(0, &[])?,
+                jaco.node(0).command(&[]),
                 "apply --detach --resolve-image never --env VERSION".to_owned(),
             ),
             Orchestrator::Swarm(_) => (
@@ -87,7 +86,7 @@ impl<'a> System<'a> {
     /// Returns the kind of tunnel between JACO's nodes, or `None` for the other systems.
     pub(super) fn tunnel(&self) -> Result<Option<String>> {
         let Orchestrator::Jaco(jaco) = &self.orchestrator else { return Ok(None) };
-        let nodes = jaco.call(0, &["node", "list"])?;
+        let nodes = jaco.node(0).ok(&["node", "list"])?;
         // All hosts have the same kernel.
         let kind = nodes["nodes"][0]["wireguard"]["kind"].as_str();
         Ok(Some(kind.context("the first node has no tunnel")?.to_owned()))
@@ -105,7 +104,9 @@ impl<'a> System<'a> {
     pub(super) fn has_lost_host(&self) -> Result<bool> {
         let down = match &self.orchestrator {
             Orchestrator::Jaco(jaco) => {
-                count(&jaco.api(0)?.get("/v1/cluster")?["nodes"], |node| node["state"] == "down")
+                count(&jaco.node(0).api().get("/v1/cluster")?["nodes"], |node| {
+                    node["state"] == "down"
+                })
             }
             Orchestrator::Swarm(_) => {
                 let nodes = self.hosts[0].engine().get("/nodes")?;

@@ -6,8 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::output;
-use jaco_lab::{EngineRelease, Host, Lab, LabOptions};
+use jaco_lab::{EngineRelease, Host, Lab, LabOptions, output};
 use serde_json::Value;
 
 use super::client::{Client, Disruption};

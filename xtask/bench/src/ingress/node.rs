@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use jaco_it::IMAGE;
 use jaco_lab::Host;
-use jaco_lab::site::PROBE_IMAGE;
 use serde_json::{Value, json};
 
 use super::proxies::{NAME, SERVICE};
@@ -39,7 +39,7 @@ pub(super) fn on_node(
 fn compose(directory: &Path) -> Value {
     // The route's port opens only after the apply, which a server on another port would fail.
     let web = json!({
-        "image": PROBE_IMAGE,
+        "image": IMAGE,
         "pull_policy": "never",
         "environment": { "PROBE_HTTP_ADDRESS": "127.0.0.1" },
         "x-jaco": { "start_limit": "10s" },

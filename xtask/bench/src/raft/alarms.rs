@@ -24,7 +24,7 @@ pub(super) struct Alarms {
 impl Alarms {
     /// Adds the findings of one node about the whole cluster.
     pub(super) fn poll(&mut self, jaco: &Jaco, node: usize) -> Result<()> {
-        let api = jaco.api(node)?;
+        let api = jaco.node(node).api();
         self.add_defects(&api.get("/v1/cluster")?)?;
         self.add_problems(&api.get("/v1/overview")?)
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::PROBE_IMAGE;
+use jaco_it::IMAGE;
 use jaco_lab::{Daemon, Engine, Host, until_every};
 use serde_json::{Value, json};
 
@@ -66,10 +66,10 @@ impl Orchestrator for Swarm {
 impl Orchestrator for Jaco {
     const LABEL: &str = "jaco.service";
     fn healthy_leader(&self) -> Option<usize> {
-        Jaco::healthy_leader(self)
+        self.cluster.ready_leader()
     }
     fn daemon(&mut self, host: usize) -> Option<&mut Daemon> {
-        self.daemon_mut(host)
+        Some(self.cluster.node_mut(host).daemon())
     }
 }
 
@@ -158,7 +158,8 @@ fn start_web(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
     // Both options only shorten the time between two measurements.
     let deploy = json!({ "replicas": HOSTS, "update_config": { "parallelism": 0 } });
     let options = json!({ "drain_timeout": "0s" });
-    let web = json!({ "image": PROBE_IMAGE, "pull_policy": "never", "deploy": deploy, "x-jaco": options });
+    let web =
+        json!({ "image": IMAGE, "pull_policy": "never", "deploy": deploy, "x-jaco": options });
     jaco.apply("hosts", json!({ "web": web }), true)?;
     Ok(jaco)
 }

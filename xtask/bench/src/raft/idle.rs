@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use jaco_lab::site::PROBE_IMAGE;
+use jaco_it::IMAGE;
 use serde_json::json;
 
 use super::Bench;
@@ -22,11 +22,11 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let Some(binary) = &bench.jaco else { return Ok(()) };
     let jaco = Jaco::start(binary, bench.hosts(NODES)?)?;
     let web = json!({
-        "image": PROBE_IMAGE, "pull_policy": "never", "deploy": { "replicas": REPLICAS },
+        "image": IMAGE, "pull_policy": "never", "deploy": { "replicas": REPLICAS },
     });
     jaco.apply("rest", json!({ "web": web }), true)?;
     let usage = Usage::measure(&jaco, bench.rest)?;
-    jaco.call(0, &["delete", "rest", "--yes"])?;
+    jaco.node(0).ok(&["delete", "rest", "--yes"])?;
     let of = "3 nodes, 30 replicas";
     for (name, value, unit, most) in [
         ("raft entries per idle minute", usage.entries_per_minute, "entries", 0.0),
@@ -51,9 +51,9 @@ impl Usage {
     pub(crate) fn measure(jaco: &Jaco, time: Duration) -> Result<Usage> {
         jaco.settle()?;
         let cpu = || jaco.pids().into_iter().map(cpu_seconds).collect::<Result<Vec<_>>>();
-        let (cpu_before, index) = (cpu()?, jaco.index()?);
+        let (cpu_before, index) = (cpu()?, jaco.node(0).raft_index()?);
         sleep(time);
-        let entries = (jaco.index()? - index) as f64;
+        let entries = (jaco.node(0).raft_index()? - index) as f64;
         let used = cpu()?.into_iter().zip(cpu_before).map(|(after, before)| after - before);
         let rss = jaco.pids().into_iter().map(rss_mb).collect::<Result<Vec<_>>>()?;
         Ok(Usage {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
-use jaco_lab::site::PROBE_IMAGE;
+use jaco_it::IMAGE;
 use jaco_lab::{Lab, LabOptions, ensure_tools, probe_binary};
 
 use super::{DistBuild, PartSpec, Reporter};
@@ -116,7 +116,7 @@ impl Raft {
             losses: self.losses,
             peer_losses: self.peer_losses,
         };
-        bench.lab.import_probe_everywhere(&probe, PROBE_IMAGE)?;
+        bench.lab.import_probe_everywhere(&probe, IMAGE)?;
         let measured =
             reporter.measure(&PARTS, &self.part, |part, reporter| bench.measure(part, reporter));
         bench.lab.down()?;

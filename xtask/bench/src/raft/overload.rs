@@ -7,8 +7,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, thread};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use jaco_it::IMAGE;
 use jaco_lab::Visitor;
-use jaco_lab::site::PROBE_IMAGE;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
@@ -66,7 +66,7 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let idle = (idle_seconds()? - idle_before) / cores / bench.overload.as_secs_f64();
     let (minutes, busy) = (bench.overload.as_secs_f64() / 60.0, 100.0 * (1.0 - idle.min(1.0)));
     let title = format!("false alarms in {minutes} minutes at {busy:.0} % processor load");
-    let events = jaco.call(0, &["audit", "--type", "node_down"])?;
+    let events = jaco.node(0).ok(&["audit", "--type", "node_down"])?;
     let events = events.as_array().context("no audit events")?.len() as f64;
     let [accepted, refused] =
         [ACCEPTED, REFUSED].map(|reply| replies.remove(reply).unwrap_or(0) as f64);
@@ -100,7 +100,7 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
 fn apply_site(jaco: &Jaco) -> Result<()> {
     let routed = |domain: &str, replicas: usize| {
         json!({
-            "image": PROBE_IMAGE,
+            "image": IMAGE,
             "pull_policy": "never",
             "deploy": { "replicas": replicas },
             "x-jaco": { "routes": [{ "domain": domain, "port": 8080, "tls": "off" }] },
@@ -124,7 +124,7 @@ struct Half {
 /// Runs half of the overload, and adds its replies to `sum`.
 fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies, alarms: &mut Alarms) -> Result<Half> {
     jaco.pids().into_iter().try_for_each(reset_peak)?;
-    let sockets = (0..NODES).map(|node| jaco.socket(node)).collect::<Result<Vec<_>>>()?;
+    let sockets = jaco.cluster.sockets();
     let (since, length) = (stopwatch(), bench.overload / 2);
     let goes_on = || since() < length;
     let mut polls = 0;
@@ -191,7 +191,7 @@ fn outcome(reply: &Result<(u16, Vec<u8>)>) -> String {
 fn highest(jaco: &Jaco, field: &str) -> Result<f64> {
     let mut highest = 0.0_f64;
     for node in 0..NODES {
-        let view = jaco.api(node)?.get("/v1/cluster")?;
+        let view = jaco.node(node).api().get("/v1/cluster")?;
         let children = view["children"].as_array().context("the daemon lists no children")?;
         highest = children.iter().filter_map(|child| child[field].as_f64()).fold(highest, f64::max);
     }

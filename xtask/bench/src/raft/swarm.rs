@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::PROBE_IMAGE;
+use jaco_it::IMAGE;
 use jaco_lab::{Host, until_every};
 use serde_json::{Value, json};
 
@@ -83,7 +83,7 @@ impl Drop for Swarm {
 
 /// Returns the id of the probe image. With a tag, Swarm would contact a registry at every start.
 pub(crate) fn probe_image(host: &Host) -> Result<Value> {
-    Ok(host.engine().get(&format!("/images/{PROBE_IMAGE}/json"))?["Id"].take())
+    Ok(host.engine().get(&format!("/images/{IMAGE}/json"))?["Id"].take())
 }
 
 /// Returns true if the named node is a ready, reachable manager.

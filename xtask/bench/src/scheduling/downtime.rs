@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use jaco_it::IMAGE;
 use jaco_lab::Host;
-use jaco_lab::site::PROBE_IMAGE;
 use serde_json::json;
 
 use crate::measure::{sleep, stopwatch};
@@ -42,13 +42,13 @@ pub(super) fn measure(jaco: &Path, hosts: &[Host], reporter: &mut Reporter) -> R
             docker(format!("stop v{}", version - 1))?;
         }
         let options = format!("--restart always --network plain -v data:/data -p {ports}");
-        docker(format!("run -d --name v{version} {options} {PROBE_IMAGE}"))
+        docker(format!("run -d --name v{version} {options} {IMAGE}"))
     })?;
     docker(format!("stop v{ROUNDS}"))?;
     let jaco = Jaco::start(jaco, hosts)?;
     let ours = medians(host, |version| {
         let db = json!({
-            "image": PROBE_IMAGE,
+            "image": IMAGE,
             "pull_policy": "never",
             "environment": { "VERSION": version },
             "volumes": ["data:/data"],

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
+use jaco_it::IMAGE;
 use jaco_lab::Host;
-use jaco_lab::site::PROBE_IMAGE;
 use serde_json::json;
 
 use crate::bare::Bare;
@@ -92,14 +92,14 @@ fn measure_jaco(jaco: &Jaco, hosts: &[Host]) -> Result<Vec<f64>> {
     time_changes(hosts, |replicas, version| {
         let (deploy, labels) = (json!({ "replicas": replicas }), json!({ "version": version }));
         let web = json!({
-            "image": PROBE_IMAGE,
+            "image": IMAGE,
             "pull_policy": "never",
             "deploy": deploy,
             "labels": labels,
             "healthcheck": { "test": check_of(version) },
         });
         let caller = json!({
-            "image": PROBE_IMAGE,
+            "image": IMAGE,
             "pull_policy": "never",
             "command": ["worker"],
             "environment": CALLER,

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_lab::site::output;
+use jaco_lab::output;
 use serde_json::Value;
 
 use crate::measure::{Cost, watching_agents};

@@ -4,8 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use jaco_lab::ledger::{Database, Ledger};
-use jaco_lab::site::output;
-use jaco_lab::{Host, Lab};
+use jaco_lab::{Host, Lab, output};
 use serde_json::{Value, json};
 
 use crate::measure::now;

@@ -6,8 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use jaco_lab::Program;
-use jaco_lab::site::output;
+use jaco_lab::{Program, output};
 
 use crate::measure::timed;
 

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_lab::site::output;
-use jaco_lab::{Host, ImageFiles, Program};
+use jaco_lab::{Host, ImageFiles, Program, output};
 use serde_json::json;
 
 use super::agents::{self, Measured};
@@ -44,7 +43,7 @@ impl Testbed {
         let testbed = Testbed { host: host.clone(), jaco };
         fs::create_dir(testbed.target())?;
         let url = format!("dir://{}{TARGET}", host.name());
-        output(&mut testbed.jaco.command(0, &["volume", "target", "add", "local", &url])?)?;
+        output(&mut testbed.jaco.node(0).command(&["volume", "target", "add", "local", &url]))?;
         let (busy, touched) = (format!("/data/{BUSY}"), format!("/data/{}", files::TOUCHED));
         let service = json!({
             "image": IMAGE,
@@ -101,7 +100,7 @@ impl Testbed {
     }
 
     fn measure(&self, args: &[&str]) -> Result<Measured> {
-        let command = self.jaco.command(0, &[args, &["-o", "json"]].concat())?;
+        let command = self.jaco.node(0).command(&[args, &["-o", "json"]].concat());
         for directory in [self.volume()?, self.target()] {
             rustix::fs::syncfs(File::open(directory)?)?;
         }

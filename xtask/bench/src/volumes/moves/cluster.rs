@@ -43,7 +43,7 @@ impl<'a> Cluster<'a> {
         let new = if old.name() == first.name() { second } else { first };
         rustix::fs::syncfs(File::open(old.data_dir())?)?;
         let writer = ledger_of(self.hosts.client, "client")?.write_to("db")?;
-        let command = self.jaco.command(0, &["move", "shop/db", "--to", new.name(), "--yes"])?;
+        let command = self.jaco.node(0).command(&["move", "shop/db", "--to", new.name(), "--yes"]);
         let (round, commits) = Round::of(&writer, || {
             self.agent_mib = self.agent_mib.max(agents::watch(command)?.agent_mib);
             Ok(())
@@ -69,7 +69,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn remove_retired_copy(&self) -> Result<()> {
-        let volumes = self.jaco.api(0)?.get("/v1/volumes")?;
+        let volumes = self.jaco.node(0).api().get("/v1/volumes")?;
         let mut volumes = volumes.as_array().into_iter().flatten();
         let retired = volumes.find(|volume| volume["role"] == "retired").context("no old copy")?;
         let name = retired["name"].as_str().context("no name")?;

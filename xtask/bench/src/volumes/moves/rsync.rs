@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use jaco_lab::ledger::{DATA, Ledger};
-use jaco_lab::site::output;
-use jaco_lab::{Host, Laptop, Program};
+use jaco_lab::{Host, Laptop, Program, output};
 
 use super::{DATABASE, Round};
 
