@@ -5,13 +5,11 @@ mod ingress;
 mod plug;
 
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
-use jaco_it::{Cluster, IMAGE, Node};
+use jaco_it::{Cluster, IMAGE, Node, pause, repeat_during};
 use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions};
 use serde_json::Value;
 
@@ -140,22 +138,15 @@ fn replicas(node: &Node) -> Result<Vec<Value>> {
 
 /// Returns the lowest number of ready replicas observed while `work` ran.
 fn watch(node: &Node, work: impl FnOnce() -> Result<()>) -> Result<usize> {
-    let done = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let watcher = scope.spawn(|| -> Result<usize> {
-            let mut lowest = usize::MAX;
-            while !done.load(Ordering::Relaxed) {
-                let list = replicas(node)?;
-                lowest = lowest.min(list.iter().filter(|r| r["state"] == "running").count());
-                thread::park_timeout(Duration::from_millis(100));
-            }
-            Ok(lowest)
-        });
-        let worked = work();
-        done.store(true, Ordering::Relaxed);
-        let lowest = watcher.join().map_err(|_| anyhow::anyhow!("the watcher panicked"))?;
-        worked.and(lowest)
-    })
+    let mut lowest = usize::MAX;
+    let count = || {
+        let list = replicas(node)?;
+        lowest = lowest.min(list.iter().filter(|replica| replica["state"] == "running").count());
+        pause(Duration::from_millis(100));
+        Ok(())
+    };
+    repeat_during(count, work)?;
+    Ok(lowest)
 }
 
 /// A container on the deployment's network that continuously requests the service by name.

@@ -121,31 +121,11 @@ mod tests {
 
     #[test]
     fn options_reach_the_simulator() {
-        let sim = |bug: Option<&str>| Sim {
-            seeds: 5,
-            first: 1,
-            seed: Some(7),
-            bug: bug.map(str::to_owned),
-            rescue: false,
-            schedules: false,
-            backups: false,
-            unfit: false,
-            work: false,
-            moves: false,
-            standby: false,
-            entry: false,
-            rekey: false,
-            networks: false,
-            sites: false,
-            sync: false,
-            trace: true,
-            twice: false,
-            keep_going: false,
-        };
-        let plain = sim(None).args();
+        let sim = |args: &[&str]| Sim::from_args(&["sim"], args).unwrap().args();
+        let plain = sim(&["--seeds", "5", "--seed", "7", "--trace"]);
         assert!(plain.ends_with(&["--seed".into(), "7".into(), "--trace".into()]), "{plain:?}");
         assert!(
-            sim(Some("lease-reads")).args().windows(2).any(|pair| pair == ["--bug", "lease-reads"])
+            sim(&["--bug", "lease-reads"]).windows(2).any(|pair| pair == ["--bug", "lease-reads"])
         );
     }
 }

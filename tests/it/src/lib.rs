@@ -9,6 +9,7 @@ mod background;
 pub mod cluster;
 pub mod data;
 pub mod deploy;
+mod files;
 pub mod http;
 pub mod install;
 mod json_checks;
@@ -23,7 +24,7 @@ pub mod traffic;
 pub use background::repeat_during;
 pub use cluster::api_writers::{WriteLog, with_writers};
 pub use cluster::builder::{
-    Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_engines, with_node,
+    ALL, Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_engines, with_node,
 };
 pub use cluster::kill_cluster::{ClusterKillReport, run_cluster_kills};
 pub use cluster::kill_node::{Bounds, NodeKillReport, run_node_kills};
@@ -37,6 +38,7 @@ pub use deploy::stack::{
     Stack, checked, checked_by_node, probe, quick_update, resident, seldom_checked,
 };
 pub use deploy::stock_images::{import_python, import_script, import_stock_images};
+pub use files::{files_below, self_signed};
 pub use json_checks::{has_keys, list, only};
 pub use pause::{now, pause, unix_ms};
 pub use random::Random;

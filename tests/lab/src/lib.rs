@@ -11,6 +11,7 @@
 
 pub mod applications;
 mod binaries;
+mod child_guard;
 mod clients;
 mod command;
 mod cpu_group;
@@ -36,6 +37,7 @@ pub use binaries::artifacts::{
 pub use binaries::build_paths::BuildPaths;
 pub use binaries::dev_build::{DevBuild, FEATURE_PACKAGES, symbols_of};
 pub use binaries::release::Release;
+pub use child_guard::ChildGuard;
 pub use clients::browser::{Browser, Ui, dashboard_tools};
 pub use clients::laptop::Laptop;
 pub use clients::tmux::Tmux;
@@ -45,7 +47,7 @@ pub use cpu_group::CpuGroup;
 pub use hosts::container_process::ContainerProcess;
 pub use hosts::daemon::Daemon;
 pub use hosts::disk::{Frozen, SmallDisk};
-pub use hosts::engine_api::{Engine, Response};
+pub use hosts::engine_api::{Engine, Response, read_response};
 pub use hosts::engine_release::EngineRelease;
 pub use hosts::fd_store::FdStore;
 pub use hosts::host::Host;
@@ -74,4 +76,4 @@ pub use servers::pebble::{Pebble, PebbleOptions};
 pub use servers::s3_server::S3Server;
 pub use servers::server::Server;
 pub use servers::sftp_server::{SftpDisk, SftpServer};
-pub use wait::{until, until_every};
+pub use wait::{until, until_every, until_true};

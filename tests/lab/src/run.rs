@@ -38,7 +38,8 @@ pub fn output(command: &mut Command) -> Result<String> {
     let output = output.with_context(|| format!("cannot start {shown}"))?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
-        bail!("{shown}: {}: {}", output.status, stderr.trim());
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        bail!("{shown}: {}: {stdout}{}", output.status, stderr.trim());
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -18,6 +18,7 @@ use crate::layout::{LabLayout, NUMBERS, RUN_ROOT};
 use crate::network::links;
 use crate::process::{self, Namespace, Process};
 use crate::run::run;
+use crate::until_true;
 use crate::wait::until;
 
 /// Timeout for dockerd or containerd to exit after SIGTERM, with all containers already dead.
@@ -105,17 +106,17 @@ fn is_engine(process: &Process) -> bool {
 }
 
 fn kill(lab: &LabLayout, select: impl Fn(&Process) -> bool) -> Result<()> {
-    until("killed processes to end", KILL_TIMEOUT, || {
+    until_true("killed processes to end", KILL_TIMEOUT, || {
         let left: Vec<_> = processes(lab).into_iter().filter(&select).collect();
         for process in &left {
             process::signal(process, Signal::KILL);
         }
-        Ok(left.is_empty().then_some(()))
+        Ok(left.is_empty())
     })
 }
 
 fn wait_for_end(lab: &LabLayout, limit: Duration, select: impl Fn(&Process) -> bool) -> Result<()> {
-    until("a daemon to end", limit, || Ok((!processes(lab).iter().any(&select)).then_some(())))
+    until_true("a daemon to end", limit, || Ok(!processes(lab).iter().any(&select)))
 }
 
 /// All live processes of the lab: by network namespace, and in containers by control group.

@@ -15,6 +15,15 @@ pub fn until<T>(what: &str, limit: Duration, poll: impl FnMut() -> Result<Option
     poll_until(what, limit, |waited| (waited / 20).clamp(PAUSE_MIN, PAUSE_MAX), poll)
 }
 
+/// Like [`until`], for a condition.
+pub fn until_true(
+    what: &str,
+    limit: Duration,
+    mut holds: impl FnMut() -> Result<bool>,
+) -> Result<()> {
+    until(what, limit, || Ok(holds()?.then_some(())))
+}
+
 /// Like [`until`] with a fixed pause between polls, for waits whose duration is measured.
 pub fn until_every<T>(
     what: &str,

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use jaco_lab::{Daemon, Host, Lab, LabOptions, probe_binary, until};
+use jaco_lab::{Daemon, Host, Lab, LabOptions, probe_binary, until, until_true};
 
 /// Set for the child process that mounts a disk and is then killed.
 const VICTIM: &str = "JACO_LAB_TEST_FAULTS_VICTIM";
@@ -155,9 +155,9 @@ fn daemons_and_engines_are_paused_killed_and_started_again() {
     let mut daemon = Daemon::start(host, &binary).unwrap();
     let pid = daemon.pid().unwrap();
     daemon.pause().unwrap();
-    until("the pause", ARRIVAL, || Ok((state_of(pid) == 'T').then_some(()))).unwrap();
+    until_true("the pause", ARRIVAL, || Ok(state_of(pid) == 'T')).unwrap();
     daemon.resume().unwrap();
-    until("the end of the pause", ARRIVAL, || Ok((state_of(pid) != 'T').then_some(()))).unwrap();
+    until_true("the end of the pause", ARRIVAL, || Ok(state_of(pid) != 'T')).unwrap();
     daemon.kill().unwrap();
     assert!(daemon.pause().is_err(), "a killed daemon was paused");
     daemon.start_again().unwrap();
@@ -168,7 +168,7 @@ fn daemons_and_engines_are_paused_killed_and_started_again() {
     let engine = host.engine_pid().unwrap();
     host.pause_engine().unwrap();
     let engine_pid = u32::try_from(engine).unwrap();
-    until("the pause", ARRIVAL, || Ok((state_of(engine_pid) == 'T').then_some(()))).unwrap();
+    until_true("the pause", ARRIVAL, || Ok(state_of(engine_pid) == 'T')).unwrap();
     host.resume_engine().unwrap();
     host.engine().ping().unwrap();
     host.kill_engine().unwrap();
@@ -250,8 +250,7 @@ fn faults_of_a_killed_owner_are_swept() {
     assert!(loop_device_of(&image), "the killed owner left nothing to sweep");
     let next = Lab::up(LabOptions::new("next", 1)).unwrap();
     // The new lab may have the old one's number and so its directory, but it has no disk.
-    until("the loop device to go", ARRIVAL, || Ok((!loop_device_of(&image)).then_some(())))
-        .unwrap();
+    until_true("the loop device to go", ARRIVAL, || Ok(!loop_device_of(&image))).unwrap();
     assert!(!image.try_exists().unwrap());
     next.down().unwrap();
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use jaco_lab::{Host, Lab, LabOptions, list, probe_binary, until};
+use jaco_lab::{Host, Lab, LabOptions, list, probe_binary, until_true};
 use serde_json::json;
 
 /// Set for the child process that brings up a lab and is then killed.
@@ -102,9 +102,9 @@ fn a_lab_works_and_leaves_nothing() {
     let url = format!("http://{}:8080/", network.as_str().unwrap());
     let probe = probe_binary().unwrap();
     // The engine reports a container as started before its program listens.
-    until("an answer of the container", ANSWER_LIMIT, || {
+    until_true("an answer of the container", ANSWER_LIMIT, || {
         let status = host.command(&probe).args(["check", &url]).status()?;
-        Ok(status.success().then_some(()))
+        Ok(status.success())
     })
     .unwrap();
     let server = Server::start(host);

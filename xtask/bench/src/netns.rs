@@ -1,10 +1,11 @@
 //! Runs code and programs in the network namespace of another process.
 
 use std::fs;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use jaco_lab::ChildGuard;
 use nix::sched::{CloneFlags, setns};
 use rustix::thread::{CpuSet, sched_setaffinity};
 
@@ -59,30 +60,6 @@ impl Netns {
         let name = command.get_program().to_string_lossy().into_owned();
         let child = self.run(move || Ok(command.stdin(Stdio::null()).spawn()?));
         Ok(ChildGuard(child.with_context(|| format!("cannot start {name}"))?))
-    }
-}
-
-/// A child process that is killed on drop.
-pub(crate) struct ChildGuard(Child);
-
-impl ChildGuard {
-    pub(crate) fn id(&self) -> u32 {
-        self.0.id()
-    }
-
-    /// Returns an error if the process has exited.
-    pub(crate) fn check(&mut self) -> Result<()> {
-        match self.0.try_wait()? {
-            Some(status) => bail!("the process exited: {status}"),
-            None => Ok(()),
-        }
-    }
-}
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ended = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 

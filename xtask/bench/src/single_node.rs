@@ -140,32 +140,24 @@ fn measure_idle(node: &Node, rest: Duration) -> Result<Vec<Figure>> {
     let minutes = rest.as_secs_f64() / 60.0;
     let cpu = total(cpu_seconds)? - cpu;
     Ok(vec![
-        Figure {
-            name: "idle memory with 30 replicas".into(),
-            value: rss_mb(pid)?,
-            unit: "MB",
-            peer: None,
-            goal: Goal::AtMost(40.0),
-        },
+        Figure::new("idle memory with 30 replicas", rss_mb(pid)?, "MB", Goal::AtMost(40.0)),
         Figure::new(
             "idle PSS of daemon and proxy with 30 replicas",
             total(pss_mb)?,
             "MB",
             Goal::None,
         ),
-        Figure {
-            name: "idle cpu with 30 replicas".into(),
-            value: cpu / rest.as_secs_f64() * 100.0,
-            unit: "% of a core",
-            peer: None,
-            goal: Goal::AtMost(1.0),
-        },
-        Figure {
-            name: "raft entries per idle minute with 30 replicas".into(),
-            value: (index()? - entries) / minutes,
-            unit: "entries",
-            peer: None,
-            goal: Goal::AtMost(0.0),
-        },
+        Figure::new(
+            "idle cpu with 30 replicas",
+            cpu / rest.as_secs_f64() * 100.0,
+            "% of a core",
+            Goal::AtMost(1.0),
+        ),
+        Figure::new(
+            "raft entries per idle minute with 30 replicas",
+            (index()? - entries) / minutes,
+            "entries",
+            Goal::AtMost(0.0),
+        ),
     ])
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use jaco_it::{Cluster, Node};
-use jaco_lab::{Pebble, until, until_every};
+use jaco_lab::{Pebble, until, until_every, until_true};
 use serde_json::{Value, json};
 
 use super::{ingress, show};
@@ -156,11 +156,11 @@ fn kill_leader(c: &mut Cluster) -> Result<usize> {
     let (survivor, lost_name) = (c.node(survivor), c.node(lost).name());
     println!("{lost_name} was declared down after {:.1} s", since.elapsed().as_secs_f64());
     let (_, service) = SERVICE.split_once('/').context("no service")?;
-    until("three replicas", LIMIT, || {
+    until_true("three replicas", LIMIT, || {
         let rows = survivor.api().get(&format!("/v1/replicas?deployment={DEPLOYMENT}"))?;
         let rows = rows.as_array().map_or(&[][..], Vec::as_slice);
         let runs = |row: &&Value| row["service"] == service && row["state"] == "running";
-        Ok((rows.iter().filter(runs).count() == 3).then_some(()))
+        Ok(rows.iter().filter(runs).count() == 3)
     })?;
     println!("three replicas run after {:.1} s", since.elapsed().as_secs_f64());
     show(survivor, &["status", DEPLOYMENT])?;

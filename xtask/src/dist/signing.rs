@@ -144,7 +144,7 @@ mod tests {
         let trusted = [Key::parse(&key.public).context("no public key")?];
         // The second run must not list the results of the first.
         for _ in 0..2 {
-            Run::of(&mut key.script(&release)?)?.exits(0)?;
+            output(&mut key.script(&release)?)?;
             assert_eq!(fs::read_to_string(release.join(SUMS))?, expected);
             Sums::verified(expected.as_bytes(), &fs::read(release.join(SIGNATURE))?, &trusted)?;
         }

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use jaco_lab::Release;
+use jaco_lab::{Release, output};
 
 use super::guest::{self, Root};
-use super::packages::{System, output};
+use super::packages::System;
 
 const PACKAGES: &str =
     "systemd-sysv,dbus,kmod,iproute2,docker.io,apparmor,ufw,busybox-static,openssh-server,sudo";

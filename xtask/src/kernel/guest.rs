@@ -3,11 +3,12 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use jaco_lab::ChildGuard;
 
 use super::packages::System;
 use super::report::Report;
@@ -15,16 +16,6 @@ use super::report::Report;
 /// A guest without output for this long counts as hung. Every test prints a line when it ends, but
 /// emulation is ten to twenty times slower than native code.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// Kills qemu on drop.
-struct Guest(Child);
-
-impl Drop for Guest {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// The file system that a guest starts from.
 #[derive(Clone, Copy)]
@@ -62,7 +53,7 @@ pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report
                 .arg(format!("user,id=relay,restrict=on,guestfwd=tcp:10.0.2.100:1-cmd:{relay}"))
         }
     };
-    let mut guest = Guest(qemu.spawn().context("cannot start qemu")?);
+    let mut guest = ChildGuard(qemu.spawn().context("cannot start qemu")?);
     let output = guest.0.stdout.take().context("qemu has no output")?;
     let mut log = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
     let (send, lines) = channel();

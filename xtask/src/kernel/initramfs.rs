@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use jaco_lab::output;
 
 use super::cpio::Archive;
-use super::packages::{System, output};
+use super::packages::System;
 use super::plan::Run;
 
 /// Kernel module directories that the network tests and a virtual network card need.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use jaco_lab::output;
 
 /// Packages needed to build and run a guest.
 const PACKAGES: [&str; 5] = ["qemu-system-x86", "busybox-static", "kmod", "debootstrap", "socat"];
@@ -129,15 +130,6 @@ fn unpack(debs: &Path, root: &Path) -> Result<()> {
         output(dpkg.arg("--extract").arg(deb?.path()).arg(root))?;
     }
     Ok(())
-}
-
-/// Runs a command that must succeed and returns its standard output.
-pub(super) fn output(command: &mut Command) -> Result<String> {
-    let name = command.get_program().to_string_lossy().into_owned();
-    let output = command.output().with_context(|| format!("cannot start {name}"))?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{name}: {}: {}", output.status, errors.trim());
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[cfg(test)]

@@ -20,12 +20,12 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use jaco_it::data::agent::{self, AgentSocket, Connection, Whole};
 use jaco_it::{pause, unix_ms};
 use jaco_lab::ledger::{DATA, Database, Entries, Ledger, Writer};
-use jaco_lab::{Host, Lab, LabOptions, until};
+use jaco_lab::{Host, Lab, LabOptions, output, until};
 use serde_json::{Value, json};
 
 use super::guest::{self, Root};
 use super::initramfs;
-use super::packages::{System, output};
+use super::packages::System;
 
 /// The filter that selects this run.
 pub(crate) const RUN: &str = "power-cut";

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use jaco_it::files_below;
 
 use super::links::resolve;
-use super::sources::files_below;
 
 /// Fails if a link leads nowhere, or if a page loads a script or a picture from the network.
 pub(super) fn check_links(site: &Path) -> Result<()> {

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use jaco_it::files_below;
 
 /// The page that stands for its directory.
 pub(super) const DIRECTORY_PAGE: &str = "README.md";
@@ -57,19 +58,6 @@ impl Sources {
         }
         listings
     }
-}
-
-pub(super) fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
-        let path = entry?.path();
-        if path.is_dir() {
-            files.extend(files_below(&path)?);
-        } else {
-            files.push(path);
-        }
-    }
-    Ok(files)
 }
 
 #[cfg(test)]

@@ -132,8 +132,7 @@ fn measure(cluster: &Cluster, applies: u64) -> Result<[Sample; 4]> {
 /// Applies each deployment through a different node, all at once, and waits for the rollouts.
 fn apply_all(cluster: &Cluster, stacks: &[Stack], round: u64) -> Result<()> {
     let apply = |node: &Node, stack: &Stack| {
-        stack.write(compose(round))?;
-        let applied = node.ok(&["apply", &stack.path()])?;
+        let applied = node.redeploy(stack, compose(round))?;
         ensure!(applied["revision"] == round + 1, "expected revision {}: {applied}", round + 1);
         Ok(())
     };

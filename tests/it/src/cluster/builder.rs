@@ -17,6 +17,9 @@ use crate::deploy::container::Container;
 use crate::pause::pause;
 use crate::run::Run;
 
+/// The nodes of the usual cluster of three.
+pub const ALL: [usize; 3] = [0, 1, 2];
+
 /// Timeout for members to converge. Elections and failure detection take seconds.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -56,13 +59,13 @@ pub fn with_cluster(
 }
 
 /// Like [`with_cluster`], with the given `jaco` binary.
-pub fn with_cluster_of(
+pub fn with_cluster_of<T>(
     jaco: &Path,
     name: &str,
     hosts: u8,
     members: usize,
-    test: impl FnOnce(&mut Cluster) -> Result<()>,
-) -> Result<()> {
+    test: impl FnOnce(&mut Cluster) -> Result<T>,
+) -> Result<T> {
     ensure!(members <= usize::from(hosts), "{members} members on {hosts} hosts");
     run_on(jaco, LabOptions::new(name, hosts), members, test)
 }
@@ -77,20 +80,21 @@ pub fn with_engines(
     run_on(&jaco_binary()?, lab, engines.len(), test)
 }
 
-fn run_on(
+fn run_on<T>(
     jaco: &Path,
     lab: LabOptions,
     members: usize,
-    test: impl FnOnce(&mut Cluster) -> Result<()>,
-) -> Result<()> {
+    test: impl FnOnce(&mut Cluster) -> Result<T>,
+) -> Result<T> {
     let name = lab.name.clone();
     let mut cluster = Cluster::start(jaco, Lab::up(lab)?, &[])?;
     let formed = cluster.form(&name, members);
-    if let Err(error) = formed.and_then(|()| test(&mut cluster)) {
+    let outcome = formed.and_then(|()| test(&mut cluster)).map_err(|error| {
         let report = format!("{}\n\n{}", cause_first(&error), cluster.log_tails());
-        return Err(error.context(report));
-    }
-    cluster.down()
+        error.context(report)
+    })?;
+    cluster.down()?;
+    Ok(outcome)
 }
 
 /// Returns the root cause of an error, and then its contexts from the outermost. A context can be
@@ -118,24 +122,15 @@ impl Cluster {
 
     /// Restarts each daemon with the `jacod.yaml` that `settings` returns for its index.
     pub fn configure(&mut self, settings: impl Fn(usize) -> Value) -> Result<()> {
-        for (index, node) in self.nodes.iter_mut().enumerate() {
-            let file = node.host().data_dir().join("jacod.yaml");
-            std::fs::write(&file, settings(index).to_string())?;
-            let daemon = node.daemon();
-            daemon.stop()?;
-            daemon.set_env("JACO_CONFIG", &file.to_string_lossy());
-            daemon.start_again()?;
-        }
-        Ok(())
+        let mut nodes = self.nodes.iter_mut().enumerate();
+        nodes.try_for_each(|(index, node)| node.configure(&settings(index).to_string()))
     }
 
     /// Starts a git server, and restarts each daemon so that it trusts the server's certificate.
     pub fn start_git_server(&mut self) -> Result<GitServer> {
         let server = GitServer::start(self.lab.address())?;
         for daemon in self.nodes.iter_mut().map(Node::daemon) {
-            daemon.stop()?;
-            daemon.set_env("SSL_CERT_FILE", &server.certificate().to_string_lossy());
-            daemon.start_again()?;
+            daemon.restart_with(&[("SSL_CERT_FILE", &server.certificate().to_string_lossy())])?;
         }
         Ok(server)
     }

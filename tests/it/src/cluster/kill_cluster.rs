@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 use crate::Cluster;
@@ -17,7 +17,7 @@ use crate::cluster::api_writers::with_writers;
 use crate::cluster::kill_node::Bounds;
 use crate::cluster::node::Node;
 use crate::deploy::container::Container;
-use crate::deploy::stack::{Stack, probe, resident};
+use crate::deploy::stack::{probe, resident};
 use crate::pause::pause;
 use crate::random::Random;
 
@@ -116,8 +116,7 @@ fn run(
     let members: Vec<usize> = (0..cluster.nodes().len()).collect();
     let replicas = json!({ "deploy": { "replicas": members.len() } });
     for (name, web) in [(STEADY, resident(replicas.clone())), (MOVABLE, probe(replicas))] {
-        let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
-        cluster.node(0).ok(&["apply", &stack.path()])?;
+        cluster.node(0).deploy(name, json!({ "services": { "web": web } }))?;
     }
     let untouched = started(cluster)?;
     let mut random = Random::new(bounds.seed);
@@ -209,9 +208,9 @@ fn pick(random: &mut Random, count: usize) -> usize {
 /// Waits until all members list the same deployments.
 fn wait_until_equal(cluster: &Cluster) -> Result<()> {
     let show = |node: &Node| node.api().get("/v1/deployments");
-    until("members that show the same", EQUAL_LIMIT, || {
+    until_true("members that show the same", EQUAL_LIMIT, || {
         let shown = cluster.nodes().iter().map(show).collect::<Result<Vec<_>>>()?;
-        Ok(shown.iter().all(|one| *one == shown[0]).then_some(()))
+        Ok(shown.iter().all(|one| *one == shown[0]))
     })
 }
 

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use jaco_lab::{Engine, until};
+use jaco_lab::{Engine, until_true};
 use serde_json::{Value, json};
 
 use crate::cluster::node::{Caller, Node};
@@ -98,8 +98,7 @@ pub fn run_node_kills(node: &mut Node, bounds: Bounds) -> Result<NodeKillReport>
 fn run(node: &mut Node, bounds: Bounds) -> Result<NodeKillReport> {
     let start = Instant::now();
     let steady = json!({ "deploy": { "replicas": STEADY_REPLICAS } });
-    let steady = Stack::new(STEADY, json!({ "services": { "web": probe(steady) } }))?;
-    node.ok(&["apply", &steady.path()])?;
+    node.deploy(STEADY, json!({ "services": { "web": probe(steady) } }))?;
     let untouched = started(node)?;
     let user = User::new(node.caller(), node.api())?;
     let (engine, done) = (node.engine(), AtomicBool::new(false));
@@ -329,9 +328,9 @@ fn settled(node: &Node, log: &ChangeLog) -> Result<()> {
 
     let mut containers = Vec::new();
     // A deployment is active once the new replicas serve; the old ones may still be draining.
-    until("exactly the wanted containers", DRAIN_TIMEOUT, || {
+    until_true("exactly the wanted containers", DRAIN_TIMEOUT, || {
         containers = node.containers(BUSY)?;
-        Ok((containers.len() as u64 == wanted).then_some(()))
+        Ok(containers.len() as u64 == wanted)
     })
     .with_context(|| format!("{wanted} wanted: {:#?}", node.containers(BUSY)))?;
     let replicas: BTreeSet<&String> = containers.iter().map(|one| &one.replica).collect();

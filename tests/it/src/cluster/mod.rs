@@ -7,3 +7,4 @@ pub(crate) mod kill_cluster;
 pub(crate) mod kill_node;
 pub(crate) mod node;
 pub mod node_identity;
+mod steps;

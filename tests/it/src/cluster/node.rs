@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use jaco_lab::{Daemon, Engine, Host, probe_binary, until};
+use jaco_lab::{Daemon, Engine, Host, output, probe_binary, until, until_true};
 use serde_json::Value;
 
 use crate::deploy::container::Container;
@@ -111,17 +111,17 @@ impl Node {
 
     /// Fails before a proxy that was left behind would retire by itself.
     pub fn wait_until_no_proxy_runs(&self) -> Result<()> {
-        until(&format!("the end of the proxies of {}", self.name()), PROXY_TIMEOUT, || {
-            Ok(self.host.proxies().is_empty().then_some(()))
+        until_true(&format!("the end of the proxies of {}", self.name()), PROXY_TIMEOUT, || {
+            Ok(self.host.proxies().is_empty())
         })
     }
 
     /// Waits until the node is ready and has a leader.
     pub fn wait_until_ready(&self) -> Result<()> {
-        until("the node to be ready", READY_TIMEOUT, || {
+        until_true("the node to be ready", READY_TIMEOUT, || {
             let view = self.view().unwrap_or_default();
             let own = row_of(&view, self.name());
-            Ok((own["status"] == "ready" && view["leader"].is_string()).then_some(()))
+            Ok(own["status"] == "ready" && view["leader"].is_string())
         })
         .with_context(|| format!("{}: {:?}", self.name(), self.view()))
     }
@@ -288,7 +288,7 @@ impl Node {
     /// Sends a GET from inside the host and returns the body. Fails unless the status is 2xx.
     pub fn get(&self, url: &str) -> Result<String> {
         let mut command = self.host().command(&self.probe);
-        Ok(Run::of(command.args(["client", "get", url]))?.exits(0)?.stdout)
+        output(command.args(["client", "get", url]))
     }
 
     /// Dials an echo server from inside the host. A missing echo shows only in the exit code.

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::Value;
 
 use crate::{Node, list};
@@ -18,11 +18,11 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 pub fn check(members: &[&Node]) -> Result<()> {
     let keys: Vec<String> = members.iter().map(|node| key_of(node)).collect::<Result<_>>()?;
     for node in members {
-        until(&format!("the keys on {}", node.name()), TIMEOUT, || {
+        until_true(&format!("the keys on {}", node.name()), TIMEOUT, || {
             let text = fs::read_to_string(node.daemon_dir().join("node/peers.json"))?;
             let peers: Value = serde_json::from_str(&text)?;
             let peers = list(&peers)?;
-            Ok(keys.iter().all(|key| peers.iter().any(|peer| peer["key"] == **key)).then_some(()))
+            Ok(keys.iter().all(|key| peers.iter().any(|peer| peer["key"] == **key)))
         })?;
         let address = format!("{}:7000", node.host().address());
         for name in [node.name(), &node.host().address().to_string()] {
@@ -37,9 +37,7 @@ pub fn check(members: &[&Node]) -> Result<()> {
 
 /// Waits until `curl --cacert` on the node accepts the server at `address` as `name`.
 pub fn wait_for_name(node: &Node, name: &str, address: &str) -> Result<()> {
-    until(&format!("a certificate for {name}"), TIMEOUT, || {
-        Ok(is_verified(node, name, address)?.then_some(()))
-    })
+    until_true(&format!("a certificate for {name}"), TIMEOUT, || is_verified(node, name, address))
 }
 
 fn is_verified(node: &Node, name: &str, address: &str) -> Result<bool> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::ledger::Writer;
-use jaco_lab::{Host, until};
+use jaco_lab::{Host, output, until_true};
 
 use crate::pause::pause;
 use crate::repeat_during;
@@ -62,7 +62,7 @@ impl Inserts {
     /// Waits until the server has acknowledged more rows, and checks that it has all earlier ones.
     pub fn go_on(&self, after: &str) -> Result<()> {
         let enough = self.writer.commits().len() + ROWS;
-        until("more rows", TIMEOUT, || Ok((self.writer.commits().len() >= enough).then_some(())))
+        until_true("more rows", TIMEOUT, || Ok(self.writer.commits().len() >= enough))
             .and_then(|()| self.verify().map(drop))
             .with_context(|| format!("after {after}"))
     }
@@ -78,7 +78,7 @@ impl Inserts {
     fn verify(&self) -> Result<usize> {
         let acknowledged = self.writer.commits();
         let mut psql = self.psql().context("no server runs")?;
-        let rows = Run::of(psql.args(["--command", "SELECT n FROM entries"]))?.exits(0)?.stdout;
+        let rows = output(psql.args(["--command", "SELECT n FROM entries"]))?;
         let rows = rows.lines().map(str::parse).collect::<Result<BTreeSet<u64>, _>>()?;
         let lost = acknowledged.iter().filter(|commit| !rows.contains(&commit.number)).count();
         ensure!(lost == 0, "{lost} of {} acknowledged rows are lost", acknowledged.len());

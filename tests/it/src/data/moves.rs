@@ -4,18 +4,16 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
-use jaco_lab::{ContainerProcess, Host, ledger, until, until_every};
-use serde_json::{Value, json};
+use anyhow::{Context, Result, ensure};
+use jaco_lab::{ContainerProcess, Host, ledger, until, until_every, until_true};
+use serde_json::Value;
 
-use crate::Cluster;
 use crate::cluster::node::Node;
 use crate::json_checks::list;
 use crate::pause::pause;
+use crate::{Cluster, repeat_during};
 
 /// Timeout for a phase to begin, and for a small move to end.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,8 +40,7 @@ const UNDER_WAY_BYTES: u64 = 2_000_000;
 /// Returns the compose file with a constraint that keeps a service on a node.
 #[must_use]
 pub fn pinned(mut compose: Value, service: &str, node: &Node) -> Value {
-    let constraint = format!("node.hostname == {}", node.name());
-    compose["services"][service]["deploy"]["placement"] = json!({ "constraints": [constraint] });
+    compose["services"][service]["deploy"]["placement"] = node.placement();
     compose
 }
 
@@ -124,31 +121,22 @@ pub fn with_one_server(
     work: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
     let hosts = c.lab().hosts().to_vec();
-    let is_done = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let watcher = scope.spawn(|| watch_servers(&hosts, &is_done));
-        let worked = work(c);
-        is_done.store(true, Ordering::Relaxed);
-        watcher.join().map_err(|_| anyhow!("the watcher panicked"))?.and(worked)
-    })
-}
-
-fn watch_servers(hosts: &[Host], is_done: &AtomicBool) -> Result<()> {
-    while !is_done.load(Ordering::Relaxed) {
+    let watch = || {
         let serving = hosts.iter().filter(|host| server(host).is_ok());
         let serving = Vec::from_iter(serving.map(Host::name));
         ensure!(serving.len() < 2, "servers run on {serving:?} at once");
         pause(Duration::from_millis(200));
-    }
-    Ok(())
+        Ok(())
+    };
+    repeat_during(watch, || work(c))
 }
 
 /// Waits until no node has an agent, a copy that is not a primary or retired, or a work file.
 pub fn nothing_is_left(c: &Cluster) -> Result<()> {
     let mut left = Vec::new();
-    until("the clean-up", CLEAN_UP_TIMEOUT, || {
+    until_true("the clean-up", CLEAN_UP_TIMEOUT, || {
         left = leftovers(c)?;
-        Ok(left.is_empty().then_some(()))
+        Ok(left.is_empty())
     })
     .with_context(|| format!("these are left: {left:#?}"))
 }

@@ -64,12 +64,7 @@ pub fn with_three_nodes<T>(
     name: &str,
     test: impl FnOnce(&mut Cluster) -> Result<T>,
 ) -> Result<T> {
-    let mut outcome = None;
-    with_cluster_of(binary, name, 3, NODES.len(), |c| {
-        outcome = Some(test(c).with_context(|| describe(c, "bank"))?);
-        Ok(())
-    })?;
-    outcome.context("the test has not run")
+    with_cluster_of(binary, name, 3, NODES.len(), |c| test(c).with_context(|| describe(c, "bank")))
 }
 
 /// Deploys a small database, and waits until it is in sync.
@@ -82,8 +77,7 @@ pub fn open(c: &Cluster, database: Database) -> Result<Bank> {
 
 /// Gives the database `standby: sync`, and keeps its copies off the client's node.
 pub fn request(c: &Cluster, bank: &mut Bank) -> Result<()> {
-    let constraint = format!("node.hostname != {}", c.node(THIRD).name());
-    bank.compose["services"]["db"]["deploy"]["placement"] = json!({ "constraints": [constraint] });
+    bank.compose["services"]["db"]["deploy"]["placement"] = c.node(THIRD).placement_elsewhere();
     bank.keep_standby(c, &json!("sync")).map(drop)
 }
 

@@ -1,19 +1,17 @@
 //! Measures availability during a change, with a polling client and a count of ready containers.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
-use jaco_lab::{Engine, until};
+use anyhow::{Result, ensure};
+use jaco_lab::{Engine, until_true};
 use serde_json::{Value, json};
 
 use crate::cluster::node::Node;
 use crate::deploy::container::Container;
 use crate::deploy::stack::probe;
 use crate::pause::pause;
-use crate::run::Run;
+use crate::repeat_during;
 
 /// Timeout for the client to collect responses.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,17 +43,12 @@ impl<'a> Client<'a> {
 
     /// Waits until the client has more than the given number of successes.
     pub fn wait_for_more_than(&self, responses: usize) -> Result<()> {
-        until(
-            "answers to the client",
-            TIMEOUT,
-            || Ok((self.counted()?.0 > responses).then_some(())),
-        )
+        until_true("answers to the client", TIMEOUT, || Ok(self.counted()?.0 > responses))
     }
 
     /// Returns the number of successes, and the log line of each failure after the first success.
     pub fn counted(&self) -> Result<(usize, Vec<String>)> {
-        let log =
-            Run::of(&mut self.node.host().docker(["logs", &self.container]))?.exits(0)?.stdout;
+        let log = self.node.host().docker_output(&["logs", &self.container])?;
         let is_success = |line: &&str| line.ends_with(" peer 200");
         let ticks = log.lines().filter(|line| line.starts_with("tick "));
         let (good, bad): (Vec<&str>, Vec<&str>) =
@@ -85,26 +78,9 @@ impl ReplicaWatch {
         service: &str,
         work: impl FnOnce() -> Result<T>,
     ) -> Result<(ReplicaWatch, T)> {
-        let done = AtomicBool::new(false);
-        thread::scope(|scope| {
-            let watcher = scope.spawn(|| ReplicaWatch::until(engines, deployment, service, &done));
-            let worked = work();
-            done.store(true, Ordering::Relaxed);
-            let watch = watcher.join().map_err(|_| anyhow!("the watch panicked"))??;
-            ensure!(watch.polls > 0, "the watch never polled");
-            Ok((watch, worked?))
-        })
-    }
-
-    fn until(
-        engines: &[Engine],
-        deployment: &str,
-        service: &str,
-        done: &AtomicBool,
-    ) -> Result<ReplicaWatch> {
         let mut watch = ReplicaWatch { lowest: usize::MAX, highest: 0, polls: 0 };
         let mut before = BTreeSet::new();
-        while !done.load(Ordering::Relaxed) {
+        let poll = || {
             let mut all = Vec::new();
             for engine in engines {
                 all.extend(Container::of_deployment(engine, deployment)?);
@@ -121,7 +97,10 @@ impl ReplicaWatch {
             watch.polls += 1;
             before = ready;
             pause(POLL_INTERVAL);
-        }
-        Ok(watch)
+            Ok(())
+        };
+        let worked = repeat_during(poll, work)?;
+        ensure!(watch.polls > 0, "the watch never polled");
+        Ok((watch, worked))
     }
 }

@@ -1,8 +1,8 @@
 //! Helpers that check which build of an image each node runs.
 
-use crate::{Cluster, IMAGE, Node, Run, Stack, probe};
+use crate::{Cluster, IMAGE, Node, Stack, probe};
 use anyhow::{Context, Result, ensure};
-use jaco_lab::{Host, until};
+use jaco_lab::{Host, output, until, until_true};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::Read;
@@ -102,15 +102,15 @@ pub fn only_changed_layers_are_read(c: &Cluster, builder: usize, receiver: usize
         host.build_image(tag, "large", version, version.as_bytes())?;
         let (before, mut push) =
             (bytes_read(host)?, c.node(builder).command(&["image", "push", tag]));
-        Run::of(push.env("JACO_SOCKET", &socket).env("XDG_CACHE_HOME", cache.path()))?.exits(0)?;
+        output(push.env("JACO_SOCKET", &socket).env("XDG_CACHE_HOME", cache.path()))?;
         let read = bytes_read(host)? - before;
         ensure!((read >= LARGE_BYTES) == reads_base, "{read} bytes were read for the {version}");
         if reads_base && builder == receiver {
             // The daemon has saved the image, and has the engine push it in the background.
             let records = c.node(builder).daemon_dir().join("content/layers");
-            until("the record of the base", Duration::from_secs(120), || {
+            until_true("the record of the base", Duration::from_secs(120), || {
                 let is_done = has_large_record(&records) && !has_temporary_name(c, builder)?;
-                Ok(is_done.then_some(()))
+                Ok(is_done)
             })?;
             let read = bytes_read(host)? - before;
             ensure!(read >= 2 * LARGE_BYTES, "{read} bytes are too few for a save and a push");

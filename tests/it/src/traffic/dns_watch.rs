@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::Ipv4Addr;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result};
+use jaco_lab::ChildGuard;
 use tempfile::NamedTempFile;
 
 use crate::Cluster;
@@ -19,7 +20,7 @@ const EVERY_MS: &str = "50";
 pub struct DnsWatch {
     /// The replica that sends the queries.
     pub replica: String,
-    child: Child,
+    _child: ChildGuard,
     output: NamedTempFile,
 }
 
@@ -50,7 +51,7 @@ impl DnsWatch {
         let mut command = from.probe_in_netns(c, &args);
         command.env("PROBE_EVERY_MS", EVERY_MS).stdin(Stdio::null()).stdout(output.reopen()?);
         let child = command.spawn().context("a container that asks")?;
-        Ok(DnsWatch { replica: from.replica.clone(), child, output })
+        Ok(DnsWatch { replica: from.replica.clone(), _child: ChildGuard(child), output })
     }
 
     /// Returns every change so far, oldest first.
@@ -83,14 +84,6 @@ impl DnsWatch {
             }
         }
         Ok(if open.is_empty() { until } else { Some(now) })
-    }
-}
-
-impl Drop for DnsWatch {
-    fn drop(&mut self) {
-        // The process never exits on its own. `drop` cannot report errors.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

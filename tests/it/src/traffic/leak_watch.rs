@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, bail, ensure};
-use jaco_lab::{Host, cpu_log};
+use jaco_lab::{ChildGuard, Host, cpu_log};
 
 use crate::Cluster;
 use crate::pause::unix_ms;
@@ -73,7 +73,7 @@ impl Arrivals {
 #[derive(Debug)]
 struct Watcher {
     name: String,
-    child: Child,
+    _child: ChildGuard,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
     /// The first line of the report of a watcher that ended with its container.
@@ -231,7 +231,13 @@ impl Watcher {
         let mut child = command.spawn().with_context(|| format!("a watcher in {name}"))?;
         let stdin = child.stdin.take().context("no stdin")?;
         let stdout = BufReader::new(child.stdout.take().context("no stdout")?);
-        Ok(Watcher { name: name.to_owned(), child, stdin, stdout, unread: None })
+        Ok(Watcher {
+            name: name.to_owned(),
+            _child: ChildGuard(child),
+            stdin,
+            stdout,
+            unread: None,
+        })
     }
 
     fn line(&mut self) -> Result<String> {
@@ -266,14 +272,6 @@ impl Watcher {
                 _ => bail!("the watcher in {} says {line}", self.name),
             }
         }
-    }
-}
-
-impl Drop for Watcher {
-    fn drop(&mut self) {
-        // The watcher exits when stdin closes, but a hung one must not outlive the test.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 use crate::Cluster;
@@ -94,7 +94,7 @@ impl<'c> Matrix<'c> {
     pub fn settle(&mut self) -> Result<()> {
         let wanted = self.topology.endpoints.len();
         let mut last = Ok(TrialCounts::default());
-        until("the matrix to hold", RECOVERY_TIMEOUT, || {
+        until_true("the matrix to hold", RECOVERY_TIMEOUT, || {
             // Interfaces and containers may be missing briefly.
             last = self.topology.refresh(self.cluster).and_then(|found| {
                 let count = found.endpoints.len();
@@ -103,7 +103,7 @@ impl<'c> Matrix<'c> {
                 self.topology = found;
                 Ok(counts)
             });
-            Ok(last.is_ok().then_some(()))
+            Ok(last.is_ok())
         })
         .with_context(|| format!("{last:?}"))?;
         let counts = last?;

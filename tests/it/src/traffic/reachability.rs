@@ -4,9 +4,9 @@ use std::process::Command;
 use std::thread;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use jaco_lab::output;
 
 use crate::Cluster;
-use crate::run::Run;
 use crate::traffic::topology::{Endpoint, Topology};
 
 /// Port of the TCP echo server in every container of a matrix.
@@ -147,7 +147,7 @@ fn neighbour_trials(topology: &Topology) -> Vec<Trial> {
 
 fn run_trials(name: &str, mut probe: Command, trials: &[Trial]) -> Result<Vec<String>> {
     probe.args(["client", "try"]).args(trials.iter().map(|trial| &trial.target));
-    let text = Run::of(probe.env("PROBE_TIMEOUT_MS", TRIAL_MS))?.exits(0)?.stdout;
+    let text = output(probe.env("PROBE_TIMEOUT_MS", TRIAL_MS))?;
     let lines: Vec<&str> = text.lines().collect();
     ensure!(lines.len() == trials.len(), "{name}: expected one line per trial: {text}");
     let mut wrong = Vec::new();

@@ -5,10 +5,10 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use jaco_lab::output;
 use serde_json::Value;
 
 use crate::Cluster;
-use crate::run::Run;
 
 /// A running container and its addresses.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -199,7 +199,7 @@ pub fn endpoints(c: &Cluster, deployments: &[&str]) -> Result<Vec<Endpoint>> {
 
 /// Lists IPv4 addresses as (link, address, prefix length).
 fn addresses_of(mut ip: Command) -> Result<Vec<(String, Ipv4Addr, u32)>> {
-    let shown = Run::of(ip.args(["-4", "-o", "addr", "show"]))?.exits(0)?.stdout;
+    let shown = output(ip.args(["-4", "-o", "addr", "show"]))?;
     let row = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let (address, length) = words.get(3)?.split_once('/')?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Stack, jaco_binary, list, probe, with_cluster, with_cluster_of};
-use jaco_lab::{Laptop, Release, SUDO_USER, until};
+use jaco_lab::{Laptop, Release, SUDO_USER, until, until_true};
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -187,7 +187,7 @@ fn no_ssh_outlives_its_command(user: &User) -> Result<()> {
         let script = format!("kill {signal} {group}{}", child.id());
         Run::of(Command::new("sh").args(["-c", &script]))?.exits(0)?;
         ensure!(child.wait()?.code() == code, "{signal}: {}", child.wait()?);
-        until("ssh to end", TIMEOUT, || Ok((live_processes(child.id())? == 0).then_some(())))?;
+        until_true("ssh to end", TIMEOUT, || Ok(live_processes(child.id())? == 0))?;
     }
     Ok(())
 }
@@ -287,7 +287,7 @@ fn encrypted_bytes_sent(server: &str, token: &str) -> Result<(Run, usize)> {
         while (&client).read_exact(&mut head).is_ok() {
             let mut record = vec![0; u16::from_be_bytes([head[3], head[4]]).into()];
             (&client).read_exact(&mut record)?;
-            // RFC 8446 §5.1: `application_data`.
+            // RFC 8446 5.1: `application_data`.
             encrypted += if head[0] == 23 { record.len() } else { 0 };
             (&upstream).write_all(&[&head[..], &record].concat())?;
         }
@@ -295,7 +295,7 @@ fn encrypted_bytes_sent(server: &str, token: &str) -> Result<(Run, usize)> {
         Ok(encrypted)
     });
     let run = Run::of(command.env("JACO_TOKEN", token))?;
-    until("the relay to end", TIMEOUT, || Ok(relay.is_finished().then_some(())))?;
+    until_true("the relay to end", TIMEOUT, || Ok(relay.is_finished()))?;
     Ok((run, relay.join().ok().context("the relay panicked")??))
 }
 
@@ -337,10 +337,7 @@ fn a_cluster_of_release_0_5_is_used_over_ssh_as_soon_as_one_node_is_upgraded() -
         c.node(0).host().serve_ssh(&old)?;
         user.fails("--server ssh://node-1 ps", "version_skew", "upgrade jaco on that host")?;
 
-        let daemon = c.node_mut(1).daemon();
-        daemon.stop()?;
-        daemon.set_binary(&jaco_binary()?);
-        daemon.start_again()?;
+        c.node_mut(1).daemon().restart_as(&jaco_binary()?)?;
         c.healthy(&[0, 1])?;
         user.ok("context add prod --server ssh://node-1 --server ssh://node-2 --use")?;
         let stack = shop()?;

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use jaco_it::install::release::Publisher;
 use jaco_it::{Cluster, Run, Stack, jaco_binary, probe, with_cluster};
+use jaco_lab::output;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,9 +19,8 @@ fn a_pipeline_updates_a_stack_with_only_a_server_and_a_token() -> Result<()> {
         let (node, on_node) = (c.node(0), Stack::new("shop", shop("first"))?);
         fs::create_dir(on_node.dir().join("data"))?;
         fs::write(on_node.dir().join("data/orders"), "kept")?;
-        node.ok(&["apply", &on_node.path()])?;
-        let other = Stack::new("shop-db", json!({ "services": { "db": probe(json!({})) } }))?;
-        node.ok(&["apply", &other.path()])?;
+        node.apply(&on_node)?;
+        let _other = node.deploy("shop-db", json!({ "services": { "db": probe(json!({})) } }))?;
 
         let token = node.issue_token("shop-ci", &["--scope", "deploy:shop"])?;
         for (name, steps) in [("github", github_steps()), ("gitlab", vec![gitlab_script()])] {
@@ -60,7 +60,7 @@ fn a_pipeline_runs_only_the_pinned_install_script() -> Result<()> {
 }
 
 fn digest_of(file: &Path) -> Result<String> {
-    let line = Run::of(Command::new("sha256sum").arg(file))?.exits(0)?.stdout;
+    let line = output(Command::new("sha256sum").arg(file))?;
     Ok(line.split(' ').next().context("no digest")?.to_owned())
 }
 
@@ -100,7 +100,7 @@ fn run_job(c: &Cluster, token: &str, checkout: &Stack, steps: &[String]) -> Resu
         shell.env("JACO_RELEASE_URL", format!("file://{}", release.display()));
         shell.env("INSTALL_SHA256", digest_of(&release.join("install.sh"))?);
         shell.env("JACO_SERVER", c.join_address(0)).env("JACO_TOKEN", token);
-        Run::of(&mut shell)?.exits(0)?;
+        output(&mut shell)?;
     }
     Ok(())
 }

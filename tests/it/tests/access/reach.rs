@@ -125,7 +125,7 @@ impl Setup<'_> {
         };
         let first = self.publish("shop:1", "first")?;
         refuses(&first)?;
-        node.ok(&["apply", &first.path()])?;
+        node.apply(&first)?;
         let second = self.publish("shop:2", "second")?;
         self.jaco(None, &["apply", &second.path()])?.exits(0)?;
         all_run(self.c, &second, "second")?;

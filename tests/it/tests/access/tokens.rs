@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, probe, unix_ms, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{output, until};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -16,11 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 fn tokens_work_and_end_on_every_node() -> Result<()> {
     with_cluster("tokens", 3, 0, |c| {
         for node in 0..3 {
-            let daemon = c.node_mut(node).daemon();
-            daemon.stop()?;
-            daemon.set_env("JACO_LOG", "debug");
-            daemon.set_env("JACO_API_LISTEN", "127.0.0.1:7443");
-            daemon.start_again()?;
+            c.node_mut(node)
+                .daemon()
+                .restart_with(&[("JACO_LOG", "debug"), ("JACO_API_LISTEN", "127.0.0.1:7443")])?;
         }
         let created = c.node(0).ok(&["cluster", "init", "--no-systemd-enable"])?;
         let admin = created["operator_token"].as_str().context("no token")?;
@@ -67,10 +65,7 @@ fn a_host_with_only_a_public_address_listens_only_if_asked() -> Result<()> {
         let listening = || Ok::<_, anyhow::Error>(run("ss -Hltn")?.stdout);
         ensure!(created["server"].is_null() && !listening()?.contains(":700"), "{}", listening()?);
 
-        let daemon = c.node_mut(0).daemon();
-        daemon.stop()?;
-        daemon.set_env("JACO_API_LISTEN", "0.0.0.0:7000");
-        daemon.start_again()?;
+        c.node_mut(0).daemon().restart_with(&[("JACO_API_LISTEN", "0.0.0.0:7000")])?;
         let node = c.node(0);
         node.wait_until_ready()?;
         let ca = node.with_token(token, &["--server", PUBLIC, "ca", "show"])?.exits(0)?.json()?;
@@ -111,7 +106,7 @@ fn code(run: &Run) -> Result<Value> {
 fn deploy_as(node: &Node, token: &str) -> Result<String> {
     let stack = Stack::new("shop", json!({ "services": { "web": probe(json!({})) } }))?;
     // A token for one deployment takes no image from a node's engine, and labs have no registry.
-    node.ok(&["apply", &stack.path()])?;
+    node.apply(&stack)?;
     let scaled = node.with_token(token, &["-v", "scale", "shop/web=2"])?.exits(0)?;
     let audit = node.ok(&["audit", "--type", "scale"])?;
     ensure!(audit[0]["identity"] == "ci", "{audit:#}");
@@ -129,7 +124,7 @@ fn call_with_curl(node: &Node, token: &str) -> Result<()> {
         if !token.is_empty() {
             curl.args(["--oauth2-bearer", token]);
         }
-        Ok(Run::of(&mut curl)?.exits(0)?.stdout)
+        output(&mut curl)
     };
     let (main, wrong) = (format!("https://{}:7000", node.host().address()), "0".repeat(64));
     for (token, url, wanted) in [

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::deploy::shop;
 use jaco_it::{Cluster, Run, Runbook, Stack, import_stock_images, list, probe, with_cluster};
-use jaco_lab::{Pebble, PebbleOptions, until};
+use jaco_lab::{Pebble, PebbleOptions, until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -27,8 +27,7 @@ fn apply_shop(c: &Cluster, tls: &str, more: Value) -> Result<Stack> {
     let (stack, mut compose) = (Stack::new("shop", json!({}))?, more);
     compose["services"]["web"] = probe(web);
     shop::add_content(c, &stack, &mut compose)?;
-    stack.write(compose)?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).redeploy(&stack, compose)?;
     Ok(stack)
 }
 
@@ -52,8 +51,7 @@ fn five_destroyed_nodes_are_restored_on_new_hosts() -> Result<()> {
         ensure!(orders()? == 1, "{}", pebble.log()?);
 
         for node in OLD {
-            c.node_mut(node).daemon().kill()?;
-            c.node(node).host().power_off()?;
+            c.lose(node)?;
         }
         let output = manual.run(c, "reference/failures.md#Total loss", &NEW)?;
         ensure!(output.contains("of shop, on node-3") && output.contains("  admin\n"), "{output}");
@@ -79,13 +77,11 @@ fn form_with_acme(c: &mut Cluster) -> Result<Pebble> {
     import_stock_images(c)?;
     for node in OLD.into_iter().chain(NEW) {
         let daemon = c.node_mut(node).daemon();
-        daemon.stop()?;
         pebble.env().iter().for_each(|(name, value)| daemon.set_env(name, value));
-        daemon.start_again()?;
+        daemon.restart()?;
     }
     NEW.iter().try_for_each(|node| c.node(*node).host().run_docker(&["image", "prune", "-af"]))?;
-    c.node(0).init("home")?;
-    OLD[1..].iter().try_for_each(|node| c.join(*node, 0))?;
+    c.init_and_join("home", OLD.len())?;
     c.healthy(&OLD).map(|_| pebble)
 }
 
@@ -139,8 +135,7 @@ fn the_old_host_brings_its_data(c: &mut Cluster, manual: &Runbook) -> Result<()>
     for node in NEW {
         ensure!(c.node(node).container("shop", "db").is_err(), "the database has started empty");
     }
-    c.node(HOME).host().power_on()?;
-    c.node_mut(HOME).daemon().start_again()?;
+    c.bring_back(HOME)?;
     let join =
         format!("jaco node join --peer {} --token {}", c.join_address(NEW[0]), c.token(NEW[0])?);
     manual.shell(c, HOME, &join)?.exits(0)?;
@@ -171,12 +166,11 @@ fn a_drill_leaves_production_unchanged() -> Result<()> {
 fn backups_follow_the_schedule(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     let (directory, copies) =
         (c.node(2).daemon_dir().join("backups"), c.node(2).daemon_dir().join("copies"));
-    let daemon = c.node_mut(2).daemon();
-    daemon.stop()?;
-    daemon.set_env("JACO_BACKUP_SCHEDULE", "*/2 * * * * *");
-    daemon.set_env("JACO_BACKUP_KEEP", "2");
-    daemon.set_env("JACO_BACKUP_COMMAND", &format!("cp,-t,{}", copies.display()));
-    daemon.start_again()?;
+    c.node_mut(2).daemon().restart_with(&[
+        ("JACO_BACKUP_SCHEDULE", "*/2 * * * * *"),
+        ("JACO_BACKUP_KEEP", "2"),
+        ("JACO_BACKUP_COMMAND", &format!("cp,-t,{}", copies.display())),
+    ])?;
     let row = |c: &Cluster, is_met: &dyn Fn(&Value) -> bool| {
         until("the row of the schedule", TIMEOUT, || {
             Ok(Some(c.node(0).api().get("/v1/status")?["backups"][0].clone()).filter(is_met))
@@ -189,13 +183,10 @@ fn backups_follow_the_schedule(c: &mut Cluster, manual: &Runbook) -> Result<()> 
     fs::create_dir(&copies)?;
     std::os::unix::fs::chown(&copies, Some(jaco_lab::SERVICE_USER), None)?;
     row(c, &|schedule| schedule["last_success"].is_string() && schedule["error"].is_null())?;
-    until("three copies", TIMEOUT, || Ok((fs::read_dir(&copies)?.count() >= 3).then_some(())))?;
+    until_true("three copies", TIMEOUT, || Ok(fs::read_dir(&copies)?.count() >= 3))?;
     ensure!(c.node(0).jaco(&["doctor"])?.stdout.contains("last success 2"));
 
-    let daemon = c.node_mut(2).daemon();
-    daemon.stop()?;
-    daemon.set_env("JACO_BACKUP_SCHEDULE", "daily");
-    daemon.start_again()?;
+    c.node_mut(2).daemon().restart_with(&[("JACO_BACKUP_SCHEDULE", "daily")])?;
     row(c, &|schedule| schedule["error"].to_string().contains("no cron expression"))?;
     let check = format!(
         "for file in {}/*; do jaco restore --check --key-file recovery.key --input $file; done",
@@ -263,9 +254,9 @@ fn leaks_and_drift(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     ensure!(refusal.contains(needed.trim()), "{refusal}");
 
     c.node(1).host().flush_ruleset()?;
-    until("the audit event", TIMEOUT, || {
+    until_true("the audit event", TIMEOUT, || {
         let output =
             manual.run(c, "reference/failures.md#Drift of the firewall", &[0])?.to_lowercase();
-        Ok(output.contains("isolation_ruleset_reconciled").then_some(()))
+        Ok(output.contains("isolation_ruleset_reconciled"))
     })
 }

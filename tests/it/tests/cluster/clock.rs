@@ -7,11 +7,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, jaco_binary, pause, resident, unix_ms, with_cluster};
+use jaco_it::{ALL, Cluster, Run, Stack, jaco_binary, pause, resident, unix_ms, with_cluster};
 use jaco_lab::Program;
 use serde_json::json;
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Clock offsets in seconds: an hour and ten years, ahead and behind.
 const OFFSETS: [i64; 4] = [3_600, -3_600, 315_360_000, -315_360_000];

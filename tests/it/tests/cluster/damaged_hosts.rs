@@ -7,13 +7,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{
-    Cluster, Container, Run, Stack, pause, resident, row_of, with_cluster, with_writers,
-};
-use jaco_lab::until;
+use jaco_it::{ALL, Cluster, Container, pause, resident, row_of, with_cluster, with_writers};
+use jaco_lab::{output, until, until_true};
 use serde_json::json;
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for failure detection and rescheduling.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,8 +25,7 @@ fn a_member_that_lost_its_disk_comes_back_under_another_id() -> Result<()> {
     with_cluster("wiped", 3, 3, |c| {
         // On a busy machine, a rejoin can take longer than the wait for a lost node.
         let web = resident(json!({ "deploy": { "replicas": 3 } }));
-        let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", json!({ "services": { "web": web } }))?;
         // First a follower, then the leader.
         for leads in [false, true] {
             let leader = c.healthy(&ALL)?;
@@ -88,9 +83,9 @@ fn without_anything(c: &mut Cluster, wiped: usize) -> Result<()> {
     let hint = error["details"]["hint"].as_str().unwrap_or_default();
     ensure!(hint.contains(&format!("jaco node remove --force {name}")), "{error:#}");
 
-    until("the loss to be known", TIMEOUT, || {
+    until_true("the loss to be known", TIMEOUT, || {
         let view = c.node(other).view()?;
-        Ok((row_of(&view, &name)["status"] == "down").then_some(()))
+        Ok(row_of(&view, &name)["status"] == "down")
     })?;
     c.node(other).ok(&["node", "remove", "--force", &name])?;
     // The rejected join did not consume the token.
@@ -101,7 +96,7 @@ fn without_anything(c: &mut Cluster, wiped: usize) -> Result<()> {
     ensure!(now["raft_id"] != marker["raft_id"], "the same raft id: {now:#}");
     c.node(other).ok(&["wait", "shop", "--timeout", "60s"])?;
     // The old node's containers are orphans and must be removed.
-    until("three containers", TIMEOUT, || Ok((c.containers("shop")?.len() == 3).then_some(())))
+    until_true("three containers", TIMEOUT, || Ok(c.containers("shop")?.len() == 3))
         .with_context(|| format!("{:#?}", c.containers("shop")))
 }
 
@@ -135,7 +130,7 @@ fn clone_the_disk(c: &mut Cluster) -> Result<()> {
     c.node_mut(ORIGINAL).daemon().stop()?;
     let (from, to) = (c.node(ORIGINAL).daemon_dir(), c.node(CLONE).daemon_dir());
     fs::remove_dir_all(&to)?;
-    Run::of(Command::new("cp").arg("-a").args([from, to]))?.exits(0)?;
+    output(Command::new("cp").arg("-a").args([from, to]))?;
     let name = c.node(ORIGINAL).name().to_owned();
     c.node_mut(CLONE).daemon().set_env("JACO_NODE_NAME", &name);
     c.node_mut(ORIGINAL).daemon().start_again()?;
@@ -163,11 +158,11 @@ fn replace(c: &mut Cluster, member: usize, fenced: usize) -> Result<()> {
 
 fn is_member_at(c: &Cluster, host: usize) -> Result<()> {
     let address = format!("{}:7001", c.node(host).host().address());
-    until("the member at its address", TIMEOUT, || {
+    until_true("the member at its address", TIMEOUT, || {
         let view = c.node(0).view()?;
         let row = row_of(&view, c.node(ORIGINAL).name());
         let is_there = row["status"] == "ready" && row["address"] == address.as_str();
-        Ok((is_there && view["quorum"]["healthy"] == 3).then_some(()))
+        Ok(is_there && view["quorum"]["healthy"] == 3)
     })
 }
 

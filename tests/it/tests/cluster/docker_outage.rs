@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::{Cluster, Stack, checked, probe, with_cluster};
+use jaco_lab::until_true;
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -23,7 +24,7 @@ fn servers_return_and_one_shots_run_once() -> Result<()> {
         )?;
         let first = c.node(0);
         first.ok(&["node", "cordon", first.name()])?;
-        first.ok(&["apply", &stack.path()])?;
+        first.apply(&stack)?;
         first.ok(&["node", "uncordon", first.name()])?;
         await_state(c, "seed", "completed", 0)?;
 
@@ -60,8 +61,7 @@ fn a_restart_completes_nothing(c: &mut Cluster) -> Result<()> {
         if !has_daemon {
             c.node_mut(1).daemon().stop()?;
         }
-        c.node(1).host().stop_engine()?;
-        c.node(1).host().start_engine()?;
+        c.node(1).host().restart_engine()?;
         c.node_mut(1).start_if_stopped()?;
         await_state(c, "web", "running", restarts)?;
         await_state(c, "worker", "running", restarts)?;
@@ -90,9 +90,7 @@ fn replicas_leave_a_killed_engine(c: &Cluster) -> Result<()> {
     ensure!(command.is_empty(), "the singleton runs twice");
 
     second.host().start_engine()?;
-    jaco_lab::until("the leftovers to go", TIMEOUT, || {
-        Ok((second.containers("shop")?.len() == 2).then_some(()))
-    })?;
+    until_true("the leftovers to go", TIMEOUT, || Ok(second.containers("shop")?.len() == 2))?;
     await_state(c, "seed", "completed", 0)?;
     let moved: Vec<String> =
         first.containers("shop")?.into_iter().map(|container| container.service).collect();

@@ -1,34 +1,18 @@
 //! Interrupted clients, and daemons that restart or crash, cause no outage.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, probe, row_of, with_cluster};
-use jaco_lab::until;
+use jaco_it::{Cluster, Node, Run, probe, row_of, with_cluster};
+use jaco_lab::{ChildGuard, until, until_true};
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Clients of each kind of stream.
 const FOLLOWERS: usize = 10;
-
-/// A client that is killed when dropped.
-struct Client(Child);
-
-impl Client {
-    fn start(mut command: Command) -> Result<Client> {
-        Ok(Client(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?))
-    }
-}
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
 
 #[test]
 fn interruptions_cause_no_outage() -> Result<()> {
@@ -38,9 +22,8 @@ fn interruptions_cause_no_outage() -> Result<()> {
             "deploy": { "placement": { "constraints": ["node.hostname == node-1"] } },
             "x-jaco": { "routes": [{ "domain": "shop.test", "port": 8080, "tls": "off" }] },
         }));
-        let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
-        until("the route and the port", TIMEOUT, || Ok(is_served(c.node(1))?.then_some(())))?;
+        c.node(0).deploy("shop", json!({ "services": { "web": web } }))?;
+        until_true("the route and the port", TIMEOUT, || is_served(c.node(1)))?;
         silent_streams_end_with_their_clients(c).context("streams")?;
         an_idle_connection_does_not_delay_a_stop(c.node_mut(1)).context("stop")?;
         the_only_replica_serves_while_its_daemon_is_gone(c).context("crash")
@@ -68,7 +51,7 @@ fn silent_streams_end_with_their_clients(c: &Cluster) -> Result<()> {
     let follow =
         [&["logs", "--follow", "shop"][..], &["audit", "--follow"], &["status", "--watch"]];
     let commands = follow.repeat(FOLLOWERS).into_iter().map(|args| client_side.command(args));
-    let mut clients = commands.map(Client::start).collect::<Result<Vec<_>>>()?;
+    let mut clients = commands.map(start_client).collect::<Result<Vec<_>>>()?;
     for client in &mut clients {
         ensure!(!first_line(client)?.is_empty(), "a client has ended");
     }
@@ -76,26 +59,28 @@ fn silent_streams_end_with_their_clients(c: &Cluster) -> Result<()> {
     let margin = FOLLOWERS / 2;
     ensure!(open_files(engine_side)? > before.0 + margin, "the logs are not followed");
     drop(clients);
-    until("the end of the streams", TIMEOUT, || {
+    until_true("the end of the streams", TIMEOUT, || {
         let now = (open_files(engine_side)?, open_files(client_side)?);
-        Ok((now.0 <= before.0 + margin && now.1 <= before.1 + margin).then_some(()))
+        Ok(now.0 <= before.0 + margin && now.1 <= before.1 + margin)
     })
 }
 
-fn first_line(client: &mut Client) -> Result<String> {
+fn start_client(mut command: Command) -> Result<ChildGuard> {
+    Ok(ChildGuard(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?))
+}
+
+fn first_line(client: &mut ChildGuard) -> Result<String> {
     let mut line = String::new();
     BufReader::new(client.0.stdout.as_mut().context("no output")?).read_line(&mut line)?;
     Ok(line)
 }
 
 fn an_idle_connection_does_not_delay_a_stop(node: &mut Node) -> Result<()> {
-    node.daemon().stop()?;
-    node.daemon().set_env("JACO_INGRESS_STOP_TIMEOUT", "20s");
-    node.daemon().start_again()?;
-    until("the restart", TIMEOUT, || Ok(is_served(node)?.then_some(())))?;
+    node.daemon().restart_with(&[("JACO_INGRESS_STOP_TIMEOUT", "20s")])?;
+    until_true("the restart", TIMEOUT, || is_served(node))?;
     let mut bash = node.host().command("bash");
     bash.args(["-ec", "exec 3<>/dev/tcp/127.0.0.1/8081; echo connected; exec cat <&3"]);
-    let mut idle = Client::start(bash)?;
+    let mut idle = start_client(bash)?;
     ensure!(first_line(&mut idle)? == "connected\n");
     node.daemon().interrupt()?;
     until("the end before the stop timeout", Duration::from_secs(19), || {
@@ -103,15 +88,15 @@ fn an_idle_connection_does_not_delay_a_stop(node: &mut Node) -> Result<()> {
     })?;
     node.wait_until_no_proxy_runs()?;
     node.daemon().start_again()?;
-    until("the restart", TIMEOUT, || Ok(is_served(node)?.then_some(())))
+    until_true("the restart", TIMEOUT, || is_served(node))
 }
 
 fn the_only_replica_serves_while_its_daemon_is_gone(c: &mut Cluster) -> Result<()> {
     // This is the only voter, so it stays suspect: no leader can declare it down.
     c.node_mut(0).daemon().kill()?;
-    until("the suspicion", TIMEOUT, || {
+    until_true("the suspicion", TIMEOUT, || {
         let conditions = row_of(&c.node(1).view()?, c.node(0).name())["conditions"].to_string();
-        Ok(conditions.contains("suspect").then_some(()))
+        Ok(conditions.contains("suspect"))
     })?;
     for _ in 0..10 {
         ensure!(is_served(c.node(1))?, "the replica is out of the route or the port");

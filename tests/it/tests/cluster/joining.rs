@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use jaco_it::cluster::node_identity;
 use jaco_it::{
-    Cluster, ReplicaWatch, Run, Stack, checked, checked_by_node, list, pause, row_of, with_cluster,
+    Cluster, ReplicaWatch, Run, checked, checked_by_node, list, pause, row_of, with_cluster,
 };
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 /// Timeout for a lost node to be marked down.
@@ -58,10 +58,7 @@ fn another_clusters_join_api_never_gets_the_secret(c: &Cluster) -> Result<()> {
 }
 
 fn a_new_api_address_enters_the_certificate(c: &mut Cluster) -> Result<()> {
-    let daemon = c.node_mut(2).daemon();
-    daemon.stop()?;
-    daemon.set_env("JACO_API_LISTEN", "127.0.0.2:7000");
-    daemon.start_again()?;
+    c.node_mut(2).daemon().restart_with(&[("JACO_API_LISTEN", "127.0.0.2:7000")])?;
     node_identity::wait_for_name(c.node(2), "127.0.0.2", "127.0.0.2:7000")?;
     c.healthy(&[0, 2]).map(drop)
 }
@@ -131,8 +128,7 @@ fn one_token_lets_one_in(c: &mut Cluster) -> Result<()> {
 fn a_node_leaves_without_a_gap_and_a_dead_one_by_force() -> Result<()> {
     with_cluster("leave", 3, 3, |c| {
         let web = checked(json!({ "deploy": { "replicas": 3 } }));
-        let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", json!({ "services": { "web": web } }))?;
         let holder = a_volume_blocks_the_removal_of_its_node(c)?;
         let leader = c.leader(&[0, 1, 2])?;
         let leaver = if holder == leader { (leader + 1) % 3 } else { leader };
@@ -160,8 +156,7 @@ fn a_node_leaves_without_a_gap_and_a_dead_one_by_force() -> Result<()> {
 fn a_volume_blocks_the_removal_of_its_node(c: &Cluster) -> Result<usize> {
     let store = checked_by_node(json!({ "volumes": ["data:/data"] }));
     let compose = json!({ "services": { "store": store }, "volumes": { "data": {} } });
-    let stack = Stack::new("pinned", compose)?;
-    c.node(1).ok(&["apply", &stack.path()])?;
+    c.node(1).deploy("pinned", compose)?;
     let (holder, _) = c.containers("pinned")?.pop().context("no container")?;
     let name = c.node(holder).name();
     let error = c.node(2).fails(1, &["node", "remove", name])?;
@@ -176,9 +171,9 @@ fn a_dead_one_is_removed_by_force(c: &mut Cluster, holder: usize) -> Result<()> 
     let stays: Vec<usize> = (0..3).filter(|node| *node != dead).collect();
     let name = c.node(dead).name().to_owned();
     c.node_mut(dead).daemon().kill()?;
-    until("the loss to be known", TIMEOUT, || {
+    until_true("the loss to be known", TIMEOUT, || {
         let view = c.node(stays[0]).view().unwrap_or_default();
-        Ok((row_of(&view, &name)["status"] == "down").then_some(()))
+        Ok(row_of(&view, &name)["status"] == "down")
     })?;
     // Removing the other live node would lose the quorum.
     let other = c.node(stays[1]).name();

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, pause, probe, row_of, with_cluster};
-use jaco_lab::until;
+use jaco_it::{ALL, Cluster, Stack, pause, probe, row_of, with_cluster};
+use jaco_lab::{output, until_true};
 use serde_json::{Value, json};
 
-const ALL: [usize; 3] = [0, 1, 2];
 const TIMEOUT: Duration = Duration::from_secs(45);
 
 #[test]
@@ -39,9 +38,9 @@ fn service(options: &Value) -> Value {
 }
 
 fn wait(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    until(what, TIMEOUT, || {
+    until_true(what, TIMEOUT, || {
         pause(Duration::from_millis(100));
-        Ok(holds()?.then_some(()))
+        holds()
     })
 }
 
@@ -61,8 +60,7 @@ fn the_leader_of_two_asks_its_gateway(c: &mut Cluster) -> Result<()> {
     apply_on_second(c, &[0], "heavy", json!({ "services": { "web": service(&json!({})) } }))?;
     wait("witness_missing", || Ok(row(c, 0)?["conditions"] == json!(["witness_missing"])))?;
     let gateway = c.node(2).host().address().to_string();
-    Run::of(c.node(0).host().command("ip").args(["route", "add", "default", "via", &gateway]))?
-        .exits(0)?;
+    output(c.node(0).host().command("ip").args(["route", "add", "default", "via", &gateway]))?;
     restart_with(c, 0, "100TiB")?;
     restart_with(c, 1, "0")?;
     c.healthy(&[0, 1])?;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::{
     Cluster, Run, Stack, import_client, pause, served_stack, with_cluster, without_failed_requests,
 };
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -25,7 +25,7 @@ fn three_hosts_and_then_five_are_maintained_without_a_failed_request() -> Result
 }
 
 fn roll_and_scale(c: &mut Cluster, stack: &Stack) -> Result<()> {
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).apply(stack)?;
     let nginx = c.node(0).container("shop", "client")?;
     // This request outlasts the minimum drain time, so the rollout has to wait for it.
     let slow = [
@@ -65,8 +65,7 @@ fn maintain(c: &mut Cluster, stack: &Stack, size: usize) -> Result<()> {
     compose["services"]["web"]["deploy"]["update_config"]["parallelism"] = json!(0);
     compose["services"]["web"]["deploy"]["placement"] =
         json!({ "constraints": ["node.labels.web != no"] });
-    stack.write(compose)?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).redeploy(stack, compose)?;
     restart_each_daemon(c, &all)?;
 
     // Node 0 generates the load, so it cannot be the victim.
@@ -128,8 +127,8 @@ fn a_label_moves_replicas_only_when_asked(c: &mut Cluster) -> Result<()> {
 
 /// Waits for a condition on the nodes of the running containers of `web`.
 fn until_web(c: &Cluster, what: &str, holds: impl Fn(&[usize]) -> bool) -> Result<()> {
-    until(what, TIMEOUT, || {
+    until_true(what, TIMEOUT, || {
         pause(Duration::from_millis(100));
-        Ok(holds(&c.nodes_running("shop", "web")?).then_some(()))
+        Ok(holds(&c.nodes_running("shop", "web")?))
     })
 }

@@ -6,11 +6,9 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Run, Stack, pause, probe, row_of, with_cluster};
-use jaco_lab::until;
+use jaco_it::{ALL, Cluster, Container, Stack, pause, probe, row_of, with_cluster};
+use jaco_lab::{output, until, until_true};
 use serde_json::{Value, json};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for replicas to converge.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,12 +32,12 @@ fn running(c: &Cluster, service: &str) -> Result<Vec<(usize, Container)>> {
 
 /// Waits until the nodes in `among` run three ready replicas of `web`, all on nodes in `on`.
 fn spread(c: &Cluster, on: &[usize], among: &[usize]) -> Result<()> {
-    until("three replicas", TIMEOUT, || {
+    until_true("three replicas", TIMEOUT, || {
         pause(Duration::from_millis(50));
         let all = running(c, "web")?;
         let seen: Vec<_> = all.iter().filter(|(node, _)| among.contains(node)).collect();
         let is_well = seen.iter().all(|(node, one)| on.contains(node) && one.is_ready());
-        Ok((seen.len() == 3 && is_well).then_some(()))
+        Ok(seen.len() == 3 && is_well)
     })
 }
 
@@ -53,8 +51,7 @@ fn row(c: &Cluster, node: usize, replica: &str) -> Result<Value> {
 #[test]
 fn deployments_survive_node_loss_drains_and_address_changes() -> Result<()> {
     with_cluster("loss", 3, 3, |c| {
-        let stack = Stack::new("shop", compose(1))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        let stack = c.node(0).deploy("shop", compose(1))?;
         let (home, db) = running(c, "db")?.into_iter().next().context("no database")?;
         replicas_of_a_lost_node_move_or_wait(c, &stack, home, &db)?;
         a_host_is_emptied_for_maintenance(c, home)?;
@@ -80,8 +77,7 @@ fn replicas_of_a_lost_node_move_or_wait(
     c.node(up[0]).json(&healthy)?.exits(3)?;
 
     // An apply updates the reachable nodes and reports the replica that has to wait.
-    stack.write(compose(2))?;
-    let applied = c.node(up[0]).ok(&["apply", &stack.path()])?;
+    let applied = c.node(up[0]).redeploy(stack, compose(2))?;
     let waits = format!("1 lost {host} (volume_waiting)");
     ensure!(applied["services"][0]["doing"][0] == waits, "{applied:#}");
     ensure!(c.node(lost).containers("shop")?.contains(db), "the lost host stopped its database");
@@ -101,7 +97,7 @@ fn new_address(c: &Cluster, node: usize) -> Ipv4Addr {
 fn move_host(c: &Cluster, node: usize, from: Ipv4Addr, to: Ipv4Addr) -> Result<()> {
     for (verb, address) in [("del", from), ("add", to)] {
         let args = ["address", verb, &format!("{address}/24"), "dev", "eth0"];
-        Run::of(c.node(node).host().command("ip").args(args))?.exits(0)?;
+        output(c.node(node).host().command("ip").args(args))?;
     }
     Ok(())
 }
@@ -119,7 +115,7 @@ fn all_hosts_get_other_addresses(c: &mut Cluster) -> Result<()> {
     fs::write(&hosts, names.concat())?;
     for node in ALL {
         let mut mount = c.node(node).host().command("mount");
-        Run::of(mount.arg("--bind").arg(&hosts).arg("/etc/hosts"))?.exits(0)?;
+        output(mount.arg("--bind").arg(&hosts).arg("/etc/hosts"))?;
     }
     for node in ALL {
         let address = format!("{}:7001", new_address(c, node));
@@ -144,10 +140,10 @@ fn a_host_gets_another_address(c: &mut Cluster, node: usize) -> Result<()> {
             until("the end of the daemon", TIMEOUT, || c.node_mut(node).daemon().exit_code())?;
         ensure!(code == 75, "it ended with {code}");
         c.node_mut(node).daemon().start_again()?;
-        until("the new address to be known", TIMEOUT, || {
+        until_true("the new address to be known", TIMEOUT, || {
             let row = row_of(&c.node((node + 1) % 3).view()?, &name).clone();
             let is_there = row["address"] == format!("{to}:7001") && row["status"] == "ready";
-            Ok(is_there.then_some(()))
+            Ok(is_there)
         })?;
         c.healthy(&ALL)?;
     }

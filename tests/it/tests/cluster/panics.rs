@@ -13,7 +13,7 @@ use jaco_it::{
     Cluster, Node, Run, Stack, import_client, pause, probe, row_of, served_stack, with_cluster,
     with_node, without_failed_requests,
 };
-use jaco_lab::{FdStore, Server, until};
+use jaco_lab::{FdStore, Server, until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,8 +28,7 @@ fn cores_panic_under_load_and_no_request_fails() -> Result<()> {
         c.node(0).ok(&["cluster", "set", "rebalance=off"])?;
         let mut compose = served_stack(3);
         compose["services"]["one"] = probe(json!({ "x-jaco": { "singleton": true } }));
-        let stack = Stack::new("shop", compose)?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", compose)?;
         let _registry = follow_an_image(c)?;
         let pids =
             |c: &Cluster| c.nodes().iter().map(|node| node.process().pid()).collect::<Vec<_>>();
@@ -55,10 +54,10 @@ fn the_watchdog_is_pinged_while_a_core_keeps_panicking() -> Result<()> {
         node.daemon().set_store(&systemd);
         node.daemon().set_env("WATCHDOG_USEC", "4000000");
         node.daemon().start_again()?;
-        until("pings during seven restarts", TIMEOUT, || {
+        until_true("pings during seven restarts", TIMEOUT, || {
             systemd.take_ping()?;
             // The request fails while the daemon replays its log.
-            Ok(restarts(node, "scheduler").is_ok_and(|count| count >= 7).then_some(()))
+            Ok(restarts(node, "scheduler").is_ok_and(|count| count >= 7))
         })?;
         systemd.take_ping()
     })
@@ -69,15 +68,13 @@ fn follow_an_image(c: &Cluster) -> Result<Server> {
     let node = c.node(0);
     let registry = Server::registry(node.host())?;
     let image = publish(c, "app:1", "one")?;
-    let constraint = format!("node.hostname == {}", node.name());
     let app = probe(json!({
         "image": image,
         "pull_policy": null,
-        "deploy": { "placement": { "constraints": [constraint] } },
+        "deploy": { "placement": node.placement() },
         "x-jaco": { "follow_image": true },
     }));
-    let stack = Stack::new("followed", json!({ "services": { "app": app } }))?;
-    node.ok(&["apply", &stack.path()])?;
+    node.deploy("followed", json!({ "services": { "app": app } }))?;
     Ok(registry)
 }
 
@@ -87,22 +84,20 @@ fn the_scheduler_keeps_panicking(c: &Cluster) -> Result<()> {
     let late = Stack::new("late", json!({ "services": { "web": probe(json!({})) } }))?;
     c.node(0).ok(&["apply", &late.path(), "--detach"])?;
     for node in c.nodes() {
-        until("several restarts", TIMEOUT, || {
-            Ok((restarts(node, "scheduler")? >= 4).then_some(()))
-        })?;
+        until_true("several restarts", TIMEOUT, || Ok(restarts(node, "scheduler")? >= 4))?;
     }
-    until("doctor to name the scheduler", TIMEOUT, || {
+    until_true("doctor to name the scheduler", TIMEOUT, || {
         let report = c.node(0).json(&["doctor"])?.json()?;
         let mut checks = report["checks"].as_array().into_iter().flatten();
         let failed = checks.find(|check| check["id"] == "children" && check["result"] == "fail");
         let message = failed.and_then(|check| check["message"].as_str()).unwrap_or_default();
         let is_named = message.contains("scheduler") && message.contains("requested this panic");
-        Ok(is_named.then_some(()))
+        Ok(is_named)
     })?;
-    until("why to name the scheduler", TIMEOUT, || {
+    until_true("why to name the scheduler", TIMEOUT, || {
         let view = c.node(0).json(&["why", "late"])?.json()?;
         let summary = view["summary"].as_str().unwrap_or_default();
-        Ok(summary.contains("scheduler is failing").then_some(()))
+        Ok(summary.contains("scheduler is failing"))
     })?;
     ensure!(c.containers("late")?.is_empty(), "something was scheduled without a scheduler");
     causes().try_for_each(fs::remove_file)?;
@@ -124,7 +119,7 @@ fn each_core_panics_once(c: &Cluster) -> Result<()> {
     // An idle core takes no step, and a new setting reaches them all.
     c.node(0).ok(&["cluster", "set", "reschedule_grace=1h"])?;
     for (node, core) in everywhere() {
-        until("a restart", TIMEOUT, || Ok((restarts(node, core)? > 0).then_some(())))
+        until_true("a restart", TIMEOUT, || Ok(restarts(node, core)? > 0))
             .with_context(|| format!("{core} on {}", node.name()))?;
     }
     pause(LEASE);
@@ -140,16 +135,14 @@ fn each_core_panics_once(c: &Cluster) -> Result<()> {
 /// Nothing watches the containers of its node, so no command may call them healthy.
 fn a_failing_runtime_is_not_trusted(c: &Cluster) -> Result<()> {
     let (node, cause) = (c.node(1), c.node(1).daemon_dir().join("panic-runtime"));
-    let constraint = format!("node.hostname == {}", node.name());
-    let web = probe(json!({ "deploy": { "placement": { "constraints": [constraint] } } }));
-    let stack = Stack::new("blind", json!({ "services": { "web": web } }))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    let web = probe(json!({ "deploy": { "placement": node.placement() } }));
+    c.node(0).deploy("blind", json!({ "services": { "web": web } }))?;
     fs::write(&cause, "")?;
     c.node(0).ok(&["cluster", "set", "reschedule_grace=2h"])?;
-    until("why to name the runtime", TIMEOUT, || {
+    until_true("why to name the runtime", TIMEOUT, || {
         let view = c.node(0).json(&["why", "blind"])?.json()?;
         let summary = view["summary"].as_str().unwrap_or_default();
-        Ok(summary.contains("keeps failing").then_some(()))
+        Ok(summary.contains("keeps failing"))
     })?;
     let wait = |timeout| ["wait", "blind", "--for", "healthy", "--timeout", timeout];
     ensure!(c.node(0).ok(&wait("2s")).is_err(), "an unwatched replica counts as healthy");
@@ -172,14 +165,10 @@ fn slow_requests(c: &Cluster) -> Result<[Child; 2]> {
 /// A new deployment needs the runtime, the firewall, the mesh, DNS and the ingress; the loss of a
 /// daemon needs liveness.
 fn the_new_cores_work(c: &mut Cluster) -> Result<()> {
-    let on = |node: usize| {
-        let constraint = format!("node.hostname == {}", c.node(node).name());
-        json!({ "placement": { "constraints": [constraint] } })
-    };
+    let on = |node: usize| json!({ "placement": c.node(node).placement() });
     let api = probe(json!({ "ports": ["8001:8080"], "deploy": on(1) }));
     let services = json!({ "api": api, "user": probe(json!({ "deploy": on(0) })) });
-    let stack = Stack::new("new", json!({ "services": services }))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).deploy("new", json!({ "services": services }))?;
     let user = c.node(0).container("new", "user")?;
     until("a reply by name and on the new port", TIMEOUT, || {
         let by_name = ["exec", &user.id, "/probe", "check", "http://api:8080/"];
@@ -187,9 +176,9 @@ fn the_new_cores_work(c: &mut Cluster) -> Result<()> {
         Ok(by_name.and(c.node(2).get("http://127.0.0.1:8001/")).ok())
     })?;
     c.node_mut(2).daemon().kill()?;
-    until("the node to be declared down", TIMEOUT, || {
+    until_true("the node to be declared down", TIMEOUT, || {
         let view = c.node(0).view()?;
-        Ok((row_of(&view, c.node(2).name())["status"] == "down").then_some(()))
+        Ok(row_of(&view, c.node(2).name())["status"] == "down")
     })
 }
 

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Container, Stack, pause, resident, with_cluster, with_writers};
-use jaco_lab::until;
+use jaco_it::{ALL, Cluster, Container, Stack, pause, resident, with_cluster, with_writers};
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for a node to detect a partition.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,8 +80,8 @@ fn an_isolated_leader_refuses_writes_and_shows_what_it_has(c: &Cluster) -> Resul
     write(c, majority[0], 1)?.exits(0)?;
     ensure!(wanted(c, next)? == 1, "the majority's write is not there");
 
-    until("the old leader to notice", TIMEOUT, || {
-        Ok(c.node(isolated).view()?["leader"].is_null().then_some(()))
+    until_true("the old leader to notice", TIMEOUT, || {
+        Ok(c.node(isolated).view()?["leader"].is_null())
     })?;
     let error = write_error(c, isolated)?;
     ensure!(error["code"] == "no_leader", "{error:#}");

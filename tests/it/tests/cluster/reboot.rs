@@ -7,11 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::network_matrix::{Matrix, echo};
 use jaco_it::traffic::startup_watch::StartupWatch;
-use jaco_it::{Stack, pause, row_of, with_cluster};
-use jaco_lab::until;
+use jaco_it::{ALL, pause, row_of, with_cluster};
+use jaco_lab::until_true;
 use serde_json::json;
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for failure detection and rescheduling.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,8 +22,7 @@ fn isolation_holds_through_reboots_and_node_replacement() -> Result<()> {
     with_cluster("reboot", 3, 3, |c| {
         for name in ["alpha", "beta"] {
             let web = echo(&json!({ "deploy": { "replicas": 3 } }));
-            let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
-            c.node(0).ok(&["apply", &stack.path()])?;
+            c.node(0).deploy(name, json!({ "services": { "web": web } }))?;
         }
         let mut matrix = Matrix::new(c, &ALL, &["alpha", "beta"])?;
         let outcome = all_faults(&mut matrix);
@@ -58,9 +55,9 @@ fn reboots(m: &mut Matrix<'_>, is_engine_first: bool) -> Result<()> {
         host.power_on()?;
     }
     m.cluster.healthy(&ALL)?;
-    until("the containers of the host", TIMEOUT, || {
+    until_true("the containers of the host", TIMEOUT, || {
         let running = host.engine().get("/containers/json")?;
-        Ok((running.as_array().map_or(0, Vec::len) == 2).then_some(()))
+        Ok(running.as_array().map_or(0, Vec::len) == 2)
     })?;
     watch.finish()
 }
@@ -82,8 +79,8 @@ fn replaced(m: &mut Matrix<'_>) -> Result<()> {
     let c = &mut *m.cluster;
     let name = c.node(2).name().to_owned();
     c.lab().isolate(&name)?;
-    until("the loss to be known", TIMEOUT, || {
-        Ok((row_of(&c.node(0).view()?, &name)["status"] == "down").then_some(()))
+    until_true("the loss to be known", TIMEOUT, || {
+        Ok(row_of(&c.node(0).view()?, &name)["status"] == "down")
     })?;
     c.node(0).ok(&["node", "remove", "--force", &name])?;
     for deployment in ["alpha", "beta"] {

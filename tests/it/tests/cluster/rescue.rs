@@ -5,19 +5,16 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::deploy::shop;
-use jaco_it::{Cluster, Runbook, Stack, jaco_binary, resident, with_cluster, with_cluster_of};
-use jaco_lab::{Release, until};
+use jaco_it::{ALL, Cluster, Runbook, Stack, jaco_binary, resident, with_cluster, with_cluster_of};
+use jaco_lab::{Release, until_true};
 use serde_json::{Value, json};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 fn apply_shop(c: &Cluster, replicas: usize) -> Result<()> {
     let mut compose =
         json!({ "services": { "web": resident(json!({ "deploy": { "replicas": replicas } })) } });
     let stack = Stack::new("shop", json!({}))?;
     shop::add_content(c, &stack, &mut compose)?;
-    stack.write(compose)?;
-    c.node(0).ok(&["apply", &stack.path()]).map(drop)
+    c.node(0).redeploy(&stack, compose).map(drop)
 }
 
 /// Waits until these nodes are a healthy cluster of this epoch.
@@ -166,8 +163,8 @@ fn the_learner_of_a_cluster_of_release_0_8_is_rescued_with_its_daemon_stopped() 
 
 /// The learner names the loss of the only voter, and the way out.
 fn the_learner_misses_its_leader(c: &Cluster, learner: usize) -> Result<()> {
-    until("the learner to miss its leader", Duration::from_secs(60), || {
-        Ok(c.node(learner).view()?["leader"].as_str().is_none_or(str::is_empty).then_some(()))
+    until_true("the learner to miss its leader", Duration::from_secs(60), || {
+        Ok(c.node(learner).view()?["leader"].as_str().is_none_or(str::is_empty))
     })?;
     let error = c.node(learner).fails(1, &["network", "create", "refused"])?;
     ensure!(error["code"] == "quorum_lost", "{error:#}");
@@ -181,10 +178,7 @@ fn rescue_the_learner(release: Release) -> Result<()> {
         apply_shop(c, 2)?;
         let containers = c.start_times("shop")?;
         for node in [1, 0] {
-            let daemon = c.node_mut(node).daemon();
-            daemon.stop()?;
-            daemon.set_binary(&jaco_binary()?);
-            daemon.start_again()?;
+            c.node_mut(node).daemon().restart_as(&jaco_binary()?)?;
         }
         let voter = c.healthy(&[0, 1])?;
         let backup = "jaco backup --images none --output old && jaco restore --check --input old";

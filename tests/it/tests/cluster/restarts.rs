@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Container, IMAGE, Node, Stack, pause, seldom_checked, with_node};
-use jaco_lab::until;
+use jaco_it::{Container, IMAGE, Node, pause, seldom_checked, with_node};
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 /// Observation period for an idle daemon, long enough to catch a timed pass or a late report.
@@ -17,8 +17,7 @@ fn settled(c: &Node) -> Result<Vec<Container>> {
     let web = seldom_checked(json!({ "deploy": { "replicas": 3 } }));
     let store = seldom_checked(json!({ "volumes": ["data:/data"] }));
     let services = json!({ "web": web, "store": store });
-    let stack = Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
-    c.ok(&["apply", &stack.path()])?;
+    c.deploy("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
     let containers = c.healthy_containers("shop")?;
     ensure!(containers.len() == 4, "{containers:#?}");
     Ok(containers)
@@ -75,9 +74,9 @@ fn changes_during_daemon_downtime_are_reconciled() -> Result<()> {
         engine.post(&format!("/containers/{}/kill", before[0].id), &Value::Null)?;
         engine.remove(&before[1].id)?;
         c.daemon().start_again()?;
-        until("four ready containers", TIMEOUT, || {
+        until_true("four ready containers", TIMEOUT, || {
             let now = c.containers("shop")?;
-            Ok((now.iter().filter(|one| one.is_ready()).count() == 4).then_some(()))
+            Ok(now.iter().filter(|one| one.is_ready()).count() == 4)
         })?;
         c.ok(&["wait", "shop", "--timeout", "30s"])?;
         let now = c.containers("shop")?;
@@ -98,16 +97,14 @@ fn an_engine_that_comes_back_gets_its_containers_back() -> Result<()> {
             if kill {
                 let pid = c.host().engine_pid()?.to_string();
                 ensure!(c.host().command("kill").args(["-9", &pid]).status()?.success());
-                until("the engine's end", TIMEOUT, || {
-                    Ok(c.host().engine_pid().is_err().then_some(()))
-                })?;
+                until_true("the engine's end", TIMEOUT, || Ok(c.host().engine_pid().is_err()))?;
             } else {
                 c.host().stop_engine()?;
             }
             c.host().start_engine()?;
-            until("all containers to be ready", TIMEOUT, || {
+            until_true("all containers to be ready", TIMEOUT, || {
                 let now = c.containers("shop")?;
-                Ok((now.iter().filter(|one| one.is_ready()).count() == 4).then_some(()))
+                Ok(now.iter().filter(|one| one.is_ready()).count() == 4)
             })
             .with_context(|| format!("{:#?}", c.containers("shop")))?;
             c.ok(&["wait", "shop", "--timeout", "30s"])?;
@@ -146,14 +143,14 @@ fn orphans_go_and_foreign_containers_stay() -> Result<()> {
         let cousin = foreign(c, "cousin", with("jaco.cluster_id", "another-cluster"))?;
         // Create one orphan while the daemon runs and one while it is down.
         foreign(c, "orphan-1", with("jaco.generation", "99"))?;
-        until("the orphan to be removed", TIMEOUT, || {
-            Ok(c.engine().inspect("orphan-1").is_err().then_some(()))
+        until_true("the orphan to be removed", TIMEOUT, || {
+            Ok(c.engine().inspect("orphan-1").is_err())
         })?;
         c.daemon().kill()?;
         foreign(c, "orphan-2", with("jaco.replica_id", "shop-web-77"))?;
         c.daemon().start_again()?;
-        until("the orphan to be removed", TIMEOUT, || {
-            Ok(c.engine().inspect("orphan-2").is_err().then_some(()))
+        until_true("the orphan to be removed", TIMEOUT, || {
+            Ok(c.engine().inspect("orphan-2").is_err())
         })?;
         for (name, id) in [("unlabelled", unlabelled), ("cousin", cousin)] {
             let inspected = c.engine().inspect(name)?;

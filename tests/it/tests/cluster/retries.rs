@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use jaco_it::http::{Request, call};
 use jaco_it::{Cluster, IMAGE, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -26,8 +26,8 @@ fn every_write_answers_its_retry_like_the_first_attempt() -> Result<()> {
             }
             first.push(response);
         }
-        until("the end of the deployment", Duration::from_secs(90), || {
-            Ok((c.node(1).api().get("/v1/deployments")? == json!([])).then_some(()))
+        until_true("the end of the deployment", Duration::from_secs(90), || {
+            Ok(c.node(1).api().get("/v1/deployments")? == json!([]))
         })?;
         // By now, later writes have undone most of the earlier ones.
         let audit = c.node(1).ok(&["audit", "--identity", "local"])?;

@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Stack, list, pause, probe, resident, row_of, with_cluster};
-use jaco_lab::until;
+use jaco_it::{ALL, Cluster, Container, Stack, list, pause, probe, resident, row_of, with_cluster};
+use jaco_lab::until_true;
 use serde_json::{Value, json};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -57,7 +55,7 @@ fn all_nodes_report_the_same_members(c: &Cluster) -> Result<()> {
 
 fn an_apply_through_a_follower_runs_everywhere(c: &Cluster, stack: &Stack) -> Result<()> {
     let node = c.node(follower(c)?);
-    let applied = node.ok(&["apply", &stack.path()])?;
+    let applied = node.apply(stack)?;
     ensure!(applied["status"] == "active" && applied["revision"] == 1, "{applied:#}");
     let containers = c.containers("shop")?;
     let hosts: BTreeSet<usize> = containers.iter().map(|(node, _)| *node).collect();
@@ -119,11 +117,11 @@ fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
     c.healthy(&ALL)?;
     c.node_mut(2).daemon().kill()?;
     // If that node was the leader, its replica is first lost for the reason `no_leader`.
-    until("a replica that is lost with its node", TIMEOUT, || {
+    until_true("a replica that is lost with its node", TIMEOUT, || {
         let rows = c.node(0).ok(&["ps", "shop"])?;
         let row = rows.as_array().and_then(|rows| rows.iter().find(|row| row["host"] == "node-3"));
         let row = row.with_context(|| format!("{rows:#}"))?;
-        Ok((row["state"] == "lost" && row["code"] == "node_lost").then_some(()))
+        Ok(row["state"] == "lost" && row["code"] == "node_lost")
     })?;
     let status = c.node(0).ok(&["status", "shop"])?;
     ensure!(status["deployments"][0]["status"] == "degraded", "{status:#}");
@@ -135,8 +133,7 @@ fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
 #[test]
 fn a_leader_that_is_lost_is_replaced_and_comes_back() -> Result<()> {
     with_cluster("leader", 3, 3, |c| {
-        let stack = Stack::new("shop", shop("blue", 3))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", shop("blue", 3))?;
         let before = started(c)?;
         for is_planned in [false, true, false] {
             let leader = c.healthy(&ALL)?;
@@ -167,10 +164,10 @@ fn a_leader_that_is_lost_is_replaced_and_comes_back() -> Result<()> {
         c.node(0).ok(&["wait", "shop", "--timeout", "30s"])?;
         ensure!(started(c)? == before, "containers were touched");
         // An idle cluster writes no log entries.
-        until("an index that stays", TIMEOUT, || {
+        until_true("an index that stays", TIMEOUT, || {
             let index = c.node(0).raft_index()?;
             pause(Duration::from_secs(3));
-            Ok((c.node(0).raft_index()? == index).then_some(()))
+            Ok(c.node(0).raft_index()? == index)
         })
     })
 }

@@ -1,12 +1,12 @@
 //! `jaco cp` through another node than the replica's, with an image that has no tools.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, jaco_binary, probe, with_cluster};
-use jaco_lab::until;
+use jaco_it::{Cluster, Node, Run, probe, with_cluster};
+use jaco_lab::{output, until, until_true};
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,8 +40,7 @@ fn files_are_copied_whole_or_not_at_all() -> Result<()> {
             "app": probe(json!({ "deploy": deploy, "volumes": volumes, "tmpfs": ["/scratch"] })),
             "pair": probe(json!({ "scale": 2 })),
         });
-        let stack = Stack::new("shop", json!({ "services": services }))?;
-        client.ok(&["apply", &stack.path()])?;
+        client.deploy("shop", json!({ "services": services }))?;
         shell(client, TREE)?;
         both_ways(client, server)?;
         streams(client)?;
@@ -99,7 +98,7 @@ fn streams(client: &Node) -> Result<()> {
 }
 
 fn several_replicas(client: &Node) -> Result<()> {
-    let refused = Run::of(&mut command(client, "$JACO cp tree/large shop/pair:/")?)?.exits(2)?;
+    let refused = Run::of(&mut client.bash("$JACO cp tree/large shop/pair:/")?)?.exits(2)?;
     ensure!(refused.stderr.contains("--all"), "{}", refused.stderr);
     let notices = shell(client, "echo both >note; $JACO cp --all note shop/pair:/ 2>&1")?;
     ensure!(notices.matches("the next rollout drops").count() == 2, "{notices}");
@@ -165,9 +164,9 @@ fn cut_copies(c: &mut Cluster) -> Result<()> {
 fn a_stop_cuts_a_copy(client: &Node) -> Result<()> {
     let script = "$JACO cp shop/app:/data/huge - |
         while [ $(head -c 2000000 | wc -c) != 0 ]; do touch begun; sleep 0.5; done";
-    let copy = command(client, script)?.stderr(Stdio::piped()).spawn()?;
+    let copy = client.bash(script)?.stderr(Stdio::piped()).spawn()?;
     until("the first bytes", TIMEOUT, || Ok(shell(client, "test -e begun").ok()))?;
-    let mut exec = command(client, "exec $JACO exec shop/app none")?;
+    let mut exec = client.bash("exec $JACO exec shop/app none")?;
     let mut exec = exec.stdin(Stdio::null()).stderr(Stdio::piped()).spawn()?;
     let waiting = BufReader::new(exec.stderr.take().context("no stderr")?).lines().next();
     exec.kill().and_then(|()| exec.wait())?;
@@ -184,9 +183,9 @@ fn a_stop_cuts_a_copy(client: &Node) -> Result<()> {
 /// Starts a copy, and waits until `receiver` has a part of it.
 fn under_way(client: &Node, paths: &str, receiver: &Node) -> Result<Child> {
     let mut copy =
-        command(client, &format!("exec $JACO cp {paths}"))?.stderr(Stdio::piped()).spawn()?;
-    let started = until("the first bytes", TIMEOUT, || {
-        Ok((!shell(receiver, "find data/cut -type f -size +100k")?.is_empty()).then_some(()))
+        client.bash(&format!("exec $JACO cp {paths}"))?.stderr(Stdio::piped()).spawn()?;
+    let started = until_true("the first bytes", TIMEOUT, || {
+        Ok(!shell(receiver, "find data/cut -type f -size +100k")?.is_empty())
     });
     started.inspect_err(|_| _ = copy.kill()).map(|()| copy)
 }
@@ -198,19 +197,11 @@ fn has_only_the_old_file(node: &Node, directory: &str) -> Result<()> {
 }
 
 fn fails(node: &Node, script: &str, cause: &str) -> Result<()> {
-    let run = Run::of(&mut command(node, script)?)?.exits(1)?;
+    let run = Run::of(&mut node.bash(script)?)?.exits(1)?;
     ensure!(run.stderr.contains(cause), "{script}: {}", run.stderr);
     Ok(())
 }
 
 fn shell(node: &Node, script: &str) -> Result<String> {
-    Ok(Run::of(&mut command(node, script)?)?.exits(0)?.stdout.trim().to_owned())
-}
-
-/// Builds a script that runs in the host's own `/srv`.
-fn command(node: &Node, script: &str) -> Result<Command> {
-    let mut command = node.host().command("bash");
-    command.args(["-ec", &format!("set -o pipefail; cd /srv; {script}")]);
-    command.env("JACO", jaco_binary()?).env("JACO_SOCKET", node.socket()).env_remove("JACO_OUTPUT");
-    Ok(command)
+    Ok(output(&mut node.bash(script)?)?.trim().to_owned())
 }

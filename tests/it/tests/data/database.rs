@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::{Cluster, Inserts, Run, Stack, import_stock_images, prune_everything, with_cluster};
-use jaco_lab::{Program, until};
+use jaco_lab::{Program, until, until_true};
 use serde_json::{Value, json};
 
 /// The node on which docker compose creates the data.
@@ -45,13 +45,11 @@ fn postgresql_loses_no_acknowledged_row() -> Result<()> {
         let hosts = c.lab().hosts().to_vec();
         let rows = Inserts::during(&hosts, |inserts| {
             taken_over_from_compose(c, &stack, inserts)?;
-            stack.write(project("postgres", "SIGINT"))?;
-            c.node(0).ok(&["apply", &stack.path()])?;
+            c.node(0).redeploy(&stack, project("postgres", "SIGINT"))?;
             inserts.go_on("a rename")?;
             ended_commands_crash_nothing(c)?;
             inserts.go_on("ended commands")?;
-            hosts[HOME].stop_engine()?;
-            hosts[HOME].start_engine()?;
+            hosts[HOME].restart_engine()?;
             inserts.go_on("a restart of the engine")?;
             removed_and_joined_again(c)?;
             inserts.go_on("the host's return")
@@ -73,7 +71,7 @@ fn taken_over_from_compose(c: &Cluster, stack: &Stack, inserts: &Inserts) -> Res
     let error = c.node(0).fails(1, &["apply", &stack.path()])?;
     ensure!(error["code"] == "in_use" && error.to_string().contains("shop-db-1"), "{error:#}");
     compose(&["down"])?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).apply(stack)?;
     inserts.go_on("the takeover")
 }
 
@@ -99,7 +97,7 @@ fn ended_commands_crash_nothing(c: &Cluster) -> Result<()> {
         until("the command", TIMEOUT, has_started)?;
         Run::of(Command::new("kill").args([signal, &client.id().to_string()]))?.exits(0)?;
         let output = client.wait_with_output()?;
-        until("its end", TIMEOUT, || Ok((!is_sleeping()?).then_some(())))?;
+        until_true("its end", TIMEOUT, || Ok(!is_sleeping()?))?;
         ensure!(!String::from_utf8_lossy(&output.stdout).contains("next step"), "{signal}");
         ensure!(recoveries()? == 0, "{signal} has crashed the server");
     }
@@ -120,23 +118,21 @@ fn postgresql_returns_after_a_full_disk_and_a_prune() -> Result<()> {
         let home = c.node(HOME);
         let disk = home.host().small_engine_disk(DISK_BYTES)?;
         c.lab().import_postgres()?;
-        let constraint = format!("node.hostname == {}", home.name());
         let mut compose = project("db", "SIGINT");
         compose["services"]["db"]["restart"] = json!("always");
-        compose["services"]["db"]["deploy"] =
-            json!({ "placement": { "constraints": [constraint] } });
+        compose["services"]["db"]["deploy"] = json!({ "placement": home.placement() });
         let stack = Stack::new("shop", compose)?;
         fs::write(stack.dir().join("password.txt"), "secret")?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).apply(&stack)?;
         let rows = Inserts::during(c.lab().hosts(), |inserts| {
             inserts.go_on("the first start")?;
             let container = home.container("shop", "db")?.id;
             disk.fill()?;
-            until("the crash", TIMEOUT, || {
+            until_true("the crash", TIMEOUT, || {
                 // A server that cannot create the next file of its log panics.
                 inserts.attempt("SELECT pg_switch_wal()")?;
                 let state = home.engine().inspect(&container)?["State"].take();
-                Ok((state["Running"] == false).then_some(()))
+                Ok(state["Running"] == false)
             })?;
             until("a prune between two restarts", TIMEOUT, || {
                 prune_everything(home.host())?;

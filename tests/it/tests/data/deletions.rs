@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 use std::fs;
 use std::time::Duration;
@@ -71,13 +71,12 @@ fn a_rotated_secret(node: &Node) -> Result<()> {
         "secrets": { "token": { "external": true } },
         "configs": { "pgpass": { "content": "db:5432:*:app:hush" } },
     });
-    let stack = Stack::new("web", compose.clone())?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("web", compose.clone())?;
     ensure!(!node.ok(&["get", "deployment", "web"])?.to_string().contains("hush"));
     let comes_to_use = |version: u32| {
-        until("one version in use", TIMEOUT, || {
+        until_true("one version in use", TIMEOUT, || {
             let listed = node.api().get("/v1/secrets")?;
-            Ok((listed[0]["versions_in_use"]["web"] == json!([version])).then_some(()))
+            Ok(listed[0]["versions_in_use"]["web"] == json!([version]))
         })
     };
 
@@ -113,8 +112,8 @@ fn adopted_volumes(node: &Node) -> Result<()> {
     }
     let run = node.jaco(&["delete", "prod", "--volumes", "--yes"])?.exits(0)?;
     ensure!(run.stdout.contains("Kept adopted volume prod_db on node-1"), "{run:?}");
-    until("only the adopted volume", TIMEOUT, || {
-        Ok((names(&node.api().get("/v1/volumes")?, |_| true) == ["prod_db"]).then_some(()))
+    until_true("only the adopted volume", TIMEOUT, || {
+        Ok(names(&node.api().get("/v1/volumes")?, |_| true) == ["prod_db"])
     })?;
     ensure!(node.ok(&["volume", "rm", "prod_db", "--yes"])?["data_kept"] == true);
     node.host().run_docker(&["volume", "inspect", "prod_db"])
@@ -156,7 +155,7 @@ fn a_host_that_returns(c: &mut Cluster) -> Result<()> {
     for (service, nodes) in
         [("named", &[1][..]), ("adopted", &[1]), ("each", &[1, 1]), ("path", &[1])]
     {
-        until(service, TIMEOUT, || Ok((c.nodes_running("home", service)? == nodes).then_some(())))?;
+        until_true(service, TIMEOUT, || Ok(c.nodes_running("home", service)? == nodes))?;
     }
     ensure!(anonymous_volume(c.node(1))? == before, "the anonymous volume was made anew");
     let lost = c.node(0).ok(&["volume", "ls"])?;

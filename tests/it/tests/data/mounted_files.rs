@@ -2,8 +2,8 @@
 //! `userns-remap`. Also a service on a port that JACO has left.
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, import_stock_images, probe, with_cluster};
-use jaco_lab::until;
+use jaco_it::{Cluster, Stack, import_stock_images, probe, with_cluster};
+use jaco_lab::{output, until, until_true};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -37,13 +37,10 @@ fn a_moved_port_can_be_published(c: &mut Cluster) -> Result<()> {
     let stack = Stack::new("vpn", json!({ "services": { "vpn": probe(vpn) } }))?;
     ensure!(c.node(0).fails(1, &["apply", &stack.path()])?.to_string().contains("wg_port"));
     for node in 0..2 {
-        let daemon = c.node_mut(node).daemon();
-        daemon.stop()?;
-        daemon.set_env("JACO_WG_PORT", "51821");
-        daemon.start_again()?;
+        c.node_mut(node).daemon().restart_with(&[("JACO_WG_PORT", "51821")])?;
     }
     c.healthy(&[0, 1])?;
-    until("the port to be free", TIMEOUT, || Ok(c.node(0).ok(&["apply", &stack.path()]).ok()))?;
+    until("the port to be free", TIMEOUT, || Ok(c.node(0).apply(&stack).ok()))?;
     for (from, to) in [(0, 1), (1, 0)] {
         let address = format!("{}:51820", c.node(to).host().address());
         until("an echo", TIMEOUT, || Ok(c.node(from).dial("udp", &address)?.exits(0).ok()))?;
@@ -89,8 +86,8 @@ fn a_written_file_is_data(c: &Cluster) -> Result<()> {
     ensure!(run(c, "written/app", "cat /users; echo -n four >/users")? == "three");
     ensure!(node.fails(1, &["rollback", "written"])?["code"] == "in_use");
     node.ok(&["delete", "written", "--volumes", "--yes"])?;
-    until("the written files to go", TIMEOUT, || {
-        Ok((!node.api().get("/v1/volumes")?.to_string().contains("users.txt")).then_some(()))
+    until_true("the written files to go", TIMEOUT, || {
+        Ok(!node.api().get("/v1/volumes")?.to_string().contains("users.txt"))
     })
 }
 
@@ -140,18 +137,17 @@ fn a_shared_file_from_elsewhere_stays_on_one_node(c: &Cluster) -> Result<()> {
     let apply = c.node(0).command(&["apply", &stack.path()]);
     let mut remote = Command::new("unshare");
     remote.args(["--pid", "--fork"]).arg(apply.get_program()).args(apply.get_args());
-    Run::of(remote.env("JACO_SOCKET", c.node(0).socket()))?.exits(0)?;
+    output(remote.env("JACO_SOCKET", c.node(0).socket()))?;
     run(c, "remote/admin", "echo -n new >/users")?;
     ensure!(run(c, "remote/proxy", "cat /users")? == "new");
     ensure!(fs::read_to_string(stack.dir().join("users.txt"))? == "old");
-    ensure!(c.node(1).ok(&["apply", &stack.path()])?["changed"] == false);
+    ensure!(c.node(1).apply(&stack)?["changed"] == false);
     c.node(0).ok(&["delete", "remote", "--volumes", "--yes"]).map(drop)
 }
 
 fn replicas_get_their_own_directories(c: &Cluster) -> Result<()> {
     let app = json!({ "volumes": ["./data/{{ .Task.Slot }}:/data"], "scale": 2 });
-    let stack = Stack::new("slots", json!({ "services": { "app": shell(app) } }))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    let stack = c.node(0).deploy("slots", json!({ "services": { "app": shell(app) } }))?;
     ensure!(["data/1", "data/2"].iter().all(|path| stack.dir().join(path).is_dir()));
     c.node(0).ok(&["delete", "slots", "--yes"])?;
 
@@ -164,7 +160,7 @@ fn replicas_get_their_own_directories(c: &Cluster) -> Result<()> {
         fs::create_dir(&directory)?;
         fs::write(directory.join("rows"), name)?;
     }
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).apply(&stack)?;
     ensure!(run(c, "slots/a", "cat /data/rows")? + &run(c, "slots/b", "cat /data/rows")? == "ab");
     c.node(0).ok(&["delete", "slots", "--yes"]).map(drop)
 }
@@ -190,14 +186,13 @@ fn uploads_arrive_as_compose_mounts_them(c: &Cluster) -> Result<()> {
         fs::write(stack.dir().join(name), "#!/bin/sh\n")?;
         fs::set_permissions(stack.dir().join(name), fs::Permissions::from_mode(mode))?;
     }
-    c.node(0).ok(&["apply", &stack.path()])?;
-    stack.write(compose(json!({ "a": on("NODE-1"), "b": on("Node-2") })))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).apply(&stack)?;
+    c.node(0).redeploy(&stack, compose(json!({ "a": on("NODE-1"), "b": on("Node-2") })))?;
     let script =
         "/app/bin/start; : >/app/node_modules/x; stat -c '%a %Y' /app/tool /app /app/bin/start";
     let (first, second) = (run(c, "modes/a", script)?, run(c, "modes/b", script)?);
     ensure!(first.starts_with("4755 ") && first == second, "{first}\n{second}");
-    ensure!(c.node(1).ok(&["apply", &stack.path()])?["changed"] == false);
+    ensure!(c.node(1).apply(&stack)?["changed"] == false);
     c.node(0).ok(&["delete", "modes", "--yes"]).map(drop)
 }
 
@@ -215,19 +210,14 @@ fn a_device_is_in_the_project_and_can_be_corrected(c: &Cluster) -> Result<()> {
         json!({ "constraints": [format!("node.hostname == {}", node.name())] });
     stack.write(wrong)?;
     node.ok(&["apply", &stack.path(), "--detach"])?;
-    until("the mount to fail", TIMEOUT, || {
-        Ok(node
-            .api()
-            .get("/v1/status?target=device")?
-            .to_string()
-            .contains("/srv/nowhere")
-            .then_some(()))
+    until_true("the mount to fail", TIMEOUT, || {
+        Ok(node.api().get("/v1/status?target=device")?.to_string().contains("/srv/nowhere"))
     })?;
     for directory in ["store", "other"] {
         stack.write(compose(&format!("./{directory}")))?;
         ensure!(node.fails(1, &["apply", &stack.path()])?.to_string().contains("jaco stop device"));
         node.ok(&["stop", "device"])?;
-        node.ok(&["apply", &stack.path()])?;
+        node.apply(&stack)?;
         run(c, "device/app", &format!("echo -n {directory} >/store/row"))?;
     }
     node.ok(&["delete", "device", "--volumes", "--yes"])?;
@@ -242,7 +232,7 @@ fn owners_are_shifted_on_a_remapped_engine(c: &Cluster) -> Result<()> {
     fs::write(&ranges, "daemon:200000:65536\n")?;
     for file in ["/etc/subuid", "/etc/subgid"] {
         // The mount is visible only on this host.
-        Run::of(host.command("mount").arg("--bind").arg(&ranges).arg(file))?.exits(0)?;
+        output(host.command("mount").arg("--bind").arg(&ranges).arg(file))?;
     }
     host.configure_engine(&json!({ "userns-remap": "daemon" }))?;
     import_stock_images(c)?;
@@ -256,7 +246,7 @@ fn owners_are_shifted_on_a_remapped_engine(c: &Cluster) -> Result<()> {
         json!({ "services": { "app": shell(app) }, "secrets": { "token": { "file": "token" } } });
     let stack = Stack::new("remapped", compose)?;
     fs::write(stack.dir().join("token"), "hush")?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).apply(&stack)?;
     let owners = run(c, "remapped/app", "stat -c %u:%g /run/secrets/token /file /etc/resolv.conf")?;
     ensure!(owners == "70:71\n0:0\n0:0", "{owners}");
     Ok(())
@@ -264,10 +254,7 @@ fn owners_are_shifted_on_a_remapped_engine(c: &Cluster) -> Result<()> {
 
 fn a_backup_keeps_its_owners_between_the_engines(c: &Cluster) -> Result<()> {
     let node = c.node(0);
-    let target = node.host().data_dir().join("target");
-    fs::create_dir(&target)?;
-    let url = format!("dir://{}{}", node.name(), target.display());
-    node.ok(&["volume", "target", "add", "local", &url])?;
+    node.add_target_in("local", node, &node.host().data_dir().join("target"))?;
     let app = json!({ "volumes": ["data:/data"], "x-jaco": { "backup": { "to": "local" } } });
     let compose = json!({ "services": { "app": shell(app) }, "volumes": { "data": {} } });
     node.ok(&["apply", &Stack::new("owned", compose)?.path()])?;
@@ -304,5 +291,5 @@ fn find(c: &Cluster, target: &str) -> Result<(usize, String)> {
 fn run(c: &Cluster, target: &str, script: &str) -> Result<String> {
     let (node, id) = find(c, target)?;
     let mut exec = c.node(node).host().docker(["exec", &id, "sh", "-ec", script]);
-    Ok(Run::of(&mut exec)?.exits(0)?.stdout.trim().to_owned())
+    Ok(output(&mut exec)?.trim().to_owned())
 }

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use jaco_it::{Cluster, IMAGE, Node, Run, Stack, probe, with_cluster};
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 #[test]
@@ -38,18 +39,17 @@ fn a_renamed_service_waits_for_its_old_container(c: &Cluster) -> Result<()> {
         "stop_grace_period": "10m",
         "environment": { "PROBE_SIGTERM": "ignore" },
     });
-    let stack = Stack::new("shop", json!({ "services": { "db": probe(stubborn) } }))?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("shop", json!({ "services": { "db": probe(stubborn) } }))?;
     ensure!(c.nodes_running("shop", "db")? == [1]);
-    ensure!(node.ok(&["apply", &stack.path()])?["changed"] == false);
+    ensure!(node.apply(&stack)?["changed"] == false);
 
     stack.write(json!({ "services": { "postgres": mounting(&["/srv/link/:/data"]) } }))?;
     let plan = node.ok(&["plan", &stack.path()])?;
     ensure!(plan["expected_downtime_seconds"].is_null(), "{plan}");
     node.ok(&["apply", "--detach", &stack.path()])?;
     let waiting = "container shop-db-0.g1 on";
-    jaco_lab::until("the wait is shown", std::time::Duration::from_secs(120), || {
-        Ok(node.jaco(&["status", "shop"])?.stdout.contains(waiting).then_some(()))
+    until_true("the wait is shown", std::time::Duration::from_secs(120), || {
+        Ok(node.jaco(&["status", "shop"])?.stdout.contains(waiting))
     })?;
     let why = node.jaco(&["why", "shop-postgres-0"])?;
     ensure!(why.stdout.contains(waiting), "{}", why.stdout);
@@ -85,24 +85,22 @@ fn a_foreign_writer_is_named(c: &Cluster) -> Result<()> {
         ensure!(plan["warnings"].to_string().contains(by), "{volume}: {plan}");
     }
     holder.host().run_docker(&["stop", "old-files"])?;
-    stack.write(project(mounting(&["/srv/files:/data"])))?;
-    node.ok(&["apply", &stack.path()])?;
+    node.redeploy(&stack, project(mounting(&["/srv/files:/data"])))?;
 
     // A writer that runs beside the service stops neither an apply nor a replacement.
     holder.host().run_docker(&["start", "old-files"])?;
-    let applied = node.ok(&["apply", &stack.path()])?;
+    let applied = node.apply(&stack)?;
     ensure!(applied["changed"] == false && applied["warnings"].to_string().contains("old-files"));
     node.ok(&["restart", "taken"])?;
     node.ok(&["restart", "--in-place", "taken"])?;
 
     let sharing = json!({ "volumes": ["named:/data"], "labels": { "jaco.io/share-data": "true" } });
-    stack.write(project(probe(sharing)))?;
-    node.ok(&["apply", &stack.path()]).map(drop)
+    node.redeploy(&stack, project(probe(sharing))).map(drop)
 }
 
 fn a_second_deployment_asks_first(node: &Node) -> Result<()> {
-    let stack = Stack::new("first", json!({ "services": { "db": mounting(&["./data:/data"]) } }))?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack =
+        node.deploy("first", json!({ "services": { "db": mounting(&["./data:/data"]) } }))?;
     let second = ["apply", "--name", "second", &stack.path()];
     let error = node.fails(1, &second)?;
     ensure!(error["code"] == "in_use" && error["details"]["by"] == "first-db-0.g1", "{error}");
@@ -118,8 +116,7 @@ fn data_on_two_hosts_is_rejected(node: &Node, hosts: [&str; 2]) -> Result<()> {
     let project =
         |services: Value| json!({ "services": services, "volumes": { "va": {}, "vb": {} } });
     let apart = json!({ "a": on(hosts[0], "va:/a"), "b": on(hosts[1], "vb:/b") });
-    let stack = Stack::new("apart", project(apart))?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("apart", project(apart))?;
     stack.write(project(json!({ "a": mounting(&["va:/a", "vb:/b"]) })))?;
     let error = node.fails(1, &["apply", &stack.path()])?;
     ensure!(hosts.iter().all(|host| error["message"].to_string().contains(host)), "{error}");

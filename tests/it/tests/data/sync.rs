@@ -5,7 +5,7 @@ use jaco_it::data::standbys;
 use jaco_it::data::sync::{self, HOLDER, Loss, NODES, PRIMARY, THIRD, with_three_nodes};
 use jaco_it::{Node, jaco_binary, row_of};
 use jaco_lab::ledger::Database;
-use jaco_lab::{Release, until};
+use jaco_lab::{Release, until, until_true};
 
 const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
@@ -39,14 +39,11 @@ fn a_database_in_sync_on_release_0_8_is_upgraded_and_loses_no_commit_with_its_ho
         let containers = c.start_times("bank")?;
         // The leader comes last, as in `jaco cluster upgrade`.
         for node in [HOLDER, THIRD, PRIMARY] {
-            let daemon = c.node_mut(node).daemon();
-            daemon.stop()?;
-            daemon.set_binary(&new);
-            daemon.start_again()?;
+            c.node_mut(node).daemon().restart_as(&new)?;
             c.healthy(&NODES)?;
             let name = c.node(node).name();
-            until(&format!("the new version on {name}"), standbys::TIMEOUT, || {
-                Ok((row_of(&c.node(THIRD).view()?, name)["version"] == VERSION).then_some(()))
+            until_true(&format!("the new version on {name}"), standbys::TIMEOUT, || {
+                Ok(row_of(&c.node(THIRD).view()?, name)["version"] == VERSION)
             })?;
             // If the restart ends sync, commits resume only after that, so the status is not stale.
             bank.writer().await_more()?;

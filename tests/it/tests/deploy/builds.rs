@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use jaco_it::deploy::image_builds::{all_run, build};
 use jaco_it::{Cluster, IMAGE, Run, Stack, with_engines};
-use jaco_lab::{EngineRelease, Program, Server};
+use jaco_lab::{EngineRelease, Program, Server, output};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -85,7 +85,7 @@ impl Project<'_> {
         write("first")?;
         let path = self.stack.path();
         for preview in [&["plan", &path][..], &["apply", "--dry-run", &path]] {
-            let shown = Run::of(&mut self.command(preview)?)?.exits(0)?.stdout;
+            let shown = output(&mut self.command(preview)?)?;
             ensure!(shown.contains("Would build:\n  shop-app\n"), "{shown}");
         }
         let refused = Run::of(&mut self.command(&["apply", "--no-build", &path])?)?.exits(1)?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Stack, import_stock_images, pause, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{output, until, until_true};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
@@ -37,7 +37,7 @@ fn projects_run_with_their_files_secrets_and_data() -> Result<()> {
 
 fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
     let apply = ["apply", EXAMPLE, "--env", &format!("DB_PASSWORD={PASSWORD}")];
-    Run::of(c.node(0).command(&apply).arg("--build"))?.exits(0)?;
+    output(c.node(0).command(&apply).arg("--build"))?;
     let db = c.nodes_running("visits", "db")?[0];
     all_work(c, db)?;
     for text in [PASSWORD, "travelled with the apply"] {
@@ -51,12 +51,10 @@ fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
     }
     // Lose the node that received the apply, unless it runs the database.
     let lost = usize::from(db == 0);
-    c.node_mut(lost).daemon().kill()?;
-    c.node(lost).host().power_off()?;
+    c.lose(lost)?;
     all_work(c, db)?;
     ensure!(c.node(db).ok(&apply)?["changed"] == false);
-    c.node(lost).host().power_on()?;
-    c.node_mut(lost).daemon().start_again()?;
+    c.bring_back(lost)?;
     c.healthy(&[0, 1, 2])?;
 
     // Simulate a reboot, which clears the tmpfs with the secrets. The database keeps its address.
@@ -68,7 +66,7 @@ fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
         .flatten()
         .find(|mount| mount["Destination"] == "/run/secrets/db_password");
     let secret = secret.and_then(|mount| mount["Source"].as_str()).context("the secret's file")?;
-    Run::of(c.node(db).host().command("rm").arg(secret))?.exits(0)?;
+    output(c.node(db).host().command("rm").arg(secret))?;
     c.node(db).ok(&["restart", "--in-place", "visits/db"])?;
     ensure!(c.node(db).container("visits", "db")?.id == old);
     all_work(c, db)?;
@@ -85,9 +83,9 @@ fn all_work(c: &Cluster, db: usize) -> Result<()> {
         .exits(0)
     };
     sql("TRUNCATE visits")?;
-    until("three workers", TIMEOUT, || {
+    until_true("three workers", TIMEOUT, || {
         pause(Duration::from_millis(500));
-        Ok((sql("SELECT count(DISTINCT worker) FROM visits")?.stdout.trim() == "3").then_some(()))
+        Ok(sql("SELECT count(DISTINCT worker) FROM visits")?.stdout.trim() == "3")
     })?;
     c.node(db).ok(&["wait", "visits"])?;
     ensure!(c.node(db).get("http://127.0.0.1:8088/")?.contains("travelled"));
@@ -140,9 +138,8 @@ fn versions_roll_and_come_back(c: &Cluster) -> Result<()> {
     c.node(0).ok(&["delete", "files", "--yes"])?;
     c.node(0).ok(&["secret", "rm", "api-token", "--yes"])?;
     ensure!(c.node(0).ok(&["config", "ls"])? == json!([]));
-    until("the anonymous volume to go", TIMEOUT, || {
-        Ok((!c.node(other.0).engine().get("/volumes")?.to_string().contains("jaco_files-"))
-            .then_some(()))
+    until_true("the anonymous volume to go", TIMEOUT, || {
+        Ok(!c.node(other.0).engine().get("/volumes")?.to_string().contains("jaco_files-"))
     })
 }
 
@@ -158,7 +155,7 @@ fn data_stays_where_it_is(c: &Cluster) -> Result<()> {
         "-c",
         "echo rows >/db/f",
     ];
-    Run::of(&mut c.node(2).host().docker(old))?.exits(0)?;
+    output(&mut c.node(2).host().docker(old))?;
     let compose = json!({
         "services": { "db": shell(json!({ "volumes": ["db:/db"] })), "app": shell(json!({ "volumes": ["./données:/data"] })) },
         "volumes": { "db": null },
@@ -191,7 +188,7 @@ fn data_stays_where_it_is(c: &Cluster) -> Result<()> {
 
 fn templates_and_defaults_are_dockers(c: &Cluster) -> Result<()> {
     c.node(0).ok(&["network", "create", "closed", "--internal"])?;
-    let stack = Stack::new(
+    let _stack = c.node(0).deploy(
         "swarm",
         json!({
             "services": {
@@ -209,7 +206,6 @@ fn templates_and_defaults_are_dockers(c: &Cluster) -> Result<()> {
             "networks": { "closed": { "external": true } },
         }),
     )?;
-    c.node(0).ok(&["apply", &stack.path()])?;
     let node = c.node(find(c, "swarm/app")?.0);
     prints(
         c,
@@ -227,7 +223,7 @@ fn templates_and_defaults_are_dockers(c: &Cluster) -> Result<()> {
 
     // Both services exit with 0, but only the one that was stopped from outside is restarted.
     let (host, server) = find(c, "swarm/server")?;
-    Run::of(&mut c.node(host).host().docker(["stop", &server]))?.exits(0)?;
+    c.node(host).host().run_docker(&["stop", &server])?;
     until("the server to run again", TIMEOUT, || Ok(find(c, "swarm/server").ok()))?;
     let once = node.replica("swarm-once-0")?.context("the replica")?;
     ensure!(once["state"] == "completed", "{once}");
@@ -256,11 +252,7 @@ fn services_see_their_clients(c: &Cluster) -> Result<()> {
             "networks": { "front": null, "back": { "internal": true } },
         }),
     )?;
-    ensure!(
-        c.node(0).ok(&["apply", &stack.path()])?["warnings"]
-            .to_string()
-            .contains("clients of port 9303")
-    );
+    ensure!(c.node(0).apply(&stack)?["warnings"].to_string().contains("clients of port 9303"));
     for node in c.nodes() {
         let (mut tcp, mut page) =
             (TcpStream::connect((node.host().address(), 9301))?, String::new());

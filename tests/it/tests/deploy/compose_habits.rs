@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Run, Stack, probe, with_node};
-use jaco_lab::{Tmux, until};
+use jaco_lab::{Tmux, until_true};
 use serde_json::{Value, json};
 
 /// A service that no node fits until one has this label. Its reason is wider than 80 columns.
@@ -133,10 +133,10 @@ fn a_second_apply_prints_only_what_is_new(user: &User<'_>) -> Result<()> {
         "{screen}"
     );
     // The apply ends when the new instances serve, so the old ones may still be stopping.
-    until("only new instances run", Duration::from_secs(30), || {
+    until_true("only new instances run", Duration::from_secs(30), || {
         let after = user.running_instances()?;
         let are_new = before.iter().all(|instance| !after.contains(instance));
-        Ok((after.len() == 2 && are_new).then_some(()))
+        Ok(after.len() == 2 && are_new)
     })?;
     ensure!(user.run(0, "compose ps -q")?.stdout == "shop-db-0\nshop-web-0\n");
     ensure!(user.run(0, "ps -q")?.stdout.starts_with("REPLICA_ID"));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{IMAGE, Node, Run, Stack, checked, list, quick_update, with_node};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,8 +40,7 @@ fn ids(c: &Node) -> Result<Vec<String>> {
 #[test]
 fn a_revision_that_does_not_work_is_rolled_back() -> Result<()> {
     with_node("rollback", |c| {
-        let stack = Stack::new("shop", web("blue", json!({})))?;
-        c.ok(&["apply", &stack.path()])?;
+        let stack = c.deploy("shop", web("blue", json!({})))?;
         let before = ids(c)?;
         let sick = json!({
             "test": ["CMD", "/probe", "check", "http://127.0.0.1:8080/status/500"],
@@ -60,10 +59,10 @@ fn a_revision_that_does_not_work_is_rolled_back() -> Result<()> {
             ensure!(back["restored_revision"].as_u64().is_some(), "{answer:#}");
             ensure!(back["reason"]["code"].is_string(), "{answer:#}");
             c.ok(&["wait", "shop"])?;
-            until("the failed revision's containers to go", TIMEOUT, || {
+            until_true("the failed revision's containers to go", TIMEOUT, || {
                 let now = ids(c)?;
                 ensure!(before.iter().all(|id| now.contains(id)), "what worked was touched");
-                Ok((now == before).then_some(()))
+                Ok(now == before)
             })?;
         }
         let history = c.ok(&["history", "shop"])?;
@@ -80,8 +79,7 @@ fn a_revision_that_does_not_work_is_rolled_back() -> Result<()> {
 #[test]
 fn an_image_that_is_not_there_is_named() -> Result<()> {
     with_node("image", |c| {
-        let stack = Stack::new("shop", web("blue", json!({})))?;
-        c.ok(&["apply", &stack.path()])?;
+        let stack = c.deploy("shop", web("blue", json!({})))?;
         let (before, index) = (ids(c)?, c.raft_index()?);
         for policy in ["never", "always", "missing"] {
             let image = json!({ "image": "jaco-nowhere:1", "pull_policy": policy });
@@ -187,8 +185,7 @@ fn post_to_web(c: &Node, path: &str) -> Result<()> {
 fn a_replica_that_turns_unhealthy_is_restarted() -> Result<()> {
     with_node("sick", |c| {
         let web = checked(json!({ "ports": ["18080:8080"] }));
-        let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
-        c.ok(&["apply", &stack.path()])?;
+        c.deploy("shop", json!({ "services": { "web": web } }))?;
         let before = c.container("shop", "web")?;
         c.post(18_080, "/health/fail")?;
         let sick = c.replica_until("shop-web-0", TIMEOUT, |row| row["state"] == "degraded")?;

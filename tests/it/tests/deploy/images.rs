@@ -6,7 +6,7 @@ use jaco_it::deploy::image_builds::{
     only_changed_layers_are_read,
 };
 use jaco_it::{Cluster, Run, Stack, probe, with_cluster};
-use jaco_lab::{Program, Server, until};
+use jaco_lab::{Program, Server, output, until_true};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -341,7 +341,7 @@ fn each_node_runs_the_build_of_its_architecture(c: &mut Cluster) -> Result<()> {
         apply
             .env("PATH", format!("/usr/bin:{}", std::env::var("PATH")?))
             .env("DOCKER_BUILDKIT", "1");
-        Run::of(apply.env("DOCKER_HOST", c.node(builder).host().docker_host()))?.exits(0)?;
+        output(apply.env("DOCKER_HOST", c.node(builder).host().docker_host()))?;
         runs(version)?;
     }
     let plan = c.node(0).ok(&["plan", &stack.path()])?;
@@ -360,13 +360,12 @@ fn report_386(c: &mut Cluster, node: usize) -> Result<Server> {
         .replace("DIR", &host.data_dir().display().to_string())
         .replace("SOCKET", &host.docker_socket().display().to_string());
     let proxy = Server::start(&host, &Program::fetch("nginx", "nginx")?, &["-c"], &conf, 5003)?;
-    let daemon = c.node_mut(node).daemon();
-    daemon.stop()?;
-    daemon.set_env("JACO_DOCKER_HOST", &format!("{}.386", host.docker_host()));
-    daemon.start_again()?;
-    until("the new architecture", Duration::from_secs(60), || {
+    c.node_mut(node)
+        .daemon()
+        .restart_with(&[("JACO_DOCKER_HOST", &format!("{}.386", host.docker_host()))])?;
+    until_true("the new architecture", Duration::from_secs(60), || {
         let view = c.node(0).view()?;
-        Ok((jaco_it::row_of(&view, host.name())["platform"]["arch"] == "386").then_some(()))
+        Ok(jaco_it::row_of(&view, host.name())["platform"]["arch"] == "386")
     })?;
     c.healthy(&[0, 1, 2]).map(|_| proxy)
 }

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use jaco_it::deploy::image_builds::{build, everywhere};
 use jaco_it::{Cluster, Run, Stack, jaco_binary, probe, with_cluster, with_cluster_of};
-use jaco_lab::{Laptop, Release, until};
+use jaco_lab::{Laptop, Release, output, until};
 use serde_json::{Value, json};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
@@ -27,7 +27,7 @@ fn a_project_travels_from_a_laptop() -> Result<()> {
     with_cluster("laptop", 3, 2, |c| {
         let laptop = connect_laptop(c)?;
         let shop = checkout(0, 0o644)?;
-        c.node(0).ok(&["apply", &shop.path()])?;
+        c.node(0).apply(&shop)?;
         another_checkout_changes_nothing(&laptop)?;
         only_new_chunks_are_sent(c, &laptop)?;
         images_come_from_the_laptop(c, &laptop)
@@ -60,10 +60,7 @@ fn uploads_outlast_an_upgrade(release: Release, name: &str) -> Result<()> {
         let shop = checkout(0, 0o644)?;
         an_older_daemon_takes_uploads(c, &shop)?;
         let containers = c.start_times("shop")?;
-        let daemon = c.node_mut(0).daemon();
-        daemon.stop()?;
-        daemon.set_binary(&jaco_binary()?);
-        daemon.start_again()?;
+        c.node_mut(0).daemon().restart_as(&jaco_binary()?)?;
         c.healthy(&[0])?;
         another_checkout_changes_nothing(&laptop)?;
         ensure!(c.start_times("shop")? == containers, "a container was replaced");
@@ -91,7 +88,7 @@ fn checkout(owner: u32, mode: u32) -> Result<Stack> {
 }
 
 fn an_older_daemon_takes_uploads(c: &Cluster, shop: &Stack) -> Result<()> {
-    c.node(0).ok(&["apply", &shop.path()])?;
+    c.node(0).apply(shop)?;
     let jaco = |args: &[&str]| {
         let mut command = c.node(0).host().command(jaco_binary()?);
         command.env("DOCKER_HOST", c.node(LAPTOP).host().docker_host());
@@ -169,8 +166,7 @@ fn images_come_from_the_laptop(c: &Cluster, laptop: &Laptop) -> Result<()> {
     ensure!(jaco(laptop, &["image", "load", "-i", &archive])?[0]["reference"] == "loaded:latest");
 
     // An image for another processor is rejected, and `--build` makes one for the nodes.
-    Run::of(laptop.command("sh").args(["-ec", LOAD_FOREIGN_IMAGE, "sh", &stack.path()]))?
-        .exits(0)?;
+    output(laptop.command("sh").args(["-ec", LOAD_FOREIGN_IMAGE, "sh", &stack.path()]))?;
     let error = format!("{:#}", runs(&[], "foreign").err().context("it was applied")?);
     ensure!(error.contains("app is built for s390x") && error.contains("--build"), "{error}");
     let dockerfile = format!("FROM {}\nLABEL file=built\n", jaco_it::IMAGE);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Container, Node, Stack, checked, has_keys, list, only, with_node};
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 /// A web service with a color and a store with a volume.
@@ -23,10 +23,10 @@ fn shop(color: &str, replicas: u32) -> Value {
 /// Waits until a service has exactly `count` containers. Replaced ones take a moment to drain.
 fn of_service(c: &Node, service: &str, count: usize) -> Result<Vec<Container>> {
     let mut found = Vec::new();
-    until("exactly the wanted containers", Duration::from_secs(30), || {
+    until_true("exactly the wanted containers", Duration::from_secs(30), || {
         found = c.containers("shop")?;
         found.retain(|container| container.service == service);
-        Ok((found.len() == count).then_some(()))
+        Ok(found.len() == count)
     })
     .with_context(|| format!("{count} wanted: {:#?}", c.containers("shop")))?;
     Ok(found)
@@ -78,7 +78,7 @@ fn before_the_first_apply(c: &Node, stack: &Stack) -> Result<()> {
 }
 
 fn the_first_apply(c: &Node, stack: &Stack) -> Result<()> {
-    let applied = c.ok(&["apply", &stack.path()])?;
+    let applied = c.apply(stack)?;
     has_keys(&applied, "deployment revision applied_revision changed status rollback services")?;
     has_keys(&applied, "warnings duration_seconds")?;
     ensure!(applied["revision"] == 1 && applied["changed"] == true, "{applied:#}");
@@ -93,7 +93,7 @@ fn the_first_apply(c: &Node, stack: &Stack) -> Result<()> {
         ensure!(c.get(&url)?.trim() == "blue");
     }
 
-    let again = c.ok(&["apply", &stack.path()])?;
+    let again = c.apply(stack)?;
     ensure!(again["changed"] == false && again["revision"] == 1, "{again:#}");
     let text = c.jaco(&["apply", &stack.path()])?.exits(0)?;
     ensure!(text.stdout == "No changes\n", "{text:?}");
@@ -220,7 +220,7 @@ fn the_second_apply(c: &Node, stack: &Stack) -> Result<()> {
     ensure!(diff["differs"] == true && diff["files"].to_string().contains("+"), "{diff:#}");
 
     let store = ids(c, "store", 1)?;
-    let applied = c.ok(&["apply", &stack.path()])?;
+    let applied = c.apply(stack)?;
     ensure!(applied["revision"] == 2 && applied["previous_revision"] == 1, "{applied:#}");
     ensure!(ids(c, "store", 1)? == store, "an unchanged service was replaced");
     let diff = c.ok(&["diff", "shop@1", "shop@2"])?;

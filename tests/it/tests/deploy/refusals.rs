@@ -75,8 +75,7 @@ fn refused_manifests_leave_nothing_behind() -> Result<()> {
         the_administrator_may_do_all_but_mount_the_daemons_data(c)?;
         // Some cases are invalid only because they lack the label.
         c.ok(&["cluster", "set", "admission.require_label=true"])?;
-        c.daemon().stop()?;
-        c.daemon().start_again()?;
+        c.daemon().restart()?;
         c.wait_until_ready()?;
         let index = c.settled_index()?;
         let before = left(c)?;

@@ -22,13 +22,11 @@ fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
                 .filter(|container| container.service == "web")
                 .collect())
         };
-        let stack = Stack::new("shop", web("blue"))?;
-        c.ok(&["apply", &stack.path()])?;
+        let stack = c.deploy("shop", web("blue"))?;
         let (before, client) = (replicas(c)?, Client::of(c, "shop")?);
         client.wait_for_more_than(0)?;
         stack.write(web("green"))?;
-        let (watch, _) =
-            ReplicaWatch::during(&[c.engine()], "shop", "web", || c.ok(&["apply", &stack.path()]))?;
+        let (watch, _) = ReplicaWatch::during(&[c.engine()], "shop", "web", || c.apply(&stack))?;
         ensure!(watch.lowest >= 4, "{watch:?}");
         ensure!((5..=7).contains(&watch.highest), "one starts while at most two drain: {watch:?}");
         let after = until("the last old replica to drain", Duration::from_secs(30), || {
@@ -55,14 +53,11 @@ fn a_service_with_a_volume_is_stopped_first_and_keeps_its_data() -> Result<()> {
             });
             json!({ "services": { "store": checked(more) }, "volumes": { "data": {} } })
         };
-        let stack = Stack::new("shop", store("blue"))?;
-        c.ok(&["apply", &stack.path()])?;
+        let stack = c.deploy("shop", store("blue"))?;
         let before = c.container("shop", "store")?;
         c.post(18_080, "/file?path=/data/mark")?;
         stack.write(store("green"))?;
-        let (watch, _) = ReplicaWatch::during(&[c.engine()], "shop", "store", || {
-            c.ok(&["apply", &stack.path()])
-        })?;
+        let (watch, _) = ReplicaWatch::during(&[c.engine()], "shop", "store", || c.apply(&stack))?;
         ensure!(watch.highest == 1, "two containers had the volume at once: {watch:?}");
         let after = c.container("shop", "store")?;
         ensure!(after.generation == before.generation + 1 && after.is_ready(), "{after:?}");
@@ -76,8 +71,7 @@ fn a_service_with_a_volume_is_stopped_first_and_keeps_its_data() -> Result<()> {
 fn a_published_port_answers_on_the_hosts_address() -> Result<()> {
     with_node("port", |c| {
         let web = json!({ "ports": ["18080:8080"], "environment": { "COLOR": "blue" } });
-        let stack = Stack::new("shop", json!({ "services": { "web": checked(web) } }))?;
-        c.ok(&["apply", &stack.path()])?;
+        c.deploy("shop", json!({ "services": { "web": checked(web) } }))?;
         let address = c.host().address();
         let color = c.get(&format!("http://{address}:18080/env?name=COLOR"))?;
         ensure!(color == "blue", "{color}");
@@ -112,8 +106,7 @@ fn site(color: &str, monitor: &str) -> Value {
 }
 
 fn the_old_replica_is_a_reserve(c: &Node) -> Result<()> {
-    let stack = Stack::new("site", site("blue", "500ms"))?;
-    c.ok(&["apply", &stack.path()])?;
+    let stack = c.deploy("site", site("blue", "500ms"))?;
     for port in PORTS {
         until("the first answer", Duration::from_secs(30), || Ok(color_at(c, port).ok()))?;
     }

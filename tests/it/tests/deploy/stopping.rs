@@ -3,32 +3,21 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::Child;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, list, only, probe, seldom_checked, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{ChildGuard, until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// `jaco events -f`, which is killed when dropped.
-struct Follower(Child);
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
 
 #[test]
 fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
     with_cluster("stopping", 2, 2, |c| {
         let stack = project()?;
         let output = stack.dir().join("events");
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).apply(&stack)?;
         let _follower = follow(c, &output)?;
         let before = placement(c.node(0))?;
 
@@ -44,7 +33,7 @@ fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
         let apply = c.node(0).jaco(&["apply", &stack.path()])?.exits(0)?;
         let note = "shop/web is scaled to 2, the files say 1";
         ensure!(apply.stdout.contains("No changes") && apply.stderr.contains(note), "{apply:?}");
-        until("the route", TIMEOUT, || Ok((route_status(c.node(0))? == "200").then_some(())))?;
+        until_true("the route", TIMEOUT, || Ok(route_status(c.node(0))? == "200"))?;
         let after = placement(c.node(0))?;
         ensure!(before.iter().all(|placed| after.contains(placed)), "{before:?} became {after:?}");
         let volumes = c.node(0).ok(&["volume", "ls"])?;
@@ -75,12 +64,9 @@ fn drain_with_a_run(c: &Cluster) -> Result<()> {
     let other = c.node(1 - home).name();
     let started = node.ok(&["run", "-d", "--node", other, "shop/web"])?;
     let run = started["run"].as_str().context("the run has no id")?;
-    until("the run to start", TIMEOUT, || {
+    until_true("the run to start", TIMEOUT, || {
         let runs = node.ok(&["get", "jobs", "shop"])?;
-        Ok(list(&runs)?
-            .iter()
-            .any(|row| row["run"] == run && row["state"] == "running")
-            .then_some(()))
+        Ok(list(&runs)?.iter().any(|row| row["run"] == run && row["state"] == "running"))
     })?;
 
     let late = node.jaco(&["node", "drain", other, "--deadline", "3s"])?.exits(3)?;
@@ -98,7 +84,7 @@ fn drain_with_a_run(c: &Cluster) -> Result<()> {
 fn delete_with_the_volume(c: &Cluster, stack: &Stack) -> Result<()> {
     let node = c.node(0);
     node.ok(&["delete", "shop", "--volumes", "--yes", "-d"])?;
-    node.ok(&["apply", &stack.path()])?;
+    node.apply(stack)?;
     let deleted = node.ok(&["delete", "shop", "--volumes", "--yes"])?;
     ensure!(deleted["deleted"] == true && deleted.get("pending_hosts").is_none(), "{deleted:#}");
     for index in 0..2 {
@@ -125,11 +111,11 @@ fn project() -> Result<Stack> {
 }
 
 /// Follows the events over TLS, through the second node first.
-fn follow(c: &Cluster, output: &Path) -> Result<Follower> {
+fn follow(c: &Cluster, output: &Path) -> Result<ChildGuard> {
     let token = c.node(0).issue_token("watcher", &["--scope", "deploy:shop"])?;
     let servers = [1, 0].map(|node| c.node(node).host().address().to_string()).join(",");
     let mut command = c.node(0).command_with_token(&token, &["events", "-f"]);
-    Ok(Follower(command.env("JACO_SERVER", servers).stdout(File::create(output)?).spawn()?))
+    Ok(ChildGuard(command.env("JACO_SERVER", servers).stdout(File::create(output)?).spawn()?))
 }
 
 fn stop(c: &Cluster, stack: &Stack) -> Result<()> {

@@ -1,19 +1,19 @@
 //! `jaco up`: a project's containers for as long as the command runs.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, ChildStderr, ChildStdout, Command, Stdio};
+use std::process::{ChildStderr, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Container, Node, Stack, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{ChildGuard, until};
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running `jaco up` process.
 struct Up {
-    child: Child,
+    child: ChildGuard,
     out: BufReader<ChildStdout>,
     err: BufReader<ChildStderr>,
 }
@@ -26,7 +26,7 @@ impl Up {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let out = BufReader::new(child.stdout.take().context("no stdout")?);
         let err = BufReader::new(child.stderr.take().context("no stderr")?);
-        Ok(Up { child, out, err })
+        Ok(Up { child: ChildGuard(child), out, err })
     }
 
     /// Reads stderr until the command starts following logs, and returns the text.
@@ -56,14 +56,6 @@ impl Up {
         ensure!(Command::new("kill").args([signal, &pid]).status()?.success());
         let status = until("jaco up to end", TIMEOUT, || Ok(self.child.try_wait()?))?;
         Ok(status.code())
-    }
-}
-
-impl Drop for Up {
-    fn drop(&mut self) {
-        // The process may have exited already. The lab cleans up after it.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -114,8 +106,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
         a_killed_command_leaves_no_proxy(cluster.node(1))?;
         // `jaco up` must not take over an applied deployment, which it would remove on exit.
         let c = cluster.node(0);
-        let stack = Stack::new("play", compose)?;
-        c.ok(&["apply", &stack.path()])?;
+        let stack = c.deploy("play", compose)?;
         let running = c.containers("play")?;
         let refused = c.fails(1, &["up", &stack.path()])?;
         ensure!(refused["code"] == "already_exists", "{refused}");

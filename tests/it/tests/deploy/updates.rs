@@ -5,8 +5,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Node, Requests, Run, Stack, probe, with_node};
-use jaco_lab::until;
+use jaco_it::{Node, Requests, Stack, probe, with_node};
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ fn a_database_serves_until_its_successor_is_prepared(node: &Node) -> Result<()> 
     );
 
     // With the cause fixed, the same file applies. An idle client must not delay the update.
-    Run::of(&mut node.host().docker(["volume", "create", "later"]))?.exits(0)?;
+    node.host().run_docker(&["volume", "create", "later"])?;
     let _idle = TcpStream::connect((node.host().address(), 5432))?;
     node.ok(&apply)?;
     ensure!(!node.containers("db")?.contains(&old), "the second apply replaced nothing");
@@ -69,8 +69,7 @@ fn a_database_serves_until_its_successor_is_prepared(node: &Node) -> Result<()> 
 
 fn requests_are_held_while_the_only_replica_is_replaced(node: &Node) -> Result<()> {
     let route = json!({ "domain": "blog.test", "port": 8080, "tls": "off" });
-    let stack = Stack::new("blog", compose(json!({ "x-jaco": { "routes": [route] } })))?;
-    node.ok(&["apply", &stack.path()])?;
+    node.deploy("blog", compose(json!({ "x-jaco": { "routes": [route] } })))?;
     let uploads = Requests {
         method: "post",
         domain: "blog.test",
@@ -88,8 +87,7 @@ fn requests_are_held_while_the_only_replica_is_replaced(node: &Node) -> Result<(
 
 /// The replica may be migrating its data, so the rollout pauses and later resumes automatically.
 fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
-    let stack = Stack::new("late", compose(json!({})))?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("late", compose(json!({})))?;
     let ready = json!({ "http": { "port": 8080, "path": "/ready" } });
     stack.write(compose(json!({
         "environment": { "PROBE_READY_AFTER_MS": "5000" },
@@ -115,8 +113,7 @@ fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> R
             json!({ "command": ["worker"], "stop_grace_period": "6s", "environment": { "PROBE_SIGTERM": on_signal } }),
         )
     };
-    let stack = Stack::new("jobs", worker("ignore"))?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("jobs", worker("ignore"))?;
     stack.write(worker("exit"))?;
     let apply = node
         .command(&["apply", &stack.path()])
@@ -128,11 +125,10 @@ fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> R
             node.jaco(&["logs", "jobs-app-0.g1"])?.exits(0)?.stdout.matches("probe: got").count(),
         )
     };
-    until("the stop signal", TIMEOUT, || Ok((signals(node)? > 0).then_some(())))?;
+    until_true("the stop signal", TIMEOUT, || Ok(signals(node)? > 0))?;
     let running = node.containers("jobs")?.iter().filter(|one| one.state == "running").count();
     ensure!(running == 1, "{running} writers on one volume");
-    node.daemon().kill()?;
-    node.daemon().start_again()?;
+    node.daemon().kill_and_restart()?;
     let applied = apply.wait_with_output()?;
     ensure!(applied.status.success(), "{}", String::from_utf8_lossy(&applied.stderr));
     ensure!(signals(node)? == 1, "it was signalled again");
@@ -140,8 +136,7 @@ fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> R
 }
 
 fn a_failed_revision_keeps_its_reason_and_log_tail(node: &Node) -> Result<()> {
-    let stack = Stack::new("crash", compose(json!({})))?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("crash", compose(json!({})))?;
     stack.write(compose(json!({ "command": ["job", "0", "3"] })))?;
     let text = node.jaco(&["apply", &stack.path()])?.exits(4)?.stderr;
     let mut texts = vec![text];

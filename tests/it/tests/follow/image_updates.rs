@@ -5,7 +5,7 @@
 use anyhow::{Context, Result, ensure};
 use jaco_it::deploy::image_builds::{build, publish, push};
 use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
-use jaco_lab::{Program, Server, until};
+use jaco_lab::{Program, Server, output, until, until_true};
 use serde_json::{Value, json};
 use std::fs;
 use std::time::Duration;
@@ -94,7 +94,7 @@ fn publish_index(node: &Node, own: &str, other: &str) -> Result<()> {
         let mut curl = node.host().command("curl");
         curl.args(["--fail", "--silent", "--noproxy", "*"]).args(options);
         curl.arg(format!("http://127.0.0.1:5000/v2/app/manifests/{tag}"));
-        Ok(Run::of(&mut curl)?.exits(0)?.stdout.to_lowercase())
+        Ok(output(&mut curl)?.to_lowercase())
     };
     let own_arch = node.engine().get("/version")?["Arch"].clone();
     let mut manifests = Vec::new();
@@ -138,8 +138,7 @@ fn leave_unused_images(c: &Cluster) -> Result<Vec<String>> {
 
 fn deploy(c: &Cluster) -> Result<()> {
     let node = c.node(0);
-    fs::create_dir(node.host().path("/srv/backups"))?;
-    node.ok(&["volume", "target", "add", "local", &format!("dir://{}/srv/backups", node.name())])?;
+    node.add_target("local", node)?;
     publish(c, "app:1", "one")?;
     publish(c, "wiki:1", "wiki")?;
     let follow =
@@ -196,7 +195,7 @@ fn the_schedule_shares_lookups_and_repeats_no_crash(c: &Cluster) -> Result<()> {
     let checked_at = await_state(node, "shop", "failed")?["checked_at"].clone();
     let start = requests(node)?.len();
     publish(c, "wiki:1", "new-wiki")?;
-    until("a scheduled update", TIMEOUT, || Ok((count_updates(node, "wiki")? == 1).then_some(())))?;
+    until_true("a scheduled update", TIMEOUT, || Ok(count_updates(node, "wiki")? == 1))?;
     await_state(node, "wiki", "current")?;
     let log = requests(node)?.split_off(start);
     let last = log.lines().rfind(|line| line.ends_with(WIKI_LOOKUP)).context("no look-up")?;
@@ -297,15 +296,11 @@ fn await_version(node: &Node, version: &str) -> Result<()> {
             found["State"]["Running"] == true && found["Config"]["Labels"]["file"] == version
         })
     };
-    until(&format!("shop to run {version}"), TIMEOUT, || {
-        Ok((runs("web") && runs("db")).then_some(()))
-    })
+    until_true(&format!("shop to run {version}"), TIMEOUT, || Ok(runs("web") && runs("db")))
 }
 
 fn has_problem(node: &Node, kind: &str, subject: &str) -> Result<()> {
-    let overview = node.api().get("/v1/overview")?;
-    let problems = overview["problems"].as_array().context("no problems")?;
-    let is_meant = |problem: &Value| problem["kind"] == kind && problem["subject"] == subject;
-    ensure!(problems.iter().any(is_meant), "{problems:#?}");
+    let problems = node.problems(kind)?;
+    ensure!(problems.iter().any(|problem| problem["subject"] == subject), "{kind}: {problems:#?}");
     Ok(())
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::install::release::{CRASH, Publisher};
 use jaco_it::install::site::{Site, inventory, is_unchanged, shell};
 use jaco_it::{Container, Load, Stack, list, probe, unix_ms};
-use jaco_lab::{Lab, LabOptions, Release, until};
+use jaco_lab::{Lab, LabOptions, Release, until_true};
 use serde_json::{Value, json};
 
 const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
@@ -44,9 +44,9 @@ impl Trial<'_> {
 
     /// Waits until `server` counts this many voters as reachable.
     fn until_voters(&self, server: usize, healthy: Value) -> Result<()> {
-        until("the voters", TIMEOUT, || {
+        until_true("the voters", TIMEOUT, || {
             let view = self.jaco_on(server, "cluster status").unwrap_or_default();
-            Ok((view["initialized"] == true && view["quorum"]["healthy"] == healthy).then_some(()))
+            Ok(view["initialized"] == true && view["quorum"]["healthy"] == healthy)
         })
     }
 }

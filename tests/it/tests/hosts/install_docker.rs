@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use jaco_it::install::site::Site;
 use jaco_it::{IMAGE, Run, Stack, jaco_binary, probe};
-use jaco_lab::{Lab, LabOptions, Laptop, SUDO_USER, Tmux, probe_binary, until};
+use jaco_lab::{Lab, LabOptions, Laptop, SUDO_USER, Tmux, output, probe_binary, until};
 use serde_json::json;
 
 const INIT: &str = "cluster init root@trixie --install-docker";
@@ -28,7 +28,7 @@ const SET_UP_TIMEOUT: Duration = Duration::from_secs(600);
 /// Runs a script as root, which must succeed.
 fn shell(site: &Site<'_>, host: &str, script: &str) -> Result<String> {
     let mut ssh = site.laptop.command("ssh");
-    Ok(Run::of(ssh.args([host, "set -e;", script]))?.exits(0)?.stdout)
+    output(ssh.args([host, "set -e;", script]))
 }
 
 fn fails(site: &Site<'_>, line: &str, code: &str, text: &str) -> Result<()> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::install::release::{CRASH, HANG, Publisher};
 use jaco_it::install::site::{Site, inventory, is_unchanged, script, shell};
-use jaco_lab::{Host, Lab, LabOptions, until};
+use jaco_lab::{Host, Lab, LabOptions, until, until_true};
 use serde_json::json;
 
 const CURRENT: &str = concat!("jaco-v", env!("CARGO_PKG_VERSION"), "-linux-amd64");
@@ -134,7 +134,7 @@ fn a_release_is_downloaded_through_a_proxy(t: &Trial<'_>) -> Result<()> {
     );
     let trusting = format!("SSL_CERT_FILE={shown}/tls.crt {get}");
     let outcome = (|| {
-        until("the server", TIMEOUT, || Ok(dir.join("ready").is_file().then_some(())))?;
+        until_true("the server", TIMEOUT, || Ok(dir.join("ready").is_file()))?;
         t.fails(&get, 1, "unreachable", "cannot download")?;
         t.fails(&format!("{trusting}x"), 1, "unreachable", "404")?;
         script(t.host, &trusting)?.exits(0)?.json()

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, jaco_binary, list, probe, with_cluster};
-use jaco_lab::until;
+use jaco_it::{Cluster, Node, Run, jaco_binary, list, probe, with_cluster};
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 /// Timeout for a rescheduled replica to serve.
@@ -89,8 +89,8 @@ fn is_clean(node: &Node) -> Result<()> {
 /// Waits until the port answers through each of these nodes and the store runs.
 fn serves(c: &Cluster, through: &[usize]) -> Result<()> {
     for node in through.iter().map(|node| c.node(*node)) {
-        until(&format!("the port at {}", node.name()), TIMEOUT, || {
-            Ok((node.dial("tcp", "127.0.0.1:9101")?.code == Some(0)).then_some(()))
+        until_true(&format!("the port at {}", node.name()), TIMEOUT, || {
+            Ok(node.dial("tcp", "127.0.0.1:9101")?.code == Some(0))
         })?;
         node.ok(&["wait", "shop", "--timeout", "60s"])?;
     }
@@ -111,8 +111,7 @@ fn a_purge_leaves_the_deployments_to_the_other_hosts() -> Result<()> {
             "deploy": { "replicas": 2 } });
         let store = json!({ "volumes": ["data:/data"] });
         let services = json!({ "web": probe(web), "store": probe(store) });
-        let stack = Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
         serves(c, &[0, 1, 2])?;
 
         let first = holder(c, 0)?;
@@ -156,8 +155,7 @@ fn a_purge_leaves_the_deployments_to_the_other_hosts() -> Result<()> {
 fn a_host_that_cannot_leave_is_cleaned_by_force_alone() -> Result<()> {
     with_cluster("purge-alone", 2, 2, |c| {
         let web = probe(json!({ "deploy": { "replicas": 2 } }));
-        let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", json!({ "services": { "web": web } }))?;
         // Node 0 is the only voter.
         c.node_mut(0).daemon().stop()?;
         let error = uninstall(c.node(0), &["--purge", "--yes"])?.exits(1)?.error()?;

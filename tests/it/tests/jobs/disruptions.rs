@@ -7,12 +7,11 @@ use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, pause, probe, run_id, with_cluster, with_libraries};
-use jaco_lab::{Program, until};
+use jaco_it::{ALL, Cluster, Run, Stack, pause, probe, run_id, with_cluster, with_libraries};
+use jaco_lab::{Program, until, until_true};
 use jaco_model::work::{Disruption, Outcome, Report, WorkKind};
 use serde_json::{Value, json};
 
-const ALL: [usize; 3] = [0, 1, 2];
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The probe with `sh` and `sleep`.
 const IMAGE: &str = "shell:1";
@@ -27,8 +26,7 @@ const WORK: &str = ": >/go; echo begun; until [ -s /go ]; do sleep 0.1; done; ec
 fn work_meets_each_disruption_as_the_table_says() -> Result<()> {
     with_cluster("work", 3, 3, |c| {
         import_image(c)?;
-        let stack = Stack::new("shop", shop("1"))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        let stack = c.node(0).deploy("shop", shop("1"))?;
         a_stop_names_a_migration_and_signals_its_program(c).context("a migration")?;
         a_drain_waits_for_a_scheduled_run(c).context("a scheduled run")?;
         let mut disruptions = Disruption::ALL.to_vec();
@@ -121,10 +119,10 @@ fn a_drain_waits_for_a_scheduled_run(c: &Cluster) -> Result<()> {
     let host = run["host"].as_str().context("no host")?;
     let mut drain = c.node(0).command(&["node", "drain", host]);
     let mut drain = drain.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    until("only the run to be left", TIMEOUT, || {
+    until_true("only the run to be left", TIMEOUT, || {
         let containers = c.containers("shop")?;
         let mut left = containers.iter().filter(|(node, _)| c.node(*node).name() == host);
-        Ok(left.all(|(_, container)| container.service == "report").then_some(()))
+        Ok(left.all(|(_, container)| container.service == "report"))
     })?;
     pause(Duration::from_secs(2));
     ensure!(drain.try_wait()?.is_none(), "{:?}", drain.wait_with_output());
@@ -164,8 +162,7 @@ impl Roles {
                 let entry = ALL.into_iter().find(|node| ![home, leader].contains(node));
                 return Ok(Roles { home, leader, entry: entry.context("no third node")? });
             }
-            c.node_mut(leader).daemon().stop()?;
-            c.node_mut(leader).daemon().start_again()?;
+            c.node_mut(leader).daemon().restart()?;
         }
     }
 }
@@ -214,12 +211,10 @@ fn disrupt(c: &mut Cluster, stack: &Stack, roles: Roles, disruption: Disruption)
         Disruption::NodeRemove => return jaco(c, &["node", "remove", &host]),
         Disruption::ForcedRemove => return jaco(c, &["node", "remove", "--force", &host]),
         Disruption::DaemonRestart => {
-            c.node_mut(home).daemon().kill()?;
-            c.node_mut(home).daemon().start_again()?;
+            c.node_mut(home).daemon().kill_and_restart()?;
         }
         Disruption::EngineRestart => {
-            c.node(home).host().stop_engine()?;
-            c.node(home).host().start_engine()?;
+            c.node(home).host().restart_engine()?;
         }
         Disruption::NodeLoss => c.lab().isolate(&host)?,
         Disruption::LeaderLoss => {
@@ -243,9 +238,7 @@ fn disrupt(c: &mut Cluster, stack: &Stack, roles: Roles, disruption: Disruption)
 fn recover(c: &mut Cluster, stack: &Stack, roles: Roles, disruption: Disruption) -> Result<()> {
     let Roles { home, leader, entry } = roles;
     match disruption {
-        Disruption::Stop | Disruption::Delete => {
-            c.node(entry).ok(&["apply", &stack.path()]).map(drop)
-        }
+        Disruption::Stop | Disruption::Delete => c.node(entry).apply(stack).map(drop),
         Disruption::Drain | Disruption::ForcedDrain => {
             c.node(entry).ok(&["node", "uncordon", c.node(home).name()]).map(drop)
         }

@@ -7,11 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Runbook, import_python, import_stock_images, run_id, with_cluster};
-use jaco_lab::until;
+use jaco_it::{
+    ALL, Cluster, Run, Runbook, import_python, import_stock_images, run_id, with_cluster,
+};
+use jaco_lab::until_true;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/notes");
-const ALL: [usize; 3] = [0, 1, 2];
 /// The address of the example's server, as its source has it.
 const ADDRESS: &str = "(\"\", 8000)";
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -149,14 +150,13 @@ fn a_slow_migration_runs_once(c: &mut Cluster, project: &Project) -> Result<()> 
     let before = c.node(0).runs("notes/migrate")?.len();
     project.jaco(c, &["apply", "--detach"])?.exits(0)?;
     let run = c.node(0).run_until("notes/migrate", |run| run["state"] == "running")?;
-    until("the migration to begin", TIMEOUT, || {
-        Ok((sql(c, "SELECT is_called FROM starts")? == "t").then_some(()))
+    until_true("the migration to begin", TIMEOUT, || {
+        Ok(sql(c, "SELECT is_called FROM starts")? == "t")
     })?;
 
     let home = *c.nodes_running("notes", "migrate")?.first().context("no migration runs")?;
     change_the_leader(c)?;
-    c.node_mut(home).daemon().kill()?;
-    c.node_mut(home).daemon().start_again()?;
+    c.node_mut(home).daemon().kill_and_restart()?;
     c.healthy(&ALL)?;
     serves(c, "version 1: 1 notes").context("while the migration runs")?;
 
@@ -183,9 +183,9 @@ fn change_the_leader(c: &mut Cluster) -> Result<()> {
 fn serves(c: &Cluster, answer: &str) -> Result<()> {
     for node in c.nodes() {
         let mut last = None;
-        until(answer, TIMEOUT, || {
+        until_true(answer, TIMEOUT, || {
             let body = last.insert(node.get("http://127.0.0.1:8089/"));
-            Ok(body.as_ref().is_ok_and(|body| body.trim() == answer).then_some(()))
+            Ok(body.as_ref().is_ok_and(|body| body.trim() == answer))
         })
         .with_context(|| format!("{} answers {last:?}", node.name()))?;
     }

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use jaco_it::with_libraries;
 use jaco_it::{Cluster, Run, Stack, import_stock_images, jaco_binary, probe, with_cluster};
-use jaco_lab::{Laptop, Program, Tmux, shell_line, until};
+use jaco_lab::{Laptop, Program, Tmux, shell_line, until_true};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -93,7 +93,7 @@ impl Team {
         let laptop = Laptop::new(c.node(LAPTOP).host(), &[c.node(0).host()])?;
         let stack = Stack::new("shop", project("1"))?;
         fs::write(stack.dir().join("password.txt"), "secret")?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).apply(&stack)?;
         let token = c.node(0).issue_token("ci", &["--scope", "deploy:shop"])?;
         let team = Team { stack, laptop, token };
         team.wait_for(c, "SELECT 1", "1")?;
@@ -132,9 +132,9 @@ impl Team {
     }
 
     fn wait_for(&self, c: &Cluster, query: &str, answer: &str) -> Result<()> {
-        until(query, TIMEOUT, || {
+        until_true(query, TIMEOUT, || {
             let run = self.run(c, Way::Node(0), &format!("{PSQL} -c \"{query}\""))?;
-            Ok((run.stdout.trim() == answer).then_some(()))
+            Ok(run.stdout.trim() == answer)
         })
     }
 }
@@ -210,12 +210,12 @@ fn debug_brings_tools(c: &Cluster, team: &Team) -> Result<()> {
     let seen =
         team.sh(c, Way::Node(0), "jaco debug --image tools:1 db cat /proc/1/root/etc/passwd")?;
     ensure!(seen.contains("postgres:x:999"), "{seen}");
-    until("the removal of the debug containers", TIMEOUT, || {
+    until_true("the removal of the debug containers", TIMEOUT, || {
         let list = |node: &jaco_it::Node| {
             Run::of(&mut node.host().docker(["ps", "-aqf", "label=jaco.debug"]))
         };
         let lists = c.nodes().iter().map(list).collect::<Result<Vec<Run>>>()?;
-        Ok(lists.iter().all(|listing| listing.stdout.is_empty()).then_some(()))
+        Ok(lists.iter().all(|listing| listing.stdout.is_empty()))
     })
 }
 

@@ -9,11 +9,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, list, probe, with_cluster};
-use jaco_lab::{Server, receiver_packages, until};
+use jaco_it::{ALL, Cluster, Stack, list, probe, with_cluster};
+use jaco_lab::{Server, output, receiver_packages, until, until_true};
 use serde_json::{Value, json};
 
-const ALL: [usize; 3] = [0, 1, 2];
 const TIMEOUT: Duration = Duration::from_secs(120);
 const SCRIPT: &str = "<script>alert(1)</script>";
 /// Part of every URL, header and password of the test.
@@ -51,7 +50,7 @@ fn reload(c: &Cluster, node: usize, channels: &Value) -> Result<()> {
     let before = reloads()?;
     fs::write(configuration_file(c, node), json!({ "notify": channels }).to_string())?;
     daemon.reload()?;
-    until("the reload", TIMEOUT, || Ok((reloads()? > before).then_some(())))
+    until_true("the reload", TIMEOUT, || Ok(reloads()? > before))
 }
 
 fn channels_are_tested(c: &Cluster, r: &Receivers) -> Result<()> {
@@ -131,8 +130,8 @@ fn an_error_stays_text(c: &Cluster, r: &Receivers, leader: usize) -> Result<()> 
     // A leader that is lost before it has recorded a delivery causes the one permitted repetition.
     let log = c.node(leader).process().log();
     let is_sent = |line: &&str| line.contains("alert sent") && line.contains("shop");
-    until("the leader to see all deliveries", TIMEOUT, || {
-        Ok((fs::read_to_string(&log)?.lines().filter(is_sent).count() == 4).then_some(()))
+    until_true("the leader to see all deliveries", TIMEOUT, || {
+        Ok(fs::read_to_string(&log)?.lines().filter(is_sent).count() == 4)
     })?;
     c.node(leader).settled_index().map(drop)
 }
@@ -172,7 +171,7 @@ impl Receivers {
         openssl.args(["-pkeyopt", "ec_paramgen_curve:P-256", "-subj", "/CN=receivers"]);
         openssl.args(["-addext", &format!("subjectAltName=IP:{address}")]);
         openssl.args(["-addext", "basicConstraints=critical,CA:TRUE"]);
-        Run::of(openssl.args(["-keyout", "tls.key", "-out", "tls.crt"]))?.exits(0)?;
+        output(openssl.args(["-keyout", "tls.key", "-out", "tls.crt"]))?;
         fs::write(directory.join("password"), "hush-password\n")?;
         fs::write(directory.join("headers"), "Authorization: Bearer hush-token\n")?;
         fs::write(directory.join("inbox.jsonl"), "")?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
-use jaco_lab::{Pebble, PebbleOptions, until};
+use jaco_lab::{Pebble, PebbleOptions, until, until_true};
 use serde_json::{Value, json};
 
 const DOMAIN: &str = "jaco.test";
@@ -43,8 +43,8 @@ impl Browser {
 
     fn wait_for_page(&self, c: &Cluster, status: u16) -> Result<()> {
         c.nodes().iter().try_for_each(|node| {
-            until(&format!("{status} through {}", node.name()), TIMEOUT, || {
-                Ok((self.send(node, "/", &[])?.0 == status).then_some(()))
+            until_true(&format!("{status} through {}", node.name()), TIMEOUT, || {
+                Ok(self.send(node, "/", &[])?.0 == status)
             })
         })
     }
@@ -73,8 +73,8 @@ fn every_node_serves_the_page_to_those_who_log_in() -> Result<()> {
     with_cluster("dashboard-domain", 2, 0, |c| {
         let pebble = form_with_acme(c)?;
         let (shop, blog) = (stack("shop", "shop.test")?, stack("blog", "blog.test")?);
-        c.node(0).ok(&["apply", &shop.path()])?;
-        c.node(0).ok(&["apply", &blog.path()])?;
+        c.node(0).apply(&shop)?;
+        c.node(0).apply(&blog)?;
         let browser = Browser(shop.dir().to_owned());
         fs::write(shop.dir().join("root.pem"), pebble.issuing_root()?)?;
 
@@ -97,8 +97,7 @@ fn every_node_serves_the_page_to_those_who_log_in() -> Result<()> {
         browser.wait_for_page(c, 503)?;
         c.node(0).ok(&["cluster", "set", "dashboard.enabled-"])?;
         browser.wait_for_page(c, 200)?;
-        c.node_mut(1).daemon().stop()?;
-        c.node_mut(1).daemon().start_again()?;
+        c.node_mut(1).daemon().restart()?;
         browser.wait_for_page(c, 200)?;
         c.healthy(&[0, 1])?;
         c.node(0).ok(&["cluster", "set", "dashboard.domain-"])?;
@@ -114,14 +113,12 @@ fn form_with_acme(c: &mut Cluster) -> Result<Pebble> {
     pebble.names().resolve(DOMAIN, &[c.node(1).host().address()])?;
     for node in 0..2 {
         let daemon = c.node_mut(node).daemon();
-        daemon.stop()?;
         pebble.env().iter().for_each(|(name, value)| daemon.set_env(name, value));
         daemon.set_env("JACO_INGRESS_ACCESS_LOG", "all");
-        daemon.start_again()?;
+        daemon.restart()?;
     }
-    c.node(0).init("home")?;
-    c.join(1, 0)?;
-    c.healthy(&[0, 1]).map(|_| pebble)
+    c.form("home", 2)?;
+    Ok(pebble)
 }
 
 fn refused(node: &Node, args: &[&str], owner: &str) -> Result<()> {

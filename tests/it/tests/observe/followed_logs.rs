@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Stack, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -58,7 +58,7 @@ fn followed_logs_leak_nothing_and_delay_nothing() -> Result<()> {
         let stack = Stack::new("shop", json!({ "services": services }))?;
         // The reader is no voter, so its writes cross the same port as its logs.
         let (source, reader) = (c.node(0), c.node(1));
-        source.ok(&["apply", &stack.path()])?;
+        source.apply(&stack)?;
         until("the port", TIMEOUT, || Ok(source.get("http://127.0.0.1:8081/").ok()))?;
         write_and_check_probes(c, "before")?;
         c.healthy(&[0, 1])?;
@@ -86,7 +86,7 @@ fn stall_followers(source: &Node, reader: &Node) -> Result<Vec<Follower>> {
     let mut followers = followers.collect::<Result<Vec<_>>>()?;
     followers.iter_mut().try_for_each(|follower| follower.read_lines(1))?;
     source.post(8081, &format!("/log?n={BACKLOG}"))?;
-    until("full sockets", TIMEOUT, || Ok((full_sockets(reader)? >= STALLED).then_some(())))?;
+    until_true("full sockets", TIMEOUT, || Ok(full_sockets(reader)? >= STALLED))?;
     Ok(followers)
 }
 
@@ -126,7 +126,7 @@ fn open_files(c: &Cluster) -> Result<[usize; 2]> {
 
 fn wait_for_open_files(c: &Cluster, most: [usize; 2]) -> Result<()> {
     let are_closed = |now: [usize; 2]| now[0] <= most[0] + MARGIN && now[1] <= most[1] + MARGIN;
-    until("the end of the streams", TIMEOUT, || Ok(are_closed(open_files(c)?).then_some(())))
+    until_true("the end of the streams", TIMEOUT, || Ok(are_closed(open_files(c)?)))
         .with_context(|| format!("open files were {most:?} and are {:?}", open_files(c).ok()))
 }
 

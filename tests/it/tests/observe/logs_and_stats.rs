@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Stack, resident, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{ChildGuard, until, until_true};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -22,8 +22,7 @@ const BEYOND_KEPT: u64 = 60;
 #[test]
 fn logs_and_stats_hold_through_failures() -> Result<()> {
     with_cluster("watching", 3, 3, |c| {
-        let stack = Stack::new("shop", compose(1))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        let stack = c.node(0).deploy("shop", compose(1))?;
         c.caught_up(&[0, 1, 2])?;
         let mut followers = start_followers(c, &stack)?;
         wait_for_run(&followers, 1)?;
@@ -36,8 +35,7 @@ fn logs_and_stats_hold_through_failures() -> Result<()> {
         roll_out(c, &stack, &followers).context("a rollout")?;
         restart_daemon(c, &followers).context("a restart of the daemon")?;
         lose_host(c, &followers).context("a lost host")?;
-        c.node(2).host().stop_engine()?;
-        c.node(2).host().start_engine()?;
+        c.node(2).host().restart_engine()?;
         wait_for_run(&followers, 6).context("a restart of the engine")?;
         followers.iter().try_for_each(Follower::check)?;
 
@@ -84,7 +82,7 @@ fn start_followers(c: &Cluster, stack: &Stack) -> Result<[Follower; 2]> {
 fn stats_agree_with_the_engine(c: &Cluster) -> Result<()> {
     let (engine, id) = (c.node(2).engine(), c.node(2).container("shop", "loud")?.id);
     until("the port", TIMEOUT, || Ok(c.node(2).get("http://127.0.0.1:8081/").ok()))?;
-    until("equal readings", TIMEOUT, || {
+    until_true("equal readings", TIMEOUT, || {
         let rows = c.node(0).ok(&["stats", "--no-stream"])?;
         let docker = engine.get(&format!("/containers/{id}/stats?stream=false&one-shot=true"))?;
         let replicas = Vec::from_iter((0..3).map(|row| &rows[row]["replica"]));
@@ -99,7 +97,7 @@ fn stats_agree_with_the_engine(c: &Cluster) -> Result<()> {
                 == sent.map(|network| number(&network["tx_bytes"])).sum::<u64>()
             && loud["pids"] == docker["pids_stats"]["current"];
         ensure!(loud["memory_limit_bytes"] == 64 << 20 && loud["host"] == "node-3", "{loud:#}");
-        Ok((is_equal && rows[2]["cpu_percent"].as_f64() > Some(0.0)).then_some(()))
+        Ok(is_equal && rows[2]["cpu_percent"].as_f64() > Some(0.0))
     })
 }
 
@@ -111,9 +109,8 @@ fn crash(c: &Cluster, followers: &[Follower]) -> Result<()> {
         wait_for_run(followers, run)?;
     }
     let followed = followers[0].runs()?;
-    until("the previous run", TIMEOUT, || {
-        Ok((logs(c.node(0), &["--previous", WEB]).ok().as_ref() == Some(&followed[1]))
-            .then_some(()))
+    until_true("the previous run", TIMEOUT, || {
+        Ok(logs(c.node(0), &["--previous", WEB]).ok().as_ref() == Some(&followed[1]))
     })?;
     let last = logs(c.node(0), &["--previous", "--tail", "2", WEB])?;
     ensure!(last.len() == 2 && followed[1].ends_with(&last), "{last:?}");
@@ -134,8 +131,7 @@ fn selections(node: &Node) -> Result<()> {
 }
 
 fn roll_out(c: &Cluster, stack: &Stack, followers: &[Follower]) -> Result<()> {
-    stack.write(compose(2))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).redeploy(stack, compose(2))?;
     wait_for_run(followers, 4)?;
     let kept = logs(c.node(0), &["--previous", "--tail", "3", WEB])?;
     for follower in followers {
@@ -178,7 +174,7 @@ fn lose_host(c: &Cluster, followers: &[Follower; 2]) -> Result<()> {
         follower.wait_for_warning(&["lines of shop-loud-0.g1 on node-3 may be missing between"])?;
         let has_last =
             |lines: Vec<Line>| lines.iter().any(|line| line.text.starts_with("line 500 of"));
-        until("the last line", TIMEOUT, || Ok(has_last(follower.lines()?).then_some(())))?;
+        until_true("the last line", TIMEOUT, || Ok(has_last(follower.lines()?)))?;
     }
     local.wait_for_warning(&["logs of shop-web-0.g3 on node-3 resumed at"])?;
     c.healthy(&[0, 1, 2]).map(drop)
@@ -230,7 +226,7 @@ impl Line {
 
 /// A running `jaco logs -f`, which writes to files.
 struct Follower {
-    child: Child,
+    child: ChildGuard,
     directory: TempDir,
 }
 
@@ -239,7 +235,7 @@ impl Follower {
         let directory = tempfile::tempdir()?;
         let file = |name| File::create(directory.path().join(name));
         let child = command.stdout(file("out")?).stderr(file("err")?).spawn()?;
-        Ok(Follower { child, directory })
+        Ok(Follower { child: ChildGuard(child), directory })
     }
 
     fn lines(&self) -> Result<Vec<Line>> {
@@ -290,13 +286,5 @@ impl Follower {
             }
         }
         Ok(())
-    }
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

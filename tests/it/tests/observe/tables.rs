@@ -4,12 +4,12 @@
 //! needed. `tables/cases.json` has the commands, each with the responses that only it gets.
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{jaco_binary, list};
+use jaco_it::{files_below, jaco_binary, list};
 use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 const COLUMNS: usize = 100;
@@ -66,19 +66,6 @@ fn every_file_with_a_table_has_a_case() -> Result<()> {
         ensure!(!has_table || has_case || WITHOUT_CASE.contains(&&*name), "no case for {name}");
     }
     Ok(())
-}
-
-fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            files.extend(files_below(&path)?);
-        } else {
-            files.push(path);
-        }
-    }
-    Ok(files)
 }
 
 fn listen(socket: &Path, responses: Value) -> Result<()> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Stack, probe, with_cluster, with_node};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -50,8 +50,7 @@ fn a_failing_healthcheck_is_named(c: &Node) -> Result<()> {
 }
 
 fn a_rollout_without_a_place_says_so(c: &Node) -> Result<()> {
-    let stack = Stack::new("full", compose(json!({})))?;
-    c.ok(&["apply", &stack.path()])?;
+    let stack = c.deploy("full", compose(json!({})))?;
     let deploy = json!({ "resources": { "reservations": { "memory": "4000G" } } });
     stack.write(compose(json!({ "environment": { "A": "1" }, "deploy": deploy })))?;
     says(c, &["plan", &stack.path()], &["cannot be placed", "1 to recreate", "0 unchanged"])?;
@@ -97,8 +96,7 @@ fn every_command_names_the_holder(c: &Node, stack: &Stack) -> Result<()> {
 
 fn a_server_that_is_off_ends_every_wait(c: &Node) -> Result<()> {
     let web = json!({ "ports": ["18080:8080"], "restart": "on-failure:1" });
-    let stack = Stack::new("shop", compose(web))?;
-    c.ok(&["apply", &stack.path()])?;
+    let stack = c.deploy("shop", compose(web))?;
     c.host().run_docker(&["pause", "shop-web-0.g1"])?;
     c.replica_until("shop-web-0", TIMEOUT, |row| row["state"] == "degraded")?;
     says(c, &["why", "shop"], &["paused"])?;
@@ -128,12 +126,12 @@ fn a_node_without_a_majority_says_so() -> Result<()> {
         c.healthy(&[0, 1, 2])?;
         let stack = Stack::new("shop", compose(json!({ "x-jaco": { "singleton": true } })))?;
         std::fs::write(stack.dir().join("a.txt"), "a")?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).apply(&stack)?;
         let home = *c.nodes_running("shop", "web")?.first().context("no singleton")?;
         let node = c.node(home);
         c.lab().isolate(node.name())?;
-        until("the singleton to stop", TIMEOUT, || {
-            Ok((!c.nodes_running("shop", "web")?.contains(&home)).then_some(()))
+        until_true("the singleton to stop", TIMEOUT, || {
+            Ok(!c.nodes_running("shop", "web")?.contains(&home))
         })?;
         let row = node.replica("shop-web-0")?.context("no replica")?;
         ensure!(row["state"] == "lost" && row["code"] == "quorum_lost", "{row:#}");

@@ -1,14 +1,12 @@
 //! `jaco why` on real networks: open paths, isolated paths and injected faults.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::reachability::TCP_PORT;
 use jaco_it::traffic::topology::{Endpoint, endpoints};
-use jaco_it::{Cluster, Run, Stack, probe, with_cluster};
-use jaco_lab::until;
+use jaco_it::{Cluster, Run, Stack, probe, repeat_during, with_cluster};
+use jaco_lab::{output, until, until_true};
 use serde_json::{Value, json};
 
 /// Timeout for a fault or its repair to be reported.
@@ -149,22 +147,16 @@ fn what_does_not_exist_is_refused(c: &Cluster, endpoint: &Endpoint) -> Result<()
 fn a_deleted_firewall_table_is_reported(c: &Cluster, from: &Endpoint, to: &Endpoint) -> Result<()> {
     let args = ["why", "path", &from.replica, &to.replica];
     let host = c.node(to.node).host();
-    let is_over = AtomicBool::new(false);
     let mut last = Value::Null;
-    let seen = thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_over.load(Ordering::Relaxed) {
-                // Fails if the table has not been restored yet.
-                let _ = Run::of(host.command("nft").args(["delete", "table", "inet", "jaco"]));
-            }
-        });
-        let seen = until("a missing filter to be seen", SEEN, || {
+    // The exit code is 1 if the table has not been restored yet.
+    let delete =
+        || Run::of(host.command("nft").args(["delete", "table", "inet", "jaco"])).map(drop);
+    let seen = repeat_during(delete, || {
+        until_true("a missing filter to be seen", SEEN, || {
             last = c.node(0).ok(&args)?;
             let link = broken(&last).filter(|link| link["step"] == "target_filter");
-            Ok(link.is_some_and(|link| link["code"] == "isolation_unavailable").then_some(()))
-        });
-        is_over.store(true, Ordering::Relaxed);
-        seen
+            Ok(link.is_some_and(|link| link["code"] == "isolation_unavailable"))
+        })
     });
     seen.with_context(|| format!("{last:#}"))?;
     wait_until_ok(c, &args).map(drop)
@@ -179,17 +171,17 @@ fn a_tunnel_that_carries_nothing_is_found(
     let host = c.node(to.node).host();
     let rules = "table inet cut {\n chain in {\n type filter hook input priority -300;\n \
                  udp dport 51820 drop\n }\n}";
-    Run::of(host.command("nft").arg(rules))?.exits(0)?;
+    output(host.command("nft").arg(rules))?;
     let args = ["why", "path", &from.replica, &to.replica];
     let mut last = Value::Null;
-    let seen = until("a broken tunnel to be seen", SEEN, || {
+    let seen = until_true("a broken tunnel to be seen", SEEN, || {
         last = c.node(0).ok(&args)?;
         let code = broken(&last).map(|link| link["code"].clone()).unwrap_or_default();
-        Ok((code == "mesh_dead" || code == "mesh_one_way").then_some(()))
+        Ok(code == "mesh_dead" || code == "mesh_one_way")
     })
     .with_context(|| format!("{last:#}"));
     let shown = print(c, &args);
-    Run::of(host.command("nft").args(["delete", "table", "inet", "cut"]))?.exits(0)?;
+    output(host.command("nft").args(["delete", "table", "inet", "cut"]))?;
     seen.and(shown)?;
     ensure!(last["hint"].as_str().is_some_and(|hint| hint.contains("51820")), "{last:#}");
     wait_until_ok(c, &args).map(drop)
@@ -204,12 +196,12 @@ fn an_unreachable_node_is_reported(c: &mut Cluster, from: &Endpoint, to: &Endpoi
     ensure!(["node_unreachable", "node_down"].contains(&code), "{view:#}");
     let name = ["why", "name", "web", "--from", &from.replica];
     let mut last = Value::Null;
-    until("the lost replica to leave the name", SEEN, || {
+    until_true("the lost replica to leave the name", SEEN, || {
         last = c.node(0).ok(&name)?;
         let replicas = link(&last, "replicas")?["detail"].to_string();
         let text = link(&last, "answer")?["detail"].to_string();
         let is_gone = !text.contains(&to.address().to_string());
-        Ok((replicas.contains("appears to be down") && is_gone).then_some(()))
+        Ok(replicas.contains("appears to be down") && is_gone)
     })
     .with_context(|| format!("{last:#}"))?;
     print(c, &args)?;

@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
-    Caller, Cluster, Load, LoadReport, Requests, Run, Stack, pause, probe, unix_ms, with_cluster,
+    ALL, Caller, Cluster, Load, LoadReport, Requests, Run, Stack, pause, probe, self_signed,
+    unix_ms, with_cluster,
 };
-use jaco_lab::{Host, until};
+use jaco_lab::{Host, until, until_true};
 use serde_json::{Value, json};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for a change to take effect.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -99,7 +98,7 @@ impl Changer {
     fn wait_for_more(&self) -> Result<()> {
         let applied = || self.applied.load(Ordering::Relaxed);
         let enough = APPLIES.max(applied() + 3);
-        until("more applies", TIMEOUT * 2, || Ok((applied() >= enough).then_some(())))
+        until_true("more applies", TIMEOUT * 2, || Ok(applied() >= enough))
     }
 
     fn stop(self) -> Result<(u32, Stack)> {
@@ -153,17 +152,14 @@ fn rotate_certificate(dir: &Path) -> Result<()> {
 
 /// Writes a self-signed certificate to `next.pem` and adds it to `trust.pem`.
 fn issue_certificate(dir: &Path) -> Result<()> {
-    let mut command = Command::new("openssl");
-    let (subject, names) = ("/CN=tls.test", "subjectAltName=DNS:tls.test");
-    command.current_dir(dir).args(["req", "-x509", "-newkey", "ec"]);
-    command.args(["-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "30"]);
-    command.args(["-subj", subject, "-addext", names, "-keyout", "new.key", "-out", "new.crt"]);
-    Run::of(&mut command)?.exits(0)?;
-    let read = |name: &str| std::fs::read_to_string(dir.join(name)).context("openssl's output");
+    let pem = self_signed(dir, "new", "tls.test")?;
     let trusted = std::fs::read_to_string(dir.join("trust.pem")).unwrap_or_default();
-    std::fs::write(dir.join("trust.new"), trusted + &read("new.crt")?)?;
+    std::fs::write(
+        dir.join("trust.new"),
+        trusted + &std::fs::read_to_string(dir.join("new.crt"))?,
+    )?;
     std::fs::rename(dir.join("trust.new"), dir.join("trust.pem"))?;
-    std::fs::write(dir.join("next.pem"), read("new.crt")? + &read("new.key")?)?;
+    std::fs::write(dir.join("next.pem"), pem)?;
     Ok(())
 }
 
@@ -198,13 +194,13 @@ fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
         issue_certificate(stack.dir())?;
         rotate_certificate(stack.dir())?;
         let trust = stack.dir().join("trust.pem").display().to_string();
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).apply(&stack)?;
         let leader = c.leader(&ALL)?;
         let entry = (leader + 1) % 3;
-        until("an answer", TIMEOUT, || {
+        until_true("an answer", TIMEOUT, || {
             let mut curl = c.node(entry).host().command("curl");
             curl.args(["--silent", "--fail", "--header", "Host: shop.test", "http://127.0.0.1/"]);
-            Ok((Run::of(&mut curl)?.code == Some(0)).then_some(()))
+            Ok(Run::of(&mut curl)?.code == Some(0))
         })?;
 
         let begun = unix_ms();

@@ -11,11 +11,9 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::dns_watch::DnsWatch;
 use jaco_it::traffic::network_matrix::echo;
 use jaco_it::traffic::topology::{Endpoint, Topology};
-use jaco_it::{Cluster, Run, Stack, pause, unix_ms, with_cluster};
+use jaco_it::{ALL, Cluster, Run, pause, unix_ms, with_cluster};
 use jaco_lab::until;
 use serde_json::json;
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -35,8 +33,7 @@ fn names_are_right_through_deaths_and_partitions() -> Result<()> {
         c.lab().import_files_everywhere(&files, CLIENTS)?;
         for (name, image) in [("alpha", CLIENTS), ("beta", jaco_it::IMAGE)] {
             let web = echo(&json!({ "image": image, "deploy": { "replicas": 3 } }));
-            let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
-            c.node(0).ok(&["apply", &stack.path()])?;
+            c.node(0).deploy(name, json!({ "services": { "web": web } }))?;
         }
         let topology = Topology::discover(c, &ALL, &["alpha", "beta"])?;
         ensure!(topology.endpoints.len() == 6, "{topology:#?}");

@@ -16,7 +16,7 @@ use jaco_it::{
     Cluster, Container, ReplicaWatch, Run, Stack, checked, checked_by_node, row_of, seldom_checked,
     with_engines,
 };
-use jaco_lab::{EngineRelease, until};
+use jaco_lab::{EngineRelease, output, until, until_true};
 use serde_json::{Value, json};
 
 use EngineRelease::{Installed, V26, V28};
@@ -175,9 +175,9 @@ fn topology(c: &Cluster) -> Result<Topology> {
 /// Waits until all allowed connections work and all forbidden ones fail.
 fn settles(c: &Cluster, all: &Topology) -> Result<()> {
     let mut last = Ok(());
-    until("the matrix to hold", RECOVERY_TIMEOUT, || {
+    until_true("the matrix to hold", RECOVERY_TIMEOUT, || {
         last = check_matrix(c, all).map(drop);
-        Ok(last.is_ok().then_some(()))
+        Ok(last.is_ok())
     })
     .with_context(|| format!("{last:?}"))
 }
@@ -201,8 +201,7 @@ fn host_ports_and_network_mode_none_work(c: &Cluster) -> Result<()> {
     let published = json!({ "ports": [port], "deploy": everywhere });
     let alone = json!({ "network_mode": "none", "deploy": everywhere });
     let services = json!({ "door": checked_by_node(published), "alone": checked(alone) });
-    let stack = Stack::new("ports", json!({ "services": services }))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).deploy("ports", json!({ "services": services }))?;
     for node in c.nodes() {
         for target in c.nodes() {
             let url = format!("http://{}:18080/", target.host().address());
@@ -236,8 +235,7 @@ fn files_and_volumes_are_there(c: &Cluster) -> Result<()> {
             "volumes": { "data": {} },
         })
     };
-    let stack = Stack::new("files", store("blue"))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    let stack = c.node(0).deploy("files", store("blue"))?;
     let read = |node: usize, one: &Container, path: &str| {
         c.node(node).get(&format!("http://{}:8080/file?path={path}", one.address))
     };
@@ -248,8 +246,7 @@ fn files_and_volumes_are_there(c: &Cluster) -> Result<()> {
         ensure!(read(node, &one, "/data/mark").is_err(), "{from} is there before it is written");
         post(c, node, &one, "/file?path=/data/mark")?;
     }
-    stack.write(store("green"))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).redeploy(&stack, store("green"))?;
     for (node, one) in c.containers("files")? {
         read(node, &one, "/data/mark").with_context(|| c.node(node).name().to_owned())?;
     }
@@ -264,20 +261,20 @@ fn post(c: &Cluster, node: usize, one: &Container, path: &str) -> Result<()> {
         "exec 3<>/dev/tcp/{}/8080; printf 'POST {path} {head}\\r\\n\\r\\n' >&3; head -1 <&3",
         one.address
     );
-    let text = Run::of(host.command("bash").args(["-c", &script]))?.exits(0)?.stdout;
+    let text = output(host.command("bash").args(["-c", &script]))?;
     ensure!(text.contains("200"), "{text}");
     Ok(())
 }
 
 fn the_firewall_is_restored(c: &Cluster, all: &Topology) -> Result<()> {
     for node in c.nodes() {
-        Run::of(node.host().command("nft").args(["flush", "ruleset"]))?.exits(0)?;
+        output(node.host().command("nft").args(["flush", "ruleset"]))?;
     }
     for node in c.nodes() {
-        until("the firewall to be restored", RECOVERY_TIMEOUT, || {
+        until_true("the firewall to be restored", RECOVERY_TIMEOUT, || {
             let shown =
                 Run::of(node.host().command("nft").args(["list", "table", "inet", "jaco"]))?;
-            Ok((shown.code == Some(0)).then_some(()))
+            Ok(shown.code == Some(0))
         })?;
     }
     settles(c, all).context("after a flush")
@@ -306,8 +303,7 @@ fn daemons_that_die_cut_nothing(c: &mut Cluster, all: &Topology) -> Result<()> {
 
 fn every_engine_may_restart(c: &Cluster) -> Result<()> {
     for node in c.nodes() {
-        node.host().stop_engine()?;
-        node.host().start_engine()?;
+        node.host().restart_engine()?;
     }
     all_are_ready(c, &DEPLOYMENTS, 6)?;
     settles(c, &topology(c)?).context("after new engines")
@@ -337,8 +333,7 @@ fn no_engine_prunes_kept_volumes(c: &Cluster) -> Result<()> {
     let mut store = jaco_it::probe(json!({ "volumes": ["data:/data", "books:/books"] }));
     store["deploy"] = json!({ "mode": "global" });
     let volumes = json!({ "data": {}, "books": { "external": true } });
-    let stack = Stack::new("kept", json!({ "services": { "store": store }, "volumes": volumes }))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).deploy("kept", json!({ "services": { "store": store }, "volumes": volumes }))?;
     c.node(0).ok(&["stop", "kept"])?;
     for node in c.nodes() {
         until("the keeper", RECOVERY_TIMEOUT, || jaco_it::keeper_on(node.host()))?;
@@ -350,13 +345,13 @@ fn no_engine_prunes_kept_volumes(c: &Cluster) -> Result<()> {
 
 fn all_are_ready(c: &Cluster, deployments: &[&str], number: usize) -> Result<()> {
     let mut seen = Vec::new();
-    until("all replicas to be ready", RECOVERY_TIMEOUT, || {
+    until_true("all replicas to be ready", RECOVERY_TIMEOUT, || {
         seen.clear();
         for name in deployments {
             seen.extend(c.containers(name)?);
         }
         let ready = seen.iter().filter(|(_, one)| one.is_ready() && !one.address.is_empty());
-        Ok((ready.count() == number && seen.len() == number).then_some(()))
+        Ok(ready.count() == number && seen.len() == number)
     })
     .with_context(|| {
         let rows = c.node(0).api().get("/v1/replicas").unwrap_or_default();
@@ -377,9 +372,8 @@ fn a_rollout_is_not_noticed(c: &Cluster) -> Result<()> {
     let mut web = service("green");
     web["healthcheck"]["interval"] = json!("500ms");
     stack.write(json!({ "services": { "web": web } }))?;
-    let (watch, _) = ReplicaWatch::during(&c.engines(), "alpha", "web", || {
-        c.node(0).ok(&["apply", &stack.path()])
-    })?;
+    let (watch, _) =
+        ReplicaWatch::during(&c.engines(), "alpha", "web", || c.node(0).apply(&stack))?;
     ensure!(watch.lowest >= 3, "{watch:?}");
     // The old replicas may still be draining.
     all_are_ready(c, &DEPLOYMENTS, 6)?;
@@ -419,22 +413,20 @@ fn an_engine_is_upgraded_under_containers_that_run() -> Result<()> {
     with_engines("restored", &[Installed, V28], |c| {
         let host = c.node(0).host();
         host.keep_containers()?;
-        host.stop_engine()?;
-        host.start_engine()?;
+        host.restart_engine()?;
         for name in DEPLOYMENTS {
             let mut web = service("blue");
             web["deploy"]["replicas"] = json!(2);
-            let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
-            c.node(0).ok(&["apply", &stack.path()])?;
+            c.node(0).deploy(name, json!({ "services": { "web": web } }))?;
         }
         let all = topology(c)?;
         settles(c, &all)?;
         let before = revisions(c, 0)?;
         host.replace_engine(V28)?;
-        until("the new engine to be reported", RECOVERY_TIMEOUT, || {
+        until_true("the new engine to be reported", RECOVERY_TIMEOUT, || {
             let view = c.node(1).view()?;
             let version = row_of(&view, host.name())["engine_version"].as_str();
-            Ok(version.is_some_and(|version| version.starts_with("28.")).then_some(()))
+            Ok(version.is_some_and(|version| version.starts_with("28.")))
         })?;
         settles(c, &all).context("with networks of the old engine")?;
         ensure!(topology(c)?.endpoints == all.endpoints, "containers were replaced");

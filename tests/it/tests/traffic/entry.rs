@@ -6,10 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::entry::{self, TIMEOUT};
-use jaco_it::{Cluster, now, with_cluster};
-use jaco_lab::{Host, Visitor, ipv6_of, until};
-
-const NODES: [usize; 3] = [0, 1, 2];
+use jaco_it::{ALL, Cluster, now, with_cluster};
+use jaco_lab::{Host, Visitor, ipv6_of, until, until_true};
 
 /// The kernel removes the address after this time without a renewal.
 const LIFETIME: Duration = Duration::from_secs(30);
@@ -25,7 +23,7 @@ fn the_address_follows_a_healthy_node() -> Result<()> {
     with_cluster("entry", 3, 0, |c| {
         let client = c.lab().add_outsider()?;
         c.lab().hosts().iter().chain([&client]).try_for_each(Host::enable_ipv6)?;
-        c.form("entry", NODES.len())?;
+        c.form("entry", ALL.len())?;
         c.node(0).ok(&["apply", &entry::site()?.path()])?;
         let ipv4 = c.lab().spare_address(0);
         let addresses = [ipv4.into(), ipv6_of(ipv4).into()];
@@ -87,9 +85,8 @@ fn a_removed_address_returns(c: &Cluster, entry: &Entry) -> Result<()> {
 fn restarts_move_nothing(c: &mut Cluster, entry: &Entry) -> Result<()> {
     let holder = entry.await_holder(c, |_| true)?;
     let began = now();
-    c.node_mut(holder).daemon().stop()?;
-    c.node_mut(holder).daemon().start_again()?;
-    c.healthy(&NODES)?;
+    c.node_mut(holder).daemon().restart()?;
+    c.healthy(&ALL)?;
     entry.await_renewal(c.node(holder).host())?;
     entry.has_stayed(c, holder, began)
 }
@@ -102,7 +99,7 @@ fn a_drain_hands_over(c: &Cluster, entry: &Entry) -> Result<()> {
     let new = entry.await_holder(c, |found| found != old)?;
     let began = now();
     node.ok(&["node", "uncordon", node.name()])?;
-    c.healthy(&NODES)?;
+    c.healthy(&ALL)?;
     entry.has_stayed(c, new, began)
 }
 
@@ -112,7 +109,7 @@ fn a_stop_hands_over(c: &mut Cluster, entry: &Entry) -> Result<()> {
     entry.has_left(c.node(old).host())?;
     entry.await_holder(c, |found| found != old)?;
     c.node_mut(old).daemon().start_again()?;
-    c.healthy(&NODES).map(drop)
+    c.healthy(&ALL).map(drop)
 }
 
 /// The state on the disk of the lost host still names it as the holder.
@@ -122,7 +119,7 @@ fn it_leaves_a_lost_host_for_good(c: &mut Cluster, entry: &Entry) -> Result<()> 
     let new = entry.await_holder(c, |found| found != old)?;
     let began = now();
     c.node_mut(old).daemon().plug_in()?;
-    c.healthy(&NODES)?;
+    c.healthy(&ALL)?;
     entry.has_stayed(c, new, began)?;
 
     let audit = c.node(new).jaco(&["audit"])?.exits(0)?.stdout;
@@ -137,15 +134,14 @@ fn it_leaves_a_lost_host_for_good(c: &mut Cluster, entry: &Entry) -> Result<()> 
 fn it_stays_without_a_majority(c: &mut Cluster, entry: &Entry) -> Result<()> {
     let holder = entry.await_holder(c, |_| true)?;
     let began = now();
-    for other in NODES.into_iter().filter(|node| *node != holder) {
+    for other in ALL.into_iter().filter(|node| *node != holder) {
         c.node_mut(other).daemon().pull_plug()?;
     }
-    until("the loss of the leader", TIMEOUT, || {
-        Ok(c.node(holder).view()?["leader"].is_null().then_some(()))
+    until_true("the loss of the leader", TIMEOUT, || {
+        Ok(c.node(holder).view()?["leader"].is_null())
     })?;
     entry.await_renewal(c.node(holder).host())?;
-    c.node_mut(holder).daemon().kill()?;
-    c.node_mut(holder).daemon().start_again()?;
+    c.node_mut(holder).daemon().kill_and_restart()?;
     entry.await_renewal(c.node(holder).host()).context("after a crash")?;
     entry.has_stayed(c, holder, began)
 }
@@ -171,7 +167,7 @@ impl Entry {
     /// Waits until the lifetime of each address has grown.
     fn await_renewal(&self, host: &Host) -> Result<()> {
         let mut lowest = [Duration::MAX; 2];
-        until("a renewal of the addresses", TIMEOUT, || {
+        until_true("a renewal of the addresses", TIMEOUT, || {
             let mut are_renewed = true;
             for (address, lowest) in self.addresses.into_iter().zip(&mut lowest) {
                 let left = host.lifetime_of(address)?.context("an address is gone")?;
@@ -179,7 +175,7 @@ impl Entry {
                 are_renewed &= left > *lowest;
                 *lowest = left.min(*lowest);
             }
-            Ok(are_renewed.then_some(()))
+            Ok(are_renewed)
         })
     }
 

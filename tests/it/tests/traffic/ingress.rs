@@ -3,12 +3,12 @@
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Load, Node, Requests, Run, Stack, pause, probe, with_cluster, with_node};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 /// Timeout for a change to take effect on all nodes.
@@ -56,7 +56,7 @@ fn every_node_answers_for_a_route() -> Result<()> {
         let configs = json!({ "broken": { "file": "./broken.html" } });
         let stack = Stack::new("shop", json!({ "services": { "web": web }, "configs": configs }))?;
         std::fs::write(stack.dir().join("broken.html"), "<p>out of order</p>")?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).apply(&stack)?;
         for node in c.nodes() {
             wait_for_status(node, "shop.test", "/", 200)?;
             let seen = wait_for_status(node, "Shop.Test.:80", "/inner/headers", 200)?;
@@ -85,7 +85,7 @@ fn every_node_answers_for_a_route() -> Result<()> {
         c.nodes()
             .iter()
             .try_for_each(|node| wait_for_status(node, "shop.test", "/", 404).map(|_| ()))?;
-        c.node(2).ok(&["apply", &thief.path()])?;
+        c.node(2).apply(&thief)?;
         Ok(())
     })
 }
@@ -96,7 +96,7 @@ fn an_auth_service_of_another_deployment_decides(c: &Cluster) -> Result<()> {
         let networks = json!({ "auth": { "x-jaco": { "shared": guests } } });
         let services = json!({ "auth": probe(json!({ "networks": ["auth"] })) });
         let stack = Stack::new("sso", json!({ "services": services, "networks": networks }))?;
-        c.node(0).ok(&["apply", &stack.path()])
+        c.node(0).apply(&stack)
     };
     let route = |domain: &str, path: &str| {
         let auth = json!({ "service": "sso/auth", "port": 8080, "path": path,
@@ -107,7 +107,7 @@ fn an_auth_service_of_another_deployment_decides(c: &Cluster) -> Result<()> {
                         { "domain": "open.test", "port": 8080, "tls": "off" }]);
     let wiki = Stack::new("wiki", json!({ "services": { "web": routed(json!({}), routes) } }))?;
     share(json!(["wiki"]))?;
-    c.node(1).ok(&["apply", &wiki.path()])?;
+    c.node(1).apply(&wiki)?;
     let shown = &c.node(1).ok(&["get", "route", "yes.test"])?["routes"][0];
     ensure!(shown["guards"] == json!(["forward_auth"]), "{shown:#}");
     ensure!(shown["path_match"] == "segments", "{shown:#}");
@@ -163,7 +163,7 @@ fn a_guard_is_lost_only_with_a_yes(c: &Cluster) -> Result<()> {
 /// No request sent after a container was killed may fail.
 fn a_dead_replica_is_left_out(c: &Cluster) -> Result<()> {
     let (at, victim) = c.containers("shop")?.into_iter().next().context("no replica")?;
-    Run::of(&mut c.node(at).host().docker(["kill", &victim.id]))?.exits(0)?;
+    c.node(at).host().run_docker(&["kill", &victim.id])?;
     for node in c.nodes() {
         for _ in 0..20 {
             let (status, body) = curl(node, &["--header", "Host: shop.test", "http://127.0.0.1/"])?;
@@ -183,7 +183,7 @@ fn a_custom_certificate_is_served_on_every_node() -> Result<()> {
         });
         let stack = Stack::new("shop", compose)?;
         self_signed(stack.dir(), "shop.test")?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).apply(&stack)?;
         let trust = stack.dir().join("shop.crt").display().to_string();
         for node in c.nodes() {
             let at = ["--resolve", "shop.test:443:127.0.0.1", "--cacert", &trust];
@@ -206,16 +206,7 @@ fn a_custom_certificate_is_served_on_every_node() -> Result<()> {
 
 /// Writes `shop.crt`, and `shop.pem` with the certificate followed by its key.
 fn self_signed(dir: &Path, name: &str) -> Result<()> {
-    let mut command = Command::new("openssl");
-    let subject = format!("/CN={name}");
-    let names = format!("subjectAltName=DNS:{name}");
-    command.current_dir(dir).args(["req", "-x509", "-newkey", "ec"]);
-    command.args(["-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "30"]);
-    command.args(["-subj", &subject, "-addext", &names, "-keyout", "shop.key", "-out", "shop.crt"]);
-    Run::of(&mut command)?.exits(0)?;
-    let read = |name: &str| std::fs::read_to_string(dir.join(name)).context("openssl's output");
-    std::fs::write(dir.join("shop.pem"), read("shop.crt")? + &read("shop.key")?)?;
-    Ok(())
+    Ok(std::fs::write(dir.join("shop.pem"), jaco_it::self_signed(dir, "shop", name)?)?)
 }
 
 #[test]
@@ -227,8 +218,7 @@ fn a_published_port_answers_on_every_node() -> Result<()> {
                 "80:8080", "443:9001", "53:9002/udp"],
             "deploy": { "replicas": 2 },
         });
-        let stack = Stack::new("shop", json!({ "services": { "web": probe(service) } }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        let _stack = c.node(0).deploy("shop", json!({ "services": { "web": probe(service) } }))?;
         for node in c.nodes() {
             let outside = node.host().address();
             for (protocol, address) in [
@@ -242,8 +232,8 @@ fn a_published_port_answers_on_every_node() -> Result<()> {
                 ("tcp", "[::1]:9101".to_owned()),
                 ("udp", "[::1]:9102".to_owned()),
             ] {
-                until(&format!("{protocol} {address}"), TIMEOUT, || {
-                    Ok((node.dial(protocol, &address)?.code == Some(0)).then_some(()))
+                until_true(&format!("{protocol} {address}"), TIMEOUT, || {
+                    Ok(node.dial(protocol, &address)?.code == Some(0))
                 })?;
             }
             wait_for_status(node, "unclaimed.test", "/", 200)?;
@@ -260,7 +250,7 @@ fn a_published_port_answers_on_every_node() -> Result<()> {
         let refused = c.node(1).jaco(&["apply", &other.path()])?;
         ensure!(refused.code == Some(1) && refused.stderr.contains("port_conflict"), "{refused:?}");
         c.node(0).ok(&["delete", "shop", "--yes"])?;
-        c.node(1).ok(&["apply", &other.path()])?;
+        c.node(1).apply(&other)?;
         Ok(())
     })
 }
@@ -275,8 +265,7 @@ fn no_request_fails_while_everything_changes() -> Result<()> {
                 "deploy": { "replicas": replicas } });
             json!({ "services": { "web": routed(more, json!([route])) } })
         };
-        let stack = Stack::new("shop", web("blue", 2, 0))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        let stack = c.node(0).deploy("shop", web("blue", 2, 0))?;
         c.nodes()
             .iter()
             .try_for_each(|node| wait_for_status(node, "shop.test", "/", 200).map(|_| ()))?;
@@ -290,8 +279,7 @@ fn no_request_fails_while_everything_changes() -> Result<()> {
         for (round, (color, replicas)) in
             [("green", 2), ("green", 4), ("red", 3), ("red", 2)].into_iter().enumerate()
         {
-            stack.write(web(color, replicas, u32::try_from(round)? + 1))?;
-            c.node(entry).ok(&["apply", &stack.path()])?;
+            c.node(entry).redeploy(&stack, web(color, replicas, u32::try_from(round)? + 1))?;
         }
         for node in [entry, (entry + 1) % 3] {
             let drained = c.node(entry).ok(&["node", "drain", c.node(node).name()])?;
@@ -309,8 +297,8 @@ const STATUS: &str = "status ";
 fn a_stopping_daemon_drains_its_clients() -> Result<()> {
     with_node("lame-duck", |node| {
         let route = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
-        let stack = Stack::new("shop", json!({ "services": { "web": routed(json!({}), route) } }))?;
-        node.ok(&["apply", &stack.path()])?;
+        let _stack =
+            node.deploy("shop", json!({ "services": { "web": routed(json!({}), route) } }))?;
         wait_for_status(node, "shop.test", "/", 200)?;
         // Each curl sends sequential requests until its connection is refused.
         let request = |host: &str, path: &str| {
@@ -372,9 +360,7 @@ fn restart_with_few_files(node: &mut Node) -> Result<tempfile::TempDir> {
     let limits = "ulimit -Sn 512; ulimit -Hn 1024";
     std::fs::write(&script, format!("#!/bin/sh\n{limits}\nexec {} \"$@\"\n", jaco.display()))?;
     std::fs::set_permissions(&script, PermissionsExt::from_mode(0o755))?;
-    node.daemon().stop()?;
-    node.daemon().set_binary(&script);
-    node.daemon().start_again()?;
+    node.daemon().restart_as(&script)?;
     node.wait_until_ready()?;
     Ok(directory)
 }
@@ -385,8 +371,7 @@ fn idle_clients_do_not_take_the_last_open_files() -> Result<()> {
         let _programs = restart_with_few_files(node)?;
         let routes = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
         let web = routed(json!({ "ports": ["8081:8080"] }), routes);
-        let shop = Stack::new("shop", json!({ "services": { "web": web } }))?;
-        node.ok(&["apply", &shop.path()])?;
+        let _shop = node.deploy("shop", json!({ "services": { "web": web } }))?;
 
         let mut python = node.host().command("python3");
         python.args(["-c", IDLE_CLIENTS, &node.host().address().to_string()]);

@@ -7,11 +7,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use jaco_it::traffic::network_matrix::{Matrix, echo};
 use jaco_it::traffic::topology::Endpoint;
-use jaco_it::{Cluster, Run, Stack, pause, with_cluster};
-use jaco_lab::until;
+use jaco_it::{ALL, Cluster, Run, pause, with_cluster};
+use jaco_lab::{output, until_true};
 use serde_json::{Value, json};
 
-const ALL: [usize; 3] = [0, 1, 2];
 const DEPLOYMENTS: [&str; 2] = ["alpha", "beta"];
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,8 +28,7 @@ fn containers_reach_their_own_network_on_every_host_and_nothing_else() -> Result
         for name in DEPLOYMENTS {
             // A replica on every node.
             let web = echo(&json!({ "deploy": { "replicas": 3 } }));
-            let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
-            c.node(0).ok(&["apply", &stack.path()])?;
+            c.node(0).deploy(name, json!({ "services": { "web": web } }))?;
         }
         let mut matrix = Matrix::new(c, &ALL, &DEPLOYMENTS)?;
         ensure!(matrix.topology.endpoints.len() == 6, "{:#?}", matrix.topology);
@@ -99,7 +97,7 @@ fn watch_the_wire(c: &Cluster) -> Result<()> {
          {outside} ip daddr 10.64.0.0/11 counter name bare\n }}\n}}"
     );
     for node in ALL {
-        Run::of(c.node(node).host().command("nft").arg(&rules))?.exits(0)?;
+        output(c.node(node).host().command("nft").arg(&rules))?;
     }
     Ok(())
 }
@@ -120,7 +118,7 @@ fn nothing_went_in_clear(c: &Cluster) -> Result<()> {
 fn table_deleted(m: &mut Matrix<'_>) -> Result<()> {
     for node in ALL {
         let host = m.cluster.node(node).host();
-        Run::of(host.command("nft").args(["delete", "table", "inet", "jaco"]))?.exits(0)?;
+        output(host.command("nft").args(["delete", "table", "inet", "jaco"]))?;
     }
     wait_for_firewalls(m)
 }
@@ -135,9 +133,9 @@ fn ruleset_flushed(m: &mut Matrix<'_>) -> Result<()> {
 fn wait_for_firewalls(m: &Matrix<'_>) -> Result<()> {
     for node in ALL {
         let host = m.cluster.node(node).host();
-        until("the firewall to be restored", RECOVERY_TIMEOUT, || {
+        until_true("the firewall to be restored", RECOVERY_TIMEOUT, || {
             let shown = Run::of(host.command("nft").args(["list", "table", "inet", "jaco"]))?;
-            Ok((shown.code == Some(0)).then_some(()))
+            Ok(shown.code == Some(0))
         })?;
     }
     Ok(())
@@ -179,9 +177,7 @@ fn partition(m: &mut Matrix<'_>) -> Result<()> {
 /// Without live-restore the engine stops its containers. The daemon restarts them, possibly with
 /// other addresses.
 fn engine_restarted(m: &mut Matrix<'_>) -> Result<()> {
-    let host = m.cluster.node(0).host();
-    host.stop_engine()?;
-    host.start_engine()
+    m.cluster.node(0).host().restart_engine()
 }
 
 fn engine_killed(m: &mut Matrix<'_>) -> Result<()> {
@@ -209,7 +205,7 @@ fn leaks_are_detected_without_a_firewall(m: &mut Matrix<'_>) -> Result<()> {
 fn the_pool_grows_downwards(m: &mut Matrix<'_>) -> Result<()> {
     let grow = |pool| ["cluster", "set", "ipam_pool", pool];
     let host = m.cluster.node(2).host();
-    Run::of(host.command("ip").args(["route", "add", "10.100.0.0/24", "dev", "lo"]))?.exits(0)?;
+    output(host.command("ip").args(["route", "add", "10.100.0.0/24", "dev", "lo"]))?;
     let error = m.cluster.node(0).fails(1, &grow("10.64.0.0/10"))?;
     ensure!(error["code"] == "pool_conflict" && error["details"]["host"] == host.name(), "{error}");
 
@@ -218,14 +214,10 @@ fn the_pool_grows_downwards(m: &mut Matrix<'_>) -> Result<()> {
         m.under_watch("pool grown", |m| m.cluster.node(0).ok(&grow("10.64.0.0/11")).map(drop))?;
     ensure!(report.outage.as_ref().is_none_or(|(missed, _)| *missed < MISSED_MAX), "{report:?}");
 
-    let daemon = m.cluster.node_mut(1).daemon();
-    daemon.stop()?;
-    daemon.set_env("JACO_IPAM_POOL", "10.80.0.0/12");
-    daemon.start_again()?;
+    m.cluster.node_mut(1).daemon().restart_with(&[("JACO_IPAM_POOL", "10.80.0.0/12")])?;
     m.cluster.healthy(&ALL)?;
     let web = echo(&json!({ "deploy": { "replicas": 3 } }));
-    let stack = Stack::new("gamma", json!({ "services": { "web": web } }))?;
-    m.cluster.node(1).ok(&["apply", &stack.path()])?;
+    m.cluster.node(1).deploy("gamma", json!({ "services": { "web": web } }))?;
     let added = m.cluster.containers("gamma")?;
     ensure!(
         added.iter().all(|(_, container)| container.address.starts_with("10.64.")),

@@ -8,6 +8,7 @@ use jaco_it::traffic::network_matrix::{Matrix, echo};
 use jaco_it::traffic::reachability::UDP_PORT;
 use jaco_it::traffic::topology::Endpoint;
 use jaco_it::{Cluster, Container, Run, Stack, pause, with_cluster};
+use jaco_lab::output;
 use serde_json::{Value, json};
 
 const DEPLOYMENTS: [&str; 4] = ["a", "a-b", "closed", "multi"];
@@ -29,7 +30,7 @@ fn networks_are_isolated_from_each_other() -> Result<()> {
         form_by_names(c)?;
         for node in c.nodes() {
             // Strict reverse-path filtering, the default on Red Hat systems.
-            Run::of(node.host().command("sh").args(["-c", "echo 1 | tee /proc/sys/net/ipv4/conf/all/rp_filter /proc/sys/net/ipv4/conf/default/rp_filter"]))?.exits(0)?;
+            output(node.host().command("sh").args(["-c", "echo 1 | tee /proc/sys/net/ipv4/conf/all/rp_filter /proc/sys/net/ipv4/conf/default/rp_filter"]))?;
         }
         // Whichever network has the default route of `edge`, one of its neighbours is on the other.
         let (web, edge, db) =
@@ -74,24 +75,15 @@ fn networks_are_isolated_from_each_other() -> Result<()> {
 fn form_by_names(c: &mut Cluster) -> Result<()> {
     for node in 0..2 {
         let name = c.node(node).host().address().to_bits().to_string();
-        let daemon = c.node_mut(node).daemon();
-        daemon.stop()?;
-        daemon.set_env("JACO_ADVERTISE_ADDR", &name);
-        daemon.start_again()?;
+        c.node_mut(node).daemon().restart_with(&[("JACO_ADVERTISE_ADDR", &name)])?;
     }
-    c.node(0).init("networks")?;
-    c.join(1, 0)?;
-    c.healthy(&[0, 1]).map(drop)
+    c.form("networks", 2)
 }
 
 fn all(m: &mut Matrix<'_>) -> Result<()> {
     m.settle()?;
     m.watch_idle()?;
-    m.under_watch("engine restarted", |m| {
-        let host = m.cluster.node(1).host();
-        host.stop_engine()?;
-        host.start_engine()
-    })?;
+    m.under_watch("engine restarted", |m| m.cluster.node(1).host().restart_engine())?;
     callers_are_seen_under_their_names(m.cluster)?;
     nothing_goes_by_ipv6(m.cluster, &m.topology.endpoints)
 }
@@ -102,7 +94,7 @@ fn callers_are_seen_under_their_names(c: &Cluster) -> Result<()> {
     let containers = c.containers("multi")?;
     let run_client = |(node, container): &(usize, Container), verb: &str, what: &str| {
         let words = ["exec", &container.id, "/probe", "client", verb, what];
-        anyhow::Ok(Run::of(&mut c.node(*node).host().docker(words))?.exits(0)?.stdout)
+        output(&mut c.node(*node).host().docker(words))
     };
     let of = |service| containers.iter().filter(move |(_, container)| container.service == service);
     for (from, to) in [("edge", "web"), ("edge", "db"), ("web", "edge"), ("db", "edge")] {

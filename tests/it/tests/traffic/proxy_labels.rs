@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Stack, with_cluster, with_libraries};
-use jaco_lab::{Host, Program, until};
+use jaco_lab::{Host, Program, until_true};
 use serde_json::json;
 
 const COMPOSE: &str = include_str!("proxy_labels/compose.yaml");
@@ -62,8 +62,8 @@ fn rows() -> impl Iterator<Item = Row> {
 fn compare(host: &Host, ports: (u16, u16), expected: fn(&Row) -> &'static str) -> Result<()> {
     for name in ["app", "api", "sso", "secure"] {
         let request = format!("{}://{name}.test/", if name == "secure" { "https" } else { "http" });
-        until(&request, Duration::from_secs(60), || {
-            Ok(send(host, ports, &request)?.starts_with(['2', '3']).then_some(()))
+        until_true(&request, Duration::from_secs(60), || {
+            Ok(send(host, ports, &request)?.starts_with(['2', '3']))
         })?;
     }
     let mut differences = Vec::new();

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use jaco_it::{Cluster, Stack, probe, with_cluster};
+use jaco_lab::until_true;
 use serde_json::json;
 
 #[test]
@@ -22,8 +23,8 @@ fn a_shared_network_is_open_to_its_guests_and_nothing_else_is() -> Result<()> {
         let guest = guest("guest")?;
         let early = c.node(0).jaco(&["apply", &guest.path()])?;
         ensure!(early.code == Some(1) && early.stderr.contains("unknown_network"), "{early:?}");
-        c.node(0).ok(&["apply", &shop.path()])?;
-        c.node(1).ok(&["apply", &guest.path()])?;
+        c.node(0).apply(&shop)?;
+        c.node(1).apply(&guest)?;
         let stranger = c.node(0).jaco(&["apply", &self::guest("stranger")?.path()])?;
         ensure!(stranger.code == Some(1) && stranger.stderr.contains("forbidden"), "{stranger:?}");
 
@@ -108,9 +109,9 @@ fn a_pool_that_a_host_uses_is_left_alone() -> Result<()> {
         let expected = "Container addresses: 10.64.0.0/12 (this host has 10.82.0.0/16 on lo)";
         ensure!(begun.stdout.contains(expected), "{begun:?}");
         add(c, 0, "10.70.0.0/24")?;
-        jaco_lab::until("the conflict to be reported", std::time::Duration::from_secs(40), || {
+        until_true("the conflict to be reported", std::time::Duration::from_secs(40), || {
             let shown = c.node(0).jaco(&["cluster", "status"])?.exits(0)?;
-            Ok(shown.stdout.contains("POOL_CONFLICT").then_some(()))
+            Ok(shown.stdout.contains("POOL_CONFLICT"))
         })?;
         let stack = Stack::new("late", json!({ "services": { "web": probe(json!({})) } }))?;
         let refused = c.node(0).jaco(&["apply", "--timeout", "3s", &stack.path()])?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use jaco_it::{Node, Run, Stack, jaco_binary, probe, with_cluster_of, with_node};
-use jaco_lab::{Daemon, FdStore, Release, until};
+use jaco_lab::{Daemon, FdStore, Release, until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,8 +82,7 @@ fn go_back_and_forth(release: Release, stored_by_release: usize) -> Result<()> {
 /// Applies the shop, and restarts the daemon as this version, with a store for its sockets.
 fn serve_with_a_store(node: &mut Node) -> Result<(Stack, FdStore)> {
     let store = FdStore::open(&node.host().run_dir().join("notify.sock"))?;
-    let stack = Stack::new("shop", shop(&PORTS))?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("shop", shop(&PORTS))?;
     node.daemon().set_store(&store);
     start(node, &store, &jaco_binary()?, STORED)?;
     Ok((stack, store))
@@ -96,7 +95,7 @@ fn start(node: &mut Node, store: &FdStore, binary: &Path, stored: usize) -> Resu
     node.daemon().start_again()?;
     wait_until_served(node)?;
     let ipv4 = || store.names().iter().filter(|name| !name.contains('[')).count();
-    until("the sockets in the store", TIMEOUT, || Ok((ipv4() == stored).then_some(())))
+    until_true("the sockets in the store", TIMEOUT, || Ok(ipv4() == stored))
         .with_context(|| format!("{:?}", store.names()))
 }
 
@@ -118,15 +117,14 @@ fn what_went_away_meanwhile_is_released(node: &mut Node, store: &FdStore) -> Res
     node.host().run_docker(&["network", "prune", "--force"])?;
     node.daemon().start_again()?;
     wait_until_served(node)?;
-    until("the port's release", TIMEOUT, || Ok((!store.names().contains(&name)).then_some(())))
+    until_true("the port's release", TIMEOUT, || Ok(!store.names().contains(&name)))
 }
 
 /// The UDP socket at the same address stays.
 fn a_removed_port_is_released(node: &Node, stack: &Stack, store: &FdStore) -> Result<()> {
-    stack.write(shop(&PORTS[1..]))?;
-    node.ok(&["apply", &stack.path()])?;
-    until("a refusal", TIMEOUT, || {
-        Ok(node.dial("tcp", "127.0.0.1:9000")?.stderr.contains("refused").then_some(()))
+    node.redeploy(stack, shop(&PORTS[1..]))?;
+    until_true("a refusal", TIMEOUT, || {
+        Ok(node.dial("tcp", "127.0.0.1:9000")?.stderr.contains("refused"))
     })?;
     let names = until("only UDP in the store", TIMEOUT, || {
         let names: Vec<_> =
@@ -143,15 +141,15 @@ fn a_node_without_a_cluster_releases_all(node: &mut Node, store: &FdStore) -> Re
     node.daemon().set_env("JACO_DATA_DIR", &empty.display().to_string());
     node.daemon().start_again()?;
     node.wait_until_no_proxy_runs()?;
-    until("an empty store", TIMEOUT, || Ok(store.names().is_empty().then_some(())))
+    until_true("an empty store", TIMEOUT, || Ok(store.names().is_empty()))
 }
 
 /// Repeats the requests until all get their replies.
 fn wait_until_served(node: &Node) -> Result<()> {
     let mut last = Ok(());
-    let served = until("all replies", TIMEOUT, || {
+    let served = until_true("all replies", TIMEOUT, || {
         last = send_all(node, "2").and_then(|all| all.into_iter().try_for_each(Client::receive));
-        Ok(last.is_ok().then_some(()))
+        Ok(last.is_ok())
     });
     last.and(served)
 }

@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::cpu_log::{Consumer, counted};
 use crate::hosts::fd_store::FdStore;
 use crate::hosts::host::Host;
+use crate::until_true;
 use crate::wait::until;
 
 /// Timeout for a daemon to open its socket, or to exit after SIGTERM.
@@ -47,15 +48,38 @@ impl Daemon {
     /// Starts the daemon again after [`Daemon::kill`] or [`Daemon::stop`].
     pub fn start_again(&mut self) -> Result<()> {
         self.spawn()?;
-        until("the daemon's socket", TIMEOUT, || {
+        until_true("the daemon's socket", TIMEOUT, || {
             let running = self.child.as_mut().map(Child::try_wait).transpose()?;
             ensure!(
                 matches!(running, Some(None)),
                 "the daemon ended; see {}",
                 self.log().display()
             );
-            Ok(UnixStream::connect(self.socket()).is_ok().then_some(()))
+            Ok(UnixStream::connect(self.socket()).is_ok())
         })
+    }
+
+    pub fn restart(&mut self) -> Result<()> {
+        self.stop()?;
+        self.start_again()
+    }
+
+    /// Restarts the daemon with more environment variables, which also apply to later starts.
+    pub fn restart_with(&mut self, env: &[(&str, &str)]) -> Result<()> {
+        env.iter().for_each(|(name, value)| self.set_env(name, value));
+        self.restart()
+    }
+
+    /// Restarts the daemon from another binary, which later starts use too.
+    pub fn restart_as(&mut self, binary: &Path) -> Result<()> {
+        self.stop()?;
+        self.set_binary(binary);
+        self.start_again()
+    }
+
+    pub fn kill_and_restart(&mut self) -> Result<()> {
+        self.kill()?;
+        self.start_again()
     }
 
     /// Starts the process without waiting for its socket.

@@ -18,6 +18,7 @@ use crate::hosts::service_user::SERVICE_USER;
 use crate::layout::HostLayout;
 use crate::process::{self, Namespace, Process};
 use crate::run::run;
+use crate::until_true;
 use crate::wait::until;
 
 /// dockerd starts in under a second, but takes much longer on a machine busy with builds.
@@ -181,15 +182,13 @@ pub(crate) fn stop_containerd(host: &HostLayout) -> Result<()> {
 
 fn stop_program(host: &HostLayout, program: &str) -> Result<()> {
     process::signal(&running(host, program)?, Signal::TERM);
-    until(&format!("{program} to stop"), STOP_TIMEOUT, || {
-        Ok(find(host, program).is_none().then_some(()))
-    })
+    until_true(&format!("{program} to stop"), STOP_TIMEOUT, || Ok(find(host, program).is_none()))
 }
 
 /// Kills dockerd and waits for it to exit. Its containers keep running.
 pub(crate) fn kill(host: &HostLayout) -> Result<()> {
     signal(host, Signal::KILL)?;
-    until("dockerd to die", STOP_TIMEOUT, || Ok(find(host, "dockerd").is_none().then_some(())))
+    until_true("dockerd to die", STOP_TIMEOUT, || Ok(find(host, "dockerd").is_none()))
 }
 
 /// Sends the host's dockerd a signal.

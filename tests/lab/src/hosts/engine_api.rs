@@ -134,7 +134,8 @@ impl Response {
     }
 }
 
-fn read_response(reader: &mut impl BufRead) -> Result<Response> {
+/// Reads one response, and leaves a following one unread.
+pub fn read_response(reader: &mut impl BufRead) -> Result<Response> {
     let first = line(reader)?;
     let status = first.split(' ').nth(1).and_then(|status| status.parse().ok());
     let status = status.with_context(|| format!("wrong status line {first:?}"))?;
@@ -156,6 +157,7 @@ fn read_response(reader: &mut impl BufRead) -> Result<Response> {
             body = vec![0; size];
             reader.read_exact(&mut body)?;
         }
+        None if status == 204 => {}
         None => drop(reader.read_to_end(&mut body)?),
     }
     Ok(Response { status, body })

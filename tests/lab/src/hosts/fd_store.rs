@@ -16,7 +16,7 @@ use anyhow::{Context, Result};
 use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
-use crate::wait::until;
+use crate::until_true;
 
 /// The first descriptor that systemd passes.
 const FIRST_FD: usize = 3;
@@ -68,7 +68,7 @@ impl FdStore {
     pub fn take_ping(&self) -> Result<()> {
         let pings = || update(&self.received).pings;
         let before = pings();
-        until("a ping", Duration::from_secs(30), || Ok((pings() > before).then_some(())))
+        until_true("a ping", Duration::from_secs(30), || Ok(pings() > before))
     }
 
     /// Wraps `service` in a shell that passes the stored sockets and sets `LISTEN_PID`. Every child

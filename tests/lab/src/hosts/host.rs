@@ -113,6 +113,11 @@ impl Host {
         engine::stop(&self.layout)
     }
 
+    pub fn restart_engine(&self) -> Result<()> {
+        self.stop_engine()?;
+        self.start_engine()
+    }
+
     /// Kills dockerd with SIGKILL and waits for it to exit. Its containers keep running.
     pub fn kill_engine(&self) -> Result<()> {
         engine::kill(&self.layout)
@@ -135,8 +140,7 @@ impl Host {
     /// Restarts the engine with these settings in its `daemon.json`.
     pub fn configure_engine(&self, settings: &serde_json::Value) -> Result<()> {
         std::fs::write(self.layout.engine_settings(), settings.to_string())?;
-        self.stop_engine()?;
-        self.start_engine()
+        self.restart_engine()
     }
 
     /// The engine's address, for `DOCKER_HOST`.

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use crate::hosts::host::Host;
 use crate::process::{self, Namespace, Process};
-use crate::wait::until;
+use crate::until_true;
 
 /// Timeout for killed processes to disappear.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ impl Host {
             process::start_time(proxy.pid.unsigned_abs()).is_none()
                 && threads.map_or(0, Iterator::count) <= 1
         };
-        until("the proxies to die", KILL_TIMEOUT, || Ok(killed.iter().all(has_ended).then_some(())))
+        until_true("the proxies to die", KILL_TIMEOUT, || Ok(killed.iter().all(has_ended)))
     }
 
     fn proxy_processes(&self) -> Vec<Process> {

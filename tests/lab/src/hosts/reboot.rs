@@ -15,7 +15,7 @@ use crate::network::links;
 use crate::process::{self, Namespace, Process};
 use crate::run::{run, run_with_input};
 use crate::teardown::remove_directory;
-use crate::wait::until;
+use crate::until_true;
 
 /// Timeout for killed processes to disappear.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,13 +30,13 @@ impl Host {
     pub fn power_off(&self) -> Result<()> {
         let containers = self.init_processes();
         let mine = std::process::id();
-        until("the host's processes to die", KILL_TIMEOUT, || {
+        until_true("the host's processes to die", KILL_TIMEOUT, || {
             let namespace = Namespace::mounted_on(&self.layout.net_namespace());
             let mut left = namespace.map(Namespace::processes).unwrap_or_default();
             left.retain(|process| process::parent(process.pid) != Some(mine));
             left.extend(containers.iter().filter(|one| is_alive(one)).cloned());
             left.iter().for_each(|process| process::signal(process, Signal::KILL));
-            Ok(left.is_empty().then_some(()))
+            Ok(left.is_empty())
         })?;
         let volatile = ["exec", "containerd"].map(|name| self.layout.run_dir.join(name));
         let mounted = [&volatile[..], &[self.layout.data_dir.join("docker")]].concat();

@@ -14,7 +14,7 @@ use crate::hosts::file_system;
 use crate::hosts::host::{Host, enter};
 use crate::packages::debian::Program;
 use crate::run::run;
-use crate::wait::until;
+use crate::until_true;
 
 /// A user of every SSH server who is not root, and may use sudo without a password.
 pub const SUDO_USER: &str = "admin";
@@ -85,14 +85,14 @@ impl Host {
         let mut command = enter(&self.layout, sshd.path());
         command.envs(sshd.environment());
         run(command.args(["-E", LOG]))?;
-        until("sshd to listen", TIMEOUT, || Ok(self.path(PID_FILE).is_file().then_some(())))
+        until_true("sshd to listen", TIMEOUT, || Ok(self.path(PID_FILE).is_file()))
             .with_context(|| fs::read_to_string(self.path(LOG)).unwrap_or_default())
     }
 
     /// Stops sshd, so that new connections are refused. Open ones continue.
     pub fn stop_sshd(&self) -> Result<()> {
         run(enter(&self.layout, "sh").args(["-ec", &format!("kill $(cat {PID_FILE})")]))?;
-        until("sshd to stop", TIMEOUT, || Ok((!self.path(PID_FILE).is_file()).then_some(())))
+        until_true("sshd to stop", TIMEOUT, || Ok(!self.path(PID_FILE).is_file()))
     }
 
     /// Counts the logins that sshd has accepted.

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result};
 
 use super::START_TIMEOUT;
-use crate::wait::until;
+use crate::until_true;
 
 /// The number of commits that shows that a server works.
 const SOME_COMMITS: usize = 50;
@@ -60,9 +60,7 @@ impl Writer {
     /// Waits until the server has acknowledged some more commits, and returns all.
     pub fn await_more(&self) -> Result<Vec<Commit>> {
         let enough = lock(&self.commits).len() + SOME_COMMITS;
-        until("more commits", START_TIMEOUT, || {
-            Ok((lock(&self.commits).len() >= enough).then_some(()))
-        })?;
+        until_true("more commits", START_TIMEOUT, || Ok(lock(&self.commits).len() >= enough))?;
         Ok(self.commits())
     }
 }

@@ -15,7 +15,7 @@ use crate::network::addresses::ipv6_of;
 use crate::packages::python::PYTHON;
 use crate::run::{run, run_with_input};
 use crate::servers::server::Server;
-use crate::wait::until;
+use crate::until_true;
 
 /// Its name sorts before `eth0`, as that of a rented server's public interface often does.
 const PUBLIC_LINK: &str = "ens3";
@@ -127,9 +127,11 @@ impl Lab {
         command.args(["-c", include_str!("shapes/relay.py")]).stdin(Stdio::piped());
         command.args([near, far, delay.to_string(), loss.to_string()]);
         let relay = Server::from(command.spawn()?);
-        until("the relay to pass packets", RELAY_TIMEOUT, || {
-            Ok(host.refuses_a_closed_port().then_some(()))
-        })?;
+        until_true(
+            "the relay to pass packets",
+            RELAY_TIMEOUT,
+            || Ok(host.refuses_a_closed_port()),
+        )?;
         Ok(relay)
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::wait::until;
+use crate::{ChildGuard, until_true};
 
 /// Port of the name server.
 const DNS: u16 = 8_053;
@@ -38,7 +38,7 @@ pub fn loopback() -> Ipv4Addr {
 #[derive(Debug)]
 pub struct MockDns {
     address: Ipv4Addr,
-    child: Child,
+    _child: ChildGuard,
 }
 
 impl MockDns {
@@ -59,10 +59,10 @@ impl MockDns {
         command.args(["-http01", "", "-https01", "", "-tlsalpn01", ""]);
         command.args(["-defaultIPv4", &default, "-defaultIPv6", ""]);
         let child = spawn(&mut command, log)?;
-        let names = Self { address, child };
-        until("the name server", TIMEOUT, || {
+        let names = Self { address, _child: ChildGuard(child) };
+        until_true("the name server", TIMEOUT, || {
             let is_managed = TcpStream::connect((address, MANAGEMENT)).is_ok();
-            Ok((is_managed && names.query_root().is_ok()).then_some(()))
+            Ok(is_managed && names.query_root().is_ok())
         })?;
         Ok(names)
     }
@@ -109,14 +109,6 @@ impl MockDns {
         stream.read_to_string(&mut response)?;
         ensure!(response.starts_with("HTTP/1.1 200"), "{response}");
         Ok(())
-    }
-}
-
-impl Drop for MockDns {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -14,7 +14,7 @@ use crate::hosts::host::Host;
 use crate::packages::debian::Program;
 use crate::run::output;
 use crate::servers::mock_dns::{MockDns, spawn};
-use crate::wait::until;
+use crate::{ChildGuard, until_true};
 
 /// Port of the ACME directory.
 const DIRECTORY: u16 = 14_000;
@@ -64,7 +64,7 @@ pub struct Pebble {
     address: Ipv4Addr,
     dir: PathBuf,
     names: MockDns,
-    child: Child,
+    _child: ChildGuard,
 }
 
 impl Pebble {
@@ -121,11 +121,9 @@ impl Pebble {
         command.env("PEBBLE_VA_NOSLEEP", if options.sleep == 0 { "1" } else { "0" });
         command.env("PEBBLE_VA_SLEEPTIME", options.sleep.to_string());
         let child = spawn(&mut command, &dir.join("pebble.log"))?;
-        let pebble = Self { address, dir, names, child };
+        let pebble = Self { address, dir, names, _child: ChildGuard(child) };
         for port in [DIRECTORY, MANAGEMENT] {
-            until("Pebble", TIMEOUT, || {
-                Ok(TcpStream::connect((address, port)).is_ok().then_some(()))
-            })?;
+            until_true("Pebble", TIMEOUT, || Ok(TcpStream::connect((address, port)).is_ok()))?;
         }
         Ok(pebble)
     }
@@ -180,7 +178,7 @@ impl Pebble {
         output(&mut post).map(|_| ())
     }
 
-    /// Returns the code of the reason (RFC 5280 §5.3.1) if the first certificate in a PEM text is revoked.
+    /// Returns the code of the reason (RFC 5280 5.3.1) if the first certificate in a PEM text is revoked.
     pub fn revocation_reason(&self, certificate: &str) -> Result<Option<u64>> {
         let file = self.dir.join("asked.crt");
         fs::write(&file, certificate)?;
@@ -204,14 +202,6 @@ impl Pebble {
 
     pub fn log(&self) -> Result<String> {
         fs::read_to_string(self.dir.join("pebble.log")).context("no log of Pebble")
-    }
-}
-
-impl Drop for Pebble {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::Result;
 use serde_json::json;
 
-use crate::{Host, Program, until};
+use crate::{ChildGuard, Host, Program, until_true};
 
 /// A running server, killed on drop.
 #[derive(Debug)]
-pub struct Server(Child);
+pub struct Server(ChildGuard);
 
 impl Server {
     /// Starts a program with `config` in a file as its last argument, and waits until it listens.
@@ -31,10 +31,10 @@ impl Server {
 
     /// Starts a command of `host`, and waits until it listens.
     pub fn spawn(host: &Host, command: &mut Command, port: u16) -> Result<Server> {
-        let server = Server(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
-        until(&format!("{command:?} to listen"), Duration::from_secs(30), || {
+        let server = Server::from(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+        until_true(&format!("{command:?} to listen"), Duration::from_secs(30), || {
             let listed = host.command("ss").args(["-Hltn", &format!("sport = {port}")]).output()?;
-            Ok((!listed.stdout.is_empty()).then_some(()))
+            Ok(!listed.stdout.is_empty())
         })?;
         Ok(server)
     }
@@ -60,13 +60,6 @@ impl Server {
 
 impl From<Child> for Server {
     fn from(process: Child) -> Server {
-        Server(process)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // The process may have been killed with its host.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
+        Server(ChildGuard(process))
     }
 }

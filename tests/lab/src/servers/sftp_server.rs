@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use crate::hosts::ssh::{generate_key, helper_programs};
 use crate::run::output;
-use crate::{Program, Server, reserve_port, until};
+use crate::{Program, Server, reserve_port, until, until_true};
 
 const USER: &str = "storage";
 const USER_ID: u32 = 61_022;
@@ -164,7 +164,7 @@ impl SftpServer {
         self.process =
             Some(command.stdin(Stdio::null()).stderr(File::create(&log)?).spawn()?.into());
         let log = || fs::read_to_string(&log).unwrap_or_default();
-        until("sshd to listen", TIMEOUT, || Ok(log().contains("Server listening").then_some(())))
+        until_true("sshd to listen", TIMEOUT, || Ok(log().contains("Server listening")))
             .with_context(log)
     }
 

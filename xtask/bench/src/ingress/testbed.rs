@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::{until, wrapped};
+use jaco_lab::{ChildGuard, until, wrapped};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::proxies::{self, Programs};
-use crate::netns::{ChildGuard, Netns};
+use crate::netns::Netns;
 
 /// Timeout for a process to start or a port to open.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,7 +48,9 @@ pub(super) struct Process {
 impl Process {
     /// Returns an error if the process has exited.
     pub(super) fn check(&mut self) -> Result<()> {
-        self.running.check()
+        let status = self.running.try_wait()?;
+        ensure!(status.is_none(), "the process exited: {status:?}");
+        Ok(())
     }
 }
 
@@ -92,12 +94,7 @@ impl Testbed {
 
     /// Runs a command that must succeed and returns its standard output.
     pub(super) fn output(&self, mut command: Command) -> Result<String> {
-        self.run(move || {
-            let output = command.stdin(Stdio::null()).output()?;
-            let errors = String::from_utf8_lossy(&output.stderr);
-            ensure!(output.status.success(), "{:?}: {errors}", command.get_program());
-            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-        })
+        self.run(move || jaco_lab::output(&mut command))
     }
 
     /// Waits until `port` accepts connections.

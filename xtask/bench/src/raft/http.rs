@@ -1,17 +1,14 @@
 //! A keep-alive HTTP/1.1 client for the API's unix socket.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
 
 /// Timeout for each read or write.
 const IO_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Largest accepted response body.
-const BODY_MAX: u64 = 64 << 20;
 
 #[derive(Debug)]
 pub(super) struct Http {
@@ -44,49 +41,8 @@ impl Http {
 }
 
 fn read_response(reader: &mut impl BufRead) -> Result<(u16, Vec<u8>)> {
-    let mut line = String::new();
-    read_line(reader, &mut line)?;
-    let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let status = status.with_context(|| format!("wrong status line {line:?}"))?;
-    let (mut size, mut chunked) = (0, false);
-    loop {
-        read_line(reader, &mut line)?;
-        let Some((name, value)) = line.split_once(':') else { break };
-        if name.eq_ignore_ascii_case("content-length") {
-            size = value.trim().parse()?;
-        }
-        chunked |= name.eq_ignore_ascii_case("transfer-encoding");
-    }
-    let mut body = Vec::new();
-    if !chunked {
-        take(reader, size, &mut body)?;
-        return Ok((status, body));
-    }
-    loop {
-        read_line(reader, &mut line)?;
-        let size = u64::from_str_radix(&line, 16).context("chunk size")?;
-        take(reader, size, &mut body)?;
-        read_line(reader, &mut line)?;
-        if size == 0 {
-            return Ok((status, body));
-        }
-    }
-}
-
-fn take(reader: &mut impl BufRead, size: u64, body: &mut Vec<u8>) -> Result<()> {
-    ensure!(size <= BODY_MAX, "response too large: {size} bytes");
-    let read = reader.take(size).read_to_end(body)?;
-    ensure!(read as u64 == size, "the response is truncated");
-    Ok(())
-}
-
-fn read_line(reader: &mut impl BufRead, line: &mut String) -> Result<()> {
-    line.clear();
-    if reader.read_line(line)? == 0 {
-        bail!("the response is truncated");
-    }
-    line.truncate(line.trim_end().len());
-    Ok(())
+    let response = jaco_lab::read_response(reader)?;
+    Ok((response.status, response.body))
 }
 
 #[cfg(test)]

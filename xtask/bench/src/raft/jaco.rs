@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jaco_it::{Cluster, IMAGE, Node};
-use jaco_lab::{Host, output, until};
+use jaco_lab::{Host, output, until_true};
 use serde_json::{Value, json};
 
 use crate::measure::sleep;
@@ -54,10 +54,10 @@ impl Jaco {
 
     /// Waits until the log stops growing.
     pub(crate) fn settle(&self) -> Result<()> {
-        until("a log that settles", SETTLE_LIMIT, || {
+        until_true("a log that settles", SETTLE_LIMIT, || {
             let before = self.node(0).raft_index()?;
             sleep(QUIET);
-            Ok((self.node(0).raft_index()? == before).then_some(()))
+            Ok(self.node(0).raft_index()? == before)
         })
     }
 

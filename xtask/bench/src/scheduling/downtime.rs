@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use jaco_it::IMAGE;
-use jaco_lab::Host;
+use jaco_lab::{Host, output};
 use serde_json::json;
 
 use crate::measure::{sleep, stopwatch};
@@ -35,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_millis(30);
 pub(super) fn measure(jaco: &Path, hosts: &[Host], reporter: &mut Reporter) -> Result<()> {
     let host = hosts.first().context("a lab without hosts")?;
     let ports = format!("{PORT}:8080");
-    let docker = |line: String| run(&mut host.docker(line.split(' ')));
+    let docker = |line: String| output(&mut host.docker(line.split(' '))).map(drop);
     docker("network create plain".to_owned())?;
     let theirs = medians(host, |version| {
         if version > 0 {
@@ -96,7 +96,7 @@ fn kill(host: &Host) -> Result<()> {
         .as_u64()
         .filter(|pid| *pid > 0)
         .context("the container has no process")?;
-    run(Command::new("kill").args(["-KILL", &pid.to_string()]))
+    output(Command::new("kill").args(["-KILL", &pid.to_string()])).map(drop)
 }
 
 fn longest_outage(host: &Host, act: impl FnOnce() -> Result<()>) -> Result<Duration> {
@@ -121,10 +121,4 @@ fn request_health(address: SocketAddr) -> std::io::Result<()> {
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(b"GET /health HTTP/1.1\r\nHost: db\r\n\r\n")?;
     stream.read_exact(&mut [0])
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let output = command.output()?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
 }

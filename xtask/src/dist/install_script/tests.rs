@@ -12,7 +12,7 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 use jaco_it::Run;
-use jaco_lab::Program;
+use jaco_lab::{Program, output};
 use tempfile::TempDir;
 
 use super::{VERSION, write};
@@ -233,7 +233,7 @@ impl Machine {
     fn shell(&self, script: &str) -> Result<String> {
         let mut shell = Command::new("sh");
         shell.current_dir(&self.0).env("VERSION", format!("v{VERSION}")).args(["-ec", script]);
-        Ok(Run::of(&mut shell)?.exits(0)?.stdout.trim().to_owned())
+        Ok(output(&mut shell)?.trim().to_owned())
     }
 
     fn archive(&self, platform: &str) -> Result<Vec<u8>> {

@@ -11,7 +11,7 @@ use std::thread::{self, Scope};
 use anyhow::{Context, Result, bail, ensure};
 use jaco_it::data::agent::{self, AgentSocket, Connection};
 use jaco_it::{pause, unix_ms};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 use super::{LOOK_INTERVAL, Testbed, start_feed};
@@ -87,7 +87,7 @@ impl Daemons {
         self.start_stream(scope, standby_socket.accept()?.1)?;
         let (source_socket, _feeding) =
             start_feed(scope, testbed.host(), standby_socket, &maintaining)?;
-        until("the live point", agent::TIMEOUT, || {
+        until_true("the live point", agent::TIMEOUT, || {
             for socket in [standby_socket, &source_socket] {
                 if let Some(connection) = socket.try_accept()? {
                     scope.spawn(move || self.serve(&connection));
@@ -96,7 +96,7 @@ impl Daemons {
             if let Some(failure) = self.failure.get() {
                 bail!("{failure}");
             }
-            Ok(self.has_point.load(SeqCst).then_some(()))
+            Ok(self.has_point.load(SeqCst))
         })?;
         order(&self.tap, &json!({ "Prove": self.run }))?;
         testbed.writer.await_more().map(drop)
@@ -171,8 +171,8 @@ impl Daemons {
         session.send(&json!("EndBackup"), &[])?;
         let ended = &session.receive()?["Ok"]["BackupEnded"];
         let end = ended["end"].as_u64().context("the backup has failed")?;
-        until("the log of the point", agent::TIMEOUT, || {
-            Ok((self.confirmed.load(SeqCst) >= end).then_some(()))
+        until_true("the log of the point", agent::TIMEOUT, || {
+            Ok(self.confirmed.load(SeqCst) >= end)
         })?;
         Ok(json!({ "run": self.run, "start": start, "end": end, "label": ended["label"] }))
     }

@@ -32,8 +32,7 @@ pub fn restart_daemon(c: &mut Cluster, bank: &Bank, node: usize) -> Result<()> {
 
 /// Kills a daemon, and starts it again at once.
 pub fn crash_daemon(c: &mut Cluster, node: usize) -> Result<()> {
-    c.node_mut(node).daemon().kill()?;
-    c.node_mut(node).daemon().start_again()?;
+    c.node_mut(node).daemon().kill_and_restart()?;
     c.healthy(&NODES).map(drop)
 }
 

@@ -6,12 +6,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_lab::{Host, Program, Server, until_every};
+use jaco_lab::{Host, Program, Server, output, until_every};
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
 use crate::Cluster;
-use crate::run::Run;
 
 /// The hosts of a lab cannot reach port 53 of another.
 const PORT: u16 = 5353;
@@ -74,7 +73,7 @@ impl NameServer {
     pub fn addresses(&self, name: &str) -> Result<BTreeSet<Ipv4Addr>> {
         let mut dig = self.host.command("dig");
         dig.args([format!("@{}", self.host.address()), format!("-p{PORT}")]);
-        let answer = Run::of(dig.args(["+short", name, "A"]))?.exits(0)?.stdout;
+        let answer = output(dig.args(["+short", name, "A"]))?;
         Ok(answer.lines().map(str::parse).collect::<Result<_, _>>()?)
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, list, with_cluster};
-use jaco_lab::{ImageFiles, Server, until};
+use jaco_lab::{ImageFiles, Server, until_true};
 use serde_json::{Value, json};
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/access/private_values");
@@ -88,10 +88,10 @@ fn import_shell(c: &Cluster) -> Result<()> {
 
 fn await_failure(reader: &Reader<'_>, service: &str, part: &str) -> Result<()> {
     let mut replicas = Value::Null;
-    until(&format!("{service} to fail with `{part}`"), TIMEOUT, || {
+    until_true(&format!("{service} to fail with `{part}`"), TIMEOUT, || {
         replicas = reader.json("replicas")?;
         let is_reported = |row: &Value| row["service"] == service && has(&row["message"], part);
-        Ok(list(&replicas)?.iter().any(is_reported).then_some(()))
+        Ok(list(&replicas)?.iter().any(is_reported))
     })
     .with_context(|| format!("{replicas:#}"))
 }
@@ -108,10 +108,10 @@ fn each_failure_has_an_alert(inbox: &Path) -> Result<()> {
     let services = FAILURES.map(|(service, _)| format!("shop/{service} "));
     let others = ["rollout_failed", "shop/cron/tidy", "redis-server ***"];
     for part in services.iter().map(String::as_str).chain(others) {
-        until(&format!("an alert with `{part}`"), TIMEOUT, || {
+        until_true(&format!("an alert with `{part}`"), TIMEOUT, || {
             let alerts = fs::read_to_string(inbox)?;
             check("the alerts", &alerts)?;
-            Ok(alerts.contains(part).then_some(()))
+            Ok(alerts.contains(part))
         })?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Stack, probe, row_of, with_cluster};
-use jaco_lab::{SmallDisk, until};
+use jaco_lab::{SmallDisk, until, until_true};
 use serde_json::{Value, json};
 
 use super::ALL;
@@ -98,11 +98,9 @@ fn after_nft_flush(c: &Cluster) -> Result<()> {
     is_routed_by(c, WELL)?;
     is_unfit(c, FLUSHED, "starts_failing", "systemctl restart docker")?;
     let web = probe(json!({ "deploy": { "replicas": 3 } }));
-    let stack = Stack::new("new", json!({ "services": { "web": web } }))?;
-    c.node(WELL).ok(&["apply", &stack.path()])?;
+    c.node(WELL).deploy("new", json!({ "services": { "web": web } }))?;
     ensure!(!c.nodes_running("new", "web")?.contains(&FLUSHED), "it has got a replica");
-    c.node(FLUSHED).host().stop_engine()?;
-    c.node(FLUSHED).host().start_engine()?;
+    c.node(FLUSHED).host().restart_engine()?;
     c.healthy(&ALL)?;
     for kind in ["container", "network", "image"] {
         let listed = Run::of(&mut c.node(FLUSHED).host().docker([kind, "ls"]))?.exits(0)?;
@@ -123,9 +121,9 @@ fn deploy(c: &Cluster, version: u32) -> Result<()> {
     let web = probe(json!({ "environment": environment, "deploy": { "replicas": 3 } }));
     let stack = Stack::new("shop", json!({ "services": { "front": front, "web": web } }))?;
     // The first attempt may go to a leader that cannot write.
-    until("a rollout", TIMEOUT, || {
+    until_true("a rollout", TIMEOUT, || {
         let applied = c.node(WELL).jaco(&["apply", &stack.path(), "--timeout", "90s"])?;
-        Ok((applied.code == Some(0)).then_some(()))
+        Ok(applied.code == Some(0))
     })
 }
 
@@ -157,12 +155,12 @@ fn is_unfit(c: &Cluster, node: usize, condition: &str, remedy: &str) -> Result<(
 
 /// Waits until a request to the ingress of a node succeeds.
 fn is_routed_by(c: &Cluster, node: usize) -> Result<()> {
-    until("a response", TIMEOUT, || {
+    until_true("a response", TIMEOUT, || {
         let mut stream = TcpStream::connect((c.node(node).host().address(), 80))?;
         stream.set_read_timeout(Some(Duration::from_secs(2)))?;
         write!(stream, "GET / HTTP/1.1\r\nHost: {DOMAIN}\r\nConnection: close\r\n\r\n")?;
         let status = BufReader::new(stream).lines().next();
-        Ok(matches!(status, Some(Ok(line)) if line.contains("200")).then_some(()))
+        Ok(matches!(status, Some(Ok(line)) if line.contains("200")))
     })
 }
 

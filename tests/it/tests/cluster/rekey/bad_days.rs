@@ -1,12 +1,11 @@
 //! Rekeys beside a lost leader, rescues and a restore.
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Run, Runbook, with_cluster};
+use jaco_it::{ALL, Cluster, Run, Runbook, with_cluster};
 use serde_json::Value;
 
 use super::{await_ca, await_done, rekey};
 
-const ALL: [usize; 3] = [0, 1, 2];
 const RECOVER: &str = "jaco cluster recover --confirm home";
 
 #[test]

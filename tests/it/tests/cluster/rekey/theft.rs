@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Load, Node, Run, Runbook, Stack, probe, with_cluster};
-use jaco_lab::{Pebble, PebbleOptions, until};
+use jaco_lab::{Pebble, PebbleOptions, output, until_true};
 use serde_json::json;
 
 use super::{TIMEOUT, await_ca, await_done, rekey};
@@ -59,12 +59,11 @@ fn set_up(c: &mut Cluster) -> Result<(Pebble, Stack)> {
     pebble.names().resolve(DASHBOARD, &[c.node(1).host().address()])?;
     for node in 0..4 {
         let daemon = c.node_mut(node).daemon();
-        daemon.stop()?;
         pebble.env().iter().for_each(|(name, value)| daemon.set_env(name, value));
         if node == 0 {
             daemon.set_env("JACO_LOG", "debug");
         }
-        daemon.start_again()?;
+        daemon.restart()?;
     }
     // The kept node joins last, so that it has no vote.
     c.form("home", 3)?;
@@ -86,7 +85,7 @@ fn set_up(c: &mut Cluster) -> Result<(Pebble, Stack)> {
     store(c.node(0), &stack, "secret", "password")?;
     store(c.node(0), &stack, "config", "banner")?;
     c.node(0).ok(&["cluster", "set", "notify.ops={type: webhook, url: 'http://127.0.0.1:9/'}"])?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).apply(&stack)?;
     Ok((pebble, stack))
 }
 
@@ -184,11 +183,11 @@ fn its_keys_open_no_content(c: &Cluster, stack: &Stack) -> Result<()> {
     ensure!(thief.jaco(&["config", "cat", "banner"])?.exits(0)?.stdout.contains(VALUE));
     store(c.node(0), stack, "secret", "later")?;
     // One key has sealed the later secret and the old config, for which the thief can ask by name.
-    until("all content to have one key", TIMEOUT, || {
-        Ok(key_numbers(c.node(0)).is_ok_and(|numbers| numbers.len() == 1).then_some(()))
+    until_true("all content to have one key", TIMEOUT, || {
+        Ok(key_numbers(c.node(0)).is_ok_and(|numbers| numbers.len() == 1))
     })?;
     let content = c.node(0).daemon_dir().join("content");
-    Run::of(Command::new("cp").arg("-a").arg(content).arg(thief.daemon_dir()))?.exits(0)?;
+    output(Command::new("cp").arg("-a").arg(content).arg(thief.daemon_dir()))?;
     let answer = thief.api_error("GET", "/v1/configs/banner/value", &serde_json::Value::Null)?;
     ensure!(answer["message"].to_string().contains("has content"), "{answer}");
     Ok(())
@@ -212,11 +211,11 @@ fn it_is_neither_server_nor_peer(c: &Cluster, old_token: &str, token: &str) -> R
     ensure!(stderr.contains("has another CA"), "the first server was not passed over: {stderr}");
 
     let address = thief.host().address().to_string();
-    until("a member to refuse the thief", TIMEOUT, || {
+    until_true("a member to refuse the thief", TIMEOUT, || {
         let log = fs::read_to_string(c.node(0).process().log())?;
         let is_refusal =
             |line: &str| line.contains(&address) && line.contains("peer connection rejected");
-        Ok(log.lines().any(is_refusal).then_some(()))
+        Ok(log.lines().any(is_refusal))
     })?;
     c.healthy(&[0, 1, KEPT])?;
     ensure!(c.node(0).view()?["epoch"] == 1, "the members follow the thief");
@@ -229,10 +228,10 @@ struct Browser<'a>(&'a Path);
 impl Browser<'_> {
     fn log_in(&self, node: &Node, token: &str) -> Result<()> {
         let body = json!({ "token": token }).to_string();
-        until("the dashboard", TIMEOUT, || {
+        until_true("the dashboard", TIMEOUT, || {
             let status =
                 self.status(node, "/login", &["--json", &body, "--cookie-jar", "cookies"])?;
-            Ok((status == "200").then_some(()))
+            Ok(status == "200")
         })
     }
 

@@ -6,14 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::{Bank, GROUP, Storage};
 use jaco_it::data::moves::{TIMEOUT, agents, runs_passes, with_one_server};
-use jaco_it::{Cluster, pause, with_cluster};
+use jaco_it::{ALL, Cluster, pause, with_cluster};
 use jaco_lab::ledger::Database;
 use jaco_lab::{Host, until_every};
 use serde_json::Value;
 
 use crate::trial::{Phase, Roles, Trial};
-
-const NODES: [usize; 3] = [0, 1, 2];
 
 /// The default of `--max-downtime`.
 const MAX_DOWNTIME_S: u64 = 60;
@@ -151,7 +149,7 @@ fn has_lost_killed_node(c: &Cluster, roles: Roles, fault: Fault, ended: &Value) 
 fn choose_roles(c: &mut Cluster, bank: &Bank) -> Result<Roles> {
     let old = bank.home(c)?;
     let third = elect(c, |leader| leader != old)?;
-    let new = NODES.into_iter().find(|node| ![old, third].contains(node)).context("no new node")?;
+    let new = ALL.into_iter().find(|node| ![old, third].contains(node)).context("no new node")?;
     Ok(Roles { old, new, third })
 }
 
@@ -163,7 +161,7 @@ fn make_leader(c: &mut Cluster, node: usize) -> Result<()> {
 /// choose the same successor.
 fn elect(c: &mut Cluster, fits: impl Fn(usize) -> bool) -> Result<usize> {
     until_every("a leader that fits", TIMEOUT, Duration::ZERO, || {
-        let leader = c.healthy(&NODES)?;
+        let leader = c.healthy(&ALL)?;
         if fits(leader) {
             return Ok(Some(leader));
         }
@@ -175,7 +173,7 @@ fn elect(c: &mut Cluster, fits: impl Fn(usize) -> bool) -> Result<usize> {
 }
 
 fn others(node: usize) -> Vec<usize> {
-    NODES.into_iter().filter(|other| *other != node).collect()
+    ALL.into_iter().filter(|other| *other != node).collect()
 }
 
 fn inject(c: &mut Cluster, trial: &Trial, fault: Fault) -> Result<()> {

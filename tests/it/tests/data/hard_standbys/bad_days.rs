@@ -8,7 +8,7 @@ use jaco_it::data::standbys;
 use jaco_it::{Cluster, now, pause, with_cluster};
 use jaco_lab::ledger::{Commit, Database};
 use jaco_lab::{until, until_every};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{HOLDER, NODES, PRIMARY, THIRD, open, protect};
 
@@ -150,9 +150,6 @@ fn return_without_primary(c: &mut Cluster) -> Result<()> {
 
 /// Waits until the database's replica gives this reason. A new leader sends its first alert later.
 fn await_reason(c: &Cluster, text: &str) -> Result<()> {
-    let replica = || c.node(THIRD).replica("bank-db-0");
-    until(text, Duration::from_secs(20), || {
-        Ok(replica()?.filter(|row| row.to_string().contains(text)).map(drop))
-    })
-    .with_context(|| format!("{:#?}", replica()))
+    let has_text = |row: &Value| row.to_string().contains(text);
+    c.node(THIRD).replica_until("bank-db-0", Duration::from_secs(20), has_text).map(drop)
 }

@@ -10,7 +10,7 @@ use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
 use jaco_it::{Cluster, Node, now, with_cluster};
 use jaco_lab::ledger::{Commit, DATA, Database, Ledger, PORT, Writer};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
 use crate::silent_client::SilentClient;
@@ -124,13 +124,13 @@ fn await_promotion(
 
 /// Waits until the old primary of `manual` has stopped. No other node leads to it meanwhile.
 fn leaves_the_last_route(c: &Cluster, manual: &Divided, mark: u64) -> Result<()> {
-    until("the end of the old primary", standbys::TIMEOUT, || {
+    until_true("the end of the old primary", standbys::TIMEOUT, || {
         for node in [HOLDER, THIRD].map(|node| c.node(node)) {
             ensure!(!port_shows(node, mark)?, "the old primary is in the route of {}", node.name());
         }
         let old = c.node(PRIMARY);
         let leads_to_new = port_shows(old, mark).is_ok_and(|shows| !shows);
-        Ok((leads_to_new && !standbys::runs_on(old, &manual.bank)?).then_some(()))
+        Ok(leads_to_new && !standbys::runs_on(old, &manual.bank)?)
     })
 }
 

@@ -9,7 +9,7 @@ use jaco_it::data::moves::with_one_server;
 use jaco_it::data::standbys;
 use jaco_it::{Cluster, now, pause, with_cluster};
 use jaco_lab::ledger::Database;
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 
 use crate::{HOLDER, NODES, PRIMARY, THIRD, open, protect};
 
@@ -53,23 +53,17 @@ fn start_time(c: &Cluster, bank: &Bank) -> Result<String> {
 }
 
 fn restart(c: &mut Cluster) -> Result<()> {
-    let daemon = c.node_mut(PRIMARY).daemon();
-    daemon.stop()?;
-    daemon.start_again()
+    c.node_mut(PRIMARY).daemon().restart()
 }
 
 /// Does what `jaco install` does while it tries a daemon that does not start.
 fn slow_installation(c: &mut Cluster) -> Result<()> {
     let run_dir = c.node(PRIMARY).host().run_dir().to_owned();
     let leased = run_dir.join("data-leased");
-    until("the note of the lease", WITHDRAWAL_TIMEOUT, || Ok(leased.try_exists()?.then_some(())))?;
+    until_true("the note of the lease", WITHDRAWAL_TIMEOUT, || Ok(leased.try_exists()?))?;
     let request = File::create(run_dir.join("installing"))?;
     request.lock()?;
-    until(
-        "the end of the lease",
-        WITHDRAWAL_TIMEOUT,
-        || Ok((!leased.try_exists()?).then_some(())),
-    )?;
+    until_true("the end of the lease", WITHDRAWAL_TIMEOUT, || Ok(!leased.try_exists()?))?;
     let daemon = c.node_mut(PRIMARY).daemon();
     daemon.stop()?;
     pause(LONG_ABSENCE);

@@ -6,7 +6,7 @@ use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
 use jaco_it::{Cluster, Node, Run, jaco_binary, list, with_cluster};
 use jaco_lab::ledger::Database;
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
 use crate::{HOLDER, PRIMARY, THIRD, open, protect};
@@ -84,14 +84,14 @@ fn kept_notes(client: &Node) -> Result<String> {
 }
 
 fn await_removal_of_clone(holder: &Node) -> Result<()> {
-    until("the removal of the clone", standbys::TIMEOUT, || {
+    until_true("the removal of the clone", standbys::TIMEOUT, || {
         let containers = holder.engine().get("/containers/json?all=true")?;
         let volumes = holder.engine().get("/volumes")?;
         let mut names =
             list(&volumes["Volumes"])?.iter().filter_map(|volume| volume["Name"].as_str());
         let is_gone = names.all(|name| name.starts_with("jaco"))
             && list(&containers)?.iter().all(|row| row["Labels"]["jaco.volume_agent"] != "copy");
-        Ok(is_gone.then_some(()))
+        Ok(is_gone)
     })
 }
 
@@ -135,8 +135,5 @@ fn removal(client: &Node, bank: &Bank) -> Result<()> {
 
 /// Runs a script in the host's own `/srv`.
 fn shell(node: &Node, script: &str) -> Result<Run> {
-    let mut command = node.host().command("bash");
-    command.args(["-ec", &format!("set -o pipefail; cd /srv; {script}")]);
-    command.env("JACO", jaco_binary()?).env("JACO_SOCKET", node.socket()).env_remove("JACO_OUTPUT");
-    Run::of(&mut command)
+    Run::of(&mut node.bash(script)?)
 }

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::data::standbys;
 use jaco_it::{Runbook, now, row_of, with_cluster};
 use jaco_lab::ledger::Database;
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 
 use crate::{HOLDER, PRIMARY, THIRD, open, protect};
 
@@ -58,13 +58,12 @@ fn a_standby_is_refreshed_without_a_leader() -> Result<()> {
         for voter in [HOLDER, THIRD] {
             c.node_mut(voter).daemon().kill()?;
         }
-        until("the loss of the leader", standbys::TIMEOUT, || {
-            Ok(c.node(LEARNER).view()?["leader"].is_null().then_some(()))
+        until_true("the loss of the leader", standbys::TIMEOUT, || {
+            Ok(c.node(LEARNER).view()?["leader"].is_null())
         })?;
         standbys::await_refresh(c.node(LEARNER), &bank)?;
         // A new stream needs no leader either.
-        c.node_mut(LEARNER).daemon().kill()?;
-        c.node_mut(LEARNER).daemon().start_again()?;
+        c.node_mut(LEARNER).daemon().kill_and_restart()?;
         standbys::await_refresh(c.node(PRIMARY), &bank).context("after a restart")?;
         let status = c.node(LEARNER).jaco(&["status"])?.stdout;
         ensure!(status.contains("standby on node-4, as of "), "{status}");

@@ -15,7 +15,7 @@ use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
 use jaco_it::{Cluster, now, with_cluster};
 use jaco_lab::ledger::Database;
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 
 use crate::{HOLDER, NODES, PRIMARY, THIRD, copy_entries, directory_of, open, protect};
 
@@ -94,9 +94,9 @@ fn bring_back_with_older_log(c: &mut Cluster) -> Result<()> {
     let node = c.node_mut(PRIMARY);
     node.host().power_on()?;
     node.daemon().spawn()?;
-    until("the daemon to end or to catch up", standbys::TIMEOUT, || {
+    until_true("the daemon to end or to catch up", standbys::TIMEOUT, || {
         let has_ended = node.daemon().exit_code()?.is_some();
-        Ok((has_ended || node.raft_index().is_ok_and(|own| own >= index)).then_some(()))
+        Ok(has_ended || node.raft_index().is_ok_and(|own| own >= index))
     })?;
     node.start_if_stopped()?;
     c.healthy(&NODES).map(drop)

@@ -4,7 +4,7 @@
 
 use anyhow::{Context, Result};
 use jaco_it::{Cluster, Run, Stack, with_cluster};
-use jaco_lab::{Host, ImageFiles};
+use jaco_lab::{Host, ImageFiles, output};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -33,10 +33,7 @@ fn a_tap_reaches_each_version_in_the_layouts_of_the_official_images() -> Result<
     with_cluster("layouts", 1, 1, |c| {
         let node = c.node(0);
         remap_users(node.host())?;
-        let target = node.host().data_dir().join("target");
-        fs::create_dir(&target)?;
-        let url = format!("dir://{}{}", node.name(), target.display());
-        node.ok(&["volume", "target", "add", "local", &url])?;
+        node.add_target_in("local", node, &node.host().data_dir().join("target"))?;
         for (version, base, keys) in [
             (13, DEBIAN, json!({})),
             (14, ALPINE, json!({ "environment": { "POSTGRES_USER": "Shop Owner" } })),
@@ -59,7 +56,7 @@ fn remap_users(host: &Host) -> Result<()> {
     fs::write(&ranges, "daemon:200000:65536\n")?;
     for file in ["/etc/subuid", "/etc/subgid"] {
         // The mount is visible only on this host.
-        Run::of(host.command("mount").arg("--bind").arg(&ranges).arg(file))?.exits(0)?;
+        output(host.command("mount").arg("--bind").arg(&ranges).arg(file))?;
     }
     host.configure_engine(&json!({ "userns-remap": "daemon" }))
 }

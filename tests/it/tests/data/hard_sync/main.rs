@@ -20,6 +20,7 @@ use jaco_it::data::sync::{self, Loss, PRIMARY, THIRD, with_three_nodes};
 use jaco_it::{Cluster, jaco_binary};
 use jaco_lab::ledger::Database;
 use jaco_lab::until;
+use serde_json::Value;
 
 /// Runs a test that begins in sync.
 fn in_sync(name: &str, test: impl FnOnce(&mut Cluster, &mut Bank) -> Result<()>) -> Result<()> {
@@ -53,9 +54,6 @@ fn query(c: &Cluster, bank: &Bank, statement: &str) -> Result<String> {
 
 /// Waits until the reason or the remedy of a replica that does not run has this text.
 fn await_replica_reason(c: &Cluster, text: &str) -> Result<()> {
-    let replica = || c.node(THIRD).replica("bank-db-0");
-    until(text, standbys::TIMEOUT, || {
-        Ok(replica()?.filter(|row| row.to_string().contains(text)).map(drop))
-    })
-    .with_context(|| format!("{:#?}", replica()))
+    let has_text = |row: &Value| row.to_string().contains(text);
+    c.node(THIRD).replica_until("bank-db-0", standbys::TIMEOUT, has_text).map(drop)
 }

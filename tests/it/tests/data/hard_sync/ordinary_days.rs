@@ -9,7 +9,7 @@ use jaco_it::data::sync::uploads::{UPLOAD_EVERY, has_uploads, open_site};
 use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, with_three_nodes};
 use jaco_it::{Cluster, jaco_binary, list, now, pause};
 use jaco_lab::ledger::Database;
-use jaco_lab::{Visitor, until};
+use jaco_lab::{Visitor, until, until_true};
 use serde_json::json;
 
 use crate::{await_departure, commits_through, in_sync, query, survives};
@@ -45,8 +45,8 @@ fn rolling_reboots_lose_no_write_and_leave_nothing_to_clean_up() -> Result<()> {
             has_writes(c, &bank, &acknowledged)?;
             acknowledged.clear();
         }
-        until("the end of all problems and spare copies", standbys::TIMEOUT, || {
-            Ok(leftovers(c)?.is_empty().then_some(()))
+        until_true("the end of all problems and spare copies", standbys::TIMEOUT, || {
+            Ok(leftovers(c)?.is_empty())
         })
         .with_context(|| format!("{:#?}", leftovers(c)))
     })

@@ -54,8 +54,7 @@ fn without_a_leader_commits_wait_only_for_the_next_daemon() -> Result<()> {
         }
         for node in pair {
             commits_through(&bank, &format!("a restart of {}", c.node(node).name()), || {
-                c.node_mut(node).daemon().stop()?;
-                c.node_mut(node).daemon().start_again()
+                c.node_mut(node).daemon().restart()
             })?;
         }
         pause(LEASE_END);

@@ -14,10 +14,7 @@ use crate::{in_sync, query};
 fn a_restored_volume_takes_commits_and_returns_into_sync() -> Result<()> {
     in_sync("sync-restore", |c, bank| {
         let node = c.node(THIRD);
-        let target = node.host().data_dir().join("target");
-        fs::create_dir(&target)?;
-        let url = format!("dir://{}{}", node.name(), target.display());
-        node.ok(&["volume", "target", "add", "local", &url])?;
+        node.add_target_in("local", node, &node.host().data_dir().join("target"))?;
         bank.compose["services"]["db"]["x-jaco"]["backup"] = json!({ "to": "local" });
         let began = now();
         bank.apply(c)?;

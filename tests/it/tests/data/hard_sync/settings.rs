@@ -10,7 +10,7 @@ use jaco_it::data::standbys;
 use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, is_in_sync, with_three_nodes};
 use jaco_it::{Cluster, Stack, jaco_binary, pause, with_cluster};
 use jaco_lab::ledger::{DATA, Database, Ledger};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 use crate::{await_departure, commits_through, in_sync, query, survives};
@@ -35,8 +35,8 @@ fn the_data_takes_commits_wherever_it_is_started() -> Result<()> {
         commits_through(bank, "a reset of all settings", || {
             query(c, bank, "ALTER SYSTEM RESET ALL; SELECT pg_reload_conf()").map(drop)
         })?;
-        until("the setting", standbys::TIMEOUT, || {
-            Ok(query(c, bank, &format!("SHOW {SETTING}"))?.contains("jaco").then_some(()))
+        until_true("the setting", standbys::TIMEOUT, || {
+            Ok(query(c, bank, &format!("SHOW {SETTING}"))?.contains("jaco"))
         })?;
 
         let before = c.start_times(bank.name())?;
@@ -184,9 +184,9 @@ fn two_servers_or_none_are_never_in_sync() -> Result<()> {
             });
             node.ok(&["apply", &Stack::new(name, compose)?.path()])?;
             let status = || node.jaco(&["status", name]);
-            until(remedy, standbys::TIMEOUT, || {
+            until_true(remedy, standbys::TIMEOUT, || {
                 let shown = status()?.stdout;
-                Ok((shown.contains(remedy) && shown.contains("acts as auto")).then_some(()))
+                Ok(shown.contains(remedy) && shown.contains("acts as auto"))
             })
             .with_context(|| format!("{:#?}", status()))?;
         }
@@ -222,8 +222,8 @@ fn await_reason(c: &Cluster, bank: &Bank, text: &str) -> Result<Value> {
 
 fn await_settings_without(c: &Cluster, text: &str) -> Result<()> {
     let file = volume(c).join("db/postgresql.auto.conf");
-    until(&format!("settings without {text}"), standbys::TIMEOUT, || {
-        Ok((!fs::read_to_string(&file)?.contains(text)).then_some(()))
+    until_true(&format!("settings without {text}"), standbys::TIMEOUT, || {
+        Ok(!fs::read_to_string(&file)?.contains(text))
     })
 }
 

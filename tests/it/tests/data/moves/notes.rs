@@ -34,9 +34,8 @@ impl Notes {
         let compose = json!({ "services": services, "volumes": volumes });
         let compose = pinned(compose, "shelf", node);
         let notes = Notes(Stack::new("notes", pinned(compose.clone(), "app", node))?);
-        node.ok(&["apply", &notes.0.path()])?;
-        notes.0.write(compose)?;
-        node.ok(&["apply", &notes.0.path()])?;
+        node.apply(&notes.0)?;
+        node.redeploy(&notes.0, compose)?;
         let root = root_of_app(node)?;
         for volume in VOLUMES {
             fs::write(root.join(volume).join("note"), volume)?;

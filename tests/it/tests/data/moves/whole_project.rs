@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::moves::{TIMEOUT, pinned};
 use jaco_it::{Cluster, Stack, list, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::json;
 
 use super::refused;
@@ -49,9 +49,9 @@ fn a_deployment_is_gathered_and_moves_as_a_whole() -> Result<()> {
         node.ok(&apply)?;
         ensure!(containers_with_notes(c, 0)? == gathered, "the key has replaced a container");
 
-        until("the standby", TIMEOUT, || {
+        until_true("the standby", TIMEOUT, || {
             let status = node.api().get("/v1/status")?;
-            Ok((status["deployments"][0]["standbys"][0]["state"] == "current").then_some(()))
+            Ok(status["deployments"][0]["standbys"][0]["state"] == "current")
         })?;
         node.ok(&["--yes", "promote", "shop"])?;
         containers_with_notes(c, 2).context("after the promotion")?;

@@ -10,12 +10,11 @@ mod markers;
 mod projects;
 
 use std::env;
-use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Random, Run, now, with_cluster};
-use jaco_lab::until;
+use jaco_lab::until_true;
 use markers::Mount;
 use projects::Project;
 use serde_json::json;
@@ -62,14 +61,7 @@ fn each_marker_is_back_or_its_mount_was_named() -> Result<()> {
 fn try_projects(c: &mut Cluster, seeds: std::ops::Range<u64>, tally: &mut Tally) -> Result<()> {
     projects::import_images(c)?;
     let client = c.node(CLIENT);
-    fs::create_dir_all(client.host().path("/srv/backups"))?;
-    client.ok(&[
-        "volume",
-        "target",
-        "add",
-        "offsite",
-        &format!("dir://{}/srv/backups", client.name()),
-    ])?;
+    client.add_target("offsite", client)?;
     client.ok(&["node", "cordon", client.name()])?;
     client.ok(&["node", "cordon", c.node(HEIR).name()])?;
     let mut projects = Vec::new();
@@ -116,14 +108,14 @@ fn try_restore(c: &Cluster, project: &Project, tally: &mut Tally) -> Result<()> 
 fn await_forecast(client: &Node, project: &Project) -> Result<String> {
     let marked_at = now();
     let status = || client.ok(&["status", &project.name]);
-    until("a standby with the markers", TIMEOUT, || {
+    until_true("a standby with the markers", TIMEOUT, || {
         let since_marked = now().duration_since(marked_at)?.as_millis();
         let standbys =
             status()?["deployments"][0]["standbys"].as_array().cloned().unwrap_or_default();
         let is_newer = |standby: &serde_json::Value| {
             standby["age_ms"].as_u64().is_some_and(|age| u128::from(age) < since_marked)
         };
-        Ok(standbys.iter().all(is_newer).then_some(()))
+        Ok(standbys.iter().all(is_newer))
     })
     .with_context(|| format!("{:#}", status().unwrap_or(json!(null))))?;
     statements(client, project)

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, quick_update, with_cluster};
-use jaco_lab::{Host, ImageFiles, Program, until};
+use jaco_lab::{Host, ImageFiles, Program, until, until_true};
 use serde_json::{Value, json};
 
 const POINTS: usize = 50;
@@ -120,12 +120,11 @@ fn start(node: &Node) -> Result<()> {
     // No scheduled backup comes between, and none is forgotten.
     let backup = json!({ "to": "local", "schedule": "0 0 29 2 *", "keep": { "last": 1000 } });
     compose["services"]["postgres"]["x-jaco"] = json!({ "backup": backup });
-    let stack = Stack::new("bank", compose)?;
-    node.ok(&["apply", &stack.path()])?;
+    node.deploy("bank", compose)?;
     PROGRAMS.iter().try_for_each(|(name, ..)| {
         let id = node.container("bank", name)?.id;
         let log = || Run::of(&mut node.host().docker(["logs", &id]));
-        until(name, READY_TIMEOUT, || Ok(log()?.stdout.contains("ready").then_some(())))
+        until_true(name, READY_TIMEOUT, || Ok(log()?.stdout.contains("ready")))
             .with_context(|| log().map_or_else(|error| error.to_string(), |log| log.stderr))
     })
 }

@@ -111,10 +111,7 @@ fn restore_base_backups_of(release: Release) -> Result<()> {
             backup_has_database_in(c, &shop, if release.level < 8 { "" } else { directory })?;
             backups.push((shop, id));
         }
-        let daemon = c.node_mut(0).daemon();
-        daemon.stop()?;
-        daemon.set_binary(&jaco_binary()?);
-        daemon.start_again()?;
+        c.node_mut(0).daemon().restart_as(&jaco_binary()?)?;
         c.healthy(&[0])?;
         for (shop, id) in backups {
             shop.restores(c, &format!("--at {id}"), "1")?;

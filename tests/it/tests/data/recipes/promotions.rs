@@ -65,8 +65,7 @@ fn a_promoted_postgresql_has_its_rows_and_goes_on_archiving() -> Result<()> {
 /// The next apply gives the service its standby.
 fn open_on_primary(c: &mut Cluster, shop: &mut Shop) -> Result<()> {
     let unpinned = shop.service.clone();
-    let constraint = format!("node.hostname == {}", c.node(PRIMARY).name());
-    shop.service["deploy"]["placement"] = json!({ "constraints": [constraint] });
+    shop.service["deploy"]["placement"] = c.node(PRIMARY).placement();
     shop.home = PRIMARY;
     shop.open(c)?;
     shop.service = unpinned;

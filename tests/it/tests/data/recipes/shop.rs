@@ -149,9 +149,7 @@ impl Shop {
 /// Adds the target that the recipes name.
 pub(crate) fn add_target(c: &Cluster) -> Result<()> {
     let node = c.node(0);
-    fs::create_dir(node.host().path("/srv/backups"))?;
-    let url = format!("dir://{}/srv/backups", node.name());
-    node.ok(&["volume", "target", "add", "offsite", &url]).map(drop)
+    node.add_target("offsite", node)
 }
 
 pub(crate) fn wait_for(what: &str, mut is_met: impl FnMut() -> Result<bool>) -> Result<()> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Run, Stack, list, probe, with_cluster};
-use jaco_lab::{S3Server, SftpDisk, SftpServer, until};
+use jaco_lab::{S3Server, SftpDisk, SftpServer, until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -78,8 +78,7 @@ fn back_up_and_restore(node: &mut Node, mut remote: Remote) -> Result<()> {
     let password = target["password"].as_str().context("no password")?;
     let db = json!({ "volumes": ["data:/data"], "x-jaco": { "backup": { "to": "offsite" } } });
     let compose = json!({ "services": { "db": probe(db) }, "volumes": { "data": {} } });
-    let stack = Stack::new("shop", compose)?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("shop", compose)?;
     let path = |name: &str| format!("{}/{name}", stack.path());
     let volume = || node.container("shop", "db").map(|db| format!("{}:/data/.", db.id));
     write_tree(Path::new(&path("tree")))?;
@@ -122,16 +121,15 @@ fn the_cluster_is_backed_up_too(node: &mut Node, remote: &mut Remote, key: &str)
     let report = remote.log_in(node, &check)?;
     ensure!(report["snapshot_index"] == stored && report["deployments"] == json!(["shop"]));
 
-    let daemon = node.daemon();
-    daemon.stop()?;
-    daemon.set_env("JACO_BACKUP_SCHEDULE", "*/3 * * * * *");
-    daemon.set_env("JACO_BACKUP_TO", "offsite");
-    daemon.start_again()?;
+    node.daemon().restart_with(&[
+        ("JACO_BACKUP_SCHEDULE", "*/3 * * * * *"),
+        ("JACO_BACKUP_TO", "offsite"),
+    ])?;
     node.wait_until_ready()?;
     let wait_for = |field: &str, text: &str| {
-        until(&format!("{text} in {field} of the schedule"), TIMEOUT, || {
+        until_true(&format!("{text} in {field} of the schedule"), TIMEOUT, || {
             let row = node.api().get("/v1/status")?["backups"][0].take();
-            Ok(row[field].as_str().is_some_and(|shown| shown.contains(text)).then_some(()))
+            Ok(row[field].as_str().is_some_and(|shown| shown.contains(text)))
         })
     };
     wait_for("last_success", "Z")?;

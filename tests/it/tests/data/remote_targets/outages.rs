@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Run, Stack, list, probe, with_cluster};
-use jaco_lab::{HttpRelay, Relayed, S3Server, Treatment, until};
+use jaco_lab::{HttpRelay, Relayed, S3Server, Treatment, until, until_true};
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
@@ -122,18 +122,18 @@ impl Site<'_> {
         self.write_new_file("second")?;
         self.refuse_after_packs(6);
         let id = self.node.ok(&[&BACK_UP[..], &["--detach"]].concat())?["id"].to_string();
-        until("the wait to show", TIMEOUT, || {
+        until_true("the wait to show", TIMEOUT, || {
             let operation = self.node.api().get(&format!("/v1/operations/{id}"))?;
-            Ok(operation["target_wait"].is_object().then_some(()))
+            Ok(operation["target_wait"].is_object())
         })?;
         self.node.ok(&[&BACK_UP[..], &["--cancel"]].concat())?;
-        until("the agent to end", Duration::from_secs(10), || {
+        until_true("the agent to end", Duration::from_secs(10), || {
             let agents = Run::of(&mut self.node.host().docker([
                 "ps",
                 "--quiet",
                 "--filter=name=jaco-agent-",
             ]))?;
-            Ok(agents.exits(0)?.stdout.is_empty().then_some(()))
+            Ok(agents.exits(0)?.stdout.is_empty())
         })?;
         let before = arrived_bytes(&self.relay.take_requests());
 
@@ -171,8 +171,8 @@ impl Site<'_> {
         let path = self.data.join(name);
         io::copy(&mut File::open("/dev/urandom")?.take(NEW_BYTES), &mut File::create(&path)?)?;
         let written = fs::metadata(&path)?.modified()?;
-        until("the file to settle", TIMEOUT, || {
-            Ok((written.elapsed()? > Duration::from_secs(3)).then_some(()))
+        until_true("the file to settle", TIMEOUT, || {
+            Ok(written.elapsed()? > Duration::from_secs(3))
         })?;
         let _earlier = self.relay.take_requests();
         Ok(())

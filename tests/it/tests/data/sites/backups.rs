@@ -49,10 +49,7 @@ fn back_up_and_restore(application: Application) -> Result<()> {
 /// Adds a target on the last node, and returns the keys of a standby and of backups to that target.
 pub(crate) fn add_target(c: &Cluster) -> Result<Value> {
     let store = c.node(2);
-    let directory = store.host().data_dir().join("target");
-    fs::create_dir(&directory)?;
-    let url = format!("dir://{}{}", store.name(), directory.display());
-    store.ok(&["volume", "target", "add", "offsite", &url])?;
+    store.add_target_in("offsite", store, &store.host().data_dir().join("target"))?;
     let mut keys = standby_keys();
     keys["backup"] = json!({ "to": "offsite", "schedule": "0 3 29 2 *", "keep": { "last": 9 } });
     Ok(keys)

@@ -8,7 +8,7 @@ use jaco_it::data::sites::{
 };
 use jaco_it::{Cluster, jaco_binary, now};
 use jaco_lab::applications::Application;
-use jaco_lab::{Release, until};
+use jaco_lab::{Release, until, until_true};
 use serde_json::Value;
 
 use crate::backups::{Backup, add_target};
@@ -57,17 +57,14 @@ fn upgrade_a_site_of(release: Release) -> Result<()> {
 
 fn upgrade(c: &mut Cluster, release: Release, binary: &Path) -> Result<()> {
     for node in NODES {
-        let daemon = c.node_mut(node).daemon();
-        daemon.stop()?;
-        daemon.set_binary(binary);
-        daemon.start_again()?;
+        c.node_mut(node).daemon().restart_as(binary)?;
         c.healthy(&NODES)?;
     }
     // The level rises only when every member has reported the new version.
-    until("a higher level", TIMEOUT, || {
+    until_true("a higher level", TIMEOUT, || {
         let raised = c.node(0).api().post("/v1/cluster/features", &Value::Null);
         let is_higher = c.node(0).view()?["features"]["level"] != release.level;
-        Ok((raised.is_ok() && is_higher).then_some(()))
+        Ok(raised.is_ok() && is_higher)
     })?;
     c.healthy(&NODES).map(drop)
 }

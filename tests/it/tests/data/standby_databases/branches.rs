@@ -71,21 +71,18 @@ pub(crate) fn open(c: &Cluster, failover: &str) -> Result<Vec<Branch>> {
         compose["services"][format!("{name}-client")] = database.client(observer.name());
         compose = moves::pinned(compose, name, c.node(0));
     }
-    let stack = Stack::new("bank", compose.clone())?;
-    observer.ok(&["apply", &stack.path()])?;
+    let stack = observer.deploy("bank", compose.clone())?;
     for_each(&branches, |branch| bank::ledger(c.node(0), "bank", branch.name)?.fill(MEGABYTES))?;
     for branch in &branches {
         let service = &mut compose["services"][branch.name];
-        let constraint = format!("node.hostname != {}", observer.name());
-        service["deploy"]["placement"] = json!({ "constraints": [constraint] });
+        service["deploy"]["placement"] = observer.placement_elsewhere();
         let every = format!("{}s", EVERY.as_secs());
         service["x-jaco"] = json!({ "standby": { "failover": failover, "every": every } });
         if failover == "auto" {
             service["x-jaco"]["standby"]["after"] = json!("1m");
         }
     }
-    stack.write(compose)?;
-    observer.ok(&["apply", &stack.path()])?;
+    observer.redeploy(&stack, compose)?;
     println!("the databases are filled");
     for _ in 0..CLIENTS {
         // The numbers of a client begin at its start, so no two start together.

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::data::{agent, moves};
 use jaco_it::{Cluster, Node, Random, Run, list, with_cluster};
 use jaco_lab::ledger::Chore;
-use jaco_lab::{ContainerProcess, until, until_every};
+use jaco_lab::{ContainerProcess, until, until_every, until_true};
 use serde_json::Value;
 
 use crate::branches::{self, Branch, EVERY, Event, OBSERVER, POLL_INTERVAL, TIMEOUT};
@@ -217,7 +217,7 @@ impl<'a> Standby<'a> {
             Ok(agents.pop())
         })?;
         agent.pause();
-        until("the agent to stop", TIMEOUT, || Ok(agent.is_paused().then_some(())))?;
+        until_true("the agent to stop", TIMEOUT, || Ok(agent.is_paused()))?;
         Ok((agent, jaco_it::now()))
     }
 }

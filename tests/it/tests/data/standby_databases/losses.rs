@@ -51,8 +51,7 @@ fn standbys_take_over_from_three_lost_hosts() -> Result<()> {
             await_promotions(c, &branches, standby)?;
             branches::for_each(&branches, |branch| check(c, branch, standby, &losses))
                 .with_context(|| format!("loss {}", round + 1))?;
-            c.node(primary).host().power_on()?;
-            c.node_mut(primary).daemon().start_again()?;
+            c.bring_back(primary)?;
         }
         Ok(())
     })
@@ -74,8 +73,7 @@ fn lose(
         branches::pause_up_to(CHORE_TIME, random);
         let began = jaco_it::now();
         c.node(primary).host().link_down()?;
-        c.node_mut(primary).daemon().kill()?;
-        c.node(primary).host().power_off()?;
+        c.lose(primary)?;
         c.node(primary).host().link_up()?;
         anyhow::Ok(began)
     })?;

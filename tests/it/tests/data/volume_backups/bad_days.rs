@@ -4,8 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Load, Node, Run, Stack, checked, list, unix_ms, with_cluster};
-use jaco_lab::until;
+use jaco_it::{Cluster, Load, Node, Run, Stack, checked, unix_ms, with_cluster};
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 use super::{TIMEOUT, backup_fails, backups, pauses, worst_day};
@@ -75,7 +75,7 @@ impl Shop {
         shop.write(node, json!({}))?;
         let plan = node.ok(&["plan", &shop.stack.path()])?;
         ensure!(plan["without_backup"] == json!([["web"]]), "{plan:#}");
-        node.ok(&["apply", &shop.stack.path()])?;
+        node.apply(&shop.stack)?;
         let volume = node.engine().get("/volumes/jaco_shop_data")?;
         shop.data = node.host().path(volume["Mountpoint"].as_str().context("no mount point")?);
         fs::write(shop.data.join("orders"), vec![1; 100_000])?;
@@ -106,15 +106,12 @@ impl Shop {
     /// Applies the service with these keys in `x-jaco`.
     pub(crate) fn apply(&self, node: &Node, options: Value) -> Result<()> {
         self.write(node, options)?;
-        node.ok(&["apply", &self.stack.path()]).map(drop)
+        node.apply(&self.stack).map(drop)
     }
 }
 
 pub(crate) fn has_problem(node: &Node, kind: &str) -> Result<bool> {
-    let overview = node.api().get("/v1/overview")?;
-    Ok(list(&overview["problems"])?
-        .iter()
-        .any(|problem| problem["kind"] == kind && problem["subject"] == GROUP))
+    Ok(node.problems(kind)?.iter().any(|problem| problem["subject"] == GROUP))
 }
 
 /// Returns a daily schedule whose first time is about to come.
@@ -125,8 +122,8 @@ fn soon() -> String {
 
 fn the_schedule_starts_one(node: &Node, shop: &Shop) -> Result<()> {
     shop.apply(node, json!({ "backup": { "to": "offsite", "schedule": soon() } }))?;
-    until("the backup", TIMEOUT, || {
-        Ok(node.api().get("/v1/volumes")?[0]["last_backup"].is_string().then_some(()))
+    until_true("the backup", TIMEOUT, || {
+        Ok(node.api().get("/v1/volumes")?[0]["last_backup"].is_string())
     })?;
     let all = backups(node, GROUP)?;
     ensure!(all.len() == 1 && all[0]["size"] == 100_000 && all[0]["verified"] == true, "{all:#?}");
@@ -178,9 +175,9 @@ fn a_smaller_one_stops_the_forgetting(node: &Node, shop: &Shop) -> Result<()> {
     ensure!(!has_problem(node, "backup_shrank")?);
     let backup = json!({ "to": "offsite", "schedule": soon(), "keep": { "last": 1 } });
     shop.apply(node, json!({ "backup": backup }))?;
-    until("the event", TIMEOUT, || {
+    until_true("the event", TIMEOUT, || {
         let events = node.api().get("/v1/events")?.to_string();
-        Ok(events.contains(&format!("forgotten in offsite: {scheduled}")).then_some(()))
+        Ok(events.contains(&format!("forgotten in offsite: {scheduled}")))
     })?;
     let kept = Value::from_iter(backups(node, GROUP)?.iter().map(|backup| backup["kept"].clone()));
     ensure!(

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Runbook, list, with_cluster};
-use jaco_lab::{SftpServer, until};
+use jaco_lab::{SftpServer, until, until_true};
 use serde_json::{Value, json};
 
 use super::{TIMEOUT, backups, begin_backup, ended};
@@ -184,8 +184,8 @@ fn on_another_node(c: &mut Cluster) -> Result<()> {
     add_order(c, 6)?;
 
     c.bring_back(old)?;
-    until("the end of the old server", TIMEOUT, || {
-        Ok(c.node(old).containers("shop")?.is_empty().then_some(()))
+    until_true("the end of the old server", TIMEOUT, || {
+        Ok(c.node(old).containers("shop")?.is_empty())
     })?;
     c.healthy(&MEMBERS)?;
     let retired = copies(c, new, "retired")?;

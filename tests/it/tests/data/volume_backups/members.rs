@@ -33,9 +33,7 @@ volumes: {rows: {}, uploads: {}}
 fn members_keep_their_commands_and_their_backups() -> Result<()> {
     with_cluster("members", 1, 1, |c| {
         c.lab().import_postgres()?;
-        fs::create_dir_all(c.node(0).host().path("/srv/backups"))?;
-        let url = format!("dir://{}/srv/backups", c.node(0).name());
-        c.node(0).ok(&["volume", "target", "add", "offsite", &url])?;
+        c.node(0).add_target("offsite", c.node(0))?;
         let mut shop = Shop { cluster: c, manual: Runbook::new()? };
         shop.apply(&format!("{SERVICES}{LINE}"))?;
         shop.write("old")?;

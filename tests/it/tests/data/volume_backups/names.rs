@@ -5,8 +5,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Run, Runbook, Stack, with_cluster};
-use jaco_lab::until;
+use jaco_it::{Runbook, with_cluster};
+use jaco_lab::{output, until, until_true};
 use serde_json::json;
 
 use super::TIMEOUT;
@@ -50,23 +50,21 @@ fn a_renamed_image_a_directory_with_a_dot_and_single_files_keep_their_data() -> 
         fs::write(hidden.join("site/index.html"), "hello")?;
         fs::write(hidden.join("app.db"), "SQLite format 3\0")?;
         fs::write(hidden.join("Toolfile"), "rules")?;
-        fs::create_dir_all(c.node(0).host().path("/srv/backups"))?;
-        let url = format!("dir://{}/srv/backups", c.node(0).name());
-        c.node(0).ok(&["volume", "target", "add", "offsite", &url])?;
+        c.node(0).add_target("offsite", c.node(0))?;
 
         let mut shop = Shop { cluster: c, manual: Runbook::new()? };
         shop.apply(PROJECT)?;
         let said = shop.run("jaco plan 2>&1")?;
         ensure!(!said.contains("stays out"), "{said}");
-        until("the advice about the journal", TIMEOUT, || {
+        until_true("the advice about the journal", TIMEOUT, || {
             let advice = shop.run("jaco doctor 2>&1 || true")?;
-            Ok(advice.contains("the journal of /app.db in tool").then_some(()))
+            Ok(advice.contains("the journal of /app.db in tool"))
         })?;
         // A copy from the service's own container would void a pause.
         let node = shop.cluster.node(0);
         let of_tool = format!("--filter=container={}", node.container("shop", "tool")?.id);
         let args = ["events", "--since=1h", "--until=0s", "--filter=event=archive-path", &of_tool];
-        let copies = Run::of(&mut node.host().docker(args))?.exits(0)?.stdout;
+        let copies = output(&mut node.host().docker(args))?;
         ensure!(copies.is_empty(), "{copies}");
         let db = shop.cluster.node(0).container("shop", "db")?.id;
         shop.apply(&PROJECT.replace("postgres:15", "mirror/postgres:15"))?;
@@ -106,10 +104,10 @@ fn a_single_file_of_a_retired_copy_is_cloned(shop: &mut Shop<'_>) -> Result<()> 
 fn a_replaced_file_is_named_and_not_moved(shop: &mut Shop<'_>, file: &Path) -> Result<()> {
     replace(file)?;
     let await_advice = |shop: &mut Shop<'_>, is_wanted| {
-        until("the advice about the replaced file to change", TIMEOUT, || {
+        until_true("the advice about the replaced file to change", TIMEOUT, || {
             let advice = shop.run("jaco doctor 2>&1 || true")?;
             let is_named = advice.contains("/Toolfile of tool, because it has been replaced");
-            Ok((is_named == is_wanted).then_some(()))
+            Ok(is_named == is_wanted)
         })
     };
     await_advice(shop, true)?;
@@ -126,20 +124,17 @@ fn a_replaced_file_is_named_although_a_redis_has_no_shell() -> Result<()> {
         let config = json!({ "Entrypoint": ["/redis-server"] });
         c.lab().import_image_everywhere(&files, &config, "bare-redis:1")?;
         let node = c.node(0);
-        fs::create_dir_all(node.host().path("/srv/backups"))?;
-        let url = format!("dir://{}/srv/backups", node.name());
-        node.ok(&["volume", "target", "add", "offsite", &url])?;
+        node.add_target("offsite", node)?;
         let file = node.host().path("/srv/users.acl");
         fs::write(&file, "installed")?;
         let cache = json!({ "image": "bare-redis:1", "volumes": ["/srv/users.acl:/users.acl"] });
         let keys = json!({ "backup": { "to": "offsite" } });
-        let stack = Stack::new("shop", json!({ "x-jaco": keys, "services": { "cache": cache } }))?;
-        node.ok(&["apply", &stack.path()])?;
+        node.deploy("shop", json!({ "x-jaco": keys, "services": { "cache": cache } }))?;
 
         replace(&file)?;
-        until("the advice about the replaced file", TIMEOUT, || {
+        until_true("the advice about the replaced file", TIMEOUT, || {
             let advice = node.jaco(&["doctor"])?.stdout;
-            Ok(advice.contains("/users.acl of cache, because it has been replaced").then_some(()))
+            Ok(advice.contains("/users.acl of cache, because it has been replaced"))
         })
     })
 }

@@ -5,6 +5,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, IMAGE, Node, Run, Stack, checked_by_node, probe, with_cluster};
+use jaco_lab::output;
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
@@ -16,12 +17,10 @@ const RESTORE: [&str; 4] = ["--yes", "volume", "restore", GROUP];
 fn a_restore_leaves_the_data_of_others_alone() -> Result<()> {
     with_cluster("neighbours", 2, 2, |c| {
         let node = c.node(0);
-        on_host(c.node(1), "mkdir /srv/backups")?;
-        let url = format!("dir://{}/srv/backups", c.node(1).name());
-        node.ok(&["volume", "target", "add", "offsite", &url])?;
+        node.add_target("offsite", c.node(1))?;
         on_host(node, "mkdir /srv/site; echo saved >/srv/site/page")?;
-        let site = Stack::new("site", compose(&format!("node.hostname == {}", node.name()), None))?;
-        node.ok(&["apply", &site.path()])?;
+        let site =
+            node.deploy("site", compose(&format!("node.hostname == {}", node.name()), None))?;
         let attribute = "import os; os.setxattr('/srv/site/page', 'trusted.mark', b'kept')";
         on_host(node, &format!("/usr/bin/python3 -c \"{attribute}\""))?;
         node.ok(&["volume", "backup", GROUP])?;
@@ -50,7 +49,7 @@ fn compose(constraint: &str, job: Option<Value>) -> Value {
 }
 
 fn on_host(node: &Node, script: &str) -> Result<String> {
-    Ok(Run::of(node.host().command("sh").args(["-ec", script]))?.exits(0)?.stdout)
+    output(node.host().command("sh").args(["-ec", script]))
 }
 
 fn has(node: &Node, path: &str, expected: &str) -> Result<()> {
@@ -96,8 +95,7 @@ fn a_job_fails_the_restore_and_a_promotion_undoes_it(node: &Node, site: &Stack) 
         "deploy": { "mode": "replicated-job" },
         "restart": "no",
     }));
-    site.write(compose("node.hostname != other", Some(job)))?;
-    node.ok(&["apply", &site.path()])?;
+    node.redeploy(site, compose("node.hostname != other", Some(job)))?;
     let Run { stdout, stderr, .. } = node.jaco(&RESTORE)?.exits(1)?;
     for words in ["match /site/*.big", "--skip-jobs: migrate.", "site-migrate-0"] {
         ensure!(stderr.contains(words), "no {words:?} in {stderr}");
@@ -129,10 +127,9 @@ fn a_promotion_returns_from_another_node(c: &Cluster) -> Result<()> {
 
 fn a_nested_directory_is_left_in_place(node: &Node) -> Result<()> {
     on_host(node, "mkdir /srv/site/wiki; ln -s site/wiki /srv/wiki; echo own >/srv/wiki/page")?;
-    let constraint = format!("node.hostname == {}", node.name());
     let service = probe(json!({
         "volumes": ["/srv/wiki:/wiki"],
-        "deploy": { "placement": { "constraints": [constraint] } },
+        "deploy": { "placement": node.placement() },
     }));
     let wiki = Stack::new("wiki", json!({ "services": { "web": service } }))?;
     node.ok(&["--yes", "apply", &wiki.path()])?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, unix_ms};
-use jaco_lab::{until, until_every};
+use jaco_lab::{until, until_every, until_true};
 use serde_json::json;
 
 use super::bad_days::{GROUP, Shop};
@@ -73,7 +73,7 @@ impl FrozenBackup {
         })?;
         if send(node, "STOP", agent).is_ok() {
             // The agent may have asked for the end of the pause already.
-            _ = until("its end", Duration::from_millis(500), || Ok((!is_paused()?).then_some(())));
+            _ = until_true("its end", Duration::from_millis(500), || Ok(!is_paused()?));
             if is_paused()? {
                 let devices = fs::read_to_string(format!("/proc/{agent}/net/dev"))?;
                 ensure!(!devices.contains("eth0"), "the agent has a network: {devices}");
@@ -108,7 +108,7 @@ impl FrozenBackup {
         ensure!(backups(node, GROUP)?.len() == self.listed, "a half backup is listed");
         let web = node.container("shop", "web")?;
         ensure!(web.id == self.container && web.state == "running", "{web:?}");
-        until("the end of the agent", TIMEOUT, || Ok(agent_pid(node)?.is_none().then_some(())))
+        until_true("the end of the agent", TIMEOUT, || Ok(agent_pid(node)?.is_none()))
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Stack, keeper_on, list, probe, prune_everything, with_node};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
 use super::TIMEOUT;
@@ -26,10 +25,7 @@ fn stopped_and_deleted_data(node: &Node) -> Result<Stack> {
     for name in ["old", "books", "blog_posts"] {
         node.host().run_docker(&["volume", "create", name])?;
     }
-    let target = node.host().data_dir().join("target");
-    fs::create_dir(&target)?;
-    let url = format!("dir://{}{}", node.name(), target.display());
-    node.ok(&["volume", "target", "add", "offsite", &url])?;
+    node.add_target_in("offsite", node, &node.host().data_dir().join("target"))?;
     let db = probe(json!({
         "volumes": ["data:/data", "old:/old"],
         "x-jaco": { "backup": { "to": "offsite" } },
@@ -37,9 +33,8 @@ fn stopped_and_deleted_data(node: &Node) -> Result<Stack> {
     let web = probe(json!({ "volumes": ["books:/books", "/anonymous"] }));
     let volumes = json!({ "data": {}, "old": { "name": "old" }, "books": { "external": true } });
     let shop = json!({ "services": { "db": db, "web": web }, "volumes": volumes });
-    let shop = Stack::new("shop", shop)?;
-    node.ok(&["apply", &shop.path()])?;
-    fs::write(directory(node, "jaco_shop_data")?.join("orders"), "one")?;
+    let shop = node.deploy("shop", shop)?;
+    fs::write(node.volume_directory("jaco_shop_data")?.join("orders"), "one")?;
     keeper_has(node, &["books", "old"])?;
     node.ok(&["volume", "backup", "shop/db"])?;
     node.ok(&["--yes", "volume", "restore", "shop/db"])?;
@@ -99,10 +94,8 @@ fn a_new_cluster_finds_the_copy(node: &mut Node, stack: &Stack) -> Result<()> {
     node.ok(&["apply", &stack.path(), "--adopt-volumes"])?;
     let mounts = node.engine().inspect(&node.container("shop", "db")?.id)?["Mounts"].to_string();
     ensure!(mounts.contains("jaco_shop_data.c1"), "{mounts}");
-    ensure!(fs::read(directory(node, "jaco_shop_data.c1")?.join("orders"))? == b"one");
-    until("the end of the keeper", TIMEOUT, || {
-        Ok((node.engine().containers()?.len() == 1).then_some(()))
-    })
+    ensure!(fs::read(node.volume_directory("jaco_shop_data.c1")?.join("orders"))? == b"one");
+    until_true("the end of the keeper", TIMEOUT, || Ok(node.engine().containers()?.len() == 1))
 }
 
 fn keeper_has(node: &Node, expected: &[&str]) -> Result<()> {
@@ -115,9 +108,4 @@ fn volumes(node: &Node) -> Result<BTreeSet<String>> {
     let listed = node.engine().get("/volumes")?;
     let names = list(&listed["Volumes"])?.iter().filter_map(|volume| volume["Name"].as_str());
     Ok(names.map(str::to_owned).collect())
-}
-
-fn directory(node: &Node, volume: &str) -> Result<PathBuf> {
-    let found = node.engine().get(&format!("/volumes/{volume}"))?;
-    Ok(node.host().path(found["Mountpoint"].as_str().context("no mount point")?))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Run, Runbook, with_cluster};
+use jaco_it::{Cluster, Runbook, with_cluster};
 use jaco_lab::until;
 
 use super::TIMEOUT;
@@ -79,9 +79,7 @@ fn a_bad_migration_is_undone_and_so_is_its_restore() -> Result<()> {
 fn start_shop(c: &mut Cluster) -> Result<Runbook> {
     c.lab().import_postgres()?;
     let manual = Runbook::new()?;
-    fs::create_dir_all(c.node(2).host().path("/srv/backups"))?;
-    let url = format!("dir://{}/srv/backups", c.node(2).name());
-    c.node(0).ok(&["volume", "target", "add", "offsite", &url])?;
+    c.node(0).add_target("offsite", c.node(2))?;
     let database = Runbook::file(PAGE, "compose.yaml")?;
     for (name, text) in [
         ("password.txt", "secret"),
@@ -105,7 +103,7 @@ fn acknowledged(c: &Cluster) -> Result<Rows> {
     let mut printed = String::new();
     for node in c.nodes() {
         if let Ok(writer) = node.container("shop", "writer") {
-            printed += &Run::of(&mut node.host().docker(["logs", &writer.id]))?.exits(0)?.stdout;
+            printed += &node.host().docker_output(&["logs", &writer.id])?;
         }
     }
     Ok(numbers(&printed))

@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Runbook, jaco_binary, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 
 use super::TIMEOUT;
 use super::members::Shop;
@@ -25,9 +25,7 @@ volumes:
 
 fn open_shop(c: &mut Cluster) -> Result<Shop<'_>> {
     c.lab().import_postgres()?;
-    fs::create_dir_all(c.node(0).host().path("/srv/backups"))?;
-    let url = format!("dir://{}/srv/backups", c.node(0).name());
-    c.node(0).ok(&["volume", "target", "add", "offsite", &url])?;
+    c.node(0).add_target("offsite", c.node(0))?;
     Ok(Shop { cluster: c, manual: Runbook::new()? })
 }
 
@@ -95,13 +93,13 @@ fn the_after_hook_follows_a_backup_whose_host_is_lost() -> Result<()> {
         shop.run("jaco volume backup shop/ --detach")?;
         let copies = shop.cluster.node(1).host().data_dir().join("docker/volumes");
         let flag = copies.join("jaco_shop_data.c1/_data/maintenance");
-        until("a standby with the flag", TIMEOUT, || Ok(flag.try_exists()?.then_some(())))
+        until_true("a standby with the flag", TIMEOUT, || Ok(flag.try_exists()?))
             .with_context(|| format!("{:?}", shop.run("jaco status")))?;
         shop.cluster.lose(PRIMARY)?;
         shop.cluster.await_down(PRIMARY, 0)?;
         shop.run("jaco promote shop/ --yes")?;
-        until("the end of the maintenance", TIMEOUT, || {
-            Ok((fs::read_to_string(&flag)? == "off\n").then_some(()))
+        until_true("the end of the maintenance", TIMEOUT, || {
+            Ok(fs::read_to_string(&flag)? == "off\n")
         })
     })
 }

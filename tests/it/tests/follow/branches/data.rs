@@ -27,8 +27,7 @@ fn no_commit_or_image_takes_data_unasked() -> Result<()> {
 
 fn deploy(shop: &Project<'_>) -> Result<()> {
     let node = shop.node;
-    fs::create_dir(node.host().path("/srv/backups"))?;
-    node.ok(&["volume", "target", "add", "local", &format!("dir://{}/srv/backups", node.name())])?;
+    node.add_target("local", node)?;
     publish(node, "1", "/data")?;
     shop.push(&compose("db", "1", json!({})))?;
     shop.add("--scope deploy")?.exits(0)?;

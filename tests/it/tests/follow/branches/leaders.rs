@@ -2,12 +2,10 @@
 
 use super::project::{Git, TIMEOUT};
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, probe, with_cluster};
-use jaco_lab::{GitBehaviour, until, until_every};
+use jaco_it::{ALL, Cluster, Node, probe, with_cluster};
+use jaco_lab::{GitBehaviour, until_every, until_true};
 use serde_json::{Value, json};
 use std::time::Duration;
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// An agent lives for a fraction of a second.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -83,7 +81,7 @@ fn push_and_kill(cluster: &mut Cluster, git: &Git, phase: Phase) -> Result<()> {
 
 fn wait_until_no_agent_is_left(cluster: &Cluster) -> Result<()> {
     cluster.nodes().iter().try_for_each(|node| {
-        until("the removal of the agents", TIMEOUT, || Ok((!has_agent(node)?).then_some(())))
+        until_true("the removal of the agents", TIMEOUT, || Ok(!has_agent(node)?))
     })
 }
 

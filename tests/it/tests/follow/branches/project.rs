@@ -163,10 +163,8 @@ impl Project<'_> {
 
     /// Returns true if the cluster lists the problem `follow_stuck`.
     pub(crate) fn is_stuck(&self) -> Result<bool> {
-        let overview = self.node.api().get("/v1/overview")?;
-        let mut problems = overview["problems"].as_array().into_iter().flatten();
-        Ok(problems
-            .any(|problem| problem["kind"] == "follow_stuck" && problem["subject"] == self.name))
+        let problems = self.node.problems("follow_stuck")?;
+        Ok(problems.iter().any(|problem| problem["subject"] == self.name))
     }
 }
 

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::install::release::Publisher;
 use jaco_it::install::site::{Site, inventory, is_unchanged, shell};
 use jaco_it::{Run, list};
-use jaco_lab::{Host, Lab, LabOptions, until};
+use jaco_lab::{Host, Lab, LabOptions, until, until_true};
 
 const AMD64: &str = concat!("jaco-v", env!("CARGO_PKG_VERSION"), "-linux-amd64");
 const ARM64: &str = concat!("jaco-v", env!("CARGO_PKG_VERSION"), "-linux-arm64");
@@ -197,9 +197,8 @@ fn each_host_gets_its_signed_archive_or_stays_unchanged() -> Result<()> {
     python.args(["-c", SERVER]).arg(t.publisher.dir());
     let mut server = python.stderr(Stdio::null()).spawn()?;
     let ready = t.publisher.dir().join("ready");
-    let outcome =
-        until("the mirror", Duration::from_secs(120), || Ok(ready.is_file().then_some(())))
-            .and_then(|()| steps.iter().try_for_each(|step| step(&t)));
+    let outcome = until_true("the mirror", Duration::from_secs(120), || Ok(ready.is_file()))
+        .and_then(|()| steps.iter().try_for_each(|step| step(&t)));
     server.kill().and_then(|()| server.wait())?;
     outcome.with_context(|| t.site.logs())?;
     lab.down()

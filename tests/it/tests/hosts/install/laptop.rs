@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use jaco_it::Run;
 use jaco_it::install::site::Site;
-use jaco_lab::{Host, Program};
+use jaco_lab::{Host, Program, output};
 
 use crate::FILES;
 
@@ -30,8 +30,7 @@ impl<'a> BareLaptop<'a> {
             }
         }
         let mut set_up = host.command("sh");
-        Run::of(set_up.arg(Path::new(FILES).join("laptop.sh")).args([&root, &site.jaco]))?
-            .exits(0)?;
+        output(set_up.arg(Path::new(FILES).join("laptop.sh")).args([&root, &site.jaco]))?;
         Ok(BareLaptop { host, root })
     }
 

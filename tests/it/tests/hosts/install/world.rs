@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use jaco_it::Run;
 use jaco_it::install::release::LAB_URL;
 use jaco_it::install::site::{Site, shell};
-use jaco_lab::{Host, Pebble, PebbleOptions, Server};
+use jaco_lab::{Host, Pebble, PebbleOptions, Server, output};
 
 use crate::FILES;
 
@@ -49,7 +49,7 @@ impl World {
 fn serve(host: &Host, name: &str, path: &str, packages: &Path) -> Result<Server> {
     let served = host.path("/srv/www");
     fs::create_dir(&served)?;
-    Run::of(Command::new("cp").arg("-RL").arg(packages).arg(served.join(path)))?.exits(0)?;
+    output(Command::new("cp").arg("-RL").arg(packages).arg(served.join(path)))?;
     let make_certificate = format!(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} \
          -addext subjectAltName=DNS:{name} -addext basicConstraints=critical,CA:FALSE \

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Container, Stack, keeper_on, list, probe, resident};
-use jaco_lab::{Release, until};
+use jaco_lab::{Release, until_true};
 use serde_json::{Value, json};
 
 use super::{TIMEOUT, run};
@@ -29,10 +29,7 @@ pub(crate) struct Ledger {
 impl Ledger {
     pub(crate) fn begin(c: &Cluster, release: Release) -> Result<Ledger> {
         let (home, store) = (c.node(HOME), c.node(1));
-        let target = store.host().data_dir().join("target");
-        fs::create_dir(&target)?;
-        let url = format!("dir://{}{}", store.name(), target.display());
-        home.ok(&["volume", "target", "add", "offsite", &url])?;
+        home.add_target_in("offsite", store, &store.host().data_dir().join("target"))?;
 
         let placement = json!({ "constraints": [format!("node.hostname == {}", home.name())] });
         let mut db =
@@ -50,8 +47,8 @@ impl Ledger {
         let services = json!({ "db": db, "migrate": migrate, "app": app, "report": report });
         let compose = json!({ "services": services, "volumes": { "data": {} } });
         let (stack, scratch) = (Stack::new("ledger", compose)?, Stack::new("scratch", scratch)?);
-        home.ok(&["apply", &stack.path()])?;
-        home.ok(&["apply", &scratch.path()])?;
+        home.apply(&stack)?;
+        home.apply(&scratch)?;
         let token = home.issue_token("pipeline", &["--scope", "deploy:ledger"])?;
 
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "first")?;
@@ -64,9 +61,9 @@ impl Ledger {
     pub(crate) fn use_before_the_raise(&self, c: &Cluster, new: &Path) -> Result<()> {
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "second")?;
         if self.needs_keeper {
-            until("a keeper for the volumes of the release", TIMEOUT, || {
+            until_true("a keeper for the volumes of the release", TIMEOUT, || {
                 let volumes = keeper_on(c.node(HOME).host())?.unwrap_or_default();
-                Ok(volumes.contains("jaco_scratch_data").then_some(()))
+                Ok(volumes.contains("jaco_scratch_data"))
             })?;
         }
         run(c, 2, new, &["volume", "backup", GROUP])?;
@@ -78,8 +75,8 @@ impl Ledger {
         run(c, 2, old, &["volume", "backup", GROUP])?;
         ensure!(keeper_on(c.node(HOME).host())?.is_none(), "the release has left the keeper");
         run(c, 2, old, &["--yes", "delete", self.scratch.name(), "--volumes"])?;
-        until("the removal of the volume", TIMEOUT, || {
-            Ok(data_of(c, "jaco_scratch_data").is_err().then_some(()))
+        until_true("the removal of the volume", TIMEOUT, || {
+            Ok(data_of(c, "jaco_scratch_data").is_err())
         })?;
         self.is_untouched(c)
     }
@@ -100,8 +97,8 @@ impl Ledger {
         }
         // A keeper may have the original, which the release has created.
         run(c, 2, new, &["--yes", "delete", self.stack.name(), "--volumes"])?;
-        until("the removal of the original", TIMEOUT, || {
-            Ok(data_of(c, "jaco_ledger_data").is_err().then_some(()))
+        until_true("the removal of the original", TIMEOUT, || {
+            Ok(data_of(c, "jaco_ledger_data").is_err())
         })
     }
 
@@ -118,7 +115,5 @@ impl Ledger {
 
 /// Returns the files of a volume, as the test reaches them.
 pub(crate) fn data_of(c: &Cluster, volume: &str) -> Result<PathBuf> {
-    let node = c.node(HOME);
-    let volume = node.engine().get(&format!("/volumes/{volume}"))?;
-    Ok(node.host().path(volume["Mountpoint"].as_str().context("no mount point")?))
+    c.node(HOME).volume_directory(volume)
 }

@@ -14,15 +14,14 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::cluster::node_identity;
 use jaco_it::deploy::shop;
 use jaco_it::{
-    Cluster, Load, Run, Stack, jaco_binary, probe, resident, seldom_checked, with_cluster_of,
+    ALL, Cluster, Load, Run, Stack, jaco_binary, probe, resident, seldom_checked, with_cluster_of,
 };
-use jaco_lab::{Release, until};
+use jaco_lab::{Release, until, until_true};
 use serde_json::{Value, json};
 
 use self::channel::FileChannel;
 use self::jobs_and_backups::Ledger;
 
-const ALL: [usize; 3] = [0, 1, 2];
 /// Members compare state hashes at every log index that is a multiple of this.
 const CHECKPOINT: u64 = 1_024;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -185,8 +184,7 @@ impl Trial {
             compose["services"]["store"]["depends_on"] =
                 json!({ "init": { "condition": "service_completed_successfully" } });
         }
-        stack.write(compose.clone())?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).redeploy(&stack, compose.clone())?;
         Load::until_served(c.node(0).host(), TIMEOUT)?;
         for node in c.nodes() {
             node.healthy_containers("shop")?;
@@ -230,8 +228,8 @@ impl Trial {
             fs::write(&file, &name)?;
             from.ok(&["config", "create", &name, &file.path().display().to_string()])?;
             for to in c.nodes() {
-                until(&format!("{name} on {}", to.name()), TIMEOUT, || {
-                    Ok((to.jaco(&["config", "cat", &name])?.stdout == name).then_some(()))
+                until_true(&format!("{name} on {}", to.name()), TIMEOUT, || {
+                    Ok(to.jaco(&["config", "cat", &name])?.stdout == name)
                 })?;
             }
         }
@@ -255,8 +253,7 @@ impl Trial {
         }
         let mut compose = self.compose.clone();
         compose["services"]["store"]["environment"] = json!({ "VERSION": "2" });
-        self.stack.write(compose)?;
-        let applied = c.node(0).ok(&["apply", &self.stack.path()])?;
+        let applied = c.node(0).redeploy(&self.stack, compose)?;
         ensure!(applied["changed"] == true, "{applied:#}");
         let [before, now] = [self.containers.clone(), c.start_times("shop")?].map(|mut all| {
             all.retain(|(_, container, _)| container.service != "store");
@@ -281,9 +278,9 @@ impl Trial {
             .context("no web")?;
         let image = c.node(web.0).engine().inspect(&web.1.id)?["Image"].take();
         c.node(0).ok(&["scale", "shop/web=0"])?;
-        until("no replica", TIMEOUT, || {
+        until_true("no replica", TIMEOUT, || {
             let containers = c.containers("shop")?;
-            Ok(containers.iter().all(|(_, container)| container.service != "web").then_some(()))
+            Ok(containers.iter().all(|(_, container)| container.service != "web"))
         })?;
         for node in c.nodes() {
             node.host().run_docker(&["rmi", "--force", image.as_str().context("no image")?])?;
@@ -369,8 +366,8 @@ fn no_way_back(c: &mut Cluster, old: &Path, new: &Path) -> Result<()> {
     daemon.stop()?;
     daemon.set_binary(old);
     daemon.spawn()?;
-    until("the old version to name the newer format", TIMEOUT, || {
-        Ok(fs::read_to_string(daemon.log())?.contains(&format).then_some(()))
+    until_true("the old version to name the newer format", TIMEOUT, || {
+        Ok(fs::read_to_string(daemon.log())?.contains(&format))
     })?;
     daemon.kill()?;
     daemon.set_binary(new);

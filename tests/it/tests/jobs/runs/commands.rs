@@ -8,8 +8,8 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, jaco_binary, run_id};
-use jaco_lab::{Tmux, until};
+use jaco_it::{Cluster, jaco_binary, run_id};
+use jaco_lab::{Tmux, output, until, until_true};
 use serde_json::{Value, json};
 
 use super::{IMAGE, service};
@@ -26,8 +26,7 @@ pub(crate) fn check(c: &Cluster) -> Result<()> {
         "db": placed(json!({ "volumes": ["data:/data"] })),
         "tool": placed(json!({ "profiles": ["tools"], "command": ["sh", "-c", "echo a tool"] })),
     });
-    let stack = Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).deploy("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
     let replicas = c.start_times("shop")?;
 
     streams_and_code_are_the_programs_own(c).context("streams")?;
@@ -40,8 +39,8 @@ pub(crate) fn check(c: &Cluster) -> Result<()> {
     a_disabled_service_runs(c).context("a profile")?;
     a_volume_gets_no_second_server(c).context("a volume")?;
 
-    until("only the replicas to be left", TIMEOUT, || {
-        Ok((c.containers("shop")?.len() == replicas.len()).then_some(()))
+    until_true("only the replicas to be left", TIMEOUT, || {
+        Ok(c.containers("shop")?.len() == replicas.len())
     })
     .with_context(|| format!("{:#?}", c.containers("shop")))?;
     let now = c.start_times("shop")?;
@@ -121,7 +120,7 @@ fn a_shell_ends_with_its_terminal(c: &Cluster) -> Result<()> {
 /// The program ignores signals, so only the cancellation can end it.
 fn ctrl_c_without_a_terminal_cancels(c: &Cluster) -> Result<()> {
     let (mut client, mut stdout, run) = start_worker(c, "PROBE_SIGTERM=ignore")?;
-    Run::of(Command::new("kill").args(["-INT", &client.id().to_string()]))?.exits(0)?;
+    output(Command::new("kill").args(["-INT", &client.id().to_string()]))?;
     let status = until("the end of the client", TIMEOUT, || Ok(client.try_wait()?))?;
     let mut rest = String::new();
     stdout.read_to_string(&mut rest)?;

@@ -11,8 +11,7 @@ pub(crate) fn check(c: &Cluster) -> Result<()> {
     batch["deploy"]["replicas"] = json!(4);
     batch["x-jaco"] = json!({ "job": { "max_concurrent": 2 } });
     let services = json!({ "batch": batch, "each": job("global-job", 0) });
-    let stack = Stack::new("modes", json!({ "services": services }))?;
-    c.node(0).ok(&["apply", &stack.path()])?;
+    let stack = c.node(0).deploy("modes", json!({ "services": services }))?;
 
     apply_has_waited_for_all(c).context("completions")?;
     at_most_two_ran_at_once(c).context("max_concurrent")?;
@@ -51,7 +50,7 @@ fn at_most_two_ran_at_once(c: &Cluster) -> Result<()> {
 }
 
 fn only_a_restart_repeats(c: &Cluster, stack: &Stack) -> Result<()> {
-    let applied = c.node(0).ok(&["apply", &stack.path()])?;
+    let applied = c.node(0).apply(stack)?;
     ensure!(applied["changed"] == false, "{applied:#}");
     c.node(0).ok(&["restart", "modes/each"])?;
     let runs = c.node(0).runs("modes")?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Stack, list, only, run_id, unix_ms};
-use jaco_lab::until;
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 use super::service;
@@ -26,8 +26,7 @@ pub(crate) struct Trial {
 impl Trial {
     pub(crate) fn begin(c: &Cluster) -> Result<Trial> {
         let expression = format!("{} * * * * *", (unix_ms() / 1_000 + LEAD) % 60);
-        let stack = Stack::new("cron", project(&expression, "1"))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        let stack = c.node(0).deploy("cron", project(&expression, "1"))?;
         c.node(0).ok(&["cron", "pause", "cron/paused"])?;
         Ok(Trial { stack, expression, early: c.node(0).runs("cron")? })
     }
@@ -47,8 +46,7 @@ impl Trial {
         ensure!(tick["trigger"] == "schedule" && tick["scheduled_at"].is_string(), "{tick:#}");
         node.run_log_until(&tick, "version 1")?;
 
-        self.stack.write(project(&self.expression, "2"))?;
-        node.ok(&["apply", &self.stack.path()])?;
+        node.redeploy(&self.stack, project(&self.expression, "2"))?;
         let runs = node.runs("cron/paused")?;
         ensure!(!runs.iter().any(is_new), "a paused schedule has {runs:#?}");
         let listed = node.ok(&["cron", "ls", "cron/paused"])?;
@@ -104,9 +102,9 @@ fn history_keeps_the_last_runs(c: &Cluster) -> Result<()> {
     let kept = node.runs("cron/report")?;
     let ids = |runs: &[Value]| Vec::from_iter(runs.iter().map(|run| run["run"].clone()));
     ensure!(ids(&kept) == ids(&started[1..]), "of {:?}, {kept:#?} are kept", ids(&started));
-    until("the removal of the containers", TIMEOUT, || {
+    until_true("the removal of the containers", TIMEOUT, || {
         let containers = c.containers("cron")?;
-        Ok(containers.iter().all(|(_, container)| container.service != "report").then_some(()))
+        Ok(containers.iter().all(|(_, container)| container.service != "report"))
     })?;
     kept.iter().try_for_each(|run| c.node(1).run_log_until(run, "a report").map(drop))
 }
@@ -134,9 +132,9 @@ fn a_failure_is_shown(c: &Cluster) -> Result<()> {
     for command in ["status", "why"] {
         let mut last = None;
         // The next run may be under way at this moment.
-        until(&format!("the failure in `{command}`"), TIMEOUT, || {
+        until_true(&format!("the failure in `{command}`"), TIMEOUT, || {
             let text = &last.insert(node.jaco(&[command, "cron"])?).stdout;
-            Ok((text.contains("cron/broken") && text.contains("code 3")).then_some(()))
+            Ok(text.contains("cron/broken") && text.contains("code 3"))
         })
         .with_context(|| format!("{last:?}"))?;
     }

@@ -24,7 +24,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::install::site::Site;
-use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions, until};
+use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions, until_true};
 
 use self::directions::Course;
 use self::reader::{OnFailure, Reader};
@@ -100,7 +100,7 @@ fn keep_for_trials(site: &Site<'_>) -> Result<()> {
     fs::write(&marker, "")?;
     writeln!(io::stdout(), "Enter the lab: nsenter -t {} -m -n -u bash", laptop.engine_pid()?)?;
     writeln!(io::stdout(), "End it: rm {}", marker.display())?;
-    until("the end of the trials", LIMIT, || Ok((!marker.is_file()).then_some(())))
+    until_true("the end of the trials", LIMIT, || Ok(!marker.is_file()))
 }
 
 fn read_course() -> Result<Course> {

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_lab::{Host, Tmux, until};
+use jaco_lab::{Host, Tmux, until, until_true};
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -68,9 +68,9 @@ impl Terminal {
     ) -> Result<Screen> {
         self.start(command)?;
         // The caller compares the output, and so reports a timeout.
-        let _shown = until(command, limit, || {
+        let _shown = until_true(command, limit, || {
             let Screen { output, exit_code } = self.screen()?;
-            Ok((exit_code.is_some() || !output.is_empty() && is_enough(&output)).then_some(()))
+            Ok(exit_code.is_some() || !output.is_empty() && is_enough(&output))
         });
         let screen = self.screen()?;
         if screen.exit_code.is_none() {

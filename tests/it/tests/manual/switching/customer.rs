@@ -1,14 +1,12 @@
 //! A client that writes numbers over HTTP, checks that none is lost, and measures the downtime.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Run, pause, unix_ms};
-use jaco_lab::{Host, until};
+use jaco_it::{pause, repeat_during, unix_ms};
+use jaco_lab::{Host, output, until_true};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -40,18 +38,14 @@ impl Customer {
 
     /// Waits until the application works, and writes throughout `work`.
     pub(crate) fn during(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
-        let is_done = AtomicBool::new(false);
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                for number in (0..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
-                    self.write(number);
-                    pause(INTERVAL);
-                }
-            });
-            let result = self.is_served().context("before the move").and_then(|()| work());
-            is_done.store(true, Ordering::Relaxed);
-            result
-        })
+        let mut number = 0;
+        let write = || {
+            self.write(number);
+            number += 1;
+            pause(INTERVAL);
+            Ok(())
+        };
+        repeat_during(write, || self.is_served().context("before the move").and_then(|()| work()))
     }
 
     /// Runs a step, checks that every write has outlasted it, and prints the longest time between
@@ -70,12 +64,10 @@ impl Customer {
     /// Waits for more complete rounds, and checks that the application has all acknowledged writes.
     fn is_served(&self) -> Result<()> {
         let enough = self.record().rounds_ms.len() + ROUNDS;
-        until("acknowledged writes", TIMEOUT, || {
-            Ok((self.record().rounds_ms.len() >= enough).then_some(()))
-        })
-        .with_context(|| {
-            format!("{:?}", Vec::from_iter(self.urls.iter().map(|url| self.get(url))))
-        })?;
+        until_true("acknowledged writes", TIMEOUT, || Ok(self.record().rounds_ms.len() >= enough))
+            .with_context(|| {
+                format!("{:?}", Vec::from_iter(self.urls.iter().map(|url| self.get(url))))
+            })?;
         let writes = self.record().writes.clone();
         for url in &self.urls {
             let stored: BTreeSet<u64> =
@@ -108,7 +100,7 @@ impl Customer {
     fn curl(&self, args: &[&str]) -> Result<String> {
         let mut curl = self.host.command("curl");
         curl.args(["--silent", "--show-error", "--fail", "--noproxy", "*", "--max-time", "3"]);
-        Ok(Run::of(curl.args(&self.curl_flags).args(args))?.exits(0)?.stdout)
+        output(curl.args(&self.curl_flags).args(args))
     }
 
     fn record(&self) -> MutexGuard<'_, Record> {

@@ -8,9 +8,8 @@ mod swarm;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Runbook, import_script};
+use jaco_it::{ALL, Cluster, Runbook, import_script};
 
-const ALL: [usize; 3] = [0, 1, 2];
 const PROJECT: &str = "/srv/shop";
 const PASSWORD: &str = "correct-horse-battery";
 
@@ -27,8 +26,7 @@ fn write_file(c: &Cluster, name: &str, text: &str) -> Result<()> {
 }
 
 fn form_cluster(c: &Cluster) -> Result<()> {
-    c.node(0).init("home")?;
-    ALL[1..].iter().try_for_each(|node| c.join(*node, 0))?;
+    c.init_and_join("home", ALL.len())?;
     // `Cluster::healthy` would wait for the ports that Traefik holds.
     c.caught_up(&ALL).map(drop)
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::entry::NameServer;
 use jaco_it::{Cluster, Node, Run, Stack, list, probe, unix_ms, with_cluster};
-use jaco_lab::{Pebble, PebbleOptions, until};
+use jaco_lab::{Pebble, PebbleOptions, until, until_true};
 use serde_json::json;
 
 use super::{ALL, Receivers, SECRET, TIMEOUT, configuration_file};
@@ -79,10 +79,10 @@ fn the_cluster_overrides_the_file(c: &Cluster, r: &Receivers) -> Result<()> {
     let set = c.node(1).jaco(&["cluster", "set", "-f", &file])?.exits(0)?;
     ensure!(set.stderr.contains("one node: wg_port") && !set.stdout.contains(SECRET), "{set:?}");
     let own = configuration_file(c, 0).display().to_string();
-    until("the doctor to name the override", TIMEOUT, || {
+    until_true("the doctor to name the override", TIMEOUT, || {
         let mut doctor = node.command(&["doctor", "--config", &own]);
         let warnings = Run::of(doctor.env("JACO_DATA_DIR", node.daemon_dir()))?.exits(0)?.stderr;
-        Ok(warnings.contains("notify.hook: the cluster's value overrides file:1").then_some(()))
+        Ok(warnings.contains("notify.hook: the cluster's value overrides file:1"))
     })?;
     let tested = node.ok(&["notify", "test"])?;
     ensure!(list(&tested["channels"])?.len() == 2, "{tested}");
@@ -117,18 +117,18 @@ fn the_next_leader_takes_the_backup(c: &mut Cluster, leader: usize, survivor: us
         node.ok(&["cluster", "set", &schedule, "backup.to=nas", "backup.keep=1"])
     };
     schedule_soon()?;
-    until("the first backup", TIMEOUT, || {
-        Ok(node.view()?["backups"][0]["last_success"].is_string().then_some(()))
+    until_true("the first backup", TIMEOUT, || {
+        Ok(node.view()?["backups"][0]["last_success"].is_string())
     })?;
     let error = node.json(&["volume", "target", "rm", "nas", "--yes"])?.error()?;
     ensure!(error["code"] == "in_use", "{error}");
     schedule_soon()?;
     c.node_mut(leader).daemon().kill()?;
-    until("one backup, of another node", TIMEOUT, || {
+    until_true("one backup, of another node", TIMEOUT, || {
         let files = fs::read_dir(target.join("_cluster"))?.flatten();
         let names = files.map(|file| file.file_name().to_string_lossy().into_owned());
         let manifests = Vec::from_iter(names.filter(|name| name.contains(".json")));
-        Ok((manifests.len() == 1 && !manifests[0].contains(c.node(leader).name())).then_some(()))
+        Ok(manifests.len() == 1 && !manifests[0].contains(c.node(leader).name()))
     })
 }
 

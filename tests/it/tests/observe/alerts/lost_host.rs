@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Stack, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 use super::{ALL, Receivers, TIMEOUT};
@@ -39,7 +39,7 @@ fn shop(keys: &Value) -> Value {
 
 fn await_line(node: &Node, part: &str) -> Result<()> {
     let status = || anyhow::Ok(node.jaco(&["status"])?.stdout);
-    until(part, TIMEOUT, || Ok(status()?.contains(part).then_some(())))
+    until_true(part, TIMEOUT, || Ok(status()?.contains(part)))
         .with_context(|| status().unwrap_or_default())
 }
 
@@ -48,14 +48,13 @@ fn the_line_of_the_project_protects_it(c: &Cluster) -> Result<Stack> {
     let others = [node.name(), c.node(HOLDER).name()];
     let stack = Stack::new("shop", shop(&json!({})))?;
     others.iter().try_for_each(|host| node.ok(&["node", "cordon", host]).map(drop))?;
-    node.ok(&["apply", &stack.path()])?;
+    node.apply(&stack)?;
     others.iter().try_for_each(|host| node.ok(&["node", "uncordon", host]).map(drop))?;
     let primary = c.node(PRIMARY).name();
     await_line(node, &format!("shop: Does not survive {primary}: db has no standby"))?;
 
     let standby = json!({ "failover": "auto", "after": "1m", "node": c.node(HOLDER).name() });
-    stack.write(shop(&json!({ "standby": standby })))?;
-    node.ok(&["apply", &stack.path()])?;
+    node.redeploy(&stack, shop(&json!({ "standby": standby })))?;
     let line = "shop: Survives any host: back in about 70s, loses about ";
     await_line(node, line)?;
     let doctor = node.jaco(&["doctor"])?.stdout;

@@ -1,8 +1,6 @@
 //! The healthy site of the README's picture. `actors/edge/dashboard/tools/browser/picture.js` looks
 //! at the page.
 
-use std::fs;
-
 use anyhow::Result;
 use jaco_it::traffic::entry;
 use jaco_it::{Node, with_cluster};
@@ -29,8 +27,7 @@ fn the_picture_shows_a_healthy_site_that_would_survive() -> Result<()> {
 }
 
 fn back_up_the_cluster(node: &Node) -> Result<()> {
-    fs::create_dir(node.host().path("/srv/backups"))?;
-    node.ok(&["volume", "target", "add", "nas", &format!("dir://{}/srv/backups", node.name())])?;
+    node.add_target("nas", node)?;
     let key_file = node.host().data_dir().join("recovery.key");
     node.ok(&["cluster", "recovery-key", "create", "--key-file", &key_file.to_string_lossy()])?;
     node.ok(&["cluster", "set", "backup.schedule=@daily", "backup.to=nas"])?;

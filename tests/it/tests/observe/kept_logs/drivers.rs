@@ -4,7 +4,7 @@ use std::env::consts::ARCH;
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Node, Stack, probe, with_cluster};
+use jaco_it::{Node, probe, with_cluster};
 use jaco_lab::{Host, Program, Server, until};
 use serde_json::{Value, json};
 
@@ -70,15 +70,14 @@ fn advises(node: &Node, text: &str) -> Result<()> {
 fn choose_the_host_driver(node: &Node) -> Result<()> {
     let mut compose = compose(0);
     compose["services"]["own"] = probe(json!({ "logging": { "driver": "local" } }));
-    let stack = Stack::new("shop", compose)?;
-    node.ok(&["apply", &stack.path()])?;
+    let stack = node.deploy("shop", compose)?;
     print_series(node, 101)?;
     ensure!(log_config(node, "web")?["Type"] == "json-file");
     advises(node, "syslog on node-1")?;
 
     let before = node.containers("shop")?;
     node.ok(&["cluster", "set", "logs.driver=host"])?;
-    node.ok(&["apply", &stack.path()])?;
+    node.apply(&stack)?;
     ensure!(node.containers("shop")? == before, "the setting has replaced a container");
     advises(node, r#"["jaco restart shop/web"]"#)?;
 

@@ -4,7 +4,7 @@ use std::os::unix::net::UnixListener;
 
 use anyhow::{Context, Result};
 use jaco_it::{Node, Run, Stack, with_node};
-use jaco_lab::{Program, SERVICE_USER, Server, until};
+use jaco_lab::{Program, SERVICE_USER, Server, until_true};
 use serde_json::{Value, json};
 
 use super::shop::{
@@ -63,7 +63,7 @@ fn after_rotation_and_expiry(node: &Node) -> Result<()> {
     warns_of(&read(node)?, "rotated")?;
 
     node.ok(&["cluster", "set", "logs.max_age=1s"])?;
-    until("the expiry", TIMEOUT, || Ok(parts(node)?.is_empty().then_some(())))?;
+    until_true("the expiry", TIMEOUT, || Ok(parts(node)?.is_empty()))?;
     let run = read(node)?;
     has_series(&run, &[])?;
     warns_of(&run, "expired")?;
@@ -98,9 +98,7 @@ fn with_a_hanging_engine(node: &mut Node) -> Result<()> {
 }
 
 fn use_engine(node: &mut Node, address: &str) -> Result<()> {
-    node.daemon().stop()?;
-    node.daemon().set_env("JACO_DOCKER_HOST", address);
-    node.daemon().start_again()?;
+    node.daemon().restart_with(&[("JACO_DOCKER_HOST", address)])?;
     node.wait_until_ready()
 }
 

@@ -1,12 +1,12 @@
 //! A follower that begins in the kept logs, and the logs of a deployment that is gone.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Stack, with_node};
-use jaco_lab::until;
+use jaco_lab::{ChildGuard, until_true};
 use serde_json::json;
 
 use super::shop::{
@@ -54,8 +54,8 @@ fn after_deletion(node: &Node) -> Result<()> {
     is_whole(&node.jaco(&["logs", "shop", "--since", "1h"])?, &[LONG, 101, 102, 103, 104, 105])?;
     let again = node.jaco(&["delete", "shop", "--volumes", "--yes"])?;
     ensure!(again.code != Some(0) && again.stderr.contains("kept logs of it"), "{again:?}");
-    until("the removal of the logs", TIMEOUT, || {
-        Ok(files_below(&kept_directory(node))?.is_empty().then_some(()))
+    until_true("the removal of the logs", TIMEOUT, || {
+        Ok(files_below(&kept_directory(node))?.is_empty())
     })
 }
 
@@ -72,14 +72,13 @@ fn replace_and_print(node: &Node, length: u32) -> Result<()> {
 }
 
 fn restart_daemon(node: &mut Node) -> Result<()> {
-    node.daemon().kill()?;
-    node.daemon().start_again()?;
+    node.daemon().kill_and_restart()?;
     node.wait_until_ready()
 }
 
 /// A command whose output is read only as far as the test has asked for it.
 struct Follower {
-    child: Child,
+    _child: ChildGuard,
     lines: Receiver<String>,
 }
 
@@ -92,7 +91,7 @@ impl Follower {
         std::thread::spawn(move || {
             output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        Ok(Follower { child, lines })
+        Ok(Follower { _child: ChildGuard(child), lines })
     }
 
     fn receives(&self, lines: &[String]) -> Result<()> {
@@ -101,12 +100,5 @@ impl Follower {
             ensure!(line == *wanted, "{line} instead of {wanted}");
         }
         Ok(())
-    }
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Stack, probe, with_cluster};
-use jaco_lab::{until, until_every};
+use jaco_lab::{until_every, until_true};
 use serde_json::json;
 
 use super::shop::{
@@ -47,8 +47,7 @@ fn each_line_is_read_once_through_deploys_a_kill_and_a_move() -> Result<()> {
 }
 
 fn deploy(node: &Node, stack: &Stack, version: u32) -> Result<()> {
-    stack.write(compose(version))?;
-    node.ok(&["apply", &stack.path()]).map(drop)
+    node.redeploy(stack, compose(version)).map(drop)
 }
 
 /// Kills the daemon at the first file of the long log, and again at its first compressed file.
@@ -65,8 +64,7 @@ fn kill_while_saving(node: &mut Node, stack: &Stack) -> Result<()> {
         until_every("a file of the log", TIMEOUT, Duration::from_millis(2), || {
             Ok(files_below(&kept_directory(node))?.into_iter().find(is_awaited))
         })?;
-        node.daemon().kill()?;
-        node.daemon().start_again()?;
+        node.daemon().kill_and_restart()?;
     }
     node.wait_until_ready()?;
     node.ok(&["wait", "shop"]).map(drop)
@@ -77,8 +75,7 @@ fn with_jobs(node: &Node) -> Result<()> {
     for length in ["1201", "1202"] {
         let deploy = json!({ "mode": "replicated-job", "update_config": null });
         let job = probe(json!({ "command": ["log", length], "deploy": deploy }));
-        let stack = Stack::new("batch", json!({ "services": { "count": job } }))?;
-        node.ok(&["apply", &stack.path()])?;
+        node.deploy("batch", json!({ "services": { "count": job } }))?;
     }
     is_whole(&node.jaco(&["logs", "batch/count", "--since", "1h"])?, &[1201, 1202])
 }
@@ -135,8 +132,8 @@ fn with_a_cut_file(node: &Node) -> Result<()> {
 fn after_deletion(c: &Cluster, stack: &Stack) -> Result<()> {
     c.node(0).ok(&["delete", "shop", "--volumes", "--yes"])?;
     for node in c.nodes() {
-        until("the removal of the logs", TIMEOUT, || {
-            Ok(files_below(&kept_directory(node).join("shop"))?.is_empty().then_some(()))
+        until_true("the removal of the logs", TIMEOUT, || {
+            Ok(files_below(&kept_directory(node).join("shop"))?.is_empty())
         })?;
     }
     deploy(c.node(0), stack, 0)?;

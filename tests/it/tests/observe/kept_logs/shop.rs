@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use jaco_it::{Node, Run, probe};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
@@ -44,9 +44,9 @@ pub(crate) fn print_series(node: &Node, length: u32) -> Result<()> {
     until("the port", TIMEOUT, || Ok(node.get("http://127.0.0.1:8081/").ok()))?;
     node.post(8081, &format!("/log?n={length}"))?;
     let container = node.container("shop", "web")?;
-    until("the last line", TIMEOUT, || {
+    until_true("the last line", TIMEOUT, || {
         let end = Run::of(&mut node.host().docker(["logs", "--tail", "5", &container.id]))?;
-        Ok(end.stdout.contains(&line(length, length)).then_some(()))
+        Ok(end.stdout.contains(&line(length, length)))
     })
 }
 

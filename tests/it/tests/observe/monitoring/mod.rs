@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, list, probe, resident, with_cluster};
-use jaco_lab::{Program, until_every};
+use jaco_it::{Cluster, Node, Stack, list, probe, resident, with_cluster};
+use jaco_lab::{Program, output, until_every};
 use prometheus::{Prometheus, RULES, words};
 use serde_json::{Value, json};
 
@@ -55,8 +55,7 @@ fn the_rules_are_valid_and_each_fires_once() -> Result<()> {
         "test rules tests/observe/monitoring/rule_cases.yml",
     ] {
         let mut promtool = Program::promtool()?.command();
-        Run::of(promtool.current_dir(env!("CARGO_MANIFEST_DIR")).args(line.split(' ')))?
-            .exits(0)?;
+        output(promtool.current_dir(env!("CARGO_MANIFEST_DIR")).args(line.split(' ')))?;
     }
     let names = |text: &'static str, before: &'static str| {
         Vec::from_iter(text.split(before).skip(1).filter_map(|rest| words(rest).next()))
@@ -115,8 +114,8 @@ fn use_cluster(node: &Node, leader: &str) -> Result<()> {
     };
     let front = probe(json!({ "x-jaco": { "cron": [entry("good"), entry("idle")] } }));
     let blog = Stack::new("blog", json!({ "services": { "web": front, "setup": setup } }))?;
-    node.ok(&["apply", &shop.path()])?;
-    node.ok(&["apply", &blog.path()])?;
+    node.apply(&shop)?;
+    node.apply(&blog)?;
     node.ok(&["cron", "run", "blog/web/good", "--wait"])?;
     for _ in 0..3 {
         curl(node, &["--retry", "10", "-H", "Host: shop.example.com", "http://127.0.0.1/"])?;
@@ -128,7 +127,7 @@ fn use_cluster(node: &Node, leader: &str) -> Result<()> {
 fn curl(node: &Node, args: &[&str]) -> Result<String> {
     let mut curl = node.host().command("curl");
     curl.args(["-fsS", "--noproxy", "*", "--cacert"]).arg(node.daemon_dir().join("node/ca.crt"));
-    Ok(Run::of(curl.args(args))?.exits(0)?.stdout)
+    output(curl.args(args))
 }
 
 fn confined_token_sees_its_own(node: &Node) -> Result<()> {
@@ -157,8 +156,7 @@ fn scrape_outlasts_the_engine(node: &Node, prometheus: &Prometheus) -> Result<()
 }
 
 fn protect_volumes(node: &Node, prometheus: &Prometheus) -> Result<()> {
-    std::fs::create_dir(node.host().path("/srv/backups"))?;
-    node.ok(&["volume", "target", "add", "local", &format!("dir://{}/srv/backups", node.name())])?;
+    node.add_target("local", node)?;
     let app = probe(json!({
         "volumes": ["data:/data"],
         "deploy": { "placement": { "constraints": [format!("node.hostname == {}", node.name())] } },
@@ -167,8 +165,7 @@ fn protect_volumes(node: &Node, prometheus: &Prometheus) -> Result<()> {
     let notes = probe(json!({ "volumes": ["notes:/data"], "x-jaco": { "standby": "manual" } }));
     let services = json!({ "app": app, "notes": notes });
     let volumes = json!({ "data": {}, "notes": {} });
-    let wiki = Stack::new("wiki", json!({ "services": services, "volumes": volumes }))?;
-    node.ok(&["apply", &wiki.path()])?;
+    node.deploy("wiki", json!({ "services": services, "volumes": volumes }))?;
     node.ok(&["volume", "backup", "wiki/app"])?;
     let age = r#"time() - jaco_volume_backup_timestamp_seconds{group="wiki/app"}"#;
     holds(prometheus, &format!("count(abs({age}) < 600) == 3"))?;

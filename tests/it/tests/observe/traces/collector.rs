@@ -1,11 +1,10 @@
 //! Runs `collector.py` on a lab host, and reads what it has received.
 
 use std::fs::{self, File};
-use std::process::Child;
 
 use anyhow::{Context, Result};
 use jaco_it::Node;
-use jaco_lab::{receiver_packages, until};
+use jaco_lab::{ChildGuard, receiver_packages, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -15,7 +14,7 @@ use super::TIMEOUT;
 pub(crate) const KEY: &str = "s3cret-of-the-collector";
 
 pub(crate) struct Collector {
-    child: Child,
+    _child: ChildGuard,
     dir: TempDir,
     address: String,
 }
@@ -27,7 +26,7 @@ impl Collector {
         python.args(["-B", "-u", "-c", include_str!("collector.py"), &address, KEY]);
         python.arg(dir.path().join("hang")).env("PYTHONPATH", receiver_packages()?);
         let child = python.stdout(File::create(dir.path().join("lines"))?).spawn()?;
-        let collector = Collector { child, dir, address };
+        let collector = Collector { _child: ChildGuard(child), dir, address };
         collector.wait_for("the collector", |line| line["listening"] == true)?;
         Ok(collector)
     }
@@ -80,12 +79,5 @@ impl Collector {
             Ok(paths.collect::<Option<Vec<_>>>().filter(|paths| paths.len() == count))
         })
         .with_context(|| format!("{:#}", Value::from(spans().unwrap_or_default())))
-    }
-}
-
-impl Drop for Collector {
-    fn drop(&mut self) {
-        // The lab's teardown ends it otherwise.
-        let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 }

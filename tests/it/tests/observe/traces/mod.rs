@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use collector::{Collector, KEY};
 use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{output, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -60,11 +60,9 @@ fn form(c: &mut Cluster, collector: &Collector) -> Result<usize> {
         daemon.set_env("JACO_OTLP_SAMPLE", if node == UNSAMPLED { "0" } else { "1" });
         daemon.set_env("JACO_OTLP_METRICS", "1");
         daemon.set_env("OTEL_METRIC_EXPORT_INTERVAL", "5000");
-        daemon.stop()?;
-        daemon.start_again()?;
+        daemon.restart()?;
     }
-    c.node(0).init("traces")?;
-    (1..3).try_for_each(|node| c.join(node, 0))?;
+    c.init_and_join("traces", 3)?;
     c.healthy(&[0, 1, 2])
 }
 
@@ -80,7 +78,7 @@ fn distinct(paths: &[Vec<Value>], key: &str) -> usize {
 /// Only the daemons are configured, so the one that is asked records the root.
 fn first_apply(c: &Cluster, collector: &Collector, stack: &Stack, nodes: [usize; 2]) -> Result<()> {
     let [leader, follower] = nodes.map(|node| c.node(node));
-    follower.ok(&["apply", &stack.path()])?;
+    follower.apply(stack)?;
     let root = collector.wait_for("cli.apply", |span| span["span"] == "cli.apply")?;
     ensure!(root["parent"] == "" && root["resource"]["service.name"] == "jacod", "{root}");
     ensure!(distinct(&collector.paths(&root, "raft.apply", 3)?, "jaco.node") == 3);
@@ -149,7 +147,7 @@ fn traceparent_through(node: &Node, sent: &str) -> Result<String> {
     let mut curl = node.host().command("curl");
     curl.args(["--silent", "--fail", "-H", "Host: shop.test", "-H"]);
     curl.args([format!("traceparent: {sent}"), format!("http://127.0.0.1/headers?key={PRIVATE}")]);
-    let head = Run::of(&mut curl)?.exits(0)?.stdout.to_ascii_lowercase();
+    let head = output(&mut curl)?.to_ascii_lowercase();
     let values = Vec::from_iter(head.lines().filter_map(|line| line.strip_prefix("traceparent: ")));
     ensure!(values.len() == 1, "{head}");
     Ok(values[0].to_owned())
@@ -216,7 +214,7 @@ fn hang(c: &mut Cluster, collector: &Collector, node: usize) -> Result<()> {
     let mut scale = c.node(node).command(&["scale", "shop/web=4"]);
     let warned = Run::of(scale.envs(collector.variables()))?.exits(0)?.stderr;
     ensure!(warned.contains("warning: cannot export the span"), "{warned}");
-    until("a complaint", TIMEOUT, || Ok((complaints()? > before).then_some(())))?;
+    until_true("a complaint", TIMEOUT, || Ok(complaints()? > before))?;
     c.node(node).ok(&["scale", "shop/web=5"])?;
     let other = c.node_mut((node + 1) % 3).daemon();
     other.stop()?;

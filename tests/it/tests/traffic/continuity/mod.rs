@@ -19,7 +19,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::install::release::{CRASH, Publisher};
 use jaco_it::install::site::{script, shell};
 use jaco_it::{Run, jaco_binary};
-use jaco_lab::{Daemon, Host, Lab, LabOptions, until};
+use jaco_lab::{Daemon, Host, Lab, LabOptions, until, until_true};
 use serde_json::Value;
 
 use self::streams::{COMPOSE, Clients};
@@ -146,7 +146,7 @@ fn await_takeover(node: &Node<'_>, retired: u32, build: &Path) -> Result<()> {
 fn a_retired_proxy_ends_with_its_last_connection(host: &Host, mut clients: Clients) -> Result<()> {
     let newest = host.proxies().pop().context("no proxy")?;
     clients.tell("end", "the commit")?;
-    until("the retired proxy to end", TIMEOUT, || Ok((host.proxies() == [newest]).then_some(())))
+    until_true("the retired proxy to end", TIMEOUT, || Ok(host.proxies() == [newest]))
 }
 
 /// The daemon holds the sockets meanwhile, so a new client waits and is not refused.
@@ -248,11 +248,11 @@ impl<'a> Node<'a> {
             return Ok(());
         }
         self.install(broken)?;
-        until("the proxy of the broken build to fail", TIMEOUT, || {
+        until_true("the proxy of the broken build to fail", TIMEOUT, || {
             let view = self.view().unwrap_or_default();
             let mut children = view["children"].as_array().into_iter().flatten();
             let proxy = children.find(|child| child["name"] == "proxy");
-            Ok(proxy.is_some_and(|proxy| proxy["restarts"].as_u64() > Some(0)).then_some(()))
+            Ok(proxy.is_some_and(|proxy| proxy["restarts"].as_u64() > Some(0)))
         })?;
         self.install(first)
     }

@@ -9,15 +9,14 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::{Bank, GROUP, Storage};
 use jaco_it::data::standbys;
 use jaco_it::traffic::entry;
-use jaco_it::{Cluster, Container, Run, jaco_binary, only, probe, row_of, with_cluster_of};
+use jaco_it::{ALL, Cluster, Container, jaco_binary, only, probe, row_of, with_cluster_of};
 use jaco_lab::ledger::Database;
-use jaco_lab::{GitRepository, GitServer, Release, until};
+use jaco_lab::{GitRepository, GitServer, Release, output, until_true};
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
 use super::streams::{self, COMPOSE, Clients};
 
-const NODES: [usize; 3] = [0, 1, 2];
 const PRIMARY: usize = 0;
 const STANDBY: usize = 1;
 
@@ -37,7 +36,7 @@ fn upgrade_and_take_back(release: Release) -> Result<()> {
     let old = release.binary()?;
     with_cluster_of(&old, "way-back", 3, 0, |c| {
         let git = c.start_git_server()?;
-        c.form("way-back", NODES.len())?;
+        c.form("way-back", ALL.len())?;
         let wiki = follow_wiki(c, &git)?;
         let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
         bank.keep_standby(c, &json!({ "node": c.node(STANDBY).name(), "failover": "auto" }))?;
@@ -48,7 +47,7 @@ fn upgrade_and_take_back(release: Release) -> Result<()> {
         let containers = start_times(c)?;
 
         for (binary, version) in [(jaco_binary()?, VERSION), (old.clone(), release.version)] {
-            for node in NODES {
+            for node in ALL {
                 let event = format!("{version} on {}", c.node(node).name());
                 install(c, node, &binary, version).context(event.clone())?;
                 standbys::await_refresh(c.node(node), &bank).context(event.clone())?;
@@ -72,7 +71,7 @@ fn follow_wiki(c: &Cluster, git: &GitServer) -> Result<GitRepository> {
     push(&wiki, "start")?;
     let mut add = c.node(0).command(&["follow", "add", "--every", "10s"]);
     add.args(["--user", GitServer::USER, "--password-file"]).arg(git.password_file());
-    Run::of(add.current_dir(wiki.path()))?.exits(0)?;
+    output(add.current_dir(wiki.path()))?;
     Ok(wiki)
 }
 
@@ -89,7 +88,7 @@ fn push(wiki: &GitRepository, page: &str) -> Result<String> {
 fn a_push_is_deployed(c: &Cluster, wiki: &GitRepository, version: &str) -> Result<()> {
     let commit = push(wiki, version)?;
     let follow = || only(&c.node(0).api().get("/v1/follows")?).cloned();
-    until("the pushed commit", TIMEOUT, || Ok((follow()?["running"] == commit).then_some(())))
+    until_true("the pushed commit", TIMEOUT, || Ok(follow()?["running"] == commit))
         .with_context(|| format!("{:#?}", follow()))
 }
 
@@ -116,15 +115,12 @@ fn serve_streams(c: &Cluster) -> Result<Clients> {
 
 /// Restarts a daemon with another binary, and waits until the proxy of that version serves.
 fn install(c: &mut Cluster, node: usize, binary: &Path, version: &str) -> Result<()> {
-    let daemon = c.node_mut(node).daemon();
-    daemon.stop()?;
-    daemon.set_binary(binary);
-    daemon.start_again()?;
-    c.healthy(&NODES)?;
-    until("the daemon and the proxy of that version", TIMEOUT, || {
+    c.node_mut(node).daemon().restart_as(binary)?;
+    c.healthy(&ALL)?;
+    until_true("the daemon and the proxy of that version", TIMEOUT, || {
         let view = c.node(node).view()?;
         let has_daemon = row_of(&view, c.node(node).name())["version"] == version;
-        Ok((has_daemon && view["proxy"]["serving"]["version"] == version).then_some(()))
+        Ok(has_daemon && view["proxy"]["serving"]["version"] == version)
     })
 }
 

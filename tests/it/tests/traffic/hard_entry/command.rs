@@ -2,10 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::entry::{self, Provider};
-use jaco_it::{Cluster, with_cluster};
+use jaco_it::{ALL, Cluster, with_cluster};
 use serde_json::json;
-
-const NODES: [usize; 3] = [0, 1, 2];
 
 #[test]
 fn a_command_assigns_the_address_to_a_node_for_which_it_works() -> Result<()> {
@@ -13,7 +11,7 @@ fn a_command_assigns_the_address_to_a_node_for_which_it_works() -> Result<()> {
         let client = c.lab().add_outsider()?;
         let provider = Provider::new(c.lab(), &client)?;
         c.configure(|_| json!({ "entry": { "command": provider.command() } }))?;
-        c.form("floating", NODES.len())?;
+        c.form("floating", ALL.len())?;
         entry::serve_at(c.node(0), Provider::ADDRESS)?;
         let first = await_assignment(c, &provider, |_| true)?;
         let visitor = entry::visit(&client, Provider::ADDRESS)?;
@@ -22,7 +20,7 @@ fn a_command_assigns_the_address_to_a_node_for_which_it_works() -> Result<()> {
         let second = await_assignment(c, &provider, |holder| holder != first)?;
         entry::await_answers(&visitor).context("the loss of the holder")?;
         c.node_mut(first).daemon().plug_in()?;
-        c.healthy(&NODES)?;
+        c.healthy(&ALL)?;
         let calls = provider.calls()?;
         ensure!(calls.last().is_some_and(|call| call.host == c.node(second).name()), "{calls:?}");
 

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::entry::NameServer;
-use jaco_it::with_cluster;
-
-const NODES: [usize; 3] = [0, 1, 2];
+use jaco_it::{ALL, with_cluster};
 
 /// The second name has its records from the wildcard.
 const NAMES: [&str; 2] = ["shop.test", "any.shop.test"];
@@ -16,19 +14,16 @@ fn the_names_lead_to_the_nodes_that_are_up() -> Result<()> {
     with_cluster("entry-names", 3, 0, |c| {
         let zone = NameServer::start(&c.lab().add_outsider()?)?;
         zone.configure(c)?;
-        c.form("names", NODES.len())?;
+        c.form("names", ALL.len())?;
         c.node(0).ok(&["cluster", "set", "entry.names=shop.test,*.shop.test"])?;
-        NAMES.iter().try_for_each(|name| zone.await_nodes(name, c, &NODES))?;
+        NAMES.iter().try_for_each(|name| zone.await_nodes(name, c, &ALL))?;
 
-        let leader = c.healthy(&NODES)?;
-        let others = Vec::from_iter(NODES.into_iter().filter(|node| *node != leader));
+        let leader = c.healthy(&ALL)?;
+        let others = Vec::from_iter(ALL.into_iter().filter(|node| *node != leader));
         c.node_mut(leader).daemon().pull_plug()?;
         NAMES.iter().try_for_each(|name| zone.await_nodes(name, c, &others)).context("the loss")?;
         c.node_mut(leader).daemon().plug_in()?;
-        NAMES
-            .iter()
-            .try_for_each(|name| zone.await_nodes(name, c, &NODES))
-            .context("the return")?;
+        NAMES.iter().try_for_each(|name| zone.await_nodes(name, c, &ALL)).context("the return")?;
 
         let with_foreign = "entry.names=shop.test,mail.shop.test";
         let error = c.node(0).json(&["cluster", "set", with_foreign])?.exits(1)?.error()?;
@@ -39,6 +34,6 @@ fn the_names_lead_to_the_nodes_that_are_up() -> Result<()> {
 
         c.node(0).ok(&["cluster", "set", "entry.names-"])?;
         c.node(0).settled_index()?;
-        NAMES.iter().try_for_each(|name| zone.await_nodes(name, c, &NODES))
+        NAMES.iter().try_for_each(|name| zone.await_nodes(name, c, &ALL))
     })
 }

@@ -5,7 +5,7 @@ use jaco_it::install::release::Publisher;
 use jaco_it::install::site::{Site, shell};
 use jaco_it::traffic::entry;
 use jaco_it::{list, now};
-use jaco_lab::{Lab, LabOptions, until};
+use jaco_lab::{Lab, LabOptions, until, until_true};
 
 #[test]
 fn an_upgrade_moves_nothing() -> Result<()> {
@@ -19,8 +19,8 @@ fn upgrade_with_a_visitor(lab: &Lab, site: &Site<'_>) -> Result<()> {
     site.ok("cluster init ssh://root@node-1 --name home")?;
     site.ok("node add ssh://root@node-2")?;
     site.ok("node add ssh://root@node-3")?;
-    until("three voters", entry::TIMEOUT, || {
-        Ok((site.ok("cluster status")?["quorum"]["healthy"] == 3).then_some(()))
+    until_true("three voters", entry::TIMEOUT, || {
+        Ok(site.ok("cluster status")?["quorum"]["healthy"] == 3)
     })?;
     let address = entry::address(lab);
     let shop = entry::site()?;

@@ -4,10 +4,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Run, list, row_of, with_cluster};
-use jaco_lab::until;
-
-const ALL: [usize; 3] = [0, 1, 2];
+use jaco_it::{ALL, Cluster, Run, list, row_of, with_cluster};
+use jaco_lab::{until, until_true};
 
 /// Longer than the 30 s for which a starting daemon waits for a leader.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -64,10 +62,10 @@ fn a_host_that_accepts_no_connection_is_refused(c: &Cluster) -> Result<()> {
 
 fn doctor_names_the_address(c: &Cluster, node: usize) -> Result<()> {
     let node = c.node(node);
-    until("the loss of the majority", TIMEOUT, || {
+    until_true("the loss of the majority", TIMEOUT, || {
         let view = node.view().unwrap_or_default();
         let is_known = view["warnings"][0]["code"] == "quorum_lost";
-        Ok((is_known && view["address_error"].is_object()).then_some(()))
+        Ok(is_known && view["address_error"].is_object())
     })?;
     let checks = node.json(&["doctor"])?.exits(1)?.json()?["checks"].to_string();
     ensure!(checks.contains(&format!("{} is missing", node.host().address())), "{checks}");
@@ -97,11 +95,11 @@ fn a_host_boots_with_another_address(c: &mut Cluster, old: Ipv4Addr) -> Result<(
     c.node(1).host().ip(&format!("address delete {old}/24 dev eth0"))?;
     c.node(1).host().ip(&format!("address add {new}/24 dev eth0"))?;
     c.node_mut(1).daemon().start_again()?;
-    until("the mesh at the new address", TIMEOUT, || {
+    until_true("the mesh at the new address", TIMEOUT, || {
         let view = c.node(0).view()?;
         let row = row_of(&view, c.node(1).name());
         let has_moved = row["address"] == format!("{new}:7001");
-        Ok((has_moved && row["wireguard"]["path"] == "ok").then_some(()))
+        Ok(has_moved && row["wireguard"]["path"] == "ok")
     })
 }
 

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Stack, probe, with_cluster};
-use jaco_lab::until;
+use jaco_it::{ALL, Cluster, Stack, probe, with_cluster};
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
-const ALL: [usize; 3] = [0, 1, 2];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
@@ -17,8 +16,7 @@ fn replicas_and_the_lead_leave_a_broken_path() -> Result<()> {
             "web": probe(json!({ "deploy": { "replicas": 3 } })),
             "db": probe(json!({ "volumes": ["data:/data"] })),
         });
-        let stack = Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
         replicas_leave_the_end_without_data(c)?;
         a_leader_that_misses_a_node_gives_way(c)
     })
@@ -31,16 +29,16 @@ fn replicas_leave_the_end_without_data(c: &Cluster) -> Result<()> {
     c.lab().traffic(&[51820]).cut_one_way(c.node(far).name(), c.node(db).name())?;
     ensure!(nodes_that_miss_the_database(c)? == [far], "the cut has no effect");
     await_problem(c, [db, far])?;
-    until("the replicas to leave", TIMEOUT, || {
+    until_true("the replicas to leave", TIMEOUT, || {
         let nodes = c.nodes_running("shop", "web")?;
-        Ok((nodes.len() == 3 && !nodes.contains(&far)).then_some(()))
+        Ok(nodes.len() == 3 && !nodes.contains(&far))
     })?;
     await_database(c)?;
     let list = c.node((db + 2) % 3).jaco(&["node", "ls"])?.exits(0)?.stdout;
     ensure!(list.matches("PATH_BROKEN").count() == 2 && list.contains("AVOIDED"), "{list}");
     c.lab().heal()?;
     for node in ALL {
-        until("the problem to end", TIMEOUT, || Ok(problem(c, node)?.is_none().then_some(())))?;
+        until_true("the problem to end", TIMEOUT, || Ok(problem(c, node)?.is_none()))?;
     }
     Ok(())
 }
@@ -49,16 +47,16 @@ fn a_leader_that_misses_a_node_gives_way(c: &Cluster) -> Result<()> {
     let leader = c.caught_up(&ALL)?;
     let far = (leader + 1) % 3;
     c.lab().cut(c.node(leader).name(), c.node(far).name())?;
-    until("the third node to lead", TIMEOUT, || {
-        Ok((c.agreed_leader(&ALL) == Some((leader + 2) % 3)).then_some(()))
+    until_true("the third node to lead", TIMEOUT, || {
+        Ok(c.agreed_leader(&ALL) == Some((leader + 2) % 3))
     })?;
     await_problem(c, [leader, far])?;
     c.lab().heal()
 }
 
 fn await_database(c: &Cluster) -> Result<()> {
-    until("each replica to reach the database", TIMEOUT, || {
-        Ok(nodes_that_miss_the_database(c)?.is_empty().then_some(()))
+    until_true("each replica to reach the database", TIMEOUT, || {
+        Ok(nodes_that_miss_the_database(c)?.is_empty())
     })
 }
 

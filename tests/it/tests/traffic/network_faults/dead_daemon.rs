@@ -9,7 +9,7 @@ use jaco_it::traffic::dns_watch::{Answer, DnsWatch};
 use jaco_it::traffic::entry::{self, TIMEOUT};
 use jaco_it::traffic::topology::Topology;
 use jaco_it::{Cluster, jaco_binary, now, pause, with_cluster};
-use jaco_lab::{Daemon, Lab, LabOptions, MockDns, until};
+use jaco_lab::{Daemon, Lab, LabOptions, MockDns, until, until_true};
 use serde_json::json;
 
 /// Longer than the lifetime of the entry's address, and than a proxy serves beside other nodes.
@@ -63,8 +63,8 @@ fn a_second_node_brings_the_limit_back(
     c.node_mut(0).daemon().kill()?;
     await_names(c, topology).context("the crash beside a second node")?;
     let host = c.node(0).host();
-    until("the end of the proxy and the address", TIMEOUT, || {
-        Ok((host.proxies().is_empty() && !host.has_address(address)?).then_some(()))
+    until_true("the end of the proxy and the address", TIMEOUT, || {
+        Ok(host.proxies().is_empty() && !host.has_address(address)?)
     })?;
     c.node_mut(0).daemon().start_again()?;
     c.healthy(&[0, 1]).map(drop)
@@ -76,8 +76,8 @@ fn await_names(c: &Cluster, topology: &Topology) -> Result<()> {
     let container = topology.endpoints.first().context("no container")?;
     let watch = DnsWatch::start(c, topology, container, &names)?;
     let has_address = |answer: &Answer| !answer.addresses.is_empty();
-    until("both names", TIMEOUT, || {
-        Ok((watch.last()?.into_values().filter(has_address).count() == names.len()).then_some(()))
+    until_true("both names", TIMEOUT, || {
+        Ok(watch.last()?.into_values().filter(has_address).count() == names.len())
     })
     .with_context(|| format!("{:?}", watch.last()))
 }
@@ -100,7 +100,7 @@ fn a_stop_after_a_crash_leaves_no_proxy_and_no_address() -> Result<()> {
         until("the proxy", TIMEOUT, || Ok(shell(host, &answer).ok()))?;
         shell(host, "kill -KILL $(systemctl show --property MainPID --value jaco)")?;
         shell(host, stop)?;
-        until("the end of the proxy", TIMEOUT, || Ok(host.proxies().is_empty().then_some(())))
+        until_true("the end of the proxy", TIMEOUT, || Ok(host.proxies().is_empty()))
             .context(stop)?;
         ensure!(!host.has_address(address)?, "{stop} has left the address");
     }

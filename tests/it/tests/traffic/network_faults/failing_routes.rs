@@ -4,22 +4,16 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::{Node, Run, Stack, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{output, until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(130);
-
-fn failing_routes(node: &Node) -> Result<Vec<Value>> {
-    let overview = node.api().get("/v1/overview")?;
-    let problems = overview["problems"].as_array().into_iter().flatten();
-    Ok(problems.filter(|problem| problem["kind"] == "route_failing").cloned().collect())
-}
 
 fn signal_web(node: &Node, signal: &str) -> Result<()> {
     for container in node.containers("shop")?.iter().filter(|container| container.service == "web")
     {
         let mut kill = node.host().docker(["kill", "--signal", signal, container.id.as_str()]);
-        Run::of(&mut kill)?.exits(0)?;
+        output(&mut kill)?;
     }
     Ok(())
 }
@@ -32,15 +26,14 @@ fn a_program_that_hangs_is_listed_until_it_responds() -> Result<()> {
             probe(json!({ "x-jaco": { "routes": [route] } }))
         };
         let services = json!({ "web": routed("shop.test"), "blog": routed("blog.test") });
-        let stack = Stack::new("shop", json!({ "services": services }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", json!({ "services": services }))?;
         for node in c.nodes() {
             signal_web(node, "STOP")?;
         }
         let summary = "shop.test gets 504: shop/web port 8080 does not respond in time";
         for node in c.nodes() {
             let problems = until(summary, TIMEOUT, || {
-                let problems = failing_routes(node)?;
+                let problems = node.problems("route_failing")?;
                 let is_listed =
                     problems.iter().any(|problem| problem["summary"].to_string().contains(summary));
                 Ok(is_listed.then_some(problems))
@@ -52,8 +45,8 @@ fn a_program_that_hangs_is_listed_until_it_responds() -> Result<()> {
         for node in c.nodes() {
             signal_web(node, "CONT")?;
         }
-        until("the end of the problem", TIMEOUT, || {
-            Ok(failing_routes(c.node(1))?.is_empty().then_some(()))
+        until_true("the end of the problem", TIMEOUT, || {
+            Ok(c.node(1).problems("route_failing")?.is_empty())
         })
     })
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Container, Node, Run, Stack, probe, with_node};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -15,8 +15,7 @@ fn a_rollout_is_judged_by_the_port_of_its_route() -> Result<()> {
         let why = node.jaco(&["why", "site"])?.stdout;
         ensure!(why.contains("127.0.0.1:8080"), "{why}");
 
-        stack.write(site("0.0.0.0", 8080))?;
-        node.ok(&["apply", &stack.path()])?;
+        node.redeploy(&stack, site("0.0.0.0", 8080))?;
         let containers = node.containers("site")?.into_iter();
         let old = containers.max_by_key(|one| one.generation).context("no container")?;
         for (address, port) in [("127.0.0.1", 8080), ("0.0.0.0", 8081)] {
@@ -27,8 +26,7 @@ fn a_rollout_is_judged_by_the_port_of_its_route() -> Result<()> {
             is_served(node)?;
         }
 
-        stack.write(with_volume(site("0.0.0.0", 8080)))?;
-        node.ok(&["apply", &stack.path()])?;
+        node.redeploy(&stack, with_volume(site("0.0.0.0", 8080)))?;
         stack.write(with_volume(site("127.0.0.1", 8080)))?;
         apply_fails(node, &stack, 4, "127.0.0.1:8080")?;
         is_served(node)
@@ -59,9 +57,9 @@ fn apply_fails(node: &Node, stack: &Stack, code: i32, listener: &str) -> Result<
 }
 
 fn is_served(node: &Node) -> Result<()> {
-    until("an answer of the site", Duration::from_secs(10), || {
+    until_true("an answer of the site", Duration::from_secs(10), || {
         let mut curl = node.host().command("curl");
         curl.args(["-si", "--noproxy", "*", "-H", "Host: site.test", "http://127.0.0.1/"]);
-        Ok(Run::of(&mut curl)?.stdout.starts_with("HTTP/1.1 200").then_some(()))
+        Ok(Run::of(&mut curl)?.stdout.starts_with("HTTP/1.1 200"))
     })
 }

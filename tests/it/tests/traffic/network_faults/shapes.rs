@@ -11,7 +11,7 @@ use jaco_it::data::standbys;
 use jaco_it::install::site::shell;
 use jaco_it::{Cluster, Node, Run, Runbook, Stack, now, probe, with_cluster};
 use jaco_lab::ledger::Database;
-use jaco_lab::{Host, ipv6_of, until_every};
+use jaco_lab::{Host, ipv6_of, output, until_every};
 use serde_json::json;
 
 const FIRST: usize = 0;
@@ -105,12 +105,7 @@ fn a_host_behind_a_vpn_joins_running_containers_over_ipv6() -> Result<()> {
 fn configure_by_the_manual(node: &mut Node) -> Result<()> {
     let settings = Runbook::file(PAGE, "/etc/jaco/jacod.yaml")?
         + &Runbook::file(PAGE, "/etc/jaco/jacod.yaml, on each host with a connector")?;
-    let file = node.host().data_dir().join("jacod.yaml");
-    fs::write(&file, settings.replace("100.64.0.1", &node.host().vpn_address().to_string()))?;
-    let daemon = node.daemon();
-    daemon.stop()?;
-    daemon.set_env("JACO_CONFIG", &file.to_string_lossy());
-    daemon.start_again()
+    node.configure(&settings.replace("100.64.0.1", &node.host().vpn_address().to_string()))
 }
 
 /// Deploys one web server on `server`, so that the other nodes reach it through the mesh.
@@ -119,7 +114,7 @@ fn deploy_pages(server: &Node) -> Result<()> {
     let compose =
         json!({ "services": { "web": probe(json!({ "x-jaco": { "routes": [route] } })) } });
     let stack = Stack::new("pages", pinned(compose, "web", server))?;
-    server.ok(&["apply", &stack.path()]).map(drop)
+    server.apply(&stack).map(drop)
 }
 
 fn survives_the_first_host(c: &mut Cluster) -> Result<()> {
@@ -187,5 +182,5 @@ fn trusts_a_tunnel(c: &Cluster) -> Result<()> {
 fn curl(visitor: &Host, args: &[&str]) -> Result<String> {
     let mut command = visitor.command("curl");
     command.args(["-fsS", "--noproxy", "*", "--max-time", "30", "-H", "Host: pages.test"]);
-    Ok(Run::of(command.args(args))?.exits(0)?.stdout)
+    output(command.args(args))
 }

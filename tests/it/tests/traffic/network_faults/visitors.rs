@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::entry;
 use jaco_it::{Node, Run, Stack, list, probe, with_cluster};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -42,8 +42,7 @@ fn a_node_that_is_cut_off_fails_the_check_until_it_is_back() -> Result<()> {
     with_cluster("cut-off", 3, 3, |c| {
         let route = json!({ "domain": "shop.test", "port": 8080, "tls": "off" });
         let web = probe(json!({ "x-jaco": { "routes": [route] } }));
-        let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
-        c.node(0).ok(&["apply", &stack.path()])?;
+        c.node(0).deploy("shop", json!({ "services": { "web": web } }))?;
         c.caught_up(&[0, 1, 2])?;
         let home = c.nodes_running("shop", "web")?[0];
         let third = (home + 2) % 3;
@@ -85,19 +84,19 @@ fn nft(node: &Node, command: &str) -> Result<()> {
 }
 
 fn await_degraded(node: &Node, count: usize) -> Result<()> {
-    until(&format!("{count} degraded nodes"), TIMEOUT, || {
+    until_true(&format!("{count} degraded nodes"), TIMEOUT, || {
         let overview = node.api().get("/v1/overview")?;
         let problems = list(&overview["problems"])?;
         let degraded = problems.iter().filter(|problem| problem["kind"] == "entry_degraded");
-        Ok((degraded.count() == count).then_some(()))
+        Ok(degraded.count() == count)
     })
 }
 
 fn await_health(node: &Node, wanted: &str) -> Result<()> {
-    until(wanted, TIMEOUT, || {
+    until_true(wanted, TIMEOUT, || {
         let mut curl = node.host().command("curl");
         curl.args(["--silent", "--max-time", "10", "--write-out", " %{http_code}"]);
         let answer = Run::of(curl.arg("http://127.0.0.1/.well-known/jaco/health"))?.stdout;
-        Ok((answer == wanted).then_some(()))
+        Ok(answer == wanted)
     })
 }

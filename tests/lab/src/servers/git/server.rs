@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::GitRepository;
 use crate::run::run;
-use crate::{Server, reserve_port, until};
+use crate::{Server, reserve_port, until_true};
 
 const WEB_SERVER: &str = include_str!("git_web_server.py");
 
@@ -66,7 +66,7 @@ impl GitServer {
         let log = File::create(home.path().join("log"))?;
         let process = python.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log).spawn()?;
         let server = GitServer { _process: process.into(), https, http, home };
-        until("the git server", TIMEOUT, || Ok((server.count("ready")? > 0).then_some(())))
+        until_true("the git server", TIMEOUT, || Ok(server.count("ready")? > 0))
             .with_context(|| fs::read_to_string(server.file("log")).unwrap_or_default())?;
         Ok(server)
     }

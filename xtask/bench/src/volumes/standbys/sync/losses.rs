@@ -105,8 +105,7 @@ fn side_by_side<T: Send>(
 fn enter(c: &mut Cluster, template: &Template, number: usize) -> Result<Bank> {
     let stays_leader = number.is_multiple_of(NODES.len());
     if !stays_leader {
-        c.node_mut(PRIMARY).daemon().stop()?;
-        c.node_mut(PRIMARY).daemon().start_again()?;
+        c.node_mut(PRIMARY).daemon().restart()?;
         c.healthy(&NODES)?;
     }
     let mut bank = template.open(c)?;
