@@ -56,13 +56,13 @@ pub use certificate::{
 pub use cluster_backup::{ClusterBackup, FailedBackup};
 pub use data::{
     Backup, BackupTarget, Contents, CopyKey, Divergence, Failures, ForgottenBackup, GroupKey,
-    GroupRecord, Marker, Part, PartKind, Role, Takeover, Unsaved, VolumeCopy, numbered_copy,
-    without_copy_number,
+    GroupOwner, GroupRecord, Marker, Part, PartKind, Role, Takeover, Unsaved, VolumeCopy,
+    numbered_copy, without_copy_number,
 };
 pub use data_choice::DataChoice;
 pub use data_operation::{
     DataOperation, DataPhase, DataWork, LostPrimary, OverwrittenPart, PromoteWork, PromotionCause,
-    RestoreOptions, RestoreWork,
+    PromotionKind, RestoreOptions, RestoreWork,
 };
 pub use defect::{Defect, Defects};
 pub use entry::{

@@ -5,12 +5,20 @@
 
 use super::{CopyObstacle, DataUse, declared_data, groups};
 use crate::ServiceName;
+use crate::entity::GroupOwner;
 use crate::spec::{BackupSpec, DeploymentSpec, ServiceMode, ServiceSpec};
 use std::collections::BTreeSet;
 
 impl DeploymentSpec {
     pub fn project_backup(&self) -> Option<&BackupSpec> {
         self.project_data.as_ref()?.backup.as_ref()
+    }
+
+    pub fn backup_of(&self, owner: GroupOwner<'_>) -> Option<&BackupSpec> {
+        match owner {
+            GroupOwner::Project => self.project_backup(),
+            GroupOwner::Service(name) => self.services.get(name)?.backup.as_deref(),
+        }
     }
 
     /// Returns the backup of the project, and then those of its services.

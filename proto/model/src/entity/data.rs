@@ -13,8 +13,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GroupKey {
     pub deployment: DeploymentName,
-    /// The service that has `backup` or `standby`, or else the first one by name. A project's group
-    /// has [`GroupKey::PROJECT`].
+    /// The stored name of its [`GroupOwner`].
     pub service: ServiceName,
     /// Replicas with data of their own are separate groups. Those that share it have index 0.
     pub slot: Slot,
@@ -29,8 +28,35 @@ impl GroupKey {
         GroupKey { deployment, service: GroupKey::PROJECT.into(), slot: Slot::Index(0) }
     }
 
+    pub fn owner(&self) -> GroupOwner<'_> {
+        GroupOwner::named(&self.service)
+    }
+
     pub fn is_project(&self) -> bool {
-        self.service.as_str() == GroupKey::PROJECT
+        self.owner() == GroupOwner::Project
+    }
+
+    /// Returns true if the anonymous volumes of its services in this slot belong to the group.
+    pub fn covers(&self, slot: &Slot) -> bool {
+        self.is_project() || self.slot == *slot
+    }
+}
+
+/// The part of a manifest that names a data group, and has its `backup` and `standby`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupOwner<'a> {
+    /// The top level. The group has all replicas of all members.
+    Project,
+    /// The service that has one of these keys, or else the first one by name.
+    Service(&'a ServiceName),
+}
+
+impl GroupOwner<'_> {
+    pub fn named(name: &ServiceName) -> GroupOwner<'_> {
+        match name.as_str() {
+            GroupKey::PROJECT => GroupOwner::Project,
+            _ => GroupOwner::Service(name),
+        }
     }
 }
 

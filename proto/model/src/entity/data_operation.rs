@@ -78,10 +78,14 @@ impl DataOperation {
         }
     }
 
+    pub fn as_standby_promotion(&self) -> Option<&PromoteWork> {
+        self.as_promotion().filter(|work| work.kind == PromotionKind::Standby)
+    }
+
     /// Returns true for a promotion or move whose copies are those of the group's standby.
     pub fn takes_standby(&self) -> bool {
         match &self.work {
-            DataWork::Promote(work) => work.takes_standby,
+            DataWork::Promote(work) => work.kind == PromotionKind::Standby,
             DataWork::Move(work) => work.takes_standby,
             DataWork::Backup(_) | DataWork::Restore(_) => false,
         }
@@ -199,9 +203,12 @@ pub struct PromoteWork {
     pub skips_jobs: bool,
     #[serde(default, skip_serializing_if = "PromotionCause::is_user")]
     pub cause: PromotionCause,
-    /// The copies are the group's standby, so their node must first end its refreshes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub takes_standby: bool,
+    #[serde(
+        rename = "takes_standby",
+        default,
+        skip_serializing_if = "PromotionKind::is_set_aside"
+    )]
+    pub kind: PromotionKind,
     /// Set if the promotion answers a loss. It fails if that primary returns before the switch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<LostPrimary>,
@@ -219,6 +226,35 @@ pub struct PromoteWork {
     /// As in [`RestoreWork::member`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<ServiceName>,
+}
+
+/// The volume copies that a promotion takes. It is stored as a flag.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "bool", into = "bool")]
+pub enum PromotionKind {
+    /// Retired or diverged ones.
+    #[default]
+    SetAside,
+    /// The group's standby, whose node must first end its refreshes.
+    Standby,
+}
+
+impl PromotionKind {
+    fn is_set_aside(&self) -> bool {
+        *self == PromotionKind::SetAside
+    }
+}
+
+impl From<bool> for PromotionKind {
+    fn from(takes_standby: bool) -> PromotionKind {
+        if takes_standby { PromotionKind::Standby } else { PromotionKind::SetAside }
+    }
+}
+
+impl From<PromotionKind> for bool {
+    fn from(kind: PromotionKind) -> bool {
+        kind == PromotionKind::Standby
+    }
 }
 
 /// The origin of a promotion.

@@ -1,7 +1,7 @@
 //! The record that each commit of a group's PostgreSQL waits for its standby, and the reasons for
 //! which a group lacks it (ADR 0102).
 
-use crate::{Fault, InstanceId, Millis, ServiceName, WallMs};
+use crate::{ErrorCode, Fault, InstanceId, Millis, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -80,6 +80,22 @@ pub enum OutOfSync {
     Recovered,
     /// The server cannot have `sync`, or no tap reaches it. The fault's hint has the remedy.
     Unfit(Fault),
+}
+
+impl OutOfSync {
+    /// The code of an `Unfit` whose cause is in the cluster, and not in the server.
+    const IN_CLUSTER: ErrorCode = ErrorCode::Unschedulable;
+
+    /// Returns the reason for a cause in the cluster. The state shows whether that lasts.
+    pub fn in_cluster(cause: &str) -> OutOfSync {
+        let fault = Fault::new(OutOfSync::IN_CLUSTER, cause);
+        OutOfSync::Unfit(fault.with("hint", "it returns to sync by itself"))
+    }
+
+    /// Returns true for a cause in the server, which may last until a user removes it.
+    pub fn is_in_server(&self) -> bool {
+        matches!(self, OutOfSync::Unfit(fault) if fault.code != OutOfSync::IN_CLUSTER)
+    }
 }
 
 /// Formats a clause for users.

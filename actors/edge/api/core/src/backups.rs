@@ -25,8 +25,8 @@ use crate::request::{Request, Requester};
 use jaco_endpoints::view::Warning;
 use jaco_model::command::{ApplyDeployment, NewRestore};
 use jaco_model::data::{self, declared_parts, linked_services};
-use jaco_model::entity::{GroupKey, PartKind, Role, Slot};
-use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};
+use jaco_model::entity::{PartKind, Role, Slot};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, name};
 use jaco_state::{DataGroup, State, host_of};
 
@@ -89,14 +89,6 @@ pub(crate) fn services_without_backup(state: &State, spec: &DeploymentSpec) -> V
         }
     }
     groups
-}
-
-/// Returns the `backup` of a service of `spec`, or for [`GroupKey::PROJECT`] that of the project.
-fn backup_in<'a>(spec: &'a DeploymentSpec, key: &GroupKey) -> Option<&'a BackupSpec> {
-    if key.is_project() {
-        return spec.project_data.as_ref()?.backup.as_ref();
-    }
-    spec.services.get(&key.service)?.backup.as_deref()
 }
 
 /// Returns true if the group has only anonymous volumes of jobs, which no later run needs.

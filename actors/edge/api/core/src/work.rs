@@ -10,7 +10,7 @@ mod changes;
 use changes::Changes;
 use jaco_endpoints::view::WorkView;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
-use jaco_model::entity::{DataOperation, DataPhase, GroupKey, Node, Slot};
+use jaco_model::entity::{DataOperation, DataPhase, Node, Slot};
 use jaco_model::work::{Disruption, OpenSession, Outcome, Report, WorkKind};
 use jaco_model::{DeploymentName, NodeId, ServiceName};
 use jaco_queries::{entry_wait, obstacle_to_entry_move, obstacle_to_move, work_on};
@@ -143,13 +143,11 @@ impl Impact {
             Scope::Node(node) => work_on(state, node).collect(),
             Scope::Services(name, services) => {
                 let all = state.work_of(name);
-                let has_member =
-                    services.iter().any(|service| state.is_project_member(name, service));
-                let is_meant = |service: &ServiceName| {
-                    services.contains(service)
-                        || (has_member && service.as_str() == GroupKey::PROJECT)
+                let is_meant = |work: &Work<'_>| {
+                    let own = state.services_of_owner(name, work.owner());
+                    own.into_iter().any(|service| services.contains(service))
                 };
-                all.filter(|work| services.is_empty() || is_meant(work.service)).collect()
+                all.filter(|work| services.is_empty() || is_meant(work)).collect()
             }
             Scope::Changes(names, _) => names.iter().flat_map(|name| state.work_of(name)).collect(),
             Scope::Group(group) => {

@@ -145,7 +145,7 @@ fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
 
 /// Explains the restore, promotion or move that keeps services stopped. The link is never intact.
 pub(crate) fn lock_link(cx: Context<'_>, operation: &DataOperation) -> Link {
-    if let Some(work) = standby::as_promotion(operation)
+    if let Some(work) = operation.as_standby_promotion()
         && operation.fault.is_none()
     {
         return standby::promotion_link(cx, operation, work);

@@ -121,7 +121,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
 fn lock_step(cx: Context<'_>, chain: &mut Chain, operation: &DataOperation) {
     let step = if operation.as_move().is_some() {
         data_move::STEP
-    } else if standby::as_promotion(operation).is_some() {
+    } else if operation.as_standby_promotion().is_some() {
         standby::PROMOTION_STEP
     } else {
         "restore"

@@ -214,14 +214,9 @@ fn takeover(cx: Context<'_>, group: &DataGroup) -> String {
 fn last_promotion<'a>(state: &'a State, group: &DataGroup) -> Option<&'a DataOperation> {
     let operations = state.data_operations.values().map(AsRef::as_ref);
     let own = operations.filter(|operation: &&DataOperation| {
-        operation.group == group.key && as_promotion(operation).is_some()
+        operation.group == group.key && operation.as_standby_promotion().is_some()
     });
     own.max_by_key(|operation| operation.id)
-}
-
-/// Returns the details of an operation that promotes a standby.
-pub(crate) fn as_promotion(operation: &DataOperation) -> Option<&PromoteWork> {
-    operation.as_promotion().filter(|work| work.takes_standby)
 }
 
 /// Explains a promotion that has just failed, or that is open but keeps no service stopped yet.
@@ -238,7 +233,7 @@ fn outcome_link(cx: Context<'_>, operation: &DataOperation) -> Option<Link> {
     if operation.phase.has_ended() || has_link {
         return None;
     }
-    Some(promotion_link(cx, operation, as_promotion(operation)?))
+    Some(promotion_link(cx, operation, operation.as_standby_promotion()?))
 }
 
 /// Explains an open promotion of a standby. The link is never intact.

@@ -80,10 +80,8 @@ pub(super) fn of_member(group: &DataGroup, service: &ServiceName, fault: Fault) 
 /// Returns the group that has the service of a hook now. An apply may change it between two hooks.
 fn present_group(volumes: &Volumes, key: &GroupKey) -> GroupKey {
     let groups = volumes.state().groups_of(&key.deployment);
-    let is_own = |group: &DataGroup| {
-        group.services.contains(&key.service)
-            && (group.key.is_project() || group.key.slot == key.slot)
-    };
+    let is_own =
+        |group: &DataGroup| group.services.contains(&key.service) && group.key.covers(&key.slot);
     groups.into_iter().find(is_own).map_or_else(|| key.clone(), |group| group.key)
 }
 

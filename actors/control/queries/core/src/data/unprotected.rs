@@ -126,8 +126,7 @@ pub fn unprotected_data<'a>(state: &'a State, name: &DeploymentName) -> Vec<Unpr
         let instance = mounted.instance;
         let is_own = |(group, users): &&(&DataGroup, Vec<&Instance>)| {
             group.services.contains(&instance.service)
-                && (group.key.is_project()
-                    || group.key.slot == instance.slot
+                && (group.key.covers(&instance.slot)
                     || users.iter().any(|user| user.id.replica == instance.id.replica))
         };
         let group = users.iter().find(is_own).map(|(group, _)| *group);
@@ -206,9 +205,8 @@ impl Check<'_> {
 
     /// Returns the reason if the plan leaves the mount out on purpose.
     fn cause_in_plan(&self) -> Option<GapCause> {
-        let is_further = self.group.is_some_and(|group| {
-            !group.key.is_project() && group.key.slot != self.mounted.instance.slot
-        });
+        let is_further =
+            self.group.is_some_and(|group| !group.key.covers(&self.mounted.instance.slot));
         if is_further && self.mounted.is_anonymous() {
             return Some(GapCause::FurtherReplica);
         }

@@ -23,7 +23,7 @@ use crate::placement::capacity::ClusterCapacity;
 use jaco_model::command::{DataStep, StandbyStep, Step};
 use jaco_model::entity::{Node, Standby, StandbyPlace};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis};
-use jaco_state::{DataGroup, State};
+use jaco_state::{AutoObstacle, DataGroup, State};
 
 /// Lets a standby outlast a reboot or a repair of its node, which would else cost a full copy.
 const REPLACE_AFTER: Millis = Millis::secs(15 * 60);
@@ -143,8 +143,7 @@ fn step_after_loss(
     }
     revisit.mark_contending();
     let Err(cause) = check_promotion(snapshot, group) else { return Some(StandbyStep::Promote) };
-    // The code lets the state machine accept a later promotion.
-    let fault = Fault::new(ErrorCode::Unschedulable, cause.message);
+    let fault = Fault::new(AutoObstacle::WITHHELD, cause.message);
     if standby.auto_fault.as_ref() == Some(&fault) {
         return None;
     }

@@ -44,7 +44,7 @@ pub(crate) fn of_revision(facts: &Facts, spec: &DeploymentSpec) -> Result<Vec<Wa
     let mut lowered = Vec::new();
     let mut queries = Vec::new();
     for group in state.groups_of(&spec.name) {
-        let new = super::backup_in(spec, &group.key);
+        let new = spec.backup_of(group.key.owner());
         // The backups from before the project's group are in another repository, and stay.
         if members.iter().any(|member| member.name == group.key.service) {
             continue;

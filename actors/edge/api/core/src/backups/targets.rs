@@ -1,7 +1,7 @@
 //! Warns about backup targets that do not protect the data as the manifest expects.
 
 use jaco_endpoints::view::Warning;
-use jaco_model::entity::{BackupTarget, GroupKey};
+use jaco_model::entity::{BackupTarget, GroupKey, GroupOwner};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, prose};
 use jaco_state::{DataGroup, State, host_of};
@@ -20,7 +20,7 @@ pub(crate) fn target_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warni
     let members = state.project_members_of(spec);
     let mut backups = Vec::new();
     let project = GroupKey::of_project(spec.name.clone());
-    if let Some((member, backup)) = members.first().zip(super::backup_in(spec, &project)) {
+    if let Some((member, backup)) = members.first().zip(spec.project_backup()) {
         backups.push((project.to_string(), &member.name, backup));
     }
     for service in spec.services.values().filter(|service| !members.contains(service)) {
@@ -50,10 +50,9 @@ pub(crate) fn left_repositories(state: &State, spec: &DeploymentSpec) -> Option<
     let mut left = Vec::new();
     for group in state.groups_of(&spec.name) {
         let Some(backup) = &group.backup else { continue };
-        let is_regrouped = if group.key.is_project() {
-            members.is_empty()
-        } else {
-            members.iter().any(|member| member.name == group.key.service)
+        let is_regrouped = match group.key.owner() {
+            GroupOwner::Project => members.is_empty(),
+            GroupOwner::Service(name) => members.iter().any(|member| member.name == *name),
         };
         if is_regrouped && has_seen(state, &backup.to, &group.key) {
             left.push(format!("{} in {}", group.key, backup.to));

@@ -4,7 +4,7 @@
 use super::is_revised;
 use jaco_endpoints::view::ReplicaAction;
 use jaco_model::command::Command;
-use jaco_model::entity::{GroupKey, Slot};
+use jaco_model::entity::{GroupKey, GroupOwner, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::work::WorkKind;
 use jaco_model::{DeploymentName, ReplicaId, ServiceName};
@@ -76,7 +76,7 @@ impl Changes {
             name == work.deployment && state.is_project_member(name, service)
         };
         let is_service_interrupted = self.services.contains(&service)
-            || (work.service.as_str() == GroupKey::PROJECT && self.services.iter().any(is_member));
+            || (work.owner() == GroupOwner::Project && self.services.iter().any(is_member));
         match work.kind {
             WorkKind::Replica
             | WorkKind::Singleton

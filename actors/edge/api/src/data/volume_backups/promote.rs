@@ -20,7 +20,7 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{PlanPromotion, Promote};
 use jaco_model::command::{Command, DataChange, NewPromotion};
-use jaco_model::entity::{CopyKey, LostPrimary, NodeStatus, PromoteWork};
+use jaco_model::entity::{CopyKey, LostPrimary, NodeStatus, PromoteWork, PromotionKind};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_queries::Protection;
 use jaco_reports::{SyncHindrance, sync_hindrance};
@@ -173,7 +173,7 @@ impl<'a> Wanted<'a> {
         let point = data_as_of.unwrap_or(work.data_as_of);
         let mut warnings = unreplaced_parts(group, &work.copies);
         warnings.extend(gaps::of_image_volumes(&started, group));
-        if work.takes_standby {
+        if work.kind == PromotionKind::Standby {
             warnings.extend(gaps::warnings(state, group, Protection::Standby));
             warnings.extend(stale_warning(state, group));
             warnings.extend(out_of_sync_warning(state, group));
@@ -201,7 +201,7 @@ impl<'a> Wanted<'a> {
 
     /// Returns `None` for a standby whose node does not answer, because no other knows its time.
     async fn data_time(&self, api: &Api, work: &PromoteWork) -> Option<WallMs> {
-        if !work.takes_standby {
+        if work.kind == PromotionKind::SetAside {
             return Some(work.data_as_of);
         }
         standbys::read(api, self.state.standbys.get(&self.group.key)?).await?.as_of

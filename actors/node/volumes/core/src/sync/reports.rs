@@ -80,10 +80,8 @@ pub(super) fn unfit(obstacle: &TapObstacle) -> OutOfSync {
     with_hint(&obstacle.to_string(), hint)
 }
 
-/// The code tells a cause in the cluster from one in the server, which only its user can remove.
 pub(super) fn ruled_out(obstacle: NoSync) -> OutOfSync {
-    let fault = Fault::new(ErrorCode::Unschedulable, obstacle.describe());
-    OutOfSync::Unfit(fault.with("hint", "it returns to sync by itself"))
+    OutOfSync::in_cluster(obstacle.describe())
 }
 
 pub(super) fn lifted_setting() -> OutOfSync {

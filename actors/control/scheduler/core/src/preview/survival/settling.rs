@@ -12,7 +12,7 @@ use jaco_model::entity::{
     PartKind, Role, Standby, StandbyPhase, SyncRecord,
 };
 use jaco_model::lease::DataLease;
-use jaco_model::{DeploymentName, ErrorCode, Millis};
+use jaco_model::{DeploymentName, Millis};
 use jaco_queries::may_refresh;
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -69,9 +69,7 @@ fn next_record(
     former: Option<&SyncRecord>,
 ) -> Option<SyncRecord> {
     let group = state.group(&standby.group)?;
-    // A cause in the cluster has this code, and the state shows whether it lasts.
-    let is_unfit = matches!(&standby.sync.reason,
-        Some(OutOfSync::Unfit(fault)) if fault.code != ErrorCode::Unschedulable);
+    let is_unfit = standby.sync.reason.as_ref().is_some_and(OutOfSync::is_in_server);
     if is_unfit || state.why_no_sync(&group).is_some() {
         return None;
     }

@@ -7,7 +7,7 @@ use jaco_model::command::{
 };
 use jaco_model::entity::{
     CopyKey, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus, Part, PartKind,
-    RestoreOptions, Role, Volume, VolumeCopy,
+    PromotionKind, RestoreOptions, Role, Volume, VolumeCopy,
 };
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{NodeId, WallMs};
@@ -185,7 +185,7 @@ fn next_report(
             }
             Some(DataReport::Filled { operation, anonymous })
         }
-        (DataWork::Promote(work), DataPhase::Waiting) if work.takes_standby => {
+        (DataWork::Promote(work), DataPhase::Waiting) if work.kind == PromotionKind::Standby => {
             let data_as_of = work.lost.as_ref().map_or(now, |lost| WallMs(lost.since.0 - 1_000));
             Some(DataReport::Settled {
                 operation,

@@ -9,7 +9,7 @@ use crate::apply::Tx;
 use crate::apply::cluster::node::invalid;
 use crate::rules::data::data_group::DataGroup;
 use jaco_model::data::{linked_services, rivals_of_backup};
-use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
+use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupOwner, GroupRecord, Slot};
 use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs, level};
 
@@ -44,11 +44,9 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
     groups.iter().try_for_each(|services| check_backup(state, services))?;
     // Under another name, a group that waits for its first restore would start empty.
     for lock in &locks {
-        let key = &lock.operation.group;
-        let keeps_name = if key.is_project() {
-            lock.group.services.iter().all(is_member)
-        } else {
-            groups.iter().any(|services| services[0].name == key.service)
+        let keeps_name = match lock.operation.group.owner() {
+            GroupOwner::Project => lock.group.services.iter().all(is_member),
+            GroupOwner::Service(name) => groups.iter().any(|services| services[0].name == *name),
         };
         if lock.operation.blocks_start() && !keeps_name {
             return Err(awaits_restore(state, lock.operation));
@@ -95,12 +93,7 @@ fn has_backup(spec: &DeploymentSpec) -> bool {
 pub(in crate::apply) fn on_revision(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     let Some(before) = tx.state.current(&spec.name).cloned() else { return };
     for record in records_of(tx.state, &spec.name) {
-        let [old, new] = [&*before.spec, spec].map(|spec| {
-            if record.key.is_project() {
-                return spec.project_backup();
-            }
-            spec.services.get(&record.key.service).and_then(|service| service.backup.as_deref())
-        });
+        let [old, new] = [&*before.spec, spec].map(|spec| spec.backup_of(record.key.owner()));
         let times = |backup: &BackupSpec| (backup.schedule.clone(), backup.timezone.clone());
         if old.map(|backup| &backup.to) != new.map(|backup| &backup.to) {
             tx.state.put(GroupRecord { epoch: record.epoch, ..new_record(&record.key, tx.now) });
@@ -117,12 +110,7 @@ pub(in crate::apply) fn on_start(
     is_started: impl Fn(&ServiceName) -> bool,
 ) {
     for record in records_of(tx.state, name) {
-        let has_started = if record.key.is_project() {
-            tx.state.project_members(name).iter().any(|member| is_started(&member.name))
-        } else {
-            is_started(&record.key.service)
-        };
-        if !has_started {
+        if !tx.state.services_of_owner(name, record.key.owner()).into_iter().any(&is_started) {
             continue;
         }
         if tx.state.group(&record.key).is_some_and(|group| tx.state.awaits_start(&group)) {

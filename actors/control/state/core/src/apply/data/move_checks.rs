@@ -156,8 +156,7 @@ pub(super) fn check_mounts_can_move(state: &State, group: &DataGroup) -> Result<
         check_binds(&record.spec, group, service, &slot)?;
         check_namespaces(state, &record.spec, group, service)?;
         // Only a project's group has the anonymous volumes of several slots.
-        if !group.key.is_project()
-            && slot != group.key.slot
+        if !group.key.covers(&slot)
             && record.with_anonymous_volumes.contains(&service.name)
             && record.spec.job(service).is_none()
         {

@@ -24,8 +24,8 @@ use crate::{State, host_of};
 use jaco_model::command::{MoveReport, NewMove};
 use jaco_model::data;
 use jaco_model::entity::{
-    AuditType, DataOperation, DataPhase, DataWork, Drain, GroupKey, ImagePin, MoveEstimate,
-    MoveWork, Node, Part, Replica, Role, Volume,
+    AuditType, DataOperation, DataPhase, DataWork, Drain, GroupKey, GroupOwner, ImagePin,
+    MoveEstimate, MoveWork, Node, Part, Replica, Role, Volume,
 };
 use jaco_model::event::Event;
 use jaco_model::name::replica_in;
@@ -285,11 +285,11 @@ pub(in crate::apply) fn on_new_images(
         if operation.group.deployment != spec.name || !state.may_begin_move(operation) {
             continue;
         }
-        let services = if operation.group.is_project() {
-            Some(state.project_members_of(spec))
-        } else {
-            let mut groups = data::groups(spec).into_iter();
-            groups.find(|services| services[0].name == operation.group.service)
+        let services = match operation.group.owner() {
+            GroupOwner::Project => Some(state.project_members_of(spec)),
+            GroupOwner::Service(name) => {
+                data::groups(spec).into_iter().find(|all| all[0].name == *name)
+            }
         };
         let mut lasting =
             services.into_iter().flatten().filter(|service| spec.job(service).is_none());

@@ -13,7 +13,7 @@ use crate::{State, host_of};
 use jaco_model::command::NewPromotion;
 use jaco_model::entity::{
     AuditType, DataOperation, DataPhase, DataWork, GroupKey, Node, NodeStatus, PromoteWork,
-    PromotionCause, Role, Unsaved,
+    PromotionCause, PromotionKind, Role, Unsaved,
 };
 use jaco_model::{ErrorCode, Fault, NodeId};
 
@@ -72,7 +72,11 @@ pub(super) fn checked_work(
     check_undamaged(state, &group.key, set)?;
     check_available(state, &group.key, set)?;
     check_whole(state, group, set)?;
-    let takes_standby = set.has_role(Role::Standby);
+    let (kind, lost) = if set.has_role(Role::Standby) {
+        (PromotionKind::Standby, state.lost_primary(group))
+    } else {
+        (PromotionKind::SetAside, None)
+    };
     let mut work = PromoteWork {
         number: set.number(),
         copies: set.copies.iter().map(|copy| copy.key.clone()).collect(),
@@ -80,16 +84,13 @@ pub(super) fn checked_work(
         log_as_of: None,
         skips_jobs: false,
         cause: PromotionCause::User,
-        takes_standby,
-        lost: None,
+        kind,
+        lost,
         sync_record: None,
         fingerprint: None,
         silence: None,
         member: None,
     };
-    if takes_standby {
-        work.lost = state.lost_primary(group);
-    }
     if work.lost.is_some() && state.is_in_sync(&group.key) {
         work.sync_record = state.sync_record(&group.key).map(|record| record.number);
     }
@@ -221,7 +222,10 @@ pub(super) fn check_switch(
     node: &NodeId,
 ) -> Result<(), Fault> {
     let destinations = destinations(state, group, work).unwrap_or_default();
-    let kind = if work.takes_standby { Work::StandbyPromotion } else { Work::Promotion };
+    let kind = match work.kind {
+        PromotionKind::Standby => Work::StandbyPromotion,
+        PromotionKind::SetAside => Work::Promotion,
+    };
     switch_checks::check(state, kind, group, &destinations, node)
 }
 
@@ -232,8 +236,10 @@ pub(super) fn destinations(
     group: &DataGroup,
     work: &PromoteWork,
 ) -> Option<Vec<Destination>> {
-    let has_role =
-        |role: Role| if work.takes_standby { role == Role::Standby } else { role.is_set_aside() };
+    let has_role = |role: Role| match work.kind {
+        PromotionKind::Standby => role == Role::Standby,
+        PromotionKind::SetAside => role.is_set_aside(),
+    };
     let mut destinations = Vec::new();
     for key in &work.copies {
         let copy = state.volume_copies.get(key).filter(|copy| has_role(copy.role))?;

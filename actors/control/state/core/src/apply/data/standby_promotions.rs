@@ -120,7 +120,7 @@ pub(super) fn settled(
     silence: Option<Millis>,
     anonymous: &[(Part, String)],
 ) {
-    let Some(work) = operation.as_promotion().filter(|work| work.takes_standby) else { return };
+    let Some(work) = operation.as_standby_promotion() else { return };
     set_time(tx, &work.copies, data_as_of);
     let work = PromoteWork { data_as_of, log_as_of, fingerprint, silence, ..work.clone() };
     let work = DataWork::Promote(work);

@@ -8,7 +8,7 @@ use jaco_model::Fault;
 use jaco_model::catalog::enumerate;
 use jaco_model::entity::{
     ClusterEvent, DataOperation, DataPhase, DataWork, EventType, ForgottenBackup, GroupKey,
-    OutOfSync, PromoteWork, PromotionCause, StandbyPhase, StandbyPlace, VolumeCopy,
+    OutOfSync, PromoteWork, PromotionCause, PromotionKind, StandbyPhase, StandbyPlace, VolumeCopy,
 };
 
 /// Records the end of an operation, and the start of a restore, promotion or move.
@@ -30,7 +30,7 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
         (DataPhase::Succeeded, DataWork::Restore(restore)) => {
             ("restored", format!("{group} restored as of {}", restore.backup.time))
         }
-        (DataPhase::Waiting, DataWork::Promote(work)) if work.takes_standby => {
+        (DataPhase::Waiting, DataWork::Promote(work)) if work.kind == PromotionKind::Standby => {
             let manner = if work.cause == PromotionCause::Auto { " automatically" } else { "" };
             ("promoting", format!("promoting the standby of {group} on {host}{manner}"))
         }
@@ -44,7 +44,7 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
                 format!("standby of {group} on {host} promoted with every commit; {files}"),
             )
         }
-        (DataPhase::Succeeded, DataWork::Promote(work)) if work.takes_standby => (
+        (DataPhase::Succeeded, DataWork::Promote(work)) if work.kind == PromotionKind::Standby => (
             "promoted",
             format!("standby of {group} on {host} promoted, as of {}", work.data_as_of),
         ),

@@ -2,7 +2,9 @@
 //! nodes.
 
 use crate::State;
-use jaco_model::entity::{DataOperation, DataWork, Drain, Instance, Leaving, Node, Run, Trigger};
+use jaco_model::entity::{
+    DataOperation, DataWork, Drain, GroupOwner, Instance, Leaving, Node, Run, Trigger,
+};
 use jaco_model::work::{Disruption, Outcome, WorkKind};
 use jaco_model::{DeploymentName, NodeId, ServiceName};
 
@@ -33,6 +35,10 @@ pub enum WorkEntity<'a> {
 }
 
 impl<'a> Work<'a> {
+    pub fn owner(&self) -> GroupOwner<'a> {
+        GroupOwner::named(self.service)
+    }
+
     pub fn outcome(&self, disruption: Disruption) -> Outcome {
         self.kind.outcome(disruption)
     }

@@ -38,8 +38,22 @@ pub enum AutoObstacle {
     Unproven,
     /// The standby is too old, or its node cannot tell its age.
     TooOld(Fault),
-    /// The services do not fit on the standby's node, or a promotion has failed since the loss.
+    /// The scheduler has put the promotion off, as for a lack of room, and checks it again.
+    Withheld(Fault),
+    /// A promotion has failed since the loss, and is not repeated.
     Failed(Fault),
+}
+
+impl AutoObstacle {
+    /// The code with which [`Standby::auto_fault`] stores [`AutoObstacle::Withheld`].
+    pub const WITHHELD: ErrorCode = ErrorCode::Unschedulable;
+
+    fn from_stored(fault: Fault) -> AutoObstacle {
+        match fault.code {
+            AutoObstacle::WITHHELD => AutoObstacle::Withheld(fault),
+            _ => AutoObstacle::Failed(fault),
+        }
+    }
 }
 
 /// Formats a clause for users.
@@ -57,7 +71,9 @@ impl fmt::Display for AutoObstacle {
             AutoObstacle::Unproven => {
                 "it may have taken writes while the host of its standby was off"
             }
-            AutoObstacle::TooOld(fault) | AutoObstacle::Failed(fault) => fault.message.as_str(),
+            AutoObstacle::TooOld(fault)
+            | AutoObstacle::Withheld(fault)
+            | AutoObstacle::Failed(fault) => fault.message.as_str(),
         })
     }
 }
@@ -92,7 +108,7 @@ impl State {
         self.obstacle_after_loss(group, standby, &lost)
             .or_else(|| self.obstacle_of_sync(group))
             .or_else(|| self.obstacle_of_age(group, standby))
-            .or_else(|| standby.auto_fault.clone().map(AutoObstacle::Failed))
+            .or_else(|| standby.auto_fault.clone().map(AutoObstacle::from_stored))
     }
 
     fn obstacle_of_sync(&self, group: &DataGroup) -> Option<AutoObstacle> {
@@ -156,11 +172,8 @@ impl State {
     /// is no lasting obstacle.
     pub fn auto_promotion_at(&self, group: &DataGroup) -> Option<WallMs> {
         let lost = self.lost_primary(group)?;
-        match self.auto_obstacle(group) {
-            None => {}
-            // Room and placement can change at any time, and are checked again.
-            Some(AutoObstacle::Failed(fault)) if fault.code == ErrorCode::Unschedulable => {}
-            Some(_) => return None,
+        if !matches!(self.auto_obstacle(group), None | Some(AutoObstacle::Withheld(_))) {
+            return None;
         }
         let standby = self.standbys.get(&group.key)?;
         let after = self.effective_after(group)?;
@@ -222,7 +235,7 @@ impl State {
         self.lost_primary(group)?;
         let host = crate::rules::deploy::instances::host_of(self, &place.node);
         let open = self.open_operation(&group.key);
-        if open.is_some_and(|open| open.as_promotion().is_some_and(|work| work.takes_standby)) {
+        if open.is_some_and(|open| open.as_standby_promotion().is_some()) {
             let message = format!("{}; its standby on {host} is being promoted", fault.message);
             let hint = format!("`jaco why {}` shows the progress", group.key.deployment);
             return Some(Fault { message, ..fault.clone() }.with("hint", hint));

@@ -2,7 +2,7 @@
 
 use super::data_group::DataGroup;
 use crate::State;
-use jaco_model::entity::GroupRecord;
+use jaco_model::entity::{GroupOwner, GroupRecord};
 use jaco_model::spec::{BackupSpec, Capture, Dump};
 use jaco_model::{Millis, ServiceName, WallMs};
 
@@ -25,10 +25,10 @@ impl State {
 impl DataGroup {
     /// Returns the services in which a backup may run commands, each with its keys, by name.
     pub fn backup_commands(&self) -> Vec<(&ServiceName, &BackupSpec)> {
-        if self.key.is_project() {
-            return self.member_backups.iter().collect();
+        match self.key.owner() {
+            GroupOwner::Project => self.member_backups.iter().collect(),
+            GroupOwner::Service(name) => self.backup.iter().map(|backup| (name, backup)).collect(),
         }
-        self.backup.iter().map(|backup| (&self.key.service, backup)).collect()
     }
 
     /// Returns the dumps of a backup, in the order of their files.

@@ -15,7 +15,7 @@ use super::location::{Location, Seeker};
 use crate::State;
 use crate::rules::deploy::eligible::eligible_nodes;
 use jaco_model::data::{self, DataSource, DataUse, Relation, declared_data, parts_of};
-use jaco_model::entity::{GroupKey, Instance, Part, Slot};
+use jaco_model::entity::{GroupKey, GroupOwner, Instance, Part, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{
     BackupSpec, Capture, DeploymentSpec, ServiceMode, ServiceSpec, StandbySpec,
@@ -57,10 +57,12 @@ impl State {
     }
 
     pub fn group(&self, key: &GroupKey) -> Option<DataGroup> {
-        if key.is_project() {
-            return self.project_group(&key.deployment).filter(|group| group.key == *key);
-        }
-        let groups = self.groups_where(&key.deployment, |all| all[0].name == key.service);
+        let groups = match key.owner() {
+            GroupOwner::Project => Vec::from_iter(self.project_group(&key.deployment)),
+            GroupOwner::Service(name) => {
+                self.groups_where(&key.deployment, |all| all[0].name == *name)
+            }
+        };
         groups.into_iter().find(|group| group.key == *key)
     }
 

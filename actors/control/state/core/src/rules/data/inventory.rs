@@ -64,9 +64,7 @@ impl State {
             Vec::from_iter(services.flat_map(|service| self.inventory_of(spec, service)));
         missing.retain(|mounted| {
             // Outside a project's group, no copy has the anonymous volumes of further replicas.
-            let has_copies = group.key.is_project()
-                || !mounted.is_anonymous()
-                || mounted.instance.slot == group.key.slot;
+            let has_copies = !mounted.is_anonymous() || group.key.covers(&mounted.instance.slot);
             has_copies
                 && mounted.is_part()
                 && Some(&mounted.instance.node) == group.node.as_ref()

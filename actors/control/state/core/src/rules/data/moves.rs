@@ -174,9 +174,7 @@ impl State {
         slots.retain(|(service, slot)| {
             let home = self.home_of(&group.key.deployment, &service.name, slot);
             // Any other slot was locked only because it has no node, and may get one of its own.
-            let is_bound = group.key.is_project()
-                || *slot == group.key.slot
-                || home.is_some() && home == group.node.as_ref();
+            let is_bound = group.key.covers(slot) || home.is_some() && home == group.node.as_ref();
             is_bound && matches!(slot, Slot::Index(_))
         });
         slots
@@ -231,7 +229,7 @@ impl State {
             operation.phase == DataPhase::Succeeded
                 && operation.group.deployment == replica.deployment
                 && operation.node == *node
-                && operation.as_promotion().is_some_and(|work| work.takes_standby)
+                && operation.as_standby_promotion().is_some()
         };
         let mut operations = self.data_operations.values();
         replica.restored_on.as_ref() == Some(node)

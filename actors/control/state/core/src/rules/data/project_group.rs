@@ -11,7 +11,7 @@ use crate::State;
 use jaco_model::data::{
     self, DataSource, declared_parts, keeps_anonymous_volumes, parts_of, project_members,
 };
-use jaco_model::entity::{Desired, GroupKey, Instance, Part, Replica, Slot};
+use jaco_model::entity::{Desired, GroupKey, GroupOwner, Instance, Part, Replica, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec, StandbySpec};
 use jaco_model::template::Task;
@@ -27,6 +27,20 @@ impl State {
 
     pub fn is_project_member(&self, name: &DeploymentName, service: &ServiceName) -> bool {
         self.project_members(name).iter().any(|member| member.name == *service)
+    }
+
+    /// Returns the services for which an owner stands: the members of a project, or the one service.
+    pub fn services_of_owner<'a>(
+        &'a self,
+        name: &DeploymentName,
+        owner: GroupOwner<'a>,
+    ) -> Vec<&'a ServiceName> {
+        match owner {
+            GroupOwner::Project => {
+                self.project_members(name).into_iter().map(|member| &member.name).collect()
+            }
+            GroupOwner::Service(service) => vec![service],
+        }
     }
 
     /// Returns the members that `spec` would have, with the volumes of images that are known now.
@@ -55,7 +69,9 @@ impl State {
         service: &ServiceName,
     ) -> Option<&StandbySpec> {
         let spec = self.live_spec(name)?;
-        if service.as_str() == GroupKey::PROJECT || self.is_project_member(name, service) {
+        if GroupOwner::named(service) == GroupOwner::Project
+            || self.is_project_member(name, service)
+        {
             return spec.project_data.as_ref()?.standby.as_ref();
         }
         linked_with(spec, service).into_iter().find_map(|linked| linked.standby.as_ref())
@@ -68,7 +84,9 @@ impl State {
         service: &ServiceName,
     ) -> Option<&BackupSpec> {
         let spec = self.live_spec(name)?;
-        if service.as_str() == GroupKey::PROJECT || self.is_project_member(name, service) {
+        if GroupOwner::named(service) == GroupOwner::Project
+            || self.is_project_member(name, service)
+        {
             return spec.project_data.as_ref()?.backup.as_ref();
         }
         linked_with(spec, service).into_iter().find_map(|linked| linked.backup.as_deref())

@@ -87,7 +87,7 @@ impl State {
     ) -> impl Iterator<Item = &'a VolumeCopy> {
         self.volume_copies.values().map(AsRef::as_ref).filter(|copy: &&VolumeCopy| {
             (copy.group.deployment == group.key.deployment || self.is_inherited(copy))
-                && (group.key.is_project() || copy.slot() == group.key.slot)
+                && group.key.covers(&copy.slot())
                 && group.part_of(copy).is_some()
         })
     }

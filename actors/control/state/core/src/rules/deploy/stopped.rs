@@ -5,7 +5,9 @@ use super::eligible::wanted_count;
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::cluster::work::Work;
-use jaco_model::entity::{Deployment, Instance, InstanceState, Run, RunState, ScheduleKey, Volume};
+use jaco_model::entity::{
+    Deployment, GroupOwner, Instance, InstanceState, Run, RunState, ScheduleKey, Volume,
+};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
@@ -82,7 +84,7 @@ impl State {
             // A stop cancels no run that `jaco cron run` starts after it.
             return is_canceled;
         }
-        if work.service.as_str() == jaco_model::entity::GroupKey::PROJECT {
+        if work.owner() == GroupOwner::Project {
             let members = self.project_members(work.deployment);
             return members.iter().all(|member| self.is_stopped(work.deployment, &member.name));
         }
