@@ -3,6 +3,7 @@
 mod assertions;
 mod details;
 mod doc_comments;
+mod folders;
 mod layers;
 mod links;
 mod logs;
@@ -24,7 +25,7 @@ use argh::FromArgs;
 
 use crate::workspace::{metadata, root, source_files};
 
-/// Check layering, manifests, source files, plain code, doc comments, log messages, spawns and links.
+/// Check layering, manifests, folders, files, plain code, doc comments, log messages, spawns and links.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "tidy")]
 pub(crate) struct Tidy {}
@@ -48,6 +49,7 @@ pub(crate) fn check() -> Result<()> {
     violations.extend(workspace.misplaced_reports());
     violations.extend(lookups::violations(root)?);
     violations.extend(check_links(root)?);
+violations.extend(folders::violations(root, &source_files(root, &folders::EXTENSIONS)?));
     for path in source_files(root, &["rs", "js", "css", "py"])? {
         let text = read(&path)?;
         let shown = path.strip_prefix(root).unwrap_or(&path).display().to_string();
