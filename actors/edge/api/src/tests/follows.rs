@@ -14,7 +14,7 @@ use jaco_endpoints::{
     PlanFollow, ResumeFollow, Rollback,
 };
 use jaco_model::command::{Command, FollowCheck, FollowFinding, FollowNews, FollowReport};
-use jaco_model::entity::{FollowProject, Rollout, RolloutState};
+use jaco_model::entity::{FollowProject, Rollout};
 use jaco_model::spec::SecretText;
 use jaco_model::{ContentId, ErrorCode, Fault, Revision, WallMs};
 use std::os::unix::net::UnixListener;
@@ -317,17 +317,10 @@ async fn a_head_that_waits_for_a_rollout_says_so() {
     let server = following(request()).await;
     push(&server, apply(V2)).await;
     let rollout = Arc::new(Rollout {
-        deployment: "shop".into(),
-        service: "web".into(),
         from: Some(Revision(1)),
         to: Revision(2),
-        state: RolloutState::InProgress,
-        is_rollback: false,
-        total: 1,
-        done: 0,
-        failures: 0,
         started_at: WallMs(0),
-        reason: None,
+        ..jaco_fixtures::rollout()
     });
     server.daemon.change(|state| _ = state.rollouts.insert(("shop".into(), "web".into()), rollout));
     let reason = server.call(ListFollows {}).await.unwrap().remove(0).reason.unwrap();

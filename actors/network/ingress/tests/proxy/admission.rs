@@ -11,13 +11,12 @@ const TOKEN: &str = "/.well-known/acme-challenge/theirs";
 
 /// Starts a proxy, with or without a certificate, in front of an echo service.
 async fn proxy_to_echo(has_certificate: bool, adjust: impl FnOnce(&mut RouteSpec)) -> (Proxy, u16) {
-    let proxy = Proxy::start(|_| {});
     let port = echo("127.0.0.1:0").await.port();
     let mut table = table(&[LOCALHOST], port, adjust);
     if has_certificate {
         certify(&mut table, "a.test");
     }
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     (proxy, port)
 }
 

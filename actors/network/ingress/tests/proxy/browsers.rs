@@ -38,9 +38,8 @@ async fn careless_service() -> (u16, Arc<Mutex<Vec<String>>>) {
 
 #[tokio::test]
 async fn the_proxy_answers_a_preflight_from_the_headers_of_the_route() {
-    let proxy = Proxy::start(|_| {});
     let (port, seen) = careless_service().await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| protect(spec, false)));
+    let proxy = Proxy::serving(table(&[LOCALHOST], port, |spec| protect(spec, false)));
     let closed = proxy.send_request("OPTIONS", "/", PREFLIGHT).await;
     assert!(closed.starts_with("HTTP/1.1 401"), "{closed}");
     proxy.serve(table(&[LOCALHOST], port, |spec| {
@@ -62,9 +61,8 @@ async fn the_proxy_answers_a_preflight_from_the_headers_of_the_route() {
 
 #[tokio::test]
 async fn a_forwarded_preflight_carries_and_returns_only_cors() {
-    let proxy = Proxy::start(|_| {});
     let (port, seen) = careless_service().await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| protect(spec, true)));
+    let proxy = Proxy::serving(table(&[LOCALHOST], port, |spec| protect(spec, true)));
     let wrong_password = format!("{PREFLIGHT}Authorization: Basic dTp4\r\n");
     for (method, more) in [("GET", PREFLIGHT), ("OPTIONS", ""), ("OPTIONS", &wrong_password)] {
         let response = proxy.send_request(method, "/", more).await;

@@ -104,9 +104,8 @@ pub(crate) fn add(table: &mut Table, route: Route) {
 }
 
 async fn start(port: u16) -> (Proxy, Auth) {
-    let proxy = Proxy::start(|_| {});
     let auth = Auth::start().await;
-    proxy.serve(guarded(port, settings(auth.port)));
+    let proxy = Proxy::serving(guarded(port, settings(auth.port)));
     (proxy, auth)
 }
 

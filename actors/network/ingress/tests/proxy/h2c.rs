@@ -22,13 +22,12 @@ async fn connect(proxy: &Proxy) -> TcpStream {
 
 #[tokio::test]
 async fn a_route_without_tls_is_served_and_another_redirects() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut both = table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off);
     let other = table(&[LOCALHOST], service.port(), |spec| spec.domain = "b.test".to_owned());
     both.virtual_hosts.extend(other.virtual_hosts);
     certify(&mut both, "b.test");
-    proxy.serve(both);
+    let proxy = Proxy::serving(both);
     let mut client = client(connect(&proxy).await).await;
     for _ in 0..3 {
         let response = client.send_request(get("http://a.test/x?y")).await.unwrap();
@@ -45,9 +44,8 @@ async fn a_route_without_tls_is_served_and_another_redirects() {
 
 #[tokio::test]
 async fn an_upgrade_to_another_http_is_served_as_http1() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
     for protocol in ["h2c", "H2C", "h2c-14", "websocket, h2c", "HTTP/2.0", "TLS/1.2"] {
         let lines = format!(
             "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: {protocol}\r\n\
@@ -61,18 +59,16 @@ async fn an_upgrade_to_another_http_is_served_as_http1() {
 
 #[tokio::test]
 async fn grpc_without_tls_passes() {
-    let proxy = Proxy::start(|_| {});
     let port = grpc_service().await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| spec.tls = TlsMode::Off));
+    let proxy = Proxy::serving(table(&[LOCALHOST], port, |spec| spec.tls = TlsMode::Off));
     let mut client = client(connect(&proxy).await).await;
     grpc_passes(&mut client, "http://a.test/x.Y/Z").await;
 }
 
 #[tokio::test]
 async fn the_first_bytes_may_come_one_by_one() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
     let request = b"PROPFIND / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n";
     for (bytes, begin) in [(&request[..], "HTTP/1.1 200"), (PREFACE, "\0\0")] {
         let mut stream = connect(&proxy).await;
@@ -115,8 +111,7 @@ async fn silent_connections_time_out() {
 
 #[tokio::test]
 async fn a_flood_is_cut_off() {
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[LOCALHOST], 80, |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], 80, |_| {}));
     let mut stream = connect(&proxy).await;
     stream.write_all(PREFACE).await.unwrap();
     let flooding = async { while stream.write_all(&SETTINGS.repeat(50)).await.is_ok() {} };

@@ -88,11 +88,10 @@ async fn the_host_of_an_absolute_target_is_used() {
 #[tokio::test]
 async fn challenges_are_also_served_over_tls() {
     let port = echo("127.0.0.1:0").await.port();
-    let proxy = Proxy::start(|_| {});
     let mut table = table(&[LOCALHOST], port, |_| {});
     let root = certify(&mut table, "a.test");
     table.tokens.insert(("a.test".to_owned(), "token".to_owned()), "token.print".to_owned());
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     for (path, wanted) in [("token", "token.print"), ("other", "body 0\n")] {
         let stream = TcpStream::connect(proxy.https).await.unwrap();
         let mut stream = handshake_for(b"http/1.1", stream, "a.test", &root).await.unwrap();

@@ -15,9 +15,8 @@ const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 #[tokio::test]
 async fn forwarding_headers_are_set_and_cannot_be_spoofed() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let lies = "X-Forwarded-For: 9.9.9.9\r\nX_Forwarded_For: 8.8.8.8\r\nForwarded: for=7.7.7.7\r\n\
                 X-Real-IP: 6.6.6.6\r\nProxy: evil\r\nX-Secret: 1\r\nKeep-Alive: 5\r\n";
     let response = proxy.send_request("GET", "/a/../b?q=1", lies).await;
@@ -34,7 +33,6 @@ async fn forwarding_headers_are_set_and_cannot_be_spoofed() {
 
 #[tokio::test]
 async fn a_connection_serves_one_request_after_the_other() {
-    let proxy = Proxy::start(|_| {});
     let accepted = Arc::new(AtomicUsize::new(0));
     let counter = accepted.clone();
     let service = scripted("127.0.0.1:0", move |mut stream| {
@@ -47,7 +45,7 @@ async fn a_connection_serves_one_request_after_the_other() {
         }
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     for _ in 0..50 {
         stream.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
@@ -86,10 +84,9 @@ async fn requests_without_an_upstream_get_an_error() {
 
 #[tokio::test]
 async fn a_refused_connection_is_retried_for_any_method() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let dead = [Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];
-    proxy.serve(table(&[dead[0], LOCALHOST, dead[1]], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[dead[0], LOCALHOST, dead[1]], service.port(), |_| {}));
     for method in ["GET", "POST", "DELETE"].repeat(10) {
         let response = proxy.send_request(method, "/", "Content-Length: 0\r\n").await;
         assert!(response.starts_with("HTTP/1.1 200"), "{method}: {response}");
@@ -106,11 +103,10 @@ async fn a_refused_connection_is_retried_for_any_method() {
 
 #[tokio::test]
 async fn a_cookie_keeps_a_client_at_its_replica() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let other = Ipv4Addr::new(127, 0, 0, 2);
     echo(&format!("{other}:{}", service.port())).await;
-    proxy.serve(table(&[LOCALHOST, other], service.port(), |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST, other], service.port(), |spec| {
         let cookie = "stay".to_owned();
         let ttl = Millis(0);
         let same_site = SameSite::Lax;
@@ -132,7 +128,6 @@ async fn a_cookie_keeps_a_client_at_its_replica() {
 
 #[tokio::test]
 async fn only_safe_requests_are_sent_twice() {
-    let proxy = Proxy::start(|_| {});
     let seen = Arc::new(AtomicUsize::new(0));
     let counter = seen.clone();
     let service = scripted("127.0.0.1:0", move |mut stream| {
@@ -143,7 +138,7 @@ async fn only_safe_requests_are_sent_twice() {
         }
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let response = proxy.send_request("POST", "/", "Content-Length: 0\r\n").await;
     assert!(response.starts_with("HTTP/1.1 502"), "{response}");
     assert_eq!(seen.swap(0, Ordering::SeqCst), 1);
@@ -154,11 +149,10 @@ async fn only_safe_requests_are_sent_twice() {
 
 #[tokio::test]
 async fn new_tables_under_load_fail_no_request() {
-    let proxy = Proxy::start(|_| {});
     let one = echo("127.0.0.1:0").await;
     let other = Ipv4Addr::new(127, 0, 0, 2);
     echo(&format!("{other}:{}", one.port())).await;
-    proxy.serve(table(&[LOCALHOST], one.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], one.port(), |_| {}));
     let http = proxy.http;
     let clients: Vec<_> = (0..8)
         .map(|_| {
@@ -194,7 +188,6 @@ async fn new_tables_under_load_fail_no_request() {
 
 #[tokio::test]
 async fn bytes_pass_both_ways_after_an_upgrade() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         let head = read_head(&mut stream).await.to_lowercase();
         assert!(head.contains("upgrade: websocket\r\n"), "{head}");
@@ -209,7 +202,7 @@ async fn bytes_pass_both_ways_after_an_upgrade() {
         }
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     let send_request = b"GET /ws HTTP/1.1\r\nHost: a.test\r\nConnection: keep-alive, Upgrade\r\n\
                 Upgrade: websocket\r\nSec-WebSocket-Key: x\r\nSec-WebSocket-Version: 13\r\n\r\n";
@@ -232,7 +225,6 @@ async fn bytes_pass_both_ways_after_an_upgrade() {
 
 #[tokio::test]
 async fn bodies_are_streamed() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
         let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -254,7 +246,7 @@ async fn bodies_are_streamed() {
         read_all(&mut stream).await;
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     let head = b"POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n";
     stream.write_all(head).await.unwrap();
@@ -275,9 +267,10 @@ async fn bodies_are_streamed() {
 
 #[tokio::test]
 async fn bodies_have_a_limit_by_header_and_by_count() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.options.body_limit = Some(4)));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |spec| {
+        spec.options.body_limit = Some(4)
+    }));
     let response = proxy
         .raw(
             "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 4\r\n\
@@ -319,12 +312,13 @@ async fn slow_headers_and_idle_connections_end() {
 
 #[tokio::test]
 async fn routes_redirect_and_ask_for_passwords() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let hash = bcrypt::hash("secret", 4).unwrap();
     let users = BTreeMap::from([("alice".to_owned(), hash)]);
     let auth = BasicAuth { realm: "in".to_owned(), users, ..BasicAuth::default() };
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.options.basic_auth = Some(auth)));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |spec| {
+        spec.options.basic_auth = Some(auth)
+    }));
     let response = proxy.send_request("GET", "/", "").await;
     assert!(response.starts_with("HTTP/1.1 401"), "{response}");
     assert!(response.contains("Basic realm=\"in\""), "{response}");
@@ -359,10 +353,9 @@ async fn routes_redirect_and_ask_for_passwords() {
 
 #[tokio::test]
 async fn plain_requests_go_to_https_once_there_is_a_certificate() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut plain = table(&[LOCALHOST], service.port(), |_| {});
-    proxy.serve(plain.clone());
+    let proxy = Proxy::serving(plain.clone());
     assert!(proxy.send_request("GET", "/", "").await.starts_with("HTTP/1.1 200"));
     certify(&mut plain, "a.test");
     let key = ("a.test".to_owned(), "token".to_owned());
@@ -377,12 +370,11 @@ async fn plain_requests_go_to_https_once_there_is_a_certificate() {
 
 #[tokio::test]
 async fn a_slow_service_times_out() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_all(&mut stream).await;
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |spec| {
         spec.options.timeouts.response = Millis(200);
     }));
     let response = proxy.send_request("GET", "/", "").await;
@@ -391,14 +383,13 @@ async fn a_slow_service_times_out() {
 
 #[tokio::test]
 async fn stopping_lets_running_requests_end() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
         tokio::time::sleep(Duration::from_millis(500)).await;
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").await;
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let mut running = TcpStream::connect(proxy.http).await.unwrap();
     running.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
     while proxy.handle.counts().requests == 0 {

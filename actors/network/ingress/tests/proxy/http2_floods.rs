@@ -88,11 +88,10 @@ enum DetectedBy {
 }
 
 async fn floods(by: DetectedBy, begin: Vec<u8>, each: fn(u32) -> Vec<u8>) {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[LOCALHOST], service.port(), |_| {});
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let open = || async { tls::connect(proxy.https, "a.test", &root).await.unwrap() };
     let mut honest = tls::client(open().await).await;
     let before = resident();

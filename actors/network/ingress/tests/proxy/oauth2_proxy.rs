@@ -39,8 +39,7 @@ async fn a_user_logs_in_with_oauth2_proxy() {
     let auth = ForwardAuth { path: "/".to_owned(), copy_headers, ..settings(port) };
     let mut table = guarded(echo("127.0.0.1:0").await.port(), auth);
     add(&mut table, compiled("sso", &route("/oauth2", "auth", port)));
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
 
     let forged = "X-Auth-Request-User: mallory\r\nX_Auth_Request_Email: mallory\r\n";
     let login = [

@@ -110,10 +110,9 @@ fn status(response: &str) -> u16 {
 #[ignore = "needs nginx"]
 async fn a_password_holds_for_every_spelling_as_behind_nginx() {
     let nginx = Nginx::start().await;
-    let proxy = Proxy::start(|_| {});
     let users = BTreeMap::from([("u".to_owned(), bcrypt::hash("p", 4).unwrap())]);
     let auth = BasicAuth { realm: "in".to_owned(), users, ..BasicAuth::default() };
-    proxy.serve(guarded(
+    let proxy = Proxy::serving(guarded(
         nginx.open,
         RouteOptions { basic_auth: Some(auth), ..RouteOptions::default() },
     ));

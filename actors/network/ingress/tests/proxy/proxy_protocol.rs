@@ -75,8 +75,7 @@ async fn the_header_is_expected_only_from_a_balancer() {
     proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
     assert_eq!(send_bytes(&proxy, &[REQUEST]).await, "", "no response without a header");
     assert_eq!(send_bytes(&proxy, &[b"PROXY TCP5 1 2 3 4\r\n", REQUEST]).await, "");
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     for header in [LINE.to_vec(), binary(0x21)] {
         let response = send_bytes(&proxy, &[&header, REQUEST]).await;
         assert!(response.starts_with("HTTP/1.1 400"), "{response}");

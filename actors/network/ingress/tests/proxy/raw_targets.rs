@@ -23,13 +23,12 @@ const TARGETS: &[(&[u8], &str)] = &[
 ];
 
 async fn start() -> (Proxy, Vec<u8>) {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[Ipv4Addr::LOCALHOST], service.port(), |spec| {
         spec.options.https_redirect = false;
     });
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     (proxy, root)
 }
 
@@ -191,9 +190,8 @@ async fn a_client_may_refer_to_paths_as_long_as_they_are_in_its_table() {
 /// A route matches both the raw and the encoded form of its path.
 #[tokio::test]
 async fn a_non_ascii_route_matches_raw_and_encoded_paths() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |spec| {
+    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], service.port(), |spec| {
         spec.path = "/käse".to_owned();
     }));
     for (path, status) in [("/käse/x", 200), ("/k%C3%A4se/x", 200), ("/kase", 404)] {

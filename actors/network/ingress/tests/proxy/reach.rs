@@ -10,8 +10,8 @@ use std::net::{IpAddr, Ipv4Addr};
 async fn the_probe_passes_if_every_address_reaches_this_cluster() {
     let ours = TicketSecret([1; 32]);
     let theirs = TicketSecret([2; 32]);
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(Table { ticket_secret: Some(ours.clone()), ..table(&[], 80, |_| {}) });
+    let proxy =
+        Proxy::serving(Table { ticket_secret: Some(ours.clone()), ..table(&[], 80, |_| {}) });
     let path = format!("/.well-known/jaco/{}", "5a".repeat(16));
     let probe = |secret| ReachProbe {
         proof: reach_proof(Some(secret), &path).unwrap(),

@@ -111,10 +111,9 @@ async fn responses(
     count: usize,
     send_request: impl AsyncFn(&Proxy, &AtomicUsize) -> String,
 ) -> (usize, usize, Vec<String>) {
-    let proxy = Proxy::start(|_| {});
     let (port, refused) = replica("127.0.0.1:0", bad).await;
     let (_, served) = replica(&format!("{OTHER}:{port}"), Behaviour::Answers).await;
-    proxy.serve(table(&[LOCALHOST, OTHER], port, |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST, OTHER], port, |spec| {
         spec.target.as_mut().unwrap().protocol = UpstreamProtocol::H2c;
     }));
     let mut all = Vec::new();
@@ -198,9 +197,8 @@ async fn a_request_with_a_released_body_is_not_retried() {
 /// Retries are limited even if all replicas refuse.
 #[tokio::test]
 async fn a_request_is_retried_at_most_twice() {
-    let proxy = Proxy::start(|_| {});
     let (port, seen) = replica("127.0.0.1:0", Behaviour::Resets(h2::Reason::REFUSED_STREAM)).await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST], port, |spec| {
         spec.target.as_mut().unwrap().protocol = UpstreamProtocol::H2c;
     }));
     for turn in 1..=2 {

@@ -166,7 +166,6 @@ async fn an_empty_line_after_a_body_is_ignored() {
 /// Both protocols accept more than a hundred fields, as chains of proxies produce them.
 #[tokio::test]
 async fn a_header_may_have_many_fields() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         let count = read_head(&mut stream).await.matches("\r\nx: y").count();
         let response = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{count} fields");
@@ -177,7 +176,7 @@ async fn a_header_may_have_many_fields() {
         spec.options.https_redirect = false;
     });
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let response = proxy.send_request("GET", "/", &"x: y\r\n".repeat(200)).await;
     assert!(response.contains("\r\n200 fields"), "{response}");
     let mut client = tls::client(tls::connect(proxy.https, "a.test", &root).await.unwrap()).await;

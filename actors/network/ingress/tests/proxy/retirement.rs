@@ -34,8 +34,7 @@ async fn kept_alive(proxy: &Proxy) -> TcpStream {
 
 #[tokio::test]
 async fn an_open_connection_gets_one_more_response() {
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[LOCALHOST], echo("127.0.0.1:0").await.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], echo("127.0.0.1:0").await.port(), |_| {}));
     let mut stream = kept_alive(&proxy).await;
     proxy.handle.retire(HOUR).await;
     assert!(TcpStream::connect(proxy.http).await.is_err());
@@ -48,8 +47,7 @@ async fn an_open_connection_gets_one_more_response() {
 
 #[tokio::test]
 async fn no_request_reaches_a_replica_after_the_limit() {
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[LOCALHOST], echo("127.0.0.1:0").await.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], echo("127.0.0.1:0").await.port(), |_| {}));
     let mut half = TcpStream::connect(proxy.http).await.unwrap();
     half.write_all(&GET[..10]).await.unwrap();
     let mut idle = kept_alive(&proxy).await;
@@ -64,7 +62,6 @@ async fn no_request_reaches_a_replica_after_the_limit() {
 
 #[tokio::test]
 async fn a_tunnel_goes_on_and_counts_as_a_connection() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
         let switch = b"HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
@@ -73,7 +70,7 @@ async fn a_tunnel_goes_on_and_counts_as_a_connection() {
         tokio::io::copy(&mut from, &mut to).await.unwrap();
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     let upgrade =
         "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
@@ -92,7 +89,6 @@ async fn a_tunnel_goes_on_and_counts_as_a_connection() {
 async fn a_slow_client_gets_the_end_that_the_replica_has_long_sent() {
     // More than the client's window, and less than that and the proxy's buffer together.
     const LENGTH: usize = (2 << 20) + 100_000;
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
         let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {LENGTH}\r\n\r\n");
@@ -102,7 +98,7 @@ async fn a_slow_client_gets_the_end_that_the_replica_has_long_sent() {
     .await;
     let mut table = table(&[LOCALHOST], service.port(), |_| {});
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let mut client = tls::client(tls::connect(proxy.https, "a.test", &root).await.unwrap()).await;
     let response = client.send_request(tls::get("https://a.test/")).await.unwrap();
     proxy.handle.retire(Duration::ZERO).await;

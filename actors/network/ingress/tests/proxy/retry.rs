@@ -34,10 +34,9 @@ async fn always(address: &str, status: &'static str) -> (u16, Arc<AtomicUsize>) 
 
 #[tokio::test]
 async fn a_listed_status_is_retried_for_safe_requests() {
-    let proxy = Proxy::start(|_| {});
     let (port, bad) = always("127.0.0.1:0", "503 Down").await;
     let (_, good) = always(&format!("{OTHER}:{port}"), "200 Fine").await;
-    proxy.serve(table(&[LOCALHOST, OTHER], port, |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST, OTHER], port, |spec| {
         spec.options.lb.retry_on = BTreeSet::from([503]);
     }));
     for _ in 0..3 {
@@ -56,9 +55,8 @@ async fn a_listed_status_is_retried_for_safe_requests() {
 
 #[tokio::test]
 async fn the_last_response_is_forwarded_and_other_statuses_are_not_retried() {
-    let proxy = Proxy::start(|_| {});
     let (port, seen) = always("127.0.0.1:0", "502 Broken").await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST], port, |spec| {
         spec.options.lb.retry_on = BTreeSet::from([502]);
     }));
     let response = proxy.send_request("GET", "/", "").await;
@@ -92,7 +90,6 @@ async fn the_budget_limits_retries_to_a_failing_service() {
 
 #[tokio::test]
 async fn no_retry_starts_after_the_deadline() {
-    let proxy = Proxy::start(|_| {});
     let seen = Arc::new(AtomicUsize::new(0));
     let counter = seen.clone();
     let service = scripted("127.0.0.1:0", move |mut stream| {
@@ -104,7 +101,7 @@ async fn no_retry_starts_after_the_deadline() {
         }
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |spec| {
         spec.options.lb.retries = 10;
         spec.options.lb.retry_for = Millis(100);
     }));
@@ -115,7 +112,6 @@ async fn no_retry_starts_after_the_deadline() {
 
 #[tokio::test]
 async fn the_request_timeout_applies_before_and_during_the_response() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         let head = read_head(&mut stream).await;
         if head.starts_with("GET /begun") {
@@ -124,7 +120,7 @@ async fn the_request_timeout_applies_before_and_during_the_response() {
         read_all(&mut stream).await;
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |spec| {
         spec.options.timeouts.request = Millis(300);
     }));
     let response = proxy.send_request("GET", "/silent", "").await;
@@ -135,9 +131,8 @@ async fn the_request_timeout_applies_before_and_during_the_response() {
 
 #[tokio::test]
 async fn a_slow_upload_does_not_trigger_the_response_timeout() {
-    let proxy = Proxy::start(|_| {});
     let service = crate::support::echo("127.0.0.1:0").await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |spec| {
         spec.options.timeouts.response = Millis(1_500);
     }));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
@@ -185,9 +180,9 @@ async fn until(what: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn requests_for_a_full_replica_queue_for_a_second() {
-    let proxy = Proxy::start(|_| {});
     let (port, running, gate) = held().await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.max_concurrent = Some(2)));
+    let proxy =
+        Proxy::serving(table(&[LOCALHOST], port, |spec| spec.options.max_concurrent = Some(2)));
     let mut streams = Vec::new();
     for _ in 0..4 {
         let mut stream = TcpStream::connect(proxy.http).await.unwrap();
@@ -224,9 +219,9 @@ async fn requests_for_a_full_replica_queue_for_a_second() {
 
 #[tokio::test]
 async fn the_queue_holds_at_most_a_hundred_requests() {
-    let proxy = Proxy::start(|_| {});
     let (port, running, gate) = held().await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.max_concurrent = Some(1)));
+    let proxy =
+        Proxy::serving(table(&[LOCALHOST], port, |spec| spec.options.max_concurrent = Some(1)));
     let send_request = || proxy.send_request("GET", "/", "");
     let first = send_request();
     let mut first = std::pin::pin!(first);

@@ -239,7 +239,6 @@ async fn custom_error_pages_apply_only_to_local_replies() {
         (502, "<h1>broken</h1>".to_owned()),
         (503, "plainly down".to_owned()),
     ]);
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         if read_head(&mut stream).await.starts_with("GET /own") {
             let response = b"HTTP/1.1 503 Own\r\nContent-Length: 3\r\n\r\nown";
@@ -255,7 +254,7 @@ async fn custom_error_pages_apply_only_to_local_replies() {
             }
         })
     };
-    proxy.serve(with(&[LOCALHOST], false));
+    let proxy = Proxy::serving(with(&[LOCALHOST], false));
     let response = proxy.send_request("GET", "/own", "").await;
     assert!(
         response.starts_with("HTTP/1.1 503 Own") && response.ends_with("\r\n\r\nown"),
@@ -333,9 +332,8 @@ async fn pages(more: &'static str) -> u16 {
 
 #[tokio::test]
 async fn text_is_compressed_if_the_client_accepts_it() {
-    let proxy = Proxy::start(|_| {});
     let port = pages("").await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.compress = true));
+    let proxy = Proxy::serving(table(&[LOCALHOST], port, |spec| spec.options.compress = true));
     for bytes in [1_024, 5_000, 3_000_000] {
         let path = format!("/text.html/none/{bytes}");
         let (head, body) = unchunked(&proxy, &path, "Accept-Encoding: br, gzip\r\n").await;
@@ -372,7 +370,6 @@ async fn text_is_compressed_if_the_client_accepts_it() {
 
 #[tokio::test]
 async fn compression_does_not_delay_chunks() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
         let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n\
@@ -383,7 +380,8 @@ async fn compression_does_not_delay_chunks() {
         let _ = tokio::time::timeout(Duration::from_secs(20), stream.read(&mut signal)).await;
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.options.compress = true));
+    let proxy =
+        Proxy::serving(table(&[LOCALHOST], service.port(), |spec| spec.options.compress = true));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     let send_request = b"GET / HTTP/1.1\r\nHost: a.test\r\nAccept-Encoding: gzip\r\n\r\n";
     stream.write_all(send_request).await.unwrap();

@@ -22,8 +22,7 @@ async fn assert_outcome(port: u16, status: &str, expected: Result<(), RouteCause
             route.options.timeouts.response = Millis(50);
         }
     });
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table.clone());
+    let proxy = Proxy::serving(table.clone());
     let watcher = proxy.handle.route_watcher();
     assert_eq!(watcher.send(&first_probe(&table)).await, expected);
     let response = proxy.send_request("GET", "/", "").await;

@@ -64,13 +64,12 @@ async fn a_draining_proxy_still_serves() {
 
 #[tokio::test]
 async fn shutdown_does_not_wait_for_idle_clients() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[LOCALHOST], service.port(), |spec| {
         spec.options.https_redirect = false;
     });
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let mut idle = TcpStream::connect(proxy.http).await.unwrap();
     idle.write_all(GET).await.unwrap();
     read_head(&mut idle).await;
@@ -86,9 +85,8 @@ async fn shutdown_does_not_wait_for_idle_clients() {
 
 #[tokio::test]
 async fn connections_in_the_accept_queue_are_served() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let mut streams = Vec::new();
     for _ in 0..50 {
         let mut stream = TcpStream::connect(proxy.http).await.unwrap();
@@ -144,7 +142,6 @@ async fn connections_wait_in_an_inherited_socket_during_a_restart() {
 
 #[tokio::test]
 async fn event_streams_end_at_a_chunk_boundary() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
         let response = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\
@@ -153,7 +150,7 @@ async fn event_streams_end_at_a_chunk_boundary() {
         read_all(&mut stream).await;
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     stream.write_all(GET).await.unwrap();
     let head = read_head(&mut stream).await;
@@ -168,7 +165,6 @@ async fn event_streams_end_at_a_chunk_boundary() {
 /// Stops the proxy after the service has sent these bytes. Returns the bytes that both ends of the
 /// WebSocket receive.
 async fn bytes_at_shutdown(sent: &'static [u8]) -> (Vec<u8>, Vec<u8>) {
-    let proxy = Proxy::start(|_| {});
     let (received, mut of_service) = mpsc::unbounded_channel();
     let received = Arc::new(Mutex::new(received));
     let service = scripted("127.0.0.1:0", move |mut stream| {
@@ -184,7 +180,7 @@ async fn bytes_at_shutdown(sent: &'static [u8]) -> (Vec<u8>, Vec<u8>) {
         }
     })
     .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     let send_request = b"GET /ws HTTP/1.1\r\nHost: a.test\r\nConnection: Upgrade\r\n\
                 Upgrade: websocket\r\nSec-WebSocket-Key: x\r\nSec-WebSocket-Version: 13\r\n\r\n";

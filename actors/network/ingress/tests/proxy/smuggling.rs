@@ -36,9 +36,8 @@ const AMBIGUOUS: &[&str] = &[
 
 #[tokio::test]
 async fn ambiguous_requests_are_rejected() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     for bytes in AMBIGUOUS {
         let response = proxy.raw(bytes).await;
         assert!(
@@ -51,9 +50,8 @@ async fn ambiguous_requests_are_rejected() {
 
 #[tokio::test]
 async fn earlier_pipelined_requests_are_served_first() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     for bytes in AMBIGUOUS {
         let good = "GET /first HTTP/1.1\r\nHost: a.test\r\n\r\n";
         let response = proxy.raw(&format!("{good}{bytes}")).await;
@@ -66,9 +64,8 @@ async fn earlier_pipelined_requests_are_served_first() {
 
 #[tokio::test]
 async fn byte_by_byte_input_has_the_same_result() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     let good = "POST /first HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n\
                 3\r\nabc\r\n0\r\n\r\n";
     let text = format!("{good}{}", AMBIGUOUS[0]);
@@ -98,7 +95,6 @@ async fn long_targets_and_headers_are_refused() {
 
 #[tokio::test]
 async fn an_invalid_upstream_response_is_rejected() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n").await;
@@ -108,7 +104,7 @@ async fn an_invalid_upstream_response_is_rejected() {
         spec.options.https_redirect = false;
     });
     certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let response = proxy.send_request("POST", "/", "Content-Length: 0\r\n").await;
     assert!(response.starts_with("HTTP/1.1 502"), "{response}");
 }

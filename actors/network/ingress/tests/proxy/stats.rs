@@ -33,8 +33,7 @@ fn answered(reading: &StatsSnapshot, code: &str) -> u64 {
 #[tokio::test]
 async fn requests_are_counted_by_route_or_as_unrouted() {
     let upstream = echo("127.0.0.1:0").await;
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[LOCALHOST], upstream.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], upstream.port(), |_| {}));
     let meters = proxy.handle.stats_reader();
     for _ in 0..3 {
         assert!(proxy.send_request("GET", "/x", "").await.starts_with("HTTP/1.1 200"));
@@ -71,8 +70,7 @@ async fn a_disconnect_before_the_response_is_counted() {
         std::future::pending::<()>().await;
     })
     .await;
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[LOCALHOST], upstream.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], upstream.port(), |_| {}));
     let meters = proxy.handle.stats_reader();
     let mut client = TcpStream::connect(proxy.http).await.unwrap();
     client.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();

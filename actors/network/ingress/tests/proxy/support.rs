@@ -43,6 +43,13 @@ impl Proxy {
         Proxy::listen(DriverHandle::spawn(config).unwrap())
     }
 
+    /// Starts a proxy with the default settings and this table.
+    pub(crate) fn serving(table: Table) -> Proxy {
+        let proxy = Proxy::start(|_| {});
+        proxy.serve(table);
+        proxy
+    }
+
     pub(crate) fn listen(handle: DriverHandle) -> Proxy {
         let open = |kind| {
             let key = ListenKey { kind, address: "127.0.0.1:0".parse().unwrap() };
@@ -191,7 +198,7 @@ async fn reply(
 pub(crate) async fn scripted<F, Fut>(address: &str, script: F) -> SocketAddr
 where
     F: Fn(TcpStream) -> Fut + Send + 'static,
-    Fut: Future<Output = ()> + Send + 'static,
+    Fut: Future<Output: Send> + Send + 'static,
 {
     let listener = TcpListener::bind(address).await.unwrap();
     let here = listener.local_addr().unwrap();

@@ -11,12 +11,10 @@ use tokio::net::TcpStream;
 const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 async fn proxy_to(service: SocketAddr, adjust: impl FnOnce(&mut RouteTimeouts)) -> Proxy {
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
+    Proxy::serving(table(&[LOCALHOST], service.port(), |spec| {
         spec.options.lb.retries = 0;
         adjust(&mut spec.options.timeouts);
-    }));
-    proxy
+    }))
 }
 
 /// Starts a service that sends `head` and then stalls.

@@ -1,6 +1,6 @@
 //! Downstream TLS: SNI, certificate updates, HTTP/2 and trailers.
 
-use crate::support::{Proxy, certify, certify_until, echo, table};
+use crate::support::{Proxy, certify, certify_until, echo, scripted, table};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -15,7 +15,7 @@ use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -96,11 +96,10 @@ pub(crate) async fn text(response: Response<Incoming>) -> String {
 
 #[tokio::test]
 async fn http2_over_tls_reaches_the_service() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[LOCALHOST], service.port(), |spec| spec.options.hsts = Some(60));
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let mut client = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
     for _ in 0..20 {
         let response = client.send_request(get("https://a.test/x?y")).await.unwrap();
@@ -117,10 +116,9 @@ async fn http2_over_tls_reaches_the_service() {
 
 #[tokio::test]
 async fn the_proxy_answers_head_over_http2_without_content() {
-    let proxy = Proxy::start(|_| {});
     let mut table = table(&[LOCALHOST], 1, |_| {});
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let mut client = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
     let page = text(client.send_request(get("https://b.test/")).await.unwrap()).await;
     let head = Request::head("https://b.test/").body(Full::default()).unwrap();
@@ -132,11 +130,10 @@ async fn the_proxy_answers_head_over_http2_without_content() {
 
 #[tokio::test]
 async fn unknown_names_get_an_alert_and_new_certificates_are_served_at_once() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[LOCALHOST], service.port(), |_| {});
     let old = certify(&mut table, "a.test");
-    proxy.serve(table.clone());
+    let proxy = Proxy::serving(table.clone());
     let error = connect(proxy.https, "b.test", &old).await.unwrap_err().to_string();
     assert!(error.contains("UnrecognisedName"), "{error}");
     let mut running = client(connect(proxy.https, "a.test", &old).await.unwrap()).await;
@@ -182,22 +179,20 @@ async fn a_client_without_sni_gets_the_first_valid_certificate() {
 
 #[tokio::test]
 async fn without_a_certificate_a_client_without_sni_gets_an_alert() {
-    let proxy = Proxy::start(|_| {});
     let root = certify(&mut table(&[LOCALHOST], 80, |_| {}), "a.test");
-    proxy.serve(table(&[LOCALHOST], 80, |_| {}));
+    let proxy = Proxy::serving(table(&[LOCALHOST], 80, |_| {}));
     let error = connect_without_sni(proxy.https, "a.test", &root).await.unwrap_err().to_string();
     assert!(error.contains("UnrecognisedName"), "{error}");
 }
 
 #[tokio::test]
 async fn trailers_of_grpc_pass() {
-    let proxy = Proxy::start(|_| {});
     let port = grpc_service().await;
     let mut table = table(&[LOCALHOST], port, |spec| {
         spec.target.as_mut().unwrap().protocol = UpstreamProtocol::Http;
     });
     let root = certify(&mut table, "a.test");
-    proxy.serve(table.clone());
+    let proxy = Proxy::serving(table.clone());
     let mut client = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
     grpc_passes(&mut client, "https://a.test/x.Y/Z").await;
     table.services.clear();
@@ -209,16 +204,12 @@ async fn trailers_of_grpc_pass() {
 
 /// Starts a service that echoes the body with a status trailer. Returns its port.
 pub(crate) async fn grpc_service() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    tokio::spawn(async move {
-        loop {
-            let (stream, _) = listener.accept().await.unwrap();
-            let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-            tokio::spawn(builder.serve_connection(TokioIo::new(stream), service_fn(grpc)));
-        }
-    });
-    port
+    scripted("127.0.0.1:0", move |stream| {
+        let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        builder.serve_connection(TokioIo::new(stream), service_fn(grpc))
+    })
+    .await
+    .port()
 }
 
 pub(crate) fn grpc_call(url: &str) -> Request<Full<Bytes>> {

@@ -125,31 +125,27 @@ async fn a_certificate_for_another_name_is_rejected() {
 
 /// Starts an h2c service that echoes bodies with a trailer.
 async fn h2c() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    tokio::spawn(async move {
-        loop {
-            let (stream, _) = listener.accept().await.unwrap();
-            let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-            let service = service_fn(async |request: Request<Incoming>| {
-                let te = request.headers().get("te").cloned();
-                let body = request.into_body().collect().await.unwrap();
-                let mut trailers = hyper::HeaderMap::new();
-                trailers.insert("x-end", "yes".parse().unwrap());
-                if let Some(sent) = body.trailers().and_then(|sent| sent.get("x-sent")) {
-                    trailers.insert("x-sent", sent.clone());
-                }
-                let body = Full::new(body.to_bytes())
-                    .with_trailers(async move { Some(Ok::<_, Infallible>(trailers)) });
-                let mut response = Response::new(body);
-                let name = hyper::header::HeaderName::from_static("x-te");
-                response.headers_mut().extend(te.map(|te| (name, te)));
-                Ok::<_, Infallible>(response)
-            });
-            tokio::spawn(builder.serve_connection(TokioIo::new(stream), service));
-        }
-    });
-    port
+    scripted("127.0.0.1:0", move |stream| {
+        let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        let service = service_fn(async |request: Request<Incoming>| {
+            let te = request.headers().get("te").cloned();
+            let body = request.into_body().collect().await.unwrap();
+            let mut trailers = hyper::HeaderMap::new();
+            trailers.insert("x-end", "yes".parse().unwrap());
+            if let Some(sent) = body.trailers().and_then(|sent| sent.get("x-sent")) {
+                trailers.insert("x-sent", sent.clone());
+            }
+            let body = Full::new(body.to_bytes())
+                .with_trailers(async move { Some(Ok::<_, Infallible>(trailers)) });
+            let mut response = Response::new(body);
+            let name = hyper::header::HeaderName::from_static("x-te");
+            response.headers_mut().extend(te.map(|te| (name, te)));
+            Ok::<_, Infallible>(response)
+        });
+        builder.serve_connection(TokioIo::new(stream), service)
+    })
+    .await
+    .port()
 }
 
 #[tokio::test]
@@ -190,12 +186,11 @@ async fn h2c_carries_trailers_both_ways() {
 
 #[tokio::test]
 async fn a_grpc_route_returns_grpc_errors() {
-    let proxy = Proxy::start(|_| {});
     let mut table = table(&[], 80, |spec| {
         spec.target.as_mut().unwrap().protocol = UpstreamProtocol::Grpc;
     });
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let mut client = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
     let response = client.send_request(get("https://a.test/x.Y/Z")).await.unwrap();
     assert_eq!(response.status(), 200);
@@ -227,14 +222,13 @@ async fn upgrading() -> u16 {
 
 #[tokio::test]
 async fn an_extended_connect_becomes_an_upgrade() {
-    let proxy = Proxy::start(|_| {});
     let port = upgrading().await;
     // The method check treats extended CONNECT as GET.
     let mut table = table(&[LOCALHOST], port, |spec| {
         spec.options.methods.insert("GET".to_owned());
     });
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let stream = connect(proxy.https, "a.test", &root).await.unwrap();
     let (mut sender, connection) =
         http2::handshake::<_, _, Empty<Bytes>>(TokioExecutor::new(), TokioIo::new(stream))
@@ -276,9 +270,8 @@ async fn an_extended_connect_becomes_an_upgrade() {
 
 #[tokio::test]
 async fn an_upgrade_outlives_the_time_limit_of_its_request() {
-    let proxy = Proxy::start(|_| {});
     let port = upgrading().await;
-    proxy.serve(table(&[LOCALHOST], port, |spec| {
+    let proxy = Proxy::serving(table(&[LOCALHOST], port, |spec| {
         spec.options.timeouts.request = jaco_model::Millis(1_000);
     }));
     let mut stream = tokio::net::TcpStream::connect(proxy.http).await.unwrap();
@@ -296,11 +289,10 @@ async fn an_upgrade_outlives_the_time_limit_of_its_request() {
 
 #[tokio::test]
 async fn http2_requests_are_translated_for_an_http1_service() {
-    let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[LOCALHOST], service.port(), |_| {});
     let root = certify(&mut table, "a.test");
-    proxy.serve(table);
+    let proxy = Proxy::serving(table);
     let mut client = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
     let request = Request::post("https://a.test/")
         .header("cookie", "a=b")

@@ -3,7 +3,7 @@
 
 use crate::differential::{exchange, request};
 use crate::reference_parser::{Message, Messages};
-use crate::support::{Proxy, TIMEOUT, read_head, table};
+use crate::support::{Proxy, TIMEOUT, read_head, scripted, table};
 use jaco_kit_core::hash::splitmix64;
 use jaco_model::Millis;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -35,17 +35,12 @@ const REUSED: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nreused";
 /// Starts a service that responds to the first request with `first`. Later responses are valid and
 /// report if that connection was reused.
 async fn hostile(first: Vec<u8>, then: Then) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let here = listener.local_addr().unwrap();
     let first = Arc::new(first);
     let asked = Arc::new(AtomicUsize::new(0));
-    tokio::spawn(async move {
-        loop {
-            let (stream, _) = listener.accept().await.unwrap();
-            tokio::spawn(serve_connection(stream, first.clone(), then, asked.clone()));
-        }
-    });
-    here
+    scripted("127.0.0.1:0", move |stream| {
+        serve_connection(stream, first.clone(), then, asked.clone())
+    })
+    .await
 }
 
 async fn serve_connection(
@@ -82,8 +77,7 @@ async fn read_quietly(stream: &mut TcpStream) -> bool {
 }
 
 async fn proxy_to(address: SocketAddr) -> Proxy {
-    let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[Ipv4Addr::LOCALHOST], address.port(), |spec| {
+    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], address.port(), |spec| {
         spec.options.timeouts.response = Millis::secs(2);
     }));
     proxy

@@ -3,6 +3,7 @@
 //! All respond with the request line, and all but the probe with the body length. nginx and
 //! lighttpd do so by proxying to hyper.
 
+use crate::support::scripted;
 use crate::tap::ServerAddress;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -66,17 +67,12 @@ impl ServerKind {
 
 /// Starts a hyper server that responds with the request line and body length.
 pub(crate) async fn echo() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let here = listener.local_addr().unwrap();
-    tokio::spawn(async move {
-        loop {
-            let (stream, _) = listener.accept().await.unwrap();
-            stream.set_nodelay(true).unwrap();
-            let builder = hyper::server::conn::http1::Builder::new();
-            tokio::spawn(builder.serve_connection(TokioIo::new(stream), service_fn(reflect)));
-        }
-    });
-    here
+    scripted("127.0.0.1:0", move |stream| {
+        stream.set_nodelay(true).unwrap();
+        let builder = hyper::server::conn::http1::Builder::new();
+        builder.serve_connection(TokioIo::new(stream), service_fn(reflect))
+    })
+    .await
 }
 
 async fn reflect(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {

@@ -111,7 +111,6 @@ async fn the_client_receives_nothing_before_the_upgrade_is_accepted() {
 /// If the service declines the upgrade, further bytes are parsed as HTTP, so frames are rejected.
 #[tokio::test]
 async fn a_declined_upgrade_continues_as_http() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         loop {
             let head = read_head(&mut stream).await;
@@ -125,7 +124,7 @@ async fn a_declined_upgrade_continues_as_http() {
         }
     })
     .await;
-    proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     let next = "GET /next HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n";
     let responses = exchange(proxy.http, format!("{ASK}{next}").as_bytes(), usize::MAX).await;
     let actual: Vec<_> =
@@ -141,7 +140,6 @@ async fn a_declined_upgrade_continues_as_http() {
 /// An invalid upgrade request never switches protocols, whatever the service responds.
 #[tokio::test]
 async fn an_unrequested_upgrade_is_rejected() {
-    let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         let head = read_head(&mut stream).await;
         assert!(!head.to_lowercase().contains("upgrade:"), "{head}");
@@ -151,7 +149,7 @@ async fn an_unrequested_upgrade_is_rejected() {
         assert!(!String::from_utf8_lossy(&rest).contains("secret"), "{rest:?}");
     })
     .await;
-    proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
+    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     for (name, fields, body) in [
         ("upgrade without connection", "Upgrade: websocket\r\n", ""),
         ("connection without upgrade", "Connection: upgrade\r\n", ""),

@@ -105,16 +105,9 @@ impl World {
     fn rollout(&self, name: &str, state: RolloutState) -> Command {
         let rollout = Rollout {
             deployment: name.into(),
-            service: "web".into(),
-            from: None,
             to: self.state.deployments[name].revision,
             state,
-            is_rollback: false,
-            total: 1,
-            done: 0,
-            failures: 0,
-            started_at: WallMs(START),
-            reason: None,
+            ..jaco_fixtures::rollout()
         };
         fixtures::schedule(vec![Step::SetRollout { rollout }])
     }

@@ -22,7 +22,7 @@ use jaco_model::command::{
     Command, DataReport, FollowChange, NewToken, ResourceChange, Restore, Rollback,
 };
 use jaco_model::entity::{
-    Credential, CredentialKey, FollowSettings, FollowSource, Lineage, Recovery, RecoveryKind,
+    Credential, CredentialKey, FollowSettings, FollowSource, Recovery, RecoveryKind,
 };
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{
@@ -229,10 +229,9 @@ fn restore() -> Command {
     Command::Restore(Box::new(Restore {
         node: fixtures::node("n2", "n2", 2),
         recovery: Recovery {
-            lineage: Lineage { epoch: 2, id: 7 },
             kind: RecoveryKind::Restore,
             from: Default::default(),
-            absent: [].into(),
+            ..jaco_fixtures::first_rescue()
         },
         keyring: Default::default(),
         content: [].into(),

@@ -20,15 +20,9 @@ fn cluster(n_services: usize) -> World {
         service.mode = ServiceMode::Replicated { replicas: 0 };
         service.job = Some(JobSpec { history: HISTORY, ..JobSpec::default() });
         service.schedules.push(Schedule {
-            name: String::new(),
-            expression: "* * * * *".to_owned(),
-            timezone: "UTC".to_owned(),
             concurrency: Concurrency::Allow,
             starting_deadline: Some(Millis(60 * MINUTE)),
-            active_deadline: None,
-            command: None,
-            user: None,
-            in_replica: false,
+            ..jaco_fixtures::every_minute()
         });
         spec.services.insert(service.name.clone(), service);
     }

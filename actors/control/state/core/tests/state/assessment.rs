@@ -5,7 +5,7 @@ use jaco_fixtures::{self as fixtures, START};
 use jaco_model::command::{Command, InstanceReport, Step};
 use jaco_model::entity::{InstanceState, Node, NodeStatus, Rollout, RolloutState};
 use jaco_model::spec::{Condition, Dependency, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, Revision, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, WallMs, level};
 use jaco_queries::quorum_lost;
 use jaco_reports::{Goal, without_leader};
 use jaco_state::{DeploymentStatus, State, Verdict, assess, deployment_status};
@@ -45,19 +45,7 @@ impl Shop {
     }
 
     fn rollout(&mut self, service: &str, state: RolloutState) {
-        let rollout = Rollout {
-            deployment: "shop".into(),
-            service: service.into(),
-            from: None,
-            to: Revision(1),
-            state,
-            is_rollback: false,
-            total: 1,
-            done: 0,
-            failures: 0,
-            started_at: WallMs(START),
-            reason: None,
-        };
+        let rollout = Rollout { service: service.into(), state, ..jaco_fixtures::rollout() };
         self.0.rollouts.insert(("shop".into(), service.into()), Arc::new(rollout));
     }
 

@@ -3,7 +3,7 @@
 use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
 use jaco_model::command::{Command, Rescue, Step};
-use jaco_model::entity::{Lineage, LogOutline, Recovery, RecoveryKind};
+use jaco_model::entity::{Lineage, LogOutline, Recovery};
 use jaco_model::{ErrorCode, level};
 use jaco_state::LogErasure;
 
@@ -73,9 +73,8 @@ fn an_index_from_before_a_rescue_keeps_its_epoch() {
     let before = state.position();
     let recovery = Recovery {
         lineage: Lineage { epoch: 3, id: 1 },
-        kind: RecoveryKind::Rescue,
         from: LogOutline { terms: vec![(1, before.index)], ..LogOutline::default() },
-        absent: [].into(),
+        ..jaco_fixtures::first_rescue()
     };
     let node = state.nodes.keys().next().unwrap().clone();
     let rescue = Rescue { node, raft_id: 99, recovery, reachable: [].into() };

@@ -223,15 +223,10 @@ impl Choice {
             rollout: Rollout {
                 deployment,
                 service,
-                from: None,
                 to: revision,
                 state: *pick(&all, self.a),
-                is_rollback: false,
-                total: 1,
-                done: 0,
-                failures: 0,
                 started_at: WallMs(START),
-                reason: None,
+                ..jaco_fixtures::rollout()
             },
         }
     }

@@ -13,7 +13,7 @@ use jaco_model::entity::{
     Slot, Trigger,
 };
 use jaco_model::spec::{
-    Concurrency, Hook, JobSpec, RestartCondition, RunOptions, Schedule, ServiceMode, ServiceSpec,
+    Hook, JobSpec, RestartCondition, RunOptions, Schedule, ServiceMode, ServiceSpec,
 };
 use jaco_model::{ErrorCode, Fault, Revision, RunId, WallMs, level};
 use jaco_queries::{Claim, Writer};
@@ -42,17 +42,7 @@ pub(crate) fn set(service: &mut ServiceSpec, key: &str, value: &str) {
 }
 
 fn schedule(name: &str) -> Schedule {
-    Schedule {
-        name: name.to_owned(),
-        expression: "* * * * *".to_owned(),
-        timezone: "UTC".to_owned(),
-        concurrency: Concurrency::Forbid,
-        starting_deadline: None,
-        active_deadline: None,
-        command: None,
-        user: None,
-        in_replica: false,
-    }
+    Schedule { name: name.to_owned(), ..jaco_fixtures::every_minute() }
 }
 
 /// Parses the commands for the deployment `shop`. Times are seconds after the start.

@@ -237,12 +237,9 @@ fn rollout(line: &Line<'_>) -> Rollout {
         from: line.number("from").map(Revision),
         to: Revision(line.word(4).parse().expect("a number")),
         state: named(line.word(5)),
-        is_rollback: false,
-        total: 1,
-        done: 0,
-        failures: 0,
         started_at: WallMs(fixture::START),
         reason: line.option("code").map(|code| Fault::new(named(code), "it failed")),
+        ..jaco_fixtures::rollout()
     }
 }
 

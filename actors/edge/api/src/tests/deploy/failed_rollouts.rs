@@ -81,17 +81,14 @@ async fn a_rollback_that_fails_too_keeps_the_first_cause() {
 
 fn paused_rollout(service: &str) -> Rollout {
     Rollout {
-        deployment: "shop".into(),
         service: service.into(),
         from: Some(Revision(1)),
         to: Revision(2),
         state: RolloutState::Paused,
-        is_rollback: false,
-        total: 1,
-        done: 0,
         failures: 1,
         started_at: WallMs(0),
         reason: Some(crash_of(service)),
+        ..jaco_fixtures::rollout()
     }
 }
 

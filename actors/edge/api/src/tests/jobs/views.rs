@@ -5,9 +5,9 @@ use super::runs::{apply, shop};
 use crate::tests::Server;
 use jaco_endpoints::view::{Progress, WaitFor};
 use jaco_endpoints::*;
+use jaco_model::WallMs;
 use jaco_model::command::Step;
 use jaco_model::entity::{InstanceState, Rollout, RolloutState};
-use jaco_model::{Revision, WallMs};
 
 async fn wait(server: &Server) -> Progress {
     let query = WaitQuery { goal: WaitFor::Running, ..Default::default() };
@@ -114,17 +114,11 @@ async fn a_failed_job_ends_a_wait_with_its_instance_and_exit_code() {
     let server = shop("services: {job: {image: app, deploy: {mode: replicated-job}}}").await;
     place_replica(&server, "job", InstanceState::Failed, Some(7));
     let rollout = Rollout {
-        deployment: "shop".into(),
         service: "job".into(),
-        from: None,
-        to: Revision(1),
         state: RolloutState::Completed,
-        is_rollback: false,
-        total: 1,
-        done: 0,
         failures: 1,
         started_at: WallMs(0),
-        reason: None,
+        ..jaco_fixtures::rollout()
     };
     server.daemon.commit(jaco_fixtures::schedule(vec![Step::SetRollout { rollout }])).unwrap();
     let Progress::Ended { error, .. } = wait(&server).await else { panic!("it waits") };

@@ -5,7 +5,7 @@ use crate::world::World;
 use jaco_fixtures::{self as fixtures, START, service};
 use jaco_model::command::{Command, InstanceReport, RunChange, RunStep, Step};
 use jaco_model::entity::{InstanceState, RevisionRecord, Run, RunState, ScheduleKey, Slot};
-use jaco_model::spec::{Concurrency, JobSpec, RestartCondition, Schedule, ServiceMode};
+use jaco_model::spec::{JobSpec, RestartCondition, Schedule, ServiceMode};
 use jaco_model::{ErrorCode, Fault, InstanceId, WallMs, level};
 
 impl World {
@@ -97,12 +97,7 @@ fn nightly(name: &str, command: Option<Vec<String>>) -> Schedule {
     Schedule {
         name: name.to_owned(),
         expression: "0 3 * * *".to_owned(),
-        timezone: "UTC".to_owned(),
-        concurrency: Concurrency::Forbid,
-        starting_deadline: None,
-        active_deadline: None,
         command,
-        user: None,
-        in_replica: false,
+        ..jaco_fixtures::every_minute()
     }
 }

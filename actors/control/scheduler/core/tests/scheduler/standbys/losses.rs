@@ -3,9 +3,7 @@
 use super::{AUTO, Cluster};
 use crate::world::shop;
 use jaco_model::command::{Command, Rescue};
-use jaco_model::entity::{
-    ClusterMeta, DataPhase, InstanceState, Lineage, LogOutline, Node, Recovery, RecoveryKind,
-};
+use jaco_model::entity::{ClusterMeta, DataPhase, InstanceState, Node};
 use jaco_queries::may_refresh;
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,12 +125,7 @@ fn a_rescue_ends_a_promotion_and_leaves_the_next_one_to_a_user() {
     let mut cluster = Cluster::protected(AUTO);
     cluster.lose("a");
     cluster.begin_auto();
-    let recovery = Recovery {
-        lineage: Lineage { epoch: 2, id: 7 },
-        kind: RecoveryKind::Rescue,
-        from: LogOutline::default(),
-        absent: [].into(),
-    };
+    let recovery = jaco_fixtures::first_rescue();
     let node = cluster.world.node_id("b");
     let reachable = [cluster.world.node_id("c")].into();
     let rescue = Rescue { node, raft_id: 9, recovery, reachable };

@@ -5,9 +5,7 @@ use super::{AUTO, Cluster, revision};
 use crate::world::apply_request;
 use jaco_fixtures::data::{self as fixtures, group_key};
 use jaco_model::command::{Command, DataReport, Rescue, StandbyReport, SyncReport};
-use jaco_model::entity::{
-    DataPhase, Lineage, LogOutline, OutOfSync, Recovery, RecoveryKind, StandbySync, SyncRecord,
-};
+use jaco_model::entity::{DataPhase, OutOfSync, StandbySync, SyncRecord};
 use jaco_model::{ErrorCode, level};
 use jaco_state::{NoLease, NoSync};
 
@@ -200,12 +198,7 @@ fn a_record_ends_with_its_standby_its_primary_and_its_service() {
 #[test]
 fn a_rescue_ends_each_record() {
     let mut cluster = Cluster::in_sync(SYNC);
-    let recovery = Recovery {
-        lineage: Lineage { epoch: 2, id: 7 },
-        kind: RecoveryKind::Rescue,
-        from: LogOutline::default(),
-        absent: [].into(),
-    };
+    let recovery = jaco_fixtures::first_rescue();
     let reachable = [cluster.world.node_id("a")].into();
     let rescue = Rescue { node: cluster.world.node_id("b"), raft_id: 9, recovery, reachable };
     cluster.world.send(Command::Rescue(Box::new(rescue))).unwrap();

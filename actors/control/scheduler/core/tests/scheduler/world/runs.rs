@@ -3,7 +3,7 @@
 use super::World;
 use jaco_kit_core::Core;
 use jaco_model::command::{Command, ExecReport, NewRun, Rescue, RunChange, RunStep};
-use jaco_model::entity::{ImagePin, Lineage, LogOutline, Recovery, RecoveryKind, ScheduleKey};
+use jaco_model::entity::{ImagePin, ScheduleKey};
 use jaco_model::spec::{Concurrency, DeploymentSpec, RunOptions, Schedule};
 use jaco_model::{Millis, NodeId, Revision};
 use jaco_reports::shown_run;
@@ -89,12 +89,7 @@ fn report_silent(
 }
 
 fn rescue(world: &mut World, host: &str) -> String {
-    let recovery = Recovery {
-        lineage: Lineage { epoch: 2, id: 7 },
-        kind: RecoveryKind::Rescue,
-        from: LogOutline::default(),
-        absent: [].into(),
-    };
+    let recovery = jaco_fixtures::first_rescue();
     let rescue = Rescue { node: world.node_id(host), raft_id: 99, recovery, reachable: [].into() };
     let result = world.send(Command::Rescue(Box::new(rescue)));
     result.err().map(|fault| format!("refused: {fault}\n")).unwrap_or_default()
@@ -123,13 +118,10 @@ fn yearly(in_replica: bool) -> Schedule {
     Schedule {
         name: "tidy".to_owned(),
         expression: "@yearly".to_owned(),
-        timezone: "UTC".to_owned(),
         concurrency: Concurrency::Replace,
-        starting_deadline: None,
-        active_deadline: None,
         command: Some(vec!["tidy".to_owned()]),
-        user: None,
         in_replica,
+        ..jaco_fixtures::every_minute()
     }
 }
 

@@ -2,10 +2,10 @@
 
 use jaco_fixtures as fixtures;
 use jaco_model::spec::{
-    Capture, Concurrency, Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, Dump,
-    FailureAction, FileMount, FileSource, Mount, MountKind, NetworkMode, NodeLossAction,
-    ObjectKind, ObjectRef, PlacementPolicy, PortMode, PortSpec, Preference, RestartCondition,
-    Schedule, ServiceMode, ServiceSpec, UpdateOrder,
+    Capture, Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, Dump, FailureAction,
+    FileMount, FileSource, Mount, MountKind, NetworkMode, NodeLossAction, ObjectKind, ObjectRef,
+    PlacementPolicy, PortMode, PortSpec, Preference, RestartCondition, Schedule, ServiceMode,
+    ServiceSpec, UpdateOrder,
 };
 use jaco_model::{Millis, NodeName, ServiceName};
 
@@ -121,15 +121,8 @@ fn set_job(service: &mut ServiceSpec, settings: &str) {
             ("nightly", _) => {
                 service.mode = ServiceMode::Replicated { replicas: 0 };
                 service.schedules.push(Schedule {
-                    name: String::new(),
                     expression: "0 3 * * *".to_owned(),
-                    timezone: "UTC".to_owned(),
-                    concurrency: Concurrency::Forbid,
-                    starting_deadline: None,
-                    active_deadline: None,
-                    command: None,
-                    user: None,
-                    in_replica: false,
+                    ..jaco_fixtures::every_minute()
                 });
             }
             _ => panic!("no such job setting: {setting}"),

@@ -12,10 +12,7 @@ use jaco_model::command::{
     Command, DataChange, DataReport, DataStep, Maintenance, NewPromotion, NewRestore, NewToken,
     Rescue, Step,
 };
-use jaco_model::entity::{
-    Backup, BackupTarget, CopyKey, DataPhase, InstanceState, Lineage, LogOutline, Recovery,
-    RecoveryKind, Role,
-};
+use jaco_model::entity::{Backup, BackupTarget, CopyKey, DataPhase, InstanceState, Role};
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, WallMs, level};
 use jaco_queries::live_content;
@@ -318,12 +315,7 @@ fn stale_steps_neither_switch_nor_place() {
 fn a_rescued_cluster_only_reads_its_targets() {
     let mut world = World::running(mount("data"), "read");
     world.fill();
-    let recovery = Recovery {
-        lineage: Lineage { epoch: 2, id: 7 },
-        kind: RecoveryKind::Rescue,
-        from: LogOutline::default(),
-        absent: [].into(),
-    };
+    let recovery = jaco_fixtures::first_rescue();
     let rescue = Rescue { node: "n1".into(), raft_id: 9, recovery, reachable: [].into() };
     world.local(Command::Rescue(Box::new(rescue)));
     assert_eq!(world.phase(1), DataPhase::Failed);

@@ -151,17 +151,12 @@ impl World {
     /// Ends the rollout of a revision in `state`, with an instance of it in the slot.
     fn end_rollout(&mut self, revision: u64, state: RolloutState) {
         let rollout = Rollout {
-            deployment: "shop".into(),
             service: "db".into(),
-            from: None,
             to: Revision(revision),
             state,
-            is_rollback: false,
-            total: 1,
             done: 1,
-            failures: 0,
             started_at: WallMs(0),
-            reason: None,
+            ..jaco_fixtures::rollout()
         };
         let place = fixture::place("shop-db-0", 2, "n1", revision);
         self.local(fixture::schedule(vec![Step::SetRollout { rollout }, place]));
