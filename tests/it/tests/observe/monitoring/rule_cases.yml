@@ -1,5 +1,5 @@
 # Cases for `promtool test rules`. Each lists all alerts that fire, so a second alert fails it.
-rule_files: [../../../../dist/monitoring/rules.yml]
+rule_files: [../../../../../dist/monitoring/rules.yml]
 tests:
   # The consequences of a lost node raise no alerts of their own.
   - name: JacoEntryDown
