@@ -5,7 +5,8 @@
 
 use crate::daemon::{Connection, Daemon};
 use crate::{
-    backup, catalog, change, damage, export, measure, present, refresh, restore, serve, tap,
+    backup, catalog, change, damage, export, measure, present, refresh, restore, serve,
+    wal_receiver,
 };
 use jaco_kit::Branch;
 use jaco_model::{ErrorCode, Fault};
@@ -101,8 +102,8 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         Task::Receive(task) => refresh::receive(daemon, task).map(done),
         Task::Feed(task) => refresh::feed(daemon, task).map(done),
         Task::Maintain(task) => refresh::maintain(daemon, task).map(Outcome::Standby),
-        Task::KeepLog(work) => refresh::keep_log(daemon, &work).map(Outcome::Standby),
-        Task::Tap(task) => tap::run(daemon, &task).map(done),
+        Task::StoreWal(work) => refresh::store_wal(daemon, &work).map(Outcome::Standby),
+        Task::WalReceiver(task) => wal_receiver::run(daemon, &task).map(done),
         Task::Settle(copies) => refresh::settle(&copies),
         Task::Measure(directories) => measure::sizes(&directories),
         Task::MeasureRoom(directories) => measure::rooms(&directories),

@@ -5,7 +5,7 @@ mod output;
 
 use crate::daemon::Daemon;
 use crate::snapshot::{Identity, Piece, Snapshot, Step, Walk};
-use header::{BLOCK, Entry};
+use header::{BLOCK, TarEntry};
 use jaco_model::catalog::ExportForm;
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::Repository;
@@ -60,18 +60,18 @@ fn tar(
     for step in Walk::below(snapshot, &snapshot.root)? {
         match step? {
             Step::Enter(path, _) | Step::Leaf(path, _) if !is_wanted(&path) => {}
-            Step::Enter(path, node) => output.add(Entry::of(&path, &node).encode())?,
+            Step::Enter(path, node) => output.add(TarEntry::of(&path, &node).encode())?,
             // A tar has no type for sockets.
             Step::Leaf(path, node) if node.node_type != NodeType::Socket => {
                 let identity = Identity::of(&node);
                 if let Some(first) = identity.and_then(|identity| first_names.get(&identity)) {
-                    output.add(Entry::of(&path, &node).linked_to(first).encode())?;
+                    output.add(TarEntry::of(&path, &node).linked_to(first).encode())?;
                     continue;
                 }
                 if node.is_file() {
                     add_file(output, &path, &node, &snapshot.pieces(&node)?)?;
                 } else {
-                    output.add(Entry::of(&path, &node).encode())?;
+                    output.add(TarEntry::of(&path, &node).encode())?;
                 }
                 if let Some(identity) = identity {
                     first_names.insert(identity, path);
@@ -94,7 +94,7 @@ fn add_file(
     let map = if holes.is_empty() { Vec::new() } else { sparse_map(&holes, node.meta.size) };
     let omitted: u64 = holes.iter().map(|hole| hole.end - hole.start).sum();
     let size = map.len() as u64 + node.meta.size - omitted;
-    let mut entry = Entry::of(path, node).with_size(size);
+    let mut entry = TarEntry::of(path, node).with_size(size);
     if !holes.is_empty() {
         entry = entry.sparse();
     }

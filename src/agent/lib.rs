@@ -25,6 +25,6 @@ mod restore;
 mod room;
 mod serve;
 mod snapshot;
-mod tap;
+mod wal_receiver;
 
 pub use entry::{perform, run};

@@ -21,7 +21,7 @@ use std::io;
 use std::path::Path;
 
 pub(crate) use blocks::is_hole;
-pub(crate) use entry::{Entry, SPECIAL_BITS, Stat};
+pub(crate) use entry::{CapturedFile, SPECIAL_BITS, Stat};
 pub(crate) use exclude::Excludes;
 pub(crate) use pause::{Listed, Listing, Part, Spooled, rehearse, under_pause};
 pub(crate) use postgres_files::is_needed_by_postgres;

@@ -7,20 +7,20 @@ mod directories;
 mod entries;
 mod fingerprint;
 mod histories;
-mod log_agent;
 mod peer;
 mod source_agent;
 mod spool;
 mod standby_agent;
 mod tar;
 mod wal;
+mod wal_store;
 mod work;
 
 pub(crate) use fingerprint::fingerprint;
-pub(crate) use log_agent::keep_log;
 pub(crate) use source_agent::feed;
 pub(crate) use standby_agent::{maintain, settle};
 pub(crate) use wal::Replica;
+pub(crate) use wal_store::store_wal;
 
 use crate::daemon::Daemon;
 use crate::entry::defect;

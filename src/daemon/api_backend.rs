@@ -285,7 +285,7 @@ impl Backend for DaemonBackend {
                 age: status.age,
                 worst_age: status.worst_age,
                 follows_log: status.follows_log,
-                log_obstacle: status.log_obstacle,
+                wal_obstacle: status.wal_obstacle,
                 log_as_of: status.log_as_of,
                 held_back: status.held_back,
                 progress: status.progress.map(progress_view),

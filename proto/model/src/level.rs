@@ -273,13 +273,13 @@ pub const ENTRY: u32 = 7;
 pub const APPROVALS: u32 = 8;
 
 /// Enables [`crate::entity::Divergence`], and the time of the log in the reports of a standby.
-pub const LOG_TIMES: u32 = 8;
+pub const WAL_TIMES: u32 = 8;
 
 /// Enables the reports by which a standby's node shows its age after a boot or a loss.
 pub const STANDBY_AGES: u32 = 8;
 
 /// Standbys leave a node that is drained with its data, and groups with `auto` one that is flapping.
-pub const EVASIONS: u32 = 8;
+pub const PREVENTIVE_SWITCHOVERS: u32 = 8;
 
 /// A new version of a node and a new feature level are events.
 pub const UPGRADE_EVENTS: u32 = 8;

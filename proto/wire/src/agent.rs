@@ -8,28 +8,29 @@ mod message;
 mod refresh;
 mod standby;
 mod stream;
-mod tap;
 mod task;
 mod wal;
+mod wal_receiver;
 
 pub use frame::{Lengths, PAYLOAD_MAX, encode};
-pub use message::{Answer, Entry, Outcome, Reply, Request, Source, StoreRequest};
+pub use message::{Answer, Outcome, Reply, Request, Source, StoreRequest, TargetFile};
 pub use refresh::{
     DirectoryUse, PassKind, PassProgress, PassResult, ReceiveTask, ReceivedPlace, SendTask,
 };
 pub use standby::{
-    BusyFile, FeedTask, Finding, FormerPrimary, KeptParts, Look, Looked, MaintainTask,
+    BusyFile, FeedTask, Finding, FormerPrimary, KeptParts, MaintainTask, ScanOrder, ScanReport,
     StandbyCopies, StandbyNews, StandbyState,
 };
-pub use stream::{LogConfirmation, LogFrame, LogReply, LogResume};
-pub use tap::{
-    BackupEnd, LogChunk, ServerCheck, ServerRun, TapNews, TapObstacle, TapOrder, TapReply, TapTask,
-};
+pub use stream::{WalConfirmation, WalFrame, WalReply, WalResume};
 pub use task::{
     BackUpTask, CopyAction, IdShifts, MarkerFile, OverwriteTask, OverwrittenPlace, Place,
     Repository, RestoreTask, RestoredPlace, Task,
 };
-pub use wal::{ControlQuery, LivePointLog, LogMark, LogState, LogStream};
+pub use wal::{BaseBackupWal, ControlQuery, WalCutoff, WalState, WalStream};
+pub use wal_receiver::{
+    BackupEnd, ServerCheck, ServerRun, WalChunk, WalReceiverNews, WalReceiverObstacle,
+    WalReceiverOrder, WalReceiverReply, WalReceiverTask,
+};
 
 /// The argument of `jacod` that runs the agent. The path of the socket follows.
 pub const VERB: &str = "volume-agent";

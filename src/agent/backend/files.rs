@@ -3,7 +3,7 @@
 use crate::daemon::Daemon;
 use bytes::Bytes;
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{Answer, Entry, Request, StoreRequest};
+use jaco_wire::agent::{Answer, Request, StoreRequest, TargetFile};
 use rustic_core::{FileType, Id};
 
 /// The files of a repository, by their type and id.
@@ -26,7 +26,7 @@ impl Files {
     }
 
     /// Returns the files at any depth below a directory of the repository.
-    pub(crate) fn list_directory(&self, directory: &str) -> Result<Vec<Entry>, Fault> {
+    pub(crate) fn list_directory(&self, directory: &str) -> Result<Vec<TargetFile>, Fault> {
         match self.call(StoreRequest::List { directory: directory.to_owned() }, &[])? {
             (Answer::Entries(entries), _) => Ok(entries),
             _ => Err(Fault::new(ErrorCode::Internal, "the daemon has sent no listing")),
@@ -74,7 +74,7 @@ impl Files {
 }
 
 /// Returns the id and the size of a listed file, if it is where the repository has that id.
-fn identify(kind: FileType, entry: &Entry) -> Option<(Id, u32)> {
+fn identify(kind: FileType, entry: &TargetFile) -> Option<(Id, u32)> {
     let id = entry.path.rsplit('/').next()?.parse().ok()?;
     if path(kind, &id) != format!("{}/{}", kind.dirname(), entry.path) {
         return None;

@@ -4,7 +4,7 @@ use super::digest::Digest;
 use super::repair;
 use super::sizes::{self, Sizes};
 use super::source::{Items, Source};
-use crate::point::Entry;
+use crate::point::CapturedFile;
 use crate::repository::Opened;
 use jaco_model::{ErrorCode, Fault, Millis};
 use rustic_core::repofile::{Chunker, Node, SnapshotFile, SnapshotId};
@@ -206,7 +206,7 @@ impl Pass {
 
 impl StoredFiles {
     /// Returns true if the tree has this file with an equal trusted stamp.
-    pub(super) fn has(&self, entry: &Entry) -> bool {
+    pub(super) fn has(&self, entry: &CapturedFile) -> bool {
         self.0.binary_search(&Digest::of(&entry.path, &entry.node(true))).is_ok()
     }
 }

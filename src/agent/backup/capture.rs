@@ -11,7 +11,7 @@ use super::source::Items;
 use super::{dump, items};
 use crate::daemon::Daemon;
 use crate::entry::defect;
-use crate::point::{self, Entry, Listing, Part, Tree};
+use crate::point::{self, CapturedFile, Listing, Part, Tree};
 use jaco_kit::Stopwatch;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
@@ -65,7 +65,7 @@ impl Run<'_, '_> {
     fn paused(&mut self, parts: &mut [Part], limit: Millis) -> Result<Point, Fault> {
         let since = Stopwatch::start();
         let first = self.first_pass(parts, None, items::settled)?;
-        let is_stored = |entry: &Entry| first.files.has(entry);
+        let is_stored = |entry: &CapturedFile| first.files.has(entry);
         // A short pass that has found no touched file is prediction enough.
         if !first.is_whole() || since.elapsed() > limit.std() / 10 {
             point::rehearse(parts, is_stored, limit)?;
@@ -121,17 +121,17 @@ impl Run<'_, '_> {
         };
         // The server keeps its log only while the files that change are stored.
         let first = self.first_pass(parts, None, |tree| server.settled(tree))?;
-        if let (Answer::Missing, _) = self.daemon.call(&Request::BeginLivePoint, &[])? {
+        if let (Answer::Missing, _) = self.daemon.call(&Request::BeginBaseBackup, &[])? {
             return self.paused(parts, Capture::MAX_PAUSE);
         }
         let live =
             self.live_pass(&first, parts, |part| Some(server.live(&part.tree, &first.files)))?;
-        let (Answer::LivePoint(log), _) = self.daemon.call(&Request::EndLivePoint, &[])? else {
+        let (Answer::BaseBackup(wal), _) = self.daemon.call(&Request::EndBaseBackup, &[])? else {
             return Err(defect("its daemon has sent no label"));
         };
-        let items = items::joined(&self.dumps, server.completed(&log)?);
+        let items = items::joined(&self.dumps, server.completed(&wal)?);
         let pass = self.archive.add(items, &[live.snapshot.id])?;
-        server.check_in_place(&log)?;
+        server.check_in_place(&wal)?;
         Ok(Point { pass, time: self.captured()?, paused: None })
     }
 

@@ -4,7 +4,7 @@ use super::archive::Archive;
 use super::items;
 use super::source::{Content, Item};
 use crate::daemon::Daemon;
-use crate::point::{Entry, Stat};
+use crate::point::{CapturedFile, Stat};
 use jaco_kit::Clock;
 use jaco_model::{Fault, WallMs};
 use jaco_wire::agent::{Answer, Request, Source};
@@ -15,7 +15,7 @@ use std::path::Path;
 
 /// A dump that the repository has.
 pub(super) struct StoredDump {
-    pub(super) entry: Entry,
+    pub(super) entry: CapturedFile,
     /// A snapshot in memory that has the contents of the entry.
     pub(super) snapshot: SnapshotId,
 }
@@ -42,7 +42,7 @@ pub(super) fn store(
         ctime: Clock::wall_nanos().into(),
         ..Stat::default()
     };
-    let entry = Entry { path, stat, ..Entry::default() };
+    let entry = CapturedFile { path, stat, ..CapturedFile::default() };
     let reader = Reader { pieces: output(daemon, source), piece: Cursor::new(start) };
     let mut above = Vec::from_iter(entry.path.ancestors().skip(1).map(Path::to_owned));
     above.retain(|directory| !directory.as_os_str().is_empty());
@@ -51,7 +51,7 @@ pub(super) fn store(
     // The defect that `add_stream` needs: a repeated directory becomes a node without a tree.
     items.extend(above.first().cloned().map(items::directory));
     let (size, snapshot) = archive.add_stream(Box::new(items.into_iter().map(Ok)))?;
-    Ok(Some(StoredDump { entry: Entry { stat: Stat { size, ..stat }, ..entry }, snapshot }))
+    Ok(Some(StoredDump { entry: CapturedFile { stat: Stat { size, ..stat }, ..entry }, snapshot }))
 }
 
 /// Returns the pieces of a command's output. They end with a fault unless its exit code is 0.

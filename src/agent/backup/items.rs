@@ -3,7 +3,7 @@
 use super::archive::StoredFiles;
 use super::dump::StoredDump;
 use super::source::{Content, Item, Items};
-use crate::point::{Entry, Listed, Listing, Spooled, Tree, unreadable};
+use crate::point::{CapturedFile, Listed, Listing, Spooled, Tree, unreadable};
 use jaco_model::Fault;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -27,7 +27,7 @@ pub(super) fn joined(dumps: &[StoredDump], parts: Vec<(PathBuf, Items)>) -> Item
 }
 
 pub(super) fn directory(path: PathBuf) -> Item {
-    Item::new(&Entry::directory(path), true, Content::Stored)
+    Item::new(&CapturedFile::directory(path), true, Content::Stored)
 }
 
 /// Returns a running service's files, of which only those with trusted stamps are stored.
@@ -37,7 +37,7 @@ pub(super) fn settled(tree: &Arc<Tree>) -> Items {
     Box::new(entries.map(move |entry| Ok(settled_item(&tree, entry?))))
 }
 
-fn settled_item(tree: &Arc<Tree>, entry: Entry) -> Item {
+fn settled_item(tree: &Arc<Tree>, entry: CapturedFile) -> Item {
     if !entry.stat.is_file() {
         return Item::new(&entry, true, Content::Stored);
     }
@@ -62,7 +62,7 @@ pub(super) fn live(tree: &Arc<Tree>, stored: &Arc<StoredFiles>) -> Items {
 pub(super) fn live_item(
     tree: &Tree,
     stored: &StoredFiles,
-    entry: Entry,
+    entry: CapturedFile,
 ) -> Result<Option<Item>, Fault> {
     if !entry.stat.is_file() || stored.has(&entry) {
         return Ok(Some(Item::new(&entry, true, Content::Stored)));
@@ -70,7 +70,7 @@ pub(super) fn live_item(
     // The open file outlasts a rename or removal before the archiver reads it.
     let Some((file, stat)) = tree.open_file(&entry.path)? else { return Ok(None) };
     let content = Content::sized(stat.size, move || Ok(Some(file)));
-    Ok(Some(Item::new(&Entry { stat, ..entry }, false, content)))
+    Ok(Some(Item::new(&CapturedFile { stat, ..entry }, false, content)))
 }
 
 /// Returns the files of a point. None is read from its volume.

@@ -8,13 +8,13 @@ use super::items;
 use super::source::{Content, Item, Items};
 use crate::backend::locked;
 use crate::daemon::Daemon;
-use crate::point::{Entry, Part, Stat, Tree};
+use crate::point::{CapturedFile, Part, Stat, Tree};
 use crate::refresh::Replica;
 use jaco_model::{ErrorCode, Fault};
 use jaco_postgres::files::{ARCHIVE_STATUS, BACKUP_LABEL};
 use jaco_refresh::{Database, DatabaseStamps, EntryPath, read_untorn};
 use jaco_wal::{Obstacle, Source, segment_names};
-use jaco_wire::agent::{LivePointLog, Place};
+use jaco_wire::agent::{BaseBackupWal, Place};
 use rustic_core::repofile::Node;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -51,7 +51,7 @@ impl ServerFiles {
         let database = match replica.layout() {
             Ok(layout) => layout.database(),
             Err(Obstacle::NotRunning) => return Ok(None),
-            Err(obstacle) => return Err(no_live_point(&obstacle)),
+            Err(obstacle) => return Err(no_base_backup(&obstacle)),
         };
         let stamps = DatabaseStamps::of(replica.files(), &database)?;
         Ok(Some(Arc::new(ServerFiles {
@@ -94,7 +94,7 @@ impl ServerFiles {
         &self,
         tree: &Tree,
         stored: &StoredFiles,
-        entry: Entry,
+        entry: CapturedFile,
     ) -> Result<Option<Item>, Fault> {
         if self.omits(tree, &entry.path)? {
             return Ok(None);
@@ -110,12 +110,12 @@ impl ServerFiles {
         let Some((file, stat)) = tree.open_file(&entry.path)? else { return Ok(None) };
         // The log has the truncation of a file that shrinks while it is read.
         let content = Content::sized(stat.size, move || Ok(Some(file.chain(io::repeat(0)))));
-        Ok(Some(Item::new(&Entry { stat, ..entry }, false, content)))
+        Ok(Some(Item::new(&CapturedFile { stat, ..entry }, false, content)))
     }
 
     /// Returns the items of each part in the live pass, with the label and the log.
-    pub(super) fn completed(&self, log: &LivePointLog) -> Result<Vec<(PathBuf, Items)>, Fault> {
-        let mut added = self.label_and_log(log)?;
+    pub(super) fn completed(&self, wal: &BaseBackupWal) -> Result<Vec<(PathBuf, Items)>, Fault> {
+        let mut added = self.label_and_wal(wal)?;
         let mut parts = Vec::new();
         for (root, nodes) in std::mem::take(&mut *locked(&self.nodes)) {
             let is_inside =
@@ -129,19 +129,20 @@ impl ServerFiles {
         added.first().map_or(Ok(parts), |item| Err(omitted(&item.path)))
     }
 
-    fn label_and_log(&self, log: &LivePointLog) -> Result<Vec<Item>, Fault> {
-        let (tree, directory) = self.in_backup(&self.database.log);
+    fn label_and_wal(&self, wal: &BaseBackupWal) -> Result<Vec<Item>, Fault> {
+        let (tree, directory) = self.in_backup(&self.database.wal);
         let (_, label) = self.in_backup(&self.database.entry(BACKUP_LABEL));
         let mut items = Vec::new();
         let mut last_segment = None;
-        for name in segment_names(log) {
+        for name in segment_names(wal) {
             let path = directory.join(&name);
-            let (_, stat) = tree.open_file(&path)?.ok_or_else(log_reused)?;
+            let (_, stat) = tree.open_file(&path)?.ok_or_else(wal_reused)?;
             // An archive may consist of hard links, which a restore must not join with other files.
-            let entry = Entry { path, stat: Stat { links: 1, ..stat }, ..Entry::default() };
+            let entry =
+                CapturedFile { path, stat: Stat { links: 1, ..stat }, ..CapturedFile::default() };
             // The source archives the segment, and many commands refuse to do that twice.
             let done = directory.join(ARCHIVE_STATUS).join(name + ".done");
-            items.push(Item::with_bytes(Entry { path: done, ..entry.clone() }, Vec::new()));
+            items.push(Item::with_bytes(CapturedFile { path: done, ..entry.clone() }, Vec::new()));
             let tree = Arc::clone(tree);
             let path = entry.path.clone();
             let open = move || Ok(tree.open_file(&path)?.map(|(file, _)| file));
@@ -149,23 +150,23 @@ impl ServerFiles {
             last_segment = Some(entry);
         }
         // The label needs the owner and the mode of the server's files.
-        let entry = Entry { path: label, ..last_segment.ok_or_else(log_reused)? };
-        items.push(Item::with_bytes(entry, log.label.clone().into_bytes()));
+        let entry = CapturedFile { path: label, ..last_segment.ok_or_else(wal_reused)? };
+        items.push(Item::with_bytes(entry, wal.label.clone().into_bytes()));
         Ok(items)
     }
 
     /// Fails unless all that was read has stayed in its place. A server renames a segment before it
     /// reuses it.
-    pub(super) fn check_in_place(&self, log: &LivePointLog) -> Result<(), Fault> {
-        let (tree, directory) = self.in_backup(&self.database.log);
-        for name in segment_names(log) {
-            tree.open_file(&directory.join(name))?.ok_or_else(log_reused)?;
+    pub(super) fn check_in_place(&self, wal: &BaseBackupWal) -> Result<(), Fault> {
+        let (tree, directory) = self.in_backup(&self.database.wal);
+        for name in segment_names(wal) {
+            tree.open_file(&directory.join(name))?.ok_or_else(wal_reused)?;
         }
         self.stamps.check_unmoved(self.replica.files(), &self.database)?;
         match self.replica.layout() {
             Ok(layout) if layout.database() == self.database => Ok(()),
-            Ok(_) => Err(no_live_point(&Obstacle::TablespacesChanged)),
-            Err(obstacle) => Err(no_live_point(&obstacle)),
+            Ok(_) => Err(no_base_backup(&Obstacle::TablespacesChanged)),
+            Err(obstacle) => Err(no_base_backup(&obstacle)),
         }
     }
 
@@ -190,7 +191,7 @@ impl ServerFiles {
     }
 }
 
-fn no_live_point(obstacle: &Obstacle) -> Fault {
+fn no_base_backup(obstacle: &Obstacle) -> Fault {
     let hint = match obstacle {
         Obstacle::NoDatabase | Obstacle::SeveralServers => "use `capture: pause` for such data",
         Obstacle::Outside(_) => "keep `pg_wal` and each tablespace on a volume",
@@ -205,7 +206,7 @@ fn omitted(path: &Path) -> Fault {
     Fault::new(ErrorCode::BackupFailed, message).with("hint", "check `backup.exclude`")
 }
 
-fn log_reused() -> Fault {
+fn wal_reused() -> Fault {
     let message = "PostgreSQL has reused a part of its log before the backup had it";
     Fault::new(ErrorCode::BackupFailed, message).with("hint", "raise `max_slot_wal_keep_size`")
 }

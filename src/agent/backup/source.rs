@@ -3,7 +3,7 @@
 use super::digest::Digest;
 use crate::auto_conf;
 use crate::backend::{Failure, locked, wrap};
-use crate::point::{Entry, unreadable};
+use crate::point::{CapturedFile, unreadable};
 use jaco_model::{ErrorCode, Fault};
 use rustic_core::repofile::Node;
 use rustic_core::{ReadSource, ReadSourceEntry, ReadSourceOpen, RusticResult};
@@ -35,12 +35,12 @@ pub(super) enum Content {
 }
 
 impl Item {
-    pub(super) fn new(entry: &Entry, is_trusted: bool, content: Content) -> Item {
+    pub(super) fn new(entry: &CapturedFile, is_trusted: bool, content: Content) -> Item {
         Item { path: entry.path.clone(), node: entry.node(is_trusted), content }
     }
 
     /// Returns a file with these contents, whose stamp is not trusted.
-    pub(super) fn with_bytes(mut entry: Entry, bytes: Vec<u8>) -> Item {
+    pub(super) fn with_bytes(mut entry: CapturedFile, bytes: Vec<u8>) -> Item {
         entry.stat.size = bytes.len() as u64;
         Item::new(&entry, false, Content::stream(Cursor::new(bytes)))
     }

@@ -15,7 +15,7 @@ const SHORT_MAX: u64 = 0o7_777_777;
 const LONG_MAX: u64 = 0o77_777_777_777;
 
 /// The description of one entry.
-pub(super) struct Entry<'a> {
+pub(super) struct TarEntry<'a> {
     path: &'a Path,
     node: &'a Node,
     kind: EntryType,
@@ -24,8 +24,8 @@ pub(super) struct Entry<'a> {
     is_sparse: bool,
 }
 
-impl<'a> Entry<'a> {
-    pub(super) fn of(path: &'a Path, node: &'a Node) -> Entry<'a> {
+impl<'a> TarEntry<'a> {
+    pub(super) fn of(path: &'a Path, node: &'a Node) -> TarEntry<'a> {
         let kind = match node.node_type {
             NodeType::Dir => EntryType::Directory,
             NodeType::Symlink { .. } => EntryType::Symlink,
@@ -35,20 +35,20 @@ impl<'a> Entry<'a> {
             NodeType::File | NodeType::Socket => EntryType::Regular,
         };
         let link = if node.is_symlink() { node.node_type.to_link() } else { Path::new("") };
-        Entry { path, node, kind, link, size: 0, is_sparse: false }
+        TarEntry { path, node, kind, link, size: 0, is_sparse: false }
     }
 
-    pub(super) fn linked_to(self, link: &'a impl AsRef<Path>) -> Entry<'a> {
-        Entry { kind: EntryType::Link, link: link.as_ref(), ..self }
+    pub(super) fn linked_to(self, link: &'a impl AsRef<Path>) -> TarEntry<'a> {
+        TarEntry { kind: EntryType::Link, link: link.as_ref(), ..self }
     }
 
     /// Sets the number of bytes that follow the header.
-    pub(super) fn with_size(self, size: u64) -> Entry<'a> {
-        Entry { size, ..self }
+    pub(super) fn with_size(self, size: u64) -> TarEntry<'a> {
+        TarEntry { size, ..self }
     }
 
-    pub(super) fn sparse(self) -> Entry<'a> {
-        Entry { is_sparse: true, ..self }
+    pub(super) fn sparse(self) -> TarEntry<'a> {
+        TarEntry { is_sparse: true, ..self }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -2,7 +2,7 @@
 //!
 //! The names in that tar begin at PostgreSQL's data directory, which may be below the mount.
 
-use super::{Entry, Tree, unreadable};
+use super::{CapturedFile, Tree, unreadable};
 use jaco_model::{ErrorCode, Fault};
 use jaco_postgres::files::{CONTROL, PID};
 use rustix::fs::FileType;
@@ -15,12 +15,12 @@ pub(super) type SystemId = [u8; 8];
 
 /// Returns the directories from the root down to the one in which this database runs. Returns none
 /// if it runs in the root, or outside the part.
-pub(super) fn find(tree: &Arc<Tree>, system: SystemId) -> Result<Vec<Entry>, Fault> {
+pub(super) fn find(tree: &Arc<Tree>, system: SystemId) -> Result<Vec<CapturedFile>, Fault> {
     if runs_in(tree, &tree.path, system)? {
         return Ok(Vec::new());
     }
-    let mut entered: Vec<Entry> = Vec::new();
-    let mut found: Vec<Entry> = Vec::new();
+    let mut entered: Vec<CapturedFile> = Vec::new();
+    let mut found: Vec<CapturedFile> = Vec::new();
     for entry in tree.walk() {
         let entry = entry?;
         if entry.stat.kind() != FileType::Directory {

@@ -13,7 +13,7 @@ pub(crate) const SPECIAL_BITS: [(u32, u32); 3] =
 
 /// A file of any type. It is half the size of a node, because the pause lists all into memory.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Entry {
+pub(crate) struct CapturedFile {
     /// As in the backup, such as `volumes/data/base`.
     pub(crate) path: PathBuf,
     pub(crate) stat: Stat,
@@ -90,11 +90,11 @@ impl Stat {
     }
 }
 
-impl Entry {
+impl CapturedFile {
     /// Returns a directory of the backup that no volume has.
-    pub(crate) fn directory(path: PathBuf) -> Entry {
+    pub(crate) fn directory(path: PathBuf) -> CapturedFile {
         let mode = FileType::Directory.as_raw_mode() | 0o755;
-        Entry { path, stat: Stat { mode, ..Stat::default() }, ..Entry::default() }
+        CapturedFile { path, stat: Stat { mode, ..Stat::default() }, ..CapturedFile::default() }
     }
 
     /// Returns the node. An untrusted stamp gets the ctime 0, so that no later stamp equals it.

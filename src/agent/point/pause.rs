@@ -1,7 +1,7 @@
 //! The passes over the touched files: those that predict the pause, and the one under it.
 
 use super::spool::{Directory, Spool};
-use super::{Entry, Tree, mebibytes};
+use super::{CapturedFile, Tree, mebibytes};
 use jaco_kit::Stopwatch;
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_wire::agent::BackUpTask;
@@ -15,7 +15,7 @@ pub(crate) type Listing = Vec<Listed>;
 /// An entry at the point.
 #[derive(Debug)]
 pub(crate) struct Listed {
-    pub(crate) entry: Entry,
+    pub(crate) entry: CapturedFile,
     /// The contents of a file that the repository lacks.
     pub(crate) copy: Option<Box<Spooled>>,
 }
@@ -89,7 +89,7 @@ struct Prediction {
 /// Fills the spools while the service runs. Fails if the pause would exceed `limit`.
 pub(crate) fn rehearse(
     parts: &mut [Part],
-    is_stored: impl Fn(&Entry) -> bool,
+    is_stored: impl Fn(&CapturedFile) -> bool,
     limit: Millis,
 ) -> Result<(), Fault> {
     let first = Stopwatch::start();
@@ -110,7 +110,10 @@ pub(crate) fn rehearse(
 }
 
 /// Updates the spools while the service runs, and measures the work that a pause would repeat.
-fn live_pass(parts: &mut [Part], is_stored: impl Fn(&Entry) -> bool) -> Result<Prediction, Fault> {
+fn live_pass(
+    parts: &mut [Part],
+    is_stored: impl Fn(&CapturedFile) -> bool,
+) -> Result<Prediction, Fault> {
     let mut prediction = Prediction::default();
     for Part { tree, spool } in parts {
         let listing = Stopwatch::start();
@@ -134,7 +137,7 @@ fn live_pass(parts: &mut [Part], is_stored: impl Fn(&Entry) -> bool) -> Result<P
 /// Lists the parts and copies their touched files. The writers have just been paused or stopped.
 pub(crate) fn under_pause(
     parts: &mut [Part],
-    is_stored: impl Fn(&Entry) -> bool,
+    is_stored: impl Fn(&CapturedFile) -> bool,
     limit: Millis,
 ) -> Result<Vec<Listing>, Fault> {
     let since = Stopwatch::start();

@@ -4,7 +4,7 @@ mod directory;
 
 use super::blocks::{Blocks, Hasher, Segment, UpdateError};
 use super::pause::{Pass, Spooled};
-use super::{Entry, Stat, Tree, unreadable};
+use super::{CapturedFile, Stat, Tree, unreadable};
 use crate::parallel::{in_parallel, processors};
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault};
@@ -42,7 +42,7 @@ struct FileCopy {
 struct Reading<'a> {
     tree: &'a Tree,
     pass: &'a Pass,
-    entry: &'a Entry,
+    entry: &'a CapturedFile,
     is_settled: bool,
     /// It has vanished or shrunk since the listing.
     is_lost: AtomicBool,
@@ -74,7 +74,7 @@ impl Spool {
     pub(super) fn refresh<'a>(
         &mut self,
         tree: &Tree,
-        touched: impl Iterator<Item = &'a Entry>,
+        touched: impl Iterator<Item = &'a CapturedFile>,
         pass: &Pass,
     ) -> Result<Amount, Fault> {
         self.passes += 1;
@@ -91,7 +91,7 @@ impl Spool {
     fn take_stale<'a, 'b: 'a>(
         &mut self,
         tree: &'a Tree,
-        touched: impl Iterator<Item = &'b Entry>,
+        touched: impl Iterator<Item = &'b CapturedFile>,
         pass: &'a Pass,
     ) -> Vec<Stale<'a>> {
         let mut old = std::mem::take(&mut self.copies);
@@ -141,12 +141,12 @@ impl Spool {
     }
 
     /// Returns the copy of a file of the last refresh.
-    pub(super) fn copy_of(&self, entry: &Entry) -> Spooled {
+    pub(super) fn copy_of(&self, entry: &CapturedFile) -> Spooled {
         let copy = &self.copies[&entry.stat.identity()];
         Spooled { path: copy.path.clone(), offset: 0, is_trusted: copy.trusted.is_some() }
     }
 
-    fn new_path(&self, entry: &Entry) -> PathBuf {
+    fn new_path(&self, entry: &CapturedFile) -> PathBuf {
         let (device, inode) = entry.stat.identity();
         self.directory.path().join(format!("{device}-{inode}-{}", self.passes))
     }

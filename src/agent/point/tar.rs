@@ -4,7 +4,7 @@
 
 use super::data_directory::{self, SystemId};
 use super::spool::unwritable;
-use super::{Entry, Listed, Listing, Part, Spooled, Stat, unreadable};
+use super::{CapturedFile, Listed, Listing, Part, Spooled, Stat, unreadable};
 use jaco_model::{ErrorCode, Fault};
 use jaco_postgres::files::{BACKUP_LABEL, CONTROL};
 use rustix::fs::{FileType, makedev};
@@ -22,7 +22,7 @@ type Members = BTreeMap<PathBuf, Member>;
 
 #[derive(Clone)]
 struct Member {
-    entry: Entry,
+    entry: CapturedFile,
     /// The position of its contents in the tar.
     offset: u64,
 }
@@ -46,7 +46,7 @@ pub(crate) fn list(
     }
     let mut listing = Listing::new();
     for (name, Member { entry, offset }) in members {
-        let entry = Entry { path: part.tree.path.iter().chain(&name).collect(), ..entry };
+        let entry = CapturedFile { path: part.tree.path.iter().chain(&name).collect(), ..entry };
         let is_root = name.as_os_str().is_empty();
         if !is_root && part.tree.is_excluded(&entry.path) {
             continue;
@@ -121,7 +121,7 @@ fn relative(path: &Path) -> io::Result<PathBuf> {
     Ok(path.components().filter(|component| matches!(component, Component::Normal(_))).collect())
 }
 
-fn entry(member: &mut tar::Entry<'_, File>) -> io::Result<Entry> {
+fn entry(member: &mut tar::Entry<'_, File>) -> io::Result<CapturedFile> {
     let header = member.header().clone();
     let name = member.path()?.into_owned();
     let unsupported = || io::Error::other(format!("{name:?} is sparse or of an unknown type"));
@@ -158,11 +158,11 @@ fn entry(member: &mut tar::Entry<'_, File>) -> io::Result<Entry> {
         ..Stat::default()
     };
     let link = member.link_name()?.unwrap_or_default().into_owned();
-    Ok(Entry { path: PathBuf::new(), stat, link, xattrs })
+    Ok(CapturedFile { path: PathBuf::new(), stat, link, xattrs })
 }
 
 /// Makes a tree of the members of a tar.
-fn complete(members: Members, into: &Path, root: &Entry) -> io::Result<Members> {
+fn complete(members: Members, into: &Path, root: &CapturedFile) -> io::Result<Members> {
     let mut members = below_mount(members, &relative(into)?);
     count_links(&mut members);
     add_directories(&mut members, root)?;
@@ -189,7 +189,7 @@ fn count_links(members: &mut Members) {
 }
 
 /// Adds the directories that the tar lacks, with the root's owner and mode.
-fn add_directories(members: &mut Members, root: &Entry) -> io::Result<()> {
+fn add_directories(members: &mut Members, root: &CapturedFile) -> io::Result<()> {
     for name in Vec::from_iter(members.keys().cloned()) {
         // The root has no parent, and must be a directory itself.
         for directory in name.parent().unwrap_or(&name).ancestors() {

@@ -3,7 +3,7 @@
 use super::exclude::Excludes;
 use super::trust::Trust;
 use super::walk::Walk;
-use super::{Entry, Stat, is_needed_by_postgres, unreadable};
+use super::{CapturedFile, Stat, is_needed_by_postgres, unreadable};
 use jaco_model::Fault;
 use jaco_model::entity::{Part, PartKind};
 use jaco_postgres::files::CONTROL;
@@ -76,7 +76,9 @@ impl Tree {
     }
 
     /// Returns the root and all below it, each directory before its entries, and these by name.
-    pub(crate) fn walk(self: &Arc<Tree>) -> impl Iterator<Item = Result<Entry, Fault>> + use<> {
+    pub(crate) fn walk(
+        self: &Arc<Tree>,
+    ) -> impl Iterator<Item = Result<CapturedFile, Fault>> + use<> {
         Walk::new(self.clone())
     }
 
@@ -84,7 +86,7 @@ impl Tree {
     pub(crate) fn walk_except<'a>(
         self: &Arc<Tree>,
         is_skipped: &'a dyn Fn(&Path) -> bool,
-    ) -> impl Iterator<Item = Result<Entry, Fault>> + use<'a> {
+    ) -> impl Iterator<Item = Result<CapturedFile, Fault>> + use<'a> {
         let mut walk = Walk::new(self.clone());
         std::iter::from_fn(move || walk.advance(is_skipped).transpose())
     }
@@ -130,12 +132,12 @@ impl Tree {
     }
 
     /// Returns true if the stamp is trusted for a read that follows [`Tree::flush`].
-    pub(crate) fn is_settled(&self, entry: &Entry) -> bool {
+    pub(crate) fn is_settled(&self, entry: &CapturedFile) -> bool {
         self.trust.is_settled(&entry.stat)
     }
 
     /// Returns true if each write that begins after a flush changes the stamp.
-    pub(crate) fn is_still(&self, entry: &Entry) -> bool {
+    pub(crate) fn is_still(&self, entry: &CapturedFile) -> bool {
         self.trust.is_still(&entry.stat)
     }
 
@@ -143,16 +145,16 @@ impl Tree {
         self.trust.reset_flush_count();
     }
 
-    pub(crate) fn has_holes(&self, entry: &Entry) -> bool {
+    pub(crate) fn has_holes(&self, entry: &CapturedFile) -> bool {
         self.trust.has_holes(&entry.stat)
     }
 
-    pub(crate) fn flush(&self, file: &File, entry: &Entry) -> Result<(), Fault> {
+    pub(crate) fn flush(&self, file: &File, entry: &CapturedFile) -> Result<(), Fault> {
         self.trust.flush(file, &entry.stat).map_err(|error| unreadable(&entry.path, error))
     }
 
     /// Opens and flushes a settled file. Returns `None` if its stamp has changed.
-    pub(crate) fn open_settled(&self, entry: &Entry) -> Result<Option<File>, Fault> {
+    pub(crate) fn open_settled(&self, entry: &CapturedFile) -> Result<Option<File>, Fault> {
         let Some((file, stat)) = self.open_file(&entry.path)? else { return Ok(None) };
         if !stat.has_stamp_of(&entry.stat) {
             return Ok(None);

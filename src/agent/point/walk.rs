@@ -1,7 +1,7 @@
 //! Lists a part in the order of a restic tree. Only the open directories are in memory.
 
 use super::tree::{Tree, open_directory, unless_gone};
-use super::{Entry, Stat, unreadable};
+use super::{CapturedFile, Stat, unreadable};
 use jaco_model::Fault;
 use rustix::fs::{Dir, FileType, lgetxattr, llistxattr, llistxattr_query, readlinkat};
 use rustix::io::{Errno, Result as SystemResult};
@@ -43,7 +43,7 @@ impl Walk {
     pub(super) fn advance(
         &mut self,
         is_skipped: &dyn Fn(&Path) -> bool,
-    ) -> Result<Option<Entry>, Fault> {
+    ) -> Result<Option<CapturedFile>, Fault> {
         if !self.has_begun {
             self.has_begun = true;
             return self.visit_root();
@@ -67,7 +67,7 @@ impl Walk {
         Ok(None)
     }
 
-    fn visit_root(&mut self) -> Result<Option<Entry>, Fault> {
+    fn visit_root(&mut self) -> Result<Option<CapturedFile>, Fault> {
         let root = visit(&self.tree.root, self.tree.root_name(), &self.tree.path);
         let (entry, directory) = root.map_err(|error| unreadable(&self.tree.path, error))?;
         if entry.stat.kind() == FileType::Socket {
@@ -79,17 +79,25 @@ impl Walk {
 }
 
 impl Iterator for Walk {
-    type Item = Result<Entry, Fault>;
+    type Item = Result<CapturedFile, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
         self.advance(&|_| false).transpose()
     }
 }
 
-fn visit(parent: &File, name: &OsStr, path: &Path) -> SystemResult<(Entry, Option<Directory>)> {
+fn visit(
+    parent: &File,
+    name: &OsStr,
+    path: &Path,
+) -> SystemResult<(CapturedFile, Option<Directory>)> {
     let stat = Stat::at(parent, name)?;
-    let mut entry =
-        Entry { path: path.to_owned(), stat, link: PathBuf::new(), xattrs: xattrs(parent, name)? };
+    let mut entry = CapturedFile {
+        path: path.to_owned(),
+        stat,
+        link: PathBuf::new(),
+        xattrs: xattrs(parent, name)?,
+    };
     let mut directory = None;
     if stat.kind() == FileType::Symlink {
         let link = match readlinkat(parent, name, Vec::new()) {

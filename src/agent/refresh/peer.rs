@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The most messages that are read ahead. Beyond them the other agent waits.
 const QUEUED_MAX: usize = 32;
 
-const LOG_BIT: u32 = 1 << 31;
+const WAL_BIT: u32 = 1 << 31;
 
 /// The time after the pipe's end in which the work can still finish by itself.
 const GRACE: Duration = Duration::from_secs(1);
@@ -39,15 +39,15 @@ pub(super) struct Peer {
     sending: Mutex<()>,
     /// Each message has the number of messages of the log that have arrived before it.
     incoming: Mutex<mpsc::Receiver<(u64, Vec<u8>)>>,
-    n_earlier_logs: AtomicU64,
-    incoming_log: Mutex<mpsc::Receiver<Vec<u8>>>,
+    n_earlier_wal_messages: AtomicU64,
+    incoming_wal: Mutex<mpsc::Receiver<Vec<u8>>>,
 }
 
 /// The two kinds of messages in the pipe. Each keeps its own order.
 #[derive(Clone, Copy)]
 enum Lane {
     Files,
-    Log,
+    Wal,
 }
 
 /// The end of one of the two threads.
@@ -81,27 +81,27 @@ pub(super) fn converse<T: Send + 'static>(
     let stream = connection.into_stream();
     let outgoing = stream.try_clone().map_err(|error| defect(&error.to_string()))?;
     let (queue, incoming) = mpsc::sync_channel(QUEUED_MAX);
-    let (log_queue, incoming_log) = mpsc::sync_channel(QUEUED_MAX);
+    let (wal_queue, incoming_wal) = mpsc::sync_channel(QUEUED_MAX);
     let peer = Arc::new(Peer {
         outgoing: Mutex::new(outgoing),
         turn: Mutex::new(()),
         sending: Mutex::new(()),
         incoming: Mutex::new(incoming),
-        n_earlier_logs: AtomicU64::new(0),
-        incoming_log: Mutex::new(incoming_log),
+        n_earlier_wal_messages: AtomicU64::new(0),
+        incoming_wal: Mutex::new(incoming_wal),
     });
     let daemon = daemon.clone();
     let (report, ends) = mpsc::channel();
     start("refresh", report.clone(), move || Ended::Work(work(&daemon, &peer)))?;
     start("pipe", report, move || {
-        let mut n_logs = 0;
+        let mut n_wal_messages = 0;
         // The pipe stays open after the work, so that the daemon gets the result before its end.
         while let Some((lane, message)) = read_message(&stream) {
             match lane {
-                Lane::Files => drop(queue.send((n_logs, message))),
-                Lane::Log => {
-                    n_logs += 1;
-                    drop(log_queue.send(message));
+                Lane::Files => drop(queue.send((n_wal_messages, message))),
+                Lane::Wal => {
+                    n_wal_messages += 1;
+                    drop(wal_queue.send(message));
                 }
             }
         }
@@ -132,8 +132,8 @@ fn read_message(mut stream: &UnixStream) -> Option<(Lane, Vec<u8>)> {
     let mut length = [0; 4];
     stream.read_exact(&mut length).ok()?;
     let head = u32::from_le_bytes(length);
-    let lane = if head & LOG_BIT == 0 { Lane::Files } else { Lane::Log };
-    let length = (head & !LOG_BIT) as usize;
+    let lane = if head & WAL_BIT == 0 { Lane::Files } else { Lane::Wal };
+    let length = (head & !WAL_BIT) as usize;
     if length > MESSAGE_BYTES_MAX {
         // The work fails on an empty message, as on any other that is not valid.
         return Some((Lane::Files, Vec::new()));
@@ -146,25 +146,25 @@ fn read_message(mut stream: &UnixStream) -> Option<(Lane, Vec<u8>)> {
 impl Peer {
     /// Waits for the next message.
     pub(super) fn receive(&self) -> Result<Vec<u8>, Fault> {
-        let (n_logs, message) = locked(&self.incoming).recv().map_err(|_| closed())?;
-        self.n_earlier_logs.store(n_logs, Ordering::Relaxed);
+        let (n_wal_messages, message) = locked(&self.incoming).recv().map_err(|_| closed())?;
+        self.n_earlier_wal_messages.store(n_wal_messages, Ordering::Relaxed);
         Ok(message)
     }
 
     /// Returns the number of messages of the log before the last result of [`Peer::receive`].
-    pub(super) fn n_earlier_logs(&self) -> u64 {
-        self.n_earlier_logs.load(Ordering::Relaxed)
+    pub(super) fn n_earlier_wal_messages(&self) -> u64 {
+        self.n_earlier_wal_messages.load(Ordering::Relaxed)
     }
 
     /// Waits for the next message of the log.
-    pub(super) fn receive_log(&self) -> Result<Vec<u8>, Fault> {
-        locked(&self.incoming_log).recv().map_err(|_| closed())
+    pub(super) fn receive_wal(&self) -> Result<Vec<u8>, Fault> {
+        locked(&self.incoming_wal).recv().map_err(|_| closed())
     }
 
     /// Sends a message of the log, of at most [`MESSAGE_BYTES_MAX`] bytes.
-    pub(super) fn send_log(&self, message: &[u8]) -> Result<(), Fault> {
+    pub(super) fn send_wal(&self, message: &[u8]) -> Result<(), Fault> {
         let _turn = locked(&self.turn);
-        self.write(LOG_BIT, message)
+        self.write(WAL_BIT, message)
     }
 
     fn write(&self, lane_bit: u32, message: &[u8]) -> Result<(), Fault> {

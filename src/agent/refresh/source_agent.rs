@@ -15,7 +15,7 @@ use jaco_model::entity::Part;
 use jaco_model::{Fault, Millis};
 use jaco_refresh::{Files, History, HistoryFiles, Pipe};
 use jaco_standby::{SourceAgent, SourceHost, Spool, WalShipper, poll_once};
-use jaco_wal::{Layout, Obstacle, ROUND_INTERVAL, Source};
+use jaco_wal::{BATCH_INTERVAL, Layout, Obstacle, Source};
 use jaco_wire::agent::{Answer, FeedTask, Request};
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
@@ -51,9 +51,9 @@ fn start_shipping(
 ) -> Result<mpsc::Sender<()>, Fault> {
     let (running, dropped) = mpsc::channel();
     start_thread("wal", move || {
-        let mut delay = ROUND_INTERVAL;
+        let mut delay = BATCH_INTERVAL;
         while dropped.recv_timeout(delay) == Err(RecvTimeoutError::Timeout) {
-            match shipper.ship(|wal| daemon.call(&Request::Log(wal), &[]).map(drop)) {
+            match shipper.ship(|wal| daemon.call(&Request::Wal(wal), &[]).map(drop)) {
                 Ok(next) => delay = next,
                 // The scans fail on the same closed connection.
                 Err(_) => return,
@@ -142,7 +142,7 @@ impl SourceHost for Host {
     }
 
     fn send_wal(&self, message: Vec<u8>) -> Result<(), Fault> {
-        self.peer.send_log(&message)
+        self.peer.send_wal(&message)
     }
 
     async fn receive(&self) -> Result<Vec<u8>, Fault> {

@@ -98,7 +98,7 @@ fn open_and_settle(standby: &StandbyCopies) -> Result<Outcome, Fault> {
     let mut files = WalDirectories::open(&standby.work)?;
     let Settled { state, has_short_wal } =
         jaco_standby::settle(&mut disk, &mut files, standby.wants_new_timeline)?;
-    Ok(if has_short_wal { Outcome::ShortLog(state) } else { Outcome::Standby(state) })
+    Ok(if has_short_wal { Outcome::ShortWal(state) } else { Outcome::Standby(state) })
 }
 
 struct Disk<'a> {

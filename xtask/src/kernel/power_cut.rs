@@ -42,7 +42,7 @@ const MEGABYTES: u64 = 5;
 const POINTS: usize = 2;
 
 /// The time after each point in which only the log advances the standby.
-const LOG_TIME: Duration = Duration::from_secs(4);
+const WAL_TIME: Duration = Duration::from_secs(4);
 
 /// The time between two looks of the source.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -211,7 +211,7 @@ impl Daemons<'_> {
             }
             let progress = self.progress();
             ensure!(progress.failure.is_none(), "a request has failed");
-            let is_done = progress.pauses.len() == POINTS && progress.has_log_after_point();
+            let is_done = progress.pauses.len() == POINTS && progress.has_wal_after_point();
             Ok(if is_done { progress.reported } else { None })
         });
         reported.with_context(|| format!("{:?}", self.progress()))
@@ -234,7 +234,7 @@ impl Daemons<'_> {
         let mut payload = String::new();
         if request == "NextLook" {
             pause(LOOK_INTERVAL);
-            answer = json!({ "Look": self.progress().next_look() });
+            answer = json!({ "Look": self.progress().next_scan() });
         } else if request == "Pause" {
             self.host.run_docker(&["pause", SERVER])?;
             let now = unix_ms();
@@ -250,8 +250,8 @@ impl Daemons<'_> {
             payload = output(&mut self.host.docker(["exec", SERVER, "pg_controldata", directory]))?;
         } else if let Some(news) = request.get("Followed") {
             self.progress().reported = Whole::of_state(&news["state"]);
-        } else if let Some(looked) = request.get("Looked") {
-            ensure!(looked["finding"]["Failed"].is_null(), "the look has failed");
+        } else if let Some(scanned) = request.get("Looked") {
+            ensure!(scanned["finding"]["Failed"].is_null(), "the look has failed");
             self.progress().is_filled = true;
         }
         Ok((answer, payload))
@@ -263,21 +263,21 @@ impl Daemons<'_> {
 }
 
 impl Progress {
-    fn next_look(&self) -> Value {
+    fn next_scan(&self) -> Value {
         let is_point_due = match self.pauses.len() {
             0 => self.is_filled,
             POINTS.. => false,
-            _ => self.has_log_after_point(),
+            _ => self.has_wal_after_point(),
         };
         let capture = is_point_due.then(|| json!({ "pause": { "max_pause": 60_000 } }));
         json!({ "now": unix_ms(), "is_quiet_allowed": true, "capture": capture, "is_forced": is_point_due })
     }
 
-    fn has_log_after_point(&self) -> bool {
+    fn has_wal_after_point(&self) -> bool {
         let (Some(paused), Some(reported)) = (self.pauses.last(), self.reported) else {
             return false;
         };
-        reported.is_logged
-            && reported.time >= UNIX_EPOCH + Duration::from_millis(*paused) + LOG_TIME
+        reported.is_covered_by_wal
+            && reported.time >= UNIX_EPOCH + Duration::from_millis(*paused) + WAL_TIME
     }
 }

@@ -61,7 +61,8 @@ mod tests {
         }
         assert!(violations(r#"hint("keep `pg_wal` on a volume")"#).is_empty());
         assert!(
-            applies_to("src/agent/tap/server.rs") && !applies_to("proto/postgres/src/files.rs")
+            applies_to("src/agent/wal_receiver/server.rs")
+                && !applies_to("proto/postgres/src/files.rs")
         );
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use jaco_kit::task;
 use jaco_model::Fault;
-use jaco_wire::agent::{Answer, Entry, StoreRequest};
+use jaco_wire::agent::{Answer, StoreRequest, TargetFile};
 use rustix::fs::{self, AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::fs::File;
@@ -100,7 +100,7 @@ impl Directory {
         Ok(sync(&directory)?)
     }
 
-    fn list(&self, top: &str) -> Result<Vec<Entry>, Trouble> {
+    fn list(&self, top: &str) -> Result<Vec<TargetFile>, Trouble> {
         let mut entries = Vec::new();
         let mut pending = vec![String::new()];
         while let Some(below) = pending.pop() {
@@ -110,7 +110,7 @@ impl Directory {
                 match FileType::from_raw_mode(stat.st_mode) {
                     FileType::Directory if name != PARTIAL => pending.push(path),
                     FileType::RegularFile => {
-                        entries.push(Entry { path, size: stat.st_size.cast_unsigned() });
+                        entries.push(TargetFile { path, size: stat.st_size.cast_unsigned() });
                     }
                     _ => {}
                 }

@@ -24,7 +24,7 @@ use hyper::{Request, Response, StatusCode, Uri};
 use jaco_https::{CLIENT_NAME, HttpsClient};
 use jaco_kit::{error_chain, task};
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{Answer, Entry, StoreRequest};
+use jaco_wire::agent::{Answer, StoreRequest, TargetFile};
 use md5::{Digest, Md5};
 use rusty_s3::actions::ListObjectsV2Response;
 use rusty_s3::{Bucket, Credentials, S3Action};
@@ -163,7 +163,7 @@ impl S3 {
         refusal::check(&self.send(request, bytes).await?)
     }
 
-    async fn list(&self, directory: &str) -> Result<Vec<Entry>, Trouble> {
+    async fn list(&self, directory: &str) -> Result<Vec<TargetFile>, Trouble> {
         let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
         let mut entries = Vec::new();
         let mut token: Option<String> = None;
@@ -174,7 +174,7 @@ impl S3 {
                 // Some programs store an empty object for each directory.
                 if !path.is_empty() && !path.ends_with('/') {
                     let size = object.size.unwrap_or_default();
-                    entries.push(Entry { path: path.to_owned(), size });
+                    entries.push(TargetFile { path: path.to_owned(), size });
                 }
             }
             match page.next_continuation_token {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{Answer, Entry, PAYLOAD_MAX, StoreRequest};
+use jaco_wire::agent::{Answer, PAYLOAD_MAX, StoreRequest, TargetFile};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -85,7 +85,7 @@ impl dyn Store + '_ {
     }
 
     /// Returns the files at any depth below a directory, in no order.
-    pub async fn list(&self, directory: &str) -> Result<Vec<Entry>, Fault> {
+    pub async fn list(&self, directory: &str) -> Result<Vec<TargetFile>, Fault> {
         let request = StoreRequest::List { directory: directory.to_owned() };
         match self.call(request, Bytes::new()).await? {
             (Answer::Entries(entries), _) => Ok(entries),

@@ -101,7 +101,7 @@ impl IdleAgent {
             has_trusted_attributes: needs_trusted_attributes(volumes, task),
             scratch: None,
             beside,
-            confirms_commits: matches!(task, Task::Tap(_) | Task::KeepLog(_)),
+            confirms_commits: matches!(task, Task::WalReceiver(_) | Task::StoreWal(_)),
         };
         let mut container = engine.start_agent(plan).await.map_err(engine_fault)?;
         let greeted = tokio::select! {
@@ -229,9 +229,9 @@ fn failure_code(task: &Task) -> ErrorCode {
         // A move starts another agent after an error with this code.
         Task::Send(_)
         | Task::Receive(_)
-        | Task::Tap(_)
+        | Task::WalReceiver(_)
         | Task::Feed(_)
-        | Task::KeepLog(_)
+        | Task::StoreWal(_)
         | Task::Maintain(_)
         | Task::Settle(_) => ErrorCode::DockerError,
         Task::Measure(_) | Task::MeasureRoom(_) => ErrorCode::MoveFailed,

@@ -1,9 +1,9 @@
 //! Performs one backup: the checks, the hooks, and the task of its agent.
 
+mod base_backup;
 mod empty_dump;
 mod hooks;
 pub(crate) mod inherited_hooks;
-mod live_point;
 mod places;
 mod session;
 
@@ -220,10 +220,10 @@ async fn back_up(
     let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;
     let outcome = tokio::select! {
         outcome = agent.run(Some(&*store), &session) => outcome,
-        fault = session.live_point.until_log_is_too_long() => return Err(fault),
+        fault = session.base_backup.until_wal_is_too_long() => return Err(fault),
         never = session.report_phases() => match never {},
     };
-    let advise = |fault| live_point::with_advice(fault, &group.capture, state.feature_level());
+    let advise = |fault| base_backup::with_advice(fault, &group.capture, state.feature_level());
     match outcome.map_err(advise)? {
         Outcome::BackedUp(backup, maintenance) => Ok(Stored { backup, maintenance }),
         other => Err(unexpected(&other)),

@@ -39,11 +39,11 @@ mod restore;
 #[cfg(test)]
 mod samples;
 mod standbys;
-mod tap;
 mod target;
 mod turns;
 mod volatility;
 mod volumes;
+mod wal_receiver;
 
 pub use jaco_volumes_core::SyncPlan;
 pub use moves::{MeasuredPart, MoveProgress, Room, Survey};

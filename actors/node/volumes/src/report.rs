@@ -152,7 +152,7 @@ fn is_step_shown(state: &State, id: u64, step: &StandbyReport) -> bool {
         }
         StandbyReport::Resumed => standby.boot.is_none(),
         StandbyReport::Judged { age_fault } => standby.age_fault == *age_fault,
-        StandbyReport::LogDamaged => standby.sync.record.is_none(),
+        StandbyReport::WalDamaged => standby.sync.record.is_none(),
         StandbyReport::FreshFiles { .. } => {
             standby.sync.held().is_none_or(|record| record.has_fresh_files)
         }

@@ -15,7 +15,7 @@
 //! boot of the source.
 //!
 //! With `standby: sync`, the source runs `sync`, which makes commits wait. The
-//! standby's node takes the log in `log_stream`, until `fence` ends that for a promotion.
+//! standby's node takes the log in `wal_stream`, until `fence` ends that for a promotion.
 
 mod age;
 mod calls;
@@ -25,7 +25,6 @@ mod fence;
 mod halt;
 mod held_back;
 pub(crate) mod history;
-mod log_stream;
 mod maintenance;
 mod monitor;
 mod node;
@@ -33,6 +32,7 @@ mod scans;
 mod sync;
 pub(crate) mod unclean_end;
 mod wal;
+mod wal_stream;
 pub(crate) mod work;
 
 pub(crate) use age::keep_ages;
@@ -86,13 +86,13 @@ struct Held {
     tracker: Tracker,
     worst_age: WorstAge,
     progress: Option<MoveProgress>,
-    log_obstacle: Option<String>,
+    wal_obstacle: Option<String>,
     /// The time that the log of its point has reached.
     log_time: Option<WallMs>,
     /// No frame of the log has arrived since this time, also at an earlier daemon.
     silent_since: Mono,
     /// The error of the log's agent, until one confirms log again.
-    log_fault: Option<Fault>,
+    wal_fault: Option<Fault>,
     /// As in [`StandbyStatus::held_back`].
     held_back: Option<String>,
 }
@@ -115,10 +115,10 @@ impl Standbys {
                 tracker,
                 worst_age: WorstAge::default(),
                 progress: None,
-                log_obstacle: None,
+                wal_obstacle: None,
                 log_time: None,
                 silent_since: now(),
-                log_fault: None,
+                wal_fault: None,
                 held_back: None,
             }))
         };

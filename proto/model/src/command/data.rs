@@ -129,9 +129,10 @@ impl DataStep {
             DataStep::Stop { .. } | DataStep::Finish { .. } => {
                 Some(Feature { level: level::MOVES, name: "a move" })
             }
-            DataStep::Standby { step: StandbyStep::Evade, .. } => {
-                Some(Feature { level: level::EVASIONS, name: "a move from a flapping node" })
-            }
+            DataStep::Standby { step: StandbyStep::SwitchOver, .. } => Some(Feature {
+                level: level::PREVENTIVE_SWITCHOVERS,
+                name: "a move from a flapping node",
+            }),
             DataStep::Standby { .. } => Some(STANDBY),
             DataStep::ExpireService { .. } => {
                 Some(Feature { level: level::RETIRED_SERVICES, name: "a retired service" })
@@ -281,7 +282,7 @@ impl DataReport {
                 step: StandbyReport::Diverged { log_as_of: Some(_), .. },
                 ..
             } => {
-                return Feature { level: level::LOG_TIMES, name: "the time of a standby's log" };
+                return Feature { level: level::WAL_TIMES, name: "the time of a standby's log" };
             }
             DataReport::Standby {
                 step:
@@ -291,7 +292,7 @@ impl DataReport {
             DataReport::Sync { .. }
             | DataReport::Checked { .. }
             | DataReport::Standby {
-                step: StandbyReport::LogDamaged | StandbyReport::FreshFiles { .. },
+                step: StandbyReport::WalDamaged | StandbyReport::FreshFiles { .. },
                 ..
             } => return Feature { level: level::SYNC, name: "standby: sync" },
             DataReport::Standby { .. }

@@ -17,7 +17,8 @@ pub enum StandbyStep {
     /// Records that `auto` waits, because the services do not fit on the standby's node.
     Withhold { fault: Fault },
     /// Starts a move to the standby's node, because the primary's node is flapping.
-    Evade,
+    #[serde(rename = "evade")]
+    SwitchOver,
 }
 
 /// A transition of a standby, from its node.
@@ -53,7 +54,8 @@ pub enum StandbyReport {
     /// Its age rules `auto` out, or with `None` no longer does.
     Judged { age_fault: Option<Fault> },
     /// Its log ends before a position that it has confirmed, so the group is not in sync.
-    LogDamaged,
+    #[serde(rename = "log_damaged")]
+    WalDamaged,
     /// Its files were fresh at this loss. See [`crate::entity::SyncRecord::has_fresh_files`].
     FreshFiles { lost_since: WallMs },
 }

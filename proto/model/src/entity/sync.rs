@@ -68,8 +68,10 @@ pub enum OutOfSync {
     CatchingUp,
     /// Written log has waited too long for the standby.
     SlowStandby,
-    LogGap,
-    DamagedLog,
+    #[serde(rename = "log_gap")]
+    WalGap,
+    #[serde(rename = "damaged_log")]
+    DamagedWal,
     /// The state rules sync out, and has the reason.
     NoPromotion,
     ServerStart,
@@ -104,8 +106,8 @@ impl fmt::Display for OutOfSync {
         f.write_str(match self {
             OutOfSync::CatchingUp => "its standby is catching up",
             OutOfSync::SlowStandby => "its standby did not confirm commits in time",
-            OutOfSync::LogGap => "its standby has missed a part of the log",
-            OutOfSync::DamagedLog => "the log of its standby is damaged",
+            OutOfSync::WalGap => "its standby has missed a part of the log",
+            OutOfSync::DamagedWal => "the log of its standby is damaged",
             OutOfSync::NoPromotion => "its standby could not have taken over",
             OutOfSync::ServerStart => "PostgreSQL was started again",
             OutOfSync::Tablespaces => "its tablespaces have changed",

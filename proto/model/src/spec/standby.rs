@@ -36,7 +36,7 @@ impl StandbySpec {
     pub const MAX_AGE: Millis = Millis::secs(15 * 60);
 
     /// The highest age at the loss from which `auto` promotes a standby whose log is shipped.
-    pub const MAX_LOG_AGE: Millis = Millis::secs(60);
+    pub const MAX_WAL_AGE: Millis = Millis::secs(60);
 
     /// The default of `after`.
     pub const AFTER: Millis = Millis::secs(120);

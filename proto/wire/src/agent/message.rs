@@ -1,8 +1,8 @@
 //! The requests of an agent, and the answers of its daemon.
 
 use super::{
-    ControlQuery, DirectoryUse, LivePointLog, LogState, Look, Looked, PassKind, PassProgress,
-    PassResult, StandbyNews, StandbyState, Task,
+    BaseBackupWal, ControlQuery, DirectoryUse, PassKind, PassProgress, PassResult, ScanOrder,
+    ScanReport, StandbyNews, StandbyState, Task, WalState,
 };
 use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
@@ -51,16 +51,19 @@ pub enum Request {
     Progress(PassProgress),
     /// The copies have the pass, and are synced.
     Passed(PassResult),
-    /// Returns [`Answer::Look`] once the source of a standby shall look at its files.
-    NextLook,
+    /// Returns [`Answer::Scan`] once the source of a standby shall look at its files.
+    #[serde(rename = "NextLook")]
+    NextScan,
     /// The look has ended. If it has made a point, the standby has that point durably.
-    Looked(Looked),
+    #[serde(rename = "Looked")]
+    Scanned(ScanReport),
     /// The standby's agent also sends [`Request::Progress`] while its copies are filling.
     #[serde(rename = "Followed")]
     StandbyNews(StandbyNews),
     /// The log of the standby's point has all commits up to this time, which may be later than that of
     /// the other files. It comes with each round, also during a point, and after each `StandbyNews`.
-    LogReached(WallMs),
+    #[serde(rename = "LogReached")]
+    WalReached(WallMs),
     /// Returns the output of `pg_controldata` as the payload.
     ControlData(ControlQuery),
     /// Returns a payload that changes with each start of the container which has last answered
@@ -70,13 +73,16 @@ pub enum Request {
     RaiseWeight,
     /// Ends [`Request::RaiseWeight`].
     LowerWeight,
-    /// It precedes each [`Request::Looked`] of a source.
-    Log(LogState),
+    /// It precedes each [`Request::Scanned`] of a source.
+    #[serde(rename = "Log")]
+    Wal(WalState),
     /// Calls `pg_backup_start`. A backup gets [`Answer::Missing`] if no server runs.
-    BeginLivePoint,
-    /// Calls `pg_backup_stop`, and returns [`Answer::LivePoint`]. A standby has that log by then. For
+    #[serde(rename = "BeginLivePoint")]
+    BeginBaseBackup,
+    /// Calls `pg_backup_stop`, and returns [`Answer::BaseBackup`]. A standby has that log by then. For
     /// a backup it stays in `pg_wal` until [`Request::Captured`].
-    EndLivePoint,
+    #[serde(rename = "EndLivePoint")]
+    EndBaseBackup,
     /// Asks whether a look may treat the PostgreSQL in these parts as it would without `sync`. Returns
     /// [`Answer::Missing`] while its stream is awaited.
     PlainPoint(Vec<Part>),
@@ -115,19 +121,21 @@ pub type Reply = Result<Answer, Fault>;
 pub enum Answer {
     Done,
     Missing,
-    Entries(Vec<Entry>),
+    Entries(Vec<TargetFile>),
     Task(Box<Task>),
     Time(WallMs),
     /// The whole length of a pause, with the time that the engine took to begin and end it.
     Held(Millis),
     Pass(PassKind),
-    Look(Box<Look>),
-    LivePoint(LivePointLog),
+    #[serde(rename = "Look")]
+    Scan(Box<ScanOrder>),
+    #[serde(rename = "LivePoint")]
+    BaseBackup(BaseBackupWal),
 }
 
 /// A file in a target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct TargetFile {
     /// Relative to the listed directory.
     pub path: String,
     pub size: u64,
@@ -148,5 +156,6 @@ pub enum Outcome {
     Measured(Vec<DirectoryUse>),
     Standby(StandbyState),
     /// Like [`Outcome::Standby`], for settled copies that lack log which their node has confirmed.
-    ShortLog(StandbyState),
+    #[serde(rename = "ShortLog")]
+    ShortWal(StandbyState),
 }

@@ -1,14 +1,14 @@
 //! The tasks of the agents of a standby, and the results that they tell their daemons.
 //!
 //! As in a [move](super::refresh), the two agents talk through a [pipe](super::Request::Pipe), but
-//! here the source starts each refresh. Its agent repeats [`NextLook`](super::Request::NextLook) and
-//! [`Looked`](super::Request::Looked), and its daemon decides when a capture is due. The standby's
+//! here the source starts each refresh. Its agent repeats [`NextScan`](super::Request::NextScan) and
+//! [`ScanReport`](super::Request::Scanned), and its daemon decides when a capture is due. The standby's
 //! agent asks nothing, and only tells [`StandbyNews`](super::Request::StandbyNews).
 //!
 //! The pipe has a second lane for the rounds of a database's log. Its messages go first, also during a
 //! point. The daemons pass both lanes on unread.
 
-use super::{CopyAction, IdShifts, LogStream, Place, ReceivedPlace};
+use super::{CopyAction, IdShifts, Place, ReceivedPlace, WalStream};
 use jaco_model::entity::Part;
 use jaco_model::spec::Capture;
 use jaco_model::{Fault, Millis, WallMs};
@@ -25,7 +25,8 @@ pub struct FeedTask {
     pub histories: Vec<PathBuf>,
     /// The reason why the log of a PostgreSQL in the group must not be shipped. The agent reports it
     /// if it finds such a server. Without one, the points must be pauses.
-    pub log_prohibition: Option<String>,
+    #[serde(rename = "log_prohibition")]
+    pub wal_prohibition: Option<String>,
     /// As in [`jaco_model::spec::StandbySpec::exclude`].
     #[serde(default)]
     pub exclude: Vec<String>,
@@ -33,9 +34,9 @@ pub struct FeedTask {
     /// standby's agent must have feature level 8.
     #[serde(default)]
     pub has_file_points: bool,
-    /// As in [`super::LogMark::cut_within`].
-    #[serde(default)]
-    pub cut_log_within: Option<Millis>,
+    /// As in [`super::WalCutoff::cut_within`].
+    #[serde(rename = "cut_log_within", default)]
+    pub cut_wal_within: Option<Millis>,
 }
 
 /// The copies of a standby.
@@ -93,11 +94,12 @@ pub struct MaintainTask {
 
 /// The order for one look at the source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Look {
+pub struct ScanOrder {
     /// Cluster time. It becomes the standby's time unless the writers are held.
     pub now: WallMs,
     /// False while a service with `capture: stop` runs. Nothing is then confirmed either.
-    pub is_quiet_allowed: bool,
+    #[serde(rename = "is_quiet_allowed")]
+    pub is_quiescent_allowed: bool,
     /// The way to make a point if the files have changed and do not rest. `None` if none is due.
     ///
     /// `Pause` and `Stop` lead to [`super::Request::Pause`] and [`super::Request::Resume`], and `Tar`
@@ -107,15 +109,16 @@ pub struct Look {
     pub is_forced: bool,
     /// `None` without `sync`.
     #[serde(default)]
-    pub stream: Option<LogStream>,
+    pub stream: Option<WalStream>,
 }
 
 /// The result of a look.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Looked {
+pub struct ScanReport {
     pub finding: Finding,
     /// The time after which the next look is due. A capture that comes due need not wait for it.
-    pub rest: Millis,
+    #[serde(rename = "rest")]
+    pub delay: Millis,
     /// It is absent after a look that has made the standby current without a capture.
     #[serde(default)]
     pub held_back_by: Option<BusyFile>,
@@ -135,15 +138,17 @@ pub enum Finding {
     /// Nothing has changed, and the standby's time was confirmed.
     Unchanged,
     /// A shipped log has all changes of its database, and the standby has the other files.
-    Logged,
+    #[serde(rename = "Logged")]
+    CoveredByWal,
     /// The files have changed and do not rest, and no capture was due.
     Busy,
     /// A live pass has brought copies that are filling closer. The first point needs a capture,
     /// unless the files rest.
     Filled,
     /// The standby has a point of files that rested.
-    Quiet,
-    /// The standby has a point by [`Look::capture`]. `held` is the length of the pause or the `tar`.
+    #[serde(rename = "Quiet")]
+    Quiescent,
+    /// The standby has a point by [`ScanOrder::capture`]. `held` is the length of the pause or the `tar`.
     Captured { held: Millis },
     /// The capture has failed, as with `pause_too_long`. The standby keeps its last point.
     Failed(Fault),
@@ -158,7 +163,8 @@ pub enum StandbyState {
     Whole {
         time: WallMs,
         /// True if the point has a log, which may have advanced the time beyond its own.
-        is_logged: bool,
+        #[serde(rename = "is_logged")]
+        is_covered_by_wal: bool,
         /// The time that this log has reached, if other files hold `time` back.
         log_time: Option<WallMs>,
     },

@@ -14,12 +14,13 @@ use serde::{Deserialize, Serialize};
 
 /// A message of the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LogFrame {
+pub enum WalFrame {
     /// The log follows from `start`, and ends at `written` on the server's disk. It continues the
-    /// standby's log if it starts at the [`LogResume`] and repeats those bytes.
+    /// standby's log if it starts at the [`WalResume`] and repeats those bytes.
     Begin { run: ServerRun, start: u64, written: u64 },
     /// It has the bytes that follow those of the frame before.
-    Log { start: u64 },
+    #[serde(rename = "Log")]
+    Wal { start: u64 },
     /// It comes each second, also before a `Begin`. The frames before it have each commit that was
     /// acknowledged before `time`.
     Beat { number: u64, time: Option<WallMs> },
@@ -27,16 +28,16 @@ pub enum LogFrame {
 
 /// A message of the standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LogReply {
+pub enum WalReply {
     /// The first one. It is `None` if the standby has no log.
-    Ready(Option<LogResume>),
+    Ready(Option<WalResume>),
     /// It answers all frames that were stored with one sync, once there was a `Begin`.
-    Confirmed(LogConfirmation),
+    Confirmed(WalConfirmation),
 }
 
 /// The place from which a stream can continue the log of a standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogResume {
+pub struct WalResume {
     pub run: ServerRun,
     /// The start of the last stored page.
     pub from: u64,
@@ -44,7 +45,7 @@ pub struct LogResume {
 
 /// The log that is on the disk of a standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogConfirmation {
+pub struct WalConfirmation {
     /// The log has no gap from this position on.
     pub start: u64,
     /// The position after the last byte.
@@ -55,7 +56,7 @@ pub struct LogConfirmation {
     /// It continues no point because the log since the last one took too much of the disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_point_overdue: bool,
-    /// The number of the last [`LogFrame::Beat`].
+    /// The number of the last [`WalFrame::Beat`].
     pub beat: Option<u64>,
     /// The time that the log of the copies' point has reached.
     pub time: Option<WallMs>,

@@ -1,6 +1,6 @@
 //! The tasks of an agent. Each agent performs one. Paths are those inside its container.
 
-use super::{FeedTask, MaintainTask, ReceiveTask, SendTask, StandbyCopies, TapTask};
+use super::{FeedTask, MaintainTask, ReceiveTask, SendTask, StandbyCopies, WalReceiverTask};
 use jaco_model::catalog::ExportForm;
 use jaco_model::entity::{Contents, Marker, Part};
 use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
@@ -26,10 +26,12 @@ pub enum Task {
     Feed(FeedTask),
     #[serde(rename = "Follow")]
     Maintain(MaintainTask),
-    Tap(TapTask),
+    #[serde(rename = "Tap")]
+    WalReceiver(WalReceiverTask),
     /// Stores streams of the log in this [`StandbyCopies::work`], one after the other. It returns
     /// [`super::Outcome::Standby`] if the source has less log than the standby.
-    KeepLog(PathBuf),
+    #[serde(rename = "KeepLog")]
+    StoreWal(PathBuf),
     /// Prepares a standby for its promotion: waits until its agent has ended, applies or drops its
     /// journal, and syncs. Returns [`super::Outcome::Standby`]. Repeating the task is harmless.
     Settle(StandbyCopies),

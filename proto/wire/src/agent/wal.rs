@@ -19,7 +19,7 @@ pub struct ControlQuery {
 
 /// The state of the log at its source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogState {
+pub struct WalState {
     /// The log needs a point, even if no file has changed.
     pub is_point_due: bool,
     /// The reason why the log is not shipped. It is absent if it is, or if there is no PostgreSQL.
@@ -28,9 +28,10 @@ pub struct LogState {
 
 /// The end of the log at the instant of the files outside the data directory (ADR 0094).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogMark {
+pub struct WalCutoff {
     /// The address after the last byte. It is 0 for a point that has the data directory too.
-    pub address: u64,
+    #[serde(rename = "address")]
+    pub lsn: u64,
     /// A promotion cuts the log at the mark, unless the files are older than the log by more than
     /// this. With `None` it uses all log.
     pub cut_within: Option<Millis>,
@@ -38,7 +39,7 @@ pub struct LogMark {
 
 /// The stream of a group with `sync`, at the start of a look (ADR 0101).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LogStream {
+pub enum WalStream {
     /// The files of a server need [`super::Request::PlainPoint`].
     Absent,
     Flowing {
@@ -46,13 +47,14 @@ pub enum LogStream {
         run: u64,
         /// The stream continues the standby's point.
         has_point: bool,
-        is_live_point_due: bool,
+        #[serde(rename = "is_live_point_due")]
+        is_base_backup_due: bool,
     },
 }
 
 /// The log that a live point needs, and its `backup_label`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LivePointLog {
+pub struct BaseBackupWal {
     pub run: ServerRun,
     pub start: u64,
     /// The position after the last byte.

@@ -33,7 +33,7 @@ impl WalThread {
         let daemon = daemon.clone();
         start_thread("wal", move || {
             // It reads on after a failure, because a full queue would block the other lane too.
-            while let Ok(message) = peer.receive_log() {
+            while let Ok(message) = peer.receive_wal() {
                 let reached = {
                     let (wal, files) = &mut *locked(&shared);
                     wal.receive(&message, files)
@@ -41,7 +41,7 @@ impl WalThread {
                 let _ = report.send(());
                 if let Some(time) = reached {
                     // The other thread fails without a daemon too.
-                    let _ = daemon.call(&Request::LogReached(time), &[]);
+                    let _ = daemon.call(&Request::WalReached(time), &[]);
                 }
             }
         })?;
@@ -54,7 +54,7 @@ impl WalThread {
 
     /// Waits until all batches are stored that preceded the last result of [`Peer::receive`].
     pub(in crate::refresh) fn await_earlier_batches(&mut self, peer: &Peer) -> Result<(), Fault> {
-        let n_earlier = peer.n_earlier_logs();
+        let n_earlier = peer.n_earlier_wal_messages();
         if n_earlier == self.n_awaited {
             return Ok(());
         }

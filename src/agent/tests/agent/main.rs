@@ -11,6 +11,6 @@ mod forged;
 mod overwrite;
 mod refresh;
 mod restore;
-mod tap;
 mod trees;
+mod wal_receiver;
 mod writer;

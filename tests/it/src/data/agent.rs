@@ -38,7 +38,7 @@ pub struct Whole {
     /// It has each write that was acknowledged before this time.
     pub time: SystemTime,
     /// True if its point has a log of PostgreSQL.
-    pub is_logged: bool,
+    pub is_covered_by_wal: bool,
 }
 
 impl AgentSocket {
@@ -60,16 +60,17 @@ impl AgentSocket {
     }
 
     /// Like [`AgentSocket::start`], as the user and in the PID namespace of the host's ledger server.
-    pub fn start_tap(host: &Host) -> Result<AgentSocket> {
+    pub fn start_wal_receiver(host: &Host) -> Result<AgentSocket> {
         let mut socket = AgentSocket::listen(host)?;
-        let mut tap = host.command("nsenter");
-        tap.arg(format!("--target={}", moves::server(host)?.pid()));
-        tap.args(["--pid", "unshare", "--mount-proc"]);
-        tap.args(["setpriv", "--reuid=999", "--regid=999", "--clear-groups"]);
+        let mut wal_receiver = host.command("nsenter");
+        wal_receiver.arg(format!("--target={}", moves::server(host)?.pid()));
+        wal_receiver.args(["--pid", "unshare", "--mount-proc"]);
+        wal_receiver.args(["setpriv", "--reuid=999", "--regid=999", "--clear-groups"]);
         // The program and the socket belong to root.
-        tap.args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override"]);
-        socket.process =
-            Some(tap.arg(socket.program()).arg("volume-agent").arg(socket.path()).spawn()?);
+        wal_receiver.args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override"]);
+        socket.process = Some(
+            wal_receiver.arg(socket.program()).arg("volume-agent").arg(socket.path()).spawn()?,
+        );
         Ok(socket)
     }
 
@@ -155,7 +156,7 @@ impl Whole {
     #[must_use]
     pub fn of_state(state: &Value) -> Option<Whole> {
         let time = UNIX_EPOCH + Duration::from_millis(state["Whole"]["time"].as_u64()?);
-        Some(Whole { time, is_logged: state["Whole"]["is_logged"] == true })
+        Some(Whole { time, is_covered_by_wal: state["Whole"]["is_logged"] == true })
     }
 }
 

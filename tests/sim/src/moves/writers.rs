@@ -124,7 +124,7 @@ pub(crate) fn lose_unsynced_files(world: &mut World, host: HostId) {
     for disk in hosts[host.0].engine.files.values_mut() {
         disk.crash(random.next());
     }
-    world.hosts[host.0].engine.notes.lose_unsynced_log(world.now);
+    world.hosts[host.0].engine.notes.lose_unsynced_wal(world.now);
 }
 
 /// Makes a change of a random kind, whose row is `number`.

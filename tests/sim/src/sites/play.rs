@@ -224,9 +224,9 @@ fn has_left_flapping_node(
         world.outage = None;
         world.cuts.clear();
     }
-    let has_evaded =
+    let has_switched_over =
         world.ledger.newest.standbys.values().any(|standby| standby.evaded_at.is_some());
-    let milestone = if has_evaded { Milestone::Evasion } else { Milestone::HoldDown };
+    let milestone = if has_switched_over { Milestone::Switchover } else { Milestone::HoldDown };
     expect(world, milestone, is_met, elapsed >= N_OUTAGES * period + WAIT_MAX)
 }
 

@@ -24,7 +24,7 @@ pub(crate) use feed::{location_of, request_point};
 pub(crate) use maintenance::maintain_standby;
 pub(crate) use node::settle_for_promotion;
 pub(crate) use notes::{Notes, locations, report_found_copies, settle_after_crash};
-pub(crate) use sync::{drive_log_agents, drive_supervisors, plan_sync};
+pub(crate) use sync::{drive_supervisors, drive_wal_stores, plan_sync};
 
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
@@ -41,7 +41,7 @@ use jaco_state::State;
 use jaco_volumes_core::{SyncPlan, standby_at};
 use maintenance::Held;
 use std::collections::BTreeMap;
-use sync::{LogAgent, Supervisor};
+use sync::{Supervisor, WalStore};
 
 /// The time after which a silent connection is given up.
 const SILENCE_MAX: Micros = 6 * SECOND;
@@ -59,7 +59,7 @@ pub(crate) struct Memory {
     compared_in: Option<u64>,
     plan: SyncPlan,
     supervisor: Option<Supervisor>,
-    log_agent: Option<LogAgent>,
+    wal_store: Option<WalStore>,
 }
 
 /// A task that reports to the leader. None of them holds up another.

@@ -21,7 +21,7 @@ mod switches;
 mod versions;
 
 pub(crate) use daemon::{
-    Duty, Memory, Notes, drive_log_agents, drive_standby_duties, drive_supervisors, location_of,
+    Duty, Memory, Notes, drive_standby_duties, drive_supervisors, drive_wal_stores, location_of,
     locations, maintain_standby, plan_sync, report_found_copies, settle_after_crash,
     settle_for_promotion,
 };
@@ -98,7 +98,7 @@ pub(crate) struct Standbys {
 /// An event that shows that a seed has put an invariant to the test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Milestone {
-    QuietPoint,
+    QuiescentPoint,
     PausedPoint,
     RefreshWithoutLeader,
     /// A standby's disk has stopped in the middle of a refresh.
@@ -126,9 +126,9 @@ pub enum Milestone {
     /// The database has outlasted faults that no lease may answer.
     UnbrokenService,
     /// Refreshes have gone on without an entry in the log.
-    SilentLog,
+    SilentWal,
     /// The files beside a database have had a point of their own.
-    MarkedPoint,
+    PointWithCutoff,
     /// Groups have become a project's group.
     Join,
     /// A project's group has been divided.
@@ -142,13 +142,13 @@ pub enum Milestone {
     PromotionAfterBoot,
     /// It has not, because the primary had gone on alone.
     RefusalAfterBoot,
-    Evasion,
+    Switchover,
     /// A group has left a node that flaps too fast for an evasion.
     HoldDown,
     /// A drain has left neither a primary nor a standby on its node.
     Evacuation,
     InSync,
-    LivePoint,
+    BaseBackup,
     /// A standby in sync has taken over.
     SyncPromotion,
     /// An old primary has become the standby.
@@ -159,7 +159,7 @@ pub enum Milestone {
 
 impl Milestone {
     pub const OF_STANDBYS: [Milestone; 20] = [
-        Milestone::QuietPoint,
+        Milestone::QuiescentPoint,
         Milestone::PausedPoint,
         Milestone::RefreshWithoutLeader,
         Milestone::TornRefresh,
@@ -178,7 +178,7 @@ impl Milestone {
         Milestone::FoundCopy,
         Milestone::LastPoint,
         Milestone::UnbrokenService,
-        Milestone::SilentLog,
+        Milestone::SilentWal,
     ];
 
     pub const OF_SITES: [Milestone; 15] = [
@@ -186,7 +186,7 @@ impl Milestone {
         Milestone::AutoPromotion,
         Milestone::MoveToStandby,
         Milestone::Restore,
-        Milestone::MarkedPoint,
+        Milestone::PointWithCutoff,
         Milestone::Join,
         Milestone::Division,
         Milestone::MemberRestore,
@@ -194,7 +194,7 @@ impl Milestone {
         Milestone::Survival,
         Milestone::PromotionAfterBoot,
         Milestone::RefusalAfterBoot,
-        Milestone::Evasion,
+        Milestone::Switchover,
         Milestone::HoldDown,
         Milestone::Evacuation,
     ];
@@ -204,7 +204,7 @@ impl Milestone {
         Milestone::PausedPoint,
         Milestone::Divergence,
         Milestone::InSync,
-        Milestone::LivePoint,
+        Milestone::BaseBackup,
         Milestone::SyncPromotion,
         Milestone::ReusedPrimary,
         Milestone::Halt,

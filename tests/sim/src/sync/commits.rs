@@ -24,7 +24,7 @@ pub(super) struct Commits {
     /// The primaries that a promotion in sync has left, while they are `retired` or `diverged`.
     pub(super) old_primaries: BTreeMap<Site, OldPrimary>,
     /// The story has damaged the standby's log.
-    pub(super) is_log_damaged: bool,
+    pub(super) is_wal_damaged: bool,
     /// The standby of a primary that has lost synced writes, and the rows that it must keep.
     last_good_copy: Option<(Site, BTreeSet<u64>)>,
     has_been_in_sync: bool,
@@ -251,7 +251,7 @@ fn check_standby(world: &World) -> Result<(), String> {
     match rows_after_promotion(world, &site) {
         Ok(rows) => scenario.commits.check_all_in(&rows, &site),
         // Damage may prevent the promotion, but must not make it lose a commit.
-        Err(_) if scenario.commits.is_log_damaged => Ok(()),
+        Err(_) if scenario.commits.is_wal_damaged => Ok(()),
         Err(fault) => Err(format!("invariant 328: {site} could not take over: {fault}")),
     }
 }

@@ -173,7 +173,7 @@ pub(crate) fn advance_sync(world: &mut World) {
     standbys::drive_supervisors(world);
     servers::alter_systems(world);
     backups::drive_all_volumes(world);
-    standbys::drive_log_agents(world);
+    standbys::drive_wal_stores(world);
     for host in world.host_ids() {
         standbys::report_found_copies(world, host);
     }

@@ -179,7 +179,7 @@ impl Play {
             Blow::ForeignStart(start) => {
                 drop(servers::open_volume(world, &self.cast().primary, start))
             }
-            Blow::DamagedLog => damage_log(world, &self.cast().standby),
+            Blow::DamagedWal => damage_wal(world, &self.cast().standby),
             Blow::LostWrites => {
                 let earlier = self.first_files.take().expect("a story loses writes once");
                 lose_writes(world, &self.cast().primary, earlier, &self.cast().standby);
@@ -291,11 +291,11 @@ fn is_clean(world: &World, old: &Site) -> bool {
     })
 }
 
-fn damage_log(world: &mut World, standby: &Site) {
+fn damage_wal(world: &mut World, standby: &Site) {
     if let Ok(files) = world.hosts[standby.host.0].engine.notes.wal_mut(&standby.volume)
         && let Some(scenario) = &mut world.sync
     {
         files.streamed.damage();
-        scenario.commits.is_log_damaged = true;
+        scenario.commits.is_wal_damaged = true;
     }
 }

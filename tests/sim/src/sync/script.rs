@@ -57,7 +57,7 @@ pub(super) enum Blow {
     ServerEnd,
     /// `docker run` starts a server on the primary's volume, and stops it.
     ForeignStart(Start),
-    DamagedLog,
+    DamagedWal,
     /// The database loses all that it has written and synced since the parts were assigned.
     LostWrites,
     Trouble(Trouble),

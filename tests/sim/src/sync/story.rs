@@ -34,7 +34,7 @@ const STORIES: [Story; 47] = [
     Story::Departure(Departure::FlappingStandby),
     Story::Departure(Departure::ThirdVoter),
     Story::Departure(Departure::DaemonRestart(Standby)),
-    Story::Departure(Departure::NoTap),
+    Story::Departure(Departure::NoWalReceiver),
     Story::Departure(Departure::ServerEnd),
     Story::Departure(Departure::Update),
     Story::Departure(Departure::Switch(Wish::MoveTo(Standby))),
@@ -43,7 +43,7 @@ const STORIES: [Story; 47] = [
     Story::Departure(Departure::Manual),
     Story::Refusal(Refusal::SecondLoss),
     Story::Refusal(Refusal::EarlyReturn),
-    Story::Refusal(Refusal::DamagedLog),
+    Story::Refusal(Refusal::DamagedWal),
     Story::Refusal(Refusal::LateWithdrawal),
     Story::Stall,
     Story::DaemonCrash(Primary),
@@ -132,7 +132,7 @@ pub(super) enum Departure {
     /// A host stays away for longer than each lease.
     LongAbsence(Actor),
     DaemonRestart(Actor),
-    NoTap,
+    NoWalReceiver,
     ServerEnd,
     Update,
     /// A move or a restore, whose switch follows the departure.
@@ -147,7 +147,7 @@ pub(super) enum Refusal {
     /// The standby was away before, and returns without the primary.
     SecondLoss,
     EarlyReturn,
-    DamagedLog,
+    DamagedWal,
     /// A halted source withdraws its record during the promotion.
     LateWithdrawal,
 }
@@ -195,7 +195,7 @@ impl Story {
             self,
             Story::Rescue
                 | Story::LostWrites { .. }
-                | Story::Refusal(Refusal::DamagedLog)
+                | Story::Refusal(Refusal::DamagedWal)
                 | Story::Takeover(
                     Takeover::Blackout | Takeover::ForeignStart(_) | Takeover::AlterSystem
                 )
@@ -375,7 +375,7 @@ impl Departure {
                 Strike(actor, Blow::DaemonCrash),
                 ENTER,
             ],
-            Departure::NoTap => vec![
+            Departure::NoWalReceiver => vec![
                 Keep(&[Fact::SameServer]),
                 Strike(Primary, Blow::Trouble(Trouble::NoAgent)),
                 LEAVE,
@@ -424,9 +424,9 @@ impl Refusal {
                 Recover(Primary),
                 Await(Fact::NoTakeover, 15),
             ],
-            Refusal::DamagedLog => vec![
+            Refusal::DamagedWal => vec![
                 Strike(Primary, Blow::PowerCut),
-                Strike(Standby, Blow::DamagedLog),
+                Strike(Standby, Blow::DamagedWal),
                 Await(Fact::Released, 15),
             ],
             Refusal::LateWithdrawal => vec![
@@ -439,7 +439,7 @@ impl Refusal {
                 wait(random, 3, 6),
             ],
         });
-        if matches!(self, Refusal::SecondLoss | Refusal::DamagedLog) {
+        if matches!(self, Refusal::SecondLoss | Refusal::DamagedWal) {
             lines.extend([Keep(&[Fact::SamePrimary, Fact::NoTakeover]), wait(random, 20, 25)]);
             lines.extend([Keep(&[]), Ask(Wish::Promote), Await(Fact::Switched, 60)]);
         }

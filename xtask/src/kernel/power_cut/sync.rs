@@ -22,7 +22,7 @@ pub(crate) const RUN: &str = "power-cut-sync";
 
 /// The daemons of all agents.
 struct Daemons {
-    tap: AgentSocket,
+    wal_receiver: AgentSocket,
     /// The server's run.
     run: Value,
     /// The tap's session for the only live point, and the start of that point.
@@ -35,17 +35,17 @@ struct Daemons {
 
 pub(crate) fn test(cache: &Path, system: &System) -> Result<()> {
     let testbed = Testbed::start(RUN)?;
-    let tap = AgentSocket::start_tap(testbed.host())?;
+    let wal_receiver = AgentSocket::start_wal_receiver(testbed.host())?;
     let task = json!({
         "pid": 1,
         "user": "postgres",
         "setting_file": "/dev/shm/jaco-sync-db.conf",
         "may_commits_wait": false,
     });
-    let _tapping = tap.assign(&json!({ "Tap": task }))?;
-    let (_, check) = order(&tap, &json!("Watch"))?;
+    let _receiving = wal_receiver.assign(&json!({ "Tap": task }))?;
+    let (_, check) = order(&wal_receiver, &json!("Watch"))?;
     let daemons = Daemons {
-        tap,
+        wal_receiver,
         run: check["Checked"]["run"].clone(),
         backup: OnceLock::new(),
         confirmed: AtomicU64::new(0),
@@ -65,8 +65,9 @@ pub(crate) fn test(cache: &Path, system: &System) -> Result<()> {
 }
 
 /// Sends an order to the tap, and returns its connection and the first news.
-fn order(tap: &AgentSocket, order: &Value) -> Result<(Connection, Value)> {
-    let connection = until("a connection of the tap", agent::TIMEOUT, || tap.try_accept())?;
+fn order(wal_receiver: &AgentSocket, order: &Value) -> Result<(Connection, Value)> {
+    let connection =
+        until("a connection of the tap", agent::TIMEOUT, || wal_receiver.try_accept())?;
     connection.send(order, &[])?;
     let reply = connection.receive()?;
     let news = reply.get("Ok").with_context(|| format!("{order}: {reply}"))?;
@@ -98,7 +99,7 @@ impl Daemons {
             }
             Ok(self.has_point.load(SeqCst))
         })?;
-        order(&self.tap, &json!({ "Prove": self.run }))?;
+        order(&self.wal_receiver, &json!({ "Prove": self.run }))?;
         testbed.writer.await_more().map(drop)
     }
 
@@ -107,28 +108,29 @@ impl Daemons {
         scope: &'scope Scope<'scope, '_>,
         standby: Connection,
     ) -> Result<()> {
-        let (tap, news) = order(&self.tap, &json!({ "Stream": { "run": self.run } }))?;
+        let (wal_receiver, news) =
+            order(&self.wal_receiver, &json!({ "Stream": { "run": self.run } }))?;
         let start = &news["Streaming"];
         let begin = json!({ "Begin": { "run": self.run, "start": start, "written": start } });
         send_frame(&standby, &begin, &[])?;
-        let from_tap = Connection(tap.0.try_clone()?);
+        let from_wal_receiver = Connection(wal_receiver.0.try_clone()?);
         let to_standby = Connection(standby.0.try_clone()?);
         // Both relays end with an error at the cut.
-        scope.spawn(move || relay_log(&from_tap, &to_standby));
+        scope.spawn(move || relay_wal(&from_wal_receiver, &to_standby));
         scope.spawn(move || {
-            let _ = self.relay_confirmations(&standby, &tap);
-            tap.0.shutdown(Shutdown::Both)
+            let _ = self.relay_confirmations(&standby, &wal_receiver);
+            wal_receiver.0.shutdown(Shutdown::Both)
         });
         Ok(())
     }
 
-    fn relay_confirmations(&self, standby: &Connection, tap: &Connection) -> Result<()> {
+    fn relay_confirmations(&self, standby: &Connection, wal_receiver: &Connection) -> Result<()> {
         loop {
             let confirmation = &standby.receive()?["Confirmed"];
             let Some(end) = confirmation["end"].as_u64() else { continue };
             self.confirmed.store(end, SeqCst);
             self.has_point.store(confirmation["point"].is_u64(), SeqCst);
-            tap.send(&json!({ "Confirm": end }), &[])?;
+            wal_receiver.send(&json!({ "Confirm": end }), &[])?;
         }
     }
 
@@ -144,20 +146,20 @@ impl Daemons {
     fn answer(&self, request: &Value) -> Result<Value> {
         if request == "NextLook" {
             pause(LOOK_INTERVAL);
-            return Ok(json!({ "Look": self.next_look() }));
+            return Ok(json!({ "Look": self.next_scan() }));
         }
         if request == "EndLivePoint" {
-            return Ok(json!({ "LivePoint": self.end_live_point()? }));
+            return Ok(json!({ "LivePoint": self.end_base_backup()? }));
         }
         if request == "BeginLivePoint" {
-            let (session, news) = order(&self.tap, &json!({ "BeginBackup": self.run }))?;
+            let (session, news) = order(&self.wal_receiver, &json!({ "BeginBackup": self.run }))?;
             self.backup.get_or_init(|| (session, news["BackupBegun"].clone()));
         }
         ensure!(request["Looked"]["finding"]["Failed"].is_null(), "the look has failed");
         Ok(json!("Done"))
     }
 
-    fn next_look(&self) -> Value {
+    fn next_scan(&self) -> Value {
         let stream = json!({ "Flowing": {
             "run": self.run["id"],
             "has_point": self.has_point.load(SeqCst),
@@ -166,7 +168,7 @@ impl Daemons {
         json!({ "now": unix_ms(), "is_quiet_allowed": true, "is_forced": false, "stream": stream })
     }
 
-    fn end_live_point(&self) -> Result<Value> {
+    fn end_base_backup(&self) -> Result<Value> {
         let (session, start) = self.backup.get().context("no point has begun")?;
         session.send(&json!("EndBackup"), &[])?;
         let ended = &session.receive()?["Ok"]["BackupEnded"];
@@ -178,9 +180,9 @@ impl Daemons {
     }
 }
 
-fn relay_log(tap: &Connection, standby: &Connection) -> Result<()> {
+fn relay_wal(wal_receiver: &Connection, standby: &Connection) -> Result<()> {
     loop {
-        let (reply, log) = tap.receive_with_payload()?;
+        let (reply, log) = wal_receiver.receive_with_payload()?;
         send_frame(standby, &json!({ "Log": { "start": reply["Ok"]["Log"]["start"] } }), &log)?;
     }
 }

@@ -84,7 +84,7 @@ fn complete(shown: &mut StandbyView, reading: StandbyReading) {
     if reading.fault.is_some() || shown.age_ms >= Some(HELD_BACK_MS) {
         shown.held_back = reading.held_back;
     }
-    shown.log_off = reading.log_obstacle;
+    shown.log_off = reading.wal_obstacle;
     if shown.reason.is_none() {
         shown.reason = reading.fault.map(|fault| fault.message);
     }

@@ -61,7 +61,7 @@ pub struct StandbyReading {
     pub worst_age: Option<Millis>,
     pub follows_log: bool,
     /// The reason why the log of a PostgreSQL server is not shipped.
-    pub log_obstacle: Option<String>,
+    pub wal_obstacle: Option<String>,
     /// The later time of the log, if a promotion would use all of it.
     pub log_as_of: Option<WallMs>,
     /// The service and the file whose changes keep it old, with the remedy.

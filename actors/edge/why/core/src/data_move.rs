@@ -106,7 +106,7 @@ pub(crate) fn link(cx: Context<'_>, operation: &DataOperation, work: &MoveWork) 
     let key = &operation.group;
     let source = cx.host(&work.source);
     let mut route = format!("from {source} to {}", cx.host(&operation.node));
-    if cx.state.is_evasion(operation) {
+    if cx.state.is_preventive_switchover(operation) {
         route += &format!(" (because {source} keeps going down)");
     }
     if let Some(fault) = &operation.fault {

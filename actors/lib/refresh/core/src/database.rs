@@ -13,13 +13,13 @@ const UNTORN_ATTEMPTS: usize = 10;
 pub struct Database {
     pub data: EntryPath,
     /// `pg_wal`, or the target of that link.
-    pub log: EntryPath,
+    pub wal: EntryPath,
     pub tablespaces: Vec<EntryPath>,
 }
 
 impl Database {
     pub(crate) fn directories(&self) -> impl Iterator<Item = &EntryPath> {
-        [&self.data, &self.log].into_iter().chain(&self.tablespaces)
+        [&self.data, &self.wal].into_iter().chain(&self.tablespaces)
     }
 
     pub fn contains(&self, path: &EntryPath) -> bool {
@@ -34,7 +34,7 @@ impl Database {
     /// Returns true for an entry that a live point omits with all below it, as `pg_basebackup` does.
     pub fn is_transient(&self, path: &EntryPath) -> bool {
         let (Some(parent), Some(name)) = (path.parent(), path.name()) else { return false };
-        if parent == self.log {
+        if parent == self.wal {
             return !files::is_copied_from_wal(name);
         }
         if parent == self.data {
@@ -44,7 +44,7 @@ impl Database {
             && parent.name().map(files::in_backup) == Some(InBackup::Emptied);
         let is_temporary = files::is_temporary(name)
             || (files::is_temporary_relation(name) && has_relations(&parent));
-        is_emptied || parent.is_within(&self.log) || (is_temporary && self.contains(&parent))
+        is_emptied || parent.is_within(&self.wal) || (is_temporary && self.contains(&parent))
     }
 
     /// Returns the file whose existence shows that this one has data of an unlogged relation, which

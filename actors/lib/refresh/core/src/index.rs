@@ -15,16 +15,16 @@ pub(crate) struct Index {
     pub(crate) key: Key,
     pub(crate) parts: Vec<String>,
     /// Half of the slots of a map that is filled in order stay empty, so the entries are boxed.
-    pub(crate) entries: BTreeMap<EntryPath, Box<Entry>>,
+    pub(crate) entries: BTreeMap<EntryPath, Box<IndexEntry>>,
 }
 
 /// Entries that are left out of an index during one stage of a point.
 #[derive(Debug, Default)]
-pub(crate) struct Aside(BTreeMap<EntryPath, Box<Entry>>);
+pub(crate) struct Aside(BTreeMap<EntryPath, Box<IndexEntry>>);
 
 /// The known state of one entry of a copy.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct IndexEntry {
     pub(crate) kind: Kind,
     /// `None` if it is unknown, as after each change, which sets the times. A hard link has none.
     pub(crate) metadata: Option<Metadata>,
@@ -51,10 +51,10 @@ pub(crate) struct Seen {
     pub(crate) is_settled: bool,
 }
 
-impl Entry {
-    pub(crate) fn new(kind: Kind) -> Box<Entry> {
+impl IndexEntry {
+    pub(crate) fn new(kind: Kind) -> Box<IndexEntry> {
         let blocks = Blocks::default();
-        Box::new(Entry { kind, metadata: None, blocks, origin: Origin::default(), seen: None })
+        Box::new(IndexEntry { kind, metadata: None, blocks, origin: Origin::default(), seen: None })
     }
 
     /// Notes that the contents have changed.
@@ -74,7 +74,7 @@ impl Index {
         Some(&self.entries.get(path)?.kind)
     }
 
-    pub(crate) fn entry(&mut self, path: &EntryPath) -> Result<&mut Entry, Fault> {
+    pub(crate) fn entry(&mut self, path: &EntryPath) -> Result<&mut IndexEntry, Fault> {
         let entry = self.entries.get_mut(path).ok_or_else(malformed)?;
         Ok(entry)
     }
@@ -143,7 +143,7 @@ impl Index {
             first.metadata = None;
         }
         self.remove(path);
-        self.entries.insert(path.clone(), Entry::new(kind.clone()));
+        self.entries.insert(path.clone(), IndexEntry::new(kind.clone()));
         Ok(())
     }
 

@@ -43,6 +43,7 @@ pub use path::EntryPath;
 pub use receiver::{Passed, Receiver};
 pub use sender::{Demand, Sender};
 pub use standby::{
-    Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Need, Pace, Point, QuietPoint,
-    Rehearsal, Scope, Seal, SourceSide, StandbySide, Step, Timing, UnlabelledBackup, rest_after,
+    Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Need, Pace, Point,
+    QuiescentPoint, Rehearsal, Scope, Seal, SourceSide, StandbySide, Step, Timing,
+    UnlabelledBackup, delay_after,
 };

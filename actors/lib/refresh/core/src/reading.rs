@@ -4,7 +4,7 @@
 //! copy that are in doubt, and sends nothing.
 
 use crate::blocks::{BLOCK_BYTES, Key, SEGMENT_BYTES, Segment, ZEROS};
-use crate::index::{Entry, Index};
+use crate::index::{Index, IndexEntry};
 use crate::listing::Listing;
 use crate::message::Batch;
 use crate::record::Record;
@@ -58,7 +58,7 @@ impl<'a> Reading<'a> {
         &self,
         index: &mut Index,
         listing: &Listing,
-        is_due: impl Fn(&Listed, &Entry) -> bool + Sync,
+        is_due: impl Fn(&Listed, &IndexEntry) -> bool + Sync,
     ) -> Result<(), Fault> {
         let outcomes = Vec::from_iter(listing.entries.iter().map(|_| Outcome::default()));
         let key = index.key;

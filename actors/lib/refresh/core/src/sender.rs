@@ -1,6 +1,6 @@
 //! The side of a refresh that reads the source. It stores nothing.
 
-use crate::index::{Digest, Entry, Index, Origin};
+use crate::index::{Digest, Index, IndexEntry, Origin};
 use crate::listing::Listing;
 use crate::message::{Batch, malformed, single, unpack};
 use crate::plan::plan;
@@ -208,7 +208,7 @@ fn is_deferred(listed: &Listed, deferred: &Deferred) -> bool {
 }
 
 /// Returns true for a file without an equal trusted stamp.
-pub(crate) fn is_due(listed: &Listed, entry: &Entry) -> bool {
+pub(crate) fn is_due(listed: &Listed, entry: &IndexEntry) -> bool {
     listed.kind == Kind::File && entry.origin.stamp != Some(listed.stamp)
 }
 
@@ -231,7 +231,7 @@ fn forecast(index: &Index, listing: &Listing) -> Record<'static> {
 }
 
 /// Returns the room that the copy of a file is known to have already.
-fn held_bytes(entry: &Entry) -> u64 {
+fn held_bytes(entry: &IndexEntry) -> u64 {
     if entry.metadata.as_ref().is_some_and(|metadata| metadata.is_allocated) {
         return entry.blocks.size().next_multiple_of(ALLOCATION_BYTES);
     }

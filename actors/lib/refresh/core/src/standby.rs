@@ -11,20 +11,20 @@
 //!
 //! [`crate::memory::Standby`] shows the order of the calls.
 
+mod base_backup;
 mod comparison;
+mod delay;
 pub(crate) mod ledger;
-mod live;
 pub(crate) mod note;
-mod quiet;
-mod rest;
+mod quiescent;
 mod source_side;
 mod standby_side;
 
+pub use base_backup::{Need, UnlabelledBackup};
 pub use comparison::Comparison;
+pub use delay::{Effort, ListingCost, Pace, delay_after};
 pub use ledger::{Inheritance, Ledger, Point};
-pub use live::{Need, UnlabelledBackup};
 pub use note::{Scope, Seal, Timing};
-pub use quiet::{Attempt, QuietPoint};
-pub use rest::{Effort, ListingCost, Pace, rest_after};
+pub use quiescent::{Attempt, QuiescentPoint};
 pub use source_side::{Rehearsal, SourceSide};
 pub use standby_side::{StandbySide, Step};

@@ -4,7 +4,7 @@
 //! seen with it. Any other file is read again, so a crash or a foreign change costs time, not data.
 
 use crate::blocks::Key;
-use crate::index::{Entry, Index, Seen};
+use crate::index::{Index, IndexEntry, Seen};
 use crate::listing::Listing;
 use crate::message::{Batch, malformed, unpack};
 use crate::reading::Reading;
@@ -22,7 +22,7 @@ pub(crate) fn survey(index: &mut Index, copies: &dyn Files) -> Result<bool, Faul
     for listed in &listing.entries {
         let known = former.remove(&listed.path).filter(|entry| entry.kind == listed.kind);
         has_changed |= known.is_none();
-        let mut entry = known.unwrap_or_else(|| Entry::new(listed.kind.clone()));
+        let mut entry = known.unwrap_or_else(|| IndexEntry::new(listed.kind.clone()));
         if is_in_doubt(listed, &entry) {
             has_changed = true;
             entry.metadata = None;
@@ -45,7 +45,7 @@ pub(crate) fn survey(index: &mut Index, copies: &dyn Files) -> Result<bool, Faul
     Ok(has_changed)
 }
 
-fn is_in_doubt(listed: &Listed, entry: &Entry) -> bool {
+fn is_in_doubt(listed: &Listed, entry: &IndexEntry) -> bool {
     if matches!(listed.kind, Kind::HardLink(_)) {
         return false;
     }

@@ -1,11 +1,11 @@
 //! Refreshes between two disks in memory.
 
+mod base_backup;
 mod crashes;
 mod golden;
 mod greetings;
 mod kept_parts;
-mod live;
-mod quiet;
+mod quiescent;
 mod refusals;
 mod stalled_writes;
 mod standbys;

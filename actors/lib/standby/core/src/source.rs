@@ -37,7 +37,7 @@ pub use wal_shipper::WalShipper;
 use connection::Connection;
 use jaco_model::{ErrorCode, Fault};
 use jaco_refresh::largest_entry;
-use jaco_wire::agent::{Answer, BusyFile, LogState, Look, Looked, Request};
+use jaco_wire::agent::{Answer, BusyFile, Request, ScanOrder, ScanReport, WalState};
 use scan::{EarlierScans, Scan};
 
 /// The agent of a source, for the life of one connection to its standby.
@@ -55,16 +55,16 @@ impl<'a, Host: SourceHost> SourceAgent<'a, Host> {
     pub async fn run(host: &'a Host, shipper: &'a WalShipper<Host>) -> Result<(), Fault> {
         let standby = Connection::greet(host).await?;
         let mut agent = SourceAgent { host, standby, shipper, earlier: EarlierScans::default() };
-        while let Answer::Look(order) = host.call(Request::NextLook).await? {
+        while let Answer::Scan(order) = host.call(Request::NextScan).await? {
             let scanned = agent.scan(&order).await;
             let (report, wal) = scanned.map_err(|fault| with_largest_entry(host, fault))?;
-            host.call(Request::Log(wal)).await?;
-            host.call(Request::Looked(report)).await?;
+            host.call(Request::Wal(wal)).await?;
+            host.call(Request::Scanned(report)).await?;
         }
         Ok(())
     }
 
-    async fn scan(&mut self, order: &Look) -> Result<(Looked, LogState), Fault> {
+    async fn scan(&mut self, order: &ScanOrder) -> Result<(ScanReport, WalState), Fault> {
         let mut scan = Scan::begin(self, order).await?;
         let (finding, wal) = match streamed::refresh(self, &mut scan).await? {
             Some(result) => result,

@@ -136,7 +136,7 @@ impl StandbyAgent {
                     age_at_answer.std() + wal_lag(&state, timing.time) + (now - self.answered_at);
                 tell(Request::StandbyNews(StandbyNews { state, age: Some(age.into()) }))?;
                 if let Some(time) = wal.follow_point(ledger, files) {
-                    tell(Request::LogReached(time))?;
+                    tell(Request::WalReached(time))?;
                 }
                 wal.trim(ledger, files)?;
                 if scope == Scope::All && !matches!(PointWal::of(ledger), PointWal::Streamed(_)) {
@@ -199,7 +199,7 @@ pub fn settle(
     }
     if wants_new_timeline {
         match PointWal::of(&ledger) {
-            PointWal::Streamed(point) => jaco_wal::prepare_live_point(copies, &point)?,
+            PointWal::Streamed(point) => jaco_wal::prepare_base_backup(copies, &point)?,
             PointWal::Absent | PointWal::Shipped(_) => jaco_wal::request_new_timeline(copies)?,
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_ssh::Connection;
-use jaco_wire::agent::{Answer, Entry, StoreRequest};
+use jaco_wire::agent::{Answer, StoreRequest, TargetFile};
 use russh::Channel;
 use russh::client::Msg;
 use russh_sftp::client::RawSftpSession;
@@ -249,7 +249,7 @@ impl Files {
         Ok(())
     }
 
-    async fn list(&self, top: &str) -> Result<Vec<Entry>, Error> {
+    async fn list(&self, top: &str) -> Result<Vec<TargetFile>, Error> {
         let mut entries = Vec::new();
         let mut pending = vec![String::new()];
         while !pending.is_empty() {
@@ -262,7 +262,7 @@ impl Files {
                     if kind.is_dir() && filename != PARTIAL {
                         pending.push(path);
                     } else if kind.is_file() {
-                        entries.push(Entry { path, size: attrs.len() });
+                        entries.push(TargetFile { path, size: attrs.len() });
                     }
                 }
             }

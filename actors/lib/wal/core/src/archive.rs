@@ -18,36 +18,36 @@ pub(crate) const SEGMENT_NAME_BYTES: usize = 24;
 
 /// Returns the address before which the server has archived or removed all segments. A failed
 /// reading returns `None`, which marks nothing and lets the log go on.
-pub(crate) fn progress(source: &dyn Source, geometry: Geometry, log: &EntryPath) -> Option<u64> {
+pub(crate) fn progress(source: &dyn Source, geometry: Geometry, wal: &EntryPath) -> Option<u64> {
     // In this order, a segment that is recycled in between only lowers the result.
-    let names = source.names(log).ok()?;
+    let names = source.names(wal).ok()?;
     if !names.iter().any(|name| name == ARCHIVE_STATUS) {
         return None;
     }
-    let marks = BTreeSet::from_iter(source.names(&below(log, ARCHIVE_STATUS)).ok()?);
+    let marks = BTreeSet::from_iter(source.names(&below(wal, ARCHIVE_STATUS)).ok()?);
     let waiting = names.iter().filter(|name| !marks.contains(&format!("{name}.done")));
-    let address = |name: &String| address_of(geometry, name.as_bytes());
-    let last = names.iter().filter_map(address).max()?;
+    let lsn = |name: &String| lsn_of(geometry, name.as_bytes());
+    let last = names.iter().filter_map(lsn).max()?;
     // After a switch, an idle server may have no further segment yet.
-    waiting.filter_map(address).min().or(last.checked_add(geometry.segment_bytes))
+    waiting.filter_map(lsn).min().or(last.checked_add(geometry.segment_bytes))
 }
 
 /// Marks the copy's segments before `end` as archived.
 pub(crate) fn mark(
     copy: &mut dyn Destination,
     beginning: &Beginning,
-    log: &EntryPath,
+    wal: &EntryPath,
     end: u64,
 ) -> Result<(), Fault> {
     let geometry = beginning.geometry;
-    let marks = below(log, ARCHIVE_STATUS);
+    let marks = below(wal, ARCHIVE_STATUS);
     let mut segments = Vec::new();
     let mut has_marks = false;
     let mut has_archive = false;
     copy.list(&mut |listed| {
         has_marks |= listed.path == marks && listed.kind == Kind::Directory;
-        if listed.path.parent().as_ref() == Some(log) {
-            segments.extend(listed.path.name().and_then(|name| address_of(geometry, name)));
+        if listed.path.parent().as_ref() == Some(wal) {
+            segments.extend(listed.path.name().and_then(|name| lsn_of(geometry, name)));
         } else {
             has_archive |= is_archived_segment(geometry, &listed.path);
         }
@@ -58,8 +58,8 @@ pub(crate) fn mark(
         return Ok(());
     }
     let Owner { uid, gid, mode } = beginning.owner;
-    for address in segments.into_iter().filter(|address| *address < end) {
-        let name = geometry.name(address);
+    for lsn in segments.into_iter().filter(|lsn| *lsn < end) {
+        let name = geometry.name(lsn);
         let done = below(&marks, &format!("{name}.done"));
         copy.apply(&done, &Change::Create(Kind::File))?;
         copy.apply(&done, &Change::Describe(Metadata { mode, uid, gid, ..Metadata::default() }))?;
@@ -71,7 +71,7 @@ pub(crate) fn mark(
 /// Archivers keep the name of a segment, and may append a checksum or an extension.
 fn is_archived_segment(geometry: Geometry, path: &EntryPath) -> bool {
     let start = path.name().and_then(|name| name.get(..SEGMENT_NAME_BYTES));
-    !is_of_server(path) && start.is_some_and(|start| address_of(geometry, start).is_some())
+    !is_of_server(path) && start.is_some_and(|start| lsn_of(geometry, start).is_some())
 }
 
 /// Returns true in the directories where the server itself names files after segments.
@@ -80,7 +80,7 @@ pub(crate) fn is_of_server(path: &EntryPath) -> bool {
 }
 
 /// Returns the first address of a segment of the present timeline.
-fn address_of(geometry: Geometry, name: &[u8]) -> Option<u64> {
-    let (timeline, address) = geometry.parse(str::from_utf8(name).ok()?)?;
-    (timeline == geometry.timeline).then_some(address)
+fn lsn_of(geometry: Geometry, name: &[u8]) -> Option<u64> {
+    let (timeline, lsn) = geometry.parse(str::from_utf8(name).ok()?)?;
+    (timeline == geometry.timeline).then_some(lsn)
 }

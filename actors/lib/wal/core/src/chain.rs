@@ -34,7 +34,7 @@ impl Chain {
         };
         let geometry = ask_server(source, &layout, &pid_file)?;
         let start = source.start()?;
-        let tail = Tail::find(source, geometry, layout.log.clone())?;
+        let tail = Tail::find(source, geometry, layout.wal.clone())?;
         let position = Position { chain: id, number: 0 };
         let chain = Chain { layout, start, pid_file, geometry, tail, position };
         chain.check_files(source)?;
@@ -52,22 +52,22 @@ impl Chain {
 
     /// Drops the pages so far, of which none may have been sent.
     pub(crate) fn skip_to_end(&mut self, source: &dyn Source) -> Result<(), Obstacle> {
-        self.tail = Tail::find(source, self.geometry, self.layout.log.clone())?;
+        self.tail = Tail::find(source, self.geometry, self.layout.wal.clone())?;
         Ok(())
     }
 
     /// Returns the message after which the standby needs no earlier one for a later point.
     pub(crate) fn begin(&mut self) -> Vec<u8> {
         self.tail.forget_open_page();
-        let log = &self.layout.log;
-        let directory = (log.part() as u16, log.relative());
+        let wal = &self.layout.wal;
+        let directory = (wal.part() as u16, wal.relative());
         let beginning = Beginning { geometry: self.geometry, directory, owner: self.layout.owner };
         Message::encode(self.take_position(), &Record::Begin(beginning), &[])
     }
 
     /// As in [`archive::progress`].
     pub(crate) fn archived(&self, source: &dyn Source) -> Option<u64> {
-        archive::progress(source, self.geometry, &self.layout.log)
+        archive::progress(source, self.geometry, &self.layout.wal)
     }
 
     /// Reads the new pages, and then makes sure that they are of this run.
@@ -83,8 +83,8 @@ impl Chain {
     }
 
     /// Returns the address up to which the pages were read as final.
-    pub(crate) fn address(&self) -> u64 {
-        self.tail.address()
+    pub(crate) fn lsn(&self) -> u64 {
+        self.tail.lsn()
     }
 
     /// As in [`Tail::present_end`]. Only a later reading shows that it is of this run.

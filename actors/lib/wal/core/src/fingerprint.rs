@@ -75,7 +75,7 @@ fn modified_at(listed: &Listed) -> (i64, u32) {
 
 /// Finds the log and the tablespaces by their names, because links hold only in the replica.
 fn server_paths(entries: &Entries, data: &EntryPath) -> Vec<EntryPath> {
-    let has_own_log = entries.contains_key(&below(&below(data, WAL), ARCHIVE_STATUS));
+    let has_own_wal = entries.contains_key(&below(&below(data, WAL), ARCHIVE_STATUS));
     let links = below(data, TABLESPACES);
     let has_tablespaces = entries.keys().any(|path| path.parent().as_ref() == Some(&links));
     let is_own = |path: &&EntryPath| {
@@ -86,7 +86,7 @@ fn server_paths(entries: &Entries, data: &EntryPath) -> Vec<EntryPath> {
     let mut paths = Vec::from_iter(entries.keys().filter(is_own).cloned());
     for listed in entries.values().filter(|listed| listed.kind == Kind::Directory) {
         let name = listed.path.name().unwrap_or_default();
-        if name == ARCHIVE_STATUS.as_bytes() && !has_own_log {
+        if name == ARCHIVE_STATUS.as_bytes() && !has_own_wal {
             paths.extend(listed.path.parent());
         } else if is_tablespace(name) && has_tablespaces {
             paths.push(listed.path.clone());
@@ -96,8 +96,8 @@ fn server_paths(entries: &Entries, data: &EntryPath) -> Vec<EntryPath> {
 }
 
 fn lines_of_user(text: &[u8]) -> Vec<u8> {
-    let without_tap = without_sync_setting(text);
-    let lines = without_tap.as_deref().unwrap_or(text).split(|byte| *byte == b'\n');
+    let without_wal_receiver = without_sync_setting(text);
+    let lines = without_wal_receiver.as_deref().unwrap_or(text).split(|byte| *byte == b'\n');
     Vec::from_iter(lines.filter(|line| !line.is_empty() && !is_of_promotion(line))).join(&b'\n')
 }
 

@@ -29,7 +29,7 @@ pub fn remove_sync_setting(copy: &mut dyn Destination) -> Result<(), Fault> {
 }
 
 /// Like [`crate::request_new_timeline`], for a live point with its log. It also shortens the start.
-pub fn prepare_live_point(copy: &mut dyn Destination, point: &StreamedPoint) -> Result<(), Fault> {
+pub fn prepare_base_backup(copy: &mut dyn Destination, point: &StreamedPoint) -> Result<(), Fault> {
     let Some(data) = point.data_directory() else { return Ok(()) };
     let mut entries = list_entries(&*copy)?;
     request_syncfs(copy, &mut entries, &data)?;

@@ -2,7 +2,7 @@
 //!
 //! A standby has the architecture of its source, so numbers are in the native byte order.
 
-use jaco_wire::agent::{LivePointLog, ServerRun};
+use jaco_wire::agent::{BaseBackupWal, ServerRun};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use std::ops::Range;
 pub(crate) const TIMELINE: Range<usize> = 4..8;
 
 /// The place of `xlp_pageaddr` in the header of each page.
-pub(crate) const ADDRESS: Range<usize> = 8..16;
+pub(crate) const PAGE_LSN: Range<usize> = 8..16;
 
 /// The place of `xlp_sysid` in the header of a segment's first page.
 pub(crate) const SYSTEM: Range<usize> = 24..32;
@@ -39,19 +39,19 @@ impl Geometry {
     }
 
     /// Returns the position of an address in its segment.
-    pub(crate) fn offset(&self, address: u64) -> u64 {
-        address % self.segment_bytes
+    pub(crate) fn offset(&self, lsn: u64) -> u64 {
+        lsn % self.segment_bytes
     }
 
     /// Returns the first address of the segment that has this one.
-    pub(crate) fn segment(&self, address: u64) -> u64 {
-        address - self.offset(address)
+    pub(crate) fn segment(&self, lsn: u64) -> u64 {
+        lsn - self.offset(lsn)
     }
 
     /// Returns the name of the segment that has this address.
-    pub(crate) fn name(&self, address: u64) -> String {
-        let number = (address & u64::from(u32::MAX)) / self.segment_bytes;
-        format!("{:08X}{:08X}{number:08X}", self.timeline, address >> 32)
+    pub(crate) fn name(&self, lsn: u64) -> String {
+        let number = (lsn & u64::from(u32::MAX)) / self.segment_bytes;
+        format!("{:08X}{:08X}{number:08X}", self.timeline, lsn >> 32)
     }
 
     /// Returns the timeline and the first address of a segment, or `None` for any other name.
@@ -66,10 +66,10 @@ impl Geometry {
 
     /// Returns true if the bytes begin with the header of this address. The pages of a recycled
     /// segment have lower addresses, and those of a new one have zeros.
-    pub(crate) fn has_address(&self, page: &[u8], address: u64) -> bool {
+    pub(crate) fn has_lsn(&self, page: &[u8], lsn: u64) -> bool {
         let has =
             |field: Range<usize>, number: u64| page.get(field) == Some(&number.to_ne_bytes()[..]);
-        has(ADDRESS, address) && (self.offset(address) != 0 || has(SYSTEM, self.system))
+        has(PAGE_LSN, lsn) && (self.offset(lsn) != 0 || has(SYSTEM, self.system))
     }
 
     /// Returns each page of the bytes with its address.
@@ -84,11 +84,11 @@ impl Geometry {
 }
 
 /// Returns the names of the segments that a live point needs, or none for a log that cannot exist.
-pub fn segment_names(log: &LivePointLog) -> impl Iterator<Item = String> + use<> {
-    let geometry = Geometry::of_run(&log.run);
-    let addresses = if geometry.is_valid() { geometry.segment(log.start)..log.end } else { 0..0 };
+pub fn segment_names(wal: &BaseBackupWal) -> impl Iterator<Item = String> + use<> {
+    let geometry = Geometry::of_run(&wal.run);
+    let lsns = if geometry.is_valid() { geometry.segment(wal.start)..wal.end } else { 0..0 };
     let step = geometry.segment_bytes.max(1) as usize;
-    addresses.step_by(step).map(move |address| geometry.name(address))
+    lsns.step_by(step).map(move |lsn| geometry.name(lsn))
 }
 
 /// Returns the number of bytes before the zeros that the server has yet to write over.

@@ -27,7 +27,7 @@ pub struct Mount {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layout {
     pub(crate) data: EntryPath,
-    pub(crate) log: EntryPath,
+    pub(crate) wal: EntryPath,
     tablespaces: Vec<EntryPath>,
     /// The stamp of `pg_tblspc`, which also shows a tablespace that came and went.
     pub(crate) tablespaces_stamp: Stamp,
@@ -70,20 +70,20 @@ impl Layout {
                 tablespaces.push(directory_at(&listed.path, &entries, mounts)?);
             }
         }
-        let log = directory_at(&below(&data, WAL), &entries, mounts)?;
+        let wal = directory_at(&below(&data, WAL), &entries, mounts)?;
         let metadata = &control.metadata;
         let owner = Owner { uid: metadata.uid, gid: metadata.gid, mode: metadata.mode & 0o660 };
-        Ok(Layout { data, log, tablespaces, tablespaces_stamp, owner })
+        Ok(Layout { data, wal, tablespaces, tablespaces_stamp, owner })
     }
 
     /// Returns the directories whose changes the log has, with the exceptions of the comparison.
     pub fn directories(&self) -> impl Iterator<Item = &EntryPath> {
-        [&self.data, &self.log].into_iter().chain(&self.tablespaces)
+        [&self.data, &self.wal].into_iter().chain(&self.tablespaces)
     }
 
     pub fn database(&self) -> Database {
-        let Layout { data, log, tablespaces, .. } = self.clone();
-        Database { data, log, tablespaces }
+        let Layout { data, wal, tablespaces, .. } = self.clone();
+        Database { data, wal, tablespaces }
     }
 
     /// Returns true if each part is one of these directories, so that no other files can exist.

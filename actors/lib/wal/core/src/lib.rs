@@ -15,7 +15,6 @@ mod files;
 mod fingerprint;
 mod first_start;
 mod geometry;
-mod lay;
 mod layout;
 pub mod memory;
 mod message;
@@ -31,17 +30,18 @@ mod tail;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod write_wal;
 
 pub use files::{Pieces, Source};
 pub use fingerprint::fingerprint;
-pub use first_start::{prepare_live_point, remove_sync_setting};
+pub use first_start::{prepare_base_backup, remove_sync_setting};
 pub use geometry::segment_names;
 pub use layout::{Layout, Mount};
 pub use obstacle::Obstacle;
-pub use sender::{ROUND_INTERVAL, Round, Sender};
+pub use sender::{BATCH_INTERVAL, Batch, Sender};
 pub use store::Store;
 pub use stream::{
-    LaidLog, Received, StreamFiles, StreamStore, StreamedLog, StreamedPoint, Watermark,
+    Received, StreamFiles, StreamStore, StreamedPoint, StreamedWal, Watermark, WrittenWal,
     encode_frame,
 };
 pub use sync_setting::without_sync_setting;

@@ -39,9 +39,11 @@ impl Position {
 pub(crate) enum Record {
     /// A point may follow. The log from here on is all that this point needs.
     Begin(Beginning),
-    Round {
+    #[serde(rename = "Round")]
+    Batch {
         /// The address of the first page. All pages are in one segment.
-        address: u64,
+        #[serde(rename = "address")]
+        lsn: u64,
         /// True if the last page is not final.
         has_open_page: bool,
         /// The log has each write that was acknowledged before it. Absent while more pages are waiting.
@@ -87,8 +89,8 @@ impl Message {
     }
 }
 
-pub(crate) fn pack(head: &impl Serialize, log: &[u8]) -> Vec<u8> {
-    let compressed = lz4_flex::block::compress_prepend_size(log);
+pub(crate) fn pack(head: &impl Serialize, wal: &[u8]) -> Vec<u8> {
+    let compressed = lz4_flex::block::compress_prepend_size(wal);
     let mut frame = encode(head, compressed.len()).expect("a message is small");
     frame.extend_from_slice(&compressed);
     [&blake3::hash(&frame).as_bytes()[..], &frame[..]].concat()

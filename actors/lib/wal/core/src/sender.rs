@@ -12,7 +12,7 @@ use jaco_refresh::History;
 use std::time::Duration;
 
 /// The time between two rounds that leave no pages waiting.
-pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+pub const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time after which a server is asked again.
 const RETRY: Duration = Duration::from_secs(5);
@@ -43,9 +43,9 @@ const BYTES_MAX: u64 = 16 << 30;
 /// | [`Sender::before_point`] | before the instant of each point |
 /// | [`Sender::after_point`] | once the writers go on, and before the point is sealed |
 /// | [`Sender::point_arrived`] or [`Sender::point_failed`] | at the end of the point |
-/// | [`Sender::round`] | each [`ROUND_INTERVAL`], also during a point |
+/// | [`Sender::batch`] | each [`BATCH_INTERVAL`], also during a point |
 /// | [`Sender::seek_server`] | with each round, and then [`Sender::examine`] if it returns true |
-/// | [`Sender::mark`] | at the instant of the other files, and then rounds until [`Round::reaches`] |
+/// | [`Sender::cutoff`] | at the instant of the other files, and then rounds until [`Batch::reaches`] |
 ///
 /// The messages must reach [`crate::Store::receive`] in the order of the calls.
 #[derive(Debug)]
@@ -100,20 +100,20 @@ enum Pending {
 #[derive(Clone, Copy, Debug)]
 struct PointStart {
     time: Mono,
-    address: u64,
+    lsn: u64,
     position: Position,
 }
 
 /// A round that was read. It must be sent, or else the standby drops all later ones.
 #[derive(Debug)]
-pub struct Round {
+pub struct Batch {
     position: Position,
     pages: Pages,
     time: Option<WallMs>,
     archived: Option<u64>,
 }
 
-impl Round {
+impl Batch {
     /// Returns true if the source must advance its histories before it sends the round.
     pub fn has_pages(&self) -> bool {
         !self.pages.bytes.is_empty()
@@ -124,16 +124,16 @@ impl Round {
         !self.pages.is_all
     }
 
-    /// Returns true if the standby has the log up to an earlier [`Sender::mark`] with this round.
-    pub fn reaches(&self, mark: u64) -> bool {
-        self.pages.is_all || self.pages.address + self.pages.bytes.len() as u64 >= mark
+    /// Returns true if the standby has the log up to an earlier [`Sender::cutoff`] with this round.
+    pub fn reaches(&self, cutoff: u64) -> bool {
+        self.pages.is_all || self.pages.lsn + self.pages.bytes.len() as u64 >= cutoff
     }
 
     /// `histories` are the result of [`History::advance`] for a round with pages, and else empty.
     pub fn into_message(self, histories: Vec<History>) -> Vec<u8> {
-        let Pages { address, bytes, has_open_page, .. } = self.pages;
-        let record = Record::Round {
-            address,
+        let Pages { lsn, bytes, has_open_page, .. } = self.pages;
+        let record = Record::Batch {
+            lsn,
             has_open_page,
             time: self.time,
             histories,
@@ -227,7 +227,7 @@ impl Sender {
     pub fn is_point_due(&self, now: Mono) -> bool {
         let Ok(reading) = &self.reading else { return false };
         let Some(point) = reading.point else { return true };
-        let bytes = reading.chain.address() - point.address;
+        let bytes = reading.chain.lsn() - point.lsn;
         bytes >= POINT_BYTES || (bytes > 0 && now.since(point.time) >= POINT_INTERVAL)
     }
 
@@ -240,9 +240,9 @@ impl Sender {
                 reading.chain.skip_to_end(source)?;
                 reading.has_begun = true;
             }
-            let address = reading.chain.address();
+            let lsn = reading.chain.lsn();
             let position = reading.chain.position();
-            reading.pending = Pending::Begun(PointStart { time: now, address, position });
+            reading.pending = Pending::Begun(PointStart { time: now, lsn, position });
             Ok(Some(reading.chain.begin()))
         })
     }
@@ -279,8 +279,8 @@ impl Sender {
         }
     }
 
-    /// Returns the present end of a log that is shipped, for [`crate::Store::lay_up_to`].
-    pub fn mark(&mut self, source: &dyn Source, now: Mono) -> Option<u64> {
+    /// Returns the present end of a log that is shipped, for [`crate::Store::write_wal_up_to`].
+    pub fn cutoff(&mut self, source: &dyn Source, now: Mono) -> Option<u64> {
         self.attempt(now, |reading| {
             if reading.point.is_none() {
                 return Ok(None);
@@ -290,13 +290,13 @@ impl Sender {
     }
 
     /// Reads the new pages. `time` is a cluster time from before this call.
-    pub fn round(&mut self, source: &dyn Source, time: WallMs, now: Mono) -> Option<Round> {
+    pub fn batch(&mut self, source: &dyn Source, time: WallMs, now: Mono) -> Option<Batch> {
         self.attempt(now, |reading| {
             if !reading.has_begun {
                 return Ok(None);
             }
-            let address = reading.chain.address();
-            if reading.point.is_some_and(|point| address - point.address >= BYTES_MAX) {
+            let lsn = reading.chain.lsn();
+            if reading.point.is_some_and(|point| lsn - point.lsn >= BYTES_MAX) {
                 return Err(Obstacle::TooLong);
             }
             // It is read first, so that the pages reach the end of each archived segment.
@@ -304,7 +304,7 @@ impl Sender {
             let pages = reading.chain.read(source)?;
             let archived = if pages.is_all { archived } else { None };
             let time = pages.is_all.then_some(time);
-            Ok(Some(Round { position: reading.chain.take_position(), pages, time, archived }))
+            Ok(Some(Batch { position: reading.chain.take_position(), pages, time, archived }))
         })
     }
 

@@ -5,11 +5,11 @@
 //! and its log need no common write.
 
 use crate::Pieces;
-use crate::lay::{Laid, Laying};
 use crate::message::{self, HEAD_BYTES, Message, Position, Record, unexpected_message};
+use crate::write_wal::{WalWriter, WriteOutcome};
 use jaco_model::{Fault, WallMs};
 use jaco_refresh::{Destination, History};
-use jaco_wire::agent::LogMark;
+use jaco_wire::agent::WalCutoff;
 
 /// The log that a standby has. It is useless after an error.
 ///
@@ -75,8 +75,8 @@ impl Store {
 
     /// Removes the log that neither the point of the copy nor one that is arriving can use.
     pub fn trim(&mut self, name: Option<&str>, files: &mut dyn Pieces) -> Result<(), Fault> {
-        let log = name.map(|name| self.log_of(name)).unwrap_or_default();
-        let mut needed = Vec::from_iter(log.iter().map(|piece| piece.number));
+        let wal = name.map(|name| self.wal_of(name)).unwrap_or_default();
+        let mut needed = Vec::from_iter(wal.iter().map(|piece| piece.number));
         if self.is_appending {
             needed.extend(self.pieces.last().map(|piece| piece.number));
         }
@@ -91,61 +91,61 @@ impl Store {
 
     /// Returns the time that the log reaches. It may be before the time of the point.
     pub fn time(&self, name: &str) -> Option<WallMs> {
-        self.log_of(name).iter().rev().find_map(|piece| piece.time)
+        self.wal_of(name).iter().rev().find_map(|piece| piece.time)
     }
 
     /// Returns the histories that a source must have reached to replace this log, if it has pages.
     pub fn histories(&self, name: &str) -> &[History] {
-        let last = self.log_of(name).iter().rfind(|piece| !piece.histories.is_empty());
+        let last = self.wal_of(name).iter().rfind(|piece| !piece.histories.is_empty());
         last.map(|piece| piece.histories.as_slice()).unwrap_or_default()
     }
 
     /// Writes the log into the copy, up to the first hole, and syncs the copy.
     ///
     /// Returns the time of the last round that the copy now has. Repeating the call is harmless.
-    pub fn lay(
+    pub fn write_wal(
         &self,
         name: &str,
         files: &dyn Pieces,
         copy: &mut dyn Destination,
     ) -> Result<Option<WallMs>, Fault> {
-        self.lay_up_to(name, u64::MAX, files, copy)
+        self.write_wal_up_to(name, u64::MAX, files, copy)
     }
 
     /// Returns the address at which a promotion cuts the log, or `None` if it uses all of it. The
-    /// files outside the data directory have `mark` and `files_time`.
-    pub fn cut(&self, name: &str, mark: LogMark, files_time: WallMs) -> Option<u64> {
+    /// files outside the data directory have `cutoff` and `files_time`.
+    pub fn cut(&self, name: &str, cutoff: WalCutoff, files_time: WallMs) -> Option<u64> {
         let lead_ms = self.time(name).unwrap_or_default().0.saturating_sub(files_time.0);
-        (lead_ms <= mark.cut_within?.0).then_some(mark.address)
+        (lead_ms <= cutoff.cut_within?.0).then_some(cutoff.lsn)
     }
 
-    /// Like [`Store::lay`], for the log before a result of [`crate::Sender::mark`]. The copy has the
+    /// Like [`Store::write_wal`], for the log before a result of [`crate::Sender::cutoff`]. The copy has the
     /// log up to the returned time or up to the mark, whichever is earlier.
-    pub fn lay_up_to(
+    pub fn write_wal_up_to(
         &self,
         name: &str,
-        mark: u64,
+        cutoff: u64,
         files: &dyn Pieces,
         copy: &mut dyn Destination,
     ) -> Result<Option<WallMs>, Fault> {
-        let log = self.log_of(name);
-        let Some(first) = log.first() else { return Ok(None) };
-        let mut laying = Laying::new(copy, first.first, mark);
-        for piece in log {
+        let wal = self.wal_of(name);
+        let Some(first) = wal.first() else { return Ok(None) };
+        let mut writer = WalWriter::new(copy, first.first, cutoff);
+        for piece in wal {
             let mut offset = 0;
             while let Some(message) = read_message(files, piece.number, &mut offset)? {
-                if !laying.take(message)? {
+                if !writer.take(message)? {
                     break;
                 }
             }
         }
-        Ok(match laying.finish()? {
-            Laid::Cut => self.time(name),
-            Laid::Until(time) => time,
+        Ok(match writer.finish()? {
+            WriteOutcome::Cut => self.time(name),
+            WriteOutcome::Until(time) => time,
         })
     }
 
-    fn log_of(&self, name: &str) -> &[Piece] {
+    fn wal_of(&self, name: &str) -> &[Piece] {
         let Some(first) = self.pieces.iter().rposition(|piece| piece.first.name() == name) else {
             return &[];
         };
@@ -176,7 +176,7 @@ impl Piece {
 
     fn add(&mut self, message: &Message) {
         self.next = message.position.next();
-        if let Record::Round { time, histories, .. } = &message.record {
+        if let Record::Batch { time, histories, .. } = &message.record {
             self.time = time.or(self.time);
             if !histories.is_empty() {
                 self.histories.clone_from(histories);

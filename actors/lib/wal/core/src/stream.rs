@@ -4,19 +4,19 @@
 //! has no gap. A point needs the span of its run that covers it, so the two need no common write.
 
 mod frame;
-mod lay;
-mod log;
 mod point;
 mod sectors;
 mod span;
 mod store;
+mod wal;
 mod watermark;
+mod write_wal;
 
 pub use frame::encode_frame;
-pub use log::{LaidLog, StreamedLog};
 pub use point::StreamedPoint;
 pub(crate) use sectors::SECTOR_BYTES;
 pub use store::{Received, StreamStore};
+pub use wal::{StreamedWal, WrittenWal};
 pub use watermark::Watermark;
 
 use jaco_model::Fault;

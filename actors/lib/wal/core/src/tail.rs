@@ -37,7 +37,7 @@ pub(crate) struct Tail {
 /// The result of a reading.
 #[derive(Debug)]
 pub(crate) struct Pages {
-    pub(crate) address: u64,
+    pub(crate) lsn: u64,
     pub(crate) bytes: Vec<u8>,
     pub(crate) has_open_page: bool,
     /// True if the log had no more when the reading began.
@@ -73,7 +73,7 @@ impl Tail {
     }
 
     /// Returns the address up to which the pages were returned as final.
-    pub(crate) fn address(&self) -> u64 {
+    pub(crate) fn lsn(&self) -> u64 {
         self.next
     }
 
@@ -97,16 +97,16 @@ impl Tail {
     /// Returns the pages that are new or have changed. The tail is useless after an error.
     pub(crate) fn advance(&mut self, source: &dyn Source) -> Result<Pages, Obstacle> {
         let Geometry { page_bytes, segment_bytes, .. } = self.geometry;
-        let address = self.next;
-        let segment = self.geometry.segment(address);
-        let limit = (segment + segment_bytes).min(address + PAGES_BYTES_MAX);
+        let lsn = self.next;
+        let segment = self.geometry.segment(lsn);
+        let limit = (segment + segment_bytes).min(lsn + PAGES_BYTES_MAX);
         let stamp = self.present_stamp(source)?;
         // Any later segment counts, because the server does not recycle them in order.
         let is_complete = self.newest_segment(source)? > segment;
-        let end = if is_complete { limit } else { self.written_end(source, address, limit)? };
-        let mut bytes = self.read_exactly(source, address, end)?;
+        let end = if is_complete { limit } else { self.written_end(source, lsn, limit)? };
+        let mut bytes = self.read_exactly(source, lsn, end)?;
         self.check(source, &bytes, is_complete)?;
-        let is_all = !is_complete && end < address + PAGES_BYTES_MAX;
+        let is_all = !is_complete && end < lsn + PAGES_BYTES_MAX;
         let final_bytes = bytes.len() - if is_complete { 0 } else { page_bytes as usize };
         let (final_pages, open_page) = bytes.split_at(final_bytes);
         let is_unchanged = final_pages.is_empty() && open_page == self.open_page;
@@ -124,7 +124,7 @@ impl Tail {
         if is_unchanged {
             bytes.clear();
         }
-        Ok(Pages { address, bytes, has_open_page: !is_complete && !is_unchanged, is_all })
+        Ok(Pages { lsn, bytes, has_open_page: !is_complete && !is_unchanged, is_all })
     }
 
     /// Fails unless the pages from `next` on belong there, and continue those before them.
@@ -132,12 +132,12 @@ impl Tail {
         // `pg_switch_wal` fills the rest of a segment with zeros, without headers.
         let is_padding = |page: &[u8]| is_complete && page.iter().all(|byte| *byte == 0);
         let mut pages = self.geometry.pages(self.next, bytes);
-        let has_addresses = pages
-            .all(|(address, page)| self.geometry.has_address(page, address) || is_padding(page));
-        let guard_address = self.next - self.guard.len() as u64;
+        let has_lsns =
+            pages.all(|(lsn, page)| self.geometry.has_lsn(page, lsn) || is_padding(page));
+        let guard_lsn = self.next - self.guard.len() as u64;
         let is_sound = !bytes.is_empty()
-            && has_addresses
-            && self.read_exactly(source, guard_address, self.next)? == self.guard
+            && has_lsns
+            && self.read_exactly(source, guard_lsn, self.next)? == self.guard
             && self.has_begun(source, self.geometry.segment(self.next))?;
         if is_sound { Ok(()) } else { Err(Obstacle::Gap) }
     }
@@ -194,16 +194,16 @@ impl Tail {
 
     fn has_begun(&self, source: &dyn Source, segment: u64) -> Result<bool, Obstacle> {
         let header = self.read(source, segment, segment + SYSTEM.end as u64)?;
-        Ok(self.geometry.has_address(&header, segment))
+        Ok(self.geometry.has_lsn(&header, segment))
     }
 
     /// Returns the address of the first page in this range that lacks it, or else `limit`.
     fn written_end(&self, source: &dyn Source, start: u64, limit: u64) -> Result<u64, Obstacle> {
         for first in (start..limit).step_by(SEARCH_BYTES as usize) {
             let bytes = self.read_exactly(source, first, limit.min(first + SEARCH_BYTES))?;
-            for (address, page) in self.geometry.pages(first, &bytes) {
-                if !self.geometry.has_address(page, address) {
-                    return Ok(address);
+            for (lsn, page) in self.geometry.pages(first, &bytes) {
+                if !self.geometry.has_lsn(page, lsn) {
+                    return Ok(lsn);
                 }
             }
         }
@@ -261,7 +261,6 @@ impl Tail {
     ) -> Result<bool, Obstacle> {
         let header = read(source.files(), path, 0, SYSTEM.end as u64)?;
         let timeline = self.geometry.timeline.to_ne_bytes();
-        Ok(self.geometry.has_address(&header, segment)
-            && header.get(TIMELINE) == Some(&timeline[..]))
+        Ok(self.geometry.has_lsn(&header, segment) && header.get(TIMELINE) == Some(&timeline[..]))
     }
 }

@@ -1,10 +1,10 @@
 //! Tests against the model of a server.
 
 mod archives;
+mod cutoffs;
 mod golden;
 mod interleavings;
 mod layouts;
-mod marks;
 mod refusals;
 mod streams;
 mod timelines;
@@ -76,18 +76,18 @@ impl Pair {
     }
 
     /// Returns true if a further round is due at once.
-    fn round(&mut self, source: &dyn Source, time: WallMs) -> Result<bool, Fault> {
-        let Some(round) = self.sender.round(source, time, self.now) else { return Ok(false) };
-        let has_more = round.has_more();
+    fn batch(&mut self, source: &dyn Source, time: WallMs) -> Result<bool, Fault> {
+        let Some(batch) = self.sender.batch(source, time, self.now) else { return Ok(false) };
+        let has_more = batch.has_more();
         self.counts += 1;
         let history = History { id: 1, count: self.counts };
-        let histories = Vec::from_iter(round.has_pages().then_some(history));
-        self.deliver(Some(round.into_message(histories)))?;
+        let histories = Vec::from_iter(batch.has_pages().then_some(history));
+        self.deliver(Some(batch.into_message(histories)))?;
         Ok(has_more)
     }
 
     fn catch_up(&mut self, server: &Server) -> Result<(), Fault> {
-        while self.round(server, time_of(server))? {}
+        while self.batch(server, time_of(server))? {}
         Ok(())
     }
 
@@ -103,7 +103,7 @@ impl Pair {
     /// Promotes a clone of the standby. Returns the time of its log and the writes that it has.
     fn promote(&self) -> Result<(Option<WallMs>, Vec<u64>), Fault> {
         let mut copy = self.copy.clone().expect("the standby has a point");
-        let time = self.store.lay(&self.name, &self.pieces, &mut copy)?;
+        let time = self.store.write_wal(&self.name, &self.pieces, &mut copy)?;
         Ok((time, recover(&copy).expect("the copy is not corrupt")))
     }
 }

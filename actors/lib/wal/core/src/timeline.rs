@@ -68,13 +68,13 @@ pub(crate) fn prepare(
     entries: &Entries,
     data: &EntryPath,
 ) -> Result<(), Fault> {
-    let Some(log) = log_directory(entries, data) else { return Ok(()) };
+    let Some(wal) = wal_directory(entries, data) else { return Ok(()) };
     let Some(auto) = settings_file(entries, data, AUTO_SETTINGS) else { return Ok(()) };
     let is_config = |path: &&EntryPath| path.name().is_some_and(is_settings);
     let configs = BTreeSet::from_iter(entries.keys().filter(is_config).cloned());
     let settings = Settings::read(&*copy, &configs, data)?;
     let control = read(&*copy, &below(data, CONTROL), 0, FILE_BYTES_MAX)?;
-    let marks = below(&log, ARCHIVE_STATUS);
+    let marks = below(&wal, ARCHIVE_STATUS);
     let has_marks = entries.keys().any(|path| path.parent().as_ref() == Some(&marks));
     let Some(signal) = recovery::plan(&control, &settings, has_marks) else { return Ok(()) };
 
@@ -94,12 +94,12 @@ pub(crate) fn prepare(
 
     // An archive in the copy is as old as the marks. Any other may have each of the segments.
     let mut segments = entries.keys().filter(|path| segment_name(path).is_some());
-    if segments.any(|path| !path.is_within(&log) && !is_of_server(path)) {
+    if segments.any(|path| !path.is_within(&wal) && !is_of_server(path)) {
         return Ok(());
     }
     for listed in entries.values() {
         if let Some(name) = segment_name(&listed.path)
-            && listed.path == below(&log, name)
+            && listed.path == below(&wal, name)
             && has_begun(&*copy, listed, name, &control)?
         {
             let done = below(&marks, &format!("{name}.done"));
@@ -113,7 +113,7 @@ pub(crate) fn prepare(
 }
 
 /// If `pg_wal` is a link or a mount point, the log is the only other directory with marks.
-fn log_directory(entries: &Entries, data: &EntryPath) -> Option<EntryPath> {
+fn wal_directory(entries: &Entries, data: &EntryPath) -> Option<EntryPath> {
     let is_marks = |listed: &&Listed| {
         listed.kind == Kind::Directory && listed.path.name() == Some(ARCHIVE_STATUS.as_bytes())
     };
@@ -191,5 +191,5 @@ fn has_begun(
         return Ok(false);
     }
     let header = read(files, &segment.path, 0, SYSTEM.end as u64)?;
-    Ok(geometry.parse(name).is_some_and(|(_, address)| geometry.has_address(&header, address)))
+    Ok(geometry.parse(name).is_some_and(|(_, lsn)| geometry.has_lsn(&header, lsn)))
 }

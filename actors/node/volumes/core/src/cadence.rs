@@ -18,7 +18,7 @@
 
 use jaco_kit_core::Mono;
 use jaco_model::spec::StandbySpec;
-use jaco_wire::agent::{Finding, Looked};
+use jaco_wire::agent::{Finding, ScanReport};
 use std::time::Duration;
 
 /// Without a given `every`, captures take at most one part in this many of the time.
@@ -31,7 +31,7 @@ const FORCED_APART_MIN: Duration = Duration::from_secs(2);
 /// The memory of a source about the looks at one group.
 #[derive(Clone, Debug, Default)]
 pub struct Cadence {
-    next_look: Mono,
+    next_scan: Mono,
     /// The start of the first look that saw a change which the standby lacks.
     behind_since: Option<Mono>,
     /// The start of the last look after which the standby lacked nothing.
@@ -65,9 +65,9 @@ pub struct Circumstances {
 
 /// The next action of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Round {
+pub enum NextScan {
     /// Look without a capture.
-    Look,
+    Scan,
     /// Look, and capture the files if they have changed and do not rest. With `is_forced`, also
     /// capture files that have not changed.
     Capture { is_forced: bool },
@@ -77,12 +77,12 @@ pub enum Round {
 
 impl Cadence {
     /// Returns the next round. Call it while no look runs.
-    pub fn next(&self, around: Circumstances, now: Mono) -> Round {
+    pub fn next(&self, around: Circumstances, now: Mono) -> NextScan {
         match self.capture_due_at(around) {
-            Some(due) if due <= now => Round::Capture { is_forced: self.is_forced },
-            _ if self.next_look <= now => Round::Look,
-            Some(due) => Round::Wait(due.min(self.next_look)),
-            None => Round::Wait(self.next_look),
+            Some(due) if due <= now => NextScan::Capture { is_forced: self.is_forced },
+            _ if self.next_scan <= now => NextScan::Scan,
+            Some(due) => NextScan::Wait(due.min(self.next_scan)),
+            None => NextScan::Wait(self.next_scan),
         }
     }
 
@@ -117,7 +117,7 @@ impl Cadence {
     /// Records a new stream. A look without a capture must first show what its standby lacks.
     pub fn connected(&mut self) {
         self.behind_since = None;
-        self.next_look = Mono(0);
+        self.next_scan = Mono(0);
         self.count_wasted();
     }
 
@@ -131,12 +131,12 @@ impl Cadence {
     }
 
     /// Records the result of a round that began at `began`.
-    pub fn looked(&mut self, round: Round, looked: &Looked, began: Mono, now: Mono) {
-        self.next_look = now.plus(looked.rest.std());
-        match &looked.finding {
-            Finding::Unchanged | Finding::Logged | Finding::Quiet => {
+    pub fn scanned(&mut self, kind: NextScan, scanned: &ScanReport, began: Mono, now: Mono) {
+        self.next_scan = now.plus(scanned.delay.std());
+        match &scanned.finding {
+            Finding::Unchanged | Finding::CoveredByWal | Finding::Quiescent => {
                 self.became_current(began);
-                if !self.is_forced || round == (Round::Capture { is_forced: true }) {
+                if !self.is_forced || kind == (NextScan::Capture { is_forced: true }) {
                     self.meet_demand(began);
                 }
             }
@@ -149,7 +149,7 @@ impl Cadence {
                 self.meet_demand(began);
             }
             Finding::Filled => self.fell_behind(began),
-            Finding::Busy if round == Round::Look => self.fell_behind(began),
+            Finding::Busy if kind == NextScan::Scan => self.fell_behind(began),
             Finding::Busy | Finding::Failed(_) => {
                 self.capturing(self.captured_for, now);
                 self.fell_behind(began);

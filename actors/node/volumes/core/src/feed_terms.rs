@@ -20,13 +20,13 @@ pub struct FeedTerms {
     mounts: Vec<Option<MountKind>>,
     capture: Capture,
     every: Option<Millis>,
-    log: bool,
+    wal: bool,
     is_sync: bool,
     pub exclude: Vec<String>,
     /// True if each node takes points of only the files outside PostgreSQL's data directory.
     pub has_file_points: bool,
-    /// As in [`cut_log_within`].
-    pub cut_log_within: Option<Millis>,
+    /// As in [`cut_wal_within`].
+    pub cut_wal_within: Option<Millis>,
 }
 
 impl FeedTerms {
@@ -47,14 +47,14 @@ impl FeedTerms {
             unshifted: group.services.iter().filter(is_unshifted).cloned().collect(),
             mounts: group.parts.iter().map(|(part, _)| mount_of(part)).collect(),
             has_file_points: state.feature_level() >= level::PROJECT_DATA,
-            cut_log_within: cut_log_within(&group.key, &spec),
+            cut_wal_within: cut_wal_within(&group.key, &spec),
             key: group.key,
             services: group.services,
             parts: group.parts,
             capture: group.capture.for_standby(),
             is_sync: spec.is_sync(),
             every: spec.every,
-            log: spec.log,
+            wal: spec.wal,
             exclude: spec.exclude,
         })
     }
@@ -62,6 +62,6 @@ impl FeedTerms {
 
 /// Returns the most log that a promotion gives up so that the database is as old as the other files.
 /// With `None` it uses all log.
-pub fn cut_log_within(group: &GroupKey, spec: &StandbySpec) -> Option<Millis> {
+pub fn cut_wal_within(group: &GroupKey, spec: &StandbySpec) -> Option<Millis> {
     group.is_project().then_some(spec.max_age)
 }

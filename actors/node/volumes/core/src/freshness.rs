@@ -33,7 +33,8 @@ struct Refresh {
     age: Millis,
     follows_log: bool,
     /// The time by which the log is younger than the other files.
-    log_lead: Millis,
+    #[serde(rename = "log_lead")]
+    wal_lead: Millis,
     /// The age lacks the time for which the host was off.
     #[serde(default)]
     precedes_boot: bool,
@@ -79,12 +80,12 @@ impl AgeNote {
             }
             _ => (written_at, UNNOTED),
         };
-        let log_lead = self.last.age_at(until).saturating_sub(self.last.log_age_at(until));
+        let wal_lead = self.last.age_at(until).saturating_sub(self.last.wal_age_at(until));
         let last = Refresh {
             arrived_at_ms: now.0,
             age: (self.last.age_at(until) + unnoted).into(),
             // The limit of the log is no longer than that time, and so holds for the noted age.
-            log_lead: (log_lead + unnoted).into(),
+            wal_lead: (wal_lead + unnoted).into(),
             precedes_boot: true,
             credited_at_ms: None,
             ..self.last
@@ -100,8 +101,8 @@ impl Refresh {
         self.credited_at_ms.map_or(of_files, |credited| time.since(Mono(credited)).min(of_files))
     }
 
-    fn log_age_at(self, time: Mono) -> Duration {
-        self.files_age_at(time).saturating_sub(self.log_lead.std()).min(self.age_at(time))
+    fn wal_age_at(self, time: Mono) -> Duration {
+        self.files_age_at(time).saturating_sub(self.wal_lead.std()).min(self.age_at(time))
     }
 
     fn files_age_at(self, time: Mono) -> Duration {
@@ -125,27 +126,27 @@ impl Freshness {
             arrived_at_ms: now.0,
             age: age.into(),
             follows_log,
-            log_lead: Millis(0),
+            wal_lead: Millis(0),
             precedes_boot: false,
             credited_at_ms: self.last.and_then(|last| last.credited_at_ms),
         });
     }
 
     /// Records that the log reaches `lead` beyond the time of the last refresh, but not beyond now.
-    pub fn log_reached(&mut self, lead: Duration, now: Mono) {
+    pub fn wal_reached(&mut self, lead: Duration, now: Mono) {
         if let Some(last) = &mut self.last
             && !last.precedes_boot
         {
-            last.log_lead = last.log_lead.max(lead.min(last.files_age_at(now)).into());
+            last.wal_lead = last.wal_lead.max(lead.min(last.files_age_at(now)).into());
         }
     }
 
     /// Makes the copies as young as their log is now.
-    pub(crate) fn credit_log(&mut self, now: Mono) {
+    pub(crate) fn credit_wal(&mut self, now: Mono) {
         if let Some(last) = &mut self.last
             && !last.precedes_boot
         {
-            last.credited_at_ms = now.0.checked_sub(Millis::from(last.log_age_at(now)).0);
+            last.credited_at_ms = now.0.checked_sub(Millis::from(last.wal_age_at(now)).0);
         }
     }
 
@@ -153,7 +154,7 @@ impl Freshness {
     pub fn fell_back(&mut self, shortfall: Duration) {
         if let Some(last) = &mut self.last {
             last.age = (last.age.std() + shortfall).into();
-            last.log_lead = Millis(0);
+            last.wal_lead = Millis(0);
             last.credited_at_ms = None;
         }
     }
@@ -222,8 +223,8 @@ impl Freshness {
         let last = self.last.ok_or_else(Standby::unknown_age)?;
         let until = self.written_until(now);
         if last.follows_log {
-            let limit = max_age.min(StandbySpec::MAX_LOG_AGE.std());
-            if last.log_age_at(until) > limit {
+            let limit = max_age.min(StandbySpec::MAX_WAL_AGE.std());
+            if last.wal_age_at(until) > limit {
                 return Err(too_old("PostgreSQL's log", limit));
             }
         }

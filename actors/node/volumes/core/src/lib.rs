@@ -23,12 +23,12 @@
 #![forbid(unsafe_code)]
 
 mod age_record;
+mod base_backup_cadence;
 mod cadence;
 mod convergence;
 mod feed_terms;
 mod fence;
 mod freshness;
-mod live_cadence;
 mod mover;
 mod plan;
 mod promotion;
@@ -45,11 +45,11 @@ mod unclean_end;
 mod worst_age;
 
 pub use age_record::{AgeDuties, AgeRecord};
-pub use cadence::{Cadence, Circumstances, Round};
-pub use feed_terms::{FeedTerms, cut_log_within};
+pub use base_backup_cadence::{BaseBackupCadence, WalExtent};
+pub use cadence::{Cadence, Circumstances, NextScan};
+pub use feed_terms::{FeedTerms, cut_wal_within};
 pub use fence::{Fence, PromotionChecks, should_stream};
 pub use freshness::{AgeNote, Freshness};
-pub use live_cadence::{LiveCadence, LogExtent};
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};
 pub use promotion::{damaged_copy, promoted_standby, settle_for_promotion};

@@ -47,7 +47,7 @@ pub async fn settle_for_promotion(
     }
     let settled = node.settle(reads_own_settings(state, operation)).await?;
     if checks.is_in_sync && settled.has_short_wal {
-        node.report(StandbyReport::LogDamaged).await?;
+        node.report(StandbyReport::WalDamaged).await?;
         return Err(short_wal());
     }
     let (as_of, log_time) = match settled.state {

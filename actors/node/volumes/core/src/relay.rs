@@ -12,7 +12,9 @@ use crate::must_give_up_slot;
 use jaco_kit_core::Mono;
 use jaco_model::WallMs;
 use jaco_standby::{InjectedBug, is_injected};
-use jaco_wire::agent::{LogConfirmation, LogFrame, LogResume, ServerCheck, ServerRun, TapObstacle};
+use jaco_wire::agent::{
+    ServerCheck, ServerRun, WalConfirmation, WalFrame, WalReceiverObstacle, WalResume,
+};
 use std::collections::VecDeque;
 
 /// An answer to an older beat would renew no lease.
@@ -31,7 +33,7 @@ pub enum OpeningStep {
 /// the stream begins in the server's present segment.
 ///
 /// WAL that does not continue the standby's is sent only once the group has left sync.
-pub fn opening_steps(server: &ServerCheck, resume: Option<LogResume>) -> Vec<OpeningStep> {
+pub fn opening_steps(server: &ServerCheck, resume: Option<WalResume>) -> Vec<OpeningStep> {
     use OpeningStep::{LeaveSync, StreamFrom};
     let run = server.run;
     let Some(resume) = resume.filter(|resume| !must_give_up_slot(server, resume.from)) else {
@@ -57,14 +59,14 @@ pub fn has_wal_of_backup(
     run: ServerRun,
     start: u64,
     end: u64,
-    confirmed: Option<(ServerRun, LogConfirmation)>,
-) -> Result<bool, TapObstacle> {
+    confirmed: Option<(ServerRun, WalConfirmation)>,
+) -> Result<bool, WalReceiverObstacle> {
     let Some((confirmed_run, wal)) = confirmed else { return Ok(false) };
     if confirmed_run != run {
-        return Err(TapObstacle::NewRun);
+        return Err(WalReceiverObstacle::NewRun);
     }
     if wal.start > segment_start(run, start) {
-        return Err(TapObstacle::Gap);
+        return Err(WalReceiverObstacle::Gap);
     }
     Ok(wal.end >= end)
 }
@@ -95,7 +97,7 @@ pub struct WalEnd {
 impl Beats {
     /// Returns the next beat. It has the time of a reading whose WAL has all been sent. A stream that
     /// lags never reaches the latest one, so it gets the time of an earlier one.
-    pub fn next(&mut self, latest: Option<WalEnd>, now: Mono) -> LogFrame {
+    pub fn next(&mut self, latest: Option<WalEnd>, now: Mono) -> WalFrame {
         let mut time = None;
         if let Some(sent_lsn) = self.sent_lsn {
             let mut readings = latest.iter().chain(&self.awaited);
@@ -109,11 +111,11 @@ impl Beats {
         }
         self.last_number += 1;
         self.open.push_back((self.last_number, now));
-        LogFrame::Beat { number: self.last_number, time }
+        WalFrame::Beat { number: self.last_number, time }
     }
 
     /// Returns the time at which a beat was sent, at the first confirmation that answers it.
-    pub fn answered(&mut self, confirmation: &LogConfirmation) -> Option<Mono> {
+    pub fn answered(&mut self, confirmation: &WalConfirmation) -> Option<Mono> {
         let index = self.open.iter().position(|(number, _)| Some(*number) == confirmation.beat)?;
         self.open.drain(..=index).next_back().map(|(_, sent_at)| sent_at)
     }

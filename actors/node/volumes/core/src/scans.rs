@@ -5,11 +5,11 @@
 //!
 //! | the agent sends | the daemon calls |
 //! |---|---|
-//! | `Round` | [`ScanScheduler::next`] until a scan is due, and then [`ScanScheduler::begin`] |
+//! | `NextScan` | [`ScanScheduler::next`] until a scan is due, and then [`ScanScheduler::begin`] |
 //! | `Pause`, `Resume` | [`ScanScheduler::capturing`], [`ScanScheduler::captured`] |
 //! | `PlainPoint`, `BeginLivePoint`, `EndLivePoint` | the methods of [`StreamedScans`] |
 //! | `Wal` | [`ScanScheduler::wal_changed`] |
-//! | `Looked` | [`ScanScheduler::end`] |
+//! | `ScanReport` | [`ScanScheduler::end`] |
 //!
 //! [`Cadence`] has the intervals. This module adds the reasons to deviate from them.
 
@@ -17,7 +17,7 @@ mod streamed;
 
 pub use streamed::{StreamState, StreamedScans, may_spare_server};
 
-use crate::cadence::{Cadence, Circumstances, Round};
+use crate::cadence::{Cadence, Circumstances, NextScan};
 use jaco_kit_core::Mono;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
@@ -25,10 +25,10 @@ use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_queries::last_job_success;
 use jaco_standby::{InjectedBug, is_injected};
 use jaco_state::{DataGroup, State};
-use jaco_wire::agent::{BusyFile, Finding, LogState, Look, Looked};
+use jaco_wire::agent::{BusyFile, Finding, ScanOrder, ScanReport, WalState};
 
 /// The scan that makes the first recovery point for a server's WAL, or shortens that WAL.
-const FORCED: Round = Round::Capture { is_forced: true };
+const FORCED: NextScan = NextScan::Capture { is_forced: true };
 
 /// A source's memory of the scans of one group. It outlasts the connections to a standby, so that one
 /// which keeps failing causes no further pauses.
@@ -37,7 +37,7 @@ pub struct ScanScheduler {
     /// The error of the last capture, as long as no recovery point has followed.
     pub fault: Option<Fault>,
     /// The agent's last news of PostgreSQL's WAL.
-    pub wal: LogState,
+    pub wal: WalState,
     /// The file whose changes keep the standby old.
     pub held_back_by: Option<BusyFile>,
     pub streamed: StreamedScans,
@@ -55,7 +55,7 @@ pub struct ScanScheduler {
 
 #[derive(Debug)]
 struct RunningScan {
-    kind: Round,
+    kind: NextScan,
     began: Mono,
     /// The start of its pause or its `tar`.
     capture_began: Option<Mono>,
@@ -100,10 +100,10 @@ impl ScanScheduler {
 
     /// Returns the scan that is due, or the time to wait for. Returns `None` if that depends on
     /// [`ScanFacts::awaits_health_check`].
-    pub fn next(&mut self, facts: &ScanFacts<'_>) -> Option<Round> {
+    pub fn next(&mut self, facts: &ScanFacts<'_>) -> Option<NextScan> {
         let ScanFacts { state, group, now, .. } = *facts;
         if facts.is_requested {
-            return Some(Round::Capture { is_forced: false });
+            return Some(NextScan::Capture { is_forced: false });
         }
         // A job such as a migration is not run again after a failover, so its writes are urgent.
         let last_job = last_job_success(state, group);
@@ -118,17 +118,17 @@ impl ScanScheduler {
             may_capture: self.streamed.may_capture(facts),
         };
         let mut next = self.cadence.next(around, now);
-        if matches!(next, Round::Capture { .. }) && !self.may_capture(next, facts)? {
+        if matches!(next, NextScan::Capture { .. }) && !self.may_capture(next, facts)? {
             next = self.cadence.next(Circumstances { may_capture: false, ..around }, now);
         }
         let is_woken = std::mem::take(&mut self.is_woken);
-        if matches!(next, Round::Wait(_)) && (is_woken || self.streamed.has_come_due(facts)) {
-            return Some(Round::Look);
+        if matches!(next, NextScan::Wait(_)) && (is_woken || self.streamed.has_come_due(facts)) {
+            return Some(NextScan::Scan);
         }
         Some(next)
     }
 
-    fn may_capture(&mut self, kind: Round, facts: &ScanFacts<'_>) -> Option<bool> {
+    fn may_capture(&mut self, kind: NextScan, facts: &ScanFacts<'_>) -> Option<bool> {
         Some(match facts.group.capture {
             Capture::Pause { .. } | Capture::Postgres => {
                 self.may_pause(kind, facts.awaits_health_check?)
@@ -146,7 +146,7 @@ impl ScanScheduler {
     ///
     /// But no commit reaches the standby until the WAL has its first recovery point. So that pause
     /// does not wait, unless the one before it has not waited either.
-    fn may_pause(&mut self, kind: Round, awaits_health_check: bool) -> bool {
+    fn may_pause(&mut self, kind: NextScan, awaits_health_check: bool) -> bool {
         if !awaits_health_check || is_injected(InjectedBug::StarvedHealthCheck) {
             self.has_skipped_check = false;
             return true;
@@ -163,16 +163,16 @@ impl ScanScheduler {
     /// `must_stop_writers` is true while a service with `capture: stop` runs.
     pub fn begin(
         &mut self,
-        kind: Round,
+        kind: NextScan,
         facts: &ScanFacts<'_>,
         time: WallMs,
         must_stop_writers: bool,
-    ) -> Look {
+    ) -> ScanOrder {
         self.running = Some(RunningScan { kind, began: facts.now, capture_began: None });
-        let may_capture = matches!(kind, Round::Capture { .. });
-        Look {
+        let may_capture = matches!(kind, NextScan::Capture { .. });
+        ScanOrder {
             now: time,
-            is_quiet_allowed: !must_stop_writers,
+            is_quiescent_allowed: !must_stop_writers,
             capture: may_capture.then(|| facts.group.capture.clone()),
             is_forced: kind == FORCED,
             stream: self.streamed.begin_scan(facts),
@@ -193,7 +193,7 @@ impl ScanScheduler {
     }
 
     /// Records news of the WAL. Between two scans, it makes the next one due.
-    pub fn wal_changed(&mut self, wal: LogState, now: Mono) {
+    pub fn wal_changed(&mut self, wal: WalState, now: Mono) {
         if self.streamed.is_streamed() {
             self.streamed.set_demand(wal.is_point_due);
         } else if wal.is_point_due {
@@ -204,27 +204,27 @@ impl ScanScheduler {
     }
 
     /// Records the end of a scan. Fails unless the standby's files have all writes up to its start.
-    pub fn end(&mut self, report: Looked, now: Mono) -> Result<(), Fault> {
+    pub fn end(&mut self, report: ScanReport, now: Mono) -> Result<(), Fault> {
         let RunningScan { kind, began, .. } = self.running.take().ok_or_else(no_point)?;
         // A capture that was never tried must not delay the next one.
-        let kind = if self.streamed.has_only_waited() { Round::Look } else { kind };
+        let kind = if self.streamed.has_only_waited() { NextScan::Scan } else { kind };
         self.streamed.end_scan(now);
-        self.cadence.looked(kind, &report, began, now);
+        self.cadence.scanned(kind, &report, began, now);
         // The files that have disturbed a forced point are covered by the WAL from now on.
         let has_begun_wal = kind == FORCED && matches!(report.finding, Finding::Captured { .. });
         self.held_back_by = if has_begun_wal { None } else { report.held_back_by };
         match report.finding {
-            Finding::Unchanged | Finding::Quiet | Finding::Captured { .. } => {
+            Finding::Unchanged | Finding::Quiescent | Finding::Captured { .. } => {
                 self.fault = None;
                 Ok(())
             }
             Finding::Failed(fault) => Err(self.fault.insert(fault).clone()),
             // The files were quiescent after all, so the pause that has failed is not needed.
-            Finding::Logged if !self.wal.is_point_due => {
+            Finding::CoveredByWal if !self.wal.is_point_due => {
                 self.fault = None;
                 Err(no_point())
             }
-            Finding::Logged | Finding::Busy | Finding::Filled => Err(no_point()),
+            Finding::CoveredByWal | Finding::Busy | Finding::Filled => Err(no_point()),
         }
     }
 }

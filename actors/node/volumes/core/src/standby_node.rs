@@ -123,7 +123,7 @@ pub fn report_of_end(state: &State, found: &StandbyState) -> Option<StandbyRepor
 
 /// Returns `None` while the cluster would reject a report with that time.
 pub(crate) fn reported_wal_time(state: &State, log_time: Option<WallMs>) -> Option<WallMs> {
-    if state.feature_level() >= level::LOG_TIMES { log_time } else { None }
+    if state.feature_level() >= level::WAL_TIMES { log_time } else { None }
 }
 
 /// Returns false once a connection for this place must end.

@@ -21,7 +21,7 @@ use jaco_kit_core::Mono;
 use jaco_model::InstanceId;
 use jaco_model::command::SyncReport;
 use jaco_model::entity::{OutOfSync, SyncRecord};
-use jaco_wire::agent::{LogConfirmation, TapObstacle};
+use jaco_wire::agent::{WalConfirmation, WalReceiverObstacle};
 use progress::Progress;
 use reports::{Reports, unfit};
 use server::{Exec, Server, Setting};
@@ -69,7 +69,7 @@ impl Synchronizer {
         let before = self.last_input.replace(now).unwrap_or(now);
         let passed = now.since(before).min(STEP_MAX);
         self.server.pass(passed);
-        self.progress.pass(passed, self.server.has_tap());
+        self.progress.pass(passed, self.server.has_wal_receiver());
         let mut effects = Vec::new();
         self.handle(now, input, &mut effects);
         if self.plan != SyncPlan::Run || self.server.sound_check().is_none() {
@@ -124,15 +124,15 @@ impl Synchronizer {
                 self.failed_entry = None;
                 self.server.gone(obstacle);
             }
-            SyncInput::TapStarted => self.server.tap_started(),
-            SyncInput::TapEnded(obstacle) => self.server.tap_ended(obstacle),
+            SyncInput::WalReceiverStarted => self.server.wal_receiver_started(),
+            SyncInput::WalReceiverEnded(obstacle) => self.server.wal_receiver_ended(obstacle),
             SyncInput::Checked(result) => {
                 if let Ok(check) = &result
                     && self.progress.checked(now, check)
                 {
                     // A tap ends with its server, so only tablespaces give it a second run.
-                    let is_same_tap = self.server.sound_check().is_some();
-                    self.leave(if is_same_tap {
+                    let is_same_wal_receiver = self.server.sound_check().is_some();
+                    self.leave(if is_same_wal_receiver {
                         OutOfSync::Tablespaces
                     } else {
                         OutOfSync::ServerStart
@@ -140,11 +140,11 @@ impl Synchronizer {
                 }
                 self.server.checked(result);
             }
-            SyncInput::StreamFailed(TapObstacle::Gap) => self.leave(OutOfSync::LogGap),
+            SyncInput::StreamFailed(WalReceiverObstacle::Gap) => self.leave(OutOfSync::WalGap),
             SyncInput::StreamFailed(obstacle) => self.server.stream_failed(obstacle),
-            SyncInput::Confirmed { standby, run, log, beat_sent } => {
+            SyncInput::Confirmed { standby, run, wal, beat_sent } => {
                 if self.terms.standby == Some(standby) && self.progress.run() == Some(run) {
-                    self.confirmed(&log, beat_sent, effects);
+                    self.confirmed(&wal, beat_sent, effects);
                 }
             }
             SyncInput::PointSealed { start } => self.progress.point_sealed(start),
@@ -176,28 +176,28 @@ impl Synchronizer {
 
     fn confirmed(
         &mut self,
-        log: &LogConfirmation,
+        wal: &WalConfirmation,
         beat_sent: Option<Mono>,
         effects: &mut Vec<SyncEffect>,
     ) {
-        self.progress.confirmed(log);
+        self.progress.confirmed(wal);
         self.server.stream_works();
         let record = self.terms.record.as_ref();
         let is_named = record.is_none_or(|record| Some(record.standby) == self.terms.standby);
-        let would_survive = is_named && log.point.is_some();
+        let would_survive = is_named && wal.point.is_some();
         if would_survive || self.may_release() {
-            effects.push(SyncEffect::Acknowledge(log.end));
+            effects.push(SyncEffect::Acknowledge(wal.end));
         }
         if would_survive {
             if let (Some(record), Some(asked_at)) = (record, beat_sent) {
                 effects.push(SyncEffect::RenewLease { record: record.number, asked_at });
             }
-        } else if self.server.has_tap() {
+        } else if self.server.has_wal_receiver() {
             // The last point of a server that has ended needs no log.
-            self.leave(if log.is_point_overdue {
+            self.leave(if wal.is_point_overdue {
                 reports::overdue_point()
             } else {
-                OutOfSync::LogGap
+                OutOfSync::WalGap
             });
         }
     }
@@ -245,7 +245,7 @@ impl Synchronizer {
                 if self.terms.lacks_lease && !self.server.is_lease_late() {
                     return None;
                 }
-                self.progress.has_log_until(proof).then_some(SyncReport::Held { number })
+                self.progress.has_wal_until(proof).then_some(SyncReport::Held { number })
             }
         }
     }
@@ -258,7 +258,7 @@ impl Synchronizer {
             return self.why_entering_fails(now, record).map(Ending::Withdrawal);
         }
         match self.server.exec() {
-            Exec::Works => Some(Ending::Withdrawal(self.server.lack_of_tap())),
+            Exec::Works => Some(Ending::Withdrawal(self.server.lack_of_wal_receiver())),
             Exec::Fails => Some(Ending::Halt { since: now }),
             Exec::Untried | Exec::Trying => None,
         }
@@ -274,7 +274,7 @@ impl Synchronizer {
         if self.is_server_replaced(record) {
             return Some(OutOfSync::ServerStart);
         }
-        if !self.server.has_tap() {
+        if !self.server.has_wal_receiver() {
             return None;
         }
         if let Some(obstacle) = self.server.obstacle() {

@@ -33,7 +33,7 @@ pub struct Tracker {
     pub freshness: Freshness,
     /// The standby's time, once an agent of this daemon has found a point.
     pub as_of: Option<WallMs>,
-    pub is_log_shipped: bool,
+    pub is_wal_shipped: bool,
     /// The error of the source's last capture, as long as no point has followed.
     pub source_fault: Option<Fault>,
     trouble: Option<Trouble>,
@@ -57,7 +57,7 @@ impl Tracker {
         Tracker {
             freshness: Freshness::new(now),
             as_of: None,
-            is_log_shipped: false,
+            is_wal_shipped: false,
             source_fault: None,
             trouble: None,
             has_progressed: false,
@@ -67,14 +67,14 @@ impl Tracker {
 
     /// Records the news of the standby's agent.
     pub fn record(&mut self, news: &StandbyNews, now: Mono) {
-        let StandbyState::Whole { time, is_logged, .. } = news.state else {
+        let StandbyState::Whole { time, is_covered_by_wal, .. } = news.state else {
             self.as_of = None;
             return;
         };
         self.found(time);
-        self.is_log_shipped = is_logged;
+        self.is_wal_shipped = is_covered_by_wal;
         if let Some(age) = news.age {
-            self.freshness.refreshed(age.std(), is_logged, now);
+            self.freshness.refreshed(age.std(), is_covered_by_wal, now);
             self.progressed(now);
         }
     }
@@ -89,20 +89,20 @@ impl Tracker {
     }
 
     /// Records the time up to which the log of the standby's point has arrived.
-    pub fn log_reached(&mut self, time: WallMs, now: Mono) {
+    pub fn wal_reached(&mut self, time: WallMs, now: Mono) {
         let Some(as_of) = self.as_of else { return };
-        self.freshness.log_reached(Duration::from_millis(time.0.saturating_sub(as_of.0)), now);
+        self.freshness.wal_reached(Duration::from_millis(time.0.saturating_sub(as_of.0)), now);
     }
 
     /// Lets the log count for all files of a group in sync to which only its server writes, unless
     /// the refreshes fail. The time of the files stands still during a live point, however long.
-    pub fn credit_log(&mut self, state: &State, standby: &Standby, now: Mono) {
+    pub fn credit_wal(&mut self, state: &State, standby: &Standby, now: Mono) {
         if let Some(record) = standby.sync.held()
             && let Some(group) = state.group(&standby.group)
             && !state.has_other_writers(&group, &record.service)
             && self.fault().is_none()
         {
-            self.freshness.credit_log(now);
+            self.freshness.credit_wal(now);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
-use super::live_point::LivePoint;
+use super::base_backup::BaseBackup;
 use super::{Results, Stored, empty_dump, hooks};
 use crate::agent::{Session, unexpected};
 use crate::capture::{HeldWriters, start_command, tar_service};
@@ -36,7 +36,7 @@ pub(super) struct BackupSession<'a> {
     point: Mutex<Point>,
     dumps: Vec<Mutex<Option<CommandOutput>>>,
     tar: Mutex<Option<CommandOutput>>,
-    pub(super) live_point: LivePoint,
+    pub(super) base_backup: BaseBackup,
 }
 
 /// The instant that a backup shows.
@@ -65,7 +65,7 @@ impl<'a> BackupSession<'a> {
             point: Mutex::new(Point { time: now, hold: None, had_writers: false }),
             dumps,
             tar: Mutex::default(),
-            live_point: LivePoint::default(),
+            base_backup: BaseBackup::default(),
         }
     }
 
@@ -184,13 +184,15 @@ impl Session for BackupSession<'_> {
                     Answer::Done
                 }
             }
-            Request::BeginLivePoint => self.live_point.begin(self.volumes, self.work.group).await?,
-            Request::EndLivePoint => {
+            Request::BeginBaseBackup => {
+                self.base_backup.begin(self.volumes, self.work.group).await?
+            }
+            Request::EndBaseBackup => {
                 self.point.lock().await.time = self.volumes.cluster.now();
-                Answer::LivePoint(self.live_point.end().await?)
+                Answer::BaseBackup(self.base_backup.end().await?)
             }
             Request::Captured => {
-                self.live_point.release_log().await;
+                self.base_backup.release_wal().await;
                 if let Err(fault) = hooks::after_all(self.volumes, self.work.group).await {
                     self.work.results.failed_hook.get_or_init(|| fault);
                 }

@@ -8,8 +8,8 @@ use jaco_model::entity::{GroupKey, Part};
 use jaco_model::spec::IdShift;
 use jaco_model::{Fault, Millis, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Method, Raw, StreamCall};
-use jaco_volumes_core::cut_log_within;
-use jaco_wire::agent::LogReply;
+use jaco_volumes_core::cut_wal_within;
+use jaco_wire::agent::WalReply;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -31,7 +31,8 @@ pub struct StandbyStatus {
     /// PostgreSQL's log is shipped between points.
     pub follows_log: bool,
     /// The reason why the log of a PostgreSQL in the group is not shipped.
-    pub log_obstacle: Option<String>,
+    #[serde(rename = "log_obstacle")]
+    pub wal_obstacle: Option<String>,
     /// The later time of the log, if a promotion would use all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_as_of: Option<WallMs>,
@@ -71,7 +72,7 @@ impl Volumes {
         // Before this daemon's first refresh, only the cluster's clock tells the age.
         let by_wall = as_of.map(|as_of| Millis(self.cluster.now().0.saturating_sub(as_of.0)));
         let spec = state.standby_spec_of(&group.deployment, &group.service);
-        let cut = spec.and_then(|spec| cut_log_within(group, spec)).unwrap_or(Millis(0));
+        let cut = spec.and_then(|spec| cut_wal_within(group, spec)).unwrap_or(Millis(0));
         let is_used = |log_time: &WallMs| {
             as_of.is_some_and(|as_of| log_time.0.saturating_sub(as_of.0) > cut.0)
         };
@@ -82,12 +83,12 @@ impl Volumes {
             age: held.tracker.freshness.age(now()).map(Millis::from).or(by_wall),
             worst_age: held.worst_age.get(now()).map(Millis::from),
             // The last point keeps the log that it has, also once no further pages arrive.
-            follows_log: held.tracker.is_log_shipped && held.log_obstacle.is_none(),
-            log_obstacle: held.log_obstacle.clone(),
+            follows_log: held.tracker.is_wal_shipped && held.wal_obstacle.is_none(),
+            wal_obstacle: held.wal_obstacle.clone(),
             log_as_of: held.log_time.filter(is_used),
             held_back: by_limit.or_else(|| held.held_back.clone()),
             progress: held.progress,
-            fault: held.tracker.fault().or(held.log_fault.as_ref()).cloned(),
+            fault: held.tracker.fault().or(held.wal_fault.as_ref()).cloned(),
         })
     }
 
@@ -99,8 +100,8 @@ impl Volumes {
             let is_divisible = state.group(key).is_some_and(|group| state.is_divisible(&group));
             held_back::by_file(file, &subpath_of(&state, key, &file.part), is_divisible)
         });
-        let log_obstacle = scheduler.wal.obstacle.clone();
-        FeedStatus { fault: scheduler.fault.clone(), log_obstacle, held_back }
+        let wal_obstacle = scheduler.wal.obstacle.clone();
+        FeedStatus { fault: scheduler.fault.clone(), wal_obstacle, held_back }
     }
 
     /// Sends the rest of a group that was stopped on this node, and returns once its standby has it.
@@ -156,8 +157,9 @@ impl Call for GetFeed {
 pub(super) struct FeedStatus {
     /// The error of the last capture, as long as no point has followed.
     pub(super) fault: Option<Fault>,
-    /// As in [`StandbyStatus::log_obstacle`].
-    pub(super) log_obstacle: Option<String>,
+    /// As in [`StandbyStatus::wal_obstacle`].
+    #[serde(rename = "log_obstacle")]
+    pub(super) wal_obstacle: Option<String>,
     /// As in [`StandbyStatus::held_back`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) held_back: Option<String>,
@@ -207,6 +209,6 @@ pub(super) struct StreamLog {
 
 impl StreamCall for StreamLog {
     const METHOD: Method = Method::StreamLog;
-    type Input = LogReply;
+    type Input = WalReply;
     type Output = Raw;
 }

@@ -117,11 +117,11 @@ impl<'a> Copies<'a> {
     }
 
     /// Returns the mounts and the task of the log's agent, which cannot reach the copies.
-    pub(super) async fn log_task(&self) -> Result<(Mounts, Task), Fault> {
+    pub(super) async fn wal_task(&self) -> Result<(Mounts, Task), Fault> {
         let mut mounts = Mounts::default();
         let work = StandbyWork::of(self.place, &self.copies);
         let directory = work.mount_files(&self.engine, self.state, &mut mounts).await?;
-        Ok((mounts, Task::KeepLog(directory)))
+        Ok((mounts, Task::StoreWal(directory)))
     }
 
     /// Applies or drops the journal, and returns the state of the copies.

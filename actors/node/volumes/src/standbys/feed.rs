@@ -242,10 +242,10 @@ async fn task(
     let task = FeedTask {
         places,
         histories,
-        log_prohibition: wal::prohibition(group),
+        wal_prohibition: wal::prohibition(group),
         exclude: terms.exclude.clone(),
         has_file_points: terms.has_file_points,
-        cut_log_within: terms.cut_log_within,
+        cut_wal_within: terms.cut_wal_within,
     };
     Ok((mounts, Task::Feed(task)))
 }

@@ -2,8 +2,8 @@
 //! log's agent runs beside them.
 
 use super::calls::FeedStandby;
-use super::log_stream::LogStream;
 use super::node::Node;
+use super::wal_stream::WalStream;
 use super::{Held, changed, lock, monitor, now};
 use crate::agent::{Agent, Session, unexpected};
 use crate::copies::note_as_own;
@@ -27,8 +27,8 @@ use tokio::sync::{OnceCell, watch};
 use tokio::time::timeout;
 
 /// The bounds of the wait after the log's agent has failed. Commits wait for its successor.
-const LOG_DELAY_MIN: Duration = Duration::from_millis(100);
-const LOG_DELAY_MAX: Duration = Duration::from_secs(30);
+const WAL_DELAY_MIN: Duration = Duration::from_millis(100);
+const WAL_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// Returns once the standby is no longer this node's to refresh, and no agent writes to its copies.
 pub(crate) async fn maintain(volumes: Volumes, id: u64) -> Result<(), Fault> {
@@ -42,7 +42,7 @@ pub(crate) async fn maintain(volumes: Volumes, id: u64) -> Result<(), Fault> {
         prepared: watch::Sender::new(None),
         has_ended: watch::Sender::new(false),
     };
-    let both = async { tokio::join!(maintenance.keep_trying(), maintenance.keep_log()) };
+    let both = async { tokio::join!(maintenance.keep_trying(), maintenance.store_wal()) };
     tokio::select! {
         ((), ()) = both => Ok(()),
         never = monitor::run(&volumes, id, &maintenance.held) => match never {},
@@ -139,8 +139,8 @@ impl Maintenance<'_> {
         Ok(Prepared::Started(Box::new((agent, pipe))))
     }
 
-    async fn keep_log(&self) {
-        let mut backoff = Backoff::new(LOG_DELAY_MIN, LOG_DELAY_MAX, self.id);
+    async fn store_wal(&self) {
+        let mut backoff = Backoff::new(WAL_DELAY_MIN, WAL_DELAY_MAX, self.id);
         loop {
             let place = tokio::select! {
                 biased;
@@ -150,15 +150,15 @@ impl Maintenance<'_> {
             let began = now();
             let fault = self.stream(&place).await.err();
             let fault = fault.map(|fault| naming_this_node(self.volumes, fault));
-            lock(&self.held).log_fault.clone_from(&fault);
+            lock(&self.held).wal_fault.clone_from(&fault);
             let Some(fault) = fault else { continue };
             tracing::info!(id = self.id, %fault, "a standby takes no log, and is tried again");
-            if now().since(began) > LOG_DELAY_MAX {
+            if now().since(began) > WAL_DELAY_MAX {
                 backoff.reset();
             }
             let _ = timeout(backoff.next_delay(), self.until_unwanted()).await;
             if !self.is_streamed(&self.volumes.state(), &place) {
-                lock(&self.held).log_fault = None;
+                lock(&self.held).wal_fault = None;
             }
         }
     }
@@ -191,7 +191,7 @@ impl Maintenance<'_> {
                 () = is_withdrawn => {}
             }
         };
-        let stream = LogStream {
+        let stream = WalStream {
             volumes: self.volumes.clone(),
             place: place.clone(),
             held: Arc::clone(&self.held),
@@ -297,9 +297,9 @@ impl Session for News<'_> {
     async fn answer(&self, request: Request, _: Bytes) -> Result<(Answer, Bytes), Fault> {
         match request {
             Request::Progress(progress) => self.show(progress),
-            Request::LogReached(time) => {
+            Request::WalReached(time) => {
                 let mut held = lock(&self.maintenance.held);
-                held.tracker.log_reached(time, now());
+                held.tracker.wal_reached(time, now());
                 held.log_time = Some(time);
             }
             Request::StandbyNews(news) => {

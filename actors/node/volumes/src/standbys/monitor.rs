@@ -18,7 +18,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const REFUSAL_DELAY: Duration = Duration::from_secs(30);
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
 /// Replaces it while a log that has ended is expected back.
-const LOG_ASK_INTERVAL: Duration = Duration::from_secs(2);
+const WAL_ASK_INTERVAL: Duration = Duration::from_secs(2);
 /// The time after which an image is pulled again that `docker image prune` has taken.
 const IMAGE_INTERVAL: Duration = Duration::from_secs(30);
 /// The wait after a pull that has failed, because a registry limits its requests.
@@ -48,7 +48,7 @@ fn next_report(state: &State, id: u64, held: &Mutex<Held>) -> Option<StandbyRepo
     let (standby, _) = standby_at(state, id)?;
     let max_age = state.group(&standby.group)?.standby?.max_age;
     let Held { tracker, worst_age, .. } = &mut *lock(held);
-    tracker.credit_log(state, standby, now());
+    tracker.credit_wal(state, standby, now());
     // A primary that is lost takes no writes, so its standby misses none while it ages.
     if let Some(age) = tracker.freshness.age(now())
         && primary_lost_since(state, standby).is_none()
@@ -60,8 +60,8 @@ fn next_report(state: &State, id: u64, held: &Mutex<Held>) -> Option<StandbyRepo
 
 async fn ask_source(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
     loop {
-        let awaits_log = awaits_log(&lock(held));
-        sleep(if awaits_log { LOG_ASK_INTERVAL } else { ASK_INTERVAL }).await;
+        let awaits_wal = awaits_wal(&lock(held));
+        sleep(if awaits_wal { WAL_ASK_INTERVAL } else { ASK_INTERVAL }).await;
         let target = standby_at(&volumes.state(), id)
             .map(|(standby, place)| (place.source.clone(), standby.group.clone()));
         let Some((source, feed)) = target else { continue };
@@ -69,14 +69,14 @@ async fn ask_source(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallibl
         if let Ok(status) = volumes.cluster.rpc().call(&source, GetFeed { feed }).await {
             let mut held = lock(held);
             held.tracker.source_fault = status.fault;
-            held.log_obstacle = status.log_obstacle;
+            held.wal_obstacle = status.wal_obstacle;
             held.held_back = status.held_back;
         }
     }
 }
 
-fn awaits_log(held: &Held) -> bool {
-    held.tracker.is_log_shipped && held.log_obstacle.is_some()
+fn awaits_wal(held: &Held) -> bool {
+    held.tracker.is_wal_shipped && held.wal_obstacle.is_some()
 }
 
 /// The registry may be out of reach when the primary is lost, and a pull would prolong the outage.

@@ -1,7 +1,7 @@
 //! Answers the agent of a standby's source. [`ScanScheduler`] decides, and gets the facts about
 //! containers here, as well as the pause or the `tar` of a capture.
 
-use super::sync::{GroupSync, LivePoint};
+use super::sync::{BaseBackup, GroupSync};
 use super::wal::Server;
 use super::{Feed, lock, now};
 use crate::agent::{Session, unexpected};
@@ -16,8 +16,8 @@ use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, InstanceId, Millis, WallMs};
 use jaco_runtime::{AgentWeight, Audit, Breach, CommandOutput, Writer};
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{Round, ScanFacts, ScanScheduler, StreamState, may_spare_server};
-use jaco_wire::agent::{Answer, BackupEnd, LivePointLog, Look, Looked, Request, Source};
+use jaco_volumes_core::{NextScan, ScanFacts, ScanScheduler, StreamState, may_spare_server};
+use jaco_wire::agent::{Answer, BackupEnd, BaseBackupWal, Request, ScanOrder, ScanReport, Source};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Mutex, oneshot};
@@ -48,7 +48,7 @@ struct Open {
     requests: Vec<oneshot::Sender<Result<(), Fault>>>,
     hold: Option<HeldWriters>,
     tar: Option<CommandOutput>,
-    backup: Option<LivePoint>,
+    backup: Option<BaseBackup>,
 }
 
 impl<'a> Scans<'a> {
@@ -67,7 +67,7 @@ impl<'a> Scans<'a> {
     }
 
     /// Waits until a scan is due.
-    async fn next_scan(&self) -> Result<Look, Fault> {
+    async fn next_scan(&self) -> Result<ScanOrder, Fault> {
         let mut awaits_health_check = None;
         let (kind, requests) = loop {
             let requests = std::mem::take(&mut *lock(&self.feed.requests));
@@ -80,7 +80,7 @@ impl<'a> Scans<'a> {
             let next = self.scheduler().next(&facts);
             match next {
                 None => awaits_health_check = Some(self.awaits_health_check().await?),
-                Some(Round::Wait(until)) => {
+                Some(NextScan::Wait(until)) => {
                     let delay = until.since(now()).min(RECHECK);
                     // Either news or the time leads to the next decision.
                     let _ = timeout(delay, self.feed.has_news.notified()).await;
@@ -123,7 +123,7 @@ impl<'a> Scans<'a> {
         Ok(false)
     }
 
-    async fn end_scan(&self, report: Looked) {
+    async fn end_scan(&self, report: ScanReport) {
         self.abandon_capture().await;
         let open = std::mem::take(&mut *self.open.lock().await);
         let mut scheduler = self.scheduler();
@@ -235,13 +235,13 @@ impl<'a> Scans<'a> {
         Ok(())
     }
 
-    async fn end_base_backup(&self) -> Result<LivePointLog, Fault> {
+    async fn end_base_backup(&self) -> Result<BaseBackupWal, Fault> {
         let backup = self.open.lock().await.backup.take();
-        let backup = backup.ok_or_else(|| unexpected(&Request::EndLivePoint))?;
-        let LivePoint { run, start, .. } = backup;
+        let backup = backup.ok_or_else(|| unexpected(&Request::EndBaseBackup))?;
+        let BaseBackup { run, start, .. } = backup;
         let BackupEnd { end, label } = backup.finish().await?;
         self.scheduler().streamed.end_backup(end);
-        Ok(LivePointLog { run, start, end, label })
+        Ok(BaseBackupWal { run, start, end, label })
     }
 
     /// Returns true if this instance, or else any container, runs and can write to one of the sources.
@@ -289,8 +289,8 @@ impl Session for Scans<'_> {
         let mut answer = Answer::Done;
         let mut payload = Bytes::new();
         match request {
-            Request::NextLook => answer = Answer::Look(Box::new(self.next_scan().await?)),
-            Request::Looked(report) => self.end_scan(report).await,
+            Request::NextScan => answer = Answer::Scan(Box::new(self.next_scan().await?)),
+            Request::Scanned(report) => self.end_scan(report).await,
             Request::RaiseWeight => self.weight.raise().await,
             Request::LowerWeight => self.weight.lower().await,
             Request::Pause => {
@@ -306,9 +306,9 @@ impl Session for Scans<'_> {
                     answer = Answer::Missing;
                 }
             }
-            Request::BeginLivePoint => self.begin_base_backup().await?,
-            Request::EndLivePoint => answer = Answer::LivePoint(self.end_base_backup().await?),
-            Request::Log(wal) => {
+            Request::BeginBaseBackup => self.begin_base_backup().await?,
+            Request::EndBaseBackup => answer = Answer::BaseBackup(self.end_base_backup().await?),
+            Request::Wal(wal) => {
                 self.scheduler().wal_changed(wal, now());
                 self.feed.has_news.notify_one();
             }
@@ -326,8 +326,8 @@ impl Session for Scans<'_> {
             request,
             Request::Pause
                 | Request::PauseForFiles(_)
-                | Request::BeginLivePoint
-                | Request::EndLivePoint
+                | Request::BeginBaseBackup
+                | Request::EndBaseBackup
                 | Request::Resume
                 | Request::Read(_)
                 | Request::ControlData(_)

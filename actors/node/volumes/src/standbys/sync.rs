@@ -8,22 +8,22 @@
 //!        live_point  calls
 //! ```
 //!
-//! `tapping` keeps a tap at the server, and `orders` makes its commits wait or go on. They run also
+//! `receiving` keeps a tap at the server, and `orders` makes its commits wait or go on. They run also
 //! without a standby, because a new daemon must release the commits that wait for its predecessor.
 
+mod base_backup;
 mod calls;
 mod group;
-mod live_point;
 mod orders;
+mod receiving;
 mod relay;
 mod slot;
 mod supervisor;
-mod tapping;
 
+pub(super) use base_backup::BaseBackup;
 pub use calls::SyncFigures;
 pub(super) use calls::register;
 pub(super) use group::GroupSync;
-pub(super) use live_point::LivePoint;
 
 use super::lock;
 use crate::dispatch::repeat;

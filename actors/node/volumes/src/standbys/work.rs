@@ -121,7 +121,7 @@ impl StandbyWork {
         agent.weight().raise().await;
         match agent.run(None, &()).await? {
             Outcome::Standby(state) => Ok(Settled { state, has_short_wal: false }),
-            Outcome::ShortLog(state) => Ok(Settled { state, has_short_wal: true }),
+            Outcome::ShortWal(state) => Ok(Settled { state, has_short_wal: true }),
             other => Err(unexpected(&other)),
         }
     }

@@ -3,8 +3,8 @@
 use crate::daemon::{HELD, TestDaemon, receive, send};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{
-    Answer, BusyFile, Finding, LogState, Look, PassKind, PassResult, Reply, Request, StandbyNews,
-    StandbyState, Task,
+    Answer, BusyFile, Finding, PassKind, PassResult, Reply, Request, ScanOrder, StandbyNews,
+    StandbyState, Task, WalState,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::{Cell, RefCell};
@@ -54,7 +54,7 @@ pub(super) enum Moment {
 
 enum Event {
     Request(Side, Request, UnixStream),
-    LogReached(WallMs),
+    WalReached(WallMs),
     Gone(Side),
     Stalled(mpsc::Sender<()>),
 }
@@ -77,7 +77,7 @@ pub(super) struct Agents {
     /// The last news of the agents of a standby.
     standby_time: Cell<Option<WallMs>>,
     log_time: Cell<Option<WallMs>>,
-    log_state: RefCell<LogState>,
+    wal_state: RefCell<WalState>,
     held_back_by: RefCell<Option<BusyFile>>,
     /// The requests by which the source has changed its weight.
     weight_requests: RefCell<Vec<Request>>,
@@ -107,7 +107,7 @@ impl Agents {
             traffic,
             standby_time: Cell::default(),
             log_time: Cell::default(),
-            log_state: RefCell::default(),
+            wal_state: RefCell::default(),
             held_back_by: RefCell::default(),
             weight_requests: RefCell::default(),
         }
@@ -127,7 +127,7 @@ impl Agents {
             let (side, request, stream) = match self.next_event() {
                 Event::Request(side, request, stream) => (side, request, stream),
                 Event::Gone(Side::Receiver) => return Err(Fault::new(ErrorCode::Internal, "gone")),
-                Event::Gone(Side::Sender) | Event::LogReached(_) => continue,
+                Event::Gone(Side::Sender) | Event::WalReached(_) => continue,
                 Event::Stalled(_goes_on_when_dropped) => {
                     hook(Moment::Stall)?;
                     continue;
@@ -150,24 +150,24 @@ impl Agents {
         }
     }
 
-    pub(super) fn look(&self, look: &Look) -> Result<Finding, Fault> {
-        self.look_with(look, &[], |_| Ok(()))
+    pub(super) fn scan(&self, scan: &ScanOrder) -> Result<Finding, Fault> {
+        self.scan_with(scan, &[], |_| Ok(()))
     }
 
     /// Performs a look at a standby's source, whose command prints `tar`. Fails if an agent ends.
-    pub(super) fn look_with(
+    pub(super) fn scan_with(
         &self,
-        look: &Look,
+        scan: &ScanOrder,
         tar: &[u8],
         hook: impl FnMut(Moment) -> Result<(), Fault>,
     ) -> Result<Finding, Fault> {
-        self.look_answering(look, tar, hook, |_| Ok(Answer::Done))
+        self.scan_answering(scan, tar, hook, |_| Ok(Answer::Done))
     }
 
-    /// Like [`Agents::look_with`]. `answer` gets all further requests.
-    pub(super) fn look_answering(
+    /// Like [`Agents::scan_with`]. `answer` gets all further requests.
+    pub(super) fn scan_answering(
         &self,
-        look: &Look,
+        scan: &ScanOrder,
         mut tar: &[u8],
         mut hook: impl FnMut(Moment) -> Result<(), Fault>,
         mut answer: impl FnMut(&Request) -> Reply,
@@ -175,7 +175,7 @@ impl Agents {
         loop {
             let (request, stream) = match self.next_event() {
                 Event::Request(_, request, stream) => (request, stream),
-                Event::LogReached(time) => {
+                Event::WalReached(time) => {
                     self.log_time.set(Some(time));
                     continue;
                 }
@@ -186,22 +186,22 @@ impl Agents {
                 }
             };
             let reply: Reply = match &request {
-                Request::NextLook => Ok(Answer::Look(Box::new(look.clone()))),
-                Request::Pause => hook(Moment::Pause).map(|()| Answer::Time(look.now)),
+                Request::NextScan => Ok(Answer::Scan(Box::new(scan.clone()))),
+                Request::Pause => hook(Moment::Pause).map(|()| Answer::Time(scan.now)),
                 Request::Resume => hook(Moment::Resume).map(|()| Answer::Held(HELD)),
                 other => answer(other),
             };
             let is_read = matches!(request, Request::Read(_));
             send(&stream, &reply, if is_read { std::mem::take(&mut tar) } else { &[] });
             match request {
-                Request::Looked(looked) => {
-                    *self.held_back_by.borrow_mut() = looked.held_back_by;
-                    return Ok(looked.finding);
+                Request::Scanned(scanned) => {
+                    *self.held_back_by.borrow_mut() = scanned.held_back_by;
+                    return Ok(scanned.finding);
                 }
                 Request::RaiseWeight | Request::LowerWeight => {
                     self.weight_requests.borrow_mut().push(request);
                 }
-                Request::Log(state) => *self.log_state.borrow_mut() = state,
+                Request::Wal(state) => *self.wal_state.borrow_mut() = state,
                 Request::StandbyNews(StandbyNews {
                     state: StandbyState::Whole { time, .. },
                     ..
@@ -214,11 +214,11 @@ impl Agents {
     }
 
     /// Waits for news of the log that no look has caused. The order for the next look stays open.
-    pub(super) fn await_log_news(&self) -> LogState {
+    pub(super) fn await_wal_news(&self) -> WalState {
         let mut unanswered = VecDeque::new();
         loop {
             match self.next_event() {
-                Event::Request(_, Request::Log(state), stream) => {
+                Event::Request(_, Request::Wal(state), stream) => {
                     send(&stream, &Reply::Ok(Answer::Done), &[]);
                     self.postponed.replace(unanswered);
                     return state;
@@ -244,8 +244,8 @@ impl Agents {
         self.weight_requests.take()
     }
 
-    pub(super) fn log_state(&self) -> LogState {
-        self.log_state.borrow().clone()
+    pub(super) fn wal_state(&self) -> WalState {
+        self.wal_state.borrow().clone()
     }
 
     /// Ends the receiver's task, and checks that both agents succeed.
@@ -261,7 +261,7 @@ impl Agents {
                     send(&stream, &Reply::Ok(Answer::Done), &[]);
                 }
                 Event::Gone(_) => running -= 1,
-                Event::LogReached(_) | Event::Stalled(_) => {}
+                Event::WalReached(_) | Event::Stalled(_) => {}
             }
         }
     }
@@ -275,7 +275,7 @@ impl Agents {
                     send(&stream, &Reply::Ok(Answer::Done), &[]);
                 }
                 Event::Gone(_) => running -= 1,
-                Event::Request(..) | Event::LogReached(_) | Event::Stalled(_) => {}
+                Event::Request(..) | Event::WalReached(_) | Event::Stalled(_) => {}
             }
         }
     }
@@ -376,8 +376,8 @@ fn forward(side: Side, stream: &UnixStream, report: &mpsc::Sender<Event>) {
         let payload = match request {
             Request::ControlData(query) => super::postgres::control_data(&query),
             Request::ServerStart => "the only start".to_owned(),
-            Request::LogReached(time) => {
-                let _ = report.send(Event::LogReached(time));
+            Request::WalReached(time) => {
+                let _ = report.send(Event::WalReached(time));
                 String::new()
             }
             request => {

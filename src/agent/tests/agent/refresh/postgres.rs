@@ -1,15 +1,15 @@
 //! The log of a real PostgreSQL. Its pause is a `SIGSTOP`, and its promotion a start on the copy.
 
-mod log_agent;
+mod wal_store;
 
-mod live;
+mod base_backups;
 
 use super::Nodes;
 use super::agents::{Agents, Moment, Side};
-use super::standbys::{PAUSE, look, rest};
+use super::standbys::{PAUSE, delay, scan};
 use jaco_lab::Program;
 use jaco_model::{Millis, WallMs};
-use jaco_wire::agent::{ControlQuery, Finding, IdShifts, Look, StandbyState};
+use jaco_wire::agent::{ControlQuery, Finding, IdShifts, ScanOrder, StandbyState};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use std::fs::{self, Permissions};
 use std::io::Read;
@@ -132,12 +132,12 @@ impl Drop for Server {
 impl Trial {
     /// Begins with a point that has the row 1.
     fn start(settings: &str) -> Trial {
-        Trial::start_with(settings, Nodes::start_with_log)
+        Trial::start_with(settings, Nodes::start_with_wal)
     }
 
     fn start_with(settings: &str, start_agents: impl FnOnce(&Nodes) -> Agents) -> Trial {
         let mut trial = Trial::unfilled(settings, start_agents);
-        assert_eq!(trial.look(), Finding::Filled);
+        assert_eq!(trial.scan(), Finding::Filled);
         trial.point();
         trial
     }
@@ -151,57 +151,60 @@ impl Trial {
         }
         let server = Server::create(nodes.source(DATA), settings);
         server.sql(&["CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)"]);
-        rest();
+        delay();
         Trial { agents: start_agents(&nodes), server, nodes, now: 0 }
     }
 
-    fn order(&mut self) -> Look {
+    fn order(&mut self) -> ScanOrder {
         self.now += STEP_MS;
-        look(self.now)
+        scan(self.now)
     }
 
-    fn look(&mut self) -> Finding {
+    fn scan(&mut self) -> Finding {
         let order = self.order();
-        self.agents.look(&order).expect("the agents run")
+        self.agents.scan(&order).expect("the agents run")
     }
 
     /// Performs a look that can make no point, whenever the files have changed.
-    fn look_in_vain(&mut self) {
-        let order = Look { is_quiet_allowed: false, ..self.order() };
-        assert_eq!(self.agents.look(&order), Ok(Finding::Busy));
+    fn scan_in_vain(&mut self) {
+        let order = ScanOrder { is_quiescent_allowed: false, ..self.order() };
+        assert_eq!(self.agents.scan(&order), Ok(Finding::Busy));
     }
 
     /// Waits until the log has all commits so far, while the other files get no point.
-    fn await_log_alone(&mut self) {
+    fn await_wal_alone(&mut self) {
         let wanted = Some(WallMs(self.now + STEP_MS));
         for _ in 0..50 {
-            self.look_in_vain();
+            self.scan_in_vain();
             if self.agents.log_time() >= wanted {
                 return;
             }
-            rest();
+            delay();
         }
         panic!("the log's time stays at {:?}", self.agents.log_time());
     }
 
     fn point(&mut self) {
-        let order = Look { capture: Some(PAUSE), is_forced: true, ..self.order() };
-        let finding = self.agents.look_with(&order, &[], |moment| {
+        let order = ScanOrder { capture: Some(PAUSE), is_forced: true, ..self.order() };
+        let finding = self.agents.scan_with(&order, &[], |moment| {
             self.server.signal(if moment == Moment::Pause { Signal::STOP } else { Signal::CONT });
             Ok(())
         });
-        assert!(matches!(finding, Ok(Finding::Quiet | Finding::Captured { .. })), "{finding:?}");
+        assert!(
+            matches!(finding, Ok(Finding::Quiescent | Finding::Captured { .. })),
+            "{finding:?}"
+        );
     }
 
     /// Waits until the standby has all writes so far by the log alone.
-    fn await_log(&mut self) {
+    fn await_wal(&mut self) {
         let wanted = WallMs(self.now + STEP_MS);
         for _ in 0..50 {
-            assert!(matches!(self.look(), Finding::Logged | Finding::Unchanged));
+            assert!(matches!(self.scan(), Finding::CoveredByWal | Finding::Unchanged));
             if self.agents.standby_time() >= Some(wanted) {
                 return;
             }
-            rest();
+            delay();
         }
         panic!("the standby's time stays at {:?}", self.agents.standby_time());
     }
@@ -224,7 +227,7 @@ impl Trial {
 }
 
 fn has_log(state: &StandbyState) -> bool {
-    matches!(state, StandbyState::Whole { is_logged: true, .. })
+    matches!(state, StandbyState::Whole { is_covered_by_wal: true, .. })
 }
 
 #[test]
@@ -233,16 +236,16 @@ fn the_log_has_all_commits_over_switches_recycling_and_a_further_point() {
     let mut trial = Trial::start("wal_keep_size=16MB");
     trial.server.insert(2, 30_000);
     trial.server.sql(&["SELECT pg_switch_wal()", "CHECKPOINT", "VACUUM FULL t"]);
-    trial.await_log();
+    trial.await_wal();
     trial.point();
     for first in (30_001..180_000).step_by(50_000) {
         trial.server.insert(first, first + 49_999);
-        trial.await_log();
+        trial.await_wal();
         trial.server.sql(&["CHECKPOINT"]);
     }
     trial.server.sql(&["CREATE DATABASE other STRATEGY file_copy"]);
     trial.server.insert(180_001, 180_001);
-    trial.await_log();
+    trial.await_wal();
     let (state, rows) = trial.promote();
     assert!(has_log(&state), "{state:?}");
     assert_eq!(rows, "180001|180001");
@@ -254,9 +257,9 @@ fn the_time_of_the_log_advances_while_that_of_the_other_files_stands_still() {
     trial.server.insert(2, 10);
     let paused_at = WallMs(trial.now);
     let wanted = Some(WallMs(trial.now + STEP_MS));
-    trial.await_log_alone();
+    trial.await_wal_alone();
     let (state, rows) = trial.promote();
-    let StandbyState::Whole { time, is_logged: true, log_time } = state else {
+    let StandbyState::Whole { time, is_covered_by_wal: true, log_time } = state else {
         panic!("{state:?}")
     };
     assert_eq!(time, paused_at);
@@ -265,11 +268,11 @@ fn the_time_of_the_log_advances_while_that_of_the_other_files_stands_still() {
 }
 
 #[test]
-fn a_minimal_log_is_not_shipped() {
+fn a_minimal_wal_is_not_shipped() {
     let mut trial = Trial::start("wal_level=minimal\nmax_wal_senders=0");
     trial.server.insert(2, 10);
-    trial.look_in_vain();
-    assert!(trial.agents.log_state().obstacle.unwrap().contains("`wal_level`"));
+    trial.scan_in_vain();
+    assert!(trial.agents.wal_state().obstacle.unwrap().contains("`wal_level`"));
     let (state, rows) = trial.promote();
     assert!(!has_log(&state), "{state:?}");
     assert_eq!(rows, "1|1");
@@ -279,8 +282,8 @@ fn a_minimal_log_is_not_shipped() {
 fn restarted_trial() -> Trial {
     let mut trial = Trial::start("");
     trial.server.insert(2, 10);
-    trial.await_log();
-    assert!(!trial.agents.log_state().is_point_due);
+    trial.await_wal();
+    assert!(!trial.agents.wal_state().is_point_due);
     trial.server.restart();
     trial.server.insert(11, 20);
     trial
@@ -289,8 +292,8 @@ fn restarted_trial() -> Trial {
 #[test]
 fn a_restart_ends_the_log_and_makes_a_point_due() {
     let mut trial = restarted_trial();
-    trial.look_in_vain();
-    assert!(trial.agents.log_state().is_point_due);
+    trial.scan_in_vain();
+    assert!(trial.agents.wal_state().is_point_due);
     assert_eq!(trial.promote().1, "10|10");
 }
 
@@ -298,10 +301,10 @@ fn a_restart_ends_the_log_and_makes_a_point_due() {
 fn after_a_restart_a_look_finds_the_rows_that_the_log_lacks() {
     let mut trial = restarted_trial();
     trial.server.signal(Signal::STOP);
-    rest();
-    let finding = trial.look();
+    delay();
+    let finding = trial.scan();
     trial.server.signal(Signal::CONT);
-    assert_eq!(finding, Finding::Quiet);
+    assert_eq!(finding, Finding::Quiescent);
     assert_eq!(trial.promote().1, "20|20");
 }
 
@@ -309,10 +312,10 @@ fn after_a_restart_a_look_finds_the_rows_that_the_log_lacks() {
 fn a_point_keeps_its_log_if_the_server_restarts_while_it_is_sent() {
     let mut trial = Trial::start("wal_keep_size=16MB");
     trial.server.insert(2, 30_000);
-    trial.await_log();
-    let order = Look { capture: Some(PAUSE), is_quiet_allowed: false, ..trial.order() };
+    trial.await_wal();
+    let order = ScanOrder { capture: Some(PAUSE), is_quiescent_allowed: false, ..trial.order() };
     let mut has_restarted = false;
-    let finding = trial.agents.look_with(&order, &[], |moment| {
+    let finding = trial.agents.scan_with(&order, &[], |moment| {
         match moment {
             Moment::Pause => trial.server.signal(Signal::STOP),
             Moment::Resume => {
@@ -341,7 +344,7 @@ fn a_tablespace_that_came_and_went_reaches_no_standby() {
     let create = format!("CREATE TABLESPACE s LOCATION '{}'", outside.display());
     trial.server.sql(&[&create, "DROP TABLESPACE s", "INSERT INTO t VALUES (2)"]);
     fs::remove_dir(&outside).unwrap();
-    rest();
+    delay();
     assert_eq!(trial.promote().1, "1|1");
 }
 
@@ -351,14 +354,14 @@ fn a_source_from_before_the_last_round_overwrites_no_standby() {
     let histories = ["old/data.history", "old/empty.history"].map(|name| trial.nodes.path(name));
     let image = histories.each_ref().map(|path| fs::read(path).unwrap());
     trial.server.insert(2, 10);
-    trial.await_log();
+    trial.await_wal();
     let Trial { agents, server, nodes, now } = trial;
     drop(agents);
     for (path, bytes) in histories.iter().zip(image) {
         fs::write(path, bytes).unwrap();
     }
-    let agents = nodes.start_with_log();
-    assert!(agents.look(&look(now + STEP_MS)).is_err());
+    let agents = nodes.start_with_wal();
+    assert!(agents.scan(&scan(now + STEP_MS)).is_err());
     let (state, rows) = Trial { agents, server, nodes, now }.promote();
     assert!(matches!(state, StandbyState::Diverged { .. }), "{state:?}");
     assert_eq!(rows, "10|10");
@@ -367,10 +370,10 @@ fn a_source_from_before_the_last_round_overwrites_no_standby() {
 #[test]
 fn the_log_returns_after_a_restart_without_waiting_for_a_look() {
     let mut trial = restarted_trial();
-    while !trial.agents.await_log_news().is_point_due {}
+    while !trial.agents.await_wal_news().is_point_due {}
     trial.point();
     trial.server.insert(21, 30);
-    trial.await_log();
+    trial.await_wal();
     assert_eq!(trial.promote().1, "30|30");
 }
 
@@ -385,35 +388,35 @@ fn a_checkpoint_after_a_bulk_load_does_not_end_the_log() {
     trial.server.insert(50_001, 50_001);
     trial.agents.signal(Side::Sender, Signal::CONT);
     assert!(!trial.server.data.join("pg_wal").join(unread).try_exists().unwrap());
-    trial.await_log();
+    trial.await_wal();
     assert_eq!(trial.promote().1, "50001|50001");
 }
 
-fn trial_with_file_points(cut_log_within: Option<Millis>) -> Trial {
+fn trial_with_file_points(cut_wal_within: Option<Millis>) -> Trial {
     Trial::start_with("", |nodes| {
         nodes.start_feeding(|task| {
             task.has_file_points = true;
-            task.cut_log_within = cut_log_within;
+            task.cut_wal_within = cut_wal_within;
         })
     })
 }
 
 /// Promotes a standby whose files are those of the row 10, and whose log has the row 2000. Returns
 /// whether the log has a time of its own, and the rows.
-fn promote_with_older_files(cut_log_within: Option<Millis>) -> (bool, String) {
-    let mut trial = trial_with_file_points(cut_log_within);
+fn promote_with_older_files(cut_wal_within: Option<Millis>) -> (bool, String) {
+    let mut trial = trial_with_file_points(cut_wal_within);
     let upload = trial.nodes.source("upload");
     fs::write(&upload, "10").expect("the volume exists");
-    rest();
+    delay();
     trial.server.insert(2, 10);
-    assert_eq!(trial.look(), Finding::Logged);
+    assert_eq!(trial.scan(), Finding::CoveredByWal);
     let files_time = WallMs(trial.now);
 
     fs::write(&upload, "2000").expect("the volume exists");
     // This commit is on the page of the mark.
     trial.server.insert(11, 11);
     trial.server.insert(12, 2_000);
-    trial.await_log_alone();
+    trial.await_wal_alone();
     assert_eq!(fs::read_to_string(trial.nodes.copy("upload")).expect("it was copied"), "10");
     let (state, rows) = trial.promote();
     let StandbyState::Whole { time, log_time, .. } = state else { panic!("{state:?}") };
@@ -428,8 +431,8 @@ fn the_database_of_a_project_returns_to_the_instant_of_its_files() {
 
 #[test]
 fn all_log_is_used_for_a_service_and_for_files_that_are_too_old() {
-    for cut_log_within in [None, Some(Millis(STEP_MS / 2))] {
-        assert_eq!(promote_with_older_files(cut_log_within), (true, "2000|2000".to_owned()));
+    for cut_wal_within in [None, Some(Millis(STEP_MS / 2))] {
+        assert_eq!(promote_with_older_files(cut_wal_within), (true, "2000|2000".to_owned()));
     }
 }
 
@@ -437,12 +440,12 @@ fn all_log_is_used_for_a_service_and_for_files_that_are_too_old() {
 fn a_point_of_the_data_directory_replaces_an_earlier_mark() {
     let mut trial = trial_with_file_points(Some(Millis(100 * STEP_MS)));
     trial.server.insert(2, 10);
-    trial.await_log();
+    trial.await_wal();
     trial.server.insert(11, 20);
     trial.server.sql(&["CHECKPOINT"]);
     trial.point();
     trial.server.insert(21, 30);
-    trial.await_log_alone();
+    trial.await_wal_alone();
     assert_eq!(trial.promote().1, "20|20");
 }
 
@@ -455,14 +458,14 @@ fn a_new_log_still_asks_for_its_point_after_a_quiet_one_was_disturbed() {
     fs::File::open("/dev/urandom").unwrap().read_exact(&mut bytes).unwrap();
     fs::write(&upload, bytes).unwrap();
     trial.server.signal(Signal::STOP);
-    rest();
+    delay();
     trial.agents.stall_after(1 << 20);
     let order = trial.order();
-    let finding = trial.agents.look_with(&order, &[], |_| {
+    let finding = trial.agents.scan_with(&order, &[], |_| {
         fs::write(&upload, "new").unwrap();
         Ok(())
     });
     trial.server.signal(Signal::CONT);
     assert_eq!(finding, Ok(Finding::Busy));
-    assert!(trial.agents.log_state().is_point_due);
+    assert!(trial.agents.wal_state().is_point_due);
 }

@@ -1,7 +1,7 @@
 //! Points of real databases under load without a pause, and the files that a standby omits.
 
 use super::Nodes;
-use super::standbys::{look, rest};
+use super::standbys::{delay, scan};
 use crate::writer::{Writer, python};
 use jaco_lab::Program;
 use jaco_wire::agent::{Finding, PassKind};
@@ -92,13 +92,13 @@ fn output(command: &mut Command) -> String {
 /// Checks clones of the standby until `POINTS` of them, or 200, each had more rows than the last.
 fn check_points(nodes: &Nodes, count_rows: impl Fn(&Path) -> usize) {
     let wanted: u64 = std::env::var("POINTS").map_or(200, |text| text.parse().expect("a number"));
-    let agents = nodes.start_with_log();
+    let agents = nodes.start_with_wal();
     let clone = nodes.path("clone");
     let mut n_points = 0;
     let mut last_rows = 0;
     for now in 1..100 + 10 * wanted {
-        match agents.look(&look(now)) {
-            Ok(Finding::Quiet) => {}
+        match agents.scan(&scan(now)) {
+            Ok(Finding::Quiescent) => {}
             Ok(Finding::Busy | Finding::Filled | Finding::Unchanged) => continue,
             other => panic!("{other:?}"),
         }
@@ -147,12 +147,12 @@ fn a_point_waits_for_a_write_that_has_set_its_stamp_and_stalls() {
     assert!(rustix::process::geteuid().is_root(), "only root can make the kernel wait for a page");
     let nodes = Nodes::new();
     fs::write(nodes.source("table"), [1_u8; 4096]).unwrap();
-    let agents = nodes.start_with_log();
-    rest();
-    assert_eq!(agents.look(&look(1)), Ok(Finding::Filled));
-    assert_eq!(agents.look(&look(2)), Ok(Finding::Quiet));
+    let agents = nodes.start_with_wal();
+    delay();
+    assert_eq!(agents.scan(&scan(1)), Ok(Finding::Filled));
+    assert_eq!(agents.scan(&scan(2)), Ok(Finding::Quiescent));
     let _writer = Writer::start("stall", &nodes.path("old/data"));
-    assert_eq!(agents.look(&look(3)), Ok(Finding::Quiet));
+    assert_eq!(agents.scan(&scan(3)), Ok(Finding::Quiescent));
     assert_eq!(fs::read(nodes.copy("table")).unwrap(), [0_u8; 4096]);
 }
 
@@ -163,9 +163,9 @@ fn excluded_files_disturb_no_point_and_a_move_takes_them_along() {
     fs::write(nodes.source("upload"), "kept").unwrap();
     let writer = Writer::start("busy", &nodes.source("cache"));
     let agents = nodes.start_feeding(|task| task.exclude = vec!["cache".to_owned()]);
-    rest();
-    for (now, finding) in (1..).zip([Finding::Filled, Finding::Quiet, Finding::Unchanged]) {
-        assert_eq!(agents.look(&look(now)), Ok(finding));
+    delay();
+    for (now, finding) in (1..).zip([Finding::Filled, Finding::Quiescent, Finding::Unchanged]) {
+        assert_eq!(agents.scan(&scan(now)), Ok(finding));
     }
     assert_eq!(fs::read(nodes.copy("upload")).unwrap(), b"kept");
     assert!(!nodes.copy("cache").try_exists().unwrap());
@@ -177,15 +177,15 @@ fn excluded_files_disturb_no_point_and_a_move_takes_them_along() {
 #[test]
 fn a_look_names_the_file_that_does_not_rest() {
     let nodes = Nodes::new();
-    let agents = nodes.start_with_log();
-    rest();
-    assert_eq!(agents.look(&look(1)), Ok(Finding::Filled));
-    assert_eq!(agents.look(&look(2)), Ok(Finding::Quiet));
+    let agents = nodes.start_with_wal();
+    delay();
+    assert_eq!(agents.scan(&scan(1)), Ok(Finding::Filled));
+    assert_eq!(agents.scan(&scan(2)), Ok(Finding::Quiescent));
     assert_eq!(agents.held_back_by(), None);
     let _writer = Writer::start("busy", &nodes.path("old/data"));
     // On a loaded machine even this writer rests now and then.
     let busy = (3..200).find_map(|now| {
-        agents.look(&look(now)).unwrap();
+        agents.scan(&scan(now)).unwrap();
         agents.held_back_by().filter(|busy| busy.path == "mapped" || busy.path == "db")
     });
     assert_eq!(busy.unwrap().part, nodes.sent_places()[0].part);

@@ -7,7 +7,7 @@ use crate::trees::{create_varied, noise};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_wire::agent::{
-    FeedTask, Finding, KeptParts, Look, MaintainTask, Outcome, Request, StandbyCopies,
+    FeedTask, Finding, KeptParts, MaintainTask, Outcome, Request, ScanOrder, StandbyCopies,
     StandbyState, Task,
 };
 use std::fs;
@@ -18,22 +18,22 @@ pub(super) const PAUSE: Capture = Capture::Pause { max_pause: Millis::secs(100) 
 
 const PROHIBITION: &str = "the log is not wanted";
 
-pub(super) fn look(now: u64) -> Look {
+pub(super) fn scan(now: u64) -> ScanOrder {
     let now = WallMs(now);
-    Look { now, is_quiet_allowed: true, capture: None, is_forced: false, stream: None }
+    ScanOrder { now, is_quiescent_allowed: true, capture: None, is_forced: false, stream: None }
 }
 
 /// Returns a look that captures however long the files have rested.
-fn capturing(now: u64, capture: Capture) -> Look {
-    Look { is_quiet_allowed: false, capture: Some(capture), ..look(now) }
+fn capturing(now: u64, capture: Capture) -> ScanOrder {
+    ScanOrder { is_quiescent_allowed: false, capture: Some(capture), ..scan(now) }
 }
 
 fn whole(time: u64) -> StandbyState {
-    StandbyState::Whole { time: WallMs(time), is_logged: false, log_time: None }
+    StandbyState::Whole { time: WallMs(time), is_covered_by_wal: false, log_time: None }
 }
 
 /// Waits until all stamps can be trusted.
-pub(super) fn rest() {
+pub(super) fn delay() {
     let (_open, silent) = std::sync::mpsc::channel::<()>();
     let _ = silent.recv_timeout(Duration::from_millis(2_100));
 }
@@ -52,10 +52,10 @@ impl Nodes {
     }
 
     fn start_standby(&self) -> Agents {
-        self.start_feeding(|task| task.log_prohibition = Some(PROHIBITION.to_owned()))
+        self.start_feeding(|task| task.wal_prohibition = Some(PROHIBITION.to_owned()))
     }
 
-    pub(super) fn start_with_log(&self) -> Agents {
+    pub(super) fn start_with_wal(&self) -> Agents {
         self.start_feeding(|_| {})
     }
 
@@ -68,10 +68,10 @@ impl Nodes {
         let mut feeding = FeedTask {
             places: self.sent_places(),
             histories,
-            log_prohibition: None,
+            wal_prohibition: None,
             exclude: Vec::new(),
             has_file_points: false,
-            cut_log_within: None,
+            cut_wal_within: None,
         };
         adjust(&mut feeding);
         let maintaining = MaintainTask { marks: Vec::new(), copies, is_whole: false };
@@ -82,8 +82,8 @@ impl Nodes {
     fn fill_standby(&self) -> Agents {
         fs::write(self.source("db"), "old").expect("the volume exists");
         let agents = self.start_standby();
-        assert_eq!(agents.look(&look(1)), Ok(Finding::Filled));
-        assert_eq!(agents.look(&capturing(1, PAUSE)), Ok(Finding::Captured { held: HELD }));
+        assert_eq!(agents.scan(&scan(1)), Ok(Finding::Filled));
+        assert_eq!(agents.scan(&capturing(1, PAUSE)), Ok(Finding::Captured { held: HELD }));
         agents
     }
 
@@ -102,13 +102,13 @@ fn resting_files_are_copied_and_confirmed_without_a_pause() {
     let nodes = Nodes::new();
     create_varied(&nodes.path("old/data")).unwrap();
     let agents = nodes.start_standby();
-    assert_eq!(agents.look(&look(1)), Ok(Finding::Filled));
-    rest();
-    let due = |now| Look { capture: Some(PAUSE), ..look(now) };
-    assert_eq!(agents.look(&due(2)), Ok(Finding::Quiet));
+    assert_eq!(agents.scan(&scan(1)), Ok(Finding::Filled));
+    delay();
+    let due = |now| ScanOrder { capture: Some(PAUSE), ..scan(now) };
+    assert_eq!(agents.scan(&due(2)), Ok(Finding::Quiescent));
     nodes.assert_equal();
     let sent = agents.sent();
-    assert_eq!(agents.look(&due(3)), Ok(Finding::Unchanged));
+    assert_eq!(agents.scan(&due(3)), Ok(Finding::Unchanged));
     assert!(agents.sent() - sent < 200);
     for side in [Side::Sender, Side::Receiver] {
         assert!(agents.peak_bytes(side) < 32 << 20, "{side:?}");
@@ -122,7 +122,7 @@ fn a_held_point_has_the_files_of_its_pause_and_sends_nothing_in_it() {
     let agents = nodes.fill_standby();
     let paused = noise(1, 1 << 20);
     let mut sent_at_pause = 0;
-    let finding = agents.look_with(&capturing(2, PAUSE), &[], |moment| {
+    let finding = agents.scan_with(&capturing(2, PAUSE), &[], |moment| {
         if moment == Moment::Pause {
             fs::write(nodes.source("db"), &paused).unwrap();
             sent_at_pause = agents.sent();
@@ -143,12 +143,12 @@ fn a_broken_pause_leaves_the_last_point_and_the_stream_goes_on() {
     let agents = nodes.fill_standby();
     fs::write(nodes.source("db"), "new").unwrap();
     let broken = Fault::new(ErrorCode::ForeignWriter, "the pause was broken");
-    let finding = agents.look_with(&capturing(2, PAUSE), &[], |moment| {
+    let finding = agents.scan_with(&capturing(2, PAUSE), &[], |moment| {
         if moment == Moment::Resume { Err(broken.clone()) } else { Ok(()) }
     });
     assert_eq!(finding, Ok(Finding::Failed(broken)));
     assert_eq!(fs::read(nodes.copy("db")).unwrap(), b"old");
-    assert_eq!(agents.look(&capturing(3, PAUSE)), Ok(Finding::Captured { held: HELD }));
+    assert_eq!(agents.scan(&capturing(3, PAUSE)), Ok(Finding::Captured { held: HELD }));
     nodes.assert_equal();
 }
 
@@ -157,7 +157,7 @@ fn a_pause_that_would_be_too_long_is_not_begun() {
     let nodes = Nodes::new();
     let agents = nodes.fill_standby();
     let short = capturing(2, Capture::Pause { max_pause: Millis(0) });
-    let finding = agents.look_with(&short, &[], |moment| panic!("{moment:?}"));
+    let finding = agents.scan_with(&short, &[], |moment| panic!("{moment:?}"));
     assert!(matches!(finding, Ok(Finding::Failed(fault)) if fault.code == ErrorCode::PauseTooLong));
 }
 
@@ -167,7 +167,7 @@ fn a_pause_is_refused_only_after_rehearsals_with_its_weight() {
     let nodes = Nodes::new();
     let agents = nodes.fill_standby();
     agents.take_weight_requests();
-    agents.look(&capturing(2, Capture::Pause { max_pause: Millis(0) })).unwrap();
+    agents.scan(&capturing(2, Capture::Pause { max_pause: Millis(0) })).unwrap();
     let requests = agents.take_weight_requests();
     assert!(matches!(requests[..], [RaiseWeight, LowerWeight, RaiseWeight, LowerWeight]));
 }
@@ -178,7 +178,7 @@ fn a_spool_that_cannot_be_created_is_no_fault_of_a_backup() {
     let agents = nodes.fill_standby();
     fs::remove_dir_all(nodes.path("old/work")).unwrap();
     fs::write(nodes.path("old/work"), "").unwrap();
-    let Ok(Finding::Failed(fault)) = agents.look(&capturing(2, PAUSE)) else { panic!() };
+    let Ok(Finding::Failed(fault)) = agents.scan(&capturing(2, PAUSE)) else { panic!() };
     assert!(!format!("{fault:?}").to_lowercase().contains("backup"), "{fault:?}");
 }
 
@@ -188,7 +188,7 @@ fn a_standby_that_is_killed_during_a_point_keeps_the_last_one() {
     let agents = nodes.fill_standby();
     fs::write(nodes.source("db"), noise(2, 4 << 20)).unwrap();
     agents.stall_after(2 << 20);
-    let finding = agents.look_with(&capturing(2, PAUSE), &[], |moment| {
+    let finding = agents.scan_with(&capturing(2, PAUSE), &[], |moment| {
         if moment == Moment::Stall {
             agents.kill(Side::Receiver);
         }
@@ -206,7 +206,7 @@ fn a_volume_that_was_created_anew_overwrites_no_standby() {
     fs::remove_dir_all(nodes.path("old/data")).unwrap();
     fs::create_dir(nodes.path("old/data")).unwrap();
     let agents = nodes.start_standby();
-    assert!(agents.look(&look(2)).is_err());
+    assert!(agents.scan(&scan(2)).is_err());
     assert!(matches!(nodes.settle(agents), StandbyState::Diverged { time: WallMs(1), .. }));
     assert_eq!(fs::read(nodes.copy("db")).unwrap(), b"old");
 }
@@ -222,7 +222,7 @@ fn the_next_standby_guards_the_part_that_it_keeps() {
         StandbyCopies { kept, work: nodes.path(work), ..nodes.standby_copies() }
     };
     TestDaemon::new().run(Task::Settle(keeping("new/work"))).unwrap();
-    let fill = || nodes.start_on(keeping("new/next"), |_| {}).look(&look(2));
+    let fill = || nodes.start_on(keeping("new/next"), |_| {}).scan(&scan(2));
     fs::write(nodes.source("db"), "new").unwrap();
     assert_eq!(fill(), Ok(Finding::Filled));
     fs::rename(nodes.path("old/data"), nodes.path("old/lost")).unwrap();
@@ -237,12 +237,12 @@ fn a_live_capture_copies_any_files_but_those_of_postgres() {
     let agents = nodes.fill_standby();
     fs::create_dir(nodes.source("global")).unwrap();
     assert_eq!(
-        agents.look(&capturing(2, Capture::Live)),
+        agents.scan(&capturing(2, Capture::Live)),
         Ok(Finding::Captured { held: Millis(0) })
     );
     nodes.assert_equal();
     fs::write(nodes.source("global/pg_control"), "").unwrap();
-    assert!(matches!(agents.look(&capturing(3, Capture::Live)), Ok(Finding::Failed(_))));
+    assert!(matches!(agents.scan(&capturing(3, Capture::Live)), Ok(Finding::Failed(_))));
     assert_eq!(nodes.settle(agents), whole(2));
 }
 
@@ -250,11 +250,11 @@ fn a_live_capture_copies_any_files_but_those_of_postgres() {
 fn only_a_group_with_postgres_says_why_its_log_is_not_shipped() {
     let nodes = Nodes::new();
     let agents = nodes.fill_standby();
-    assert_eq!(agents.log_state().obstacle, None);
+    assert_eq!(agents.wal_state().obstacle, None);
     fs::create_dir(nodes.source("global")).unwrap();
     fs::write(nodes.source("global/pg_control"), "").unwrap();
-    agents.look(&capturing(2, PAUSE)).unwrap();
-    assert_eq!(agents.log_state().obstacle.as_deref(), Some(PROHIBITION));
+    agents.scan(&capturing(2, PAUSE)).unwrap();
+    assert_eq!(agents.wal_state().obstacle.as_deref(), Some(PROHIBITION));
 }
 
 #[test]
@@ -267,9 +267,9 @@ fn a_tar_replaces_its_volume_unless_it_is_cut() {
     let tar = tar.unwrap().stdout;
     let into = nodes.sent_places()[0].part.target.clone();
     let order = capturing(2, Capture::Tar { command: Vec::new(), into });
-    assert!(matches!(agents.look_with(&order, &tar[..5_000], |_| Ok(())), Ok(Finding::Failed(_))));
+    assert!(matches!(agents.scan_with(&order, &tar[..5_000], |_| Ok(())), Ok(Finding::Failed(_))));
     assert_eq!(fs::read(nodes.copy("db")).unwrap(), b"old");
-    assert!(matches!(agents.look_with(&order, &tar, |_| Ok(())), Ok(Finding::Captured { .. })));
+    assert!(matches!(agents.scan_with(&order, &tar, |_| Ok(())), Ok(Finding::Captured { .. })));
     assert!(fs::read(nodes.copy("base")).unwrap() == noise(3, 20_000));
     assert!(!nodes.copy("db").try_exists().unwrap());
 }

@@ -63,7 +63,7 @@ struct Cut {
     time: SystemTime,
     age: Duration,
     has_journal: bool,
-    is_logged: bool,
+    is_covered_by_wal: bool,
     /// The rows that the clone has, of those that were acknowledged.
     rows: usize,
 }
@@ -82,13 +82,16 @@ fn clones_from_random_cuts_are_sound_and_complete() -> Result<()> {
         })?;
         for (branch, cuts) in branches.iter().zip(&cuts) {
             let in_points = cuts.iter().filter(|cut| cut.has_journal).count();
-            let logged = cuts.iter().filter(|cut| cut.is_logged).count();
+            let covered_by_wal = cuts.iter().filter(|cut| cut.is_covered_by_wal).count();
             let oldest = cuts.iter().map(|cut| cut.age).max().unwrap_or_default();
             let name = branch.name;
             println!(
-                "{name}: {count} cuts, {in_points} in a point, {logged} with a log, at most {oldest:.1?} old"
+                "{name}: {count} cuts, {in_points} in a point, {covered_by_wal} with a log, at most {oldest:.1?} old"
             );
-            ensure!(!branch.database.is_postgres() || logged * 2 >= count, "{name} lacks its log");
+            ensure!(
+                !branch.database.is_postgres() || covered_by_wal * 2 >= count,
+                "{name} lacks its log"
+            );
         }
         ensure!(cuts.iter().flatten().any(|cut| cut.has_journal), "no cut has met a point");
         Ok(())
@@ -123,9 +126,9 @@ fn cut_repeatedly(
             anyhow::Ok(cut)
         });
         let cut = cut.with_context(|| format!("cut {number}, after {event:?}"))?;
-        let Cut { age, has_journal, is_logged, rows, .. } = cut;
+        let Cut { age, has_journal, is_covered_by_wal, rows, .. } = cut;
         println!(
-            "{} {number}: {rows} rows, {age:.1?} old, journal {has_journal}, log {is_logged}, {event:?}",
+            "{} {number}: {rows} rows, {age:.1?} old, journal {has_journal}, log {is_covered_by_wal}, {event:?}",
             branch.name
         );
         cuts.push(cut);
@@ -205,7 +208,13 @@ impl<'a> Standby<'a> {
             rows += commits.len() - entries.check_until(&commits, whole.time)?.len();
         }
         run(&["rm", "-r"], &[&clone])?;
-        Ok(Cut { time: whole.time, age, has_journal, is_logged: whole.is_logged, rows })
+        Ok(Cut {
+            time: whole.time,
+            age,
+            has_journal,
+            is_covered_by_wal: whole.is_covered_by_wal,
+            rows,
+        })
     }
 
     /// Stops the agent that writes the standby, and returns it with the time at which it stood.

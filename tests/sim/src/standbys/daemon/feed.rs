@@ -133,10 +133,10 @@ pub(super) fn start_source_agent(
     let task = FeedTask {
         places: Vec::new(),
         histories: Vec::new(),
-        log_prohibition: None,
+        wal_prohibition: None,
         exclude: Vec::new(),
         has_file_points: terms.has_file_points,
-        cut_log_within: terms.cut_log_within,
+        cut_wal_within: terms.cut_wal_within,
     };
     let engine_start = world.host(peer.host).engine.started_at_ms;
     let heard_at = world.now;

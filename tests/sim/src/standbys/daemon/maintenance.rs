@@ -5,7 +5,7 @@ use super::node::Node;
 use super::notes::kept_parts;
 use super::source_host::Ports;
 use super::standby_disk::Copies;
-use super::sync::LogAgent;
+use super::sync::WalStore;
 use super::{
     Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, feed, interrupted, is_reporting, locations,
     memory_mut, report_for, since_boot,
@@ -135,7 +135,7 @@ fn monitor(world: &mut World, view: View<'_>, tracker: &mut Tracker) {
     let Some(spec) = state.group(&standby.group).and_then(|group| group.standby) else {
         return;
     };
-    tracker.credit_log(state, standby, now);
+    tracker.credit_wal(state, standby, now);
     if let Some(step) = tracker.next_report(standby, spec.max_age.std(), now) {
         if matches!(step, StandbyReport::Stale { .. }) {
             count(world, Milestone::StaleStandby);
@@ -245,9 +245,9 @@ fn start_agents(world: &mut World, view: View<'_>, held: &mut Held) -> Progress 
         Opened::Refused(found) => return ending(world, view, &found),
     };
     if let Some(memory) = memory_mut(world, host)
-        && !memory.log_agent.as_ref().is_some_and(|store| store.is_for(place))
+        && !memory.wal_store.as_ref().is_some_and(|store| store.is_for(place))
     {
-        memory.log_agent = Some(LogAgent::new(place.clone(), copy.first()));
+        memory.wal_store = Some(WalStore::new(place.clone(), copy.first()));
     }
     held.stream = Some(Stream {
         number,
@@ -270,7 +270,7 @@ fn daemon_of(tracker: &mut Tracker, now: Mono) -> impl FnMut(Request) -> Result<
     move |request| {
         match request {
             Request::StandbyNews(news) => tracker.record(&news, now),
-            Request::LogReached(time) => tracker.log_reached(time, now),
+            Request::WalReached(time) => tracker.wal_reached(time, now),
             other => panic!("no agent of a standby sends {other:?}"),
         }
         Ok(())
@@ -304,7 +304,7 @@ fn take_messages(
                 let files =
                     world.host_mut(view.host).engine.notes.wal_mut(&stream.copy.volumes[0])?;
                 if let Some(time) = stream.wal.receive(&message, files) {
-                    tracker.log_reached(time, since_boot(world));
+                    tracker.wal_reached(time, since_boot(world));
                     sites::check_standby(world, &stream.source, &stream.copy);
                 }
                 stream.wal.check_stored()?;
@@ -327,7 +327,7 @@ fn take_message(
     let uptime = Duration::from_micros(world.now - *opened_at);
     let tell = &mut daemon_of(tracker, since_boot(world));
     let is_store_running = memory_mut(world, copy.host)
-        .is_some_and(|memory| memory.log_agent.as_ref().is_some_and(LogAgent::is_running));
+        .is_some_and(|memory| memory.wal_store.as_ref().is_some_and(WalStore::is_running));
     moves::limit_room(world, copy.host);
     let (step, ended) = data::checking_refresh(world, &source.first(), &copy.first(), |world| {
         world.host_mut(copy.host).engine.write_standby(&copy.volumes, |parts, files| {
@@ -337,8 +337,8 @@ fn take_message(
         })
     })?;
     if let Step::Advanced(scope, _) = step {
-        if scope == Scope::Unlogged && stream.has_open_point {
-            count(world, Milestone::MarkedPoint);
+        if scope == Scope::OutsideWal && stream.has_open_point {
+            count(world, Milestone::PointWithCutoff);
         }
         world.host_mut(copy.host).engine.notes.own.extend(copy.volumes.clone());
         sites::check_standby(world, source, copy);

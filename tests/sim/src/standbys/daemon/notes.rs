@@ -70,7 +70,7 @@ impl Notes {
         Ok(&mut self.work.get_mut(first).ok_or_else(changed)?.wal)
     }
 
-    pub(crate) fn lose_unsynced_log(&mut self, seed: u64) {
+    pub(crate) fn lose_unsynced_wal(&mut self, seed: u64) {
         self.work.values_mut().for_each(|work| work.wal.crash(seed));
     }
 

@@ -16,10 +16,10 @@ use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_runtime_core::{Health, HoldNotice};
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{
-    Round, ScanFacts, StreamState, SyncInput, has_wal_of_backup, may_spare_server,
+    NextScan, ScanFacts, StreamState, SyncInput, has_wal_of_backup, may_spare_server,
 };
 use jaco_wire::agent::{
-    Answer, Finding, LivePointLog, LogConfirmation, Looked, Request, ServerRun,
+    Answer, BaseBackupWal, Finding, Request, ScanReport, ServerRun, WalConfirmation,
 };
 use std::time::Duration;
 
@@ -83,17 +83,17 @@ impl Scans {
             now: since_boot(world),
         };
         match request {
-            Request::NextLook => {
-                let Some(kind @ (Round::Look | Round::Capture { .. })) =
+            Request::NextScan => {
+                let Some(kind @ (NextScan::Scan | NextScan::Capture { .. })) =
                     feed.scheduler.next(&facts)
                 else {
                     return Ok(None);
                 };
                 self.is_requested = feed.is_requested;
                 let order = feed.scheduler.begin(kind, &facts, WallMs(world.true_time()), false);
-                Ok(Some(Answer::Look(Box::new(order))))
+                Ok(Some(Answer::Scan(Box::new(order))))
             }
-            Request::Log(wal) => {
+            Request::Wal(wal) => {
                 let mut wal = wal.clone();
                 wal.is_point_due |= facts.stream != StreamState::Awaited
                     && world.phase == Phase::Chaos
@@ -101,7 +101,7 @@ impl Scans {
                 feed.scheduler.wal_changed(wal, facts.now);
                 Ok(Some(Answer::Done))
             }
-            Request::Looked(report) => {
+            Request::Scanned(report) => {
                 self.end_scan(world, feed, report);
                 Ok(Some(Answer::Done))
             }
@@ -121,8 +121,8 @@ impl Scans {
                 self.pause(world, state, feed, &writers)
             }
             Request::Resume => Ok(self.resume(world, feed)),
-            Request::BeginLivePoint => self.begin_backup(world, feed),
-            Request::EndLivePoint => self.end_backup(world, feed),
+            Request::BeginBaseBackup => self.begin_backup(world, feed),
+            Request::EndBaseBackup => self.end_backup(world, feed),
             other => panic!("no agent of a source sends {other:?}"),
         }
     }
@@ -133,14 +133,14 @@ impl Scans {
         }
     }
 
-    fn end_scan(&mut self, world: &mut World, feed: &mut Feed, report: &Looked) {
+    fn end_scan(&mut self, world: &mut World, feed: &mut Feed, report: &ScanReport) {
         self.release(world);
         let host = self.source.host;
         world.trace.note(world.now, &[25, host.number()], || {
             format!("{host}   standbys: a scan of {} finds {:?}", self.group.key, report.finding)
         });
         match &report.finding {
-            Finding::Quiet => count(world, Milestone::QuietPoint),
+            Finding::Quiescent => count(world, Milestone::QuiescentPoint),
             Finding::Captured { .. } => count(world, Milestone::PausedPoint),
             Finding::Failed(fault) if fault.code == ErrorCode::Internal => {
                 world.violate(format!("a scan of {} has a defect: {fault}", self.group.key));
@@ -267,8 +267,8 @@ impl Scans {
             supervisor.tell(world, SyncInput::PointSealed { start });
         });
         feed.scheduler.streamed.end_backup(end);
-        count(world, Milestone::LivePoint);
-        Ok(Some(Answer::LivePoint(LivePointLog { run, start, end, label: "label".to_owned() })))
+        count(world, Milestone::BaseBackup);
+        Ok(Some(Answer::BaseBackup(BaseBackupWal { run, start, end, label: "label".to_owned() })))
     }
 
     fn awaits_health_check(&self, world: &World) -> bool {
@@ -278,7 +278,7 @@ impl Scans {
         })
     }
 
-    fn flow(&self, world: &World) -> Option<(ServerRun, LogConfirmation)> {
+    fn flow(&self, world: &World) -> Option<(ServerRun, WalConfirmation)> {
         world.host(self.source.host).running()?.volumes.standbys.supervisor.as_ref()?.flow()
     }
 }

@@ -15,7 +15,7 @@ use jaco_refresh::memory::Messages;
 use jaco_refresh::{EntryPath, Files, HistoryFiles, Listed, OpenFile, Pipe, Stamp};
 use jaco_standby::{SourceAgent, SourceHost, Spool, WalShipper, poll_once};
 use jaco_wal::{Layout, Mount, Obstacle, Source};
-use jaco_wire::agent::{Answer, ControlQuery, FeedTask, LogState, Reply, Request};
+use jaco_wire::agent::{Answer, ControlQuery, FeedTask, Reply, Request, WalState};
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
@@ -83,7 +83,7 @@ impl AgentProcess {
     }
 
     /// Sends a WAL batch if one is due. Returns the news for the daemon, if there is any.
-    pub(super) fn ship(&mut self, world: &mut World) -> Result<Option<LogState>, Fault> {
+    pub(super) fn ship(&mut self, world: &mut World) -> Result<Option<WalState>, Fault> {
         let mut news = None;
         if world.now >= self.next_batch_at {
             let keep_news = |wal| {

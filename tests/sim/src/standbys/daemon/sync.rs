@@ -7,16 +7,16 @@
 //! takeover    the fingerprints of a promoted standby and of an old primary
 //! ```
 
-mod log_agent;
 mod relay;
 mod supervisor;
 mod takeover;
+mod wal_store;
 
-pub(super) use log_agent::LogAgent;
-pub(crate) use log_agent::drive_log_agents;
 pub(super) use supervisor::{Supervisor, with_supervisor};
 pub(crate) use supervisor::{drive_supervisors, plan_sync};
 pub(super) use takeover::{awaits_old_primary, check_old_primaries, fingerprint_for};
+pub(super) use wal_store::WalStore;
+pub(crate) use wal_store::drive_wal_stores;
 
 use crate::event::HostId;
 use crate::world::World;

@@ -52,7 +52,7 @@ fn remedy_on_node(reason: &OutOfSync) -> &str {
         OutOfSync::Unfit(fault) => {
             fault.detail("hint").unwrap_or("remove that cause, or use `standby: auto`")
         }
-        OutOfSync::SlowStandby | OutOfSync::LogGap | OutOfSync::DamagedLog => {
+        OutOfSync::SlowStandby | OutOfSync::WalGap | OutOfSync::DamagedWal => {
             "if that lasts, check the disk of the standby and the link to it"
         }
         _ => WAIT,

@@ -12,7 +12,7 @@
 //!
 //! Tested by `tests/scheduler/standbys.rs`.
 
-mod evasion;
+mod switchover;
 
 use crate::data::{move_room, standby_place};
 use crate::pass::decisions::Decisions;
@@ -42,7 +42,7 @@ pub(crate) fn reconcile(
     let state = snapshot.state;
     for standby in state.standbys_of(name) {
         let Some(group) = state.group(&standby.group) else { continue };
-        if let Some(change) = evasion::step_to_give_up(state, &group, revisit) {
+        if let Some(change) = switchover::step_to_give_up(state, &group, revisit) {
             decisions.push(Step::Data { change });
             continue;
         }
@@ -50,7 +50,7 @@ pub(crate) fn reconcile(
             step_after_loss(snapshot, &group, standby, timers, revisit)
         } else {
             step_to_place(snapshot, &group, standby, revisit)
-                .or_else(|| evasion::step_to_start(snapshot, &group, revisit))
+                .or_else(|| switchover::step_to_start(snapshot, &group, revisit))
         };
         if let Some(step) = next {
             decisions.push(Step::Data { change: DataStep::Standby { group: group.key, step } });

@@ -136,8 +136,8 @@ fn unhealthy_in_pauses(state: &State, group: &DataGroup) -> Option<Warning> {
     })?;
     // With `sync`, a lone writer can only be PostgreSQL, whatever its image is called.
     let is_lone_writer = |name: &jaco_model::ServiceName| !state.has_other_writers(group, name);
-    let has_live_points = group.wants_sync() && group.services.iter().any(is_lone_writer);
-    if has_live_points || !matches!(group.capture.for_standby(), Capture::Pause { .. }) {
+    let has_base_backups = group.wants_sync() && group.services.iter().any(is_lone_writer);
+    if has_base_backups || !matches!(group.capture.for_standby(), Capture::Pause { .. }) {
         return None;
     }
     let message = format!(

@@ -221,10 +221,10 @@ fn diverged_summary(world: &World) -> String {
 #[test]
 fn a_diverged_copy_is_described_with_the_time_of_the_log() {
     let times = format!("the database of {LOG_AS_OF} and the other files of {FILES_AS_OF}");
-    let summary = diverged_summary(&after_promotion(level::LOG_TIMES, Some(LOG_AS_OF)));
+    let summary = diverged_summary(&after_promotion(level::WAL_TIMES, Some(LOG_AS_OF)));
     assert!(summary.contains(&format!("went on with {times};")), "{summary}");
 
-    let mut world = with_standby(level::LOG_TIMES);
+    let mut world = with_standby(level::WAL_TIMES);
     world.report_standby(StandbyReport::Diverged {
         data_as_of: FILES_AS_OF,
         log_as_of: Some(LOG_AS_OF),

@@ -45,7 +45,7 @@ impl Standby {
     }
 
     /// Confirms the standby's time, makes a quiet point, or fills the copies.
-    pub fn look(
+    pub fn scan(
         &mut self,
         source: &mut Disk,
         copy: &mut Disk,
@@ -59,18 +59,18 @@ impl Standby {
                 self.source_side.confirm(Scope::All, Timing::at(now), &self.pipe)?;
                 Finding::Unchanged
             }
-            Comparison::Resting => {
+            Comparison::Quiescent => {
                 self.prepare(copy, now)?;
-                if !self.source_side.send_quiet(source, &self.pipe)? {
+                if !self.source_side.send_quiescent(source, &self.pipe)? {
                     return self.exchange(copy).map(|()| Finding::Busy);
                 }
                 self.source_side.seal(Timing::at(now), None, source, &self.pipe)?;
-                Finding::Quiet
+                Finding::Quiescent
             }
-            Comparison::Logged | Comparison::Restless if self.source_side.is_whole() => {
+            Comparison::CoveredByWal | Comparison::Changing if self.source_side.is_whole() => {
                 Finding::Busy
             }
-            Comparison::Logged | Comparison::Restless => {
+            Comparison::CoveredByWal | Comparison::Changing => {
                 self.prepare(copy, now)?;
                 self.source_side.fill(source, &self.pipe)?;
                 Finding::Filled

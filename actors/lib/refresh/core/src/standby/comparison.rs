@@ -1,7 +1,7 @@
 //! Compares a listing of the source with the index of its standby, without reading a file.
 
 use crate::database::has_relations;
-use crate::index::{Entry, Index};
+use crate::index::{Index, IndexEntry};
 use crate::listing::Listing;
 use crate::{EntryPath, Kind, Listed};
 use jaco_postgres::files;
@@ -12,31 +12,39 @@ pub enum Comparison {
     /// The standby has all files, by their trusted or provisional stamps.
     Equal,
     /// It has all but files whose changes a shipped log has.
-    Logged,
+    CoveredByWal,
     /// It may lack a change, and no file has changed lately. A quiet point may succeed.
-    Resting,
+    Quiescent,
     /// It may lack a change, and a further one could keep a stamp.
-    Restless,
+    Changing,
 }
 
-/// `logged` are the directories whose changes a shipped log has.
-pub(super) fn compare(index: &Index, listing: &Listing, logged: &[EntryPath]) -> Comparison {
+/// `covered_by_wal` are the directories whose changes a shipped log has.
+pub(super) fn compare(
+    index: &Index,
+    listing: &Listing,
+    covered_by_wal: &[EntryPath],
+) -> Comparison {
     let has_dropped_slot = removed(index, listing).any(is_replication_slot);
     let mut differing = differing(index, listing).peekable();
     if differing.peek().is_none() {
         Comparison::Equal
-    } else if !has_dropped_slot && differing.all(|path| is_logged(path, logged)) {
-        Comparison::Logged
-    } else if is_resting(listing) {
-        Comparison::Resting
+    } else if !has_dropped_slot && differing.all(|path| is_covered_by_wal(path, covered_by_wal)) {
+        Comparison::CoveredByWal
+    } else if is_quiescent(listing) {
+        Comparison::Quiescent
     } else {
-        Comparison::Restless
+        Comparison::Changing
     }
 }
 
 /// Returns true if the log has each change below its directories, and a point can leave them alone.
-pub(super) fn is_left_to_log(index: &Index, listing: &Listing, logged: &[EntryPath]) -> bool {
-    let is_inside = |path: &EntryPath| is_within_any(path, logged);
+pub(super) fn is_left_to_wal(
+    index: &Index,
+    listing: &Listing,
+    covered_by_wal: &[EntryPath],
+) -> bool {
+    let is_inside = |path: &EntryPath| is_within_any(path, covered_by_wal);
     let is_on_both_sides = |path: &EntryPath| {
         let kinds = [index.kind(path), listing.get(path).map(|listed| &listed.kind)];
         kinds == [Some(&Kind::Directory); 2]
@@ -48,11 +56,12 @@ pub(super) fn is_left_to_log(index: &Index, listing: &Listing, logged: &[EntryPa
         Kind::HardLink(first) => is_inside(first) != is_inside(path),
         _ => false,
     };
-    !logged.is_empty()
-        && logged.iter().all(is_on_both_sides)
+    !covered_by_wal.is_empty()
+        && covered_by_wal.iter().all(is_on_both_sides)
         && !indexed.chain(listed).any(is_link_across)
         && !removed(index, listing).any(is_replication_slot)
-        && differing(index, listing).all(|path| !is_inside(path) || is_logged(path, logged))
+        && differing(index, listing)
+            .all(|path| !is_inside(path) || is_covered_by_wal(path, covered_by_wal))
 }
 
 /// Returns the paths that may have been added, changed or removed.
@@ -84,11 +93,11 @@ pub(super) fn is_within_any(path: &EntryPath, directories: &[EntryPath]) -> bool
     directories.iter().any(|directory| path.is_within(directory))
 }
 
-pub(super) fn is_resting(listing: &Listing) -> bool {
+pub(super) fn is_quiescent(listing: &Listing) -> bool {
     listing.entries.iter().all(|listed| listed.is_still)
 }
 
-fn is_equal(listed: &Listed, entry: &Entry, accepts_provisional: bool) -> bool {
+fn is_equal(listed: &Listed, entry: &IndexEntry, accepts_provisional: bool) -> bool {
     if listed.kind != entry.kind || listed.size != entry.blocks.size() {
         return false;
     }
@@ -100,9 +109,9 @@ fn is_equal(listed: &Listed, entry: &Entry, accepts_provisional: bool) -> bool {
 }
 
 /// A log has no change of a server's configuration.
-fn is_logged(path: &EntryPath, logged: &[EntryPath]) -> bool {
+fn is_covered_by_wal(path: &EntryPath, covered_by_wal: &[EntryPath]) -> bool {
     let is_configuration = path.name().is_some_and(files::is_settings);
-    !is_configuration && !is_of_extension(path) && is_within_any(path, logged)
+    !is_configuration && !is_of_extension(path) && is_within_any(path, covered_by_wal)
 }
 
 /// The log lacks the end of a slot. One that returned would make the server keep its log for ever.

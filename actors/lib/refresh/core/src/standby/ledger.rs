@@ -15,7 +15,7 @@ use crate::record::{Decoder, Record};
 use crate::work::Reader;
 use crate::{Destination, History, HistoryFiles, WorkFile};
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_wire::agent::{LogMark, StandbyState};
+use jaco_wire::agent::{StandbyState, WalCutoff};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,13 +40,14 @@ pub struct Point {
     /// The copies have each write that was acknowledged before it.
     pub time: WallMs,
     /// The same for the files whose changes no shipped log has.
-    pub unlogged_time: WallMs,
+    #[serde(rename = "unlogged_time")]
+    pub outside_wal_time: WallMs,
     pub histories: Vec<History>,
     /// As in [`Seal::run`].
     pub run: Option<String>,
     /// The end of the log at the instant of the files whose changes it does not have.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_mark: Option<LogMark>,
+    #[serde(rename = "log_mark", default, skip_serializing_if = "Option::is_none")]
+    pub wal_cutoff: Option<WalCutoff>,
     /// The time of the last point for which all files were read.
     pub(crate) read_at: WallMs,
     /// The number of parts that are not empty.
@@ -55,8 +56,8 @@ pub struct Point {
 
 impl Point {
     /// Returns the standby's time with a log of the point's run that is gapless up to `log_time`.
-    pub fn time_with_log(&self, log_time: WallMs) -> WallMs {
-        self.time.max(self.unlogged_time.min(log_time))
+    pub fn time_with_wal(&self, log_time: WallMs) -> WallMs {
+        self.time.max(self.outside_wal_time.min(log_time))
     }
 }
 
@@ -111,7 +112,9 @@ impl Ledger {
                 let time = time.unwrap_or_default();
                 StandbyState::Diverged { time, log_time: None, reason: reason.clone() }
             }
-            (None, Some(time)) => StandbyState::Whole { time, is_logged: false, log_time: None },
+            (None, Some(time)) => {
+                StandbyState::Whole { time, is_covered_by_wal: false, log_time: None }
+            }
             (None, None) => StandbyState::Filling,
         }
     }
@@ -121,14 +124,14 @@ impl Ledger {
     }
 
     /// Stores the histories of the parts that the next standby [keeps](crate::StandbySide::keep).
-    /// `logged` are the histories of a log that continues the point.
+    /// `covered_by_wal` are the histories of a log that continues the point.
     pub fn hand_over(
         &mut self,
         parts: &[usize],
-        logged: &[History],
+        covered_by_wal: &[History],
         files: &mut dyn HistoryFiles,
     ) -> Result<(), Fault> {
-        self.require(logged);
+        self.require(covered_by_wal);
         let Some(point) = &self.point else { return Ok(()) };
         // Only an inherited point can lack some, and its copies have the files already.
         if point.histories.len() != files.roots()?.len() {
@@ -213,10 +216,10 @@ impl Ledger {
         let n_filled = count_filled(copies)?;
         let point = Point {
             time,
-            unlogged_time: time,
+            outside_wal_time: time,
             histories,
             run: None,
-            log_mark: None,
+            wal_cutoff: None,
             read_at: time,
             n_filled,
         };
@@ -230,16 +233,16 @@ impl Ledger {
             Some(point) if !seal.is_full => point.read_at,
             _ => time,
         };
-        let Seal { histories, run, log_mark, is_files_only, is_database_only, .. } = seal;
+        let Seal { histories, run, wal_cutoff, is_files_only, is_database_only, .. } = seal;
         let point =
-            Point { time, unlogged_time: time, histories, run, log_mark, read_at, n_filled };
+            Point { time, outside_wal_time: time, histories, run, wal_cutoff, read_at, n_filled };
         match &self.point {
             Some(former) if is_files_only => {
                 Point { time: former.time.min(time), run: former.run.clone(), ..point }
             }
             Some(former) if is_database_only => {
-                let time = former.unlogged_time.min(time);
-                Point { time, unlogged_time: time, ..point }
+                let time = former.outside_wal_time.min(time);
+                Point { time, outside_wal_time: time, ..point }
             }
             _ => point,
         }

@@ -4,7 +4,7 @@ use crate::message::single;
 use crate::record::Record;
 use crate::{History, Pipe};
 use jaco_model::{Fault, Millis, WallMs};
-use jaco_wire::agent::{LogMark, PassKind};
+use jaco_wire::agent::{PassKind, WalCutoff};
 use serde::{Deserialize, Serialize};
 
 /// One note. The parent module has their order.
@@ -18,8 +18,9 @@ pub(crate) enum Note {
         is_full: bool,
     },
     Confirm(Scope, Timing),
-    /// It confirms [`Scope::Unlogged`], and needs feature level 8.
-    ConfirmMarked(LogMark, Timing),
+    /// It confirms [`Scope::OutsideWal`], and needs feature level 8.
+    #[serde(rename = "ConfirmMarked")]
+    ConfirmWithCutoff(WalCutoff, Timing),
     Begin(PassKind),
     /// It precedes the end of a point, and so is in its journal.
     Seal(Seal),
@@ -41,7 +42,8 @@ impl Note {
 pub enum Scope {
     All,
     /// All but those whose changes a shipped log has.
-    Unlogged,
+    #[serde(rename = "Unlogged")]
+    OutsideWal,
 }
 
 /// The instant of a point or a confirmation.
@@ -78,8 +80,8 @@ pub struct Seal {
     /// True if both sides have read all files for it.
     pub is_full: bool,
     /// The end of the log at the point's instant.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_mark: Option<LogMark>,
+    #[serde(rename = "log_mark", default, skip_serializing_if = "Option::is_none")]
+    pub wal_cutoff: Option<WalCutoff>,
     /// True if the directories of the log stay at their earlier point. It needs feature level 8.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_files_only: bool,

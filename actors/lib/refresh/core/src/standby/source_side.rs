@@ -3,12 +3,12 @@
 //! No call waits for the standby. After each one, pass its messages to [`SourceSide::receive`] while
 //! [`SourceSide::is_waiting`].
 
+use super::base_backup::{self, Need, Stage, UnlabelledBackup};
 use super::comparison::{
-    Comparison, compare, differing, digest_of_stamps, is_left_to_log, is_resting,
+    Comparison, compare, differing, digest_of_stamps, is_left_to_wal, is_quiescent,
 };
-use super::live::{self, Need, Stage, UnlabelledBackup};
 use super::note::{Note, Scope, Seal, Timing};
-use super::quiet::{Attempt, QuietPoint, Withheld};
+use super::quiescent::{Attempt, QuiescentPoint, Withheld};
 use crate::blocks::Hash;
 use crate::index::{Aside, Index};
 use crate::listing::Listing;
@@ -17,7 +17,7 @@ use crate::record::{Decoder, Record};
 use crate::sender::{Deferred, Outgoing};
 use crate::{Database, EntryPath, Files, History, HistoryFiles, Kind, Pipe, Sender};
 use jaco_model::{Fault, WallMs};
-use jaco_wire::agent::{LogMark, PassKind};
+use jaco_wire::agent::{PassKind, WalCutoff};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -45,7 +45,7 @@ pub struct SourceSide {
     /// A point was aborted, and the standby has not yet sent its whole index again.
     has_aborted: bool,
     /// The files that the standby may lack, and that a rehearsal has found settled and has flushed.
-    resting: Deferred,
+    quiescent: Deferred,
     /// The files whose stamps only this side knows to be trusted.
     learnt: BTreeSet<EntryPath>,
     /// A point of which only the resting files are still unread.
@@ -97,7 +97,7 @@ impl SourceSide {
             has_foreign_change: false,
             sealed_digest: None,
             has_aborted: false,
-            resting: Deferred::new(),
+            quiescent: Deferred::new(),
             learnt: BTreeSet::new(),
             held: None,
             end: None,
@@ -185,28 +185,32 @@ impl SourceSide {
         let is_full = self.is_full_reading_due(now);
         self.is_full |= is_full;
         self.prepared_at = now;
-        self.resting.clear();
+        self.quiescent.clear();
         self.ask(Note::Prepare { needs_index: self.sender.index.is_none(), is_full }, pipe)
     }
 
-    /// Lists the source. `logged` are the directories whose changes a shipped log has.
+    /// Lists the source. `covered_by_wal` are the directories whose changes a shipped log has.
     ///
     /// Only a standby with a point, and with no full reading under way, is `Equal` or `Logged`.
-    pub fn compare(&self, source: &dyn Files, logged: &[EntryPath]) -> Result<Comparison, Fault> {
-        self.compare_listed(&Listing::of(source)?, logged)
+    pub fn compare(
+        &self,
+        source: &dyn Files,
+        covered_by_wal: &[EntryPath],
+    ) -> Result<Comparison, Fault> {
+        self.compare_listed(&Listing::of(source)?, covered_by_wal)
     }
 
     /// Like [`SourceSide::compare`], for a listing with which a quiet point can then begin.
     pub fn compare_listed(
         &self,
         listing: &Listing,
-        logged: &[EntryPath],
+        covered_by_wal: &[EntryPath],
     ) -> Result<Comparison, Fault> {
         if self.may_be_confirmed() {
-            let logged = if self.has_foreign_change { &[] } else { logged };
-            return Ok(compare(self.index()?, listing, logged));
+            let covered_by_wal = if self.has_foreign_change { &[] } else { covered_by_wal };
+            return Ok(compare(self.index()?, listing, covered_by_wal));
         }
-        Ok(if is_resting(listing) { Comparison::Resting } else { Comparison::Restless })
+        Ok(if is_quiescent(listing) { Comparison::Quiescent } else { Comparison::Changing })
     }
 
     /// Advances the standby's time to an instant before a comparison that has found it equal.
@@ -214,14 +218,14 @@ impl SourceSide {
         self.ask(Note::Confirm(scope, timing), pipe)
     }
 
-    /// Confirms [`Scope::Unlogged`], with the end that the log had before the listing.
-    pub fn confirm_marked(
+    /// Confirms [`Scope::OutsideWal`], with the end that the log had before the listing.
+    pub fn confirm_with_cutoff(
         &mut self,
-        mark: LogMark,
+        cutoff: WalCutoff,
         timing: Timing,
         pipe: &dyn Pipe,
     ) -> Result<(), Fault> {
-        self.ask(Note::ConfirmMarked(mark, timing), pipe)
+        self.ask(Note::ConfirmWithCutoff(cutoff, timing), pipe)
     }
 
     /// Sends a live pass to a standby that is not whole.
@@ -234,19 +238,23 @@ impl SourceSide {
     }
 
     /// Makes one attempt at a quiet point of all files. Returns true if it can be sealed.
-    pub fn send_quiet(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<bool, Fault> {
-        let point = self.begin_quiet(Listing::of(source)?, &[])?;
+    pub fn send_quiescent(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<bool, Fault> {
+        let point = self.begin_quiescent(Listing::of(source)?, &[])?;
         Ok(matches!(self.attempt(&point, source, &mut || {}, pipe)?, Attempt::Sent))
     }
 
-    /// Returns a point that leaves the directories `logged` to their log if that has all their
+    /// Returns a point that leaves the directories `covered_by_wal` to their log if that has all their
     /// changes, and otherwise one of all files. It is void after [`SourceSide::prepare`] or an abort.
-    pub fn begin_quiet(&self, listing: Listing, logged: &[EntryPath]) -> Result<QuietPoint, Fault> {
+    pub fn begin_quiescent(
+        &self,
+        listing: Listing,
+        covered_by_wal: &[EntryPath],
+    ) -> Result<QuiescentPoint, Fault> {
         let index = self.index()?;
         let is_files_only = self.may_be_confirmed()
             && !self.has_foreign_change
-            && is_left_to_log(index, &listing, logged);
-        Ok(QuietPoint::new(index, &listing, if is_files_only { logged } else { &[] }))
+            && is_left_to_wal(index, &listing, covered_by_wal);
+        Ok(QuiescentPoint::new(index, &listing, if is_files_only { covered_by_wal } else { &[] }))
     }
 
     /// Tries to send the point, and calls `at_instant` at the instant that it would have.
@@ -254,7 +262,7 @@ impl SourceSide {
     /// A failed attempt with many changes aborts, after which [`SourceSide::is_unprepared`].
     pub fn attempt(
         &mut self,
-        point: &QuietPoint,
+        point: &QuiescentPoint,
         source: &dyn Files,
         at_instant: &mut dyn FnMut(),
         pipe: &dyn Pipe,
@@ -275,7 +283,7 @@ impl SourceSide {
     }
 
     /// Sends the files as they are, as `capture: live` and `tar` do. The point can then be sealed.
-    pub fn send_live(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
+    pub fn send_base_backup(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
         let listing = Listing::of(source)?;
         Note::Begin(PassKind::Point).send(pipe)?;
         self.sender.listed = Some((PassKind::Live, listing));
@@ -294,7 +302,7 @@ impl SourceSide {
         let mut trial = self.index()?.clone();
         let outgoing = Outgoing::plan(&mut trial, listing, source, &counter)?;
         let none = Deferred::new();
-        let deferred = if defers { &self.resting } else { &none };
+        let deferred = if defers { &self.quiescent } else { &none };
         outgoing.read(&mut trial, PassKind::Live, deferred, source, &counter)?;
         self.learn_stamps(&trial, &outgoing.listing)?;
         outgoing.end(&mut trial, &counter)?;
@@ -315,7 +323,7 @@ impl SourceSide {
             }
             let equal = index.entries.get_mut(path).filter(|entry| entry.blocks == read.blocks);
             if equal.is_none() || listed.may_have_stalled_write {
-                self.resting.insert(path.clone(), listed.stamp);
+                self.quiescent.insert(path.clone(), listed.stamp);
             }
             if let Some(entry) = equal
                 && entry.origin.stamp.replace(stamp) != Some(stamp)
@@ -337,12 +345,12 @@ impl SourceSide {
         spool: &dyn Pipe,
     ) -> Result<(), Fault> {
         if !defers {
-            self.resting.clear();
+            self.quiescent.clear();
         }
         Note::Begin(PassKind::Point).send(spool)?;
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
         let outgoing = Outgoing::plan(index, Listing::of(source)?, source, spool)?;
-        outgoing.read(index, PassKind::Point, &self.resting, source, spool)?;
+        outgoing.read(index, PassKind::Point, &self.quiescent, source, spool)?;
         self.held = Some(outgoing);
         Ok(())
     }
@@ -354,7 +362,7 @@ impl SourceSide {
     pub fn send_deferred(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
         let outgoing = self.held.take().ok_or_else(malformed)?;
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
-        outgoing.read_deferred(index, &self.resting, source, pipe)?;
+        outgoing.read_deferred(index, &self.quiescent, source, pipe)?;
         let mut batch = Batch::new(|message| pipe.send(message));
         for path in std::mem::take(&mut self.learnt) {
             if let Some(entry) = index.entries.get(&path) {
@@ -371,7 +379,7 @@ impl SourceSide {
         if !self.is_whole() {
             return Ok(Need::All);
         }
-        let need = live::need(self.index()?, listing, database);
+        let need = base_backup::need(self.index()?, listing, database);
         Ok(if self.has_foreign_change || self.is_full { need.max(Need::Database) } else { need })
     }
 
@@ -452,15 +460,15 @@ impl SourceSide {
         files: &mut dyn HistoryFiles,
         pipe: &dyn Pipe,
     ) -> Result<(), Fault> {
-        self.seal_marked(timing, run, None, files, pipe)
+        self.seal_with_cutoff(timing, run, None, files, pipe)
     }
 
     /// Like [`SourceSide::seal`], with the end of the log at the point's instant.
-    pub fn seal_marked(
+    pub fn seal_with_cutoff(
         &mut self,
         timing: Timing,
         run: Option<String>,
-        log_mark: Option<LogMark>,
+        wal_cutoff: Option<WalCutoff>,
         files: &mut dyn HistoryFiles,
         pipe: &dyn Pipe,
     ) -> Result<(), Fault> {
@@ -472,7 +480,7 @@ impl SourceSide {
         self.has_foreign_change &= is_files_only;
         self.sealed_digest = Some(self.index()?.digest_of_data());
         let seal =
-            Seal { timing, histories, run, is_full, log_mark, is_files_only, is_database_only };
+            Seal { timing, histories, run, is_full, wal_cutoff, is_files_only, is_database_only };
         self.ask(Note::Seal(seal), pipe)?;
         pipe.send(end)
     }

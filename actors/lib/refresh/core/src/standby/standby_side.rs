@@ -6,7 +6,7 @@ use crate::message::{Batch, malformed, unpack};
 use crate::record::{Decoder, Record};
 use crate::{Destination, History, HistoryFiles, Pipe, Receiver, WorkFile};
 use jaco_model::Fault;
-use jaco_wire::agent::{LogMark, PassKind, PassProgress, StandbyState};
+use jaco_wire::agent::{PassKind, PassProgress, StandbyState, WalCutoff};
 
 /// The index is stored after one point in this many, because a point is often far smaller than it.
 const POINTS_PER_INDEX: u64 = 16;
@@ -108,8 +108,8 @@ impl StandbySide {
             Record::Note(Note::Confirm(scope, timing)) => {
                 self.confirm(scope, None, timing, copies)?
             }
-            Record::Note(Note::ConfirmMarked(mark, timing)) => {
-                self.confirm(Scope::Unlogged, Some(mark), timing, copies)?
+            Record::Note(Note::ConfirmWithCutoff(cutoff, timing)) => {
+                self.confirm(Scope::OutsideWal, Some(cutoff), timing, copies)?
             }
             Record::Note(Note::Begin(kind)) => self.begin(kind, copies)?,
             Record::Note(Note::Abort) => {
@@ -161,19 +161,19 @@ impl StandbySide {
     fn confirm(
         &mut self,
         scope: Scope,
-        log_mark: Option<LogMark>,
+        wal_cutoff: Option<WalCutoff>,
         timing: Timing,
         copies: &mut dyn Destination,
     ) -> Result<Step, Fault> {
         let point = self.ledger_mut().point.as_mut().ok_or_else(malformed)?;
-        if scope == Scope::Unlogged {
-            point.log_mark = log_mark;
+        if scope == Scope::OutsideWal {
+            point.wal_cutoff = wal_cutoff;
         }
         // If the clock was set back, a former time would claim writes that are still to come.
-        point.unlogged_time = timing.time;
+        point.outside_wal_time = timing.time;
         point.time = match scope {
             Scope::All => timing.time,
-            Scope::Unlogged => point.time.min(timing.time),
+            Scope::OutsideWal => point.time.min(timing.time),
         };
         self.ledger().store(copies)?;
         Ok(Step::Advanced(scope, timing))
@@ -208,7 +208,7 @@ impl StandbySide {
         }
         let Some(seal) = self.receiver.seal() else { return Ok(Step::Answered) };
         self.n_points += 1;
-        let scope = if seal.is_files_only { Scope::Unlogged } else { Scope::All };
+        let scope = if seal.is_files_only { Scope::OutsideWal } else { Scope::All };
         Ok(Step::Advanced(scope, seal.timing))
     }
 }

@@ -13,9 +13,9 @@ fn handed_over(lead: u64) -> Result<(Disk, Disk), Fault> {
     let mut copy = Disk::new(2, &PARTS);
     source.write(&path("rows"), 0, b"old")?;
     Standby::connect(&mut source, &mut copy, 7)?.hold(&mut source, &mut copy, WallMs(1))?;
-    let mut logged = History::stored(&source)?;
-    logged[0].count += lead;
-    Ledger::settle(&mut copy, None)?.hand_over(&[0], &logged, &mut copy)?;
+    let mut covered_by_wal = History::stored(&source)?;
+    covered_by_wal[0].count += lead;
+    Ledger::settle(&mut copy, None)?.hand_over(&[0], &covered_by_wal, &mut copy)?;
     copy.remove_work(WorkFile::Ledger)?;
     copy.remove_work(WorkFile::Index)?;
     Ok((source, copy))
@@ -42,7 +42,7 @@ fn a_kept_part_changes_only_with_the_first_point() {
     }
     let mut agents = connect(&mut source, &mut copy).unwrap();
     for now in [2, 3] {
-        assert_eq!(agents.look(&mut source, &mut copy, WallMs(now)), Ok(Finding::Filled));
+        assert_eq!(agents.scan(&mut source, &mut copy, WallMs(now)), Ok(Finding::Filled));
         assert_eq!(copy.read(&upload).unwrap(), b"new");
         assert_eq!(copy.read(&path("rows")).unwrap(), b"old");
         assert_eq!(copy.read(&path("added")), None);

@@ -18,7 +18,7 @@ fn stalling_group() -> Group {
     }
     source.tick();
     let mut group = Group::of(source, Disk::new(2, &PARTS)).expect("the copies are empty");
-    assert_eq!(group.look(NOW), Ok(Finding::Quiet));
+    assert_eq!(group.scan(NOW), Ok(Finding::Quiescent));
     group
 }
 
@@ -40,7 +40,7 @@ fn a_point_with_a_later_write_has_the_stalled_one_also_in_a_new_stream() {
         if is_held {
             group.hold(NOW).unwrap();
         } else {
-            assert_eq!(group.look(NOW), Ok(Finding::Quiet));
+            assert_eq!(group.scan(NOW), Ok(Finding::Quiescent));
         }
         assert!(group.is_equal(), "held: {is_held}, new stream: {is_new_stream}");
     }
@@ -51,13 +51,13 @@ fn an_idle_group_gets_one_point_when_no_write_can_land_any_more() {
     let mut group = stalling_group();
     land(&mut group.source);
     for name in ["table", "undo"] {
-        assert_eq!(group.look(NOW), Ok(Finding::Unchanged));
+        assert_eq!(group.scan(NOW), Ok(Finding::Unchanged));
         group.source.stalling.remove(&path(name));
     }
     group.agents.source_side.abort(&group.agents.pipe).unwrap();
-    assert_eq!(group.look(NOW), Ok(Finding::Quiet));
+    assert_eq!(group.scan(NOW), Ok(Finding::Quiescent));
     assert!(group.is_equal());
-    assert_eq!(group.look(NOW), Ok(Finding::Unchanged));
+    assert_eq!(group.scan(NOW), Ok(Finding::Unchanged));
 }
 
 #[test]

@@ -14,7 +14,7 @@ const SECOND: WallMs = WallMs(2_000);
 const THIRD: WallMs = WallMs(3_000);
 
 fn whole(time: WallMs) -> StandbyState {
-    StandbyState::Whole { time, is_logged: false, log_time: None }
+    StandbyState::Whole { time, is_covered_by_wal: false, log_time: None }
 }
 
 fn settled(copy: &mut Disk) -> StandbyState {
@@ -40,7 +40,7 @@ impl Group {
         write(&mut source, "two", b"old");
         source.tick();
         let mut group = Group::of(source, Disk::new(2, &PARTS)).expect("the copies are empty");
-        assert_eq!(group.look(FIRST), Ok(Finding::Quiet));
+        assert_eq!(group.scan(FIRST), Ok(Finding::Quiescent));
         group
     }
 
@@ -49,8 +49,8 @@ impl Group {
         Ok(Group { source, copy, agents })
     }
 
-    pub(super) fn look(&mut self, now: WallMs) -> Result<Finding, Fault> {
-        self.agents.look(&mut self.source, &mut self.copy, now)
+    pub(super) fn scan(&mut self, now: WallMs) -> Result<Finding, Fault> {
+        self.agents.scan(&mut self.source, &mut self.copy, now)
     }
 
     pub(super) fn hold(&mut self, now: WallMs) -> Result<(), Fault> {
@@ -91,9 +91,9 @@ impl Files for Changing<'_> {
 #[test]
 fn only_an_equal_listing_confirms_the_time() {
     let mut group = Group::new();
-    assert_eq!(group.look(SECOND), Ok(Finding::Unchanged));
+    assert_eq!(group.scan(SECOND), Ok(Finding::Unchanged));
     write(&mut group.source, "one", b"new");
-    assert_eq!(group.look(THIRD), Ok(Finding::Busy));
+    assert_eq!(group.scan(THIRD), Ok(Finding::Busy));
     group.copy.crash(0);
     assert_eq!(settled(&mut group.copy), whole(SECOND));
 }
@@ -101,8 +101,8 @@ fn only_an_equal_listing_confirms_the_time() {
 #[test]
 fn the_time_follows_a_clock_that_is_set_back() {
     let mut group = Group::new();
-    group.look(THIRD).unwrap();
-    assert_eq!(group.look(SECOND), Ok(Finding::Unchanged));
+    group.scan(THIRD).unwrap();
+    assert_eq!(group.scan(SECOND), Ok(Finding::Unchanged));
     assert_eq!(group.agents.standby_side.state(), whole(SECOND));
     group.hold(FIRST).unwrap();
     assert_eq!(group.agents.standby_side.state(), whole(FIRST));
@@ -115,7 +115,7 @@ fn a_write_that_keeps_the_stamp_of_a_held_point_is_not_confirmed() {
     group.hold(SECOND).unwrap();
     write(&mut group.source, "one", b"end");
     group.source.tick();
-    assert_eq!(group.look(THIRD), Ok(Finding::Quiet));
+    assert_eq!(group.scan(THIRD), Ok(Finding::Quiescent));
     assert!(group.is_equal());
 }
 
@@ -130,13 +130,13 @@ fn files_that_change_during_a_quiet_point_leave_the_last_point() {
     write(&mut after, "two", b"new");
     let source =
         Changing { before: &group.source, after: &after, is_listed: AtomicBool::new(false) };
-    assert_eq!(group.agents.source_side.send_quiet(&source, &group.agents.pipe), Ok(false));
+    assert_eq!(group.agents.source_side.send_quiescent(&source, &group.agents.pipe), Ok(false));
     group.agents.exchange(&mut group.copy).unwrap();
     assert!(group.copy.contents() == former);
     assert_eq!(group.agents.standby_side.state(), whole(FIRST));
     group.source = after;
     group.source.tick();
-    assert_eq!(group.look(THIRD), Ok(Finding::Quiet));
+    assert_eq!(group.scan(THIRD), Ok(Finding::Quiescent));
     assert!(group.is_equal());
 }
 
@@ -146,11 +146,11 @@ fn a_log_covers_its_directory_but_no_configuration() {
     group.source.change(&path("db"), &Change::Create(Kind::Directory)).unwrap();
     write(&mut group.source, "db/server.conf", b"old");
     group.source.tick();
-    group.look(SECOND).unwrap();
+    group.scan(SECOND).unwrap();
     let cases = [
-        ("db/table", Comparison::Logged),
-        ("db/server.conf", Comparison::Restless),
-        ("one", Comparison::Restless),
+        ("db/table", Comparison::CoveredByWal),
+        ("db/server.conf", Comparison::Changing),
+        ("one", Comparison::Changing),
     ];
     for (name, expected) in cases {
         let mut source = group.source.clone();
@@ -164,7 +164,7 @@ fn a_log_covers_its_directory_but_no_configuration() {
     group
         .agents
         .source_side
-        .confirm(Scope::Unlogged, Timing::at(THIRD), &group.agents.pipe)
+        .confirm(Scope::OutsideWal, Timing::at(THIRD), &group.agents.pipe)
         .unwrap();
     group.agents.exchange(&mut group.copy).unwrap();
     assert_eq!(group.agents.standby_side.state(), whole(SECOND));
@@ -177,11 +177,11 @@ fn a_dropped_slot_needs_a_point_but_a_dropped_database_does_not() {
         group.source.change(&path(name), &Change::Create(Kind::Directory)).unwrap();
     }
     group.source.tick();
-    group.look(SECOND).unwrap();
-    for (name, is_logged) in [("base/5", true), ("pg_replslot/a", false)] {
+    group.scan(SECOND).unwrap();
+    for (name, is_covered_by_wal) in [("base/5", true), ("pg_replslot/a", false)] {
         group.source.change(&path(name), &Change::Remove).unwrap();
         let comparison = group.agents.source_side.compare(&group.source, &[EntryPath::root(0)]);
-        assert_eq!(comparison.unwrap() == Comparison::Logged, is_logged, "{name}");
+        assert_eq!(comparison.unwrap() == Comparison::CoveredByWal, is_covered_by_wal, "{name}");
     }
 }
 
@@ -192,18 +192,18 @@ fn a_log_covers_no_dropped_slot_and_no_file_of_an_extension() {
         group.source.change(&path(name), &Change::Create(Kind::Directory)).unwrap();
     }
     group.source.tick();
-    group.look(SECOND).unwrap();
-    let is_logged = |name: &str, change: Change<'_>| {
+    group.scan(SECOND).unwrap();
+    let is_covered_by_wal = |name: &str, change: Change<'_>| {
         let mut source = group.source.clone();
         source.change(&path(name), &change).unwrap();
         let comparison = group.agents.source_side.compare(&source, &[EntryPath::root(0)]);
-        comparison.unwrap() == Comparison::Logged
+        comparison.unwrap() == Comparison::CoveredByWal
     };
     for name in ["base/5/12_vm", "base/5/t3_12", "base/5/pg_internal.init", "pg_replslot/a/state"] {
-        assert!(is_logged(name, Change::Create(Kind::File)), "{name}");
+        assert!(is_covered_by_wal(name, Change::Create(Kind::File)), "{name}");
     }
-    assert!(!is_logged("base/5/pgrn.0000100", Change::Create(Kind::File)));
-    assert!(!is_logged("pg_replslot/a", Change::Remove));
+    assert!(!is_covered_by_wal("base/5/pgrn.0000100", Change::Create(Kind::File)));
+    assert!(!is_covered_by_wal("pg_replslot/a", Change::Remove));
 }
 
 #[test]
@@ -344,21 +344,27 @@ fn an_emptied_standby_is_damaged() {
 fn a_file_that_is_removed_from_the_standby_returns_after_ten_minutes() {
     let mut group = Group::new();
     group.copy.change(&path("one"), &Change::Remove).unwrap();
-    assert_eq!(group.look(WallMs(FIRST.0 + 600_000)), Ok(Finding::Quiet));
+    assert_eq!(group.scan(WallMs(FIRST.0 + 600_000)), Ok(Finding::Quiescent));
     assert!(group.is_equal());
 }
 
 #[test]
 fn a_log_covers_no_change_of_the_standby_until_the_next_point() {
     let mut group = Group::new();
-    let logged = [EntryPath::root(0)];
+    let covered_by_wal = [EntryPath::root(0)];
     group.copy.change(&path("one"), &Change::Remove).unwrap();
     group.agents.prepare(&mut group.copy, SECOND).unwrap();
-    assert_eq!(group.agents.source_side.compare(&group.source, &logged), Ok(Comparison::Resting));
+    assert_eq!(
+        group.agents.source_side.compare(&group.source, &covered_by_wal),
+        Ok(Comparison::Quiescent)
+    );
     group.hold(SECOND).unwrap();
     write(&mut group.source, "one", b"new");
     group.agents.prepare(&mut group.copy, THIRD).unwrap();
-    assert_eq!(group.agents.source_side.compare(&group.source, &logged), Ok(Comparison::Logged));
+    assert_eq!(
+        group.agents.source_side.compare(&group.source, &covered_by_wal),
+        Ok(Comparison::CoveredByWal)
+    );
 }
 
 #[test]
@@ -367,10 +373,10 @@ fn after_a_week_a_change_that_no_stamp_shows_is_repaired() {
     // The clock of the copy stands still, so the file keeps its stamp.
     write(&mut group.copy, "one", b"rot");
     let week = WallMs(FIRST.0 + 7 * 24 * 3_600_000);
-    assert_eq!(group.look(WallMs(week.0 - 1)), Ok(Finding::Unchanged));
-    assert_eq!(group.look(week), Ok(Finding::Quiet));
+    assert_eq!(group.scan(WallMs(week.0 - 1)), Ok(Finding::Unchanged));
+    assert_eq!(group.scan(week), Ok(Finding::Quiescent));
     assert!(group.is_equal());
-    assert_eq!(group.look(WallMs(week.0 + 1)), Ok(Finding::Unchanged));
+    assert_eq!(group.scan(WallMs(week.0 + 1)), Ok(Finding::Unchanged));
 }
 
 /// Makes the point of a move, and hands the histories to the copies.
@@ -470,9 +476,9 @@ fn a_move_back_takes_the_former_source_only_with_its_histories() {
 #[test]
 fn a_move_of_data_from_before_the_log_does_not_overwrite_a_standby() {
     let group = Group::new();
-    let logged = History::advance(&mut group.source.clone()).unwrap();
+    let covered_by_wal = History::advance(&mut group.source.clone()).unwrap();
     let mut pair = move_to_standby(group.source, group.copy);
-    pair.receiver.require(&logged);
+    pair.receiver.require(&covered_by_wal);
     assert_eq!(finish_move(&mut pair).unwrap_err().code, ErrorCode::Conflict);
 }
 

@@ -15,7 +15,9 @@ use super::quiescent::{self, Attempted, Omitted};
 use super::{Scan, SourceAgent, SourceHost, Spool};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_refresh::{Database, Files, Listing, QuietPoint, Rehearsal, Selection, data_directory_of};
+use jaco_refresh::{
+    Database, Files, Listing, QuiescentPoint, Rehearsal, Selection, data_directory_of,
+};
 use jaco_wire::agent::{Answer, Finding, Request};
 use std::time::Duration;
 
@@ -40,14 +42,14 @@ pub(super) enum Reading {
 pub(super) async fn read_point(
     agent: &mut SourceAgent<'_, impl SourceHost>,
     scan: &mut Scan<'_>,
-    candidate: Option<QuietPoint>,
+    candidate: Option<QuiescentPoint>,
     streamed: Option<&Database>,
 ) -> Result<Reading, Fault> {
     let omitted = streamed.map_or(Omitted::Nothing, Omitted::Streamed);
     if let Some(point) = candidate
         && let Attempted::Sent { .. } = quiescent::attempt(agent, scan, point, omitted).await?
     {
-        return Ok(Reading::Sent { instant: scan.start, finding: Finding::Quiet });
+        return Ok(Reading::Sent { instant: scan.start, finding: Finding::Quiescent });
     }
     let Some(capture) = &scan.order.capture else { return Ok(Reading::Changing) };
     scan.stop_meter(agent.host);
@@ -79,7 +81,7 @@ fn read_live(
         Some(_) => Err(postgres_read_live()),
         None => Ok(()),
     })?;
-    agent.standby.side.send_live(files, agent.host.pipe())?;
+    agent.standby.side.send_base_backup(files, agent.host.pipe())?;
     Ok(Reading::Sent { instant: start, finding: Finding::Captured { held: Millis(0) } })
 }
 
@@ -91,7 +93,7 @@ fn read_tar(
     let began = agent.host.uptime();
     let files = agent.host.read_tar(into)?;
     let held = Millis::from(agent.host.uptime() - began);
-    agent.standby.side.send_live(&*files, agent.host.pipe())?;
+    agent.standby.side.send_base_backup(&*files, agent.host.pipe())?;
     Ok(Reading::Sent { instant: start, finding: Finding::Captured { held } })
 }
 
@@ -106,7 +108,8 @@ async fn read_paused(
     let mut spool = host.create_spool()?;
     let first = rehearse(agent, &files, false)?;
     // Where no timestamp is trusted, only this reading shows that a group is unchanged.
-    let may_confirm = streamed.is_none() && scan.order.is_quiet_allowed && !scan.order.is_forced;
+    let may_confirm =
+        streamed.is_none() && scan.order.is_quiescent_allowed && !scan.order.is_forced;
     if first.work.is_equal && may_confirm {
         return Ok(Reading::Equal);
     }

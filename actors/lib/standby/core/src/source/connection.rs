@@ -4,7 +4,7 @@ use super::SourceHost;
 use crate::{InjectedBug, is_injected};
 use jaco_model::{Fault, Millis, WallMs};
 use jaco_refresh::{Files, Scope, SourceSide, Timing};
-use jaco_wire::agent::{Finding, LogMark};
+use jaco_wire::agent::{Finding, WalCutoff};
 use std::time::Duration;
 
 /// The source's end of the connection to its standby.
@@ -79,19 +79,19 @@ impl<'a, Host: SourceHost> Connection<'a, Host> {
         self.await_answer().await?;
         Ok(match scope {
             Scope::All => Finding::Unchanged,
-            Scope::Unlogged => Finding::Logged,
+            Scope::OutsideWal => Finding::CoveredByWal,
         })
     }
 
     /// Confirms the files beside a database, and the LSN that its WAL had reached at that instant.
     pub(super) async fn confirm_with_cutoff(
         &mut self,
-        cutoff: LogMark,
+        cutoff: WalCutoff,
         instant: Moment,
     ) -> Result<Finding, Fault> {
-        self.side.confirm_marked(cutoff, self.timing(instant), self.host.pipe())?;
+        self.side.confirm_with_cutoff(cutoff, self.timing(instant), self.host.pipe())?;
         self.await_answer().await?;
-        Ok(Finding::Logged)
+        Ok(Finding::CoveredByWal)
     }
 
     /// Lets the standby apply what was sent. `wal_name` names the WAL that may continue it.
@@ -99,14 +99,14 @@ impl<'a, Host: SourceHost> Connection<'a, Host> {
         &mut self,
         instant: Moment,
         wal_name: Option<String>,
-        cutoff: Option<LogMark>,
+        cutoff: Option<WalCutoff>,
     ) -> Result<(), Fault> {
         let mut timing = self.timing(instant);
         if is_injected(InjectedBug::LatePointTime) {
             timing.time = instant.time_at(self.host.uptime());
         }
         self.host.with_histories(|files| {
-            self.side.seal_marked(timing, wal_name, cutoff, files, self.host.pipe())
+            self.side.seal_with_cutoff(timing, wal_name, cutoff, files, self.host.pipe())
         })
     }
 

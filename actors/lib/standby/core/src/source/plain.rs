@@ -14,8 +14,8 @@ use super::{Scan, SourceAgent, SourceHost};
 use crate::{InjectedBug, is_injected};
 use jaco_model::Fault;
 use jaco_postgres::files::CONTROL_NAME;
-use jaco_refresh::{Comparison, EntryPath, Listing, QuietPoint, Scope};
-use jaco_wire::agent::{Finding, LogMark};
+use jaco_refresh::{Comparison, EntryPath, Listing, QuiescentPoint, Scope};
+use jaco_wire::agent::{Finding, WalCutoff};
 
 /// The files at the start of a scan.
 struct Survey {
@@ -37,15 +37,15 @@ pub(super) async fn refresh(
     // It is read first: files that the listing finds unchanged were the same at this instant.
     let cutoff = if host.task().has_file_points { agent.shipper.cutoff() } else { None };
     let listing_began = host.uptime();
-    let listing = if order.is_quiet_allowed { Some(Listing::of(host.files())?) } else { None };
+    let listing = if order.is_quiescent_allowed { Some(Listing::of(host.files())?) } else { None };
     let comparison = match &listing {
         Some(listing) => agent.standby.side.compare_listed(listing, &covered)?,
-        None => Comparison::Restless,
+        None => Comparison::Changing,
     };
     agent.earlier.record_listing(host.uptime() - listing_began);
     host.yield_now().await;
 
-    let is_point_unlikely = comparison == Comparison::Restless && order.capture.is_none();
+    let is_point_unlikely = comparison == Comparison::Changing && order.capture.is_none();
     if agent.standby.needs_filling() || (is_point_unlikely && !agent.standby.side.is_whole()) {
         drop(listing);
         return agent.standby.fill(host.files(), order.now).await;
@@ -54,7 +54,7 @@ pub(super) async fn refresh(
         Comparison::Equal if !order.is_forced => {
             agent.standby.confirm(Scope::All, scan.start).await
         }
-        Comparison::Logged if !order.is_forced => confirm_files(agent, scan, cutoff).await,
+        Comparison::CoveredByWal if !order.is_forced => confirm_files(agent, scan, cutoff).await,
         _ if is_point_unlikely && listing.is_none() => Ok(Finding::Busy),
         _ => make_point(agent, scan, Survey { listing, covered, is_point_unlikely }).await,
     }
@@ -64,10 +64,10 @@ pub(super) async fn refresh(
 async fn confirm_files(
     agent: &mut SourceAgent<'_, impl SourceHost>,
     scan: &Scan<'_>,
-    cutoff: Option<LogMark>,
+    cutoff: Option<WalCutoff>,
 ) -> Result<Finding, Fault> {
     if !agent.host.task().has_file_points {
-        return agent.standby.confirm(Scope::Unlogged, scan.start).await;
+        return agent.standby.confirm(Scope::OutsideWal, scan.start).await;
     }
     match cutoff {
         Some(cutoff) if agent.shipper.ship_up_to(cutoff)? => {
@@ -88,7 +88,7 @@ async fn make_point(
     let may_be_file_point = agent.host.task().has_file_points && !scan.order.is_forced;
     let omitted: &[EntryPath] = if may_be_file_point { &covered } else { &[] };
     let mut candidate =
-        listing.map(|listing| agent.standby.side.begin_quiet(listing, omitted)).transpose()?;
+        listing.map(|listing| agent.standby.side.begin_quiescent(listing, omitted)).transpose()?;
     if let Some(point) = candidate.take_if(|point| point.is_files_only()) {
         let outcome = send_file_point(agent, scan, point, &covered).await;
         let needs_capture = outcome == Ok(Finding::Busy) && scan.order.capture.is_some();
@@ -112,7 +112,7 @@ async fn make_point(
     }
     // The shipper lists the files again after each point, which only PostgreSQL is worth.
     let concerns_wal = has_control_file || has_server || wal.obstacle.is_some();
-    if concerns_wal && matches!(finding, Finding::Quiet | Finding::Captured { .. }) {
+    if concerns_wal && matches!(finding, Finding::Quiescent | Finding::Captured { .. }) {
         agent.shipper.point_arrived();
     }
     Ok(finding)
@@ -121,7 +121,7 @@ async fn make_point(
 async fn send_file_point(
     agent: &mut SourceAgent<'_, impl SourceHost>,
     scan: &mut Scan<'_>,
-    point: QuietPoint,
+    point: QuiescentPoint,
     covered: &[EntryPath],
 ) -> Result<Finding, Fault> {
     let attempted = quiescent::attempt(agent, scan, point, Omitted::Shipped(covered)).await?;
@@ -136,13 +136,13 @@ async fn send_file_point(
         return Ok(Finding::Busy);
     }
     agent.shipper.between_batches(|| agent.standby.seal(scan.start, None, cutoff))?;
-    Ok(Finding::Logged)
+    Ok(Finding::CoveredByWal)
 }
 
 async fn make_full_point(
     agent: &mut SourceAgent<'_, impl SourceHost>,
     scan: &mut Scan<'_>,
-    candidate: Option<QuietPoint>,
+    candidate: Option<QuiescentPoint>,
 ) -> Result<Finding, Fault> {
     let shipper = agent.shipper;
     shipper.before_point()?;

@@ -1,14 +1,14 @@
 //! Repeats the attempts at a recovery point for which nothing is paused.
 //!
 //! An attempt reads the changed files, and then checks that no file has changed meanwhile, as an
-//! optimistic transaction does. [`QuietPoint`] has the proof. Most writers leave gaps of some
+//! optimistic transaction does. [`QuiescentPoint`] has the proof. Most writers leave gaps of some
 //! milliseconds, so a few attempts usually meet one.
 
 use super::scan::Meter;
 use super::{Scan, SourceAgent, SourceHost};
 use jaco_model::Fault;
-use jaco_refresh::{Attempt, Database, Effort, EntryPath, QuietPoint, Selection};
-use jaco_wire::agent::LogMark;
+use jaco_refresh::{Attempt, Database, Effort, EntryPath, QuiescentPoint, Selection};
+use jaco_wire::agent::WalCutoff;
 use std::time::Duration;
 
 /// After this time, a further write to an entry that has just changed gets another timestamp.
@@ -28,7 +28,7 @@ pub(super) enum Omitted<'a> {
 pub(super) enum Attempted {
     /// The standby has all but the seal. A file point has a cut-off LSN, unless shipping has ended.
     Sent {
-        cutoff: Option<LogMark>,
+        cutoff: Option<WalCutoff>,
     },
     Busy,
 }
@@ -36,7 +36,7 @@ pub(super) enum Attempted {
 pub(super) async fn attempt(
     agent: &mut SourceAgent<'_, impl SourceHost>,
     scan: &mut Scan<'_>,
-    mut point: QuietPoint,
+    mut point: QuiescentPoint,
     omitted: Omitted<'_>,
 ) -> Result<Attempted, Fault> {
     scan.has_attempted_point = true;
@@ -75,7 +75,7 @@ pub(super) async fn attempt(
             break busy_entry;
         }
         match new_listing {
-            Some(listing) => point = side.begin_quiet(listing, covered)?,
+            Some(listing) => point = side.begin_quiescent(listing, covered)?,
             None => host.sleep(RETRY).await,
         }
         if point.is_files_only() != is_file_point {

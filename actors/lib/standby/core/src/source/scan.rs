@@ -3,14 +3,14 @@
 use super::connection::{Connection, Moment};
 use super::{SourceAgent, SourceHost, host};
 use jaco_model::{Fault, Millis};
-use jaco_refresh::{Effort, EntryPath, ListingCost, Pace, rest_after};
+use jaco_refresh::{Effort, EntryPath, ListingCost, Pace, delay_after};
 use jaco_wal::Layout;
-use jaco_wire::agent::{Finding, Look, Looked};
+use jaco_wire::agent::{Finding, ScanOrder, ScanReport};
 use std::time::Duration;
 
 /// A scan between its order and its report.
 pub(super) struct Scan<'a> {
-    pub(super) order: &'a Look,
+    pub(super) order: &'a ScanOrder,
     /// An instant before all that the scan reads.
     pub(super) start: Moment,
     is_prepared: bool,
@@ -46,7 +46,7 @@ impl EarlierScans {
 impl<'a> Scan<'a> {
     pub(super) async fn begin(
         agent: &mut SourceAgent<'_, impl SourceHost>,
-        order: &'a Look,
+        order: &'a ScanOrder,
     ) -> Result<Scan<'a>, Fault> {
         let mut scan = Scan {
             order,
@@ -92,24 +92,24 @@ impl<'a> Scan<'a> {
         mut self,
         agent: &mut SourceAgent<'_, impl SourceHost>,
         finding: Finding,
-    ) -> Looked {
+    ) -> ScanReport {
         agent.earlier.has_attempted_point = self.has_attempted_point;
         let held_back_by = match finding {
-            Finding::Unchanged | Finding::Logged | Finding::Quiet => None,
+            Finding::Unchanged | Finding::CoveredByWal | Finding::Quiescent => None,
             _ => self.busy_entry.as_ref().and_then(|path| host::describe(agent.host, path)),
         };
-        Looked { rest: self.delay(agent, &finding), finding, held_back_by }
+        ScanReport { delay: self.delay(agent, &finding), finding, held_back_by }
     }
 
     /// Idle files are scanned seldom, and changing ones as often as their cost allows.
     fn delay(&mut self, agent: &mut SourceAgent<'_, impl SourceHost>, finding: &Finding) -> Millis {
-        let unpaced = rest_after(finding, agent.earlier.listing_time);
+        let unpaced = delay_after(finding, agent.earlier.listing_time);
         let awaits_cutoff = agent.shipper.awaits_cutoff();
         if !self.has_attempted_point && !awaits_cutoff {
             return unpaced;
         }
         let effort = self.stop_meter(agent.host).with_rereading(self.rereading, finding);
-        let paced = agent.earlier.pace.rest_after(effort);
+        let paced = agent.earlier.pace.delay_after(effort);
         let is_costly =
             (self.has_asked_server && !awaits_cutoff) || matches!(finding, Finding::Failed(_));
         if is_costly { paced.max(unpaced) } else { paced }

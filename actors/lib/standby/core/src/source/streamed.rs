@@ -21,23 +21,23 @@ use jaco_model::Fault;
 use jaco_postgres::files::{PID, VERSION};
 use jaco_refresh::{Database, DatabaseStamps, Listing, Need, Scope, Selection};
 use jaco_wal::{Layout, Obstacle, StreamedPoint};
-use jaco_wire::agent::{Answer, Finding, LogState, LogStream, Request};
+use jaco_wire::agent::{Answer, Finding, Request, WalState, WalStream};
 
 /// Returns `None` if the scan must be a plain one, as without `sync`.
 pub(super) async fn refresh(
     agent: &mut SourceAgent<'_, impl SourceHost>,
     scan: &mut Scan<'_>,
-) -> Result<Option<(Finding, LogState)>, Fault> {
+) -> Result<Option<(Finding, WalState)>, Fault> {
     let Some(stream) = scan.order.stream else { return Ok(None) };
-    if let LogStream::Flowing { run, has_point, is_live_point_due } = stream
+    if let WalStream::Flowing { run, has_point, is_base_backup_due } = stream
         && let Some(layout) = running_layout(agent, run)?
     {
         agent.shipper.suspend()?;
         let obstacle = if has_point { None } else { Some(Obstacle::AwaitsPoint.to_string()) };
-        let wal = LogState { is_point_due: false, obstacle };
+        let wal = WalState { is_point_due: false, obstacle };
         let mut streamed =
             StreamedScan { agent, scan, run, database: layout.database(), layout, wal };
-        let finding = streamed.perform(has_point, is_live_point_due).await?;
+        let finding = streamed.perform(has_point, is_base_backup_due).await?;
         return Ok(Some((finding, streamed.wal)));
     }
     // The stream could not continue a plain point, so the daemon must agree. It is told which parts
@@ -49,7 +49,7 @@ pub(super) async fn refresh(
     }
     agent.shipper.suspend()?;
     let obstacle = Some("its stream has not begun".to_owned());
-    Ok(Some((Finding::Busy, LogState { is_point_due: false, obstacle })))
+    Ok(Some((Finding::Busy, WalState { is_point_due: false, obstacle })))
 }
 
 /// Returns `None` for a server that has stopped, or has files outside the group.
@@ -74,7 +74,7 @@ struct StreamedScan<'a, 'host, 'order, Host> {
     layout: Layout,
     database: Database,
     /// The state that the daemon gets with the report.
-    wal: LogState,
+    wal: WalState,
 }
 
 impl<Host: SourceHost> StreamedScan<'_, '_, '_, Host> {
@@ -101,7 +101,7 @@ impl<Host: SourceHost> StreamedScan<'_, '_, '_, Host> {
                 return Ok(Finding::Busy);
             }
             if need == Need::Nothing || is_injected(InjectedBug::UnsentUploads) {
-                return standby.confirm(Scope::Unlogged, self.scan.start).await;
+                return standby.confirm(Scope::OutsideWal, self.scan.start).await;
             }
         }
         self.scan.prepare_once(standby).await?;
@@ -145,7 +145,7 @@ impl<Host: SourceHost> StreamedScan<'_, '_, '_, Host> {
         self.scan.stop_meter(self.agent.host);
         let point = self.send_base_backup().await?;
         self.agent.standby.seal(instant, Some(point.name()), None)?;
-        self.wal = LogState::default();
+        self.wal = WalState::default();
         Ok(finding)
     }
 
@@ -153,12 +153,12 @@ impl<Host: SourceHost> StreamedScan<'_, '_, '_, Host> {
         let host = self.agent.host;
         let side = &mut self.agent.standby.side;
         let stamps = DatabaseStamps::of(host.files(), &self.database)?;
-        host.call(Request::BeginLivePoint).await?;
+        host.call(Request::BeginBaseBackup).await?;
         host.yield_now().await;
         let backup = side.send_database(&self.database, host.files(), host.pipe())?;
         host.yield_now().await;
         stamps.check_unmoved(host.files(), &self.database)?;
-        let Answer::LivePoint(wal) = host.call(Request::EndLivePoint).await? else {
+        let Answer::BaseBackup(wal) = host.call(Request::EndBaseBackup).await? else {
             return Err(missing_answer("backup label"));
         };
         side.send_label(backup, wal.label.as_bytes(), host.pipe())?;
@@ -174,13 +174,15 @@ impl<Host: SourceHost> StreamedScan<'_, '_, '_, Host> {
         let database = &self.database;
         let others = listing.only(|path| !database.contains(path));
         self.agent.standby.side.set_aside(database)?;
-        let candidate = self.agent.standby.side.begin_quiet(others, &[])?;
+        let candidate = self.agent.standby.side.begin_quiescent(others, &[])?;
         let reading =
             capture::read_point(self.agent, self.scan, Some(candidate), Some(database)).await;
         self.agent.standby.side.take_back();
         Ok(match reading? {
             // `Quiescent` would tell the daemon that the standby has the server's files too.
-            Reading::Sent { instant, finding: Finding::Quiet } => Some((instant, Finding::Logged)),
+            Reading::Sent { instant, finding: Finding::Quiescent } => {
+                Some((instant, Finding::CoveredByWal))
+            }
             Reading::Sent { instant, finding } => Some((instant, finding)),
             Reading::Equal | Reading::Changing => None,
         })

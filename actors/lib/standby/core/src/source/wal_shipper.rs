@@ -13,8 +13,8 @@ use super::connection::Moment;
 use jaco_kit_core::Mono;
 use jaco_model::{Fault, Millis};
 use jaco_refresh::{EntryPath, History};
-use jaco_wal::{Obstacle, ROUND_INTERVAL, Round, Sender};
-use jaco_wire::agent::{LogMark, LogState};
+use jaco_wal::{BATCH_INTERVAL, Batch, Obstacle, Sender};
+use jaco_wire::agent::{WalCutoff, WalState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ impl<Host: SourceHost> WalShipper<Host> {
     /// server needs a recovery point, or the first commit after an idle time needs a cut-off LSN.
     pub fn ship(
         &self,
-        wake_daemon: impl FnOnce(LogState) -> Result<(), Fault>,
+        wake_daemon: impl FnOnce(WalState) -> Result<(), Fault>,
     ) -> Result<Duration, Fault> {
         let began = self.host.uptime();
         let was_awaiting_cutoff = self.awaits_cutoff();
@@ -84,13 +84,13 @@ impl<Host: SourceHost> WalShipper<Host> {
         if has_more {
             return Ok(DELAY_MIN);
         }
-        Ok(ROUND_INTERVAL.saturating_sub(self.host.uptime() - began).max(DELAY_MIN))
+        Ok(BATCH_INTERVAL.saturating_sub(self.host.uptime() - began).max(DELAY_MIN))
     }
 
     /// Seeks the server if that is due. Returns the directories whose changes the WAL has.
     pub(super) fn begin_scan(&self, start: Moment) -> Vec<EntryPath> {
         let Shipping { sender, last_scan, may_have_changed, is_prohibited, .. } = &mut *self.lock();
-        if self.host.task().log_prohibition.is_some() {
+        if self.host.task().wal_prohibition.is_some() {
             if std::mem::take(may_have_changed) {
                 let layout = self.host.find_layout();
                 *is_prohibited = !matches!(layout, Err(Obstacle::NoDatabase | Obstacle::Failed(_)));
@@ -116,21 +116,21 @@ impl<Host: SourceHost> WalShipper<Host> {
         Ok(())
     }
 
-    pub(super) fn state(&self) -> LogState {
+    pub(super) fn state(&self) -> WalState {
         let shipping = self.lock();
         let obstacle = match shipping.sender.shipped() {
-            _ if shipping.is_prohibited => self.host.task().log_prohibition.clone(),
+            _ if shipping.is_prohibited => self.host.task().wal_prohibition.clone(),
             Ok(_) | Err(Obstacle::NoDatabase) => None,
             Err(obstacle) => Some(obstacle.to_string()),
         };
-        LogState { is_point_due: shipping.sender.is_point_due(self.now()), obstacle }
+        WalState { is_point_due: shipping.sender.is_point_due(self.now()), obstacle }
     }
 
     /// Returns the present end of the WAL, or `None` if none is shipped.
-    pub(super) fn cutoff(&self) -> Option<LogMark> {
+    pub(super) fn cutoff(&self) -> Option<WalCutoff> {
         let sender = &mut self.lock().sender;
-        let lsn = sender.mark(self.host.server(), self.now())?;
-        Some(LogMark { address: lsn, cut_within: self.cut_within(sender) })
+        let lsn = sender.cutoff(self.host.server(), self.now())?;
+        Some(WalCutoff { lsn, cut_within: self.cut_within(sender) })
     }
 
     /// Returns true if the server writes, and its commits survive a failover only with the next
@@ -141,10 +141,10 @@ impl<Host: SourceHost> WalShipper<Host> {
     }
 
     /// Returns false if shipping has ended before the cut-off LSN.
-    pub(super) fn ship_up_to(&self, cutoff: LogMark) -> Result<bool, Fault> {
+    pub(super) fn ship_up_to(&self, cutoff: WalCutoff) -> Result<bool, Fault> {
         let shipping = &mut *self.lock();
         while let Some(batch) = self.read_batch(shipping) {
-            let is_last = batch.reaches(cutoff.address);
+            let is_last = batch.reaches(cutoff.lsn);
             self.send(batch, shipping)?;
             if is_last {
                 return Ok(shipping.sender.shipped().is_ok());
@@ -177,12 +177,12 @@ impl<Host: SourceHost> WalShipper<Host> {
     /// Calls `seal` between two batches, with the name of the point's WAL and its cut-off LSN.
     pub(super) fn seal_full_point(
         &self,
-        seal: impl FnOnce(Option<String>, Option<LogMark>) -> Result<(), Fault>,
+        seal: impl FnOnce(Option<String>, Option<WalCutoff>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let Shipping { sender, second_check, .. } = &mut *self.lock();
         // The point's own `pg_wal` ends at its instant, so a promotion that cuts adds no WAL at all.
         let cutoff =
-            self.cut_within(sender).map(|limit| LogMark { address: 0, cut_within: Some(limit) });
+            self.cut_within(sender).map(|limit| WalCutoff { lsn: 0, cut_within: Some(limit) });
         let wal_name = match second_check {
             SecondCheck::Done { wal_name } => wal_name.clone(),
             SecondCheck::Due => sender.after_point(self.host.server(), self.now()),
@@ -209,13 +209,13 @@ impl<Host: SourceHost> WalShipper<Host> {
         Ok(has_more)
     }
 
-    fn read_batch(&self, shipping: &mut Shipping) -> Option<Round> {
+    fn read_batch(&self, shipping: &mut Shipping) -> Option<Batch> {
         let time = shipping.last_scan?.time_at(self.host.uptime());
-        shipping.sender.round(self.host.server(), time, self.now())
+        shipping.sender.batch(self.host.server(), time, self.now())
     }
 
     /// New pages first raise the histories, so that the standby refuses an earlier image of this host.
-    fn send(&self, batch: Round, shipping: &mut Shipping) -> Result<(), Fault> {
+    fn send(&self, batch: Batch, shipping: &mut Shipping) -> Result<(), Fault> {
         if !batch.has_pages() {
             return self.host.send_wal(batch.into_message(Vec::new()));
         }
@@ -242,7 +242,7 @@ impl<Host: SourceHost> WalShipper<Host> {
         if sender.layout().is_some_and(|layout| layout.covers_all_parts(files)) {
             return None;
         }
-        self.host.task().cut_log_within
+        self.host.task().cut_wal_within
     }
 
     fn lock(&self) -> MutexGuard<'_, Shipping> {

@@ -7,7 +7,7 @@
 use crate::{InjectedBug, is_injected};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_refresh::{Destination, History, Ledger};
-use jaco_wal::{Pieces, Store, StreamFiles, StreamedLog, StreamedPoint, Watermark};
+use jaco_wal::{Pieces, Store, StreamFiles, StreamedPoint, StreamedWal, Watermark};
 use jaco_wire::agent::StandbyState;
 
 /// The files in which a standby keeps both kinds of WAL.
@@ -125,18 +125,20 @@ impl StoredWal {
         if let state @ (StandbyState::Filling | StandbyState::Damaged(_)) = ledger.state() {
             return Ok(Settled { state, has_short_wal: false });
         }
-        let streamed = StreamedLog::read(files.streamed())?;
+        let streamed = StreamedWal::read(files.streamed())?;
         let (log_time, is_complete) = match PointWal::of(ledger) {
-            PointWal::Streamed(point) => match streamed.lay(&point, files.streamed(), copies)? {
-                Some(written) => (written.time, written.is_complete),
-                None => {
-                    let state = StandbyState::Damaged(wal_of_base_backup_lost());
-                    return Ok(Settled { state, has_short_wal: true });
+            PointWal::Streamed(point) => {
+                match streamed.write_wal(&point, files.streamed(), copies)? {
+                    Some(written) => (written.time, written.is_complete),
+                    None => {
+                        let state = StandbyState::Damaged(wal_of_base_backup_lost());
+                        return Ok(Settled { state, has_short_wal: true });
+                    }
                 }
-            },
+            }
             PointWal::Shipped(name) => {
                 let end = self.cutoff_lsn(ledger).unwrap_or(u64::MAX);
-                let time = self.store.lay_up_to(name, end, files.shipped(), copies)?;
+                let time = self.store.write_wal_up_to(name, end, files.shipped(), copies)?;
                 (time, streamed.is_within(copies)?)
             }
             // The last point of a server that has shut down has all WAL that it had streamed.
@@ -169,18 +171,18 @@ impl StoredWal {
             return None;
         }
         let point = ledger.point()?;
-        self.store.cut(PointWal::of(ledger).shipped()?, point.log_mark?, point.unlogged_time)
+        self.store.cut(PointWal::of(ledger).shipped()?, point.wal_cutoff?, point.outside_wal_time)
     }
 
     /// The state has a separate time of the WAL if the database would be newer than the other files.
     fn state_with(&self, ledger: &Ledger, log_time: Option<WallMs>) -> StandbyState {
         let Some(point) = ledger.point() else { return ledger.state() };
-        let time = point.time_with_log(log_time.unwrap_or_default());
+        let time = point.time_with_wal(log_time.unwrap_or_default());
         let is_ahead = log_time > Some(time) && self.cutoff_lsn(ledger).is_none();
         let log_time = if is_ahead { log_time } else { None };
         match ledger.state() {
             StandbyState::Whole { .. } => {
-                StandbyState::Whole { time, is_logged: point.run.is_some(), log_time }
+                StandbyState::Whole { time, is_covered_by_wal: point.run.is_some(), log_time }
             }
             StandbyState::Diverged { reason, .. } => {
                 StandbyState::Diverged { time, log_time, reason }

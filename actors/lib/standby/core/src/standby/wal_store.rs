@@ -9,7 +9,7 @@ use super::stored_wal::PointWal;
 use jaco_model::Fault;
 use jaco_refresh::{History, Ledger};
 use jaco_wal::{Received, StreamFiles, StreamStore, Watermark};
-use jaco_wire::agent::{LogConfirmation, LogResume, StandbyState};
+use jaco_wire::agent::{StandbyState, WalConfirmation, WalResume};
 use std::time::Duration;
 
 /// The shortest time between two readings of the ledger.
@@ -41,7 +41,7 @@ impl WalStoreAgent {
     }
 
     /// Returns the LSN from which a new stream can continue the stored WAL.
-    pub fn connect(&mut self, files: &mut dyn WalStoreFiles) -> Result<Option<LogResume>, Fault> {
+    pub fn connect(&mut self, files: &mut dyn WalStoreFiles) -> Result<Option<WalResume>, Fault> {
         self.follow_ledger(files)?;
         Ok(self.store.connect())
     }
@@ -66,7 +66,7 @@ impl WalStoreAgent {
         &mut self,
         files: &mut dyn WalStoreFiles,
         now: Duration,
-    ) -> Result<Option<LogConfirmation>, Fault> {
+    ) -> Result<Option<WalConfirmation>, Fault> {
         if now >= self.next_reading {
             self.next_reading = now + LEDGER_INTERVAL;
             self.follow_ledger(files)?;
@@ -93,7 +93,7 @@ impl WalStoreAgent {
 
     fn diverged(&self, files: &mut dyn WalStoreFiles) -> Result<StandbyState, Fault> {
         let reached = Watermark::read(files.stream())?.time().unwrap_or_default();
-        let time = self.ledger.point().map_or(reached, |point| point.time_with_log(reached));
+        let time = self.ledger.point().map_or(reached, |point| point.time_with_wal(reached));
         let log_time = (reached > time).then_some(reached);
         Ok(StandbyState::Diverged { time, log_time, reason: History::older_data() })
     }

@@ -4,7 +4,7 @@
 //! the address at which a recovery begins and the number of writes before it.
 
 use crate::files::below;
-use crate::geometry::{ADDRESS, Geometry, SYSTEM, TIMELINE};
+use crate::geometry::{Geometry, PAGE_LSN, SYSTEM, TIMELINE};
 use crate::{Layout, Mount, Obstacle, Source};
 use jaco_model::Fault;
 use jaco_refresh::memory::Disk;
@@ -108,15 +108,15 @@ impl Server {
     }
 
     /// Returns the log from a position on, or `None` if a segment of it is recycled.
-    pub fn log_from(&self, mut position: u64) -> Option<Vec<u8>> {
-        let mut log = Vec::new();
+    pub fn wal_from(&self, mut position: u64) -> Option<Vec<u8>> {
+        let mut wal = Vec::new();
         while position < self.insert {
             let segment = self.disk.read(&segment_path(position))?;
             let rest = &segment[GEOMETRY.offset(position) as usize..];
-            log.extend(rest.iter().take((self.insert - position) as usize));
+            wal.extend(rest.iter().take((self.insert - position) as usize));
             position += rest.len() as u64;
         }
-        Some(log)
+        Some(wal)
     }
 
     /// Performs `pg_switch_wal`.
@@ -199,7 +199,7 @@ impl Server {
         if self.insert.is_multiple_of(PAGE_BYTES) {
             self.page = vec![0; PAGE_BYTES as usize];
             self.page[TIMELINE].copy_from_slice(&GEOMETRY.timeline.to_ne_bytes());
-            self.page[ADDRESS].copy_from_slice(&self.insert.to_ne_bytes());
+            self.page[PAGE_LSN].copy_from_slice(&self.insert.to_ne_bytes());
             self.page[SYSTEM].copy_from_slice(&GEOMETRY.system.to_ne_bytes());
             self.insert += HEADER_BYTES;
         }
@@ -259,26 +259,26 @@ pub fn recover(copy: &Disk) -> Option<Vec<u64>> {
 fn replay(copy: &Disk) -> Option<(Vec<u64>, u64)> {
     let base = numbers(copy.read(&path("base"))?);
     let control = numbers(copy.read(&path("global/pg_control"))?);
-    let mut address = *control.first()?;
+    let mut lsn = *control.first()?;
     let mut writes = base.get(..*control.get(1)? as usize)?.to_vec();
     loop {
-        let first = address - address % PAGE_BYTES;
-        address = address.max(first + HEADER_BYTES);
+        let first = lsn - lsn % PAGE_BYTES;
+        lsn = lsn.max(first + HEADER_BYTES);
         let segment = copy.read(&segment_path(first)).unwrap_or_default();
         let page = segment.get(GEOMETRY.offset(first) as usize..).unwrap_or_default();
-        if segment.len() as u64 != GEOMETRY.segment_bytes || !GEOMETRY.has_address(page, first) {
+        if segment.len() as u64 != GEOMETRY.segment_bytes || !GEOMETRY.has_lsn(page, first) {
             break;
         }
-        match numbers(page)[((address - first) / RECORD_BYTES) as usize] {
+        match numbers(page)[((lsn - first) / RECORD_BYTES) as usize] {
             0 => break,
-            SWITCH => address = GEOMETRY.segment(first) + GEOMETRY.segment_bytes,
+            SWITCH => lsn = GEOMETRY.segment(first) + GEOMETRY.segment_bytes,
             value => {
                 writes.push(value);
-                address += RECORD_BYTES;
+                lsn += RECORD_BYTES;
             }
         }
     }
-    writes.starts_with(&base).then_some((writes, address))
+    writes.starts_with(&base).then_some((writes, lsn))
 }
 
 fn numbers(bytes: &[u8]) -> Vec<u64> {
@@ -308,8 +308,8 @@ fn listing(disk: &dyn Files) -> Result<Vec<Listed>, Fault> {
     Ok(listing)
 }
 
-pub(crate) fn segment_path(address: u64) -> EntryPath {
-    below(&path("pg_wal"), &GEOMETRY.name(address))
+pub(crate) fn segment_path(lsn: u64) -> EntryPath {
+    below(&path("pg_wal"), &GEOMETRY.name(lsn))
 }
 
 pub(crate) fn path(names: &str) -> EntryPath {

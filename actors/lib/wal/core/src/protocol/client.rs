@@ -2,7 +2,7 @@
 
 use crate::sync_setting::STANDBY_NAME;
 use jaco_postgres::version::timeouts;
-use jaco_wire::agent::TapObstacle;
+use jaco_wire::agent::WalReceiverObstacle;
 
 /// The last message of a session.
 pub const TERMINATE: &[u8] = b"X\0\0\0\x04";
@@ -34,11 +34,11 @@ pub enum SessionKind {
 }
 
 impl Login {
-    pub fn encode(&self) -> Result<Vec<u8>, TapObstacle> {
+    pub fn encode(&self) -> Result<Vec<u8>, WalReceiverObstacle> {
         if self.user.contains(char::is_control) {
             let message =
                 "the name of PostgreSQL's user has a control character; set `standby.user`";
-            return Err(TapObstacle::Failed(message.to_owned()));
+            return Err(WalReceiverObstacle::Failed(message.to_owned()));
         }
         let mut body = PROTOCOL_VERSION.to_be_bytes().to_vec();
         for (name, value) in self.parameters() {
@@ -69,11 +69,11 @@ impl Login {
     }
 
     /// Explains an error of the server by its SQLSTATE.
-    pub fn explain(&self, code: &str, message: String) -> TapObstacle {
+    pub fn explain(&self, code: &str, message: String) -> WalReceiverObstacle {
         let is_sql = matches!(self.kind, SessionKind::Sql { .. });
         let remedy = match code {
-            "57P01" | "57P02" | "57P03" => return TapObstacle::NotReady,
-            "58P01" if self.kind == SessionKind::Stream => return TapObstacle::Gap,
+            "57P01" | "57P02" | "57P03" => return WalReceiverObstacle::NotReady,
+            "58P01" if self.kind == SessionKind::Stream => return WalReceiverObstacle::Gap,
             "28000" => &format!("{NAME_A_SUPERUSER}, or {}", self.line_to_add()),
             "42501" => NAME_A_SUPERUSER,
             "3D000" => "create the database `postgres`",
@@ -81,14 +81,14 @@ impl Login {
             "53300" => "raise `max_wal_senders` by 4, with a `wal_level` above `minimal`",
             "53400" => "raise `max_replication_slots` by 3",
             "55000" if !is_sql => "raise `max_replication_slots` by 3",
-            _ => return TapObstacle::Failed(format!("PostgreSQL reports: {message}")),
+            _ => return WalReceiverObstacle::Failed(format!("PostgreSQL reports: {message}")),
         };
-        TapObstacle::Refused { message, remedy: remedy.to_owned() }
+        WalReceiverObstacle::Refused { message, remedy: remedy.to_owned() }
     }
 
-    pub fn explain_password_request(&self) -> TapObstacle {
+    pub fn explain_password_request(&self) -> WalReceiverObstacle {
         let message = "it asks for a password".to_owned();
-        TapObstacle::Refused { message, remedy: self.line_to_add() }
+        WalReceiverObstacle::Refused { message, remedy: self.line_to_add() }
     }
 
     fn line_to_add(&self) -> String {

@@ -1,6 +1,6 @@
 //! Decodes the messages of a server, and the values in its rows.
 
-use jaco_wire::agent::{LogChunk, TapObstacle};
+use jaco_wire::agent::{WalChunk, WalReceiverObstacle};
 
 /// The most characters of an error that are kept.
 const ERROR_CHARS_MAX: usize = 300;
@@ -20,7 +20,7 @@ pub enum ServerMessage {
         message: String,
     },
     StreamBegun,
-    Log(LogChunk, Vec<u8>),
+    Wal(WalChunk, Vec<u8>),
     StreamEnded,
     /// A notice, a keepalive, or another message that needs no action.
     Other,
@@ -28,10 +28,10 @@ pub enum ServerMessage {
 
 impl ServerMessage {
     /// Returns the first message and its length, or `None` if the bytes have only its start.
-    pub fn decode(bytes: &[u8]) -> Result<Option<(ServerMessage, usize)>, TapObstacle> {
+    pub fn decode(bytes: &[u8]) -> Result<Option<(ServerMessage, usize)>, WalReceiverObstacle> {
         let Some(&[tag, ref length @ ..]) = bytes.first_chunk::<5>() else { return Ok(None) };
         let length = u32::from_be_bytes(*length) as usize;
-        if !(4..=LogChunk::BYTES_MAX).contains(&length) {
+        if !(4..=WalChunk::BYTES_MAX).contains(&length) {
             return Err(malformed());
         }
         let Some(body) = bytes.get(5..=length) else { return Ok(None) };
@@ -53,7 +53,7 @@ impl Body<'_> {
             b'E' => self.error(),
             b'W' => Some(ServerMessage::StreamBegun),
             b'd' => match &self.take()? {
-                b"w" => self.log(),
+                b"w" => self.wal(),
                 b"k" => Some(ServerMessage::Other),
                 _ => None,
             },
@@ -83,12 +83,12 @@ impl Body<'_> {
         Some(ServerMessage::Error { code: field('C')?.to_owned(), message })
     }
 
-    fn log(mut self) -> Option<ServerMessage> {
+    fn wal(mut self) -> Option<ServerMessage> {
         let start = u64::from_be_bytes(self.take()?);
         let written = u64::from_be_bytes(self.take()?);
         let _time: [u8; 8] = self.take()?;
         let end = start.checked_add(self.0.len() as u64)?;
-        Some(ServerMessage::Log(LogChunk { start, written: written.max(end) }, self.0.to_vec()))
+        Some(ServerMessage::Wal(WalChunk { start, written: written.max(end) }, self.0.to_vec()))
     }
 
     fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
@@ -97,14 +97,14 @@ impl Body<'_> {
 }
 
 /// Reads a position of the form `16/B374D848`.
-pub fn parse_position(text: &str) -> Result<u64, TapObstacle> {
+pub fn parse_position(text: &str) -> Result<u64, WalReceiverObstacle> {
     let half = |digits| u32::from_str_radix(digits, 16).map(u64::from).map_err(|_| malformed());
     let (high, low) = text.split_once('/').ok_or_else(malformed)?;
     Ok((half(high)? << 32) | half(low)?)
 }
 
 /// Reads the size of a page or a segment, as `SHOW` prints it.
-pub fn parse_size(text: &str) -> Result<u64, TapObstacle> {
+pub fn parse_size(text: &str) -> Result<u64, WalReceiverObstacle> {
     let in_unit = |(unit, shift): (&str, u32)| {
         let number: u32 = text.strip_suffix(unit)?.parse().ok()?;
         Some(u64::from(number) << shift)
@@ -115,6 +115,6 @@ pub fn parse_size(text: &str) -> Result<u64, TapObstacle> {
     }
 }
 
-pub fn malformed() -> TapObstacle {
-    TapObstacle::Failed("PostgreSQL has sent a malformed or oversized message".to_owned())
+pub fn malformed() -> WalReceiverObstacle {
+    WalReceiverObstacle::Failed("PostgreSQL has sent a malformed or oversized message".to_owned())
 }

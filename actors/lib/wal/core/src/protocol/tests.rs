@@ -2,9 +2,9 @@
 
 use super::client::tagged;
 use super::*;
-use jaco_wire::agent::LogChunk;
+use jaco_wire::agent::WalChunk;
 
-fn log(start: u64) -> Vec<u8> {
+fn wal(start: u64) -> Vec<u8> {
     tagged(
         b'd',
         &[&b"w"[..], &start.to_be_bytes(), &99_u64.to_be_bytes(), &[0; 8], b"log"].concat(),
@@ -18,7 +18,7 @@ fn samples() -> [(Vec<u8>, ServerMessage); 4] {
         (tagged(b'R', b"\0\0\0\x0aSCRAM-SHA-256\0\0"), ServerMessage::PasswordRequest),
         (tagged(b'D', b"\0\x02\xff\xff\xff\xff\0\0\0\x02on"), row),
         (tagged(b'E', b"SFATAL\0C28000\0Ma\nb\x1b[0m\0\0"), error),
-        (log(7), ServerMessage::Log(LogChunk { start: 7, written: 99 }, b"log".to_vec())),
+        (wal(7), ServerMessage::Wal(WalChunk { start: 7, written: 99 }, b"log".to_vec())),
     ]
 }
 
@@ -41,7 +41,7 @@ fn malformed_and_oversized_messages_are_refused() {
         tagged(b'D', b"\0\x01\0\0\0\x09short"),
         tagged(b'D', b"\0\x01\xff\xff\xff\xfe"),
         tagged(b'd', b"w\0"),
-        log(u64::MAX),
+        wal(u64::MAX),
     ] {
         assert_eq!(ServerMessage::decode(&bytes), Err(malformed()), "{bytes:?}");
     }

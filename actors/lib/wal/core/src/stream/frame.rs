@@ -3,12 +3,12 @@
 //! So one checksum covers the way from the source's daemon to the promotion.
 
 use crate::message::{self, decompress, pack, unpack};
-use jaco_wire::agent::{LogFrame, ServerRun};
+use jaco_wire::agent::{ServerRun, WalFrame};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Returns a frame as a standby takes it. Only a [`LogFrame::Log`] has bytes.
-pub fn encode_frame(frame: &LogFrame, bytes: &[u8]) -> Vec<u8> {
+/// Returns a frame as a standby takes it. Only a [`WalFrame::Wal`] has bytes.
+pub fn encode_frame(frame: &WalFrame, bytes: &[u8]) -> Vec<u8> {
     pack(frame, bytes)
 }
 
@@ -34,8 +34,8 @@ pub(super) fn read_records(mut records: &[u8]) -> Option<(Header, impl Iterator<
     let (header, _) = take_record::<Header>(&mut records)?;
     let mut position = header.start;
     let chunks = std::iter::from_fn(move || {
-        let (frame, bytes) = take_record::<LogFrame>(&mut records)?;
-        if frame != (LogFrame::Log { start: position }) {
+        let (frame, bytes) = take_record::<WalFrame>(&mut records)?;
+        if frame != (WalFrame::Wal { start: position }) {
             return None;
         }
         position += bytes.len() as u64;

@@ -17,15 +17,16 @@ pub struct StreamedPoint {
     /// The part and the relative path of the data directory.
     data: (u16, Vec<u8>),
     /// The same for `pg_wal`.
-    pub(super) log: (u16, Vec<u8>),
+    #[serde(rename = "log")]
+    pub(super) wal: (u16, Vec<u8>),
     pub(super) owner: Owner,
 }
 
 impl StreamedPoint {
     pub fn new(run: u64, start: u64, end: u64, layout: &Layout) -> StreamedPoint {
         let stored = |path: &EntryPath| (path.part() as u16, path.relative());
-        let Layout { data, log, owner, .. } = layout;
-        StreamedPoint { run, start, end, data: stored(data), log: stored(log), owner: *owner }
+        let Layout { data, wal, owner, .. } = layout;
+        StreamedPoint { run, start, end, data: stored(data), wal: stored(wal), owner: *owner }
     }
 
     /// Returns the text for [`jaco_refresh::Seal::run`].
@@ -42,7 +43,7 @@ impl StreamedPoint {
         EntryPath::new(self.data.0, &self.data.1)
     }
 
-    pub(super) fn log_directory(&self) -> Option<EntryPath> {
-        EntryPath::new(self.log.0, &self.log.1)
+    pub(super) fn wal_directory(&self) -> Option<EntryPath> {
+        EntryPath::new(self.wal.0, &self.wal.1)
     }
 }

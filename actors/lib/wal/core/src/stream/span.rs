@@ -3,7 +3,7 @@
 use super::StreamedPoint;
 use super::frame::Header;
 use crate::geometry::Geometry;
-use jaco_wire::agent::{LogResume, ServerRun};
+use jaco_wire::agent::{ServerRun, WalResume};
 
 /// A part of the log of one run.
 #[derive(Clone, Debug)]
@@ -32,8 +32,8 @@ impl Span {
         Geometry::of_run(&self.run)
     }
 
-    pub(super) fn resume(&self) -> LogResume {
-        LogResume { run: self.run, from: self.end - self.last_page.len() as u64 }
+    pub(super) fn resume(&self) -> WalResume {
+        WalResume { run: self.run, from: self.end - self.last_page.len() as u64 }
     }
 
     /// Returns true if some log from the position `start` on has other bytes in this span's last page.

@@ -4,11 +4,11 @@ use super::frame::{Header, encode_frame, take_record};
 use super::sectors::OpenPiece;
 use super::span::Span;
 use super::watermark::RunPosition;
-use super::{StreamFiles, StreamedLog, StreamedPoint};
+use super::{StreamFiles, StreamedPoint, StreamedWal};
 use crate::geometry::Geometry;
 use crate::message::{pack, unexpected_message};
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_wire::agent::{LogConfirmation, LogFrame, LogResume, ServerRun};
+use jaco_wire::agent::{ServerRun, WalConfirmation, WalFrame, WalResume};
 
 /// A point that is still on the network may need the span before the present one.
 const RECENT_SPANS: usize = 2;
@@ -24,7 +24,7 @@ const LONG_SPAN_PIECES: usize = 64;
 /// that wait, and [`StreamStore::confirm`] once.
 #[derive(Clone, Debug)]
 pub struct StreamStore {
-    log: StreamedLog,
+    wal: StreamedWal,
     /// The live point that the copies have.
     pub point: Option<StreamedPoint>,
     piece_bytes: usize,
@@ -36,7 +36,7 @@ pub struct StreamStore {
     beat: Option<u64>,
     /// The next confirmation syncs the watermark, as after each beat.
     is_watermark_due: bool,
-    /// As in [`LogConfirmation::is_point_overdue`].
+    /// As in [`WalConfirmation::is_point_overdue`].
     is_point_overdue: bool,
 }
 
@@ -53,23 +53,23 @@ pub enum Received {
 impl StreamStore {
     /// Reads and syncs the pieces of earlier stores. New ones get about `piece_bytes`.
     pub fn open(files: &mut dyn StreamFiles, piece_bytes: usize) -> Result<StreamStore, Fault> {
-        let log = StreamedLog::read(files)?;
-        if log.watermark.confirmed.is_none() {
+        let wal = StreamedWal::read(files)?;
+        if wal.watermark.confirmed.is_none() {
             // The only sign of damage may be a piece that is removed below.
-            log.watermark.write_durably(files)?;
+            wal.watermark.write_durably(files)?;
         }
         let numbers = files.numbers()?;
         for number in &numbers {
-            let mut sound = log.spans.iter().flat_map(|span| &span.pieces);
+            let mut sound = wal.spans.iter().flat_map(|span| &span.pieces);
             if !sound.any(|piece| piece.number == *number) {
                 files.remove(*number)?;
             }
         }
-        if let Some(last) = log.spans.last().and_then(|span| span.pieces.last()) {
+        if let Some(last) = wal.spans.last().and_then(|span| span.pieces.last()) {
             files.sync(last.number)?;
         }
         Ok(StreamStore {
-            log,
+            wal,
             point: None,
             piece_bytes,
             next_number: numbers.iter().max().map_or(0, |last| last + 1),
@@ -82,10 +82,10 @@ impl StreamStore {
     }
 
     /// Ends the earlier stream, and returns the place from which the next one can continue.
-    pub fn connect(&mut self) -> Option<LogResume> {
+    pub fn connect(&mut self) -> Option<WalResume> {
         self.position = None;
         self.beat = None;
-        self.log.spans.last().map(Span::resume)
+        self.wal.spans.last().map(Span::resume)
     }
 
     /// Takes a result of [`encode_frame`].
@@ -100,15 +100,15 @@ impl StreamStore {
             return Err(unexpected_message());
         }
         match frame {
-            LogFrame::Begin { run, start, written } => {
+            WalFrame::Begin { run, start, written } => {
                 return self.begin(run, start, written, files);
             }
-            LogFrame::Log { start } if self.is_contradicted_by(start, &bytes) => {
+            WalFrame::Wal { start } if self.is_contradicted_by(start, &bytes) => {
                 self.position = None;
                 return Ok(Received::OlderSource);
             }
-            LogFrame::Log { start } => self.take_log(start, &bytes, encoded, files)?,
-            LogFrame::Beat { number, time } => self.take_beat(number, time),
+            WalFrame::Wal { start } => self.take_wal(start, &bytes, encoded, files)?,
+            WalFrame::Beat { number, time } => self.take_beat(number, time),
         }
         Ok(Received::Taken)
     }
@@ -117,23 +117,23 @@ impl StreamStore {
     pub fn confirm(
         &mut self,
         files: &mut dyn StreamFiles,
-    ) -> Result<Option<LogConfirmation>, Fault> {
+    ) -> Result<Option<WalConfirmation>, Fault> {
         let Some(end) = self.end_of_stream() else { return Ok(None) };
         self.sync_piece(files)?;
-        self.log.watermark.confirm(end);
-        self.log.watermark.write(files)?;
+        self.wal.watermark.confirm(end);
+        self.wal.watermark.write(files)?;
         if std::mem::take(&mut self.is_watermark_due) {
             files.sync_watermark()?;
         }
         let point = self.continued_point().map(|point| point.start);
         self.is_point_overdue &= point.is_none();
-        Ok(Some(LogConfirmation {
-            start: self.log.last_span().start(),
+        Ok(Some(WalConfirmation {
+            start: self.wal.last_span().start(),
             end: end.position,
             point,
             is_point_overdue: self.is_point_overdue,
             beat: self.beat,
-            time: self.log.watermark.time(),
+            time: self.wal.watermark.time(),
         }))
     }
 
@@ -141,8 +141,8 @@ impl StreamStore {
     /// any span.
     pub fn trim(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         let own = self.span_of_point();
-        let first_recent = self.log.spans.len().saturating_sub(RECENT_SPANS).max(own.unwrap_or(0));
-        for (index, span) in self.log.spans.iter_mut().enumerate() {
+        let first_recent = self.wal.spans.len().saturating_sub(RECENT_SPANS).max(own.unwrap_or(0));
+        for (index, span) in self.wal.spans.iter_mut().enumerate() {
             let n_useless = match &self.point {
                 Some(point) if own == Some(index) => span.n_pieces_before(point),
                 _ if index < first_recent => span.pieces.len(),
@@ -150,7 +150,7 @@ impl StreamStore {
             };
             span.pieces.drain(..n_useless).try_for_each(|piece| files.remove(piece.number))?;
         }
-        self.log.spans.retain(|span| !span.pieces.is_empty());
+        self.wal.spans.retain(|span| !span.pieces.is_empty());
         Ok(())
     }
 
@@ -168,12 +168,12 @@ impl StreamStore {
             self.position = None;
             return Ok(Received::OlderSource);
         }
-        let is_end_unknown = self.log.watermark.confirmed.is_none();
+        let is_end_unknown = self.wal.watermark.confirmed.is_none();
         if is_end_unknown {
             // The standby cannot have confirmed more than the server has written.
-            self.log.watermark.confirm(RunPosition { run: run.id, position: written });
+            self.wal.watermark.confirm(RunPosition { run: run.id, position: written });
         }
-        if self.log.spans.last().map(Span::resume) != Some(LogResume { run, from: start }) {
+        if self.wal.spans.last().map(Span::resume) != Some(WalResume { run, from: start }) {
             self.create_piece(Header { run, start, continues: false }, files)?;
         } else if is_end_unknown {
             // A damaged piece counts for as long as it is the last one.
@@ -186,7 +186,7 @@ impl StreamStore {
 
     /// A server streams only log that is on its disk, so each later run has at least as much.
     fn is_ahead_of(&self, run: &ServerRun, written: u64) -> bool {
-        self.span_of_point().map(|index| &self.log.spans[index]).is_some_and(|span| {
+        self.span_of_point().map(|index| &self.wal.spans[index]).is_some_and(|span| {
             span.run.id != run.id && span.geometry() == Geometry::of_run(run) && span.end > written
         })
     }
@@ -194,17 +194,17 @@ impl StreamStore {
     /// A server that has lost the end of its log writes other records to the same positions, and may
     /// soon have more log than the standby. So a new run must also repeat the last page of the old one.
     fn is_contradicted_by(&self, start: u64, bytes: &[u8]) -> bool {
-        let (Some(index), Some(new)) = (self.span_of_point(), self.log.spans.last()) else {
+        let (Some(index), Some(new)) = (self.span_of_point(), self.wal.spans.last()) else {
             return false;
         };
-        let old = &self.log.spans[index];
+        let old = &self.wal.spans[index];
         self.position == Some(start)
             && old.run.id != new.run.id
             && old.geometry() == new.geometry()
             && old.differs_from(start, bytes)
     }
 
-    fn take_log(
+    fn take_wal(
         &mut self,
         start: u64,
         bytes: &[u8],
@@ -216,7 +216,7 @@ impl StreamStore {
             return Err(unexpected_message());
         }
         self.position = end;
-        let span = self.log.last_span();
+        let span = self.wal.last_span();
         // Only the first frames of a stream that resumes start before the end.
         let stored = &span.last_page[(start - span.resume().from) as usize..];
         let (repeated, new) = bytes.split_at(stored.len().min(bytes.len()));
@@ -231,7 +231,7 @@ impl StreamStore {
         if repeated.is_empty() {
             return self.append(encoded, bytes, files);
         }
-        let shortened = encode_frame(&LogFrame::Log { start: span.end }, new);
+        let shortened = encode_frame(&WalFrame::Wal { start: span.end }, new);
         self.append(&shortened, new, files)
     }
 
@@ -241,7 +241,7 @@ impl StreamStore {
         if let Some(reached) = self.end_of_stream().zip(time)
             && self.continued_point().is_some()
         {
-            self.log.watermark.reached = Some(reached);
+            self.wal.watermark.reached = Some(reached);
         }
     }
 
@@ -260,12 +260,12 @@ impl StreamStore {
             }
         }
         self.appending.as_mut().expect("a piece was just created").add(record);
-        self.log.last_span().extend(bytes);
+        self.wal.last_span().extend(bytes);
         Ok(())
     }
 
     fn is_span_too_long(&self, files: &mut dyn StreamFiles) -> Result<bool, Fault> {
-        let n_pieces = self.log.spans.last().map_or(0, |span| span.pieces.len());
+        let n_pieces = self.wal.spans.last().map_or(0, |span| span.pieces.len());
         if n_pieces < LONG_SPAN_PIECES {
             return Ok(false);
         }
@@ -279,25 +279,25 @@ impl StreamStore {
     /// The stream goes on in a span that can be trimmed, because no point succeeds without it.
     fn end_span(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         self.is_point_overdue = true;
-        let Span { run, end, .. } = *self.log.last_span();
+        let Span { run, end, .. } = *self.wal.last_span();
         self.create_piece(Header { run, start: end, continues: false }, files)
     }
 
     fn create_next_piece(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
-        let Span { run, end, .. } = *self.log.last_span();
+        let Span { run, end, .. } = *self.wal.last_span();
         // After a power cut, the watermark may lack the last confirmations.
-        self.log.watermark.confirm(RunPosition { run: run.id, position: end });
+        self.wal.watermark.confirm(RunPosition { run: run.id, position: end });
         self.create_piece(Header { run, start: end, continues: true }, files)
     }
 
     fn create_piece(&mut self, header: Header, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         self.sync_piece(files)?;
-        self.log.watermark.write_durably(files)?;
+        self.wal.watermark.write_durably(files)?;
         let number = self.next_number;
         self.next_number += 1;
         files.create(number)?;
         self.appending = Some(OpenPiece::new(number, pack(&header, &[])));
-        self.log.add_piece(number, &header);
+        self.wal.add_piece(number, &header);
         // Only the watermark can show that a whole piece is gone.
         self.is_watermark_due = true;
         Ok(())
@@ -314,15 +314,15 @@ impl StreamStore {
     }
 
     fn span_of_point(&self) -> Option<usize> {
-        self.log.span_of(self.point.as_ref()?)
+        self.wal.span_of(self.point.as_ref()?)
     }
 
     fn end_of_stream(&self) -> Option<RunPosition> {
-        Some(RunPosition { run: self.log.spans.last()?.run.id, position: self.position? })
+        Some(RunPosition { run: self.wal.spans.last()?.run.id, position: self.position? })
     }
 
     fn continued_point(&self) -> Option<&StreamedPoint> {
-        let span = self.log.spans.last()?;
+        let span = self.wal.spans.last()?;
         self.point.as_ref().filter(|point| span.covers(point))
     }
 }

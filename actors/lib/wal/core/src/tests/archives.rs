@@ -30,7 +30,7 @@ fn marks_after(file: &str, last: u64) -> Result<[Vec<u64>; 2], Fault> {
     }
     pair.catch_up(&server)?;
     for _ in 0..2 {
-        pair.store.lay(&pair.name, &pair.pieces, &mut copy)?;
+        pair.store.write_wal(&pair.name, &pair.pieces, &mut copy)?;
     }
     let marked = |state: &str| {
         Vec::from_iter((1..5).filter(|number| copy.read(&mark(*number, state)).is_some()))

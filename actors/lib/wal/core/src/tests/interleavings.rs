@@ -125,20 +125,20 @@ impl OpenFile for Tearing<'_> {
     }
 }
 
-fn rounds(pair: &mut Pair, busy: &Busy) -> Result<(), Fault> {
+fn batches(pair: &mut Pair, busy: &Busy) -> Result<(), Fault> {
     for _ in 0..busy.below(4) {
         busy.step(80)?;
         pair.now = pair.now.plus(Duration::from_secs(30));
-        pair.round(busy, time_of(&busy.server()))?;
+        pair.batch(busy, time_of(&busy.server()))?;
     }
     Ok(())
 }
 
 fn point(pair: &mut Pair, busy: &Busy) -> Result<(), Fault> {
     pair.begin_point(&busy.server())?;
-    rounds(pair, busy)?;
+    batches(pair, busy)?;
     let paused = busy.server();
-    rounds(pair, busy)?;
+    batches(pair, busy)?;
     if busy.below(5) == 0 {
         pair.sender.point_failed(pair.now);
         return Ok(());
@@ -158,9 +158,9 @@ fn check(pair: &Pair, busy: &Busy, seed: u64) -> Result<usize, Fault> {
     // A laying that a power cut has interrupted is repeated.
     let mut copy = point;
     copy.steps_left = Some(busy.below(8));
-    let _ = pair.store.lay(&pair.name, &pair.pieces, &mut copy);
+    let _ = pair.store.write_wal(&pair.name, &pair.pieces, &mut copy);
     copy.crash(seed);
-    pair.store.lay(&pair.name, &pair.pieces, &mut copy)?;
+    pair.store.write_wal(&pair.name, &pair.pieces, &mut copy)?;
     assert_eq!(recover(&copy).as_ref(), Some(&writes), "seed {seed}");
     Ok(writes.len() - of_point)
 }
@@ -176,7 +176,7 @@ fn a_promoted_standby_has_a_prefix_of_the_writes_and_all_before_its_time() {
             match busy.below(20) {
                 0 => pair.restart(seed).unwrap(),
                 1..4 => point(&mut pair, &busy).unwrap(),
-                _ => rounds(&mut pair, &busy).unwrap(),
+                _ => batches(&mut pair, &busy).unwrap(),
             }
             gained += check(&pair, &busy, seed).unwrap();
         }
@@ -191,17 +191,17 @@ fn a_log_that_is_cut_ends_at_an_instant_of_its_mark() {
         let busy = Busy(Mutex::new((server(), seed)));
         let mut pair = Pair::new();
         pair.make_point(&busy.server()).unwrap();
-        rounds(&mut pair, &busy).unwrap();
+        batches(&mut pair, &busy).unwrap();
         let before = busy.server().writes.len();
-        let Some(mark) = pair.sender.mark(&busy, pair.now) else { continue };
+        let Some(cutoff) = pair.sender.cutoff(&busy, pair.now) else { continue };
         let after = busy.server().writes.len();
-        rounds(&mut pair, &busy).unwrap();
+        batches(&mut pair, &busy).unwrap();
         pair.catch_up(&busy.server()).unwrap();
         if pair.sender.shipped().is_err() {
             continue;
         }
         let mut copy = pair.copy.clone().unwrap();
-        pair.store.lay_up_to(&pair.name, mark, &pair.pieces, &mut copy).unwrap();
+        pair.store.write_wal_up_to(&pair.name, cutoff, &pair.pieces, &mut copy).unwrap();
         let writes = recover(&copy).unwrap();
         assert!(busy.server().writes.starts_with(&writes), "seed {seed}");
         assert!((before..=after).contains(&writes.len()), "seed {seed}");

@@ -1,7 +1,7 @@
 //! Servers whose log must not be shipped, and stores that must not be believed.
 
 use super::{Pair, server, write};
-use crate::geometry::{ADDRESS, Geometry, SYSTEM, TIMELINE};
+use crate::geometry::{Geometry, PAGE_LSN, SYSTEM, TIMELINE};
 use crate::memory::recover;
 use crate::memory::server::{GEOMETRY, path, segment_path};
 use crate::tail::Tail;
@@ -81,8 +81,8 @@ fn a_server_that_resumes_far_before_its_last_page_ends_the_log() {
     let geometry = Geometry { page_bytes: 8 << 10, segment_bytes: 1 << 20, ..GEOMETRY };
     let first = geometry.segment_bytes;
     let mut bytes = vec![0; geometry.segment_bytes as usize];
-    for (address, page) in (first..).step_by(8 << 10).zip(bytes.chunks_mut(8 << 10)).take(100) {
-        page[ADDRESS].copy_from_slice(&address.to_ne_bytes());
+    for (lsn, page) in (first..).step_by(8 << 10).zip(bytes.chunks_mut(8 << 10)).take(100) {
+        page[PAGE_LSN].copy_from_slice(&lsn.to_ne_bytes());
         page[SYSTEM].copy_from_slice(&geometry.system.to_ne_bytes());
     }
     let mut server = server();
@@ -107,7 +107,7 @@ fn a_log_of_another_history_is_not_laid() {
     pair.catch_up(&server).unwrap();
     other.write(99).unwrap();
     let before = other.disk.contents();
-    assert_eq!(pair.store.lay(&pair.name, &pair.pieces, &mut other.disk), Ok(None));
+    assert_eq!(pair.store.write_wal(&pair.name, &pair.pieces, &mut other.disk), Ok(None));
     assert_eq!(other.disk.contents(), before);
 }
 
@@ -125,7 +125,8 @@ fn damage_at_any_byte_of_the_store_only_loses_time() {
         let mut pieces = pair.pieces.clone();
         pieces.files.get_mut(&0).unwrap()[position] ^= 1;
         let mut copy = pair.copy.clone().unwrap();
-        let time = Store::open(&mut pieces).unwrap().lay(&pair.name, &pieces, &mut copy).unwrap();
+        let time =
+            Store::open(&mut pieces).unwrap().write_wal(&pair.name, &pieces, &mut copy).unwrap();
         let writes = recover(&copy).unwrap();
         assert!(server.writes.starts_with(&writes) && writes.len() < 21, "byte {position}");
         assert!(time <= Some(WallMs(writes.len() as u64)), "byte {position}");
@@ -152,7 +153,7 @@ fn the_time_of_an_idle_server_outlasts_a_power_cut() {
     pair.make_point(&server).unwrap();
     pair.catch_up(&server).unwrap();
     for time in [1_000, 2_000, 3_000] {
-        pair.round(&server, WallMs(time)).unwrap();
+        pair.batch(&server, WallMs(time)).unwrap();
     }
     pair.restart(0).unwrap();
     assert_eq!(pair.store.time(&pair.name), Some(WallMs(3_000)));

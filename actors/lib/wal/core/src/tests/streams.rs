@@ -7,11 +7,11 @@ use super::server;
 use crate::memory::MemoryStream;
 use crate::memory::server::{GEOMETRY, segment_path};
 use crate::stream::SECTOR_BYTES;
-use crate::{LaidLog, Received, StreamStore, StreamedLog, StreamedPoint, encode_frame};
+use crate::{Received, StreamStore, StreamedPoint, StreamedWal, WrittenWal, encode_frame};
 use jaco_kit_core::hash::{mix, splitmix64};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_refresh::memory::Disk;
-use jaco_wire::agent::{LogConfirmation, LogFrame, ServerRun};
+use jaco_wire::agent::{ServerRun, WalConfirmation, WalFrame};
 use std::ops::Range;
 
 const SEGMENT: u64 = GEOMETRY.segment_bytes;
@@ -29,7 +29,7 @@ const RUN: ServerRun = ServerRun {
     version: 18,
 };
 
-fn log(range: Range<u64>) -> Vec<u8> {
+fn wal(range: Range<u64>) -> Vec<u8> {
     range.map(|position| mix(position) as u8 | 1).collect()
 }
 
@@ -60,7 +60,7 @@ impl Standby {
         standby
     }
 
-    fn receive(&mut self, frame: LogFrame, bytes: &[u8]) -> Result<Received, Fault> {
+    fn receive(&mut self, frame: WalFrame, bytes: &[u8]) -> Result<Received, Fault> {
         self.store.receive(&encode_frame(&frame, bytes), &mut self.files)
     }
 
@@ -68,7 +68,7 @@ impl Standby {
         self.store.connect();
         self.sent = start;
         let written = if run == RUN { self.written.max(start) } else { start };
-        self.receive(LogFrame::Begin { run, start, written }, &[]).unwrap()
+        self.receive(WalFrame::Begin { run, start, written }, &[]).unwrap()
     }
 
     fn send(&mut self, length: u64) {
@@ -79,10 +79,10 @@ impl Standby {
         let start = self.sent;
         self.sent += length;
         self.written = self.written.max(self.sent);
-        self.receive(LogFrame::Log { start }, &log(start..self.sent))
+        self.receive(WalFrame::Wal { start }, &wal(start..self.sent))
     }
 
-    fn commit(&mut self, length: u64) -> LogConfirmation {
+    fn commit(&mut self, length: u64) -> WalConfirmation {
         self.send(length);
         self.confirm()
     }
@@ -102,10 +102,10 @@ impl Standby {
     }
 
     fn beat(&mut self, number: u64) {
-        self.receive(LogFrame::Beat { number, time: Some(WallMs(number)) }, &[]).unwrap();
+        self.receive(WalFrame::Beat { number, time: Some(WallMs(number)) }, &[]).unwrap();
     }
 
-    fn confirm(&mut self) -> LogConfirmation {
+    fn confirm(&mut self) -> WalConfirmation {
         self.store.confirm(&mut self.files).unwrap().unwrap()
     }
 
@@ -126,18 +126,18 @@ impl Standby {
     }
 
     /// Lays the log, and checks that the copy has it durably in segments of the full size.
-    fn promote(&self) -> Option<LaidLog> {
+    fn promote(&self) -> Option<WrittenWal> {
         let point = self.store.point.as_ref().unwrap();
         let mut copy = server().disk;
-        let stored = StreamedLog::read(&self.files).unwrap();
-        let laid = stored.lay(point, &self.files, &mut copy).unwrap()?;
-        copy.crash(laid.end);
-        for start in (GEOMETRY.segment(point.start)..laid.end).step_by(SEGMENT as usize) {
-            let mut expected = log(start..laid.end.min(start + SEGMENT));
+        let stored = StreamedWal::read(&self.files).unwrap();
+        let written = stored.write_wal(point, &self.files, &mut copy).unwrap()?;
+        copy.crash(written.end);
+        for start in (GEOMETRY.segment(point.start)..written.end).step_by(SEGMENT as usize) {
+            let mut expected = wal(start..written.end.min(start + SEGMENT));
             expected.resize(SEGMENT as usize, 0);
             assert_eq!(copy.read(&segment_path(start)), Some(&expected[..]));
         }
-        Some(laid)
+        Some(written)
     }
 }
 
@@ -153,8 +153,8 @@ fn no_confirmed_byte_is_lost_in_any_order_of_crashes_streams_and_points() {
                 0 => {
                     let last = standby.lose_power_after(random(4), random(10_000));
                     confirmed = confirmed.max(last.unwrap_or(0));
-                    let laid = standby.promote().unwrap();
-                    assert!(laid.is_complete && laid.end >= confirmed, "{seed}");
+                    let written = standby.promote().unwrap();
+                    assert!(written.is_complete && written.end >= confirmed, "{seed}");
                     standby.restart();
                 }
                 1 => standby.restart(),
@@ -174,8 +174,8 @@ fn no_confirmed_byte_is_lost_in_any_order_of_crashes_streams_and_points() {
             }
         }
         standby.files.crash(seed);
-        let laid = standby.promote().unwrap();
-        assert!(laid.is_complete && laid.end >= confirmed, "{seed}");
+        let written = standby.promote().unwrap();
+        assert!(written.is_complete && written.end >= confirmed, "{seed}");
     }
 }
 
@@ -186,7 +186,7 @@ fn the_commits_in_a_partial_segment_are_laid() {
     standby.send(SEGMENT + 3);
     standby.beat(7);
     assert_eq!(standby.confirm().beat, Some(7));
-    let expected = LaidLog { end: standby.sent, time: Some(WallMs(7)), is_complete: true };
+    let expected = WrittenWal { end: standby.sent, time: Some(WallMs(7)), is_complete: true };
     assert_eq!(standby.promote(), Some(expected));
 }
 
@@ -208,7 +208,7 @@ fn a_piece_that_a_crash_has_left_without_a_record_stops_no_stream() {
 fn the_stream_continues_without_a_gap_after_a_full_disk() {
     let mut standby = Standby::with_point();
     standby.files.capacity = Some(0);
-    let fault = standby.receive(LogFrame::Log { start: POINT_END }, &[1]).unwrap_err();
+    let fault = standby.receive(WalFrame::Wal { start: POINT_END }, &[1]).unwrap_err();
     assert_eq!(fault.code, ErrorCode::NoSpace);
     standby.files.capacity = None;
     standby.restart();
@@ -262,17 +262,17 @@ fn a_gap_another_run_or_another_last_page_needs_a_point() {
         |standby| _ = standby.begin(ServerRun { id: 2, ..RUN }, POINT_END),
         |standby| {
             standby.resume();
-            standby.receive(LogFrame::Log { start: standby.sent }, &[0]).unwrap();
+            standby.receive(WalFrame::Wal { start: standby.sent }, &[0]).unwrap();
             standby.sent += 1;
         },
     ];
-    for break_log in breaks {
+    for break_wal in breaks {
         let mut standby = Standby::with_point();
-        break_log(&mut standby);
+        break_wal(&mut standby);
         standby.send(SEGMENT);
         standby.beat(1);
         assert_eq!(standby.confirm().point, None);
-        let expected = LaidLog { end: POINT_END, time: None, is_complete: false };
+        let expected = WrittenWal { end: POINT_END, time: None, is_complete: false };
         assert_eq!(standby.promote(), Some(expected));
     }
 }
@@ -309,14 +309,14 @@ fn a_source_that_has_lost_confirmed_log_is_refused() {
 
 #[test]
 fn a_malformed_frame_leaves_the_log_as_it_is() {
-    let next = encode_frame(&LogFrame::Log { start: POINT_END }, &[1]);
+    let next = encode_frame(&WalFrame::Wal { start: POINT_END }, &[1]);
     let without_pages = ServerRun { page_bytes: 0, ..RUN };
     for frame in [
         next[..next.len() - 1].to_vec(),
         [&next[..], &[0]].concat(),
-        encode_frame(&LogFrame::Log { start: POINT_END + 1 }, &[1]),
-        encode_frame(&LogFrame::Log { start: POINT_END }, &vec![0; 5 << 20]),
-        encode_frame(&LogFrame::Begin { run: without_pages, start: 0, written: 0 }, &[]),
+        encode_frame(&WalFrame::Wal { start: POINT_END + 1 }, &[1]),
+        encode_frame(&WalFrame::Wal { start: POINT_END }, &vec![0; 5 << 20]),
+        encode_frame(&WalFrame::Begin { run: without_pages, start: 0, written: 0 }, &[]),
     ] {
         let mut standby = Standby::with_point();
         standby.store.receive(&frame, &mut standby.files).unwrap_err();
@@ -326,17 +326,17 @@ fn a_malformed_frame_leaves_the_log_as_it_is() {
 
 #[test]
 fn a_point_with_its_own_log_must_have_the_last_confirmed_byte() {
-    let stored = StreamedLog::read(&Standby::with_point().files).unwrap();
+    let stored = StreamedWal::read(&Standby::with_point().files).unwrap();
     let copy_with = |segment: u64, bytes: &[u8]| -> Disk {
         let mut copy = server().disk;
         copy.write(&segment_path(segment), 0, bytes).unwrap();
         copy
     };
-    let header = |address: u64| [0, address, 0, RUN.system].map(u64::to_ne_bytes).concat();
+    let header = |lsn: u64| [0, lsn, 0, RUN.system].map(u64::to_ne_bytes).concat();
     let next = START + SEGMENT;
     for (copy, expected) in [
-        (copy_with(START, &log(START..POINT_END)), true),
-        (copy_with(START, &log(START..POINT_END - 1)), false),
+        (copy_with(START, &wal(START..POINT_END)), true),
+        (copy_with(START, &wal(START..POINT_END - 1)), false),
         (copy_with(next, &header(next)), true),
         // The segment is recycled, and not yet in use.
         (copy_with(next, &header(SEGMENT)), false),
@@ -352,12 +352,12 @@ fn a_source_that_has_written_other_log_over_the_confirmed_one_is_refused() {
         let end = standby.commit(300).end;
         standby.store.connect();
         let restarted = ServerRun { id: 2, ..RUN };
-        let begin = LogFrame::Begin { run: restarted, start: START, written: end + 500 };
+        let begin = WalFrame::Begin { run: restarted, start: START, written: end + 500 };
         assert_eq!(standby.receive(begin, &[]), Ok(Received::Begun));
 
-        let mut bytes = log(START..end + 500);
+        let mut bytes = wal(START..end + 500);
         bytes[(end - START) as usize - 1] ^= u8::from(last_byte_differs);
-        assert_eq!(standby.receive(LogFrame::Log { start: START }, &bytes), Ok(expected));
+        assert_eq!(standby.receive(WalFrame::Wal { start: START }, &bytes), Ok(expected));
         assert_eq!(standby.promote().unwrap().end, end);
     }
 }

@@ -4,7 +4,7 @@ use super::{Pair, server, write};
 use crate::geometry::Geometry;
 use crate::memory::server::{GEOMETRY, path};
 use crate::memory::{Server, recover};
-use crate::{StreamedPoint, prepare_live_point, remove_sync_setting, request_new_timeline};
+use crate::{StreamedPoint, prepare_base_backup, remove_sync_setting, request_new_timeline};
 use jaco_model::WallMs;
 use jaco_refresh::memory::{Disk, Standby};
 use jaco_refresh::{Change, EntryPath, Kind};
@@ -84,7 +84,7 @@ fn a_live_point_gets_a_new_timeline_despite_its_label_and_syncfs_from_version_14
         let mut disk = copy_with(&[ARCHIVES, ("backup_label", ""), ("PG_VERSION", version)]);
         disk.change(&path("pg_snapshots"), &Change::Create(Kind::Directory)).unwrap();
         for _ in 0..2 {
-            prepare_live_point(&mut disk, &point).unwrap();
+            prepare_base_backup(&mut disk, &point).unwrap();
         }
         assert!(text(&disk, "recovery.signal").is_some());
         let expected = format!("#{include}\ninclude_if_exists = 'recovery.signal'\n");
@@ -95,7 +95,7 @@ fn a_live_point_gets_a_new_timeline_despite_its_label_and_syncfs_from_version_14
 #[test]
 fn the_marks_of_a_laid_log_ask_for_no_new_timeline() {
     let mut disk = copy_with(&[(DONE, "")]);
-    prepare_live_point(&mut disk, &StreamedPoint::new(1, 0, 0, &server().layout().unwrap()))
+    prepare_base_backup(&mut disk, &StreamedPoint::new(1, 0, 0, &server().layout().unwrap()))
         .unwrap();
     assert_eq!(text(&disk, "recovery.signal"), None);
 }
@@ -165,7 +165,7 @@ fn the_next_point_undoes_a_promotion_that_has_failed() {
     let mut copy = Disk::new(2, &["data"]);
     for attempt in 1..=3 {
         let mut standby = Standby::connect(&mut source, &mut copy, attempt).unwrap();
-        standby.look(&mut source, &mut copy, WallMs(attempt)).unwrap();
+        standby.scan(&mut source, &mut copy, WallMs(attempt)).unwrap();
         copy.tick();
         standby.hold(&mut source, &mut copy, WallMs(attempt)).unwrap();
         assert_eq!(copy.contents(), source.contents(), "{attempt}");
@@ -195,7 +195,7 @@ fn the_next_standby_follows_the_new_timeline() {
     pair.catch_up(&on_new_timeline(&server)).unwrap();
 
     let mut copy = pair.copy.unwrap();
-    pair.store.lay(&pair.name, &pair.pieces, &mut copy).unwrap();
+    pair.store.write_wal(&pair.name, &pair.pieces, &mut copy).unwrap();
     assert_eq!(copy.read(&segment(1, 2)), Some(&last_segment[..]));
     rename_segments(&mut copy, 2, 1);
     assert_eq!(recover(&copy), Some(server.writes));

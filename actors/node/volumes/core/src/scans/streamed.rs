@@ -6,10 +6,10 @@
 //! gets one only when it has no sync record, and its stream has been refused or has not come in time.
 
 use super::ScanFacts;
-use crate::{LiveCadence, LogExtent};
+use crate::{BaseBackupCadence, WalExtent};
 use jaco_kit_core::Mono;
 use jaco_model::entity::Part;
-use jaco_wire::agent::{LogConfirmation, LogStream, ServerRun};
+use jaco_wire::agent::{ServerRun, WalConfirmation, WalStream};
 use std::time::Duration;
 
 /// The time for which a running server gets no recovery point while its stream is awaited.
@@ -22,13 +22,13 @@ pub enum StreamState {
     Refused,
     Awaited,
     /// With the standby's last confirmation.
-    Flowing(ServerRun, LogConfirmation),
+    Flowing(ServerRun, WalConfirmation),
 }
 
 /// A source's memory of the base backups of one group. It does nothing for a group without `sync`.
 #[derive(Debug, Default)]
 pub struct StreamedScans {
-    cadence: LiveCadence,
+    cadence: BaseBackupCadence,
     last: LastScan,
     /// The first scan that has found a running server without a stream.
     awaited_since: Option<Mono>,
@@ -37,7 +37,7 @@ pub struct StreamedScans {
 /// The scan that runs, or else the one before.
 #[derive(Debug, Default)]
 struct LastScan {
-    stream: Option<LogStream>,
+    stream: Option<WalStream>,
     /// The result of [`StreamedScans::allows_plain_point`], if the agent has asked.
     is_plain: Option<bool>,
     /// The agent needs a base backup for another reason than the length of the WAL.
@@ -80,7 +80,7 @@ impl StreamedScans {
     /// Records the start of a base backup. Returns the id of the run that the server must still have,
     /// because the agent reads the directories of that run.
     pub fn begin_backup(&mut self, now: Mono) -> Option<u64> {
-        let Some(LogStream::Flowing { run, .. }) = self.last.stream else { return None };
+        let Some(WalStream::Flowing { run, .. }) = self.last.stream else { return None };
         self.last.backup = Some(Backup { began: now, run, end: None });
         Some(run)
     }
@@ -95,7 +95,7 @@ impl StreamedScans {
     /// Returns true if a base backup has come due since the last scan began.
     pub(super) fn has_come_due(&mut self, facts: &ScanFacts<'_>) -> bool {
         let stream = self.stream(facts);
-        let is_due = matches!(stream, Some(LogStream::Flowing { is_live_point_due: true, .. }));
+        let is_due = matches!(stream, Some(WalStream::Flowing { is_base_backup_due: true, .. }));
         is_due && stream != self.last.stream
     }
 
@@ -104,14 +104,14 @@ impl StreamedScans {
         match (self.stream(facts), self.last.is_plain) {
             (None, _) => true,
             (_, Some(is_plain)) => is_plain,
-            (Some(LogStream::Absent), None) => false,
-            (Some(LogStream::Flowing { has_point, is_live_point_due, .. }), None) => {
-                is_live_point_due || (has_point && !self.last.demands_backup)
+            (Some(WalStream::Absent), None) => false,
+            (Some(WalStream::Flowing { has_point, is_base_backup_due, .. }), None) => {
+                is_base_backup_due || (has_point && !self.last.demands_backup)
             }
         }
     }
 
-    pub(super) fn begin_scan(&mut self, facts: &ScanFacts<'_>) -> Option<LogStream> {
+    pub(super) fn begin_scan(&mut self, facts: &ScanFacts<'_>) -> Option<WalStream> {
         self.last = LastScan { stream: self.stream(facts), ..LastScan::default() };
         self.last.stream
     }
@@ -149,7 +149,7 @@ impl StreamedScans {
     }
 
     fn record(&mut self, backup: &Backup, now: Mono) {
-        let wal = LogExtent { run: backup.run, point: None, end: backup.end.unwrap_or(0) };
+        let wal = WalExtent { run: backup.run, point: None, end: backup.end.unwrap_or(0) };
         self.cadence.attempted(wal, backup.end.is_some(), backup.began, now);
     }
 
@@ -158,18 +158,18 @@ impl StreamedScans {
         facts.stream != StreamState::Refused && facts.now.since(since) < STREAM_WITHIN
     }
 
-    fn stream(&mut self, facts: &ScanFacts<'_>) -> Option<LogStream> {
+    fn stream(&mut self, facts: &ScanFacts<'_>) -> Option<WalStream> {
         if !facts.group.wants_sync() {
             return None;
         }
         let StreamState::Flowing(run, confirmed) = facts.stream else {
-            return Some(LogStream::Absent);
+            return Some(WalStream::Absent);
         };
-        let wal = LogExtent { run: run.id, point: confirmed.point, end: confirmed.end };
-        Some(LogStream::Flowing {
+        let wal = WalExtent { run: run.id, point: confirmed.point, end: confirmed.end };
+        Some(WalStream::Flowing {
             run: run.id,
             has_point: self.cadence.has_point(wal),
-            is_live_point_due: self.cadence.is_due(wal, self.last.demands_backup, facts.now),
+            is_base_backup_due: self.cadence.is_due(wal, self.last.demands_backup, facts.now),
         })
     }
 }

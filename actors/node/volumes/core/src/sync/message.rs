@@ -4,7 +4,7 @@ use super::SyncTerms;
 use jaco_kit_core::Mono;
 use jaco_model::InstanceId;
 use jaco_model::command::SyncReport;
-use jaco_wire::agent::{LogConfirmation, ServerCheck, ServerRun, TapObstacle};
+use jaco_wire::agent::{ServerCheck, ServerRun, WalConfirmation, WalReceiverObstacle};
 
 /// An event, or the result of a [`SyncEffect`].
 #[derive(Clone, Debug)]
@@ -19,20 +19,20 @@ pub enum SyncInput {
     StandbyLeaves,
     /// A server runs in this instance, and a tap is being started.
     ServerFound(InstanceId),
-    /// There is no server for a tap. Only an answer of the engine is [`TapObstacle::NoServer`].
-    ServerGone(TapObstacle),
-    TapStarted,
+    /// There is no server for a tap. Only an answer of the engine is [`WalReceiverObstacle::NoServer`].
+    ServerGone(WalReceiverObstacle),
+    WalReceiverStarted,
     /// The tap has ended or could not start. Its open order has no result.
-    TapEnded(TapObstacle),
+    WalReceiverEnded(WalReceiverObstacle),
     /// Comes at least each second from a tap, unless the server is paused.
-    Checked(Result<ServerCheck, TapObstacle>),
-    /// The tap cannot stream, or with [`TapObstacle::Gap`] cannot continue the standby's log.
-    StreamFailed(TapObstacle),
+    Checked(Result<ServerCheck, WalReceiverObstacle>),
+    /// The tap cannot stream, or with [`WalReceiverObstacle::Gap`] cannot continue the standby's log.
+    StreamFailed(WalReceiverObstacle),
     Confirmed {
         /// The id of the standby's place.
         standby: u64,
         run: ServerRun,
-        log: LogConfirmation,
+        wal: WalConfirmation,
         /// The time at which the beat was sent that this is the first to answer.
         beat_sent: Option<Mono>,
     },
@@ -40,7 +40,7 @@ pub enum SyncInput {
     PointSealed {
         start: u64,
     },
-    Proved(Result<u64, TapObstacle>),
+    Proved(Result<u64, WalReceiverObstacle>),
     Released {
         is_done: bool,
     },

@@ -2,7 +2,7 @@
 
 use super::STEP_MAX;
 use jaco_kit_core::{Mono, doubled};
-use jaco_wire::agent::{LogConfirmation, ServerCheck, ServerRun};
+use jaco_wire::agent::{ServerCheck, ServerRun, WalConfirmation};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(super) struct Progress {
     checked_at: Mono,
     /// The ends of the log that are not confirmed, oldest first, each with its wait.
     waiting: VecDeque<(u64, Duration)>,
-    confirmed: Option<LogConfirmation>,
+    confirmed: Option<WalConfirmation>,
     /// The time with a tap since the last confirmation.
     silence: Duration,
     kept_up: Duration,
@@ -54,8 +54,8 @@ enum Point {
 }
 
 impl Progress {
-    pub(super) fn pass(&mut self, passed: Duration, has_tap: bool) {
-        if has_tap {
+    pub(super) fn pass(&mut self, passed: Duration, has_wal_receiver: bool) {
+        if has_wal_receiver {
             self.silence += passed;
         }
         let keeps_up =
@@ -79,17 +79,17 @@ impl Progress {
         while self.waiting.get(1).is_some_and(|(_, wait)| *wait >= WAIT_MAX) {
             self.waiting.pop_front();
         }
-        if self.confirmed.is_none_or(|log| log.end < check.written) {
+        if self.confirmed.is_none_or(|wal| wal.end < check.written) {
             self.waiting.push_back((check.written, Duration::ZERO));
         }
         is_new_run
     }
 
-    pub(super) fn confirmed(&mut self, log: &LogConfirmation) {
-        self.confirmed = Some(*log);
+    pub(super) fn confirmed(&mut self, wal: &WalConfirmation) {
+        self.confirmed = Some(*wal);
         self.silence = Duration::ZERO;
-        self.waiting.retain(|(end, _)| *end > log.end);
-        if matches!(self.point, Point::Awaited(start) if log.point >= Some(start)) {
+        self.waiting.retain(|(end, _)| *end > wal.end);
+        if matches!(self.point, Point::Awaited(start) if wal.point >= Some(start)) {
             self.point = Point::Lasting;
         }
     }
@@ -131,7 +131,7 @@ impl Progress {
     }
 
     pub(super) fn is_point_overdue(&self) -> bool {
-        self.confirmed.is_some_and(|log| log.is_point_overdue)
+        self.confirmed.is_some_and(|wal| wal.is_point_overdue)
     }
 
     pub(super) fn has_kept_up(&self, now: Mono) -> bool {
@@ -141,11 +141,11 @@ impl Progress {
     }
 
     /// Returns true if a promotion would have each commit before `position`.
-    pub(super) fn has_log_until(&self, position: u64) -> bool {
-        self.has_point() && self.confirmed.is_some_and(|log| log.end >= position)
+    pub(super) fn has_wal_until(&self, position: u64) -> bool {
+        self.has_point() && self.confirmed.is_some_and(|wal| wal.end >= position)
     }
 
     fn has_point(&self) -> bool {
-        self.point == Point::Lasting && self.confirmed.is_some_and(|log| log.point.is_some())
+        self.point == Point::Lasting && self.confirmed.is_some_and(|wal| wal.point.is_some())
     }
 }

@@ -9,7 +9,7 @@ use jaco_model::entity::OutOfSync;
 use jaco_model::{ErrorCode, Fault};
 use jaco_postgres::version::SUPPORTED;
 use jaco_state::NoSync;
-use jaco_wire::agent::TapObstacle;
+use jaco_wire::agent::WalReceiverObstacle;
 use std::time::Duration;
 
 /// A report may have gone to a leader that is lost, while commits wait for it.
@@ -50,7 +50,7 @@ pub(super) fn hindrance(
 ) -> Option<OutOfSync> {
     let was_unfit = matches!(terms.reason, Some(OutOfSync::Unfit(_)));
     let reason = match server.obstacle() {
-        Some(TapObstacle::NoServer) if !terms.is_serving => return None,
+        Some(WalReceiverObstacle::NoServer) if !terms.is_serving => return None,
         Some(obstacle) => unfit(obstacle),
         None if progress.is_point_overdue() => overdue_point(),
         None if was_unfit && server.sound_check().is_some() => {
@@ -61,21 +61,23 @@ pub(super) fn hindrance(
     (terms.reason.as_ref() != Some(&reason)).then_some(reason)
 }
 
-pub(super) fn unfit(obstacle: &TapObstacle) -> OutOfSync {
+pub(super) fn unfit(obstacle: &WalReceiverObstacle) -> OutOfSync {
     let hint = match obstacle {
-        TapObstacle::NoServer | TapObstacle::UnknownVersion => {
+        WalReceiverObstacle::NoServer | WalReceiverObstacle::UnknownVersion => {
             &format!("`sync` is for PostgreSQL {SUPPORTED}; use `standby: auto` for other data")
         }
-        TapObstacle::SeveralServers => "give each server `data: separate`",
-        TapObstacle::Refused { message, remedy } => {
+        WalReceiverObstacle::SeveralServers => "give each server `data: separate`",
+        WalReceiverObstacle::Refused { message, remedy } => {
             return with_hint(&format!("PostgreSQL refuses JACO: {message}"), remedy);
         }
-        TapObstacle::OwnSetting { .. } => "remove that setting, or use `standby: auto`",
-        TapObstacle::NoTap(_) | TapObstacle::Failed(_) => {
+        WalReceiverObstacle::OwnSetting { .. } => "remove that setting, or use `standby: auto`",
+        WalReceiverObstacle::NoWalReceiver(_) | WalReceiverObstacle::Failed(_) => {
             "JACO tries again; `journalctl -u jaco` on the service's node has the details"
         }
-        TapObstacle::NotReady | TapObstacle::NewRun => return OutOfSync::ServerStart,
-        TapObstacle::Gap => return OutOfSync::LogGap,
+        WalReceiverObstacle::NotReady | WalReceiverObstacle::NewRun => {
+            return OutOfSync::ServerStart;
+        }
+        WalReceiverObstacle::Gap => return OutOfSync::WalGap,
     };
     with_hint(&obstacle.to_string(), hint)
 }

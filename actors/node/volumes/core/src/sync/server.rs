@@ -4,11 +4,11 @@ use super::SyncEffect;
 use super::reports::unfit;
 use jaco_model::InstanceId;
 use jaco_model::entity::OutOfSync;
-use jaco_wire::agent::{ServerCheck, TapObstacle};
+use jaco_wire::agent::{ServerCheck, WalReceiverObstacle};
 use std::time::Duration;
 
 /// The time for which commits wait for a new tap.
-const TAP_WITHIN: Duration = Duration::from_secs(5);
+const WAL_RECEIVER_WITHIN: Duration = Duration::from_secs(5);
 /// The tap gives up sooner, and with a better reason.
 const PROOF_WITHIN: Duration = Duration::from_secs(40);
 /// Taking up a lease needs three entries of the Raft log.
@@ -21,9 +21,9 @@ const EXEC_FAILURES_MAX: u32 = 3;
 pub(super) struct Server {
     presence: Presence,
     /// The last check of the present tap, or the reason why there is none.
-    check: Option<Result<ServerCheck, TapObstacle>>,
+    check: Option<Result<ServerCheck, WalReceiverObstacle>>,
     /// The reason why the server has refused the last stream.
-    refusal: Option<TapObstacle>,
+    refusal: Option<WalReceiverObstacle>,
     setting: Setting,
     /// The time since the start of the last proof.
     proof_age: Duration,
@@ -42,7 +42,7 @@ enum Presence {
     Unknown,
     Gone,
     Tapless(InstanceId),
-    Tapped(InstanceId),
+    Attached(InstanceId),
 }
 
 /// The setting that makes commits wait.
@@ -99,43 +99,43 @@ impl Server {
         }
     }
 
-    pub(super) fn gone(&mut self, obstacle: TapObstacle) {
+    pub(super) fn gone(&mut self, obstacle: WalReceiverObstacle) {
         *self =
             Server { presence: Presence::Gone, check: Some(Err(obstacle)), ..Server::default() };
     }
 
-    pub(super) fn tap_started(&mut self) {
+    pub(super) fn wal_receiver_started(&mut self) {
         let Some(instance) = self.instance().cloned() else { return };
         let tapless = self.tapless;
         *self = Server {
-            presence: Presence::Tapped(instance),
+            presence: Presence::Attached(instance),
             tapless,
             ..Server::new(self.may_commits_wait)
         };
     }
 
-    pub(super) fn tap_ended(&mut self, obstacle: TapObstacle) {
+    pub(super) fn wal_receiver_ended(&mut self, obstacle: WalReceiverObstacle) {
         self.check = Some(Err(obstacle));
-        if let Presence::Tapped(instance) = &self.presence {
+        if let Presence::Attached(instance) = &self.presence {
             self.presence = Presence::Tapless(instance.clone());
             self.setting = Setting::Unknown;
         }
     }
 
-    pub(super) fn checked(&mut self, result: Result<ServerCheck, TapObstacle>) {
+    pub(super) fn checked(&mut self, result: Result<ServerCheck, WalReceiverObstacle>) {
         self.may_commits_wait |= self.setting == Setting::Unknown
             && result.as_ref().is_ok_and(|check| check.has_setting);
         self.check = Some(result);
     }
 
-    pub(super) fn stream_failed(&mut self, obstacle: TapObstacle) {
-        if matches!(obstacle, TapObstacle::Refused { .. }) {
+    pub(super) fn stream_failed(&mut self, obstacle: WalReceiverObstacle) {
+        if matches!(obstacle, WalReceiverObstacle::Refused { .. }) {
             self.refusal = Some(obstacle);
         }
     }
 
     pub(super) fn stream_works(&mut self) {
-        if self.has_tap() {
+        if self.has_wal_receiver() {
             self.refusal = None;
             self.tapless = Duration::ZERO;
         }
@@ -186,14 +186,14 @@ impl Server {
         {
             return None;
         }
-        if self.has_tap() {
+        if self.has_wal_receiver() {
             self.setting = Setting::Releasing;
             return Some(SyncEffect::Release);
         }
         if !self.may_commits_wait {
             return None;
         }
-        if self.n_exec_failures >= EXEC_FAILURES_MAX && self.tapless >= TAP_WITHIN {
+        if self.n_exec_failures >= EXEC_FAILURES_MAX && self.tapless >= WAL_RECEIVER_WITHIN {
             self.release_delay = RELEASE_RETRY;
             return self.instance().cloned().map(SyncEffect::EndServer);
         }
@@ -212,11 +212,14 @@ impl Server {
         }
         self.setting = Setting::Unknown;
         self.release_delay = RELEASE_RETRY;
-        self.n_exec_failures += u32::from(!self.has_tap());
+        self.n_exec_failures += u32::from(!self.has_wal_receiver());
     }
 
     pub(super) fn try_exec(&mut self) -> Option<SyncEffect> {
-        if self.has_tap() || self.tapless < TAP_WITHIN || self.exec != Exec::Untried {
+        if self.has_wal_receiver()
+            || self.tapless < WAL_RECEIVER_WITHIN
+            || self.exec != Exec::Untried
+        {
             return None;
         }
         self.exec = Exec::Trying;
@@ -229,9 +232,10 @@ impl Server {
         }
     }
 
-    pub(super) fn lack_of_tap(&self) -> OutOfSync {
-        let late =
-            TapObstacle::NoTap("the container that reads the log did not start in time".into());
+    pub(super) fn lack_of_wal_receiver(&self) -> OutOfSync {
+        let late = WalReceiverObstacle::NoWalReceiver(
+            "the container that reads the log did not start in time".into(),
+        );
         unfit(self.obstacle().unwrap_or(&late))
     }
 
@@ -244,17 +248,17 @@ impl Server {
     }
 
     /// Returns the reason why the server cannot have sync. Its start or its end is none.
-    pub(super) fn obstacle(&self) -> Option<&TapObstacle> {
+    pub(super) fn obstacle(&self) -> Option<&WalReceiverObstacle> {
         match self.check.as_ref()? {
             Ok(check) => check.conflict.as_ref().or(self.refusal.as_ref()),
-            Err(TapObstacle::NotReady | TapObstacle::NewRun) => None,
+            Err(WalReceiverObstacle::NotReady | WalReceiverObstacle::NewRun) => None,
             Err(obstacle) => Some(obstacle),
         }
     }
 
     pub(super) fn instance(&self) -> Option<&InstanceId> {
         match &self.presence {
-            Presence::Tapless(instance) | Presence::Tapped(instance) => Some(instance),
+            Presence::Tapless(instance) | Presence::Attached(instance) => Some(instance),
             Presence::Unknown | Presence::Gone => None,
         }
     }
@@ -263,11 +267,14 @@ impl Server {
     /// with it starts no other, so the record must stay for the standby to take over.
     pub(super) fn could_start(&self) -> bool {
         matches!(self.presence, Presence::Gone)
-            && matches!(self.obstacle(), Some(TapObstacle::NoServer | TapObstacle::SeveralServers))
+            && matches!(
+                self.obstacle(),
+                Some(WalReceiverObstacle::NoServer | WalReceiverObstacle::SeveralServers)
+            )
     }
 
-    pub(super) fn has_tap(&self) -> bool {
-        matches!(self.presence, Presence::Tapped(_))
+    pub(super) fn has_wal_receiver(&self) -> bool {
+        matches!(self.presence, Presence::Attached(_))
     }
 
     pub(super) fn setting(&self) -> Setting {

@@ -2,8 +2,8 @@
 
 use jaco_kit_core::Mono;
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_volumes_core::{Cadence, Circumstances, Round};
-use jaco_wire::agent::{Finding, Looked};
+use jaco_volumes_core::{Cadence, Circumstances, NextScan};
+use jaco_wire::agent::{Finding, ScanReport};
 use std::time::Duration;
 
 const WHOLE: Circumstances =
@@ -28,33 +28,35 @@ impl Source {
 
     /// Runs up to a second, and returns the seconds of its captures.
     fn captures_until(&mut self, end_s: u64) -> Vec<u64> {
-        let is_restless = matches!(self.finding, Finding::Busy | Finding::Filled);
+        let is_changing = matches!(self.finding, Finding::Busy | Finding::Filled);
         let mut seconds = Vec::new();
         while self.now.0 <= end_s * 1_000 {
-            let round = self.cadence.next(self.around, self.now);
-            match round {
-                Round::Wait(until) => self.now = until,
-                Round::Capture { is_forced } if is_forced || is_restless => {
+            let kind = self.cadence.next(self.around, self.now);
+            match kind {
+                NextScan::Wait(until) => self.now = until,
+                NextScan::Capture { is_forced } if is_forced || is_changing => {
                     seconds.push(self.now.0 / 1_000);
-                    self.capture(round);
+                    self.capture(kind);
                 }
-                Round::Look | Round::Capture { .. } => self.end_look(round, self.finding.clone()),
+                NextScan::Scan | NextScan::Capture { .. } => {
+                    self.end_scan(kind, self.finding.clone())
+                }
             }
         }
         seconds
     }
 
-    fn capture(&mut self, round: Round) {
+    fn capture(&mut self, kind: NextScan) {
         self.cadence.capturing(Duration::ZERO, self.now);
         match self.captured.clone() {
-            Some(finding) => self.end_look(round, finding),
+            Some(finding) => self.end_scan(kind, finding),
             None => self.cadence.connected(),
         }
     }
 
-    fn end_look(&mut self, round: Round, finding: Finding) {
-        let looked = Looked { finding, rest: Millis::secs(2), held_back_by: None };
-        self.cadence.looked(round, &looked, self.now, self.now);
+    fn end_scan(&mut self, kind: NextScan, finding: Finding) {
+        let scanned = ScanReport { finding, delay: Millis::secs(2), held_back_by: None };
+        self.cadence.scanned(kind, &scanned, self.now, self.now);
     }
 }
 
@@ -109,9 +111,9 @@ fn a_log_whose_captures_fail_waits_for_every_after_one_retry() {
 #[test]
 fn a_capture_that_the_agent_declines_is_not_ordered_again_at_once() {
     let mut source = Source { captured: Some(Finding::Busy), ..Source::finding(Finding::Busy) };
-    source.end_look(Round::Look, Finding::Busy);
+    source.end_scan(NextScan::Scan, Finding::Busy);
     source.now = Mono(60_000);
-    source.end_look(Round::Capture { is_forced: false }, Finding::Busy);
+    source.end_scan(NextScan::Capture { is_forced: false }, Finding::Busy);
     assert_eq!(source.captures_until(120), [120]);
 }
 
@@ -126,7 +128,7 @@ fn a_pause_waits_for_a_health_check() {
 
 #[test]
 fn a_shipped_log_needs_a_capture_only_when_it_forces_one() {
-    let mut source = Source::finding(Finding::Logged);
+    let mut source = Source::finding(Finding::CoveredByWal);
     assert!(source.captures_until(599).is_empty());
     source.cadence.force_point(source.now);
     assert_eq!(source.captures_until(601), [600]);

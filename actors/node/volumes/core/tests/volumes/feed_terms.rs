@@ -6,7 +6,7 @@ use jaco_model::entity::{GroupKey, Standby, StandbyPhase, StandbyPlace};
 use jaco_model::spec::{Capture, Failover, ServiceSpec, StandbySpec};
 use jaco_model::{Millis, WallMs, level};
 use jaco_state::State;
-use jaco_volumes_core::{FeedTerms, cut_log_within};
+use jaco_volumes_core::{FeedTerms, cut_wal_within};
 use std::sync::Arc;
 
 const ID: u64 = 7;
@@ -55,7 +55,7 @@ fn only_the_data_and_the_keys_of_the_group_end_its_stream() {
     assert_ne!(before, terms_after(|db, _| db.capture = Some(Capture::Live)));
     assert_ne!(
         before,
-        terms_after(|db, _| db.standby = Some(StandbySpec { log: false, ..MANUAL }))
+        terms_after(|db, _| db.standby = Some(StandbySpec { wal: false, ..MANUAL }))
     );
     assert_ne!(
         before,
@@ -66,6 +66,6 @@ fn only_the_data_and_the_keys_of_the_group_end_its_stream() {
 #[test]
 fn only_the_log_of_a_project_is_cut() {
     let project = GroupKey::of_project("shop".into());
-    assert_eq!(cut_log_within(&project, &MANUAL), Some(StandbySpec::MAX_AGE));
-    assert_eq!(cut_log_within(&group("db"), &MANUAL), None);
+    assert_eq!(cut_wal_within(&project, &MANUAL), Some(StandbySpec::MAX_AGE));
+    assert_eq!(cut_wal_within(&group("db"), &MANUAL), None);
 }

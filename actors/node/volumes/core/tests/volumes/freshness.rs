@@ -15,9 +15,9 @@ fn at(seconds: u64) -> Mono {
 }
 
 /// Returns a standby whose data is of the second 0, and has arrived 10 s later.
-fn refreshed(is_log_shipped: bool) -> Freshness {
+fn refreshed(is_wal_shipped: bool) -> Freshness {
     let mut freshness = Freshness::new(at(0));
-    freshness.refreshed(Duration::from_secs(10), is_log_shipped, at(10));
+    freshness.refreshed(Duration::from_secs(10), is_wal_shipped, at(10));
     freshness
 }
 
@@ -37,10 +37,10 @@ fn a_new_daemon_does_not_guess_the_age() {
 
 #[test]
 fn the_age_counts_at_the_loss() {
-    for (is_log_shipped, lost_s, is_allowed) in
+    for (is_wal_shipped, lost_s, is_allowed) in
         [(true, 60, true), (true, 61, false), (false, 900, true), (false, 901, false)]
     {
-        let mut freshness = refreshed(is_log_shipped);
+        let mut freshness = refreshed(is_wal_shipped);
         freshness.observe_primary(LOSS, at(lost_s));
         freshness.observe_primary(LOSS, at(5_000));
         assert_eq!(freshness.check_age_at_loss(MAX_AGE, at(5_000)).is_ok(), is_allowed);

@@ -1,10 +1,10 @@
 //! Tests of the decisions of a node about its volumes.
 
 mod age_record;
+mod base_backup_cadence;
 mod cadence;
 mod feed_terms;
 mod freshness;
-mod live_cadence;
 mod mover;
 mod plan;
 mod room;

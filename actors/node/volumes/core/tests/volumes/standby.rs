@@ -69,8 +69,11 @@ fn move_to_standby(phase: DataPhase) -> DataOperation {
 }
 
 fn refresh(tracker: &mut Tracker, second: u64) {
-    let state =
-        StandbyState::Whole { time: WallMs(second * 1_000), is_logged: false, log_time: None };
+    let state = StandbyState::Whole {
+        time: WallMs(second * 1_000),
+        is_covered_by_wal: false,
+        log_time: None,
+    };
     tracker.record(&StandbyNews { state, age: Some(Millis(0)) }, Mono(second * 1_000));
 }
 
@@ -145,14 +148,15 @@ fn a_source_whose_data_has_diverged_does_not_feed() {
 /// Returns the tracker of a standby with a log, whose other files are of the second 100.
 fn logged_tracker() -> Tracker {
     let mut tracker = Tracker::new(ID, Mono(0));
-    let state = StandbyState::Whole { time: WallMs(100_000), is_logged: true, log_time: None };
+    let state =
+        StandbyState::Whole { time: WallMs(100_000), is_covered_by_wal: true, log_time: None };
     tracker.record(&StandbyNews { state, age: Some(Millis(0)) }, Mono(100_000));
     tracker
 }
 
 #[test]
 fn a_log_that_arrives_during_a_long_point_allows_a_promotion() {
-    for (log_s, arrival_s, loss_s, is_allowed) in [
+    for (wal_s, arrival_s, loss_s, is_allowed) in [
         (400, 400, 460, true),
         (400, 400, 461, false),
         // The round was held up on its way.
@@ -163,9 +167,9 @@ fn a_log_that_arrives_during_a_long_point_allows_a_promotion() {
         (1_001, 1_001, 1_001, false),
     ] {
         let mut tracker = logged_tracker();
-        tracker.log_reached(WallMs(log_s * 1_000), Mono(arrival_s * 1_000));
+        tracker.wal_reached(WallMs(wal_s * 1_000), Mono(arrival_s * 1_000));
         let verdict = tracker.freshness.check_age_at_loss(MAX_AGE, Mono(loss_s * 1_000));
-        assert_eq!(verdict.is_ok(), is_allowed, "{log_s} {arrival_s} {loss_s}");
+        assert_eq!(verdict.is_ok(), is_allowed, "{wal_s} {arrival_s} {loss_s}");
     }
 }
 
@@ -173,7 +177,7 @@ fn a_log_that_arrives_during_a_long_point_allows_a_promotion() {
 fn copies_that_settle_at_an_earlier_time_count_with_that_age() {
     for (found_s, is_allowed) in [(100, true), (50, true), (49, false)] {
         let mut tracker = logged_tracker();
-        tracker.log_reached(WallMs(110_000), Mono(110_000));
+        tracker.wal_reached(WallMs(110_000), Mono(110_000));
         tracker.found(WallMs(found_s * 1_000));
         let verdict = tracker.freshness.check_age_at_loss(MAX_AGE, Mono(110_000));
         assert_eq!(verdict.is_ok(), is_allowed, "{found_s}");
@@ -351,7 +355,7 @@ fn an_ended_standby_is_settled_while_a_copy_may_be_promoted_and_none_is_in_use()
 }
 
 /// Returns whether a standby is stale after a live point of an hour, with log up to that second.
-fn is_stale_after_live_point(server: Option<&str>, fault: Option<Fault>, log_until: u64) -> bool {
+fn is_stale_after_base_backup(server: Option<&str>, fault: Option<Fault>, wal_until: u64) -> bool {
     let state = state_with_standby(&[]);
     let mut standby = standby(StandbyPhase::Current);
     standby.sync.record = server.map(|service| SyncRecord {
@@ -367,9 +371,9 @@ fn is_stale_after_live_point(server: Option<&str>, fault: Option<Fault>, log_unt
     refresh(&mut tracker, 0);
     tracker.source_fault = fault;
     let now = Mono(3_600_000);
-    tracker.log_reached(WallMs(log_until * 1_000), now);
-    tracker.credit_log(&state, &standby, now);
-    let point = StandbyState::Whole { time: WallMs(0), is_logged: true, log_time: None };
+    tracker.wal_reached(WallMs(wal_until * 1_000), now);
+    tracker.credit_wal(&state, &standby, now);
+    let point = StandbyState::Whole { time: WallMs(0), is_covered_by_wal: true, log_time: None };
     tracker.record(&StandbyNews { state: point, age: Some(Millis(now.0)) }, now);
     let is_stale = tracker.freshness.is_stale(MAX_AGE, now) == Some(true);
     assert_eq!(tracker.freshness.check_age_at_loss(MAX_AGE, now).is_err(), is_stale);
@@ -378,10 +382,10 @@ fn is_stale_after_live_point(server: Option<&str>, fault: Option<Fault>, log_unt
 
 #[test]
 fn a_long_live_point_does_not_age_a_standby_in_sync_that_has_only_postgresql() {
-    assert!(!is_stale_after_live_point(Some("db"), None, 3_599));
-    assert!(is_stale_after_live_point(Some("db"), None, 60), "its log has ended");
-    assert!(is_stale_after_live_point(Some("other"), None, 3_599), "`db` writes files");
-    assert!(is_stale_after_live_point(None, None, 3_599), "it is not in sync");
+    assert!(!is_stale_after_base_backup(Some("db"), None, 3_599));
+    assert!(is_stale_after_base_backup(Some("db"), None, 60), "its log has ended");
+    assert!(is_stale_after_base_backup(Some("other"), None, 3_599), "`db` writes files");
+    assert!(is_stale_after_base_backup(None, None, 3_599), "it is not in sync");
     let fault = Fault::new(ErrorCode::PauseTooLong, "its other files get no point");
-    assert!(is_stale_after_live_point(Some("db"), Some(fault), 3_599));
+    assert!(is_stale_after_base_backup(Some("db"), Some(fault), 3_599));
 }

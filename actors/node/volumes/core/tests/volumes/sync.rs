@@ -11,7 +11,7 @@ use jaco_model::entity::SyncRecord;
 use jaco_volumes_core::{
     SyncEffect, SyncInput, SyncPlan, SyncTerms, Synchronizer, must_give_up_slot,
 };
-use jaco_wire::agent::{LogConfirmation, ServerCheck, ServerRun, TapObstacle};
+use jaco_wire::agent::{ServerCheck, ServerRun, WalConfirmation, WalReceiverObstacle};
 use std::collections::BTreeSet;
 
 const RUN: ServerRun = ServerRun {
@@ -69,7 +69,7 @@ impl Script {
             "new-daemon" => {
                 self.core = Synchronizer::new(self.terms.clone(), self.has_setting);
                 self.tell(SyncInput::ServerFound(server()));
-                self.tell(SyncInput::TapStarted);
+                self.tell(SyncInput::WalReceiverStarted);
             }
             "caught-up" => self.tell(SyncInput::CaughtUp),
             "restart" => self.tell(SyncInput::Plan(SyncPlan::Restart)),
@@ -79,13 +79,13 @@ impl Script {
             "lift" => self.has_setting = false,
             "server-ends" => {
                 self.run("+tapless");
-                self.tell(SyncInput::ServerGone(TapObstacle::NoServer));
+                self.tell(SyncInput::ServerGone(WalReceiverObstacle::NoServer));
             }
             "server-found" => self.tell(SyncInput::ServerFound(server())),
-            "engine-ends" => {
-                self.tell(SyncInput::ServerGone(TapObstacle::NoTap("no engine".into())))
-            }
-            "engine-returns" => self.tell(SyncInput::ServerGone(TapObstacle::NoServer)),
+            "engine-ends" => self.tell(SyncInput::ServerGone(WalReceiverObstacle::NoWalReceiver(
+                "no engine".into(),
+            ))),
+            "engine-returns" => self.tell(SyncInput::ServerGone(WalReceiverObstacle::NoServer)),
             "give-up-point" => {
                 let is_given_up = self.core.give_up_point();
                 self.print(format!("point given up: {is_given_up}"));
@@ -112,8 +112,10 @@ impl Script {
             },
         }
         match word {
-            "+tapless" => self.tell(SyncInput::TapEnded(TapObstacle::NoTap("no tap".into()))),
-            "-tapless" => self.tell(SyncInput::TapStarted),
+            "+tapless" => self.tell(SyncInput::WalReceiverEnded(
+                WalReceiverObstacle::NoWalReceiver("no tap".into()),
+            )),
+            "-tapless" => self.tell(SyncInput::WalReceiverStarted),
             _ => {}
         }
     }
@@ -139,7 +141,7 @@ impl Script {
             self.confirmed = self.written;
         }
         let point = (!self.has("pointless")).then_some(self.point);
-        let log = LogConfirmation {
+        let wal = WalConfirmation {
             start: 0,
             end: self.confirmed,
             point,
@@ -147,12 +149,14 @@ impl Script {
             beat: None,
             time: None,
         };
-        self.tell(SyncInput::Confirmed { standby: 1, run: self.check().run, log, beat_sent: None });
+        self.tell(SyncInput::Confirmed { standby: 1, run: self.check().run, wal, beat_sent: None });
     }
 
     fn check(&self) -> ServerCheck {
-        let own =
-            TapObstacle::OwnSetting { name: "synchronous_standby_names".into(), value: "*".into() };
+        let own = WalReceiverObstacle::OwnSetting {
+            name: "synchronous_standby_names".into(),
+            value: "*".into(),
+        };
         ServerCheck {
             volatility: Vec::new(),
             run: ServerRun { id: u64::from(self.has("tablespace")), ..RUN },
@@ -174,7 +178,7 @@ impl Script {
             match effect {
                 SyncEffect::Report(report) if !self.has("leaderless") => self.apply(&report),
                 SyncEffect::Prove(_) if self.has("crowded") => {
-                    let obstacle = TapObstacle::Failed("too many clients".to_owned());
+                    let obstacle = WalReceiverObstacle::Failed("too many clients".to_owned());
                     self.tell(SyncInput::Proved(Err(obstacle)));
                 }
                 SyncEffect::Prove(_) if !self.has("unproved") => {

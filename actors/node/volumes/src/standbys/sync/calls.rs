@@ -75,11 +75,11 @@ impl Volumes {
 }
 
 fn figures(group: &GroupSync) -> Option<SyncFigures> {
-    let (_, log) = (*group.confirmed.borrow())?;
+    let (_, wal) = (*group.confirmed.borrow())?;
     let delay = *lock(&group.commit_delay);
     Some(SyncFigures {
         commit_delay_us: delay.and_then(|delay| delay.as_micros().try_into().ok()),
-        log_bytes: log.end.saturating_sub(log.point?),
+        log_bytes: wal.end.saturating_sub(wal.point?),
     })
 }
 

@@ -2,14 +2,14 @@
 
 use super::slot::Slot;
 use crate::standbys::{lock, now};
-use crate::tap::{Server, Tap};
 use crate::volumes::Volumes;
+use crate::wal_receiver::{Server, WalReceiver};
 use jaco_kit_core::Mono;
 use jaco_model::command::SyncReport;
 use jaco_model::entity::GroupKey;
 use jaco_model::{InstanceId, WallMs};
 use jaco_volumes_core::{SyncEffect, SyncInput, Synchronizer};
-use jaco_wire::agent::{LogConfirmation, ServerCheck, ServerRun, TapObstacle};
+use jaco_wire::agent::{ServerCheck, ServerRun, WalConfirmation, WalReceiverObstacle};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -28,19 +28,19 @@ pub(in crate::standbys) struct GroupSync {
     /// The last instance whose commits were made to wait.
     pub(super) waiting: Mutex<Option<InstanceId>>,
     pub(super) server: Mutex<Option<Server>>,
-    pub(super) tap: watch::Sender<Option<Arc<RunningTap>>>,
-    pub(in crate::standbys) check: watch::Sender<Result<Check, TapObstacle>>,
+    pub(super) wal_receiver: watch::Sender<Option<Arc<RunningWalReceiver>>>,
+    pub(in crate::standbys) check: watch::Sender<Result<Check, WalReceiverObstacle>>,
     /// The time of the next attempt, if the server has refused the last stream.
     pub(super) refused_until: Mutex<Option<Mono>>,
     pub(super) slot: Mutex<Option<Arc<Slot>>>,
     /// `None` between two streams.
-    pub(super) confirmed: watch::Sender<Option<(ServerRun, LogConfirmation)>>,
+    pub(super) confirmed: watch::Sender<Option<(ServerRun, WalConfirmation)>>,
     /// The moving average of the time from a chunk to its confirmation.
     pub(super) commit_delay: Mutex<Option<Duration>>,
 }
 
-pub(super) struct RunningTap {
-    pub(super) handle: Tap,
+pub(super) struct RunningWalReceiver {
+    pub(super) handle: WalReceiver,
     /// The end of the log that it has streamed, which a check may not show yet.
     pub(super) streamed: AtomicU64,
 }
@@ -61,8 +61,8 @@ impl GroupSync {
             order: watch::Sender::default(),
             waiting: Mutex::default(),
             server: Mutex::default(),
-            tap: watch::Sender::default(),
-            check: watch::Sender::new(Err(TapObstacle::NotReady)),
+            wal_receiver: watch::Sender::default(),
+            check: watch::Sender::new(Err(WalReceiverObstacle::NotReady)),
             refused_until: Mutex::default(),
             slot: Mutex::default(),
             confirmed: watch::Sender::default(),
@@ -94,21 +94,22 @@ impl GroupSync {
     }
 
     /// Runs `work` with the present tap, and only for as long as that tap is in use.
-    pub(super) async fn with_tap<T, F: Future<Output = Result<T, TapObstacle>>>(
+    pub(super) async fn with_wal_receiver<T, F: Future<Output = Result<T, WalReceiverObstacle>>>(
         &self,
-        work: impl FnOnce(Arc<RunningTap>) -> F,
-    ) -> Result<T, TapObstacle> {
-        let mut taps = self.tap.subscribe();
-        let tap = taps.borrow_and_update().clone().ok_or(TapObstacle::NotReady)?;
+        work: impl FnOnce(Arc<RunningWalReceiver>) -> F,
+    ) -> Result<T, WalReceiverObstacle> {
+        let mut wal_receivers = self.wal_receiver.subscribe();
+        let wal_receiver =
+            wal_receivers.borrow_and_update().clone().ok_or(WalReceiverObstacle::NotReady)?;
         tokio::select! {
             biased;
-            _ = taps.changed() => Err(TapObstacle::NotReady),
-            result = work(tap) => result,
+            _ = wal_receivers.changed() => Err(WalReceiverObstacle::NotReady),
+            result = work(wal_receiver) => result,
         }
     }
 
     /// Leaves the log to the follower of its files, until the next attempt.
-    pub(super) fn refuse_streams(&self, obstacle: &TapObstacle) {
+    pub(super) fn refuse_streams(&self, obstacle: &WalReceiverObstacle) {
         *lock(&self.refused_until) = Some(now().plus(REFUSAL_RETRY));
         if let Some(slot) = lock(&self.slot).take() {
             slot.is_given_up.notify_one();

@@ -1,14 +1,14 @@
 //! Carries out the core's orders that make the commits of a server wait, or let them go on.
 
 use super::GroupSync;
-use super::tapping::{is_paused, server_in};
+use super::receiving::{is_paused, server_in};
 use crate::standbys::halt::kill;
 use crate::standbys::lock;
-use crate::tap::Server;
+use crate::wal_receiver::Server;
 use jaco_model::InstanceId;
 use jaco_model::entity::GroupKey;
 use jaco_volumes_core::{SyncEffect, SyncInput};
-use jaco_wire::agent::{ServerRun, TapObstacle};
+use jaco_wire::agent::{ServerRun, WalReceiverObstacle};
 use serde::{Deserialize, Serialize};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -49,7 +49,11 @@ async fn perform(group: &GroupSync, order: Option<SyncEffect>) -> Option<SyncInp
     match order? {
         SyncEffect::Prove(run) => Some(SyncInput::Proved(prove(group, run).await)),
         SyncEffect::Release => {
-            let mut result = group.with_tap(|tap| async move { tap.handle.release().await }).await;
+            let mut result = group
+                .with_wal_receiver(
+                    |wal_receiver| async move { wal_receiver.handle.release().await },
+                )
+                .await;
             if result.is_err() && group.core().may_commits_wait() {
                 result = release_by_exec(group).await;
             }
@@ -69,21 +73,23 @@ async fn perform(group: &GroupSync, order: Option<SyncEffect>) -> Option<SyncInp
     }
 }
 
-async fn prove(group: &GroupSync, run: ServerRun) -> Result<u64, TapObstacle> {
-    let server = lock(&group.server).clone().ok_or(TapObstacle::NotReady)?.instance.id;
+async fn prove(group: &GroupSync, run: ServerRun) -> Result<u64, WalReceiverObstacle> {
+    let server = lock(&group.server).clone().ok_or(WalReceiverObstacle::NotReady)?.instance.id;
     *lock(&group.waiting) = Some(server.clone());
     let note = WaitingServer { group: group.key.clone(), server };
     let content = serde_json::to_vec(&note).expect("a note has only strings and numbers");
     let noted = group.volumes.waiting_servers.write(&group.key.to_string(), content).await;
-    noted.map_err(|fault| TapObstacle::Failed(fault.message))?;
-    group.with_tap(|tap| async move { tap.handle.prove(run).await }).await
+    noted.map_err(|fault| WalReceiverObstacle::Failed(fault.message))?;
+    group
+        .with_wal_receiver(|wal_receiver| async move { wal_receiver.handle.prove(run).await })
+        .await
 }
 
-async fn release_by_exec(group: &GroupSync) -> Result<(), TapObstacle> {
+async fn release_by_exec(group: &GroupSync) -> Result<(), WalReceiverObstacle> {
     exec(group, |server| async move { server.release_by_exec(&group.volumes).await }).await
 }
 
-async fn released(group: &GroupSync, result: Result<(), TapObstacle>) -> SyncInput {
+async fn released(group: &GroupSync, result: Result<(), WalReceiverObstacle>) -> SyncInput {
     match &result {
         // A note that stays costs the next daemon one more release.
         Ok(()) => drop(group.volumes.waiting_servers.remove(&group.key.to_string()).await),
@@ -97,16 +103,17 @@ async fn released(group: &GroupSync, result: Result<(), TapObstacle>) -> SyncInp
 
 /// Runs a command in the server's replica. A failure may cost the server its life, so one during a
 /// pause does not count.
-async fn exec<F: Future<Output = Result<(), TapObstacle>>>(
+async fn exec<F: Future<Output = Result<(), WalReceiverObstacle>>>(
     group: &GroupSync,
     command: impl Fn(Server) -> F,
-) -> Result<(), TapObstacle> {
+) -> Result<(), WalReceiverObstacle> {
     loop {
         let attempt = async {
-            let instance = lock(&group.waiting).clone().ok_or(TapObstacle::NoServer)?;
+            let instance = lock(&group.waiting).clone().ok_or(WalReceiverObstacle::NoServer)?;
             command(server_in(group, &instance).await?).await
         };
-        let late = |_| Err(TapObstacle::Failed("the Docker Engine does not answer".to_owned()));
+        let late =
+            |_| Err(WalReceiverObstacle::Failed("the Docker Engine does not answer".to_owned()));
         let result = timeout(EXEC_TIMEOUT, attempt).await.unwrap_or_else(late);
         if result.is_ok() || !is_paused(group).await {
             return result;

@@ -3,7 +3,7 @@
 //! Each commit in sync passes here twice, so neither way reads the state or touches a disk.
 
 use super::GroupSync;
-use super::group::RunningTap;
+use super::group::RunningWalReceiver;
 use super::slot::Slot;
 use crate::standbys::feed::permit;
 use crate::standbys::{changed, interrupted, lock, not_begun, now};
@@ -15,7 +15,9 @@ use jaco_peers::rpc::{Items, Raw};
 use jaco_volumes_core::{
     Beats, OpeningStep, Permission, SyncInput, WalEnd, may_feed, opening_steps, standby_at,
 };
-use jaco_wire::agent::{LogConfirmation, LogFrame, LogReply, LogResume, ServerCheck, TapObstacle};
+use jaco_wire::agent::{
+    ServerCheck, WalConfirmation, WalFrame, WalReceiverObstacle, WalReply, WalResume,
+};
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -33,13 +35,13 @@ pub(super) async fn serve(
     caller: &NodeId,
     standby: u64,
     output: mpsc::Sender<Raw>,
-    mut input: Items<LogReply>,
+    mut input: Items<WalReply>,
 ) -> Result<(), Fault> {
     let me = permit(volumes, caller, standby).await?;
     let sync = &volumes.standbys.sync;
     let key = standby_at(&volumes.state(), standby).ok_or_else(changed)?.0.group.clone();
     let group = sync.group(&key).ok_or_else(not_begun)?;
-    let Some(LogReply::Ready(resume)) = input.next().await.transpose()? else {
+    let Some(WalReply::Ready(resume)) = input.next().await.transpose()? else {
         return Err(interrupted(&disconnected().to_string()));
     };
     let mut turn = sync.turns.take(standby).await;
@@ -75,26 +77,26 @@ struct Sent {
 impl Relay<'_> {
     async fn stream(
         &self,
-        resume: Option<LogResume>,
-        input: Items<LogReply>,
-    ) -> Result<Infallible, TapObstacle> {
+        resume: Option<WalResume>,
+        input: Items<WalReply>,
+    ) -> Result<Infallible, WalReceiverObstacle> {
         let check = self.until_admitted().await;
-        let relayed = self.group.with_tap(|tap| async move {
+        let relayed = self.group.with_wal_receiver(|wal_receiver| async move {
             let slot = Arc::new(
-                self.open(&tap, &check, resume)
+                self.open(&wal_receiver, &check, resume)
                     .await
                     .inspect_err(|obstacle| self.note_refusal(obstacle))?,
             );
             *lock(&self.group.slot) = Some(slot.clone());
             *lock(&self.group.refused_until) = None;
-            let written = check.written.max(tap.streamed.load(Ordering::Relaxed));
-            self.send(&LogFrame::Begin { run: slot.run, start: slot.start, written }, &[]).await?;
+            let written = check.written.max(wal_receiver.streamed.load(Ordering::Relaxed));
+            self.send(&WalFrame::Begin { run: slot.run, start: slot.start, written }, &[]).await?;
             lock(&self.sent).beats.sent_lsn = Some(slot.start);
             tokio::select! {
                 biased;
-                () = slot.is_given_up.notified() => Err(TapObstacle::Gap),
+                () = slot.is_given_up.notified() => Err(WalReceiverObstacle::Gap),
                 ended = self.receive_confirmations(&slot, input) => ended,
-                ended = self.send_log(&tap, &slot) => ended,
+                ended = self.send_wal(&wal_receiver, &slot) => ended,
             }
         });
         relayed.await
@@ -116,46 +118,52 @@ impl Relay<'_> {
 
     async fn open(
         &self,
-        tap: &RunningTap,
+        wal_receiver: &RunningWalReceiver,
         check: &ServerCheck,
-        resume: Option<LogResume>,
-    ) -> Result<Slot, TapObstacle> {
+        resume: Option<WalResume>,
+    ) -> Result<Slot, WalReceiverObstacle> {
         let GroupSync { volumes, key, .. } = self.group;
         let run = check.run;
         for step in opening_steps(check, resume) {
             match step {
-                OpeningStep::StreamFrom(lsn) => match tap.handle.stream(run, Some(lsn)).await {
-                    Ok((reader, confirmer)) => return Ok(Slot::new(run, reader, confirmer)),
-                    Err(TapObstacle::Gap) => {}
-                    Err(obstacle) => return Err(obstacle),
-                },
+                OpeningStep::StreamFrom(lsn) => {
+                    match wal_receiver.handle.stream(run, Some(lsn)).await {
+                        Ok((reader, confirmer)) => return Ok(Slot::new(run, reader, confirmer)),
+                        Err(WalReceiverObstacle::Gap) => {}
+                        Err(obstacle) => return Err(obstacle),
+                    }
+                }
                 OpeningStep::LeaveSync => {
-                    self.group.tell(SyncInput::StreamFailed(TapObstacle::Gap));
+                    self.group.tell(SyncInput::StreamFailed(WalReceiverObstacle::Gap));
                     volumes.until(|state| state.sync_record(key).is_none()).await;
                 }
             }
         }
-        let (reader, confirmer) = tap.handle.stream(run, None).await?;
+        let (reader, confirmer) = wal_receiver.handle.stream(run, None).await?;
         Ok(Slot::new(run, reader, confirmer))
     }
 
-    fn note_refusal(&self, obstacle: &TapObstacle) {
+    fn note_refusal(&self, obstacle: &WalReceiverObstacle) {
         // The slot that was kept may be the last one that the server has.
-        if matches!(obstacle, TapObstacle::Refused { .. })
+        if matches!(obstacle, WalReceiverObstacle::Refused { .. })
             && lock(&self.group.slot).take().is_none()
         {
             self.group.refuse_streams(obstacle);
         }
     }
 
-    async fn send_log(&self, tap: &RunningTap, slot: &Slot) -> Result<Infallible, TapObstacle> {
+    async fn send_wal(
+        &self,
+        wal_receiver: &RunningWalReceiver,
+        slot: &Slot,
+    ) -> Result<Infallible, WalReceiverObstacle> {
         let mut reader = slot.reader.lock().await;
         loop {
             let (chunk, bytes) = reader.next().await?;
             let end = chunk.start.saturating_add(bytes.len() as u64);
-            tap.streamed.fetch_max(end, Ordering::Relaxed);
+            wal_receiver.streamed.fetch_max(end, Ordering::Relaxed);
             lock(&self.sent).sample.get_or_insert_with(|| (end, Stopwatch::start()));
-            self.send(&LogFrame::Log { start: chunk.start }, &bytes).await?;
+            self.send(&WalFrame::Wal { start: chunk.start }, &bytes).await?;
             lock(&self.sent).beats.sent_lsn = Some(end);
         }
     }
@@ -163,23 +171,23 @@ impl Relay<'_> {
     async fn receive_confirmations(
         &self,
         slot: &Slot,
-        mut input: Items<LogReply>,
-    ) -> Result<Infallible, TapObstacle> {
-        while let Some(Ok(LogReply::Confirmed(log))) = input.next().await {
-            let beat_sent = lock(&self.sent).beats.answered(&log);
+        mut input: Items<WalReply>,
+    ) -> Result<Infallible, WalReceiverObstacle> {
+        while let Some(Ok(WalReply::Confirmed(wal))) = input.next().await {
+            let beat_sent = lock(&self.sent).beats.answered(&wal);
             let confirmed =
-                SyncInput::Confirmed { standby: self.standby, run: slot.run, log, beat_sent };
+                SyncInput::Confirmed { standby: self.standby, run: slot.run, wal, beat_sent };
             if let Some(position) = self.group.tell(confirmed) {
                 slot.acknowledge(position).await;
             }
-            self.measure(&log);
-            self.group.confirmed.send_replace(Some((slot.run, log)));
+            self.measure(&wal);
+            self.group.confirmed.send_replace(Some((slot.run, wal)));
         }
         Err(disconnected())
     }
 
-    fn measure(&self, log: &LogConfirmation) {
-        let Some((_, stopwatch)) = lock(&self.sent).sample.take_if(|(end, _)| *end <= log.end)
+    fn measure(&self, wal: &WalConfirmation) {
+        let Some((_, stopwatch)) = lock(&self.sent).sample.take_if(|(end, _)| *end <= wal.end)
         else {
             return;
         };
@@ -193,7 +201,7 @@ impl Relay<'_> {
         };
     }
 
-    async fn send_beats(&self) -> Result<Infallible, TapObstacle> {
+    async fn send_beats(&self) -> Result<Infallible, WalReceiverObstacle> {
         loop {
             let check = self.group.check.borrow().clone().ok();
             let latest =
@@ -204,7 +212,7 @@ impl Relay<'_> {
         }
     }
 
-    async fn send(&self, frame: &LogFrame, bytes: &[u8]) -> Result<(), TapObstacle> {
+    async fn send(&self, frame: &WalFrame, bytes: &[u8]) -> Result<(), WalReceiverObstacle> {
         self.output
             .send(Raw(jaco_wal::encode_frame(frame, bytes)))
             .await
@@ -218,6 +226,6 @@ impl Drop for Relay<'_> {
     }
 }
 
-fn disconnected() -> TapObstacle {
-    TapObstacle::Failed("the connection has ended".to_owned())
+fn disconnected() -> WalReceiverObstacle {
+    WalReceiverObstacle::Failed("the connection has ended".to_owned())
 }

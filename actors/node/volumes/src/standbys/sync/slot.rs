@@ -4,7 +4,7 @@
 
 use super::GroupSync;
 use crate::standbys::{lock, now};
-use crate::tap::{Confirmer, LogReader};
+use crate::wal_receiver::{Confirmer, WalReader};
 use jaco_kit_core::Mono;
 use jaco_volumes_core::{SLOT_KEPT_FOR, must_give_up_slot};
 use jaco_wire::agent::ServerRun;
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 pub(super) struct Slot {
     pub(super) run: ServerRun,
     pub(super) start: u64,
-    pub(super) reader: tokio::sync::Mutex<LogReader>,
+    pub(super) reader: tokio::sync::Mutex<WalReader>,
     confirmer: tokio::sync::Mutex<Confirmer>,
     /// The last position that was acknowledged, and the time of that.
     acknowledged: Mutex<(u64, Mono)>,
@@ -23,7 +23,7 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    pub(super) fn new(run: ServerRun, reader: LogReader, confirmer: Confirmer) -> Slot {
+    pub(super) fn new(run: ServerRun, reader: WalReader, confirmer: Confirmer) -> Slot {
         Slot {
             run,
             start: reader.start,

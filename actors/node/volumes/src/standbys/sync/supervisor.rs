@@ -1,7 +1,7 @@
 //! Runs the tasks of one group, and connects its core to the state and the time.
 
 use super::orders::{self, WaitingServer};
-use super::{GroupSync, slot, tapping};
+use super::{GroupSync, receiving, slot};
 use crate::standbys::lock;
 use crate::volumes::Volumes;
 use jaco_model::command::{Command, DataReport};
@@ -35,13 +35,14 @@ pub(super) async fn run(volumes: Volumes, key: GroupKey) -> Result<(), Fault> {
         never = follow_state(&group, &me) => match never {},
         never = catch_up(&group, &me) => match never {},
         never = send_reports(&group, &me) => match never {},
-        never = tapping::keep_tap(&group) => match never {},
+        never = receiving::keep_wal_receiver(&group) => match never {},
         never = orders::carry_out(&group) => match never {},
     }
     // A line that stays includes a file which does not exist, and has no effect.
-    let removed = group.with_tap(|tap| async move { tap.handle.remove_line().await });
+    let removed = group
+        .with_wal_receiver(|wal_receiver| async move { wal_receiver.handle.remove_line().await });
     let _ = timeout(CLEANUP_TIMEOUT, removed).await;
-    group.tap.send_replace(None);
+    group.wal_receiver.send_replace(None);
     volumes.waiting_servers.remove(&key.to_string()).await
 }
 
@@ -100,11 +101,11 @@ fn tell_terms(group: &GroupSync, me: &NodeId) {
 
 async fn send_reports(group: &GroupSync, me: &NodeId) -> Infallible {
     let mut reports = group.report.subscribe();
-    let mut logged = None;
+    let mut covered_by_wal = None;
     loop {
         let step = reports.borrow_and_update().clone();
         if let Some(step) = step {
-            if logged.replace(step.clone()).as_ref() != Some(&step) {
+            if covered_by_wal.replace(step.clone()).as_ref() != Some(&step) {
                 tracing::info!(group = %group.key, ?step, "reporting a step into or out of sync");
             }
             let report = Box::new(DataReport::Sync { group: group.key.clone(), step });

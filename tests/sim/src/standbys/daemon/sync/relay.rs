@@ -11,7 +11,7 @@ use jaco_volumes_core::{
     Beats, OpeningStep, Permission, SyncInput, WalEnd, may_feed, opening_steps,
 };
 use jaco_wal::encode_frame;
-use jaco_wire::agent::{LogConfirmation, LogFrame, LogResume, ServerCheck, TapObstacle};
+use jaco_wire::agent::{ServerCheck, WalConfirmation, WalFrame, WalReceiverObstacle, WalResume};
 use std::collections::VecDeque;
 
 /// One call.
@@ -21,11 +21,11 @@ pub(super) struct Relay {
     pub(super) opened_at: Micros,
     /// Each has the time at which it was sent.
     pub(super) frames: VecDeque<(Micros, Vec<u8>)>,
-    pub(super) replies: VecDeque<LogConfirmation>,
-    pub(super) confirmed: Option<LogConfirmation>,
+    pub(super) replies: VecDeque<WalConfirmation>,
+    pub(super) confirmed: Option<WalConfirmation>,
     caller: NodeId,
     standby: u64,
-    resume: Option<LogResume>,
+    resume: Option<WalResume>,
     beats: Beats,
     beat_at: Micros,
 }
@@ -44,7 +44,7 @@ pub(super) fn drive_relay(
             relay.begin(world, supervisor, state, &check);
         }
     }
-    relay.send_log(world, supervisor);
+    relay.send_wal(world, supervisor);
     if world.now >= relay.beat_at {
         relay.beat_at = world.now + SECOND;
         let time = supervisor.checked_at;
@@ -61,7 +61,7 @@ impl Relay {
     pub(super) fn new(
         caller: NodeId,
         standby: u64,
-        resume: Option<LogResume>,
+        resume: Option<WalResume>,
         now: Micros,
     ) -> Relay {
         Relay {
@@ -83,15 +83,15 @@ impl Relay {
         supervisor: &mut Supervisor,
         check: &ServerCheck,
     ) {
-        while let Some(log) = self.replies.pop_front() {
-            self.confirmed = Some(log);
-            let beat_sent = self.beats.answered(&log);
-            if let (Some(sent_at), Some(_)) = (beat_sent, log.point) {
+        while let Some(wal) = self.replies.pop_front() {
+            self.confirmed = Some(wal);
+            let beat_sent = self.beats.answered(&wal);
+            if let (Some(sent_at), Some(_)) = (beat_sent, wal.point) {
                 note_confirmation(world, sent_at.0 * MILLI);
             }
             supervisor.tell(
                 world,
-                SyncInput::Confirmed { standby: self.standby, run: check.run, log, beat_sent },
+                SyncInput::Confirmed { standby: self.standby, run: check.run, wal, beat_sent },
             );
         }
     }
@@ -104,7 +104,8 @@ impl Relay {
         check: &ServerCheck,
     ) {
         let run = check.run;
-        let Some(written) = supervisor.through_tap(world, |server| Ok(server.files.written()))
+        let Some(written) =
+            supervisor.through_wal_receiver(world, |server| Ok(server.files.written()))
         else {
             return;
         };
@@ -112,37 +113,38 @@ impl Relay {
         for step in opening_steps(check, self.resume) {
             match step {
                 OpeningStep::StreamFrom(lsn) => {
-                    let wal =
-                        supervisor.through_tap(world, |server| Ok(server.files.log_from(lsn)));
+                    let wal = supervisor
+                        .through_wal_receiver(world, |server| Ok(server.files.wal_from(lsn)));
                     if wal.flatten().is_some() {
                         start = lsn;
                         break;
                     }
                 }
                 OpeningStep::LeaveSync => {
-                    supervisor.tell(world, SyncInput::StreamFailed(TapObstacle::Gap));
+                    supervisor.tell(world, SyncInput::StreamFailed(WalReceiverObstacle::Gap));
                     if state.sync_record(&database(world)).is_some() {
                         return;
                     }
                 }
             }
         }
-        supervisor.through_tap(world, |server| Ok(server.slot.replace(start)));
+        supervisor.through_wal_receiver(world, |server| Ok(server.slot.replace(start)));
         self.beats.sent_lsn = Some(start);
-        self.send(world, &LogFrame::Begin { run, start, written }, &[]);
+        self.send(world, &WalFrame::Begin { run, start, written }, &[]);
     }
 
-    fn send_log(&mut self, world: &mut World, supervisor: &Supervisor) -> Option<()> {
+    fn send_wal(&mut self, world: &mut World, supervisor: &Supervisor) -> Option<()> {
         let start = self.beats.sent_lsn?;
-        let bytes = supervisor.through_tap(world, |server| Ok(server.files.log_from(start)))??;
+        let bytes =
+            supervisor.through_wal_receiver(world, |server| Ok(server.files.wal_from(start)))??;
         if !bytes.is_empty() {
             self.beats.sent_lsn = Some(start + bytes.len() as u64);
-            self.send(world, &LogFrame::Log { start }, &bytes);
+            self.send(world, &WalFrame::Wal { start }, &bytes);
         }
         Some(())
     }
 
-    fn send(&mut self, world: &World, frame: &LogFrame, bytes: &[u8]) {
+    fn send(&mut self, world: &World, frame: &WalFrame, bytes: &[u8]) {
         self.frames.push_back((world.now, encode_frame(frame, bytes)));
     }
 }

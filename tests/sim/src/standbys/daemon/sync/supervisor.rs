@@ -20,10 +20,10 @@ use jaco_state::State;
 use jaco_volumes_core::{
     SyncEffect, SyncInput, SyncPlan, SyncTerms, Synchronizer, synchronized_groups,
 };
-use jaco_wire::agent::{LogConfirmation, ServerCheck, ServerRun, TapObstacle};
+use jaco_wire::agent::{ServerCheck, ServerRun, WalConfirmation, WalReceiverObstacle};
 
 const CHECK_INTERVAL: Micros = 500 * MILLI;
-const TAP_START_MAX: Micros = SECOND;
+const WAL_RECEIVER_START_MAX: Micros = SECOND;
 const EXEC_TIMEOUT: Micros = 4 * SECOND;
 
 /// The longest time for which a checkpointer overlooks a new setting.
@@ -38,7 +38,7 @@ const REPEAT_RATES: (u64, u64) = (700, 10);
 pub(crate) struct Supervisor {
     pub(crate) core: Synchronizer,
     pub(super) host: HostId,
-    tap: Option<Tap>,
+    wal_receiver: Option<WalReceiver>,
     /// The last check of that tap.
     pub(super) check: Option<ServerCheck>,
     pub(super) checked_at: WallMs,
@@ -52,7 +52,7 @@ pub(crate) struct Supervisor {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Tap {
+struct WalReceiver {
     run: u64,
     engine_start: u64,
     /// `None` once it runs.
@@ -118,7 +118,7 @@ impl Supervisor {
         Supervisor {
             core,
             host,
-            tap: None,
+            wal_receiver: None,
             check: None,
             checked_at: WallMs(0),
             relay: None,
@@ -130,7 +130,7 @@ impl Supervisor {
     }
 
     /// Returns the last confirmation of the present stream.
-    pub(crate) fn flow(&self) -> Option<(ServerRun, LogConfirmation)> {
+    pub(crate) fn flow(&self) -> Option<(ServerRun, WalConfirmation)> {
         Some((self.check.as_ref()?.run, self.relay.as_ref()?.confirmed?))
     }
 
@@ -143,7 +143,7 @@ impl Supervisor {
             match effect {
                 SyncEffect::Report(report) => self.report(world, report),
                 SyncEffect::Acknowledge(position) => {
-                    self.through_tap(world, |server| {
+                    self.through_wal_receiver(world, |server| {
                         server.acknowledge(position);
                         Ok(())
                     });
@@ -166,10 +166,10 @@ impl Supervisor {
         self.tell(world, SyncInput::Terms(Box::new(terms)));
         self.tell(world, SyncInput::Plan(plan));
         self.catch_up(world, state);
-        self.keep_tap(world, state);
+        self.keep_wal_receiver(world, state);
         self.carry_out_order(world);
         if world.now.is_multiple_of(CHECK_INTERVAL)
-            && let Some(check) = self.through_tap(world, Postgres::check)
+            && let Some(check) = self.through_wal_receiver(world, Postgres::check)
         {
             self.check = Some(check.clone());
             self.checked_at = WallMs(world.true_time());
@@ -193,33 +193,44 @@ impl Supervisor {
         }
     }
 
-    fn keep_tap(&mut self, world: &mut World, state: &State) {
+    fn keep_wal_receiver(&mut self, world: &mut World, state: &State) {
         let engine = &world.host(self.host).engine;
-        let Some(tap) = self.tap else { return self.start_tap(world, state) };
+        let Some(wal_receiver) = self.wal_receiver else {
+            return self.start_wal_receiver(world, state);
+        };
         let run = server_on(world, self.host).map(|server| server.files.run().id);
-        if run != Some(tap.run)
-            || check_agent(engine, tap.engine_start).is_err()
+        if run != Some(wal_receiver.run)
+            || check_agent(engine, wal_receiver.engine_start).is_err()
             || has_trouble(world, self.host, Trouble::NoAgent)
         {
-            self.tap = None;
+            self.wal_receiver = None;
             self.check = None;
-            if tap.starts_at.is_none() {
+            if wal_receiver.starts_at.is_none() {
                 self.relay = None;
             }
-            self.tell(world, SyncInput::TapEnded(TapObstacle::NoTap("the tap has ended".into())));
-        } else if engine.mode == Mode::Up && tap.starts_at.is_some_and(|at| at <= world.now) {
-            self.tap = Some(Tap { starts_at: None, ..tap });
-            self.tell(world, SyncInput::TapStarted);
+            self.tell(
+                world,
+                SyncInput::WalReceiverEnded(WalReceiverObstacle::NoWalReceiver(
+                    "the tap has ended".into(),
+                )),
+            );
+        } else if engine.mode == Mode::Up
+            && wal_receiver.starts_at.is_some_and(|at| at <= world.now)
+        {
+            self.wal_receiver = Some(WalReceiver { starts_at: None, ..wal_receiver });
+            self.tell(world, SyncInput::WalReceiverStarted);
         }
     }
 
-    fn start_tap(&mut self, world: &mut World, state: &State) {
+    fn start_wal_receiver(&mut self, world: &mut World, state: &State) {
         let server = server_on(world, self.host);
         let Some(server) = server.filter(|server| state.instances.contains_key(&server.instance))
         else {
             let obstacle = match world.host(self.host).engine.mode {
-                Mode::Up => TapObstacle::NoServer,
-                Mode::Hung | Mode::Down => TapObstacle::NoTap("the engine does not answer".into()),
+                Mode::Up => WalReceiverObstacle::NoServer,
+                Mode::Hung | Mode::Down => {
+                    WalReceiverObstacle::NoWalReceiver("the engine does not answer".into())
+                }
             };
             return self.tell(world, SyncInput::ServerGone(obstacle));
         };
@@ -228,29 +239,34 @@ impl Supervisor {
         // A temporary slot has ended with the last tap.
         with_server(world, run, |server| Ok(server.slot.take()));
         let engine_start = world.host(self.host).engine.started_at_ms;
-        let starts_at = Some(world.now + world.random.below(TAP_START_MAX));
-        self.tap = Some(Tap { run, engine_start, starts_at });
+        let starts_at = Some(world.now + world.random.below(WAL_RECEIVER_START_MAX));
+        self.wal_receiver = Some(WalReceiver { run, engine_start, starts_at });
     }
 
     /// Returns `None` without a tap, and while the server is paused.
-    pub(super) fn through_tap<T>(
+    pub(super) fn through_wal_receiver<T>(
         &self,
         world: &mut World,
         step: impl FnOnce(&mut Postgres) -> Result<T, Fault>,
     ) -> Option<T> {
-        with_server(world, self.tap.filter(|tap| tap.starts_at.is_none())?.run, step)
+        with_server(
+            world,
+            self.wal_receiver.filter(|wal_receiver| wal_receiver.starts_at.is_none())?.run,
+            step,
+        )
     }
 
     fn carry_out_order(&mut self, world: &mut World) {
         let Some((order, since)) = self.order.clone() else { return };
-        let has_tap = self.tap.is_some_and(|tap| tap.starts_at.is_none());
+        let has_wal_receiver =
+            self.wal_receiver.is_some_and(|wal_receiver| wal_receiver.starts_at.is_none());
         let result = match order {
-            SyncEffect::Prove(_) if has_tap => {
+            SyncEffect::Prove(_) if has_wal_receiver => {
                 self.prove(world).map(|end| SyncInput::Proved(Ok(end)))
             }
-            SyncEffect::Prove(_) => Some(SyncInput::Proved(Err(TapObstacle::NotReady))),
-            SyncEffect::Release if has_tap => self
-                .through_tap(world, Postgres::release)
+            SyncEffect::Prove(_) => Some(SyncInput::Proved(Err(WalReceiverObstacle::NotReady))),
+            SyncEffect::Release if has_wal_receiver => self
+                .through_wal_receiver(world, Postgres::release)
                 .map(|()| SyncInput::Released { is_done: true }),
             SyncEffect::Release | SyncEffect::ReleaseByExec => self
                 .exec(world, since, Postgres::release)
@@ -280,7 +296,7 @@ impl Supervisor {
         world.host_mut(self.host).engine.notes.may_commits_wait = true;
         let now = world.now;
         let delay = world.random.below(CHECKPOINTER_DELAY_MAX);
-        let end = self.through_tap(world, |server| server.prove(now, delay))??;
+        let end = self.through_wal_receiver(world, |server| server.prove(now, delay))??;
         Some(if world.plan.bug == Some(Bug::EarlyHeld) { 0 } else { end })
     }
 
@@ -306,7 +322,7 @@ impl Supervisor {
         } else if world.plan.bug == Some(Bug::ReleaseByTimeout)
             && matches!(report, SyncReport::Withdrawn { .. })
         {
-            self.through_tap(world, Postgres::release);
+            self.through_wal_receiver(world, Postgres::release);
         }
         propose_report(world, self.host, report);
     }

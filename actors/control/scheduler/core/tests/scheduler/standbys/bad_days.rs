@@ -175,7 +175,7 @@ fn only_auto_leaves_a_flapping_node_and_only_for_a_steady_one() {
 }
 
 #[test]
-fn an_evasion_that_gets_nowhere_frees_the_standby_and_waits_an_hour() {
+fn a_switchover_that_gets_nowhere_frees_the_standby_and_waits_an_hour() {
     let mut cluster = Cluster::protected(AUTO);
     flap(&mut cluster, "a", 4);
     cluster.world.converge();

@@ -151,7 +151,7 @@ fn only_a_user_promotes_a_damaged_log() {
     let mut cluster = Cluster::in_sync(SYNC);
     declare(&mut cluster, 0, false);
     cluster.world.converge();
-    report(&mut cluster, StandbyReport::LogDamaged);
+    report(&mut cluster, StandbyReport::WalDamaged);
     cluster.wait(3_600);
     assert_eq!(cluster.last_phase(), DataPhase::Failed);
     assert_eq!(cluster.standby("promote db"), "");

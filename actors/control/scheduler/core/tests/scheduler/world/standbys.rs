@@ -138,7 +138,7 @@ pub(super) fn describe_step(world: &World, group: &GroupKey, step: &StandbyStep)
         StandbyStep::Place { node } => format!("standby of {group} on {}", world.node_name(node)),
         StandbyStep::Explain { fault } => format!("no standby of {group}: {}", fault.message),
         StandbyStep::Promote => format!("promote the standby of {group}"),
-        StandbyStep::Evade => format!("move {group} from its flapping node"),
+        StandbyStep::SwitchOver => format!("move {group} from its flapping node"),
         StandbyStep::Withhold { fault } => format!("do not promote {group}: {}", fault.message),
     }
 }

@@ -9,8 +9,8 @@
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
-mod evasion;
 pub(super) mod hold_down;
+mod switchover;
 
 use super::destinations::Destination;
 use super::{
@@ -34,7 +34,7 @@ pub(super) fn step(tx: &mut Tx<'_>, key: &GroupKey, step: &StandbyStep) -> Resul
     match step {
         StandbyStep::Place { node } => place(tx, &group, &standby, node)?,
         StandbyStep::Promote => standby_promotions::start_for_auto(tx, &group)?,
-        StandbyStep::Evade => evasion::start(tx, &group)?,
+        StandbyStep::SwitchOver => switchover::start(tx, &group)?,
         StandbyStep::Explain { fault } if standby.place.is_none() => {
             store(tx, Standby { fault: Some(fault.clone()), ..standby });
         }
@@ -138,7 +138,7 @@ pub(super) fn on_report(
             set_time(tx, &place.copies, *data_as_of);
             diverge(tx, &standby, "its primary has other or older data");
             if let Some(log_as_of) = *log_as_of {
-                set_log_time(tx, &place.copies, log_as_of);
+                set_wal_time(tx, &place.copies, log_as_of);
             }
         }
         (StandbyReport::Diverged { .. }, Filling) => {
@@ -163,7 +163,7 @@ pub(super) fn on_report(
         (StandbyReport::Judged { age_fault }, _) => {
             store(tx, Standby { age_fault: age_fault.clone(), ..standby });
         }
-        (StandbyReport::LogDamaged, _) => sync::leave(tx, &standby.group, OutOfSync::DamagedLog),
+        (StandbyReport::WalDamaged, _) => sync::leave(tx, &standby.group, OutOfSync::DamagedWal),
         (StandbyReport::FreshFiles { lost_since }, _) => {
             sync::on_fresh_files(tx, &standby.group, *lost_since)
         }
@@ -335,7 +335,7 @@ pub(super) fn set_aside(tx: &mut Tx<'_>, standby: &Standby, keys: &[CopyKey], ro
 }
 
 /// Records the time of the log in those of the copies that have diverged.
-fn set_log_time(tx: &mut Tx<'_>, keys: &[CopyKey], log_as_of: WallMs) {
+fn set_wal_time(tx: &mut Tx<'_>, keys: &[CopyKey], log_as_of: WallMs) {
     let divergence = Some(Divergence::Logged { log_as_of });
     for key in keys {
         if let Some(copy) = tx.state.volume_copies.get(key).cloned()

@@ -28,7 +28,7 @@ pub(super) fn on_switch(
     let state = tx.state.clone();
     let now = tx.now;
     let replaced = Divergence::Replaced { data_as_of: work.data_as_of, log_as_of: work.log_as_of };
-    let divergence = (state.feature_level() >= level::LOG_TIMES).then_some(replaced);
+    let divergence = (state.feature_level() >= level::WAL_TIMES).then_some(replaced);
     let was_primary = |copy: &&VolumeCopy| {
         copy.key.node == lost.node && copy.role == Role::Retired && copy.changed_at == now
     };

@@ -31,7 +31,7 @@ fn damaged(sound: &Standby, number: u64, damage: impl FnOnce(&mut Vec<u8>)) -> S
 }
 
 fn is_complete(standby: &Standby) -> bool {
-    standby.promote().is_some_and(|laid| laid.is_complete)
+    standby.promote().is_some_and(|written| written.is_complete)
 }
 
 #[test]

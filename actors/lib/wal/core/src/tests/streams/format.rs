@@ -1,6 +1,6 @@
 //! The bytes in which a standby stores streamed WAL, which must outlast upgrades and downgrades.
 
-use super::{LaidLog, SECTOR_BYTES, Standby, WallMs};
+use super::{SECTOR_BYTES, Standby, WallMs, WrittenWal};
 use jaco_fixtures::golden;
 
 /// The golden file has a released format, so a change needs a new feature level and a new file.
@@ -21,7 +21,7 @@ fn the_stored_wal_of_0_8_keeps_its_bytes() {
         text += &dump(&format!("piece {number}"), piece);
     }
     golden::check("testdata/stream-v8.golden", &text);
-    let expected = LaidLog { end: standby.sent, time: Some(WallMs(7)), is_complete: true };
+    let expected = WrittenWal { end: standby.sent, time: Some(WallMs(7)), is_complete: true };
     assert_eq!(standby.promote(), Some(expected));
 }
 

@@ -43,7 +43,7 @@ pub(in crate::apply::data) fn after_liveness_change(
     standby: &Standby,
     node: &Node,
 ) -> Option<WallMs> {
-    if before.feature_level() < level::EVASIONS {
+    if before.feature_level() < level::PREVENTIVE_SWITCHOVERS {
         return None;
     }
     let last_change = before.nodes.get(&node.id)?.liveness_since?;
