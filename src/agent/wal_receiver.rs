@@ -138,11 +138,11 @@ fn send_obstacle(daemon: &Connection, obstacle: WalReceiverObstacle) {
 }
 
 fn cancelled() -> WalReceiverObstacle {
-    WalReceiverObstacle::Failed("the daemon has taken back its order to the tap".to_owned())
+    WalReceiverObstacle::Failed("the daemon has canceled its order to the WAL receiver".to_owned())
 }
 
 fn out_of_turn() -> WalReceiverObstacle {
-    WalReceiverObstacle::Failed("the tap has received an order out of turn".to_owned())
+    WalReceiverObstacle::Failed("the WAL receiver was sent an order out of turn".to_owned())
 }
 
 fn failed(action: &str, error: impl std::fmt::Display) -> WalReceiverObstacle {

@@ -207,6 +207,6 @@ fn omitted(path: &Path) -> Fault {
 }
 
 fn wal_reused() -> Fault {
-    let message = "PostgreSQL has reused a part of its log before the backup had it";
+    let message = "PostgreSQL has reused a part of its WAL before the backup had it";
     Fault::new(ErrorCode::BackupFailed, message).with("hint", "raise `max_slot_wal_keep_size`")
 }

@@ -45,7 +45,7 @@ impl Setting {
         let Some(file) = task.setting_file.clone() else { return Ok(None) };
         let include = sync_setting::with_include(b"", &file);
         if without_sync_setting(&include) != Some(Vec::new()) {
-            return Err(defect(&format!("{file:?} is not the name of a tap's file")));
+            return Err(defect(&format!("{file:?} is not the name of a WAL receiver's file")));
         }
         Ok(Some(Setting {
             server: server.clone(),

@@ -41,7 +41,7 @@ fn line(standby: &StandbyView) -> String {
     clauses.extend(standby.sync.as_ref().and_then(out_of_sync));
     clauses.extend(standby.held_back.clone());
     if let Some(reason) = &standby.log_off {
-        clauses.push(format!("the log is not followed: {reason}"));
+        clauses.push(format!("the WAL is not copied: {reason}"));
     }
     if let Some(reason) = &standby.auto_off {
         let lead = if standby.is_in_sync() { "it would not take over" } else { "auto is off" };
@@ -115,7 +115,7 @@ fn age(standby: &StandbyView) -> String {
     {
         return format!("files as of {}, database as of {}", ago(age_ms), ago(log_age_ms));
     }
-    let log = if standby.follows_log { " (log)" } else { "" };
+    let log = if standby.follows_log { " (WAL)" } else { "" };
     format!("as of {}{log}", ago(age_ms))
 }
 
@@ -162,7 +162,7 @@ mod tests {
             held_back: Some("a file keeps changing".to_owned()),
             ..standby("db", StandbyState::Current)
         };
-        assert_eq!(age(&behind(5_000)), "as of 5s ago (log)");
+        assert_eq!(age(&behind(5_000)), "as of 5s ago (WAL)");
         assert_eq!(
             line(&behind(40_000)),
             "shop/db: standby on b, files as of 40s ago, database as of 1s ago, auto; a file keeps \
@@ -195,10 +195,10 @@ mod tests {
             section(&[DeploymentRow { standbys, ..DeploymentRow::default() }]),
             "
 Standbys:
-shop/db: standby on b, as of 1s ago (log), auto
+shop/db: standby on b, as of 1s ago (WAL), auto
 shop/files: standby on b, filling, 40 %
 shop/mail: no standby; no other node fits
-shop/old: standby on b, stale, age unknown; the log is not followed: wal_level is minimal; auto is \
+shop/old: standby on b, stale, age unknown; the WAL is not copied: wal_level is minimal; auto is \
 off: it is stale; it lacks what was written to ./app.conf
 "
         );

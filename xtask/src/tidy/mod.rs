@@ -49,7 +49,7 @@ pub(crate) fn check() -> Result<()> {
     violations.extend(workspace.misplaced_reports());
     violations.extend(lookups::violations(root)?);
     violations.extend(check_links(root)?);
-violations.extend(folders::violations(root, &source_files(root, &folders::EXTENSIONS)?));
+    violations.extend(folders::violations(root, &source_files(root, &folders::EXTENSIONS)?));
     for path in source_files(root, &["rs", "js", "css", "py"])? {
         let text = read(&path)?;
         let shown = path.strip_prefix(root).unwrap_or(&path).display().to_string();

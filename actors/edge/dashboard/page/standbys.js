@@ -64,8 +64,8 @@ function age(standby) {
   return [
     ...ages,
     held_back && note(prose(held_back)),
-    follows_log && !sync && note("The log is copied each second."),
-    log_off && note(prose(`The log is not copied: ${log_off}`)),
+    follows_log && !sync && note("The WAL is copied each second."),
+    log_off && note(prose(`The WAL is not copied: ${log_off}`)),
     written_files.length > 0 && note(`It lacks the changes to ${written_files.join(", ")}.`),
   ];
 }

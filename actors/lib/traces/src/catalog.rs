@@ -59,8 +59,8 @@ catalog! {
         Revision = "jaco.revision", "The revision of the deployment or instance.";
         Identity = "jaco.identity", "The author of the change, as in the audit log.";
         RequestId = "jaco.request_id", "The id of the change, or the `X-Request-Id` of a request.";
-        Command = "jaco.command", "The type of the log entry, such as `apply`.";
-        RaftIndex = "jaco.raft_index", "The index of the log entry.";
+        Command = "jaco.command", "The type of the Raft log entry, such as `apply`.";
+        RaftIndex = "jaco.raft_index", "The index of the Raft log entry.";
         Domain = "jaco.domain", "The domain of a certificate.";
         Method = "http.request.method", "The method of the request.";
         Status = "http.response.status_code", "The status of the response.";

@@ -175,7 +175,7 @@ impl fmt::Display for WalReceiverObstacle {
                 "PostgreSQL has restarted, or its tablespaces have changed"
             }
             WalReceiverObstacle::Gap => {
-                "PostgreSQL has reused a part of its log before that was sent"
+                "PostgreSQL has reused a part of its WAL before that was sent"
             }
             WalReceiverObstacle::NoWalReceiver(message) | WalReceiverObstacle::Failed(message) => {
                 message

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "log.";
 
-pub(super) const SHOWN: &str = "the log of the database";
+pub(super) const SHOWN: &str = "the WAL of the database";
 
 /// The pieces in a work directory whose lock the agent holds.
 pub(super) struct PieceFiles {

@@ -46,7 +46,7 @@ fn gets_a_standby(c: &Cluster, bank: &mut Bank) -> Result<()> {
     let status = node.jaco(&["status"])?.exits(0)?.stdout;
     let start = format!("{GROUP}: standby on {holder}, as of ");
     let line = status.lines().find(|line| line.starts_with(&start));
-    ensure!(line.is_some_and(|line| line.ends_with("s ago (log), manual")), "{status}");
+    ensure!(line.is_some_and(|line| line.ends_with("s ago (WAL), manual")), "{status}");
     let copies = node.ok(&["volume", "ls"])?;
     let copy =
         list(&copies)?.iter().find(|copy| copy["role"] == "standby").context("no standby")?;

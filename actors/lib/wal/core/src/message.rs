@@ -125,6 +125,6 @@ pub(crate) fn length(head: &[u8; HEAD_BYTES]) -> Option<usize> {
 pub(crate) fn unexpected_message() -> Fault {
     Fault::new(
         ErrorCode::Internal,
-        "a part of the database's log has arrived damaged or out of order",
+        "a part of the database's WAL has arrived damaged or out of order",
     )
 }

@@ -59,7 +59,7 @@ impl fmt::Display for Obstacle {
             Obstacle::NewTimeline => "PostgreSQL has made no checkpoint since it left recovery",
             Obstacle::NewRun => "PostgreSQL has stopped or restarted",
             Obstacle::TablespacesChanged => "a tablespace was created or dropped",
-            Obstacle::Gap => "PostgreSQL has reused a part of its log before that was sent",
+            Obstacle::Gap => "PostgreSQL has reused a part of its WAL before that was sent",
             Obstacle::TooLong => "no full refresh has succeeded for too long",
             Obstacle::AwaitsPoint => "the standby needs a full refresh first",
             Obstacle::Failed(message) => message,

@@ -225,7 +225,7 @@ impl Freshness {
         if last.follows_log {
             let limit = max_age.min(StandbySpec::MAX_WAL_AGE.std());
             if last.wal_age_at(until) > limit {
-                return Err(too_old("PostgreSQL's log", limit));
+                return Err(too_old("PostgreSQL's WAL", limit));
             }
         }
         if last.age_at(until) > max_age {

@@ -116,7 +116,7 @@ fn interrupted(obstacle: WalReceiverObstacle) -> Fault {
 }
 
 fn wal_too_long() -> Fault {
-    let message = "the log that PostgreSQL keeps for the backup has taken half of its disk's room";
+    let message = "the WAL that PostgreSQL keeps for the backup has taken half of its disk's room";
     Fault::new(ErrorCode::NoSpace, message)
         .with("hint", "check the target, make room on the node, or back up at a quieter time")
 }

@@ -152,7 +152,7 @@ impl Maintenance<'_> {
             let fault = fault.map(|fault| naming_this_node(self.volumes, fault));
             lock(&self.held).wal_fault.clone_from(&fault);
             let Some(fault) = fault else { continue };
-            tracing::info!(id = self.id, %fault, "a standby takes no log, and is tried again");
+            tracing::info!(id = self.id, %fault, "a standby takes no WAL, and is tried again");
             if now().since(began) > WAL_DELAY_MAX {
                 backoff.reset();
             }

@@ -73,7 +73,7 @@ impl WalStream {
             if let Ok((Request::Pipe, _)) = pipe.receive().await
                 && let Err(fault) = self.relay(pipe).await
             {
-                tracing::debug!(id = self.place.id, %fault, "a stream of the log has ended");
+                tracing::debug!(id = self.place.id, %fault, "a WAL stream has ended");
             }
             sleep(CALL_DELAY).await;
         }

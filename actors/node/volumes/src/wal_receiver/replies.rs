@@ -69,13 +69,11 @@ impl Orders {
 }
 
 pub(super) fn lost() -> WalReceiverObstacle {
-    WalReceiverObstacle::NoWalReceiver("the container that reads the log has ended".to_owned())
+    WalReceiverObstacle::NoWalReceiver("the WAL receiver has ended".to_owned())
 }
 
 pub(super) fn out_of_turn() -> WalReceiverObstacle {
-    WalReceiverObstacle::NoWalReceiver(
-        "the container that reads the log has sent an unexpected message".to_owned(),
-    )
+    WalReceiverObstacle::NoWalReceiver("the WAL receiver has sent an unexpected message".to_owned())
 }
 
 #[cfg(test)]

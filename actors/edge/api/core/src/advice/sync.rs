@@ -39,7 +39,7 @@ fn slow_takeover(state: &State, group: &DataGroup, log_bytes: u64) -> Option<Adv
     }
     let message = format!(
         "The standby of {} would take over only after about {estimate}: it waits {} for a lost \
-         node, and has {} MiB of log to replay.",
+         node, and has {} MiB of WAL to replay.",
         group.key,
         takeover_wait(state, group)?,
         log_bytes >> 20

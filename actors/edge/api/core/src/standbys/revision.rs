@@ -141,8 +141,8 @@ fn unhealthy_in_pauses(state: &State, group: &DataGroup) -> Option<Warning> {
         return None;
     }
     let message = format!(
-        "the standby of {} pauses it briefly if its files never rest, and `docker ps` then shows \
-         {} as unhealthy until its next health check",
+        "the standby of {} pauses it briefly if its files keep changing, and `docker ps` then \
+         shows {} as unhealthy until its next health check",
         group.key, checked.name
     );
     let hint = "JACO ignores that status, but a tool that restarts unhealthy containers must too";

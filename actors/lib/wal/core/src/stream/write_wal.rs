@@ -94,6 +94,6 @@ impl Segments<'_> {
 }
 
 fn changed_on_disk() -> Fault {
-    Fault::new(ErrorCode::StorageFailed, "the log of the standby has changed while it was read")
+    Fault::new(ErrorCode::StorageFailed, "the WAL of the standby has changed while it was read")
         .with("hint", "check the disk of the standby's node")
 }

@@ -97,7 +97,7 @@ pub(super) fn late_proof() -> OutOfSync {
 
 pub(super) fn overdue_point() -> OutOfSync {
     with_hint(
-        "the log since the last copy of its files has taken a third of the standby's free space",
+        "the WAL since the last copy of its files has taken a third of the standby's free space",
         "it returns to sync with the next copy; remove the cause if `jaco status` shows that copies \
          fail, or make room on the standby's node",
     )

@@ -233,9 +233,8 @@ impl Server {
     }
 
     pub(super) fn lack_of_wal_receiver(&self) -> OutOfSync {
-        let late = WalReceiverObstacle::NoWalReceiver(
-            "the container that reads the log did not start in time".into(),
-        );
+        let late =
+            WalReceiverObstacle::NoWalReceiver("the WAL receiver did not start in time".into());
         unfit(self.obstacle().unwrap_or(&late))
     }
 

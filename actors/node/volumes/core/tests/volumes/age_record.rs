@@ -188,7 +188,7 @@ fn an_age_that_rules_auto_out_is_reported_before_a_loss() {
     assert_eq!(host.standby.age_fault, None);
     host.run(1);
     let fault = host.standby.age_fault.clone().unwrap();
-    assert!(fault.message.ends_with("of PostgreSQL's log"), "{fault}");
+    assert!(fault.message.ends_with("of PostgreSQL's WAL"), "{fault}");
     host.run(60);
     assert_eq!(host.standby.age_fault, Some(fault), "one report is enough");
 

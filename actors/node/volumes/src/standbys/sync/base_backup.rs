@@ -86,7 +86,7 @@ impl BaseBackup {
 }
 
 fn no_stream() -> Fault {
-    no_point(&WalReceiverObstacle::Failed("its log does not reach the standby".to_owned()))
+    no_point(&WalReceiverObstacle::Failed("its WAL does not reach the standby".to_owned()))
 }
 
 fn no_point(obstacle: &WalReceiverObstacle) -> Fault {

@@ -41,7 +41,7 @@ pub(super) async fn keep_wal_receiver(group: &GroupSync) -> Infallible {
         let before = replicas(group, &group.volumes.state());
         let obstacle = run_wal_receiver(group).await;
         if covered_by_wal.replace(obstacle.clone()).as_ref() != Some(&obstacle) {
-            tracing::info!(group = %group.key, %obstacle, "no tap reads the log of a database");
+            tracing::info!(group = %group.key, %obstacle, "a database has no WAL receiver");
         }
         drop(group.check.send_replace(Err(obstacle)));
         n_failures = if now().since(began) > RETRY_DELAY_MAX { 0 } else { n_failures + 1 };
@@ -176,9 +176,7 @@ async fn pass_checks_on(
         let received_at = group.volumes.cluster.now();
         drop(group.check.send_replace(result.map(|server| Check { server, received_at })));
     }
-    Err(WalReceiverObstacle::NoWalReceiver(
-        "the container that reads the log does not answer".to_owned(),
-    ))
+    Err(WalReceiverObstacle::NoWalReceiver("the WAL receiver does not answer".to_owned()))
 }
 
 /// Completes once the group has got a second server, and has left sync for that reason.

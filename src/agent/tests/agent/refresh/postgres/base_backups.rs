@@ -261,7 +261,7 @@ fn a_backup_of_a_busy_server_has_its_log_and_one_of_a_stopped_server_has_all() {
         Answer::BaseBackup(wal) => Some(Answer::BaseBackup(BaseBackupWal { start: 0, ..wal })),
         other => Some(other),
     });
-    assert!(without_wal.unwrap_err().message.contains("reused a part of its log"));
+    assert!(without_wal.unwrap_err().message.contains("reused a part of its WAL"));
 
     stop(server);
     restore(&daemon, nodes, id_of(back_up(&daemon, nodes, |_| None)));

@@ -21,8 +21,8 @@ pub(in crate::volumes) const METHOD: &str = "Three hosts share one disk. For the
     The primary's node is the leader. For the rates, pgbench changes random rows from the server's \
     container. A second server with the same data runs on the same host in plain Docker, with \
     `pg_receivewal --synchronous` on the standby's host as its synchronous standby. The two are \
-    loaded in turn, for 12 s each, and the figures are means. JACO makes its points when they are \
-    due, and must be in sync after each sample.";
+    loaded in turn, for 12 s each, and the figures are means. JACO makes its recovery points when \
+    they are due, and must be in sync after each sample.";
 
 /// Timeout for a point that is due.
 const POINT_LIMIT: Duration = Duration::from_secs(600);

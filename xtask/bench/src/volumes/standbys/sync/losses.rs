@@ -19,11 +19,11 @@ use crate::{Figure, Goal};
 pub(in crate::volumes) const METHOD: &str = "Each loss has a new cluster of three hosts with one \
     disk. The first runs PostgreSQL with `standby: sync`, and is the leader in every third loss. A \
     client on the third commits 100 times a second, gives a connection up after 10 s, and \
-    reconnects by name. Once the group is in sync, changes of random rows bring the log since the \
-    point to a random size below 128 MiB, which stands for a random time between two points. After \
-    2 to 4 s more, the host loses its link and its processes, but the machine keeps its page cache. \
-    Every acknowledged commit is then looked up, `amcheck` must find nothing, and the old host \
-    returns. A time is a median unless it is named otherwise. \
+    reconnects by name. Once the group is in sync, changes of random rows bring the WAL since the \
+    recovery point to a random size below 128 MiB, which stands for a random time between two \
+    points. After 2 to 4 s more, the host loses its link and its processes, but the machine keeps \
+    its page cache. Every acknowledged commit is then looked up, `amcheck` must find nothing, and \
+    the old host returns. A time is a median unless it is named otherwise. \
     For the peer, three such hosts run Debian's etcd, and the first two run two clusters of \
     Debian's Patroni with the same server and data. One has the defaults, and the other \
     `synchronous_mode`. Both have `use_pg_rewind`, so that the old primary returns. The same client \
