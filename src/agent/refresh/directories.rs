@@ -4,7 +4,8 @@ use super::entries::Slot;
 use super::random;
 use crate::parallel::{in_parallel, processors};
 use crate::point::{
-    Entry, Excludes, ScratchDirectory, Stat, Tree, is_hole, may_have_stalled_write, open_directory,
+    CapturedFile, Excludes, ScratchDirectory, Stat, Tree, is_hole, may_have_stalled_write,
+    open_directory,
 };
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::{ErrorCode, Fault};
@@ -162,7 +163,7 @@ impl Directories {
         Some((position, Arc::clone(&root.tree)))
     }
 
-    pub(super) fn listed(&self, part: u16, tree: &Tree, entry: Entry) -> Listed {
+    pub(super) fn listed(&self, part: u16, tree: &Tree, entry: CapturedFile) -> Listed {
         let stat = entry.stat;
         Listed {
             path: entry_path(part, tree, &entry.path),
@@ -193,7 +194,7 @@ fn entry_path(part: u16, tree: &Tree, path: &Path) -> EntryPath {
     EntryPath::new(part, relative).expect("a walk has only plain names")
 }
 
-fn kind(entry: &Entry) -> Kind {
+fn kind(entry: &CapturedFile) -> Kind {
     match entry.stat.kind() {
         FileType::Directory => Kind::Directory,
         FileType::Symlink => Kind::Symlink(entry.link.as_os_str().as_bytes().into()),
@@ -244,7 +245,7 @@ impl Files for Directories {
         let Some((file, stat)) = tree.open_file(&path).map_err(unreadable)? else {
             return Ok(None);
         };
-        let entry = Entry { path, stat, ..Entry::default() };
+        let entry = CapturedFile { path, stat, ..CapturedFile::default() };
         Ok(Some(Box::new(Opened { directories: self, tree, file, entry })))
     }
 
@@ -259,7 +260,7 @@ struct Opened<'a> {
     directories: &'a Directories,
     tree: &'a Tree,
     file: File,
-    entry: Entry,
+    entry: CapturedFile,
 }
 
 impl Opened<'_> {

@@ -283,7 +283,7 @@ impl SourceSide {
     }
 
     /// Sends the files as they are, as `capture: live` and `tar` do. The point can then be sealed.
-    pub fn send_base_backup(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
+    pub fn send_live(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
         let listing = Listing::of(source)?;
         Note::Begin(PassKind::Point).send(pipe)?;
         self.sender.listed = Some((PassKind::Live, listing));

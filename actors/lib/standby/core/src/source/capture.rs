@@ -81,7 +81,7 @@ fn read_live(
         Some(_) => Err(postgres_read_live()),
         None => Ok(()),
     })?;
-    agent.standby.side.send_base_backup(files, agent.host.pipe())?;
+    agent.standby.side.send_live(files, agent.host.pipe())?;
     Ok(Reading::Sent { instant: start, finding: Finding::Captured { held: Millis(0) } })
 }
 
@@ -93,7 +93,7 @@ fn read_tar(
     let began = agent.host.uptime();
     let files = agent.host.read_tar(into)?;
     let held = Millis::from(agent.host.uptime() - began);
-    agent.standby.side.send_base_backup(&*files, agent.host.pipe())?;
+    agent.standby.side.send_live(&*files, agent.host.pipe())?;
     Ok(Reading::Sent { instant: start, finding: Finding::Captured { held } })
 }
 
