@@ -55,7 +55,7 @@ impl Daemon {
     }
 }
 
-/// One connection. It is useless after an error.
+/// One connection. It must not be used after an error.
 #[derive(Debug)]
 pub(crate) struct Connection(UnixStream);
 

@@ -1,7 +1,15 @@
-//! The tap: the synchronous receiver of one PostgreSQL, in the PID namespace of its replica (ADR 0099).
+//! The WAL receiver: the replication client that PostgreSQL sees as its synchronous standby (ADR 0099).
 //!
-//! It decides nothing. Each order of the daemon has a connection and a thread of its own, so that a
-//! stream which stands still holds up no release.
+//! It runs on the primary's node, in the PID namespace of the server's container, and reaches the
+//! server's socket and files through `/proc`. It stores no WAL. A commit takes this path:
+//!
+//! 1. The server flushes the commit record, streams it to the WAL receiver, and waits.
+//! 2. The daemons of the two nodes relay it to the standby's WAL store, which syncs and confirms it.
+//! 3. The WAL receiver reports that LSN to the server as flushed, and the commit returns.
+//!
+//! If any link fails, commits keep waiting. The WAL receiver never releases them on its own: that is
+//! a decision of the daemon's `Synchronizer` (`jaco-volumes-core`). Each order of the daemon has its
+//! own connection and thread, so that a stalled stream cannot block a release.
 
 mod backup;
 mod checks;
@@ -39,11 +47,11 @@ struct WalReceiver {
     shall_commits_wait: AtomicBool,
     /// Held during a proof or a release.
     turn: Mutex<()>,
-    /// Held to acknowledge log, and by a proof to keep the streams from that.
+    /// Held to acknowledge WAL. A proof holds it to suspend all acknowledgements.
     acknowledging: Mutex<()>,
-    /// Held during a look that the checks have begun.
+    /// Held while the checks run [`overrides::inspect`].
     inspecting: Mutex<()>,
-    /// The setting of a database or its owner that ruled out sync at the last look.
+    /// The setting of a database or its owner that ruled out sync at the last inspection.
     found_override: Mutex<Option<WalReceiverObstacle>>,
     /// The result of the last [`volatility::search`].
     volatile_objects: Mutex<Vec<jaco_model::entity::Volatility>>,

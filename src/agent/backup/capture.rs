@@ -114,12 +114,12 @@ impl Run<'_, '_> {
         Ok(Point { pass, time: self.captured()?, paused: None })
     }
 
-    /// Makes a live point, or else a paused one: if no server runs, or another service writes too.
+    /// Takes a base backup. Pauses instead if no server runs, or if another service writes too.
     fn postgres(&mut self, parts: &mut [Part], places: &[Place]) -> Result<Point, Fault> {
         let Some(server) = ServerFiles::find(self.daemon, places, parts)? else {
             return self.paused(parts, Capture::MAX_PAUSE);
         };
-        // The server keeps its log only while the files that change are stored.
+        // The server keeps its WAL only while the files that change are stored.
         let first = self.first_pass(parts, None, |tree| server.settled(tree))?;
         if let (Answer::Missing, _) = self.daemon.call(&Request::BeginBaseBackup, &[])? {
             return self.paused(parts, Capture::MAX_PAUSE);

@@ -1,7 +1,7 @@
-//! The items of a live point of PostgreSQL, for `capture: postgres` (ADR 0101).
+//! The items of a base backup of PostgreSQL, for `capture: postgres` (ADR 0101).
 //!
 //! One pass reads the files between the start and the stop of the server's backup. The label and the
-//! log exist only after that, so a last pass adds them to the same nodes.
+//! WAL exist only after that, so a last pass adds them to the same nodes.
 
 use super::archive::StoredFiles;
 use super::items;
@@ -63,7 +63,7 @@ impl ServerFiles {
         })))
     }
 
-    /// Like [`items::settled`], without the entries that a live point omits.
+    /// Like [`items::settled`], without the entries that a base backup omits.
     pub(super) fn settled(self: &Arc<Self>, tree: &Arc<Tree>) -> Items {
         let server = Arc::clone(self);
         let of_tree = Arc::clone(tree);
@@ -108,12 +108,12 @@ impl ServerFiles {
             return Ok(bytes.map(|bytes| Item::with_bytes(entry, bytes)));
         }
         let Some((file, stat)) = tree.open_file(&entry.path)? else { return Ok(None) };
-        // The log has the truncation of a file that shrinks while it is read.
+        // The WAL has the truncation of a file that shrinks while it is read.
         let content = Content::sized(stat.size, move || Ok(Some(file.chain(io::repeat(0)))));
         Ok(Some(Item::new(&CapturedFile { stat, ..entry }, false, content)))
     }
 
-    /// Returns the items of each part in the live pass, with the label and the log.
+    /// Returns the items of each part in the live pass, with the label and the WAL.
     pub(super) fn completed(&self, wal: &BaseBackupWal) -> Result<Vec<(PathBuf, Items)>, Fault> {
         let mut added = self.label_and_wal(wal)?;
         let mut parts = Vec::new();

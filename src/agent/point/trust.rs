@@ -98,7 +98,7 @@ impl Trust {
         self.is_settled(stat) || (is_fine && stat.ctime + STILL_NANOS <= last_tick())
     }
 
-    /// Begins a new count of the flushes, so that a few in each look never flush the file system.
+    /// Begins a new count of the flushes, so that a few in each scan never flush the file system.
     pub(super) fn reset_flush_count(&self) {
         locked(&self.flushes).single_since = 0;
     }

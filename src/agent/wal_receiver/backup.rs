@@ -1,4 +1,4 @@
-//! The session in which a live point is read. The server ends the backup with it.
+//! The session in which a base backup is read. The server ends the backup with it.
 
 use super::checks::require_run;
 use super::session::{Session, new_slot_name};
@@ -26,7 +26,7 @@ pub(super) fn serve(
     require_run(&wal_receiver.server, run)?;
     let is_wanted = || daemon.is_open();
     let mut session = Session::open_sql(&wal_receiver.server, &is_wanted)?;
-    // The tap of a backup has no stream whose slot would keep the log.
+    // The WAL receiver of a backup has no stream whose slot would keep the WAL.
     if wal_receiver.setting.is_none() {
         let slot = new_slot_name();
         session.row::<1>(&format!(

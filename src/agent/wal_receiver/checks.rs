@@ -1,4 +1,4 @@
-//! Asks the server for its run, the end of its log, and its settings.
+//! Asks the server for its run, the end of its WAL, and its settings.
 
 use super::server::Server;
 use super::session::Session;
@@ -94,7 +94,7 @@ pub(super) fn check(
     wal_receiver: &WalReceiver,
     session: &mut Session<'_>,
 ) -> Result<ServerCheck, WalReceiverObstacle> {
-    // The position is read first, so a check that is past a proof has the settings after it.
+    // The LSN is read first, so a check that is past a proof has the settings after it.
     let (run, written) = identify(&wal_receiver.server, session)?;
     let names = session.show("synchronous_standby_names")?;
     let level = session.show("synchronous_commit")?;
@@ -117,7 +117,7 @@ pub(super) fn check(
     })
 }
 
-/// Returns the run and the end of the log, through a session for replication.
+/// Returns the run and the end of the WAL, through a session for replication.
 pub(super) fn identify(
     server: &Server,
     session: &mut Session<'_>,

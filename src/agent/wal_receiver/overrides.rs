@@ -13,7 +13,7 @@ use jaco_wire::agent::WalReceiverObstacle;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Each look takes a login, which the server may log.
+/// Each inspection takes a login, which the server may log.
 pub(super) const INSPECTION_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns the subject of the `ALTER` and the value, which is stored as the user has spelled it.

@@ -1,7 +1,9 @@
-//! Makes commits wait, and proves it with a commit of the tap's own.
+//! Turns synchronous replication on, and proves with a test commit that it is in force.
 //!
-//! Commits wait only once the checkpointer has read the setting, which a busy one puts off.
-//! `pg_stat_replication` shows a synchronous standby before that.
+//! Commits wait only once the checkpointer has read `synchronous_standby_names`, which a busy one
+//! puts off. `pg_stat_replication` shows a synchronous standby before that, so it is no proof.
+//! Instead, the WAL receiver withholds its acknowledgements, commits in one session, and watches from
+//! another for the wait event `SyncRep`. Every commit after the flush LSN of that moment waits too.
 
 use super::checks::{check, require_run};
 use super::session::Session;
@@ -15,7 +17,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread::park_timeout;
 use std::time::Duration;
 
-/// Writes log and leaves nothing. A commit that has only taken a transaction id does not wait.
+/// Writes WAL and leaves nothing. A commit that has only taken a transaction id does not wait.
 const COMMIT: &str = "SELECT lo_unlink(lo_create(0))";
 
 const PROOF_TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,7 +59,7 @@ pub(super) fn prove(
     Err(no_commit_waits())
 }
 
-/// Returns the end of the log while a commit waits, or `None` once the commit has returned.
+/// Returns the end of the WAL while a commit waits, or `None` once the commit has returned.
 fn attempt(
     wal_receiver: &WalReceiver,
     committer: &mut Session<'_>,

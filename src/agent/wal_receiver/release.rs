@@ -1,8 +1,9 @@
-//! Lets all commits return, and takes the setting away.
+//! Turns synchronous replication off, and lets all waiting commits return.
 //!
-//! Commits wait until the checkpointer has read the settings again, which it puts off during a fast
-//! or late checkpoint. A sender that has read them before it releases no commit. So the checkpointer
-//! is reloaded first, and the tap acknowledges all log until the file is read and it rests.
+//! Commits wait until the checkpointer has reloaded the settings, which it puts off during a fast or
+//! late checkpoint. A WAL sender that has reloaded them earlier releases no commit. So the
+//! checkpointer is reloaded first, and the WAL receiver acknowledges all WAL until that process has
+//! read the file and is idle.
 
 use super::checks::identify;
 use super::server::{Server, is_busy};

@@ -1,4 +1,4 @@
-//! The processes, files and socket of the server, which the tap reaches through `/proc`.
+//! The processes, files and socket of the server, which the WAL receiver reaches through `/proc`.
 
 use super::failed;
 use jaco_kit::with_short_path;
@@ -140,13 +140,13 @@ impl Server {
             .filter(|pid| hang_up(*pid).is_ok())
     }
 
-    /// Returns the tap's path of a file in the data directory.
+    /// Returns the WAL receiver's path of a file in the data directory.
     pub(super) fn in_data(&self, name: &str) -> PathBuf {
         format!("/proc/{}/cwd/{name}", self.task.pid).into()
     }
 
-    /// Returns the tap's path of a file in the replica. The kernel would follow an absolute link, such
-    /// as `/var/run`, from the tap's own root.
+    /// Returns the WAL receiver's path of a file in the replica. The kernel would follow an absolute
+    /// link, such as `/var/run`, from the WAL receiver's own root.
     pub(super) fn in_replica(&self, path: &Path) -> io::Result<PathBuf> {
         resolve(Path::new(&format!("/proc/{}/root", self.task.pid)), path)
     }

@@ -21,7 +21,7 @@ const READ_BYTES: usize = 256 << 10;
 /// Returns true while the result of a session is wanted.
 pub(super) type IsWanted<'a> = &'a dyn Fn() -> bool;
 
-/// A session that has logged in. It is useless after an error.
+/// A session that has logged in. It must not be used after an error.
 pub(super) struct Session<'a> {
     socket: UnixStream,
     login: Login,
@@ -101,7 +101,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Waits until the next poll returns log.
+    /// Waits until the next poll returns WAL.
     pub(super) fn await_wal(&mut self) -> Result<(), WalReceiverObstacle> {
         loop {
             if let wal @ Some(ServerMessage::Wal(..)) = self.poll()? {

@@ -1,7 +1,7 @@
 //! The file in the replica that makes commits wait, and its include in `postgresql.auto.conf`.
 //!
-//! The file is the only state that a tap leaves to its successor. Anything in the replica can remove
-//! it, so the daemon also tells a new tap whether commits may wait.
+//! The file is the only state that a WAL receiver leaves to its successor. Anything in the replica
+//! can remove it, so the daemon also tells a new WAL receiver whether commits may wait.
 //!
 //! | the file | meaning |
 //! |---|---|
@@ -39,7 +39,7 @@ pub(super) struct Setting {
 }
 
 impl Setting {
-    /// Returns `None` for the tap of a backup. Refuses a file whose include would pass for the
+    /// Returns `None` for the WAL receiver of a backup. Refuses a file whose include would pass for the
     /// user's, because nothing would take that out of the data again.
     pub(super) fn of(server: &Server, task: &WalReceiverTask) -> Result<Option<Setting>, Fault> {
         let Some(file) = task.setting_file.clone() else { return Ok(None) };

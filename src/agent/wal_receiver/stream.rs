@@ -1,4 +1,4 @@
-//! Forwards the log to the daemon, and acknowledges to the server only what the daemon confirms.
+//! Forwards the WAL to the daemon, and acknowledges to the server only what the daemon confirms.
 
 use super::checks::identify;
 use super::session::{Session, new_slot_name, offer};
@@ -27,7 +27,7 @@ struct Stream<'a> {
     daemon: &'a Connection,
     socket: UnixStream,
     received: AtomicU64,
-    /// The server takes 0 for no position.
+    /// The server takes 0 for no LSN.
     confirmed: AtomicU64,
     has_ended: AtomicBool,
 }
@@ -38,7 +38,7 @@ pub(super) fn serve(
     run: ServerRun,
     from: Option<u64>,
 ) -> Result<(), WalReceiverObstacle> {
-    // The tap of a backup must release no commit.
+    // The WAL receiver of a backup must release no commit.
     wal_receiver.setting()?;
     let is_wanted = || daemon.is_open();
     let mut session = Session::open(&wal_receiver.server, SessionKind::Stream, &is_wanted)?;
@@ -101,14 +101,14 @@ impl Stream<'_> {
     fn receive_confirmations(&self) {
         let mut orders = self.daemon.frames();
         while let Ok((WalReceiverOrder::Confirm(position), _)) = orders.receive() {
-            // The server would keep a position beyond its log, and let no commit before it wait.
+            // The server would keep an LSN beyond its WAL, and let no commit before it wait.
             self.confirmed.fetch_max(position.min(self.received.load(SeqCst)), SeqCst);
             self.acknowledge();
         }
         self.end();
     }
 
-    /// Also ends a stream that keeps the server from stopping, which waits until all log is acknowledged.
+    /// Also ends a stream that keeps the server from stopping, which waits until all WAL is acknowledged.
     fn repeat_acknowledgements(&self) {
         let mut waiting = Stopwatch::start();
         while !self.has_ended.load(SeqCst) {
@@ -128,7 +128,7 @@ impl Stream<'_> {
         offer(&self.socket, &protocol::acknowledgement(self.confirmed.load(SeqCst)));
     }
 
-    /// Gives up the slot, also while the daemon takes no log.
+    /// Gives up the slot, also while the daemon takes no WAL.
     fn end(&self) {
         self.has_ended.store(true, SeqCst);
         offer(&self.socket, protocol::TERMINATE);

@@ -20,7 +20,7 @@ pub(super) fn search(server: &Server) -> Vec<Volatility> {
     if entries(&server.in_data(DATABASES)).any(|(database, _)| names(&database).any(is_init_fork)) {
         found.push(Volatility::UnloggedTables);
     }
-    // The slots of taps are temporary, and so is that of a `pg_basebackup`.
+    // The slots of WAL receivers are temporary, and so is that of a `pg_basebackup`.
     let is_permanent = |name: OsString| {
         let name = name.as_bytes();
         !name.starts_with(b"jaco") && !files::is_slot_of_base_backup(name)

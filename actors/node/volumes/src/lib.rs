@@ -11,7 +11,7 @@
 //! keeper                   the container that protects volumes from a prune
 //! reading, add_target      the requests of the API
 //! agent                    the container that touches the files
-//! tap                      the agent beside a server of PostgreSQL
+//! wal_receiver             the agent beside a server of PostgreSQL
 //! target, directory        the files of a backup target
 //! pacing                   the limit of the traffic between nodes
 //! ```

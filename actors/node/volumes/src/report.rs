@@ -16,7 +16,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which a reader waits to report damage. The next backup finds its note in any case.
 const DAMAGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The least time between two reports of waits, so that a server that comes and goes cannot fill the log.
+/// The least time between two reports of waits, so that a server that comes and goes cannot fill the
+/// Raft log.
 const WAIT_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Volumes {

@@ -5,7 +5,7 @@
 //! | Redis, Valkey | its process has no append-only file open |
 //! | SQLite | a file that is mounted alone begins with its header |
 //! | any | its mount table has another inode than the host path of a bind |
-//! | PostgreSQL with `sync` | the checks of its tap |
+//! | PostgreSQL with `sync` | the checks of its WAL receiver |
 
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;

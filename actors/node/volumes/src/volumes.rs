@@ -68,7 +68,7 @@ pub struct Volumes {
     pub(crate) standby_starts: Notes,
     /// The standbys on this node whose promotion in sync has begun.
     pub(crate) standby_fences: Notes,
-    /// The servers whose commits may wait for a tap, by group.
+    /// The servers whose commits may wait for a WAL receiver, by group.
     pub(crate) waiting_servers: Notes,
     pub(crate) moves: Arc<Moves>,
     pub(crate) standbys: Arc<Standbys>,

@@ -1,4 +1,4 @@
-//! The daemon's handle of a tap, the agent beside a server of PostgreSQL (ADR 0099).
+//! The daemon's handle of a WAL receiver, the agent beside a server of PostgreSQL (ADR 0099).
 //!
 //! Orders run side by side. [`WalReceiverOrder`] has their meanings.
 
@@ -20,28 +20,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::{Mutex, mpsc, watch};
 
-/// The work for which a tap is started.
+/// The work for which a WAL receiver is started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WalReceiverUse {
     Standby {
         may_commits_wait: bool,
     },
-    /// It changes no setting and has no stream, so it can run beside the tap of a standby.
+    /// It changes no setting and has no stream, so it can run beside the WAL receiver of a standby.
     Backup,
 }
 
-/// A running tap. Dropping the last clone ends it, and releases no commit.
+/// A running WAL receiver. Dropping the last clone ends it, and releases no commit.
 #[derive(Clone, Debug)]
 pub(crate) struct WalReceiver {
-    /// The tap opens the next connection once it has an order on this one.
+    /// The WAL receiver opens the next connection once it has an order on this one.
     spare: Arc<Mutex<mpsc::Receiver<Connection>>>,
     end: watch::Receiver<Option<WalReceiverObstacle>>,
-    /// The position of the latest proof.
+    /// The LSN of the latest proof.
     proved: Arc<AtomicU64>,
 }
 
 impl WalReceiver {
-    /// Starts a tap, which needs no login for that.
+    /// Starts a WAL receiver, which needs no login for that.
     pub(crate) async fn start(
         volumes: &Volumes,
         server: &Server,
@@ -58,7 +58,7 @@ impl WalReceiver {
         Ok(WalReceiver { spare: Arc::new(Mutex::new(spare)), end, proved: Arc::default() })
     }
 
-    /// Waits for the end of the tap, which also ends with its server. Cancel safe.
+    /// Waits for the end of the WAL receiver, which also ends with its server. Cancel safe.
     pub(crate) async fn ended(&self) -> WalReceiverObstacle {
         let mut end = self.end.clone();
         let cause = end.wait_for(Option::is_some).await;
@@ -82,7 +82,7 @@ impl WalReceiver {
         Ok((WalReader { start, replies }, Confirmer(orders)))
     }
 
-    /// Makes commits wait. Returns a position after all that have not waited.
+    /// Makes commits wait. Returns an LSN after all that have not waited.
     pub(crate) async fn prove(&self, run: ServerRun) -> Result<u64, WalReceiverObstacle> {
         let WalReceiverNews::Proved(position) = self.call(WalReceiverOrder::Prove(run)).await?
         else {
@@ -92,7 +92,7 @@ impl WalReceiver {
         Ok(position)
     }
 
-    /// Lets all commits return. The tap goes on with that if this call is dropped.
+    /// Lets all commits return. The WAL receiver goes on with that if this call is dropped.
     pub(crate) async fn release(&self) -> Result<(), WalReceiverObstacle> {
         self.call(WalReceiverOrder::Release).await.map(drop)
     }
@@ -149,7 +149,7 @@ async fn accept_connections(
     }
 }
 
-/// The checks of a server. The tap undoes `ALTER SYSTEM` for as long as they are read.
+/// The checks of a server. The WAL receiver undoes `ALTER SYSTEM` for as long as they are read.
 #[derive(Debug)]
 pub(crate) struct Checks {
     replies: Replies,
@@ -172,10 +172,10 @@ impl Checks {
     }
 }
 
-/// The log of a stream. The server keeps what is not read.
+/// The WAL of a stream. The server keeps what is not read.
 #[derive(Debug)]
 pub(crate) struct WalReader {
-    /// The position of the first byte.
+    /// The LSN of the first byte.
     pub(crate) start: u64,
     replies: Replies,
 }
@@ -195,17 +195,18 @@ impl WalReader {
 pub(crate) struct Confirmer(Orders);
 
 impl Confirmer {
-    /// Lets the commits before this position return, as far as the stream has had their log.
+    /// Lets the commits before this LSN return, as far as the stream has had their WAL.
     pub(crate) async fn confirm(&mut self, position: u64) {
         // If the stream has ended, its reader gets the cause.
         let _ = self.0.send(WalReceiverOrder::Confirm(position)).await;
     }
 }
 
-/// A backup that has begun. With [`WalReceiverUse::Backup`], the server keeps its log until this is dropped.
+/// A backup that has begun. With [`WalReceiverUse::Backup`], the server keeps its WAL until this is
+/// dropped.
 #[derive(Debug)]
 pub(crate) struct BackupSession {
-    /// The position at which its recovery starts.
+    /// The LSN at which its recovery starts.
     pub(crate) start: u64,
     replies: Replies,
     orders: Orders,

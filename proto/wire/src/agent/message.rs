@@ -20,13 +20,13 @@ pub enum Request {
     /// The repository exists. The answer waits until the state has recorded this.
     Opened,
     Phase(DataPhase),
-    /// Pauses or stops the writers. Returns [`Answer::Time`], the time of the point.
+    /// Pauses or stops the writers. Returns [`Answer::Time`], the time of the recovery point.
     Pause,
     /// Lets the writers go on, and returns [`Answer::Held`], or [`Answer::Done`] if there were none.
-    /// Fails if the pause was broken, which voids the point.
+    /// Fails if the pause was broken, which voids the recovery point.
     Resume,
     /// The volumes are no longer read, and the `after` hook can run. Returns [`Answer::Time`], the
-    /// time of the point: that of the pause, or else of the task's start.
+    /// time of the recovery point: that of the pause, or else of the task's start.
     Captured,
     /// Returns the next bytes of a command's output as the payload, and starts the command at the
     /// first request. An empty payload is the end. It fails instead unless the exit code was 0.
@@ -51,17 +51,18 @@ pub enum Request {
     Progress(PassProgress),
     /// The copies have the pass, and are synced.
     Passed(PassResult),
-    /// Returns [`Answer::Scan`] once the source of a standby shall look at its files.
+    /// Returns [`Answer::Scan`] once the source of a standby shall scan its files.
     #[serde(rename = "NextLook")]
     NextScan,
-    /// The look has ended. If it has made a point, the standby has that point durably.
+    /// The scan has ended. If it has made a recovery point, the standby has that point durably.
     #[serde(rename = "Looked")]
     Scanned(ScanReport),
     /// The standby's agent also sends [`Request::Progress`] while its copies are filling.
     #[serde(rename = "Followed")]
     StandbyNews(StandbyNews),
-    /// The log of the standby's point has all commits up to this time, which may be later than that of
-    /// the other files. It comes with each round, also during a point, and after each `StandbyNews`.
+    /// The WAL of the standby's recovery point has all commits up to this time, which may be later
+    /// than that of the other files. It comes with each batch, also during a point, and after each
+    /// `StandbyNews`.
     #[serde(rename = "LogReached")]
     WalReached(WallMs),
     /// Returns the output of `pg_controldata` as the payload.
@@ -79,11 +80,11 @@ pub enum Request {
     /// Calls `pg_backup_start`. A backup gets [`Answer::Missing`] if no server runs.
     #[serde(rename = "BeginLivePoint")]
     BeginBaseBackup,
-    /// Calls `pg_backup_stop`, and returns [`Answer::BaseBackup`]. A standby has that log by then. For
+    /// Calls `pg_backup_stop`, and returns [`Answer::BaseBackup`]. A standby has that WAL by then. For
     /// a backup it stays in `pg_wal` until [`Request::Captured`].
     #[serde(rename = "EndLivePoint")]
     EndBaseBackup,
-    /// Asks whether a look may treat the PostgreSQL in these parts as it would without `sync`. Returns
+    /// Asks whether a scan may treat the PostgreSQL in these parts as it would without `sync`. Returns
     /// [`Answer::Missing`] while its stream is awaited.
     PlainPoint(Vec<Part>),
     /// Like [`Request::Pause`], but spares a streamed server unless it can write to one of these parts.
@@ -151,11 +152,11 @@ pub enum Outcome {
     Listed(Catalog),
     /// A file has changed.
     Written,
-    /// The digest of the files whose changes no log has, or `None` without PostgreSQL.
+    /// The digest of the files that the WAL does not cover, or `None` without PostgreSQL.
     Fingerprint(Option<u64>),
     Measured(Vec<DirectoryUse>),
     Standby(StandbyState),
-    /// Like [`Outcome::Standby`], for settled copies that lack log which their node has confirmed.
+    /// Like [`Outcome::Standby`], for settled copies that lack WAL which their node has confirmed.
     #[serde(rename = "ShortLog")]
     ShortWal(StandbyState),
 }

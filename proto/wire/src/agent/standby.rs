@@ -2,10 +2,10 @@
 //!
 //! As in a [move](super::refresh), the two agents talk through a [pipe](super::Request::Pipe), but
 //! here the source starts each refresh. Its agent repeats [`NextScan`](super::Request::NextScan) and
-//! [`ScanReport`](super::Request::Scanned), and its daemon decides when a capture is due. The standby's
+//! [`Scanned`](super::Request::Scanned), and its daemon decides when a capture is due. The standby's
 //! agent asks nothing, and only tells [`StandbyNews`](super::Request::StandbyNews).
 //!
-//! The pipe has a second lane for the rounds of a database's log. Its messages go first, also during a
+//! The pipe has a second lane for the batches of a database's WAL. Its messages go first, also during a
 //! point. The daemons pass both lanes on unread.
 
 use super::{CopyAction, IdShifts, Place, ReceivedPlace, WalStream};
@@ -18,19 +18,19 @@ use std::path::PathBuf;
 /// Keeps a standby current, until the pipe closes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct FeedTask {
-    /// The data may be read-only. A point is spooled in the `work` of the first place.
+    /// The data may be read-only. A recovery point is spooled in the `work` of the first place.
     pub places: Vec<Place>,
     /// The history file of each place, in the same order. It names the data and counts its refreshes,
     /// so it must be writable, beside the part on the same disk, and go when the part does.
     pub histories: Vec<PathBuf>,
-    /// The reason why the log of a PostgreSQL in the group must not be shipped. The agent reports it
-    /// if it finds such a server. Without one, the points must be pauses.
+    /// The reason why the WAL of a PostgreSQL in the group must not be shipped. The agent reports it
+    /// if it finds such a server. Without one, the recovery points must be pauses.
     #[serde(rename = "log_prohibition")]
     pub wal_prohibition: Option<String>,
     /// As in [`jaco_model::spec::StandbySpec::exclude`].
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// True if the files outside the directories of a shipped log get points of their own. The
+    /// True if the files outside the directories of the shipped WAL get recovery points of their own. The
     /// standby's agent must have feature level 8.
     #[serde(default)]
     pub has_file_points: bool,
@@ -92,7 +92,7 @@ pub struct MaintainTask {
     pub is_whole: bool,
 }
 
-/// The order for one look at the source.
+/// The order for one scan of the source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanOrder {
     /// Cluster time. It becomes the standby's time unless the writers are held.
@@ -100,31 +100,32 @@ pub struct ScanOrder {
     /// False while a service with `capture: stop` runs. Nothing is then confirmed either.
     #[serde(rename = "is_quiet_allowed")]
     pub is_quiescent_allowed: bool,
-    /// The way to make a point if the files have changed and do not rest. `None` if none is due.
+    /// The way to make a recovery point if the files have changed and are not quiescent. `None` if
+    /// none is due.
     ///
     /// `Pause` and `Stop` lead to [`super::Request::Pause`] and [`super::Request::Resume`], and `Tar`
-    /// to [`super::Request::Read`]. A fault in their answers only fails this look.
+    /// to [`super::Request::Read`]. A fault in their answers only fails this scan.
     pub capture: Option<Capture>,
-    /// Make a point even if nothing has changed, as a new run of a log needs.
+    /// Make a recovery point even if nothing has changed, as WAL shipping needs after a restart.
     pub is_forced: bool,
     /// `None` without `sync`.
     #[serde(default)]
     pub stream: Option<WalStream>,
 }
 
-/// The result of a look.
+/// The result of a scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanReport {
     pub finding: Finding,
-    /// The time after which the next look is due. A capture that comes due need not wait for it.
+    /// The time after which the next scan is due. A capture that comes due need not wait for it.
     #[serde(rename = "rest")]
     pub delay: Millis,
-    /// It is absent after a look that has made the standby current without a capture.
+    /// It is absent after a scan that has made the standby current without a capture.
     #[serde(default)]
     pub held_back_by: Option<BusyFile>,
 }
 
-/// A file or directory whose changes have prevented a point without a capture.
+/// A file or directory whose changes have prevented a recovery point without a capture.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BusyFile {
     pub part: Part,
@@ -132,45 +133,46 @@ pub struct BusyFile {
     pub path: String,
 }
 
-/// The state of the source at a look, and the consequence for the standby.
+/// The state of the source at a scan, and the consequence for the standby.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Finding {
     /// Nothing has changed, and the standby's time was confirmed.
     Unchanged,
-    /// A shipped log has all changes of its database, and the standby has the other files.
+    /// The shipped WAL has all changes of its database, and the standby has the other files.
     #[serde(rename = "Logged")]
     CoveredByWal,
-    /// The files have changed and do not rest, and no capture was due.
+    /// The files have changed and are not quiescent, and no capture was due.
     Busy,
-    /// A live pass has brought copies that are filling closer. The first point needs a capture,
-    /// unless the files rest.
+    /// A live pass has brought copies that are filling closer. The first recovery point needs a capture,
+    /// unless the files are quiescent.
     Filled,
-    /// The standby has a point of files that rested.
+    /// The standby has a new recovery point, which needed no pause.
     #[serde(rename = "Quiet")]
     Quiescent,
-    /// The standby has a point by [`ScanOrder::capture`]. `held` is the length of the pause or the `tar`.
+    /// The standby has a recovery point by [`ScanOrder::capture`]. `held` is the length of the pause
+    /// or the `tar`.
     Captured { held: Millis },
-    /// The capture has failed, as with `pause_too_long`. The standby keeps its last point.
+    /// The capture has failed, as with `pause_too_long`. The standby keeps its last recovery point.
     Failed(Fault),
 }
 
 /// The durable state of a standby's copies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StandbyState {
-    /// They have no point yet.
+    /// They have no recovery point yet.
     Filling,
-    /// They are one whole point, and have every write that was acknowledged before `time`.
+    /// They are one whole recovery point, and have every write that was acknowledged before `time`.
     Whole {
         time: WallMs,
-        /// True if the point has a log, which may have advanced the time beyond its own.
+        /// True if the recovery point has WAL, which may have advanced the time beyond its own.
         #[serde(rename = "is_logged")]
         is_covered_by_wal: bool,
-        /// The time that this log has reached, if other files hold `time` back.
+        /// The time that this WAL has reached, if other files hold `time` back.
         log_time: Option<WallMs>,
     },
     /// They are whole as of `time`, but the source has other data, or older data.
     Diverged { time: WallMs, log_time: Option<WallMs>, reason: Fault },
-    /// They are no whole point, and must never be promoted.
+    /// They are no whole recovery point, and must never be promoted.
     Damaged(Fault),
 }
 

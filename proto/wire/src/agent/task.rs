@@ -28,8 +28,8 @@ pub enum Task {
     Maintain(MaintainTask),
     #[serde(rename = "Tap")]
     WalReceiver(WalReceiverTask),
-    /// Stores streams of the log in this [`StandbyCopies::work`], one after the other. It returns
-    /// [`super::Outcome::Standby`] if the source has less log than the standby.
+    /// Stores streams of the WAL in this [`StandbyCopies::work`], one after the other. It returns
+    /// [`super::Outcome::Standby`] if the source has less WAL than the standby.
     #[serde(rename = "KeepLog")]
     StoreWal(PathBuf),
     /// Prepares a standby for its promotion: waits until its agent has ended, applies or drops its

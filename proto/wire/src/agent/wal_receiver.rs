@@ -1,9 +1,8 @@
-//! The orders of a tap, and its news about one server of PostgreSQL (ADR 0099).
+//! The orders of a WAL receiver, and its news about one server of PostgreSQL (ADR 0099).
 //!
-//! The tap keeps one spare connection to its daemon. The daemon sends one [`WalReceiverOrder`] on it, and
-//! receives [`WalReceiverReply`]s. Closing the connection ends that order, and no other.
-//!
-//! A position is the address of a byte in the log, which PostgreSQL calls an LSN.
+//! The WAL receiver keeps one spare connection to its daemon. The daemon sends one
+//! [`WalReceiverOrder`] on it, and receives [`WalReceiverReply`]s. Closing the connection ends that
+//! order, and no other.
 
 use jaco_postgres::version::SUPPORTED;
 use serde::{Deserialize, Serialize};
@@ -18,17 +17,18 @@ pub struct WalReceiverTask {
     pub user: String,
     /// A file in the replica. Its content replaces `user`.
     pub user_file: Option<String>,
-    /// The file in the replica that makes commits wait. The tap of a backup has none: it changes
+    /// The file in the replica that makes commits wait. The WAL receiver of a backup has none: it changes
     /// no setting, and has no stream.
     pub setting_file: Option<String>,
-    /// An earlier tap may have left the setting in force, even if that file is gone.
+    /// An earlier WAL receiver may have left the setting in force, even if that file is gone.
     pub may_commits_wait: bool,
 }
 
-/// One run of a server with one set of tablespaces. Positions compare only within a run.
+/// One run of a server with one set of tablespaces. LSNs compare only within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerRun {
-    /// Changes with each start of the server and each change in `pg_tblspc`, but not with the tap.
+    /// Changes with each start of the server and each change in `pg_tblspc`, but not with the WAL
+    /// receiver.
     pub id: u64,
     /// The system identifier.
     pub system: u64,
@@ -44,15 +44,16 @@ pub struct ServerRun {
 pub enum WalReceiverOrder {
     /// Returns [`WalReceiverNews::Checked`] or an obstacle at least each second. No obstacle ends this order.
     Watch,
-    /// Returns [`WalReceiverNews::Streaming`], and then [`WalReceiverNews::Wal`] without a gap. Without `from`, the
-    /// stream begins with the current segment. A temporary slot keeps the unconfirmed log.
+    /// Returns [`WalReceiverNews::Streaming`], and then [`WalReceiverNews::Wal`] without a gap.
+    /// Without `from`, the stream begins with the current segment. A temporary slot keeps the
+    /// unconfirmed WAL.
     Stream { run: ServerRun, from: Option<u64> },
-    /// Follows `Stream`. The standby has the log before this position, so those commits may return.
+    /// Follows `Stream`. The standby has the WAL before this LSN, so those commits may return.
     Confirm(u64),
     /// Makes commits wait, and returns [`WalReceiverNews::Proved`]. They may also wait after a failure.
     Prove(ServerRun),
-    /// Ends an earlier `Prove`, lets all commits return, and returns [`WalReceiverNews::Released`] once the
-    /// server needs no tap. It works without a login.
+    /// Ends an earlier `Prove`, lets all commits return, and returns [`WalReceiverNews::Released`]
+    /// once the server needs no WAL receiver. It works without a login.
     Release,
     /// Follows a release. Takes out of `postgresql.auto.conf` the include that `Watch` keeps there.
     RemoveLine,
@@ -62,34 +63,34 @@ pub enum WalReceiverOrder {
     EndBackup,
 }
 
-/// A message of the tap.
+/// A message of the WAL receiver.
 pub type WalReceiverReply = Result<WalReceiverNews, WalReceiverObstacle>;
 
 /// A result of a [`WalReceiverOrder`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WalReceiverNews {
     Checked(ServerCheck),
-    /// The position of the stream's first byte.
+    /// The LSN of the stream's first byte.
     Streaming(u64),
     /// The payload has the bytes.
     #[serde(rename = "Log")]
     Wal(WalChunk),
-    /// Each commit that has not waited is before this position.
+    /// Each commit that has not waited is before this LSN.
     Proved(u64),
     Released,
     LineRemoved,
-    /// The position at which a recovery of the backup starts.
+    /// The LSN at which a recovery of the backup starts.
     BackupBegun(u64),
     BackupEnded(BackupEnd),
 }
 
-/// The state of a server that admits the tap.
+/// The state of a server that admits the WAL receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerCheck {
     pub run: ServerRun,
     /// The data directory in the replica.
     pub directory: String,
-    /// The end of the log on the server's disk.
+    /// The end of the WAL on the server's disk.
     pub written: u64,
     /// The room on the disk of `pg_wal`.
     pub free_bytes: u64,
@@ -103,12 +104,12 @@ pub struct ServerCheck {
     pub volatility: Vec<jaco_model::entity::Volatility>,
 }
 
-/// The place of some bytes of the log. They may begin and end anywhere in a page or a segment.
+/// The place of some bytes of the WAL. They may begin and end anywhere in a page or a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WalChunk {
-    /// The position of the first byte.
+    /// The LSN of the first byte.
     pub start: u64,
-    /// The end of the log on the server's disk when the chunk was sent.
+    /// The end of the WAL on the server's disk when the chunk was sent.
     pub written: u64,
 }
 
@@ -119,13 +120,13 @@ impl WalChunk {
 /// The result of `pg_backup_stop`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupEnd {
-    /// The backup needs the log before this position.
+    /// The backup needs the WAL before this LSN.
     pub end: u64,
     /// The content of `backup_label`.
     pub label: String,
 }
 
-/// A reason why a tap cannot do its work. Its text completes "not in sync, because".
+/// A reason why a WAL receiver cannot do its work. Its text completes "not in sync, because".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WalReceiverObstacle {
     /// No replica of the group runs PostgreSQL now.
@@ -146,9 +147,10 @@ pub enum WalReceiverObstacle {
     },
     /// The server's run is not that of the order.
     NewRun,
-    /// The server does not have the log at the position of the stream.
+    /// The server does not have the WAL at the LSN of the stream.
     Gap,
-    /// The tap cannot start or has ended, with this message. Only another tap can go on.
+    /// The WAL receiver cannot start or has ended, with this message. Only another WAL receiver can
+    /// go on.
     #[serde(rename = "NoTap")]
     NoWalReceiver(String),
     Failed(String),

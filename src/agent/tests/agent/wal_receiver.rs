@@ -1,4 +1,4 @@
-//! The tap against a real PostgreSQL.
+//! The WAL receiver against a real PostgreSQL.
 
 mod trial;
 
@@ -39,7 +39,7 @@ fn a_commit_returns_only_once_it_is_confirmed() {
     );
     assert_eq!(trial.server.sql(&["SELECT count(*) FROM pg_largeobject_metadata"]), "0");
 
-    // A position beyond the log releases no later commit.
+    // An LSN beyond the WAL releases no later commit.
     stream.send(WalReceiverOrder::Confirm(u64::MAX));
     succeeds(client);
     let client = trial.waiting_commit();

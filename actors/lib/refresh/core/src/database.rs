@@ -1,4 +1,4 @@
-//! The entries of a running PostgreSQL, and those that a live point omits (ADR 0101).
+//! The entries of a running PostgreSQL, and those that a base backup omits (ADR 0101).
 
 use crate::{EntryPath, Files, Listed, OpenFile};
 use jaco_model::{ErrorCode, Fault};
@@ -31,7 +31,7 @@ impl Database {
         self.data.child(name.as_bytes()).expect("the name is plain")
     }
 
-    /// Returns true for an entry that a live point omits with all below it, as `pg_basebackup` does.
+    /// Returns true for an entry that a base backup omits with all below it, as `pg_basebackup` does.
     pub fn is_transient(&self, path: &EntryPath) -> bool {
         let (Some(parent), Some(name)) = (path.parent(), path.name()) else { return false };
         if parent == self.wal {
@@ -48,7 +48,7 @@ impl Database {
     }
 
     /// Returns the file whose existence shows that this one has data of an unlogged relation, which
-    /// a live point omits.
+    /// a base backup omits.
     pub fn init_fork(&self, path: &EntryPath) -> Option<EntryPath> {
         let init_fork = files::init_fork_of(path.name()?)?;
         let parent = path.parent()?;
@@ -117,7 +117,7 @@ pub struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    /// Selects all that a live point can have.
+    /// Selects all that a base backup can have.
     pub fn lasting(files: &'a dyn Files, database: &'a Database) -> Selection<'a> {
         Selection { files, database: Some(database), is_omitted: Database::is_transient }
     }
@@ -150,7 +150,8 @@ impl Files for Selection<'_> {
         };
         let is_skipped = |path: &EntryPath| is_skipped(path) || (self.is_omitted)(database, path);
         self.files.list_except(&is_skipped, &mut |mut listed| {
-            // After `pg_upgrade --link`, a point of the other files would write through such a link.
+            // After `pg_upgrade --link`, a recovery point of the other files would write through such
+            // a link.
             listed.has_several_names &= !database.contains(&listed.path);
             visit(listed)
         })

@@ -1,6 +1,6 @@
-//! Detects `ALTER DATABASE … SET TABLESPACE` during a live point (ADR 0101).
+//! Detects `ALTER DATABASE … SET TABLESPACE` during a base backup (ADR 0101).
 //!
-//! The log has only the order to copy the old directory. The server removes that directory, so a
+//! The WAL has only the order to copy the old directory. The server removes that directory, so a
 //! recovery would copy files that the point lacks, or has from an earlier one.
 
 use crate::database::has_relations;

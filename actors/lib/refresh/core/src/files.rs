@@ -88,11 +88,11 @@ pub trait Destination: Files {
 pub enum WorkFile {
     /// The listing and the hashes of the copies. It only saves reading, and is never synced.
     Index,
-    /// The changes of a point that is arriving.
+    /// The changes of a recovery point that is arriving.
     OpenJournal,
-    /// The changes of a whole point, which the copies may have only in part.
+    /// The changes of a whole recovery point, which the copies may have only in part.
     CompleteJournal,
-    /// The point that the copies of a standby are.
+    /// The recovery point that the copies of a standby are.
     Ledger,
 }
 

@@ -1,9 +1,15 @@
 //! The guard that keeps a standby from being overwritten with other data, or with older data.
 //!
+//! A primary may return with an empty volume, or from an old image of its machine. A refresh would
+//! then destroy the last good copy.
+//!
 //! A file beside each part names the part's **history**: a random id, and a count of the refreshes.
 //! The file also has the inode and the birth time of the part's root, and a part with another root
 //! begins a new history. A move hands the histories to its copies. So a volume that was created anew
 //! has another id, and one from an old image of the machine has a lower count.
+//!
+//! The source stores a higher count before the standby may keep new data. So the standby is ahead
+//! only if the source has lost something. It then refuses the source, and is kept as **diverged**.
 
 use jaco_model::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};

@@ -18,7 +18,7 @@ pub(crate) struct Index {
     pub(crate) entries: BTreeMap<EntryPath, Box<IndexEntry>>,
 }
 
-/// Entries that are left out of an index during one stage of a point.
+/// Entries that are left out of an index during one stage of a recovery point.
 #[derive(Debug, Default)]
 pub(crate) struct Aside(BTreeMap<EntryPath, Box<IndexEntry>>);
 

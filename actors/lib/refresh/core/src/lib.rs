@@ -1,8 +1,20 @@
 //! The refresh: sends the changed blocks of directories to their copies on another node (ADR 0069).
 //!
+//! Moves and standbys both use it. Like rsync, it skips files whose metadata is unchanged, and
+//! compares the others by the hashes of their blocks.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | part | one volume or bind mount of the services whose data is copied together |
+//! | [`Listing`] | the entries of all parts, each with a [`Stamp`] that reveals changes |
+//! | index | the entries and block hashes of the volume copies, which both sides hold |
+//! | live pass | a transfer while the files change, which leaves the copies inconsistent |
+//! | recovery point | a transfer of the files at one instant, which the copies take atomically |
+//! | journal | the file in which the receiver collects a recovery point before it applies any of it |
+//!
 //! A [`Receiver`] starts each pass, and a [`Sender`] answers. They exchange messages over a [`Pipe`],
-//! and reach their disks only through [`Files`] and [`Destination`]. Both are useless after an error,
-//! and a new pair goes on from what has arrived. [`memory::pass`] shows the order of the calls.
+//! and reach their disks only through [`Files`] and [`Destination`]. After an error, a new pair
+//! resumes from what has arrived. [`memory::pass`] shows the order of the calls.
 //!
 //! For a standby the source starts each refresh. A [`SourceSide`] and a [`StandbySide`] wrap the two,
 //! as in [`memory::Standby`].

@@ -1,4 +1,9 @@
 //! The entries of all parts at one time, and the limits of their number and size.
+//!
+//! An unchanged [`Stamp`] does not always prove unchanged contents. Timestamps are coarse, so two
+//! writes can get the same one, and a write through `mmap` to a dirty page sets none. A stamp is
+//! therefore **trusted** only if it was old enough (**settled**), and the file was flushed before it
+//! was read. Any later write then changes the stamp. A file without a trusted stamp is read again.
 
 use crate::{EntryPath, Files, Kind, Metadata};
 use jaco_model::{ErrorCode, Fault};

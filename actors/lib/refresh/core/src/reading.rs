@@ -23,7 +23,8 @@ const REPORT_BYTES: u64 = 32 << 20;
 /// The circumstances of one reading.
 pub(crate) struct Reading<'a> {
     pub(crate) files: &'a dyn Files,
-    /// In a point, a file that differs from its listing is an error, and no stamp becomes trusted.
+    /// In a recovery point, a file that differs from its listing is an error, and no stamp becomes
+    /// trusted.
     pub(crate) kind: PassKind,
     pub(crate) pipe: Option<&'a dyn Pipe>,
 }
@@ -134,7 +135,7 @@ impl<'a> Reading<'a> {
     /// Opens a file. Its stamp is trusted after the stat, the flush and the read, in this order.
     fn open(&self, listed: &Listed, outcome: &Outcome) -> Opened<'a> {
         let Some(file) = self.files.open(&listed.path)? else { return Ok(None) };
-        // A point does not flush, because the service would wait for it.
+        // A recovery point does not flush, because the service would wait for it.
         let is_candidate = self.kind == PassKind::Live && listed.is_settled;
         if is_candidate && file.stamp()? == listed.stamp && file.flush()? {
             outcome.is_trusted.store(true, Ordering::Relaxed);

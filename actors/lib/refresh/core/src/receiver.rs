@@ -41,7 +41,7 @@ pub struct Receiver {
 /// A pass that is arriving.
 #[derive(Debug)]
 struct Pass {
-    /// Only a point has one.
+    /// Only a recovery point has one.
     journal: Option<Writer>,
     /// A live pass to a whole standby changes neither the copies nor the index.
     is_trial: bool,
@@ -67,7 +67,7 @@ impl Receiver {
     /// random, and is used if there is no index.
     pub fn open(destination: &mut dyn Destination, key: [u8; 32]) -> Result<Receiver, Fault> {
         if destination.read_ledger()?.is_some() {
-            // The copies will be written directly, and are then no point.
+            // The copies will be written directly, and are then no recovery point.
             destination.remove_work(WorkFile::Ledger)?;
         }
         destination.remove_work(WorkFile::OpenJournal)?;
@@ -75,8 +75,8 @@ impl Receiver {
         Ok(Receiver::with(None, destination, key))
     }
 
-    /// Like [`Receiver::open`], for a move to the copies of a standby. They stay one whole point, and
-    /// each point needs a [seal](crate::Sender::seal) whose histories pass the guard.
+    /// Like [`Receiver::open`], for a move to the copies of a standby. They stay one whole recovery
+    /// point, and each point needs a [seal](crate::Sender::seal) whose histories pass the guard.
     pub fn open_standby(
         destination: &mut dyn Destination,
         key: [u8; 32],
@@ -105,7 +105,8 @@ impl Receiver {
         self.ledger.as_ref()
     }
 
-    /// Makes the guard require these counts too, which are those of a log that continues the point.
+    /// Makes the guard require these counts too, which are those of the WAL that continues the
+    /// recovery point.
     pub fn require(&mut self, histories: &[History]) {
         if let Some(ledger) = &mut self.ledger {
             ledger.require(histories);
@@ -299,7 +300,7 @@ impl Receiver {
         if self.ledger.is_some() { Ok(()) } else { close_journal(destination) }
     }
 
-    /// Returns the seal of the point that has just been completed, if the sender has sealed it.
+    /// Returns the seal of the recovery point that has just been completed, if the sender has sealed it.
     pub fn seal(&self) -> Option<&Seal> {
         self.seal.as_ref()
     }
@@ -386,13 +387,13 @@ pub(crate) fn replay(
     Ok(reader.is_whole)
 }
 
-/// A journal that outlasted its point would later undo the writes of the service.
+/// A journal that outlasted its recovery point would later undo the writes of the service.
 fn close_journal(destination: &mut dyn Destination) -> Result<(), Fault> {
     destination.sync()?;
     destination.remove_work(WorkFile::CompleteJournal)
 }
 
-/// Without a point, nothing would tell whether the source has the standby's data.
+/// Without a recovery point, nothing would tell whether the source has the standby's data.
 fn unguarded_standby() -> Fault {
     let message = "the file with the time of the standby is missing";
     Fault::new(ErrorCode::StorageFailed, message).with("hint", "see `jaco volume ls`")

@@ -33,9 +33,10 @@ pub struct Sender {
 /// The work that a message of the receiver asks for. A pass has one of each, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Demand {
-    /// Call [`Sender::list`], for a point once the writers are held.
+    /// Call [`Sender::list`], for a recovery point once the writers are held.
     List(PassKind),
-    /// Call [`Sender::send`], and send its result, for a point if the writers were held throughout.
+    /// Call [`Sender::send`], and send its result, for a recovery point if the writers were held
+    /// throughout.
     Send(PassKind),
 }
 
@@ -79,7 +80,7 @@ impl Sender {
     }
 
     /// Reads the source and sends the changes. Returns the message that ends the pass, without which
-    /// the receiver applies no point.
+    /// the receiver applies no recovery point.
     pub fn send(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<Vec<u8>, Fault> {
         let (kind, listing) = self.listed.take().ok_or_else(malformed)?;
         let index = self.index.as_mut().ok_or_else(malformed)?;
@@ -92,8 +93,8 @@ impl Sender {
         Ok(end)
     }
 
-    /// Returns the message that precedes the end of a move's point if the group wants a standby. It
-    /// hands the histories to the copies. The seed must be random.
+    /// Returns the message that precedes the end of a move's recovery point if the group wants a
+    /// standby. It hands the histories to the copies. The seed must be random.
     ///
     /// The counts rise only if the point changes a standby whose guard the source passes. Attempts of a
     /// move could otherwise raise those of old data above a standby's.

@@ -1,10 +1,14 @@
-//! The refreshes of a standby, each of which the source starts.
+//! The protocol that takes the volume copies of a standby from one recovery point to the next.
+//!
+//! The source starts each exchange, and `jaco-standby` decides which. Once the copies have a recovery
+//! point, they are **whole**, and change only through a journal that has a [`Seal`]. The source sends
+//! the seal once it has verified that the point is consistent, and [`ledger`] applies it atomically.
 //!
 //! | the [`SourceSide`] sends | the [`StandbySide`] | and answers |
 //! |---|---|---|
 //! | `Greeting` | checks the histories | `Ready` |
 //! | `Prepare` | examines its copies | its index if needed, and `Ready` |
-//! | `Confirm`, `ConfirmMarked` | stores the time | `Ready` |
+//! | `Confirm`, `ConfirmWithCutoff` | stores the time | `Ready` |
 //! | `Begin`, and a live pass | writes it to copies that are filling | `Ready` |
 //! | `Begin`, a pass and its `Seal` | journals and applies the point | `Ready` |
 //! | `Abort` | drops the open journal | nothing |

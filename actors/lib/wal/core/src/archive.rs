@@ -1,4 +1,4 @@
-//! Carries the progress of PostgreSQL's archiver, which the log lacks, to a promoted copy.
+//! Carries the progress of PostgreSQL's archiver, which the WAL lacks, to a promoted copy.
 //!
 //! The server archives each segment that has no `.done` mark. The usual `archive_command` refuses a
 //! segment that the archive has, and is repeated for ever. A mark too many leaves a gap in the
@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 
 pub(crate) const SEGMENT_NAME_BYTES: usize = 24;
 
-/// Returns the address before which the server has archived or removed all segments. A failed
-/// reading returns `None`, which marks nothing and lets the log go on.
+/// Returns the LSN before which the server has archived or removed all segments. A failed read
+/// returns `None`, which marks no segment and does not stop WAL shipping.
 pub(crate) fn progress(source: &dyn Source, geometry: Geometry, wal: &EntryPath) -> Option<u64> {
     // In this order, a segment that is recycled in between only lowers the result.
     let names = source.names(wal).ok()?;
@@ -53,7 +53,7 @@ pub(crate) fn mark(
         }
         Ok(())
     })?;
-    // An archive in the copy is as old as the point, so the marks of the point are right for it.
+    // An archive in the copy is as old as the recovery point, so the marks of the point are right for it.
     if has_archive || !has_marks {
         return Ok(());
     }
@@ -79,7 +79,7 @@ pub(crate) fn is_of_server(path: &EntryPath) -> bool {
     path.parent().is_some_and(|parent| parent.name().is_some_and(has_names_of_segments))
 }
 
-/// Returns the first address of a segment of the present timeline.
+/// Returns the first LSN of a segment of the present timeline.
 fn lsn_of(geometry: Geometry, name: &[u8]) -> Option<u64> {
     let (timeline, lsn) = geometry.parse(str::from_utf8(name).ok()?)?;
     (timeline == geometry.timeline).then_some(lsn)

@@ -1,4 +1,7 @@
-//! The gapless log of one run of a server, and the checks that it is still that run.
+//! [`Chain`]: the gapless WAL of one run of a server.
+//!
+//! The server may restart at any time without notice. So each read is followed by a check that
+//! `postmaster.pid`, `pg_tblspc` and the container are unchanged, and only then are its pages used.
 
 use crate::control::{self, PidFile, Run};
 use crate::files::{below, read};
@@ -12,7 +15,7 @@ use jaco_wire::agent::ControlQuery;
 /// The most bytes that are read of `postmaster.pid` and `postmaster.opts`.
 const TEXT_BYTES_MAX: u64 = 8 << 10;
 
-/// A log that is being read. It is useless after an error.
+/// A reader of the WAL of one run. It must not be used after an error.
 #[derive(Debug)]
 pub(crate) struct Chain {
     pub(crate) layout: Layout,
@@ -26,7 +29,7 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    /// Begins at the present end of the log. No other chain may have the same `id`.
+    /// Begins at the present end of the WAL. No other chain may have the same `id`.
     pub(crate) fn open(source: &dyn Source, layout: Layout, id: u64) -> Result<Chain, Obstacle> {
         let pid_file = match pid_file(source, &layout)? {
             Some(pid_file) if pid_file.is_ready => pid_file,
@@ -56,7 +59,7 @@ impl Chain {
         Ok(())
     }
 
-    /// Returns the message after which the standby needs no earlier one for a later point.
+    /// Returns the message after which the standby needs no earlier one for a later recovery point.
     pub(crate) fn begin(&mut self) -> Vec<u8> {
         self.tail.forget_open_page();
         let wal = &self.layout.wal;
@@ -82,7 +85,7 @@ impl Chain {
         Ok(pages)
     }
 
-    /// Returns the address up to which the pages were read as final.
+    /// Returns the LSN up to which the pages were read as final.
     pub(crate) fn lsn(&self) -> u64 {
         self.tail.lsn()
     }
@@ -102,7 +105,8 @@ impl Chain {
         position
     }
 
-    /// The server changes `pg_tblspc` before it logs that, so no page that was read has the record.
+    /// Fails if the run has ended. The server changes `pg_tblspc` before it writes the WAL record of
+    /// that change, so no page that was read before a successful check has such a record.
     pub(crate) fn check_files(&self, source: &dyn Source) -> Result<(), Obstacle> {
         let present = pid_file(source, &self.layout)?;
         if present.is_none_or(|present| present.run != self.pid_file.run) {

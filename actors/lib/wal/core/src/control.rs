@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 const SEGMENT_LABEL: &str = "Bytes per WAL segment";
 
-/// Returns the geometry of the log, if a recovery can repeat all changes from it.
+/// Returns the geometry of the WAL, if a recovery can repeat all changes from it.
 pub(crate) fn geometry(output: &str) -> Result<Geometry, Obstacle> {
     // The program prints the values of a torn or foreign file too, after a warning.
     if output.to_ascii_lowercase().contains("warning") {

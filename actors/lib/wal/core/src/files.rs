@@ -1,4 +1,4 @@
-//! The traits through which the log reaches the server and the standby's disk.
+//! The traits through which the WAL reaches the server and the standby's disk.
 
 use jaco_model::Fault;
 use jaco_refresh::{EntryPath, Files, Stamp};
@@ -22,7 +22,7 @@ pub trait Source {
     fn control_data(&self, query: &ControlQuery) -> Result<String, Fault>;
 }
 
-/// The numbered files in which a standby keeps the log.
+/// The numbered files in which a standby keeps the WAL.
 pub trait Pieces {
     /// Returns the numbers of all pieces, in any order.
     fn numbers(&self) -> Result<Vec<u64>, Fault>;

@@ -1,4 +1,8 @@
-//! The fingerprint of a copy: a digest of the files whose changes no log has (ADR 0103).
+//! The fingerprint of a volume copy: a digest of the files that the WAL does not cover (ADR 0103).
+//!
+//! After a failover in sync, the new primary has every acknowledged commit. The old one may still
+//! have other changes, such as an edited configuration, or somebody may start a server on it. So it
+//! is only reused or removed if its fingerprint equals that of the standby at the promotion.
 //!
 //! | file | counts by |
 //! |---|---|
@@ -23,7 +27,7 @@ use std::collections::BTreeMap;
 
 type Entries = BTreeMap<EntryPath, Listed>;
 
-/// Returns `None` unless the last server in the copy has had a tap.
+/// Returns `None` unless the last server in the copy has had a WAL receiver.
 pub fn fingerprint(files: &dyn Files) -> Result<Option<u64>, Fault> {
     let mut entries = Entries::new();
     files.list(&mut |listed| {
@@ -31,7 +35,7 @@ pub fn fingerprint(files: &dyn Files) -> Result<Option<u64>, Fault> {
         Ok(())
     })?;
     let Some(data) = last_started(&entries) else { return Ok(None) };
-    // A live point has the label in place of the flag, and each start renames it.
+    // A base backup has the label in place of the flag, and each start renames it.
     if ![RUN_FLAG, BACKUP_LABEL].iter().any(|name| entries.contains_key(&below(&data, name))) {
         return Ok(None);
     }
@@ -73,7 +77,7 @@ fn modified_at(listed: &Listed) -> (i64, u32) {
     (listed.metadata.mtime_seconds, listed.metadata.mtime_nanos)
 }
 
-/// Finds the log and the tablespaces by their names, because links hold only in the replica.
+/// Finds the WAL and the tablespaces by their names, because links hold only in the replica.
 fn server_paths(entries: &Entries, data: &EntryPath) -> Vec<EntryPath> {
     let has_own_wal = entries.contains_key(&below(&below(data, WAL), ARCHIVE_STATUS));
     let links = below(data, TABLESPACES);

@@ -16,7 +16,7 @@ const SYNCFS: &[u8] = b"recovery_init_sync_method = syncfs\n";
 
 const VERSION_BYTES_MAX: u64 = 16;
 
-/// Keeps the servers of a copy from waiting for a tap that they do not have.
+/// Keeps the servers of a copy from waiting for a WAL receiver that they do not have.
 pub fn remove_sync_setting(copy: &mut dyn Destination) -> Result<(), Fault> {
     let entries = list_entries(&*copy)?;
     for data in entries.keys().filter_map(data_directory_of) {
@@ -28,12 +28,13 @@ pub fn remove_sync_setting(copy: &mut dyn Destination) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Like [`crate::request_new_timeline`], for a live point with its log. It also shortens the start.
+/// Like [`crate::request_new_timeline`], for a base backup with its WAL. It also shortens the start.
 pub fn prepare_base_backup(copy: &mut dyn Destination, point: &StreamedPoint) -> Result<(), Fault> {
     let Some(data) = point.data_directory() else { return Ok(()) };
     let mut entries = list_entries(&*copy)?;
     request_syncfs(copy, &mut entries, &data)?;
-    // These marks come from the laying of the log, so they are no sign of a server that archives.
+    // JACO has created the `.done` files along with the WAL, so they do not show that the server
+    // archives.
     entries.retain(|path, _| path.name().is_none_or(|name| !name.ends_with(b".done")));
     timeline::prepare(copy, &entries, &data)
 }

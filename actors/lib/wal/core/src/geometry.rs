@@ -1,4 +1,4 @@
-//! The names of segments and the addresses of pages, as in PostgreSQL's `xlog_internal.h`.
+//! The names of segments and the LSNs of pages, as in PostgreSQL's `xlog_internal.h`.
 //!
 //! A standby has the architecture of its source, so numbers are in the native byte order.
 
@@ -15,7 +15,7 @@ pub(crate) const PAGE_LSN: Range<usize> = 8..16;
 /// The place of `xlp_sysid` in the header of a segment's first page.
 pub(crate) const SYSTEM: Range<usize> = 24..32;
 
-/// The properties of a log that stay during one run of a server in production.
+/// The properties of the WAL that stay during one run of a server in production.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Geometry {
     pub(crate) system: u64,
@@ -38,23 +38,23 @@ impl Geometry {
             && (page_bytes..=1 << 30).contains(&segment_bytes)
     }
 
-    /// Returns the position of an address in its segment.
+    /// Returns the offset of an LSN in its segment.
     pub(crate) fn offset(&self, lsn: u64) -> u64 {
         lsn % self.segment_bytes
     }
 
-    /// Returns the first address of the segment that has this one.
+    /// Returns the first LSN of the segment that has this one.
     pub(crate) fn segment(&self, lsn: u64) -> u64 {
         lsn - self.offset(lsn)
     }
 
-    /// Returns the name of the segment that has this address.
+    /// Returns the name of the segment that has this LSN.
     pub(crate) fn name(&self, lsn: u64) -> String {
         let number = (lsn & u64::from(u32::MAX)) / self.segment_bytes;
         format!("{:08X}{:08X}{number:08X}", self.timeline, lsn >> 32)
     }
 
-    /// Returns the timeline and the first address of a segment, or `None` for any other name.
+    /// Returns the timeline and the first LSN of a segment, or `None` for any other name.
     pub(crate) fn parse(&self, name: &str) -> Option<(u32, u64)> {
         if name.len() != 24 || !name.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return None;
@@ -64,15 +64,15 @@ impl Geometry {
         Some((field(0)?, (u64::from(field(8)?) << 32) | u64::from(low)))
     }
 
-    /// Returns true if the bytes begin with the header of this address. The pages of a recycled
-    /// segment have lower addresses, and those of a new one have zeros.
+    /// Returns true if the bytes begin with the header of this LSN. The pages of a recycled
+    /// segment have lower LSNs, and those of a new one have zeros.
     pub(crate) fn has_lsn(&self, page: &[u8], lsn: u64) -> bool {
         let has =
             |field: Range<usize>, number: u64| page.get(field) == Some(&number.to_ne_bytes()[..]);
         has(PAGE_LSN, lsn) && (self.offset(lsn) != 0 || has(SYSTEM, self.system))
     }
 
-    /// Returns each page of the bytes with its address.
+    /// Returns each page of the bytes with its LSN.
     pub(crate) fn pages<'a>(
         &self,
         first: u64,
@@ -83,7 +83,7 @@ impl Geometry {
     }
 }
 
-/// Returns the names of the segments that a live point needs, or none for a log that cannot exist.
+/// Returns the names of the segments that a base backup needs, or none if such WAL cannot exist.
 pub fn segment_names(wal: &BaseBackupWal) -> impl Iterator<Item = String> + use<> {
     let geometry = Geometry::of_run(&wal.run);
     let lsns = if geometry.is_valid() { geometry.segment(wal.start)..wal.end } else { 0..0 };

@@ -45,7 +45,7 @@ pub(crate) struct Owner {
 type Entries<'a> = BTreeMap<&'a EntryPath, &'a Listed>;
 
 impl Layout {
-    /// Finds the one data directory with its own `postmaster.pid`. The log has no change of any other.
+    /// Finds the one data directory with its own `postmaster.pid`. The WAL has no change of any other.
     pub fn find(files: &dyn Files, mounts: &[Mount]) -> Result<Layout, Obstacle> {
         let mut listing = Vec::new();
         files.list(&mut |listed| {
@@ -76,7 +76,7 @@ impl Layout {
         Ok(Layout { data, wal, tablespaces, tablespaces_stamp, owner })
     }
 
-    /// Returns the directories whose changes the log has, with the exceptions of the comparison.
+    /// Returns the directories that the WAL covers, with the exceptions of the comparison.
     pub fn directories(&self) -> impl Iterator<Item = &EntryPath> {
         [&self.data, &self.wal].into_iter().chain(&self.tablespaces)
     }

@@ -1,10 +1,24 @@
-//! Ships the write-ahead log of PostgreSQL between the points of a standby (ADR 0073).
+//! Ships PostgreSQL's write-ahead log (WAL) to a standby, and writes it into `pg_wal` at a promotion.
 //!
-//! A [`Sender`] reads the log of one run of the server through a [`Source`]. A [`Store`] keeps its
-//! messages beside the copy, and lays the pages into `pg_wal` at a promotion. The server then performs
-//! its ordinary crash recovery. Any doubt ends the log, which only loses time.
+//! No server runs on a standby. It has a **volume copy** of the primary's files at one **recovery
+//! point** (see `jaco-standby`), and would lack every later commit. So it also stores the WAL since
+//! that point, in files beside the copy. The promoted server replays it in its ordinary recovery.
 //!
-//! [`memory`] has a model of a server, and [`Sender`] states the order of the calls.
+//! | | without `sync` (ADR 0073) | with `sync` (ADR 0100) |
+//! |---|---|---|
+//! | the recovery point is | crash-consistent, with its own `pg_wal` | a base backup |
+//! | the WAL comes from | the segment files, through a [`Sender`] | the replication [`protocol`] |
+//! | it travels as | one [`Batch`] each second | a stream, for which commits wait |
+//! | the standby keeps it in | a [`Store`] | a [`StreamStore`] |
+//!
+//! A **run** of a server lasts from its start until it exits or its tablespaces change. A recovery
+//! point is only continued by gapless WAL of the same run: between two runs, the files may have
+//! changed in ways that the WAL does not record, as with `wal_level = minimal`.
+//!
+//! If a validation fails, WAL shipping stops until the next recovery point. The standby stays
+//! consistent, but lacks later commits.
+//!
+//! This crate parses no WAL records, only page headers. [`memory`] has a model of a server.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! A message of the log: a checksum, and a frame with a record and pages as one block of lz4.
+//! A message of the WAL: a checksum, and a frame with a record and pages as one block of lz4.
 //!
 //! The standby stores each message as it arrives, so the checksum also finds a torn piece.
 
@@ -16,7 +16,7 @@ pub(crate) const PAGES_BYTES_MAX: u64 = 4 << 20;
 /// The bytes from which [`length`] tells the length of a message.
 pub(crate) const HEAD_BYTES: usize = blake3::OUT_LEN + 8;
 
-/// The place of a message in its chain, which is the gapless log of one run.
+/// The place of a message in its chain, which is the gapless WAL of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
     pub(crate) chain: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// Returns the name by which a point refers to the `Begin` at this position.
+    /// Returns the name by which a recovery point refers to the `Begin` at this position.
     pub(crate) fn name(self) -> String {
         format!("{:016x}-{}", self.chain, self.number)
     }
@@ -37,27 +37,27 @@ impl Position {
 /// The meaning of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Record {
-    /// A point may follow. The log from here on is all that this point needs.
+    /// A recovery point may follow. The WAL from here on is all that this point needs.
     Begin(Beginning),
     #[serde(rename = "Round")]
     Batch {
-        /// The address of the first page. All pages are in one segment.
+        /// The LSN of the first page. All pages are in one segment.
         #[serde(rename = "address")]
         lsn: u64,
         /// True if the last page is not final.
         has_open_page: bool,
-        /// The log has each write that was acknowledged before it. Absent while more pages are waiting.
+        /// The WAL has each write that was acknowledged before it. Absent while more pages are waiting.
         time: Option<WallMs>,
-        /// The source has stored them after it has read the pages. Empty if there are no pages.
+        /// The source's histories, as stored after the pages were read. Empty if there are no pages.
         histories: Vec<History>,
-        /// The source has archived the segments before this address, and the log has them whole.
+        /// The source has archived the segments before this LSN, and the WAL has them whole.
         /// Absent while more pages are waiting, and from releases up to 0.7.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         archived: Option<u64>,
     },
 }
 
-/// The facts with which pages can be laid into a copy.
+/// The facts that are needed to write pages into a volume copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Beginning {
     pub(crate) geometry: Geometry,
@@ -96,7 +96,7 @@ pub(crate) fn pack(head: &impl Serialize, wal: &[u8]) -> Vec<u8> {
     [&blake3::hash(&frame).as_bytes()[..], &frame[..]].concat()
 }
 
-/// Returns the head and the compressed log, if the checksum is right.
+/// Returns the head and the compressed WAL, if the checksum is right.
 pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, &[u8])> {
     let (checksum, frame) = bytes.split_first_chunk::<{ blake3::OUT_LEN }>()?;
     if blake3::hash(frame).as_bytes() != checksum {

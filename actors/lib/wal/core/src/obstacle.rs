@@ -1,10 +1,10 @@
-//! The reasons why a log is not shipped.
+//! The reasons why the WAL is not shipped.
 
 use jaco_model::Fault;
 use jaco_postgres::version::SUPPORTED;
 use std::fmt;
 
-/// A reason why a log is not shipped now. Its text completes "the log is not followed, because".
+/// A reason why the WAL is not being shipped. Its text follows a "because".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The group has no data directory of PostgreSQL, so there is nothing to explain.
@@ -25,9 +25,9 @@ pub enum Obstacle {
     TablespacesChanged,
     /// Pages were recycled or rewritten before they were sent.
     Gap,
-    /// No point has succeeded for too much log.
+    /// Too much WAL has accumulated since the last recovery point.
     TooLong,
-    /// The log is read, but the standby has no point to which it belongs.
+    /// The WAL is read, but the standby has no recovery point to which it belongs.
     AwaitsPoint,
     /// A file or the replica was out of reach, with this message.
     Failed(String),

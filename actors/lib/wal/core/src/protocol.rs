@@ -1,5 +1,5 @@
-//! The part of version 3.0 of PostgreSQL's protocol that a tap needs: a login without a password,
-//! simple queries, and physical replication. Nothing that the server sends is trusted.
+//! The part of version 3.0 of PostgreSQL's protocol that a WAL receiver needs: a login without a
+//! password, simple queries, and physical replication. Nothing that the server sends is trusted.
 
 mod client;
 mod server;

@@ -1,4 +1,15 @@
-//! The side that reads the log, and decides when it needs a point. It stores nothing.
+//! [`Sender`]: reads the WAL from the primary's segment files, and decides when a recovery point is due.
+//!
+//! It needs no login, setting or replication slot, so nothing makes the server keep WAL for it. Three
+//! steps ensure that the WAL continues a recovery point without a gap:
+//!
+//! 1. Before the files are read, it checks the server with `pg_controldata`, and sends `Begin`. The
+//!    batches from there on overlap the `pg_wal` that the point will contain.
+//! 2. After the files were read, it checks that the server is still in the same run.
+//! 3. Only then does the point's seal name that `Begin`, which allows the standby to use the WAL.
+//!
+//! A restart or a lost segment ends the [`Chain`], and the next chain needs a new recovery point.
+//! Points also come due as WAL accumulates, which limits the standby's disk usage and recovery time.
 
 use crate::chain::{Chain, ready_run};
 use crate::control::Run;
@@ -11,7 +22,7 @@ use jaco_model::WallMs;
 use jaco_refresh::History;
 use std::time::Duration;
 
-/// The time between two rounds that leave no pages waiting.
+/// The time between two batches that leave no pages waiting.
 pub const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time after which a server is asked again.
@@ -27,25 +38,25 @@ const RETRY_MAX: Duration = Duration::from_secs(300);
 /// A chain that ends within this time has ended early.
 const EARLY: Duration = Duration::from_secs(60);
 
-/// A point is due after so much log, or after so much time with any log.
+/// A recovery point is due after so much WAL, or after so much time with any WAL.
 const POINT_BYTES: u64 = 1 << 30;
 const POINT_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// The log ends after so many bytes without a point, so that it does not fill the standby's disk.
+/// Shipping stops after this much WAL without a recovery point, to protect the standby's disk.
 const BYTES_MAX: u64 = 16 << 30;
 
-/// The sending side of a log.
+/// The sending side of the WAL.
 ///
 /// | call | when |
 /// |---|---|
-/// | [`Sender::check_run`] | before each look |
+/// | [`Sender::check_run`] | before each scan |
 /// | [`Sender::examine`] | with a listing, if [`Sender::wants_listing`] |
 /// | [`Sender::before_point`] | before the instant of each point |
 /// | [`Sender::after_point`] | once the writers go on, and before the point is sealed |
 /// | [`Sender::point_arrived`] or [`Sender::point_failed`] | at the end of the point |
 /// | [`Sender::batch`] | each [`BATCH_INTERVAL`], also during a point |
-/// | [`Sender::seek_server`] | with each round, and then [`Sender::examine`] if it returns true |
-/// | [`Sender::cutoff`] | at the instant of the other files, and then rounds until [`Batch::reaches`] |
+/// | [`Sender::seek_server`] | with each batch, and then [`Sender::examine`] if it returns true |
+/// | [`Sender::cutoff`] | at the instant of the other files, and then batches until [`Batch::reaches`] |
 ///
 /// The messages must reach [`crate::Store::receive`] in the order of the calls.
 #[derive(Debug)]
@@ -68,7 +79,7 @@ struct LostServer {
     found: Option<Run>,
 }
 
-/// A run of the server whose log could not be shipped when it was last asked.
+/// A run of the server whose WAL could not be shipped when it was last asked.
 #[derive(Debug)]
 struct Refusal {
     run: Run,
@@ -76,7 +87,7 @@ struct Refusal {
     wait: Duration,
 }
 
-/// A chain, and its relation to the points.
+/// A chain, and its relation to the recovery points.
 #[derive(Debug)]
 struct Reading {
     chain: Chain,
@@ -84,11 +95,11 @@ struct Reading {
     /// True once the standby was told of the chain.
     has_begun: bool,
     pending: Pending,
-    /// The last point that the standby has of this chain.
+    /// The last recovery point that the standby has of this chain.
     point: Option<PointStart>,
 }
 
-/// The progress of the point that is being made.
+/// The progress of the recovery point that is being made.
 #[derive(Clone, Copy, Debug)]
 enum Pending {
     None,
@@ -96,7 +107,7 @@ enum Pending {
     Checked(PointStart),
 }
 
-/// The state of a chain when a point began.
+/// The state of a chain when a recovery point began.
 #[derive(Clone, Copy, Debug)]
 struct PointStart {
     time: Mono,
@@ -104,7 +115,7 @@ struct PointStart {
     position: Position,
 }
 
-/// A round that was read. It must be sent, or else the standby drops all later ones.
+/// A batch that was read. It must be sent, or else the standby drops all later ones.
 #[derive(Debug)]
 pub struct Batch {
     position: Position,
@@ -114,22 +125,22 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Returns true if the source must advance its histories before it sends the round.
+    /// Returns true if the source must advance its histories before it sends the batch.
     pub fn has_pages(&self) -> bool {
         !self.pages.bytes.is_empty()
     }
 
-    /// Returns true if the next round is due at once.
+    /// Returns true if the next batch is due at once.
     pub fn has_more(&self) -> bool {
         !self.pages.is_all
     }
 
-    /// Returns true if the standby has the log up to an earlier [`Sender::cutoff`] with this round.
+    /// Returns true if the standby has the WAL up to an earlier [`Sender::cutoff`] with this batch.
     pub fn reaches(&self, cutoff: u64) -> bool {
         self.pages.is_all || self.pages.lsn + self.pages.bytes.len() as u64 >= cutoff
     }
 
-    /// `histories` are the result of [`History::advance`] for a round with pages, and else empty.
+    /// `histories` are the result of [`History::advance`] for a batch with pages, and else empty.
     pub fn into_message(self, histories: Vec<History>) -> Vec<u8> {
         let Pages { lsn, bytes, has_open_page, .. } = self.pages;
         let record = Record::Batch {
@@ -160,8 +171,8 @@ impl Sender {
         self.reading.is_err() && now >= self.next_attempt
     }
 
-    /// Returns true, once for each run, if the server of a log that has ended is ready. A listing is
-    /// then wanted at once.
+    /// Returns true, once for each run, if the server is ready again after its chain has ended. A
+    /// listing is then wanted at once.
     pub fn seek_server(&mut self, source: &dyn Source, now: Mono) -> bool {
         let Some(lost) = &mut self.lost else { return false };
         if now < lost.sought_from {
@@ -176,7 +187,7 @@ impl Sender {
         true
     }
 
-    /// Begins to read the log if the server allows that. A point is then due.
+    /// Begins to read the WAL if the server allows that. A recovery point is then due.
     pub fn examine(&mut self, source: &dyn Source, layout: Result<Layout, Obstacle>, now: Mono) {
         if !self.wants_listing(now) {
             return;
@@ -204,12 +215,12 @@ impl Sender {
         });
     }
 
-    /// Ends the log of a run that has ended, so that a look right after a stop leads to a point.
+    /// Ends the chain if its run has ended, so that a scan right after a stop makes a recovery point.
     pub fn check_run(&mut self, source: &dyn Source, now: Mono) {
         self.attempt(now, |reading| reading.chain.check_files(source).map(Some));
     }
 
-    /// Returns the directories of a log that is shipped, or the reason why none is.
+    /// Returns the server's directories if its WAL is being shipped, or else the reason why it is not.
     pub fn shipped(&self) -> Result<&Layout, Obstacle> {
         match &self.reading {
             Ok(Reading { chain, point: Some(_), .. }) => Ok(&chain.layout),
@@ -218,12 +229,12 @@ impl Sender {
         }
     }
 
-    /// Returns the directories of a log that is read, also before its first point.
+    /// Returns the server's directories if its WAL is being read, even before the first recovery point.
     pub fn layout(&self) -> Option<&Layout> {
         self.reading.as_ref().ok().map(|reading| &reading.chain.layout)
     }
 
-    /// Returns true if the log needs a point, whether or not a file has changed.
+    /// Returns true if the WAL needs a recovery point, whether or not a file has changed.
     pub fn is_point_due(&self, now: Mono) -> bool {
         let Ok(reading) = &self.reading else { return false };
         let Some(point) = reading.point else { return true };
@@ -231,7 +242,7 @@ impl Sender {
         bytes >= POINT_BYTES || (bytes > 0 && now.since(point.time) >= POINT_INTERVAL)
     }
 
-    /// Asks the server, and returns the message with which the log of the next point begins.
+    /// Asks the server, and returns the message with which the WAL of the next recovery point begins.
     pub fn before_point(&mut self, source: &dyn Source, now: Mono) -> Option<Vec<u8>> {
         self.attempt(now, |reading| {
             reading.chain.check_server(source)?;
@@ -247,7 +258,8 @@ impl Sender {
         })
     }
 
-    /// Asks the server again. Returns the name of the log that may continue the point, for its seal.
+    /// Asks the server again. Returns the name of the WAL that may continue the recovery point, for
+    /// its seal.
     pub fn after_point(&mut self, source: &dyn Source, now: Mono) -> Option<String> {
         self.attempt(now, |reading| {
             let Pending::Begun(start) = reading.pending else { return Ok(None) };
@@ -257,7 +269,7 @@ impl Sender {
         })
     }
 
-    /// Notes that the standby has a new point.
+    /// Notes that the standby has a new recovery point.
     pub fn point_arrived(&mut self) {
         if let Ok(reading) = &mut self.reading {
             reading.point = match std::mem::replace(&mut reading.pending, Pending::None) {
@@ -267,7 +279,7 @@ impl Sender {
         }
     }
 
-    /// Notes that the point has failed. A log without any point ends, because nothing could use it.
+    /// Notes that the recovery point has failed. A chain without any point ends, as nothing could use it.
     ///
     /// That is no early end: the source spaces failed points, and the next one needs a chain.
     pub fn point_failed(&mut self, now: Mono) {
@@ -279,7 +291,7 @@ impl Sender {
         }
     }
 
-    /// Returns the present end of a log that is shipped, for [`crate::Store::write_wal_up_to`].
+    /// Returns the current end of the shipped WAL, for [`crate::Store::write_wal_up_to`].
     pub fn cutoff(&mut self, source: &dyn Source, now: Mono) -> Option<u64> {
         self.attempt(now, |reading| {
             if reading.point.is_none() {
@@ -321,7 +333,7 @@ impl Sender {
         })
     }
 
-    /// Ends the chain, as is necessary if a round cannot be sent.
+    /// Ends the chain, as is necessary if a batch cannot be sent.
     pub fn end(&mut self, obstacle: Obstacle, now: Mono) {
         let Ok(reading) = &self.reading else { return };
         let is_early = reading.point.is_none() || now.since(reading.opened) < EARLY;

@@ -1,8 +1,9 @@
-//! Keeps the log beside the copy of a standby.
+//! [`Store`]: keeps the WAL batches of a standby beside its volume copy, until a promotion needs them.
 //!
-//! Each `Begin` starts a piece, to which the messages are appended as they arrive. The seal of a
-//! point names one piece, and its log is that piece and all that continue it without a gap. So a point
-//! and its log need no common write.
+//! Each `Begin` starts a numbered file, called a **piece**, to which the messages are appended as
+//! they arrive. The seal of a recovery point names one piece. The point's WAL is that piece and all
+//! that continue it without a gap. So a point and its WAL need not be written atomically: whichever
+//! point the copy has after a crash, its seal selects the right WAL.
 
 use crate::Pieces;
 use crate::message::{self, HEAD_BYTES, Message, Position, Record, unexpected_message};
@@ -11,7 +12,7 @@ use jaco_model::{Fault, WallMs};
 use jaco_refresh::{Destination, History};
 use jaco_wire::agent::WalCutoff;
 
-/// The log that a standby has. It is useless after an error.
+/// The WAL that a standby has. It must not be used after an error.
 ///
 /// A `name` is the result of [`crate::Sender::after_point`] for the point that the copy has.
 #[derive(Debug)]
@@ -31,7 +32,7 @@ struct Piece {
     /// The position of the message that would follow.
     next: Position,
     time: Option<WallMs>,
-    /// Those of the last round with pages.
+    /// The histories of the last batch that had pages.
     histories: Vec<History>,
 }
 
@@ -66,14 +67,14 @@ impl Store {
             _ => return Err(unexpected_message()),
         };
         files.append(bytes)?;
-        // A round without pages is synced too. After a power cut, `auto` does not trust a standby
+        // A batch without pages is synced too. After a power cut, `auto` does not trust a standby
         // whose time is before the one that its node has noted (ADR 0096).
         files.sync(piece.number)?;
         piece.add(&message);
         Ok(())
     }
 
-    /// Removes the log that neither the point of the copy nor one that is arriving can use.
+    /// Removes the WAL that neither the recovery point of the copy nor one that is arriving can use.
     pub fn trim(&mut self, name: Option<&str>, files: &mut dyn Pieces) -> Result<(), Fault> {
         let wal = name.map(|name| self.wal_of(name)).unwrap_or_default();
         let mut needed = Vec::from_iter(wal.iter().map(|piece| piece.number));
@@ -89,20 +90,20 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the time that the log reaches. It may be before the time of the point.
+    /// Returns the time that the WAL reaches. It may be before the time of the recovery point.
     pub fn time(&self, name: &str) -> Option<WallMs> {
         self.wal_of(name).iter().rev().find_map(|piece| piece.time)
     }
 
-    /// Returns the histories that a source must have reached to replace this log, if it has pages.
+    /// Returns the histories that a source must have reached to replace this WAL, if it has pages.
     pub fn histories(&self, name: &str) -> &[History] {
         let last = self.wal_of(name).iter().rfind(|piece| !piece.histories.is_empty());
         last.map(|piece| piece.histories.as_slice()).unwrap_or_default()
     }
 
-    /// Writes the log into the copy, up to the first hole, and syncs the copy.
+    /// Writes the WAL into the copy, up to the first hole, and syncs the copy.
     ///
-    /// Returns the time of the last round that the copy now has. Repeating the call is harmless.
+    /// Returns the time of the last batch that the copy now has. Repeating the call is harmless.
     pub fn write_wal(
         &self,
         name: &str,
@@ -112,15 +113,15 @@ impl Store {
         self.write_wal_up_to(name, u64::MAX, files, copy)
     }
 
-    /// Returns the address at which a promotion cuts the log, or `None` if it uses all of it. The
+    /// Returns the LSN at which a promotion cuts the WAL, or `None` if it uses all of it. The
     /// files outside the data directory have `cutoff` and `files_time`.
     pub fn cut(&self, name: &str, cutoff: WalCutoff, files_time: WallMs) -> Option<u64> {
         let lead_ms = self.time(name).unwrap_or_default().0.saturating_sub(files_time.0);
         (lead_ms <= cutoff.cut_within?.0).then_some(cutoff.lsn)
     }
 
-    /// Like [`Store::write_wal`], for the log before a result of [`crate::Sender::cutoff`]. The copy has the
-    /// log up to the returned time or up to the mark, whichever is earlier.
+    /// Like [`Store::write_wal`], for the WAL before a result of [`crate::Sender::cutoff`]. The copy
+    /// has the WAL up to the returned time or up to the cut-off LSN, whichever is earlier.
     pub fn write_wal_up_to(
         &self,
         name: &str,

@@ -1,7 +1,15 @@
-//! Keeps the log that a tap streams, and lays it into a live point (ADR 0100).
+//! Stores the WAL that is streamed to a standby with `sync`, and adds it to a base backup (ADR 0100).
 //!
-//! A **piece** is a file of records with checksums. A **span** is the log of consecutive pieces that
-//! has no gap. A point needs the span of its run that covers it, so the two need no common write.
+//! The standby's confirmation lets commits return on the primary. Confirmed WAL must therefore
+//! survive a power cut, and a promotion must notice if any is missing.
+//!
+//! 1. [`StreamStore`] appends the frames to numbered files with checksums, called **pieces**.
+//! 2. It syncs them, writes their end LSN to the [`Watermark`], and only then confirms that LSN.
+//! 3. At a promotion, [`StreamedWal`] writes the segments into `pg_wal`. It reports WAL that ends
+//!    before the watermark as incomplete, which rules out an automatic failover.
+//!
+//! A **span** is the gapless WAL of consecutive pieces. A base backup uses the span of its run that
+//! covers its start and end LSNs, so the two need not be written atomically.
 
 mod frame;
 mod point;
@@ -21,7 +29,7 @@ pub use watermark::Watermark;
 
 use jaco_model::Fault;
 
-/// The files in which a standby keeps a streamed log.
+/// The files in which a standby keeps the streamed WAL.
 pub trait StreamFiles {
     /// Returns the numbers of all pieces, in any order.
     fn numbers(&self) -> Result<Vec<u64>, Fault>;
@@ -40,7 +48,7 @@ pub trait StreamFiles {
 
     fn remove(&mut self, number: u64) -> Result<(), Fault>;
 
-    /// Fails with `no_space` unless the log may grow by this much.
+    /// Fails with `no_space` unless the WAL may grow by this much.
     fn check_room(&mut self, bytes: u64) -> Result<(), Fault>;
 
     /// Returns no bytes if the [`Watermark`] is absent.

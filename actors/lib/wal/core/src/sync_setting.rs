@@ -1,4 +1,4 @@
-//! The lines of `postgresql.auto.conf` through which a tap makes commits wait (ADR 0099).
+//! The lines of `postgresql.auto.conf` through which a WAL receiver makes commits wait (ADR 0099).
 //!
 //! The data has only an include of a file that ends with its container. `ALTER SYSTEM` replaces that
 //! line by the included setting, with which a copy of the data would wait for ever.
@@ -31,8 +31,8 @@ pub fn is_copied_into(text: &[u8]) -> bool {
     lines(text).any(is_setting)
 }
 
-/// Returns the text with an include of `file`, and no other line of a tap. The include is first, so
-/// that it overrides no line of the user.
+/// Returns the text with an include of `file`, and no other line of a WAL receiver. The include is
+/// first, so that it overrides no line of the user.
 ///
 /// The include for the first start goes too. The server has read it, and would log at each reload
 /// that its file is missing.
@@ -43,7 +43,7 @@ pub fn with_include(text: &[u8], file: &str) -> Vec<u8> {
     include.bytes().chain(others.flatten().copied()).collect()
 }
 
-/// Returns `postgresql.auto.conf` without the lines of any tap, or `None` if it has none.
+/// Returns `postgresql.auto.conf` without the lines of any WAL receiver, or `None` if it has none.
 pub fn without_sync_setting(text: &[u8]) -> Option<Vec<u8>> {
     let others = lines(text).filter(|line| !is_setting(line) && !is_include(line));
     let kept = Vec::from_iter(others.flatten().copied());

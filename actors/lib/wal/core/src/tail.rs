@@ -1,8 +1,12 @@
-//! Reads the new pages of a log that a server is writing and recycling.
+//! Reads new WAL pages from segment files that the server is writing and recycling.
 //!
-//! The server writes its pages in order, and only rewrites the last one. So a reading has two steps.
-//! The first finds the last page that has its address, and the second reads the pages up to it. All
-//! before that page were then read after a later one had its address, and are final.
+//! A read can race with a write, and a recycled segment is full of old pages. Each page header has
+//! the page's LSN (`xlp_pageaddr`), so a page has been written if that LSN matches its place.
+//!
+//! The server writes pages in order, and only rewrites the last one, the **open** page. So a read
+//! first finds the last written page, and then reads the pages up to it. All earlier pages were thus
+//! read after the server had moved on, and are **final**. The open page is sent again when it
+//! changes.
 
 use crate::files::{below, read};
 use crate::geometry::{Geometry, SYSTEM, TIMELINE, written_bytes};
@@ -16,19 +20,19 @@ const SEARCH_BYTES: u64 = 128 << 10;
 /// The most bytes of final pages that each reading compares again.
 const GUARD_BYTES: u64 = 256 << 10;
 
-/// The end of a log.
+/// A cursor that follows the end of the WAL.
 #[derive(Debug)]
 pub(crate) struct Tail {
     geometry: Geometry,
     directory: EntryPath,
-    /// The address of the first page that was not returned as final.
+    /// The LSN of the first page that was not returned as final.
     next: u64,
     /// That page as it was last returned, or nothing.
     open_page: Vec<u8>,
     /// The final pages of the same segment before `next`. After a crash, a server can resume writing
-    /// before pages that already have their addresses, and then these change.
+    /// before pages that already have their LSNs, and then these change.
     guard: Vec<u8>,
-    /// It has had all bytes of that segment before `next`, for a server that resumes before the guard.
+    /// The hash of that segment up to `next`, which detects a server that resumes before the guard.
     finals: blake3::Hasher,
     /// The stamp of that segment before the last reading.
     stamp: Option<Stamp>,
@@ -40,7 +44,7 @@ pub(crate) struct Pages {
     pub(crate) lsn: u64,
     pub(crate) bytes: Vec<u8>,
     pub(crate) has_open_page: bool,
-    /// True if the log had no more when the reading began.
+    /// True if the WAL had no more when the reading began.
     pub(crate) is_all: bool,
 }
 
@@ -72,12 +76,12 @@ impl Tail {
         Ok(tail)
     }
 
-    /// Returns the address up to which the pages were returned as final.
+    /// Returns the LSN up to which the pages were returned as final.
     pub(crate) fn lsn(&self) -> u64 {
         self.next
     }
 
-    /// Returns the address after the last byte that the log has had at an instant during this call.
+    /// Returns the LSN after the last byte that the WAL has had at an instant during this call.
     pub(crate) fn present_end(&self, source: &dyn Source) -> Result<u64, Obstacle> {
         let segment = self.newest_segment(source)?;
         let start = self.next.max(segment);
@@ -94,7 +98,7 @@ impl Tail {
         self.open_page.clear();
     }
 
-    /// Returns the pages that are new or have changed. The tail is useless after an error.
+    /// Returns the pages that are new or have changed. The tail must not be used after an error.
     pub(crate) fn advance(&mut self, source: &dyn Source) -> Result<Pages, Obstacle> {
         let Geometry { page_bytes, segment_bytes, .. } = self.geometry;
         let lsn = self.next;
@@ -169,7 +173,7 @@ impl Tail {
         Ok(file.map(|file| file.stamp()).transpose()?)
     }
 
-    /// Returns the first address of the last segment that the server has begun.
+    /// Returns the first LSN of the last segment that the server has begun.
     fn newest_segment(&self, source: &dyn Source) -> Result<u64, Obstacle> {
         let mut segments = Vec::new();
         for name in source.names(&self.directory)? {
@@ -197,7 +201,7 @@ impl Tail {
         Ok(self.geometry.has_lsn(&header, segment))
     }
 
-    /// Returns the address of the first page in this range that lacks it, or else `limit`.
+    /// Returns the LSN of the first unwritten page in this range, or else `limit`.
     fn written_end(&self, source: &dyn Source, start: u64, limit: u64) -> Result<u64, Obstacle> {
         for first in (start..limit).step_by(SEARCH_BYTES as usize) {
             let bytes = self.read_exactly(source, first, limit.min(first + SEARCH_BYTES))?;
@@ -252,7 +256,7 @@ impl Tail {
         Ok(Vec::new())
     }
 
-    /// The last segment of an earlier timeline can have the same address, and other records.
+    /// The last segment of an earlier timeline can have the same LSN, and other records.
     fn has_segment(
         &self,
         source: &dyn Source,

@@ -22,7 +22,7 @@ struct Pair {
     store: Store,
     pieces: MemoryPieces,
     copy: Option<Disk>,
-    /// The name of the log of the copy's point, or nothing.
+    /// The name of the WAL of the copy's point, or nothing.
     name: String,
     counts: u64,
     now: Mono,
@@ -75,7 +75,7 @@ impl Pair {
         self.end_point(server, server)
     }
 
-    /// Returns true if a further round is due at once.
+    /// Returns true if a further batch is due at once.
     fn batch(&mut self, source: &dyn Source, time: WallMs) -> Result<bool, Fault> {
         let Some(batch) = self.sender.batch(source, time, self.now) else { return Ok(false) };
         let has_more = batch.has_more();
@@ -100,7 +100,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Promotes a clone of the standby. Returns the time of its log and the writes that it has.
+    /// Promotes a clone of the standby. Returns the time of its WAL and the writes that it has.
     fn promote(&self) -> Result<(Option<WallMs>, Vec<u64>), Fault> {
         let mut copy = self.copy.clone().expect("the standby has a point");
         let time = self.store.write_wal(&self.name, &self.pieces, &mut copy)?;

@@ -1,4 +1,8 @@
-//! Makes a promoted server that archives continue on a new timeline (ADR 0073).
+//! Makes a promoted server that archives its WAL continue on a new timeline (ADR 0073).
+//!
+//! Crash recovery stays on the old timeline, where the old primary may have archived WAL that the
+//! standby lacks. The new primary would then write different segments under the same names. An
+//! archive recovery avoids that, because it ends with a switch of the timeline.
 //!
 //! `recovery.signal` asks for an archive recovery, and also has its settings, which
 //! `postgresql.auto.conf` includes. The server removes the signal, so they count for one start.
@@ -112,7 +116,7 @@ pub(crate) fn prepare(
     copy.sync()
 }
 
-/// If `pg_wal` is a link or a mount point, the log is the only other directory with marks.
+/// If `pg_wal` is a link or a mount point, the WAL is in the only directory with an `archive_status`.
 fn wal_directory(entries: &Entries, data: &EntryPath) -> Option<EntryPath> {
     let is_marks = |listed: &&Listed| {
         listed.kind == Kind::Directory && listed.path.name() == Some(ARCHIVE_STATUS.as_bytes())

@@ -1,13 +1,14 @@
-//! Writes stored pages into the `pg_wal` of a copy.
+//! Writes the stored WAL batches into the `pg_wal` of a volume copy, at a promotion.
 //!
-//! The copy's data files may depend on every byte of its own log. So two rules hold, whatever the
-//! store has:
+//! The copy is crash-consistent, so its data files may depend on every byte of its own WAL. Two rules
+//! protect that WAL, whatever the store contains:
 //!
-//! - Nothing is written before a stored page has met its earlier version in the copy.
-//! - A page of the copy is replaced only by one that has all its bytes. The server only appends to a
-//!   page, whose rest is zeros.
+//! - Write nothing until the shipped WAL overlaps and matches the copy's own.
+//! - Replace a page only by one that contains all its bytes. The server only appends to a page, whose
+//!   remainder is zeros.
 //!
-//! So a log that is cut at a mark never ends before the copy's own.
+//! Writing stops at the first gap or mismatch, or at the cut-off LSN. It only ever extends the copy's
+//! WAL, so the server can recover wherever it stops, and it can be repeated after a crash.
 
 use crate::archive;
 use crate::files::{below, read};
@@ -17,34 +18,34 @@ use jaco_model::{Fault, WallMs};
 use jaco_refresh::{Change, Destination, EntryPath, Kind, Metadata};
 use std::collections::BTreeSet;
 
-/// The laying of one log.
+/// Writes the messages of one chain into a volume copy.
 pub(crate) struct WalWriter<'a> {
     copy: &'a mut dyn Destination,
     /// The position of the next message. It is `None` after a hole.
     expected: Option<Position>,
     wal: Option<(Beginning, EntryPath)>,
-    /// The address of the first page that was not final, once there was a page.
+    /// The LSN of the first page that was not final, once there was a page.
     next: Option<u64>,
-    /// The last version of that page. It is written last, because a later round may replace it.
+    /// The last version of that page. It is written last, because a later batch may replace it.
     open_page: Vec<u8>,
     has_met_copy: bool,
-    /// The address from which no byte is laid.
+    /// No byte at or after this LSN is written.
     cutoff: u64,
-    /// True once a round has had bytes after the mark.
+    /// True once a batch has had bytes after the cut-off LSN.
     is_cut: bool,
     /// The segments that have their size and their owner.
     prepared: BTreeSet<EntryPath>,
-    /// The progress at the last round, whose open page may not be written yet.
+    /// The progress at the last batch, whose open page may not be written yet.
     taken: Progress,
-    /// The progress at the last round whose open page the copy has.
+    /// The progress at the last batch whose open page the copy has.
     written: Progress,
 }
 
-/// The result of a laying.
+/// The extent of the WAL in the volume copy after writing.
 pub(crate) enum WriteOutcome {
-    /// The copy has the log up to the mark, and the store has more.
+    /// The copy has the WAL up to the cut-off LSN, and the store has more.
     Cut,
-    /// The copy has the log up to this time.
+    /// The copy has the WAL up to this time.
     Until(Option<WallMs>),
 }
 
@@ -76,7 +77,7 @@ impl<'a> WalWriter<'a> {
         }
     }
 
-    /// Returns false if the message does not continue the log.
+    /// Returns false if the message does not continue the WAL.
     pub(crate) fn take(&mut self, message: Message) -> Result<bool, Fault> {
         if self.expected != Some(message.position) {
             return Ok(false);
@@ -131,7 +132,7 @@ impl<'a> WalWriter<'a> {
         written_bytes(pages) > self.cutoff.saturating_sub(lsn)
     }
 
-    /// Lays the pages as they were when the log ended at the mark.
+    /// Writes the pages as they were when the WAL ended at the cut-off LSN.
     fn write_up_to_cutoff(&mut self, lsn: u64, mut pages: Vec<u8>) -> Result<bool, Fault> {
         let Some((Beginning { geometry, .. }, _)) = self.wal else { return Ok(false) };
         let kept = self.cutoff.saturating_sub(lsn);
@@ -205,7 +206,7 @@ impl<'a> WalWriter<'a> {
         Ok(true)
     }
 
-    /// Gives a segment its size and its owner, also if an interrupted laying has created it.
+    /// Sets the size and the owner of a segment, even if an interrupted attempt has created it.
     fn prepare(&mut self, path: &EntryPath, beginning: &Beginning) -> Result<(), Fault> {
         if !self.prepared.insert(path.clone()) {
             return Ok(());

@@ -11,7 +11,7 @@ use jaco_wire::agent::PassResult;
 const SHORT_PASS: Millis = Millis::secs(2);
 /// The passes without a gain after which a move gives up. One alone may have met a checkpoint.
 const STALLS_MAX: u32 = 3;
-/// The time for a prompt stop, the entries in the log, the marks and the start of a container.
+/// The time for a prompt stop, the entries in the Raft log, the marks and the start of a container.
 const SWITCH_TIME: Millis = Millis::secs(3);
 
 /// The live passes that one daemon has seen.

@@ -7,7 +7,7 @@ use jaco_model::spec::{Capture, MountKind, StandbySpec};
 use jaco_model::{Millis, ServiceName, level};
 use jaco_state::State;
 
-/// A stream lasts while these are equal. Each new stream interrupts the log and costs a pause, so
+/// A stream lasts while these are equal. Each new stream interrupts the WAL and costs a pause, so
 /// images, environments and other services are not among them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedTerms {
@@ -23,7 +23,7 @@ pub struct FeedTerms {
     wal: bool,
     is_sync: bool,
     pub exclude: Vec<String>,
-    /// True if each node takes points of only the files outside PostgreSQL's data directory.
+    /// True if each node takes recovery points of only the files outside PostgreSQL's data directory.
     pub has_file_points: bool,
     /// As in [`cut_wal_within`].
     pub cut_wal_within: Option<Millis>,
@@ -60,8 +60,8 @@ impl FeedTerms {
     }
 }
 
-/// Returns the most log that a promotion gives up so that the database is as old as the other files.
-/// With `None` it uses all log.
+/// Returns how many milliseconds of WAL a promotion may discard, so that the database is of the same
+/// instant as the other files. With `None` it replays all WAL.
 pub fn cut_wal_within(group: &GroupKey, spec: &StandbySpec) -> Option<Millis> {
     group.is_project().then_some(spec.max_age)
 }

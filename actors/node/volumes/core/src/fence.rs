@@ -1,4 +1,7 @@
-//! The times at which a standby's node confirms log, and its checks of a promotion (ADR 0100).
+//! Fencing: the node of a standby stops confirming WAL once its promotion has begun (ADR 0100).
+//!
+//! In sync, the old primary acknowledges no commit without that confirmation. So it is fenced even if
+//! no node can reach it. [`crate::promotion`] has the steps.
 //!
 //! Tested by `tests/volumes/standby.rs`.
 
@@ -9,8 +12,9 @@ use jaco_model::spec::StandbySpec;
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
 
-/// The promise of a standby's node to confirm nothing more. It is stored before the log is laid,
-/// because a restarted daemon may begin with a state from before the promotion.
+/// A durable note that forbids a standby's node to confirm WAL. It is stored before the WAL is
+/// written into the volume copy, because a restarted daemon may begin with a state from before the
+/// promotion. The Raft index tells such a state from one in which the promotion has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Fence {
     lineage: Lineage,
@@ -18,7 +22,7 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// The state must have the promotion.
+    /// Call this only after the promotion's Raft entry has been applied to `state`.
     pub fn at(state: &State) -> Fence {
         Fence { lineage: state.lineage(), index: state.applied_index }
     }
@@ -29,7 +33,7 @@ impl Fence {
     }
 }
 
-/// Returns true while `me` shall ask for the log of that standby, unless it has a [`Fence`].
+/// Returns true while `me` shall ask for the WAL of that standby, unless it has a [`Fence`].
 pub fn should_stream(state: &State, me: &NodeId, id: u64) -> bool {
     should_maintain(state, me, id)
         && standby_at(state, id).is_some_and(|(standby, _)| has_stream(state, &standby.group))
@@ -44,7 +48,7 @@ fn has_stream(state: &State, group: &GroupKey) -> bool {
 /// The conditions under which a standby's node lets a promotion go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PromotionChecks {
-    /// The promotion is in sync. It needs a [`Fence`], and all log that the node has confirmed.
+    /// The promotion is in sync. It needs a [`Fence`], and all WAL that the node has confirmed.
     pub is_in_sync: bool,
     /// The copies must have been no older than `max_age` at the loss.
     pub limits_age: bool,

@@ -32,13 +32,13 @@ struct Refresh {
     /// The age of the data at the arrival.
     age: Millis,
     follows_log: bool,
-    /// The time by which the log is younger than the other files.
+    /// The time by which the WAL is younger than the other files.
     #[serde(rename = "log_lead")]
     wal_lead: Millis,
     /// The age lacks the time for which the host was off.
     #[serde(default)]
     precedes_boot: bool,
-    /// The time that the log had reached when it last counted for all files.
+    /// The time that the WAL had reached when it last counted for all files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     credited_at_ms: Option<u64>,
 }
@@ -84,7 +84,7 @@ impl AgeNote {
         let last = Refresh {
             arrived_at_ms: now.0,
             age: (self.last.age_at(until) + unnoted).into(),
-            // The limit of the log is no longer than that time, and so holds for the noted age.
+            // The limit of the WAL is no longer than that time, and so holds for the noted age.
             wal_lead: (wal_lead + unnoted).into(),
             precedes_boot: true,
             credited_at_ms: None,
@@ -132,7 +132,7 @@ impl Freshness {
         });
     }
 
-    /// Records that the log reaches `lead` beyond the time of the last refresh, but not beyond now.
+    /// Records that the WAL reaches `lead` beyond the time of the last refresh, but not beyond now.
     pub fn wal_reached(&mut self, lead: Duration, now: Mono) {
         if let Some(last) = &mut self.last
             && !last.precedes_boot
@@ -141,7 +141,7 @@ impl Freshness {
         }
     }
 
-    /// Makes the copies as young as their log is now.
+    /// Makes the copies as young as their WAL is now.
     pub(crate) fn credit_wal(&mut self, now: Mono) {
         if let Some(last) = &mut self.last
             && !last.precedes_boot
@@ -214,8 +214,8 @@ impl Freshness {
         }
     }
 
-    /// Checks the age for an automatic promotion, at the loss or as if that were now. A shipped log has
-    /// a shorter limit than the other files, whose time stands still during a point.
+    /// Checks the age for an automatic promotion, at the loss or as if that were now. The shipped WAL has
+    /// a shorter limit than the other files, whose time stands still during a recovery point.
     ///
     /// # Errors
     /// Fails if the standby was too old then, or if this daemon cannot tell.

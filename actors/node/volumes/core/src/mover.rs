@@ -5,7 +5,7 @@
 //! | `waiting` | | `List` |
 //! | `filling` | the copies are not close | a live pass |
 //! | `filling` | they are close, and the state has no estimate | `ReportClose` |
-//! | `filling` | the state has an estimate | live passes with rests between them |
+//! | `filling` | the state has an estimate | live passes with delays between them |
 //! | `stopping` | | `Wait` |
 //! | `finishing` | no point has arrived | a point |
 //! | `finishing` | one has | `ReportFinished` |
@@ -22,7 +22,7 @@ use jaco_state::State;
 use jaco_wire::agent::{PassKind, PassResult};
 use std::time::Duration;
 
-/// The shortest rest between the passes of a move that waits for other work.
+/// The shortest delay between the passes of a move that waits for other work.
 const REST_MIN: Duration = Duration::from_secs(5);
 /// The time after a pass in which it counts for an estimate. The images may take longer to arrive.
 const FRESH_FOR: Duration = Duration::from_secs(20);
@@ -122,7 +122,7 @@ impl Mover {
             PassKind::Live => {
                 self.convergence.record(pass);
                 self.passed_at = Some(now);
-                // A longer rest would let the changes outgrow the estimate.
+                // A longer delay would let the changes outgrow the estimate.
                 self.rest = REST_MIN.max(pass.took.std());
             }
             PassKind::Point => self.has_point = true,

@@ -60,8 +60,8 @@ pub fn should_retry_promotion(operation: &DataOperation, fault: &Fault, n_failur
         && n_failures < PROMOTION_RETRIES_MAX
 }
 
-/// Returns true if the copies of a standby that has ended must become one point before its work files
-/// go: none of them is in use, and some may yet be promoted.
+/// Returns true if the copies of a standby that has ended must become one recovery point before its
+/// work files go: none of them is in use, and some may yet be promoted.
 pub fn needs_settling(state: &State, keys: &[CopyKey]) -> bool {
     let role_of = |key: &CopyKey| state.volume_copies.get(key).map(|copy| copy.role);
     let is_in_use = |key: &CopyKey| matches!(role_of(key), Some(Role::Primary | Role::Standby));

@@ -1,11 +1,27 @@
-//! [`Synchronizer`]: takes a group into sync and out of it, on the node of its primary (ADR 0102).
+//! [`Synchronizer`]: turns synchronous replication on and off, on the node of the primary (ADR 0102).
 //!
-//! ```text
-//! entering  the standby keeps up ─▶ Wanted ─▶ a record ─▶ Prove ─▶ confirmed past it ─▶ Held
-//! leaving   a reason ─▶ Withdrawn ─▶ a state without the record, but with the server ─▶ Release
-//! ```
+//! A failover loses nothing only while every commit waits for the standby. Yet the primary must go on
+//! alone if the standby fails, and it cannot tell that from a partition in which the standby is being
+//! promoted. Raft decides between the two: the cluster's state has a numbered **sync record**, and an
+//! automatic failover needs that record to be **held**.
 //!
-//! Time only ever begins a departure. No commit is released because time has passed.
+//! To enter sync:
+//!
+//! 1. Once the standby has kept up for a while, report `Wanted`, which creates the sync record.
+//! 2. `Prove`: the WAL receiver sets `synchronous_standby_names`, and observes a commit that waits.
+//!    Every commit that has not waited lies before the LSN that it returns.
+//! 3. Once the standby has a base backup and has confirmed the WAL up to that LSN, report `Held`.
+//!
+//! To leave sync:
+//!
+//! 1. Report `Withdrawn`, which removes the sync record. Commits still wait.
+//! 2. `Release` them once this node's state lacks the record, but still has the server's instance.
+//!    A completed promotion removes the record too, but also that instance.
+//!
+//! So while the record is held, the standby has every acknowledged commit. A timeout only requests
+//! leaving; Raft must commit that request. A primary that is cut off from both the majority and its
+//! standby therefore acknowledges nothing. [`crate::promotion`] has the standby's half of the
+//! argument.
 
 mod message;
 mod progress;
@@ -27,7 +43,7 @@ use reports::{Reports, unfit};
 use server::{Exec, Server, Setting};
 use std::time::Duration;
 
-/// A longer time between two inputs is a stall of this node, for which nobody else is blamed.
+/// A longer gap between two inputs is a stall of this node, and does not count against the standby.
 const STEP_MAX: Duration = Duration::from_secs(1);
 /// The time for which the services of a halted group wait for the standby to take over.
 const HALT_MAX: Duration = Duration::from_secs(180);
@@ -40,7 +56,7 @@ pub struct Synchronizer {
     plan: SyncPlan,
     server: Server,
     progress: Progress,
-    /// The end of the present record, once it is decided.
+    /// The end of the present sync record, once it is decided.
     ending: Option<Ending>,
     /// The reason why the last attempt to enter sync has failed. The checks of the server do not show
     /// it, so it is kept until an attempt succeeds or the server ends.
@@ -52,14 +68,14 @@ pub struct Synchronizer {
 #[derive(Debug)]
 enum Ending {
     Withdrawal(OutOfSync),
-    /// Nothing can release the commits, so the record stays and the standby takes over.
+    /// Nothing can release the commits, so the sync record stays and the standby takes over.
     Halt {
         since: Mono,
     },
 }
 
 impl Synchronizer {
-    /// `may_commits_wait` is true if an earlier daemon has begun a proof, and has ended no release.
+    /// `may_commits_wait` is true if an earlier daemon began a proof, and completed no release since.
     pub fn new(terms: SyncTerms, may_commits_wait: bool) -> Synchronizer {
         let server = Server::new(may_commits_wait || terms.record.is_some());
         Synchronizer { terms, server, ..Synchronizer::default() }
@@ -83,8 +99,8 @@ impl Synchronizer {
         effects
     }
 
-    /// Returns true if the standby may get a point that the streamed log does not continue. The
-    /// group then stays out of sync until it has a later live point.
+    /// Returns true if the standby may get a recovery point that the streamed WAL does not continue. The
+    /// group then stays out of sync until it has a later base backup.
     pub fn give_up_point(&mut self) -> bool {
         if self.terms.record.is_some() {
             return false;
@@ -103,7 +119,7 @@ impl Synchronizer {
         matches!(self.ending, Some(Ending::Halt { .. }))
     }
 
-    /// Returns true once the group needs neither a tap nor this core.
+    /// Returns true once the group needs neither a WAL receiver nor this core.
     pub fn is_finished(&self) -> bool {
         !self.terms.is_wanted && self.terms.record.is_none() && !self.may_commits_wait()
     }
@@ -130,7 +146,8 @@ impl Synchronizer {
                 if let Ok(check) = &result
                     && self.progress.checked(now, check)
                 {
-                    // A tap ends with its server, so only tablespaces give it a second run.
+                    // A WAL receiver exits with its server, so it sees a second run only if the
+                    // tablespaces have changed.
                     let is_same_wal_receiver = self.server.sound_check().is_some();
                     self.leave(if is_same_wal_receiver {
                         OutOfSync::Tablespaces
@@ -193,7 +210,7 @@ impl Synchronizer {
                 effects.push(SyncEffect::RenewLease { record: record.number, asked_at });
             }
         } else if self.server.has_wal_receiver() {
-            // The last point of a server that has ended needs no log.
+            // The last recovery point of a server that has ended needs no WAL.
             self.leave(if wal.is_point_overdue {
                 reports::overdue_point()
             } else {
@@ -202,7 +219,7 @@ impl Synchronizer {
         }
     }
 
-    /// Withdraws the record, if there is one. The first reason stays.
+    /// Withdraws the sync record, if there is one. The first reason stays.
     fn leave(&mut self, reason: OutOfSync) {
         self.progress.begin_again();
         if self.terms.record.is_some() {
@@ -286,7 +303,8 @@ impl Synchronizer {
         self.progress.is_overdue().then_some(OutOfSync::SlowStandby)
     }
 
-    /// The end of a server is no reason to leave, because its host may be about to go as well.
+    /// The group stays in sync when PostgreSQL exits: its host may be failing, and leaving would
+    /// prevent the failover. It leaves before the next server starts, whose commits would not wait.
     fn is_server_replaced(&self, record: &SyncRecord) -> bool {
         let is_other = |instance: &InstanceId| *instance != record.server;
         if self.server.instance().is_some_and(is_other) {
@@ -296,7 +314,7 @@ impl Synchronizer {
         self.plan == SyncPlan::Run && self.terms.starting.iter().any(awaits_start)
     }
 
-    /// A record may stem from a late report, or from an earlier daemon.
+    /// A sync record may stem from a late report, or from an earlier daemon.
     fn why_entering_fails(&self, now: Mono, record: &SyncRecord) -> Option<OutOfSync> {
         let is_on_course = match self.server.setting() {
             Setting::Off => self.progress.has_kept_up(now),

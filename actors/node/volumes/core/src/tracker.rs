@@ -31,10 +31,10 @@ const LASTING: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub struct Tracker {
     pub freshness: Freshness,
-    /// The standby's time, once an agent of this daemon has found a point.
+    /// The standby's time, once an agent of this daemon has found a recovery point.
     pub as_of: Option<WallMs>,
     pub is_wal_shipped: bool,
-    /// The error of the source's last capture, as long as no point has followed.
+    /// The error of the source's last capture, as long as no recovery point has followed.
     pub source_fault: Option<Fault>,
     trouble: Option<Trouble>,
     /// An attempt has got data since the last one failed, or since the daemon has started.
@@ -79,7 +79,7 @@ impl Tracker {
         }
     }
 
-    /// Records the time that an agent has found in the copies. Damage to the log makes it an earlier one.
+    /// Records the time that an agent has found in the copies. Damage to the WAL makes it an earlier one.
     pub fn found(&mut self, time: WallMs) {
         if let Some(former) = self.as_of.replace(time)
             && time < former
@@ -88,14 +88,14 @@ impl Tracker {
         }
     }
 
-    /// Records the time up to which the log of the standby's point has arrived.
+    /// Records the time up to which the WAL of the standby's recovery point has arrived.
     pub fn wal_reached(&mut self, time: WallMs, now: Mono) {
         let Some(as_of) = self.as_of else { return };
         self.freshness.wal_reached(Duration::from_millis(time.0.saturating_sub(as_of.0)), now);
     }
 
-    /// Lets the log count for all files of a group in sync to which only its server writes, unless
-    /// the refreshes fail. The time of the files stands still during a live point, however long.
+    /// Lets the WAL count for all files of a group in sync to which only its server writes, unless
+    /// the refreshes fail. The time of the files stands still during a base backup, however long.
     pub fn credit_wal(&mut self, state: &State, standby: &Standby, now: Mono) {
         if let Some(record) = standby.sync.held()
             && let Some(group) = state.group(&standby.group)

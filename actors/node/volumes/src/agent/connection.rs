@@ -8,7 +8,7 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-/// One connection. It is useless after an error or a cancelled call.
+/// One connection. It must not be used after an error or a cancelled call.
 #[derive(Debug)]
 pub(crate) struct Connection<S = UnixStream>(pub(super) S);
 

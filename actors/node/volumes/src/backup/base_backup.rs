@@ -1,4 +1,4 @@
-//! The server's side of a backup with `capture: postgres`, through a tap of its own (ADR 0101).
+//! The server's side of a backup with `capture: postgres`, through a WAL receiver of its own (ADR 0101).
 
 use crate::agent::unexpected;
 use crate::volumes::Volumes;
@@ -16,7 +16,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
-/// The live point of one backup. Dropping it lets the server reuse its log.
+/// A base backup in progress. Dropping it lets the server reuse its WAL.
 #[derive(Default)]
 pub(super) struct BaseBackup(Mutex<Option<Begun>>);
 
@@ -65,7 +65,7 @@ impl BaseBackup {
         *self.0.lock().await = None;
     }
 
-    /// Completes when the kept log has taken half of the room, as it may with a target that hangs.
+    /// Completes when the kept WAL has taken half of the room, as it may with a target that hangs.
     pub(super) async fn until_wal_is_too_long(&self) -> Fault {
         loop {
             sleep(CHECK_EVERY).await;

@@ -41,7 +41,7 @@ pub(super) struct BackupSession<'a> {
 
 /// The instant that a backup shows.
 struct Point {
-    /// The start of the pause, the end of a live point, or else the start of the backup.
+    /// The start of the pause, the end of a base backup, or else the start of the backup.
     time: WallMs,
     /// `None` before the pause and after it.
     hold: Option<HeldWriters>,

@@ -28,7 +28,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(300);
 /// Returns the fingerprint of the standby that a promotion without loss takes. Without one, the old
 /// primary diverges.
 ///
-/// It may run while the copies are settled. The log changes no file that counts, and a journal that
+/// It may run while the copies are settled. The WAL changes no file that counts, and a journal that
 /// does can only make the old primary diverge.
 pub(crate) async fn fingerprint_for_promotion(
     volumes: &Volumes,

@@ -1,4 +1,4 @@
-//! The two directions of one connection of a tap.
+//! The two directions of one connection of a WAL receiver.
 
 use crate::agent::Connection;
 use bytes::{Buf, Bytes, BytesMut};
@@ -12,7 +12,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 /// The least room for one read.
 const READ_BYTES: usize = 64 << 10;
 
-/// The messages of the tap.
+/// The messages of the WAL receiver.
 #[derive(Debug)]
 pub(super) struct Replies {
     socket: OwnedReadHalf,

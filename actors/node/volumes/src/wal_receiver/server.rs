@@ -1,4 +1,4 @@
-//! Finds the server of a group on this node, and reaches it by `exec` if no tap can be started.
+//! Finds the server of a group on this node, and reaches it by `exec` if no WAL receiver can be started.
 
 use super::WalReceiverUse;
 use crate::volumes::Volumes;

@@ -154,7 +154,7 @@ impl Agents {
         self.scan_with(scan, &[], |_| Ok(()))
     }
 
-    /// Performs a look at a standby's source, whose command prints `tar`. Fails if an agent ends.
+    /// Performs a scan of a standby's source, whose command prints `tar`. Fails if an agent ends.
     pub(super) fn scan_with(
         &self,
         scan: &ScanOrder,
@@ -213,7 +213,7 @@ impl Agents {
         }
     }
 
-    /// Waits for news of the log that no look has caused. The order for the next look stays open.
+    /// Waits for news of the WAL that no scan has caused. The order for the next scan stays open.
     pub(super) fn await_wal_news(&self) -> WalState {
         let mut unanswered = VecDeque::new();
         loop {
@@ -372,7 +372,7 @@ impl Drop for Process {
 
 fn forward(side: Side, stream: &UnixStream, report: &mpsc::Sender<Event>) {
     while let Some((request, _)) = receive(stream) {
-        // The threads of the log also ask between two looks.
+        // The threads of the WAL also ask between two scans.
         let payload = match request {
             Request::ControlData(query) => super::postgres::control_data(&query),
             Request::ServerStart => "the only start".to_owned(),

@@ -1,4 +1,4 @@
-//! The log of a real PostgreSQL. Its pause is a `SIGSTOP`, and its promotion a start on the copy.
+//! The WAL of a real PostgreSQL. Its pause is a `SIGSTOP`, and its promotion a start on the copy.
 
 mod wal_store;
 
@@ -25,7 +25,7 @@ pub(crate) const NOBODY: u32 = 65_534;
 /// The data directory in the volume, as in the official image.
 const DATA: &str = "18/docker";
 
-/// The time between two looks, which is longer than any test.
+/// The time between two scans, which is longer than any test.
 const STEP_MS: u64 = 1_000_000;
 
 /// A running server, which listens only at a socket in its data directory.
@@ -165,13 +165,13 @@ impl Trial {
         self.agents.scan(&order).expect("the agents run")
     }
 
-    /// Performs a look that can make no point, whenever the files have changed.
+    /// Performs a scan that can make no point, whenever the files have changed.
     fn scan_in_vain(&mut self) {
         let order = ScanOrder { is_quiescent_allowed: false, ..self.order() };
         assert_eq!(self.agents.scan(&order), Ok(Finding::Busy));
     }
 
-    /// Waits until the log has all commits so far, while the other files get no point.
+    /// Waits until the WAL has all commits so far, while the other files get no point.
     fn await_wal_alone(&mut self) {
         let wanted = Some(WallMs(self.now + STEP_MS));
         for _ in 0..50 {
@@ -196,7 +196,7 @@ impl Trial {
         );
     }
 
-    /// Waits until the standby has all writes so far by the log alone.
+    /// Waits until the standby has all writes so far by the WAL alone.
     fn await_wal(&mut self) {
         let wanted = WallMs(self.now + STEP_MS);
         for _ in 0..50 {
@@ -380,7 +380,7 @@ fn the_log_returns_after_a_restart_without_waiting_for_a_look() {
 #[test]
 fn a_checkpoint_after_a_bulk_load_does_not_end_the_log() {
     let mut trial = Trial::start("min_wal_size=80MB");
-    // The checkpoint must recycle segments that no round has read.
+    // The checkpoint must recycle segments that no batch has read.
     trial.agents.signal(Side::Sender, Signal::STOP);
     let unread = trial.server.sql(&["SELECT pg_walfile_name(pg_current_wal_lsn())"]);
     trial.server.insert(2, 50_000);
@@ -401,8 +401,8 @@ fn trial_with_file_points(cut_wal_within: Option<Millis>) -> Trial {
     })
 }
 
-/// Promotes a standby whose files are those of the row 10, and whose log has the row 2000. Returns
-/// whether the log has a time of its own, and the rows.
+/// Promotes a standby whose files are those of the row 10, and whose WAL has the row 2000. Returns
+/// whether the WAL has a time of its own, and the rows.
 fn promote_with_older_files(cut_wal_within: Option<Millis>) -> (bool, String) {
     let mut trial = trial_with_file_points(cut_wal_within);
     let upload = trial.nodes.source("upload");
@@ -413,7 +413,7 @@ fn promote_with_older_files(cut_wal_within: Option<Millis>) -> (bool, String) {
     let files_time = WallMs(trial.now);
 
     fs::write(&upload, "2000").expect("the volume exists");
-    // This commit is on the page of the mark.
+    // This commit is on the page of the cut-off LSN.
     trial.server.insert(11, 11);
     trial.server.insert(12, 2_000);
     trial.await_wal_alone();

@@ -183,7 +183,7 @@ fn a_look_names_the_file_that_does_not_rest() {
     assert_eq!(agents.scan(&scan(2)), Ok(Finding::Quiescent));
     assert_eq!(agents.held_back_by(), None);
     let _writer = Writer::start("busy", &nodes.path("old/data"));
-    // On a loaded machine even this writer rests now and then.
+    // On a loaded machine even this writer is idle now and then.
     let busy = (3..200).find_map(|now| {
         agents.scan(&scan(now)).unwrap();
         agents.held_back_by().filter(|busy| busy.path == "mapped" || busy.path == "db")

@@ -23,7 +23,7 @@ pub(super) fn scan(now: u64) -> ScanOrder {
     ScanOrder { now, is_quiescent_allowed: true, capture: None, is_forced: false, stream: None }
 }
 
-/// Returns a look that captures however long the files have rested.
+/// Returns a scan that captures however long the files have been quiescent.
 fn capturing(now: u64, capture: Capture) -> ScanOrder {
     ScanOrder { is_quiescent_allowed: false, capture: Some(capture), ..scan(now) }
 }

@@ -1,4 +1,4 @@
-//! A real server and its tap, with the test in the place of the daemon and the standby.
+//! A real server and its WAL receiver, with the test in the place of the daemon and the standby.
 
 use crate::daemon::{receive, send};
 use crate::refresh::postgres::{NOBODY, Server, command, open_to_all};
@@ -157,7 +157,7 @@ impl Order {
         self.next_with_payload().0
     }
 
-    /// Reads the log at least up to a position.
+    /// Reads the WAL at least up to an LSN.
     pub(super) fn wal_until(&self, end: u64) -> Result<Vec<u8>, WalReceiverObstacle> {
         let mut wal = Vec::new();
         loop {

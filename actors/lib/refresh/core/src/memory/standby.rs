@@ -44,7 +44,7 @@ impl Standby {
         self.exchange(copy)
     }
 
-    /// Confirms the standby's time, makes a quiet point, or fills the copies.
+    /// Confirms the standby's time, makes a quiescent recovery point, or fills the copies.
     pub fn scan(
         &mut self,
         source: &mut Disk,
@@ -79,7 +79,7 @@ impl Standby {
         self.exchange(copy).map(|()| finding)
     }
 
-    /// Makes a point as under a pause.
+    /// Makes a recovery point as under a pause.
     pub fn hold(&mut self, source: &mut Disk, copy: &mut Disk, now: WallMs) -> Result<(), Fault> {
         self.prepare(copy, now)?;
         self.source_side.rehearse(source, false)?;

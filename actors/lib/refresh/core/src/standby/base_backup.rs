@@ -1,8 +1,13 @@
-//! Sends the files of a PostgreSQL whose log is streamed, while it runs (ADR 0101).
+//! Sends a base backup of a running PostgreSQL whose WAL is streamed (ADR 0101).
 //!
-//! Such a point has two stages in one journal. The other files come first, quiet or held. Then come
-//! either all files of the database, or only its configuration. The stages share nothing but
-//! directories, so it stays harmless to apply the journal again.
+//! As with `pg_basebackup`, the files are read between `pg_backup_start` and `pg_backup_stop`,
+//! without a pause. They may be torn, which the replay of the WAL between the two calls repairs.
+//! Nothing repairs the files outside the database, so a recovery point has two stages in one journal:
+//!
+//! 1. The other files, read while they are quiescent or their writers are paused.
+//! 2. Either all files of the database and its `backup_label`, or only its configuration.
+//!
+//! The stages share nothing but directories, so applying the journal stays idempotent.
 
 use super::comparison::differing;
 use crate::index::{Aside, Index};
@@ -16,15 +21,15 @@ use jaco_postgres::files::{BACKUP_LABEL, VERSION};
 use jaco_wire::agent::PassKind;
 use std::collections::BTreeSet;
 
-/// The point that a standby needs although a stream continues its log.
+/// The recovery point that a standby needs in addition to the streamed WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     Nothing,
     /// The other files and the configuration.
     Files,
-    /// A live point.
+    /// A base backup.
     Database,
-    /// A live point that has the other files too.
+    /// A base backup that has the other files too.
     All,
 }
 
@@ -41,7 +46,7 @@ pub(super) fn need(index: &Index, listing: &Listing, database: &Database) -> Nee
     if differing(index, listing).any(is_missing_in_wal) { Need::Files } else { Need::Nothing }
 }
 
-/// The second stage of a point.
+/// The second stage of a recovery point.
 pub(super) struct Stage<'a> {
     pub(super) index: &'a mut Index,
     pub(super) database: &'a Database,

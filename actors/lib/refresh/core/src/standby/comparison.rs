@@ -11,15 +11,15 @@ use jaco_postgres::files;
 pub enum Comparison {
     /// The standby has all files, by their trusted or provisional stamps.
     Equal,
-    /// It has all but files whose changes a shipped log has.
+    /// The standby lacks only changes that the shipped WAL covers.
     CoveredByWal,
-    /// It may lack a change, and no file has changed lately. A quiet point may succeed.
+    /// The standby may lack a change, and no file has changed lately, so a pause may not be needed.
     Quiescent,
-    /// It may lack a change, and a further one could keep a stamp.
+    /// The standby may lack a change, and a file is so recent that another write could keep its stamp.
     Changing,
 }
 
-/// `covered_by_wal` are the directories whose changes a shipped log has.
+/// `covered_by_wal` are the directories that the shipped WAL covers.
 pub(super) fn compare(
     index: &Index,
     listing: &Listing,
@@ -38,7 +38,7 @@ pub(super) fn compare(
     }
 }
 
-/// Returns true if the log has each change below its directories, and a point can leave them alone.
+/// Returns true if the WAL covers each change in these directories, so a recovery point can skip them.
 pub(super) fn is_left_to_wal(
     index: &Index,
     listing: &Listing,
@@ -108,13 +108,14 @@ fn is_equal(listed: &Listed, entry: &IndexEntry, accepts_provisional: bool) -> b
     is_described && (listed.size == 0 || has_stamp)
 }
 
-/// A log has no change of a server's configuration.
+/// The WAL does not record changes to the configuration, or to an extension's own files.
 fn is_covered_by_wal(path: &EntryPath, covered_by_wal: &[EntryPath]) -> bool {
     let is_configuration = path.name().is_some_and(files::is_settings);
     !is_configuration && !is_of_extension(path) && is_within_any(path, covered_by_wal)
 }
 
-/// The log lacks the end of a slot. One that returned would make the server keep its log for ever.
+/// The WAL does not record that a slot was dropped. If a promotion brought the slot back, the server
+/// would retain WAL for ever.
 fn is_replication_slot(path: &EntryPath) -> bool {
     path.parent().is_some_and(|parent| parent.name() == Some(files::REPLICATION_SLOTS.as_bytes()))
 }

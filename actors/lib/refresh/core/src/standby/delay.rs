@@ -1,4 +1,7 @@
-//! The time between two looks at the source of a standby.
+//! The delay between two scans of a standby's source.
+//!
+//! Frequent scans keep the standby current, but take CPU and I/O from the services. So the delay
+//! grows with the cost of a scan.
 
 use jaco_model::Millis;
 use jaco_wire::agent::Finding;
@@ -9,30 +12,30 @@ const AFTER_NO_CHANGE: Duration = Duration::from_secs(5);
 /// A stamp is trusted after 2 s, and a file system's clock may be a tick behind.
 const AFTER_CHANGE: Duration = Duration::from_millis(2_050);
 
-/// Looks take at most one part in this many of the time.
+/// Scanning takes at most 5% of the elapsed time.
 const SHARE: u32 = 20;
 
-/// Looks that find nothing to send take one part in this many, unless the rest would pass its limit.
+/// Scans that find nothing to send take 0.5% of the time, unless the delay would exceed its limit.
 const IDLE_SHARE: u32 = 200;
 const IDLE_DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// Looks at files that keep changing take one part in this many of a processor.
+/// Scans of files that keep changing take 10% of one processor.
 const CHANGING_SHARE: u32 = 10;
 
-/// Each point syncs the disks of both nodes.
+/// Each recovery point syncs the disks of both nodes.
 const CHANGING_PERIOD_MIN: Duration = Duration::from_secs(1);
 const CHANGING_DELAY_MIN: Duration = Duration::from_millis(250);
 
-/// The most that a costly look after a cheap one counts for.
+/// The highest cost that is counted for an expensive scan after a cheap one.
 const SINGLE_COST_MAX: Duration = Duration::from_millis(500);
 
-/// The attempts of one look outlast the period of a writer that rests once a second.
+/// The attempts of one scan last long enough to catch a writer that is idle once a second.
 const ATTEMPTS_MAX: Duration = Duration::from_millis(1_500);
 const ATTEMPTS_PROCESSOR_MAX: Duration = Duration::from_millis(250);
 
 /// The time that a listing is taken to need: the shorter of the last two.
 ///
-/// The rest is a multiple of it, so one stall of the host would otherwise stop the standby's time for
+/// The delay is a multiple of it, so one stall of the host would otherwise stop the standby's time for
 /// minutes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ListingCost {
@@ -46,7 +49,7 @@ impl ListingCost {
     }
 }
 
-/// The amounts that a look has used, without any capture.
+/// The time that a scan has used, without any capture.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Effort {
     /// The time of all threads on a processor.
@@ -56,13 +59,14 @@ pub struct Effort {
 
 impl Effort {
     /// Returns true if attempts that have used this much may go on. A full listing, which took
-    /// `listing`, is worth more patience, because the next look would have to repeat it.
+    /// `listing`, is worth more patience, because the next scan would have to repeat it.
     pub fn allows_attempt(self, listing: Duration) -> bool {
         self.processor < ATTEMPTS_PROCESSOR_MAX + listing && self.elapsed < ATTEMPTS_MAX + listing
     }
 
-    /// Adds the time for which the standby has read the files of an aborted point again, if this look
-    /// has failed too. A large busy table would otherwise keep that disk reading all the time.
+    /// Adds the time for which the standby has read the files of an aborted recovery point again, if
+    /// this scan has failed too. A large busy table would otherwise keep that disk reading all the
+    /// time.
     #[must_use]
     pub fn with_rereading(self, rereading: Duration, finding: &Finding) -> Effort {
         if matches!(finding, Finding::Busy) {
@@ -72,14 +76,14 @@ impl Effort {
     }
 }
 
-/// The rests between the looks at files that keep changing.
+/// The delays between the scans of files that keep changing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pace {
     last_processor: Duration,
 }
 
 impl Pace {
-    /// Records a look, and returns the rest after it.
+    /// Records a scan, and returns the delay after it.
     pub fn delay_after(&mut self, effort: Effort) -> Millis {
         let last = std::mem::replace(&mut self.last_processor, effort.processor);
         // One large upload must not stop the standby's time for minutes.
@@ -89,7 +93,7 @@ impl Pace {
     }
 }
 
-/// Returns the rest after a look that keeps no [`Pace`]. `cost` is the time of its listing.
+/// Returns the delay after a scan that keeps no [`Pace`]. `cost` is the time of its listing.
 pub fn delay_after(finding: &Finding, cost: Duration) -> Millis {
     let least = match finding {
         Finding::Unchanged | Finding::CoveredByWal => {

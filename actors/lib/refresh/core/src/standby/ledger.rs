@@ -1,4 +1,8 @@
-//! The durable state of a standby, and the steps that change it together with the copies.
+//! [`Ledger`]: records which recovery point the volume copies have, and applies the next one atomically.
+//!
+//! A point changes many files in place, and the host may crash half-way. So the journal is synced
+//! first, and its replay is idempotent ([`crate::plan`]). Meanwhile the ledger says that the copies
+//! are **torn**. Torn copies whose journal is lost count as damaged, and are never promoted.
 //!
 //! | step | after a crash |
 //! |---|---|
@@ -19,7 +23,7 @@ use jaco_wire::agent::{StandbyState, WalCutoff};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The file that says which point the copies of a standby are.
+/// The durable state of a standby, which is one file that is replaced atomically.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Ledger {
     pub(crate) point: Option<Point>,
@@ -29,33 +33,33 @@ pub struct Ledger {
     /// A complete journal was damaged, and no daemon has been told.
     pub(crate) has_dropped_point: bool,
     pub(crate) divergence: Option<Fault>,
-    /// The parts that have the point of an earlier standby, each with its history.
+    /// The parts that have the recovery point of an earlier standby, each with its history.
     #[serde(skip)]
     pub(crate) kept: BTreeMap<usize, Option<History>>,
 }
 
-/// The point that a standby has.
+/// The recovery point that a standby has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Point {
-    /// The copies have each write that was acknowledged before it.
+    /// The volume copies contain every write that was acknowledged before this time.
     pub time: WallMs,
-    /// The same for the files whose changes no shipped log has.
+    /// Like `time`, for the files that the shipped WAL does not cover.
     #[serde(rename = "unlogged_time")]
     pub outside_wal_time: WallMs,
     pub histories: Vec<History>,
     /// As in [`Seal::run`].
     pub run: Option<String>,
-    /// The end of the log at the instant of the files whose changes it does not have.
+    /// The end of the WAL at the instant of those files.
     #[serde(rename = "log_mark", default, skip_serializing_if = "Option::is_none")]
     pub wal_cutoff: Option<WalCutoff>,
-    /// The time of the last point for which all files were read.
+    /// The time of the last recovery point for which all files were read.
     pub(crate) read_at: WallMs,
     /// The number of parts that are not empty.
     n_filled: usize,
 }
 
 impl Point {
-    /// Returns the standby's time with a log of the point's run that is gapless up to `log_time`.
+    /// Returns the standby's time with WAL of the recovery point's run that is gapless up to `log_time`.
     pub fn time_with_wal(&self, log_time: WallMs) -> WallMs {
         self.time.max(self.outside_wal_time.min(log_time))
     }
@@ -70,7 +74,7 @@ pub struct Inheritance {
 }
 
 impl Ledger {
-    /// Makes the copies one whole point if they can be, whatever an earlier agent was doing.
+    /// Recovers from a crash: drops an unfinished journal, applies a complete one, and records damage.
     pub fn settle(
         copies: &mut dyn Destination,
         inheritance: Option<Inheritance>,
@@ -107,7 +111,7 @@ impl Ledger {
             return StandbyState::Damaged(damage.clone());
         }
         match (&self.divergence, self.point.as_ref().map(|point| point.time)) {
-            // Kept parts can diverge before the first point. Only the cluster has their time.
+            // Kept parts can diverge before the first recovery point. Only the cluster has their time.
             (Some(reason), time) => {
                 let time = time.unwrap_or_default();
                 StandbyState::Diverged { time, log_time: None, reason: reason.clone() }
@@ -124,7 +128,7 @@ impl Ledger {
     }
 
     /// Stores the histories of the parts that the next standby [keeps](crate::StandbySide::keep).
-    /// `covered_by_wal` are the histories of a log that continues the point.
+    /// `covered_by_wal` are the histories of the WAL that continues the recovery point.
     pub fn hand_over(
         &mut self,
         parts: &[usize],
@@ -133,7 +137,7 @@ impl Ledger {
     ) -> Result<(), Fault> {
         self.require(covered_by_wal);
         let Some(point) = &self.point else { return Ok(()) };
-        // Only an inherited point can lack some, and its copies have the files already.
+        // Only an inherited recovery point can lack some, and its copies have the files already.
         if point.histories.len() != files.roots()?.len() {
             return Ok(());
         }

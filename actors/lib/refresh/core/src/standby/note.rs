@@ -22,11 +22,11 @@ pub(crate) enum Note {
     #[serde(rename = "ConfirmMarked")]
     ConfirmWithCutoff(WalCutoff, Timing),
     Begin(PassKind),
-    /// It precedes the end of a point, and so is in its journal.
+    /// It precedes the end of a recovery point, and so is in its journal.
     Seal(Seal),
     Abort,
     Ready {
-        /// The time of the last point for which all files were read. `None` without a point.
+        /// The time of the last recovery point for which all files were read. `None` without a point.
         read_at: Option<WallMs>,
     },
 }
@@ -41,12 +41,12 @@ impl Note {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scope {
     All,
-    /// All but those whose changes a shipped log has.
+    /// All but those that the shipped WAL covers.
     #[serde(rename = "Unlogged")]
     OutsideWal,
 }
 
-/// The instant of a point or a confirmation.
+/// The instant of a recovery point or a confirmation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
     /// The standby gets each write that was acknowledged before it.
@@ -69,23 +69,23 @@ impl Timing {
     }
 }
 
-/// The facts about a point that become durable together with it.
+/// The commit record of a recovery point: a standby applies only a journal that contains it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seal {
     pub timing: Timing,
-    /// The source has stored them after it has read the point.
+    /// The source's histories, as stored after the files were read.
     pub histories: Vec<History>,
-    /// Names the run of a database server whose log may continue the point.
+    /// Names the run of a database server whose WAL may continue the recovery point.
     pub run: Option<String>,
     /// True if both sides have read all files for it.
     pub is_full: bool,
-    /// The end of the log at the point's instant.
+    /// The end of the WAL at the recovery point's instant.
     #[serde(rename = "log_mark", default, skip_serializing_if = "Option::is_none")]
     pub wal_cutoff: Option<WalCutoff>,
-    /// True if the directories of the log stay at their earlier point. It needs feature level 8.
+    /// True if the database's directories stay at their earlier recovery point. Needs feature level 8.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_files_only: bool,
-    /// True if all other files stay at their earlier point. It needs feature level 8.
+    /// True if all other files stay at their earlier recovery point. It needs feature level 8.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_database_only: bool,
 }

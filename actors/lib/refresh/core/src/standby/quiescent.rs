@@ -1,8 +1,14 @@
-//! Reads a point while the writers run (ADR 0093).
+//! Reads a crash-consistent recovery point without pausing the writers (ADR 0093).
 //!
-//! The point is that of an instant at which each entry lies between two equal stamps. A full listing
-//! before the attempt and one after it show that for the idle entries. The others, which are *active*,
-//! are listed apart, so they need to rest only while they are read, however large the tree is.
+//! The method is optimistic: list the files, read them, and list them again. An entry that has the
+//! same stamp both times has not changed in between ([`crate::listing`] has the conditions). If these
+//! intervals share an instant, the data is what a snapshot at that instant would contain. Otherwise
+//! the attempt is discarded.
+//!
+//! Listing a large tree takes longer than most writers stay idle. So the entries that may differ from
+//! the standby, the **active** ones, are listed separately, and must be quiescent only while they are
+//! read. Full listings before and after the attempt cover the **idle** ones. If many changed files
+//! are no longer being written, they form a **backlog**, which is read last.
 //!
 //! | step | it fails if |
 //! |---|---|
@@ -34,13 +40,13 @@ const EARLY_BYTES_MAX: u64 = 4 << 20;
 /// With this many, the changed files that are settled become the backlog.
 const BACKLOG_MIN: usize = 32;
 
-/// The entries of a full listing, divided for attempts at a point.
+/// The entries of a full listing, divided for attempts at a recovery point.
 #[derive(Debug)]
 pub struct QuiescentPoint {
     /// The entries that may differ from the standby, and the directories above them.
     active: BTreeSet<EntryPath>,
-    /// Active files that are checked like idle ones. Each failed look would otherwise lengthen the
-    /// rest that the next one needs.
+    /// Active files that are checked like idle ones. Otherwise each failed scan would leave more to
+    /// read, and the next one would need a longer quiescence.
     backlog: BTreeMap<EntryPath, Listed>,
     /// The stamp with which a file was flushed, and whether that was settled.
     flushed: RefCell<BTreeMap<EntryPath, (Stamp, bool)>>,
@@ -48,7 +54,7 @@ pub struct QuiescentPoint {
     skipped: BTreeSet<EntryPath>,
     /// The identity of each directory that has a skipped entry.
     parents: BTreeMap<EntryPath, (u64, u64)>,
-    /// The backlog, and the entries that are neither active nor left to a log.
+    /// The backlog, and the entries that are neither active nor left to the WAL.
     idle: Vec<(EntryPath, Stamp)>,
     is_files_only: bool,
     pub(super) data_bytes: u64,
@@ -59,14 +65,14 @@ pub struct QuiescentPoint {
 pub enum Attempt {
     /// The standby has all but the seal.
     Sent,
-    /// This active entry has not rested. Another attempt may succeed.
+    /// This active entry was not quiescent. Another attempt may succeed.
     Disturbed(EntryPath),
-    /// This other entry has changed. A new point can begin with the listing.
+    /// This other entry has changed. A new recovery point can begin with the listing.
     Outdated(EntryPath, Listing),
 }
 
 impl QuiescentPoint {
-    /// The point leaves the directories `covered_by_wal` as they are in the copies.
+    /// The recovery point leaves the directories `covered_by_wal` as they are in the copies.
     pub(super) fn new(
         index: &Index,
         listing: &Listing,
@@ -112,7 +118,7 @@ impl QuiescentPoint {
         }
     }
 
-    /// Returns true if the point leaves the directories of a database to its log.
+    /// Returns true if the recovery point leaves the directories of a database to its WAL.
     pub fn is_files_only(&self) -> bool {
         self.is_files_only
     }
@@ -204,7 +210,7 @@ impl QuiescentPoint {
 
     /// Returns true if the file was flushed as it is listed, so that each later write changes its stamp.
     ///
-    /// A flush waits for the disk. If each attempt repeated them all, no rest might be long enough.
+    /// A flush waits for the disk. If each attempt repeated them all, no quiescence might be long enough.
     fn flush(&self, listed: &Listed, source: &dyn Files) -> Result<bool, Fault> {
         let state = (listed.stamp, listed.is_settled);
         if self.flushed.borrow().get(&listed.path) == Some(&state) {

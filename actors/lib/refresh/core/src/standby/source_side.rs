@@ -1,7 +1,19 @@
-//! The side of a standby that reads the source, and decides what the standby gets.
+//! [`SourceSide`]: reads the primary's files, and sends the standby what it lacks.
+//!
+//! A recovery point is [quiescent](super::quiescent), a [base backup](super::base_backup), or
+//! **held**: read while the writers are paused, which makes it crash-consistent. Three steps keep the
+//! pause short:
+//!
+//! 1. [`SourceSide::rehearse`] reads the files beforehand, and finds those that have stopped changing.
+//! 2. [`SourceSide::read_held`] reads the others in the pause, into a local **spool**, so that the
+//!    pause never waits for the network.
+//! 3. After the pause, the spool is sent. [`SourceSide::send_deferred`] adds the skipped files, and
+//!    fails if the stamp of one has changed.
 //!
 //! No call waits for the standby. After each one, pass its messages to [`SourceSide::receive`] while
 //! [`SourceSide::is_waiting`].
+//!
+//! Long because all kinds of recovery points share one index, one seal and one abort.
 
 use super::base_backup::{self, Need, Stage, UnlabelledBackup};
 use super::comparison::{
@@ -27,40 +39,42 @@ const FULL_READING_MS: u64 = 7 * 24 * 3_600_000;
 /// After this time the standby lists its copies, which finds files that somebody has changed there.
 const SURVEY_MS: u64 = 10 * 60_000;
 
-/// The sending side of a standby. After a failed point, [`SourceSide::abort`] makes it usable again.
+/// The sending side of a standby. After a failed recovery point, [`SourceSide::abort`] makes it
+/// usable again.
 #[derive(Debug)]
 pub struct SourceSide {
     sender: Sender,
     is_waiting: bool,
     /// As in [`Note::Ready`].
     read_at: Option<WallMs>,
-    /// No stamp from before the weekly reading is left, so the next point completes that reading.
+    /// No stamp from before the weekly reading is left, so the next recovery point completes that
+    /// reading.
     is_full: bool,
     /// The time at which the standby was last asked to examine its copies.
     prepared_at: WallMs,
-    /// The copies have changed by no point, so that no log makes them current.
+    /// Something other than a recovery point has changed the copies, so WAL cannot make them current.
     has_foreign_change: bool,
-    /// The digest of the data of the last point that this side has sealed.
+    /// The digest of the data of the last recovery point that this side has sealed.
     sealed_digest: Option<Hash>,
-    /// A point was aborted, and the standby has not yet sent its whole index again.
+    /// A recovery point was aborted, and the standby has not yet sent its whole index again.
     has_aborted: bool,
     /// The files that the standby may lack, and that a rehearsal has found settled and has flushed.
     quiescent: Deferred,
     /// The files whose stamps only this side knows to be trusted.
     learnt: BTreeSet<EntryPath>,
-    /// A point of which only the resting files are still unread.
+    /// A recovery point of which only the quiescent files are still unread.
     held: Option<Outgoing>,
-    /// The last message of a point that has been read.
+    /// The last message of a recovery point that has been read.
     end: Option<Vec<u8>>,
-    /// That point leaves the directories of a database to its log.
+    /// That point leaves the directories of a database to its WAL.
     is_files_only: bool,
-    /// That point is a live one without the other files.
+    /// That point is a base backup without the other files.
     is_database_only: bool,
     /// The entries of a database, while the other files are read.
     aside: Aside,
 }
 
-/// The work that a held point would have now.
+/// The work that a held recovery point would have now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rehearsal {
     /// The size of its spool.
@@ -107,7 +121,7 @@ impl SourceSide {
         })
     }
 
-    /// Raises the histories, so that the standby refuses an image of this source that lacks the log
+    /// Raises the histories, so that the standby refuses an image of this source that lacks the WAL
     /// which was streamed until now.
     pub fn greet_again(
         &mut self,
@@ -149,7 +163,7 @@ impl SourceSide {
     }
 
     /// Returns true if the next [`SourceSide::prepare`] has the standby read the files of an aborted
-    /// point again.
+    /// recovery point again.
     pub fn has_aborted(&self) -> bool {
         self.has_aborted
     }
@@ -158,12 +172,12 @@ impl SourceSide {
         self.is_waiting
     }
 
-    /// Returns true if the standby has a point.
+    /// Returns true if the standby has a recovery point.
     pub fn is_whole(&self) -> bool {
         self.read_at.is_some()
     }
 
-    /// Returns true if the standby has a point, and no full reading is under way.
+    /// Returns true if the standby has a recovery point, and no full reading is under way.
     fn may_be_confirmed(&self) -> bool {
         self.is_whole() && !self.is_full
     }
@@ -189,9 +203,9 @@ impl SourceSide {
         self.ask(Note::Prepare { needs_index: self.sender.index.is_none(), is_full }, pipe)
     }
 
-    /// Lists the source. `covered_by_wal` are the directories whose changes a shipped log has.
+    /// Lists the source. `covered_by_wal` are the directories that the shipped WAL covers.
     ///
-    /// Only a standby with a point, and with no full reading under way, is `Equal` or `Logged`.
+    /// Only a standby with a point, and with no full reading under way, is `Equal` or `CoveredByWal`.
     pub fn compare(
         &self,
         source: &dyn Files,
@@ -200,7 +214,7 @@ impl SourceSide {
         self.compare_listed(&Listing::of(source)?, covered_by_wal)
     }
 
-    /// Like [`SourceSide::compare`], for a listing with which a quiet point can then begin.
+    /// Like [`SourceSide::compare`], for a listing with which a quiescent recovery point can then begin.
     pub fn compare_listed(
         &self,
         listing: &Listing,
@@ -218,7 +232,7 @@ impl SourceSide {
         self.ask(Note::Confirm(scope, timing), pipe)
     }
 
-    /// Confirms [`Scope::OutsideWal`], with the end that the log had before the listing.
+    /// Confirms [`Scope::OutsideWal`], with the end that the WAL had before the listing.
     pub fn confirm_with_cutoff(
         &mut self,
         cutoff: WalCutoff,
@@ -237,14 +251,15 @@ impl SourceSide {
         pipe.send(end)
     }
 
-    /// Makes one attempt at a quiet point of all files. Returns true if it can be sealed.
+    /// Makes one attempt at a quiescent recovery point of all files. Returns true if it can be sealed.
     pub fn send_quiescent(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<bool, Fault> {
         let point = self.begin_quiescent(Listing::of(source)?, &[])?;
         Ok(matches!(self.attempt(&point, source, &mut || {}, pipe)?, Attempt::Sent))
     }
 
-    /// Returns a point that leaves the directories `covered_by_wal` to their log if that has all their
-    /// changes, and otherwise one of all files. It is void after [`SourceSide::prepare`] or an abort.
+    /// Returns a recovery point that leaves the directories `covered_by_wal` to their WAL if that has
+    /// all their changes, and otherwise one of all files. It is void after [`SourceSide::prepare`] or
+    /// an abort.
     pub fn begin_quiescent(
         &self,
         listing: Listing,
@@ -257,7 +272,7 @@ impl SourceSide {
         Ok(QuiescentPoint::new(index, &listing, if is_files_only { covered_by_wal } else { &[] }))
     }
 
-    /// Tries to send the point, and calls `at_instant` at the instant that it would have.
+    /// Tries to send the recovery point, and calls `at_instant` at the instant that it would have.
     ///
     /// A failed attempt with many changes aborts, after which [`SourceSide::is_unprepared`].
     pub fn attempt(
@@ -282,7 +297,8 @@ impl SourceSide {
         Ok(attempt)
     }
 
-    /// Sends the files as they are, as `capture: live` and `tar` do. The point can then be sealed.
+    /// Sends the files as they are, as `capture: live` and `tar` do. The recovery point can then be
+    /// sealed.
     pub fn send_live(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
         let listing = Listing::of(source)?;
         Note::Begin(PassKind::Point).send(pipe)?;
@@ -293,8 +309,9 @@ impl SourceSide {
 
     /// Does the work of [`SourceSide::read_held`] while the writers run, and sends nothing.
     ///
-    /// A file that rests and is equal to its copy is not read again, unless its stamp is provisional.
-    /// With `defers`, neither are the files that an earlier rehearsal has found resting.
+    /// A file that is quiescent and is equal to its copy is not read again, unless its stamp is
+    /// provisional. With `defers`, neither are the files that an earlier rehearsal has found
+    /// quiescent.
     pub fn rehearse(&mut self, source: &dyn Files, defers: bool) -> Result<Rehearsal, Fault> {
         let listing = Listing::of(source)?;
         let stamps = digest_of_stamps(&listing);
@@ -336,7 +353,7 @@ impl SourceSide {
 
     /// Lists and reads the source while its writers are held, and writes the changes to a spool.
     ///
-    /// With `defers`, the files that a rehearsal has found resting are left to
+    /// With `defers`, the files that a rehearsal has found quiescent are left to
     /// [`SourceSide::send_deferred`], which must follow the spool's messages in any case.
     pub fn read_held(
         &mut self,
@@ -355,7 +372,7 @@ impl SourceSide {
         Ok(())
     }
 
-    /// Sends the rest of a held point after the pause. The point can then be sealed.
+    /// Sends the rest of a held recovery point after the pause. The point can then be sealed.
     ///
     /// A deferred file that still has its trusted stamp after the reading is as it was in the pause.
     /// Any other fails the point with `foreign_writer`.
@@ -374,7 +391,7 @@ impl SourceSide {
         Ok(())
     }
 
-    /// Compares a listing of [`crate::Selection::lasting`], for a database whose log is streamed.
+    /// Compares a listing of [`crate::Selection::lasting`], for a database whose WAL is streamed.
     pub fn need(&self, listing: &Listing, database: &Database) -> Result<Need, Fault> {
         if !self.is_whole() {
             return Ok(Need::All);
@@ -391,7 +408,7 @@ impl SourceSide {
         Ok(differing(self.index()?, listing).filter(is_file).map(EntryPath::part).collect())
     }
 
-    /// Makes the quiet or held point that follows one of [`crate::Selection::outside`].
+    /// Makes the quiescent or held recovery point that follows one of [`crate::Selection::outside`].
     pub fn set_aside(&mut self, database: &Database) -> Result<(), Fault> {
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
         self.aside = index.set_aside(|path| database.contains(path));
@@ -406,7 +423,7 @@ impl SourceSide {
         }
     }
 
-    /// Adds a database's configuration to a point of the other files, which can then be sealed.
+    /// Adds a database's configuration to a recovery point of the other files, which can then be sealed.
     pub fn send_configuration(
         &mut self,
         listing: &Listing,
@@ -420,7 +437,7 @@ impl SourceSide {
         self.end_stages()
     }
 
-    /// Sends a base backup, after `pg_backup_start` and after any other files of the point.
+    /// Sends a base backup, after `pg_backup_start` and after any other files of the recovery point.
     pub fn send_database(
         &mut self,
         database: &Database,
@@ -452,7 +469,7 @@ impl SourceSide {
         Ok(())
     }
 
-    /// Stores the raised counts, and then lets the standby apply the point that was sent.
+    /// Stores the raised counts, and then lets the standby apply the recovery point that was sent.
     pub fn seal(
         &mut self,
         timing: Timing,
@@ -463,7 +480,7 @@ impl SourceSide {
         self.seal_with_cutoff(timing, run, None, files, pipe)
     }
 
-    /// Like [`SourceSide::seal`], with the end of the log at the point's instant.
+    /// Like [`SourceSide::seal`], with the end of the WAL at the recovery point's instant.
     pub fn seal_with_cutoff(
         &mut self,
         timing: Timing,
@@ -485,7 +502,7 @@ impl SourceSide {
         pipe.send(end)
     }
 
-    /// Gives up a point that has not been sealed. The standby keeps its last one.
+    /// Gives up a recovery point that has not been sealed. The standby keeps its last one.
     pub fn abort(&mut self, pipe: &dyn Pipe) -> Result<(), Fault> {
         // The index has changes that the standby will not get.
         self.sender = Sender::default();

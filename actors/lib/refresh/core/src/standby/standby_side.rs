@@ -8,10 +8,11 @@ use crate::{Destination, History, HistoryFiles, Pipe, Receiver, WorkFile};
 use jaco_model::Fault;
 use jaco_wire::agent::{PassKind, PassProgress, StandbyState, WalCutoff};
 
-/// The index is stored after one point in this many, because a point is often far smaller than it.
+/// The index is stored after one recovery point in this many, because a point is often far smaller
+/// than it.
 const POINTS_PER_INDEX: u64 = 16;
 
-/// The receiving side of a standby. It is useless after an error.
+/// The receiving side of a standby. It must not be used after an error.
 #[derive(Debug)]
 pub struct StandbySide {
     receiver: Receiver,
@@ -71,7 +72,7 @@ impl StandbySide {
     }
 
     /// Guards the parts that an earlier standby has [handed over](Ledger::hand_over). No live pass
-    /// writes to them, so they stay at that standby's point until the first point of this one.
+    /// writes to them, so they stay at that standby's recovery point until the first point of this one.
     pub fn keep(&mut self, parts: &[usize], files: &dyn HistoryFiles) -> Result<(), Fault> {
         for part in parts {
             self.ledger_mut().kept.insert(*part, History::of_part(files, *part)?);
@@ -131,7 +132,7 @@ impl StandbySide {
             return Ok(Step::Diverged);
         }
         if self.is_greeted {
-            // A streamed log has no histories, so its source greets again with each look.
+            // The streamed WAL has no histories, so its source greets again with each scan.
             self.ledger_mut().require(source);
             self.ledger().store(copies)?;
         }
@@ -196,7 +197,7 @@ impl StandbySide {
     ) -> Result<Step, Fault> {
         let passed =
             self.receiver.receive_unpacked(message, records, copies).inspect_err(|_| {
-                // The journal of a point that did not fit must not keep the disk full.
+                // The journal of a recovery point that did not fit must not keep the disk full.
                 let _ = copies.remove_work(WorkFile::OpenJournal);
             })?;
         if passed.is_none() {

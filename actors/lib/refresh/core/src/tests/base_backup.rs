@@ -1,4 +1,4 @@
-//! Live points of a database, and the points of the files beside it.
+//! Base backups of a database, and the points of the files beside it.
 
 use super::crashes::Dice;
 use super::standbys::{Group, write};
@@ -115,7 +115,7 @@ fn copied<'a>(group: &'a Group, name: &str) -> Option<&'a str> {
     group.copy.read(&path(name)).map(|bytes| str::from_utf8(bytes).unwrap())
 }
 
-/// Returns the time of the other files, and the name of the log.
+/// Returns the time of the other files, and the name of the WAL.
 fn sealed(group: &Group) -> (u64, &str) {
     let point = group.agents.standby_side.ledger().point().unwrap();
     (point.outside_wal_time.0, point.run.as_deref().unwrap())

@@ -1,4 +1,4 @@
-//! The histories of a source whose log is streamed, and so has none.
+//! The histories of a source whose WAL is streamed, and so has none.
 
 use super::{PARTS, path};
 use crate::History;

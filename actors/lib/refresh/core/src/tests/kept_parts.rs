@@ -7,7 +7,7 @@ use crate::{SourceSide, StandbySide, WorkFile};
 use jaco_model::{Fault, WallMs};
 use jaco_wire::agent::{Finding, StandbyState};
 
-/// Returns a source and its copies, whose standby has ended with a log that is `lead` counts ahead.
+/// Returns a source and its copies, whose standby has ended with WAL that is `lead` counts ahead.
 fn handed_over(lead: u64) -> Result<(Disk, Disk), Fault> {
     let mut source = Disk::new(1, &PARTS);
     let mut copy = Disk::new(2, &PARTS);

@@ -73,7 +73,7 @@ impl Site {
         self.agents.exchange(&mut self.copy).expect("the disk works");
     }
 
-    /// Writes a file, and returns the state after a short rest.
+    /// Writes a file, and returns the state after a short quiescence.
     fn after(&mut self, name: &str, bytes: &[u8]) -> Disk {
         write(&mut self.source, name, bytes);
         self.source.clone()

@@ -33,7 +33,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Returns a standby with a quiet point of the files `one` and `two`, at [`FIRST`].
+    /// Returns a standby with a quiescent point of the files `one` and `two`, at [`FIRST`].
     fn new() -> Group {
         let mut source = Disk::new(1, &PARTS);
         write(&mut source, "one", b"old");

@@ -1,7 +1,7 @@
 //! A model of PostgreSQL, which writes and recycles small segments in the root of a [`Disk`].
 //!
 //! A record is one number. Its data file `base` has every write at once, and `global/pg_control` has
-//! the address at which a recovery begins and the number of writes before it.
+//! the LSN at which a recovery begins and the number of writes before it.
 
 use crate::files::below;
 use crate::geometry::{Geometry, PAGE_LSN, SYSTEM, TIMELINE};
@@ -19,7 +19,7 @@ const RECORD_BYTES: u64 = 8;
 pub(crate) const GEOMETRY: Geometry =
     Geometry { system: 7, timeline: 1, page_bytes: PAGE_BYTES, segment_bytes: 4 * PAGE_BYTES };
 
-/// The record after which the log goes on in the next segment.
+/// The record after which the WAL goes on in the next segment.
 const SWITCH: u64 = u64::MAX;
 
 /// A running server. Its writes must be neither 0 nor `u64::MAX`.
@@ -35,9 +35,9 @@ pub struct Server {
     /// The number of the container's start.
     pub starts: u64,
     runs: u64,
-    /// The address of the next record.
+    /// The LSN of the next record.
     insert: u64,
-    /// The page that has this address.
+    /// The page that has this LSN.
     page: Vec<u8>,
     redo: u64,
 }
@@ -102,12 +102,12 @@ impl Server {
         ServerRun { id: self.runs, system, timeline, page_bytes, segment_bytes, version: 18 }
     }
 
-    /// Returns the position after the last byte of the log.
+    /// Returns the LSN after the last byte of the WAL.
     pub fn written(&self) -> u64 {
         self.insert
     }
 
-    /// Returns the log from a position on, or `None` if a segment of it is recycled.
+    /// Returns the WAL from an LSN on, or `None` if a segment of it is recycled.
     pub fn wal_from(&self, mut position: u64) -> Option<Vec<u8>> {
         let mut wal = Vec::new();
         while position < self.insert {
@@ -125,7 +125,7 @@ impl Server {
         self.pad_segment()
     }
 
-    /// Lets a recovery begin at the present end of the log.
+    /// Lets a recovery begin at the present end of the WAL.
     pub fn checkpoint(&mut self) -> Result<(), Fault> {
         self.redo = self.insert;
         let control = [self.redo, self.writes.len() as u64].map(u64::to_ne_bytes);
@@ -250,12 +250,12 @@ impl Source for Server {
 }
 
 /// Returns the writes that a crash recovery finds on a copy. Returns `None` if the copy is corrupt,
-/// because its data file has a write that its log lacks.
+/// because its data file has a write that its WAL lacks.
 pub fn recover(copy: &Disk) -> Option<Vec<u64>> {
     replay(copy).map(|(writes, _)| writes)
 }
 
-/// Like [`recover`], and returns the address of the next record too.
+/// Like [`recover`], and returns the LSN of the next record too.
 fn replay(copy: &Disk) -> Option<(Vec<u64>, u64)> {
     let base = numbers(copy.read(&path("base"))?);
     let control = numbers(copy.read(&path("global/pg_control"))?);

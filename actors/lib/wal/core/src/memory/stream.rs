@@ -1,4 +1,4 @@
-//! The files of a streamed log in memory, which can lose what was not synced.
+//! The files of the streamed WAL in memory, which can lose what was not synced.
 
 use super::MemoryPieces;
 use crate::stream::SECTOR_BYTES;

@@ -1,4 +1,4 @@
-//! The messages of a tap to its server, and the explanation of a login that is refused.
+//! The messages of a WAL receiver to its server, and the explanation of a login that is refused.
 
 use crate::sync_setting::STANDBY_NAME;
 use jaco_postgres::version::timeouts;
@@ -106,7 +106,7 @@ pub fn query(text: &str) -> Vec<u8> {
     tagged(b'Q', &[text.as_bytes(), &[0]].concat())
 }
 
-/// Returns a standby status update. It reports the log as written, flushed and applied, so that it
+/// Returns a standby status update. It reports the WAL as written, flushed and applied, so that it
 /// releases commits at each level of `synchronous_commit`.
 pub fn acknowledgement(position: u64) -> Vec<u8> {
     let positions = [position.to_be_bytes(); 3];

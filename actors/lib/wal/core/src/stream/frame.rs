@@ -16,7 +16,7 @@ pub fn encode_frame(frame: &WalFrame, bytes: &[u8]) -> Vec<u8> {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) run: ServerRun,
-    /// The position of the piece's first byte.
+    /// The LSN of the piece's first byte.
     pub(super) start: u64,
     /// False for the first piece of a span.
     pub(super) continues: bool,
@@ -29,7 +29,7 @@ pub(super) fn take_record<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<(T, V
     Some((head, decompress(compressed)?))
 }
 
-/// Returns the header of a piece, and its chunks of log up to the first damage.
+/// Returns the header of a piece, and its chunks of WAL up to the first damage.
 pub(super) fn read_records(mut records: &[u8]) -> Option<(Header, impl Iterator<Item = Vec<u8>>)> {
     let (header, _) = take_record::<Header>(&mut records)?;
     let mut position = header.start;

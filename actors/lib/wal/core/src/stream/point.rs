@@ -1,18 +1,18 @@
-//! [`StreamedPoint`]: the name by which the seal of a live point refers to its log.
+//! [`StreamedPoint`]: the name by which the seal of a base backup refers to its WAL.
 
 use crate::Layout;
 use crate::layout::Owner;
 use jaco_refresh::EntryPath;
 use serde::{Deserialize, Serialize};
 
-/// The log that a live point needs, and its place in the copies.
+/// The WAL that a base backup needs, and its place in the copies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamedPoint {
     /// As in [`jaco_wire::agent::ServerRun::id`].
     pub run: u64,
-    /// The position at which a recovery starts.
+    /// The LSN at which a recovery starts.
     pub start: u64,
-    /// The server refuses to start without the log before this position.
+    /// The server refuses to start without the WAL before this LSN.
     pub end: u64,
     /// The part and the relative path of the data directory.
     data: (u16, Vec<u8>),
@@ -34,7 +34,7 @@ impl StreamedPoint {
         serde_json::to_string(self).expect("it consists of numbers")
     }
 
-    /// Returns `None` for the name of a log that is followed by its files.
+    /// Returns `None` for the name of WAL that is shipped in batches.
     pub fn parse(name: &str) -> Option<StreamedPoint> {
         serde_json::from_str(name).ok()
     }

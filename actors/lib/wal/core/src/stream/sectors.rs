@@ -50,7 +50,7 @@ impl OpenPiece {
 pub(super) struct StoredPiece {
     /// The content of the sectors before the first one that is not sound.
     pub(super) records: Vec<u8>,
-    /// No power cut explains the rest, so it may have had log that was confirmed.
+    /// No power cut explains the rest, so it may have had WAL that was confirmed.
     pub(super) is_damaged: bool,
 }
 

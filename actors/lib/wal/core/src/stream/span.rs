@@ -1,11 +1,11 @@
-//! [`Span`]: the summary of consecutive pieces whose log has no gap.
+//! [`Span`]: the summary of consecutive pieces whose WAL has no gap.
 
 use super::StreamedPoint;
 use super::frame::Header;
 use crate::geometry::Geometry;
 use jaco_wire::agent::{ServerRun, WalResume};
 
-/// A part of the log of one run.
+/// A part of the WAL of one run.
 #[derive(Clone, Debug)]
 pub(super) struct Span {
     pub(super) run: ServerRun,
@@ -16,7 +16,7 @@ pub(super) struct Span {
     pub(super) last_page: Vec<u8>,
 }
 
-/// The place of a piece among the files and in the log.
+/// The place of a piece among the files and in the WAL.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Piece {
     pub(super) number: u64,
@@ -36,7 +36,7 @@ impl Span {
         WalResume { run: self.run, from: self.end - self.last_page.len() as u64 }
     }
 
-    /// Returns true if some log from the position `start` on has other bytes in this span's last page.
+    /// Returns true if some WAL from the LSN `start` on has other bytes in this span's last page.
     pub(super) fn differs_from(&self, start: u64, bytes: &[u8]) -> bool {
         let page_start = self.resume().from;
         let from = start.max(page_start);
@@ -71,7 +71,7 @@ impl Span {
             && self.end >= point.end
     }
 
-    /// Returns the number of pieces that end before the log of a point which the span covers.
+    /// Returns the number of pieces that end before the WAL of a recovery point which the span covers.
     pub(super) fn n_pieces_before(&self, point: &StreamedPoint) -> usize {
         self.pieces[1..].partition_point(|next| next.start <= self.first_needed_by(point))
     }

@@ -10,28 +10,29 @@ use crate::message::{pack, unexpected_message};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_wire::agent::{ServerRun, WalConfirmation, WalFrame, WalResume};
 
-/// A point that is still on the network may need the span before the present one.
+/// A recovery point that is still on the network may need the span before the present one.
 const RECENT_SPANS: usize = 2;
 
 /// A span ends unless the disk has room for this many more of its size.
 const ROOM_IN_SPANS: u64 = 2;
-/// A span of fewer pieces never ends for its size, because the log between two points may need them.
+/// A span of fewer pieces never ends for its size, because the WAL between two recovery points may
+/// need them.
 const LONG_SPAN_PIECES: usize = 64;
 
-/// The only writer of a standby's streamed log. It is useless after an error.
+/// The only writer of a standby's streamed WAL. It must not be used after an error.
 ///
 /// For each stream call [`StreamStore::connect`]. Then repeat [`StreamStore::receive`] for all frames
 /// that wait, and [`StreamStore::confirm`] once.
 #[derive(Clone, Debug)]
 pub struct StreamStore {
     wal: StreamedWal,
-    /// The live point that the copies have.
+    /// The base backup that the copies have.
     pub point: Option<StreamedPoint>,
     piece_bytes: usize,
     next_number: u64,
     /// The last piece, if this store has created it. That of an earlier store may have a torn end.
     appending: Option<OpenPiece>,
-    /// The position of the stream's next byte, once it has begun.
+    /// The LSN of the stream's next byte, once it has begun.
     position: Option<u64>,
     beat: Option<u64>,
     /// The next confirmation syncs the watermark, as after each beat.
@@ -44,9 +45,9 @@ pub struct StreamStore {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Received {
     Taken,
-    /// The stream has begun, which may have made earlier log useless.
+    /// The stream has begun, which may have made earlier WAL useless.
     Begun,
-    /// The source has lost log that the standby has. Its stream is refused.
+    /// The source has lost WAL that the standby has. Its stream is refused.
     OlderSource,
 }
 
@@ -137,8 +138,8 @@ impl StreamStore {
         }))
     }
 
-    /// Removes the log that no point can use. The copies must have no journal, whose point may need
-    /// any span.
+    /// Removes the WAL that no recovery point can use. The copies must have no journal, whose point
+    /// may need any span.
     pub fn trim(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         let own = self.span_of_point();
         let first_recent = self.wal.spans.len().saturating_sub(RECENT_SPANS).max(own.unwrap_or(0));
@@ -184,15 +185,15 @@ impl StreamStore {
         Ok(Received::Begun)
     }
 
-    /// A server streams only log that is on its disk, so each later run has at least as much.
+    /// A server streams only WAL that is on its disk, so each later run has at least as much.
     fn is_ahead_of(&self, run: &ServerRun, written: u64) -> bool {
         self.span_of_point().map(|index| &self.wal.spans[index]).is_some_and(|span| {
             span.run.id != run.id && span.geometry() == Geometry::of_run(run) && span.end > written
         })
     }
 
-    /// A server that has lost the end of its log writes other records to the same positions, and may
-    /// soon have more log than the standby. So a new run must also repeat the last page of the old one.
+    /// A server that has lost the end of its WAL writes other records to the same LSNs, and may
+    /// soon have more WAL than the standby. So a new run must also repeat the last page of the old one.
     fn is_contradicted_by(&self, start: u64, bytes: &[u8]) -> bool {
         let (Some(index), Some(new)) = (self.span_of_point(), self.wal.spans.last()) else {
             return false;
@@ -276,7 +277,7 @@ impl StreamStore {
         }
     }
 
-    /// The stream goes on in a span that can be trimmed, because no point succeeds without it.
+    /// The stream goes on in a span that can be trimmed, because no recovery point succeeds without it.
     fn end_span(&mut self, files: &mut dyn StreamFiles) -> Result<(), Fault> {
         self.is_point_overdue = true;
         let Span { run, end, .. } = *self.wal.last_span();

@@ -9,7 +9,7 @@ use crate::geometry::SYSTEM;
 use jaco_model::{Fault, WallMs};
 use jaco_refresh::{Destination, Files};
 
-/// The sound log in the files of a standby. If a store writes to them meanwhile, it may count as
+/// The sound WAL in the files of a standby. If a store writes to them meanwhile, it may count as
 /// incomplete.
 #[derive(Clone, Debug)]
 pub struct StreamedWal {
@@ -18,10 +18,10 @@ pub struct StreamedWal {
     pub(super) watermark: Watermark,
 }
 
-/// The log that a live point has got.
+/// The extent of the WAL that was written into a base backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WrittenWal {
-    /// The position after its last byte.
+    /// The LSN after its last byte.
     pub end: u64,
     /// It has each commit before this time.
     pub time: Option<WallMs>,
@@ -37,7 +37,7 @@ impl StreamedWal {
         numbers.sort_unstable();
         for &number in &numbers {
             let piece = StoredPiece::decode(number, &files.read(number)?);
-            // The watermark was synced after each earlier piece, and shows whether that lacks log.
+            // The watermark was synced after each earlier piece, and shows whether that lacks WAL.
             if piece.is_damaged && numbers.last() == Some(&number) {
                 wal.watermark.confirmed = None;
             }
@@ -48,8 +48,9 @@ impl StreamedWal {
         Ok(wal)
     }
 
-    /// Writes the log of a live point into its copies, and syncs them. Repeating the call is
-    /// harmless. Returns `None` if the log ends before the point does, so that no server can start.
+    /// Writes the WAL of a base backup into its copies, and syncs them. Repeating the call is
+    /// harmless. Returns `None` if the WAL ends before the recovery point does, so that no server can
+    /// start.
     pub fn write_wal(
         &self,
         point: &StreamedPoint,
@@ -67,8 +68,8 @@ impl StreamedWal {
         }))
     }
 
-    /// Returns true if copies with a `pg_wal` of their own lack none of this log, as the last point
-    /// of a stopped server does.
+    /// Returns true if copies with a `pg_wal` of their own lack none of this WAL, as the last
+    /// recovery point of a stopped server does.
     pub fn is_within(&self, copy: &dyn Files) -> Result<bool, Fault> {
         let Some(span) = self.spans.iter().rfind(|span| !span.last_page.is_empty()) else {
             return Ok(true);
@@ -99,7 +100,7 @@ impl StreamedWal {
         Ok(false)
     }
 
-    /// Returns the index of the span that takes the point furthest.
+    /// Returns the index of the span that takes the recovery point furthest.
     pub(super) fn span_of(&self, point: &StreamedPoint) -> Option<usize> {
         let covering = self.spans.iter().enumerate().filter(|(_, span)| span.covers(point));
         covering.max_by_key(|(_, span)| span.end).map(|(index, _)| index)

@@ -1,4 +1,4 @@
-//! [`Watermark`]: the end of the log that a standby has confirmed.
+//! [`Watermark`]: the end of the WAL that a standby has confirmed.
 //!
 //! The pieces alone cannot show that their end is missing. The watermark is written before each
 //! confirmation, and synced after each beat and around the start of a piece.
@@ -13,16 +13,16 @@ use serde::{Deserialize, Serialize};
 /// It fits into one sector, which a disk writes whole or not at all.
 const WATERMARK_BYTES: usize = 256;
 
-/// The claims that a standby has made about its log.
+/// The claims that a standby has made about its WAL.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Watermark {
-    /// The standby has confirmed no log after it. `None` if damage has left that unknown.
+    /// The standby has confirmed no WAL after it. `None` if damage has left that unknown.
     pub(super) confirmed: Option<RunPosition>,
-    /// The log of the copies' point up to this position has each commit before this time.
+    /// The WAL of the copies' recovery point up to this LSN has each commit before this time.
     pub(super) reached: Option<(RunPosition, WallMs)>,
 }
 
-/// A position in the log of one run.
+/// An LSN in the WAL of one run.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct RunPosition {
     pub(super) run: u64,
@@ -30,18 +30,19 @@ pub(super) struct RunPosition {
 }
 
 impl Watermark {
-    /// One that is absent or damaged vouches for no log.
+    /// Reads the watermark. If it is absent or damaged, the confirmed LSN is unknown.
     pub fn read(files: &dyn StreamFiles) -> Result<Watermark, Fault> {
         let record = take_record::<Watermark>(&mut files.read_watermark()?.as_slice());
         Ok(record.map(|(watermark, _)| watermark).unwrap_or_default())
     }
 
-    /// Returns the time that the log of the copies' point has reached. It may be before that point.
+    /// Returns the time that the WAL of the copies' recovery point has reached. It may be before that
+    /// point.
     pub fn time(&self) -> Option<WallMs> {
         self.reached.map(|(_, time)| time)
     }
 
-    /// A stream that repeats earlier log takes no confirmation back.
+    /// A stream that repeats earlier WAL takes no confirmation back.
     pub(super) fn confirm(&mut self, end: RunPosition) {
         if self.confirmed.is_none_or(|last| last.run != end.run || last.position < end.position) {
             self.confirmed = Some(end);

@@ -1,4 +1,4 @@
-//! Writes a span into the `pg_wal` of a live point, which has no segment of its own.
+//! Writes a span into the `pg_wal` of a base backup, which has no segment of its own.
 
 use super::frame::read_records;
 use super::sectors::StoredPiece;
@@ -15,7 +15,7 @@ use jaco_refresh::{Change, Destination, EntryPath, Kind};
 /// Most chunks are one commit, so they are gathered into writes of this size.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// The span must cover the point.
+/// The span must cover the recovery point.
 pub(super) fn write_segments(
     span: &Span,
     point: &StreamedPoint,
@@ -54,7 +54,7 @@ struct Segments<'a> {
     copy: &'a mut dyn Destination,
     beginning: Beginning,
     directory: EntryPath,
-    /// The position of the first gathered byte.
+    /// The LSN of the first gathered byte.
     position: u64,
     gathered: Vec<u8>,
 }
@@ -82,7 +82,7 @@ impl Segments<'_> {
                 describe_segment(self.copy, &path, &self.beginning)?;
             }
             let length = rest.len().min((geometry.segment_bytes - offset) as usize);
-            // Each point pads two segments with zeros, which the new file has already.
+            // Each recovery point pads two segments with zeros, which the new file has already.
             let bytes = &rest[..written_bytes(&rest[..length]) as usize];
             self.copy.apply(&path, &Change::Write { offset, bytes })?;
             self.position += length as u64;

@@ -1,11 +1,11 @@
-//! The cut of a log at the instant of the other files.
+//! The cut of the WAL at the instant of the other files.
 
 use super::{Pair, server, write};
 use crate::memory::recover;
 use jaco_model::{Fault, Millis, WallMs};
 use jaco_wire::agent::WalCutoff;
 
-/// Returns the time of a copy whose log is cut twice, and the number of its writes.
+/// Returns the time of a copy whose WAL is cut twice, and the number of its writes.
 fn cut_at(pair: &Pair, cutoff: u64) -> Result<(Option<WallMs>, usize), Fault> {
     let mut copy = pair.copy.clone().expect("the standby has a point");
     pair.store.write_wal_up_to(&pair.name, cutoff, &pair.pieces, &mut copy)?;

@@ -5,7 +5,7 @@
 //! | `write N`, `switch`, `checkpoint`, `recycle SKIPPED`, `remove SKIPPED`, `tablespace` | a step of the server |
 //! | `restart server`, `restart container`, `level L`, `state recovery` | changes its run |
 //! | `point`, or `begin`, `pause` and `end` | makes a point |
-//! | `rounds` | sends the log |
+//! | `rounds` | sends the WAL |
 //! | `wait SECONDS` | lets time pass |
 //! | `status`, `promote` | shows the sender, or the result of promoting a clone |
 

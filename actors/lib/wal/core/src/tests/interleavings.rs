@@ -146,7 +146,7 @@ fn point(pair: &mut Pair, busy: &Busy) -> Result<(), Fault> {
     pair.end_point(&paused, &busy.server())
 }
 
-/// Returns the number of writes that the log has added to the point.
+/// Returns the number of writes that the WAL has added to the point.
 fn check(pair: &Pair, busy: &Busy, seed: u64) -> Result<usize, Fault> {
     let point = pair.copy.clone().expect("the standby has a point");
     let of_point = recover(&point).expect("a point is whole").len();
@@ -155,7 +155,7 @@ fn check(pair: &Pair, busy: &Busy, seed: u64) -> Result<usize, Fault> {
     for told in [time, pair.store.time(&pair.name)] {
         assert!(told <= Some(WallMs(writes.len() as u64)), "seed {seed}");
     }
-    // A laying that a power cut has interrupted is repeated.
+    // A power cut interrupts the writing of the WAL, which is then repeated.
     let mut copy = point;
     copy.steps_left = Some(busy.below(8));
     let _ = pair.store.write_wal(&pair.name, &pair.pieces, &mut copy);

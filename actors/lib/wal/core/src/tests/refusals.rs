@@ -1,4 +1,4 @@
-//! Servers whose log must not be shipped, and stores that must not be believed.
+//! Servers whose WAL must not be shipped, and stores that must not be believed.
 
 use super::{Pair, server, write};
 use crate::geometry::{Geometry, PAGE_LSN, SYSTEM, TIMELINE};

@@ -1,4 +1,4 @@
-//! A streamed log on a standby: what it confirms, and what a promotion gets of it.
+//! The streamed WAL on a standby: what it confirms, and what a promotion gets of it.
 
 mod damage;
 mod format;
@@ -42,9 +42,9 @@ fn point(run: u64, start: u64, end: u64) -> StreamedPoint {
 struct Standby {
     store: StreamStore,
     files: MemoryStream,
-    /// The position of the source's next byte.
+    /// The LSN of the source's next byte.
     sent: u64,
-    /// The end of the log that the source has sent in any stream.
+    /// The end of the WAL that the source has sent in any stream.
     written: u64,
 }
 
@@ -87,7 +87,7 @@ impl Standby {
         self.confirm()
     }
 
-    /// Takes log until the power goes during a sync. Returns the last confirmed position, if any.
+    /// Takes WAL until the power goes during a sync. Returns the last confirmed LSN, if any.
     fn lose_power_after(&mut self, n_syncs: u64, seed: u64) -> Option<u64> {
         self.files.n_syncs_max = Some(self.files.n_syncs + n_syncs);
         let mut confirmed = None;
@@ -125,7 +125,7 @@ impl Standby {
         self.resume();
     }
 
-    /// Lays the log, and checks that the copy has it durably in segments of the full size.
+    /// Writes the WAL, and checks that the copy has it durably in segments of the full size.
     fn promote(&self) -> Option<WrittenWal> {
         let point = self.store.point.as_ref().unwrap();
         let mut copy = server().disk;

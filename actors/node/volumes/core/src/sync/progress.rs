@@ -1,4 +1,4 @@
-//! [`Progress`]: whether a standby keeps up with the log of its server.
+//! [`Progress`]: whether a standby keeps up with the WAL of its server.
 
 use super::STEP_MAX;
 use jaco_kit_core::{Mono, doubled};
@@ -6,11 +6,11 @@ use jaco_wire::agent::{ServerCheck, ServerRun, WalConfirmation};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The time for which the server keeps its log for a standby that is away.
+/// The time for which the server keeps its WAL for a standby that is away.
 pub const SLOT_KEPT_FOR: Duration = Duration::from_secs(60);
 const SLOT_BYTES_MAX: u64 = 1 << 30;
 
-/// The longest wait of written log for its confirmation.
+/// The longest time for which written WAL may stay unconfirmed.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// The same wait for the confirmation that is due each second.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
@@ -23,7 +23,7 @@ const KEEP_UP_MAX: Duration = Duration::from_secs(300);
 /// Each departure for slowness doubles `KEEP_UP` for this long.
 const DEPARTURE_COUNTS_FOR: Duration = Duration::from_secs(3_600);
 
-/// Returns true if the log after `acknowledged` takes too much of the server's disk.
+/// Returns true if the WAL after `acknowledged` takes too much of the server's disk.
 pub fn must_give_up_slot(check: &ServerCheck, acknowledged: u64) -> bool {
     check.written.saturating_sub(acknowledged) > SLOT_BYTES_MAX.min(check.free_bytes / 2)
 }
@@ -32,24 +32,24 @@ pub fn must_give_up_slot(check: &ServerCheck, acknowledged: u64) -> bool {
 pub(super) struct Progress {
     run: Option<ServerRun>,
     checked_at: Mono,
-    /// The ends of the log that are not confirmed, oldest first, each with its wait.
+    /// The ends of the WAL that are not confirmed, oldest first, each with its wait.
     waiting: VecDeque<(u64, Duration)>,
     confirmed: Option<WalConfirmation>,
-    /// The time with a tap since the last confirmation.
+    /// The time with a WAL receiver since the last confirmation.
     silence: Duration,
     kept_up: Duration,
     point: Point,
     departures: Vec<Mono>,
 }
 
-/// The worth of the point that the standby confirms.
+/// Tells whether the group may enter sync on the recovery point that the standby confirms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Point {
     #[default]
     Lasting,
-    /// A point without log may replace it at any time.
+    /// A recovery point without WAL may replace it at any time.
     GivenUp,
-    /// The same, until the standby has the live point that begins here.
+    /// The same, until the standby has the base backup that begins here.
     Awaited(u64),
 }
 
@@ -63,7 +63,7 @@ impl Progress {
         self.kept_up = if keeps_up { self.kept_up + passed } else { Duration::ZERO };
     }
 
-    /// Returns true if the run has changed. Log waits only from check to check, because a server
+    /// Returns true if the run has changed. WAL waits only from check to check, because a server
     /// that is paused sends none.
     pub(super) fn checked(&mut self, now: Mono, check: &ServerCheck) -> bool {
         let is_new_run = self.run.replace(check.run).is_some_and(|run| run != check.run);

@@ -1,4 +1,4 @@
-//! [`Server`]: a group's PostgreSQL, its tap, and the setting that makes its commits wait.
+//! [`Server`]: a group's PostgreSQL, its WAL receiver, and the setting that makes its commits wait.
 
 use super::SyncEffect;
 use super::reports::unfit;
@@ -7,20 +7,20 @@ use jaco_model::entity::OutOfSync;
 use jaco_wire::agent::{ServerCheck, WalReceiverObstacle};
 use std::time::Duration;
 
-/// The time for which commits wait for a new tap.
+/// The time for which commits wait for a new WAL receiver.
 const WAL_RECEIVER_WITHIN: Duration = Duration::from_secs(5);
-/// The tap gives up sooner, and with a better reason.
+/// The WAL receiver gives up sooner, and with a better reason.
 const PROOF_WITHIN: Duration = Duration::from_secs(40);
 /// Taking up a lease needs three entries of the Raft log.
 const LEASE_WITHIN: Duration = Duration::from_secs(10);
 const RELEASE_RETRY: Duration = Duration::from_secs(1);
-/// The releases that fail without a tap before the server is ended.
+/// The releases that fail without a WAL receiver before the server is ended.
 const EXEC_FAILURES_MAX: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Server {
     presence: Presence,
-    /// The last check of the present tap, or the reason why there is none.
+    /// The last check of the present WAL receiver, or the reason why there is none.
     check: Option<Result<ServerCheck, WalReceiverObstacle>>,
     /// The reason why the server has refused the last stream.
     refusal: Option<WalReceiverObstacle>,
@@ -29,7 +29,7 @@ pub(super) struct Server {
     proof_age: Duration,
     /// From the start of a proof until a release or the end of the server.
     may_commits_wait: bool,
-    /// The time without a tap since one last did its work. Taps that only start do not end it.
+    /// The time without a WAL receiver since one last worked. A mere start does not reset it.
     tapless: Duration,
     exec: Exec,
     n_exec_failures: u32,
@@ -54,21 +54,21 @@ enum Presence {
 /// | `Off` | a record → `Proving` |
 /// | `Proving` | no record → `Releasing` |
 ///
-/// The start and the end of a tap lead from each to `Unknown`.
+/// The start and the end of a WAL receiver lead from each to `Unknown`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Setting {
     #[default]
     Unknown,
     Releasing,
     Off,
-    /// `proof` is the position from which on commits wait.
+    /// `proof` is the LSN from which on commits wait.
     Proving {
         record: u64,
         proof: Option<u64>,
     },
 }
 
-/// The way into a replica that has no tap.
+/// Tells whether `exec` works in the server's container, to release commits without a WAL receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Exec {
     #[default]
@@ -91,7 +91,7 @@ impl Server {
         }
     }
 
-    /// A server that the record names may only have seemed gone, and still have the setting.
+    /// A server that the sync record names may only have seemed gone, and still have the setting.
     pub(super) fn found(&mut self, instance: InstanceId, is_recorded: bool) {
         if self.instance() != Some(&instance) {
             *self = Server::new(self.may_commits_wait || is_recorded);
@@ -158,7 +158,7 @@ impl Server {
         }
     }
 
-    /// Returns the proof for a record once a check shows the setting too. An older check would
+    /// Returns the proof for a sync record once a check shows the setting too. An older check would
     /// otherwise end the record that has just been held.
     pub(super) fn proof(&self, number: u64) -> Option<u64> {
         let has_setting = self.sound_check()?.has_setting;
@@ -174,7 +174,7 @@ impl Server {
             && self.proof(number).is_none()
     }
 
-    /// Returns true once the lease that the record has asked for should have been taken up.
+    /// Returns true once the lease that the sync record has asked for should have been taken up.
     pub(super) fn is_lease_late(&self) -> bool {
         self.proof_age >= LEASE_WITHIN
     }
@@ -263,7 +263,7 @@ impl Server {
     }
 
     /// Returns true if the server has ended, and the engine has said so. An engine that has ended
-    /// with it starts no other, so the record must stay for the standby to take over.
+    /// with it starts no other, so the sync record must stay for the standby to take over.
     pub(super) fn could_start(&self) -> bool {
         matches!(self.presence, Presence::Gone)
             && matches!(

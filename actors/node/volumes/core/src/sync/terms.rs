@@ -69,7 +69,7 @@ impl SyncTerms {
     }
 }
 
-/// Returns the groups on `me` that have `sync`, or still have a record.
+/// Returns the groups on `me` that have `sync`, or still have a sync record.
 pub fn synchronized_groups(state: &State, me: &NodeId) -> Vec<GroupKey> {
     let groups = state.standbys.keys().filter_map(|key| own_group(state, me, key));
     let due = groups.filter(|group| group.wants_sync() || state.sync_record(&group.key).is_some());

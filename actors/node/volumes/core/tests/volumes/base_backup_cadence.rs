@@ -1,4 +1,4 @@
-//! The times of live points.
+//! The times of base backups.
 
 use jaco_kit_core::Mono;
 use jaco_volumes_core::{BaseBackupCadence, WalExtent};

@@ -1,4 +1,4 @@
-//! Tests of the times at which a source looks at its group, and captures it.
+//! Tests of the times at which a source scans its group, and captures it.
 
 use jaco_kit_core::Mono;
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -9,11 +9,11 @@ use std::time::Duration;
 const WHOLE: Circumstances =
     Circumstances { every: None, is_whole: true, may_capture: true, is_pause: false };
 
-/// A source whose looks take no time.
+/// A source whose scans take no time.
 struct Source {
     cadence: Cadence,
     around: Circumstances,
-    /// The finding of each look that captures nothing.
+    /// The finding of each scan that captures nothing.
     finding: Finding,
     /// The finding of each capture, or `None` if the stream breaks before it.
     captured: Option<Finding>,

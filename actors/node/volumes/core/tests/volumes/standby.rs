@@ -145,7 +145,7 @@ fn a_source_whose_data_has_diverged_does_not_feed() {
     assert_eq!(may_feed(&state, &"old".into(), &"me".into(), ID), Permission::NotYet);
 }
 
-/// Returns the tracker of a standby with a log, whose other files are of the second 100.
+/// Returns the tracker of a standby with WAL, whose other files are of the second 100.
 fn logged_tracker() -> Tracker {
     let mut tracker = Tracker::new(ID, Mono(0));
     let state =
@@ -159,7 +159,7 @@ fn a_log_that_arrives_during_a_long_point_allows_a_promotion() {
     for (wal_s, arrival_s, loss_s, is_allowed) in [
         (400, 400, 460, true),
         (400, 400, 461, false),
-        // The round was held up on its way.
+        // The batch was held up on its way.
         (200, 400, 400, false),
         // The clock of the source has jumped ahead.
         (9_000, 400, 461, false),
@@ -354,7 +354,7 @@ fn an_ended_standby_is_settled_while_a_copy_may_be_promoted_and_none_is_in_use()
     }
 }
 
-/// Returns whether a standby is stale after a live point of an hour, with log up to that second.
+/// Returns whether a standby is stale after a base backup of an hour, with WAL up to that second.
 fn is_stale_after_base_backup(server: Option<&str>, fault: Option<Fault>, wal_until: u64) -> bool {
     let state = state_with_standby(&[]);
     let mut standby = standby(StandbyPhase::Current);

@@ -1,5 +1,5 @@
-//! Plays the scripts in `tests/sync_scripts` on a [`Synchronizer`], among a busy server, a tap, a
-//! standby and a leader. The simulator has the races between them.
+//! Plays the scripts in `tests/sync_scripts` on a [`Synchronizer`], among a busy server, a WAL
+//! receiver, a standby and a leader. The simulator has the races between them.
 //!
 //! `+word` begins a fault of one of them, `-word` ends it, and a number lets that many seconds pass.
 

@@ -1,4 +1,4 @@
-//! Live points of a real PostgreSQL, for a standby and for a backup. `psql` stands for the tap.
+//! Base backups of a real PostgreSQL, for a standby and for a backup. `psql` stands for the WAL receiver.
 
 use super::{DATA, Nodes, PAUSE, Server, Trial, command, delay, run};
 use crate::daemon::{TestDaemon, repository};
@@ -46,7 +46,7 @@ impl<'a> Session<'a> {
         Session { server, psql: psql.expect("psql starts"), start: 0, wal: None }
     }
 
-    /// Adds the rows up to 5,000 after the files were read, so that only the log has them.
+    /// Adds the rows up to 5,000 after the files were read, so that only the WAL has them.
     fn answer(&mut self, request: &Request) -> Option<Answer> {
         match request {
             Request::Pause => panic!("the server is paused"),
@@ -159,7 +159,7 @@ fn flowing(trial: &mut Trial, has_point: bool, is_base_backup_due: bool) -> Scan
     ScanOrder { stream, capture: Some(PAUSE), ..trial.order() }
 }
 
-/// Returns the log of the point.
+/// Returns the WAL of the point.
 fn base_backup(trial: &Trial, order: &ScanOrder) -> BaseBackupWal {
     let mut session = Session::open(&trial.server);
     let answer = |request: &Request| Ok(session.answer(request).unwrap_or(Answer::Done));

@@ -1,4 +1,4 @@
-//! The log's agent, and the promotion of its log. `pg_basebackup` makes the live point.
+//! The WAL store, and the promotion of its WAL. `pg_basebackup` makes the base backup.
 
 use super::{DATA, Server, command, open_to_all, run};
 use crate::daemon::{TestDaemon, receive, send};
@@ -42,7 +42,7 @@ impl WalStoreAgent {
         WalStoreAgent { child, _first: first, pipe, resume }
     }
 
-    /// Sends all log of the server from a position on.
+    /// Sends all WAL of the server from an LSN on.
     fn stream(&self, server: &Server, run: ServerRun, mut start: u64) -> WalConfirmation {
         let send_frame = |frame, bytes: &[u8]| send(&self.pipe, &(), &encode_frame(&frame, bytes));
         let written = written(server);

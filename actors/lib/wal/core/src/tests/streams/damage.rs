@@ -1,8 +1,8 @@
-//! Damage to a streamed log, also together with a power cut that takes the last watermarks.
+//! Damage to the streamed WAL, also together with a power cut that takes the last watermarks.
 
 use super::{SECTOR_BYTES, Standby};
 
-/// The log of a commit that takes one sector.
+/// The WAL of a commit that takes one sector.
 const COMMIT_BYTES: u64 = 200;
 const LAST_PIECE: u64 = 2;
 
