@@ -54,7 +54,7 @@ impl FeedTerms {
             capture: group.capture.for_standby(),
             is_sync: spec.is_sync(),
             every: spec.every,
-            wal: spec.wal,
+            wal: spec.log,
             exclude: spec.exclude,
         })
     }

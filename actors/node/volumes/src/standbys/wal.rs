@@ -27,7 +27,7 @@ pub(super) struct Server(Mutex<Option<Instance>>);
 
 /// Returns a reason unless the group wants its log shipped, and a log can continue its points.
 pub(super) fn prohibition(group: &DataGroup) -> Option<String> {
-    if group.standby.as_ref().is_none_or(|spec| !spec.wal) {
+    if group.standby.as_ref().is_none_or(|spec| !spec.log) {
         return Some("`standby.log` is `false`".to_owned());
     }
     if !matches!(group.capture, Capture::Pause { .. }) {

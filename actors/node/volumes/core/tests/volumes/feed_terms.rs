@@ -55,7 +55,7 @@ fn only_the_data_and_the_keys_of_the_group_end_its_stream() {
     assert_ne!(before, terms_after(|db, _| db.capture = Some(Capture::Live)));
     assert_ne!(
         before,
-        terms_after(|db, _| db.standby = Some(StandbySpec { wal: false, ..MANUAL }))
+        terms_after(|db, _| db.standby = Some(StandbySpec { log: false, ..MANUAL }))
     );
     assert_ne!(
         before,
