@@ -63,7 +63,7 @@ fn watch_in_one_session(
                 .as_ref()
                 .is_none_or(|inspection| inspection.elapsed() >= overrides::INSPECTION_INTERVAL)
             {
-                overrides::begin_look(wal_receiver);
+                overrides::begin_inspection(wal_receiver);
                 last_inspection = Some(Stopwatch::start());
             }
             if last_search.is_none_or(|search| search.elapsed() >= volatility::SEARCH_INTERVAL) {

@@ -32,7 +32,7 @@ const QUERY: &str = "\
 ///
 /// It has no time limit: a backend that waits for a lock outlives its client, and counts towards
 /// `max_connections`.
-pub(super) fn begin_look(wal_receiver: &Arc<WalReceiver>) {
+pub(super) fn begin_inspection(wal_receiver: &Arc<WalReceiver>) {
     let wal_receiver = Arc::clone(wal_receiver);
     // The lack of a thread or of a free connection is no reason to leave sync.
     let _ = task::thread(Branch::Root, "tap-look", move || {

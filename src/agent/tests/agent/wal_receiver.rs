@@ -100,7 +100,7 @@ fn a_release_overtakes_a_proof() {
 }
 
 #[test]
-fn commits_are_released_without_a_login_and_without_a_tap() {
+fn commits_are_released_without_a_login_and_without_a_wal_receiver() {
     let trial = Trial::start("");
     let wal_receiver = trial.wal_receiver();
     wal_receiver.prove();
@@ -281,7 +281,7 @@ fn a_refusal_has_the_servers_message_and_a_remedy() {
 }
 
 #[test]
-fn a_stream_has_the_bytes_of_the_log_and_keeps_them_until_it_ends() {
+fn a_stream_has_the_bytes_of_the_wal_and_keeps_them_until_it_ends() {
     let trial = Trial::start("");
     let wal_receiver = trial.wal_receiver();
     let check = wal_receiver.check();

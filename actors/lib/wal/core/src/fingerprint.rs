@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_that_no_log_has_change_the_fingerprint() {
+    fn only_changes_that_the_wal_lacks_change_the_fingerprint() {
         let of_standby = fingerprint(&copy_on(1, BACKUP_LABEL)).unwrap();
         for (name, text, is_equal) in [
             ("data/base/5/1259", "rows", true),

@@ -80,14 +80,14 @@ mod tests {
         cluster_name = 'caf\xe9'";
 
     #[test]
-    fn a_tap_removes_the_include_for_the_first_start() {
+    fn a_wal_receiver_removes_the_include_for_the_first_start() {
         let promoted = format!("a = 1\ninclude_if_exists = '{FIRST_START_SETTINGS}'\n");
         assert_eq!(with_include(promoted.as_bytes(), "f"), b"include_if_exists = 'f'\na = 1\n");
         assert_eq!(without_sync_setting(promoted.as_bytes()), None);
     }
 
     #[test]
-    fn only_the_lines_of_taps_come_and_go() {
+    fn only_the_lines_of_wal_receivers_come_and_go() {
         assert_eq!(without_sync_setting(OF_THE_USER), None);
         let [old, new] = ["db.g1", "db.g2"].map(|id| file_of(&id.parse().unwrap()));
         assert_ne!(old, new);

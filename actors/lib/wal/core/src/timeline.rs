@@ -122,12 +122,12 @@ fn wal_directory(entries: &Entries, data: &EntryPath) -> Option<EntryPath> {
         listed.kind == Kind::Directory && listed.path.name() == Some(ARCHIVE_STATUS.as_bytes())
     };
     let marks = entries.values().filter(is_marks);
-    let mut logs = Vec::from_iter(marks.filter_map(|listed| listed.path.parent()));
+    let mut candidates = Vec::from_iter(marks.filter_map(|listed| listed.path.parent()));
     let own = below(data, WAL);
-    if logs.contains(&own) {
+    if candidates.contains(&own) {
         return Some(own);
     }
-    if logs.len() == 1 { logs.pop() } else { None }
+    if candidates.len() == 1 { candidates.pop() } else { None }
 }
 
 /// Returns `None` for a link or a mount point, which are listed as empty.

@@ -23,7 +23,7 @@ use jaco_wire::agent::{PassKind, PassResult};
 use std::time::Duration;
 
 /// The shortest delay between the passes of a move that waits for other work.
-const REST_MIN: Duration = Duration::from_secs(5);
+const DELAY_MIN: Duration = Duration::from_secs(5);
 /// The time after a pass in which it counts for an estimate. The images may take longer to arrive.
 const FRESH_FOR: Duration = Duration::from_secs(20);
 
@@ -37,7 +37,7 @@ pub struct Mover {
     /// The end of the last live pass.
     passed_at: Option<Mono>,
     /// The time from there to the next one, while the move waits for other work.
-    rest: Duration,
+    delay: Duration,
     has_point: bool,
 }
 
@@ -64,7 +64,7 @@ impl Mover {
             convergence: Convergence::default(),
             retries: Retries::new(operation),
             passed_at: None,
-            rest: REST_MIN,
+            delay: DELAY_MIN,
             has_point: false,
         }
     }
@@ -94,8 +94,8 @@ impl Mover {
         let live_pass = MoveStep::Pass(PassKind::Live);
         let Some(passed_at) = self.passed_at else { return live_pass };
         if work.estimate.is_some() {
-            let rested_at = passed_at.plus(self.rest);
-            return if now < rested_at { MoveStep::Wait(Some(rested_at)) } else { live_pass };
+            let due_at = passed_at.plus(self.delay);
+            return if now < due_at { MoveStep::Wait(Some(due_at)) } else { live_pass };
         }
         if now.since(passed_at) > FRESH_FOR {
             return live_pass;
@@ -123,7 +123,7 @@ impl Mover {
                 self.convergence.record(pass);
                 self.passed_at = Some(now);
                 // A longer delay would let the changes outgrow the estimate.
-                self.rest = REST_MIN.max(pass.took.std());
+                self.delay = DELAY_MIN.max(pass.took.std());
             }
             PassKind::Point => self.has_point = true,
         }

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_live_point_is_advised_only_for_a_long_pause_that_it_can_replace() {
+    fn a_base_backup_is_advised_only_for_a_long_pause_that_it_can_replace() {
         let is_advised = |code, capture, feature_level| {
             let fault = Fault::new(code, "it failed").with("hint", "raise `max_pause`");
             with_advice(fault.clone(), &capture, feature_level) != fault

@@ -231,7 +231,7 @@ fn has_log(state: &StandbyState) -> bool {
 }
 
 #[test]
-fn the_log_has_all_commits_over_switches_recycling_and_a_further_point() {
+fn the_wal_has_all_commits_over_switches_recycling_and_a_further_point() {
     // The server keeps what the agents may not have read yet on a loaded machine.
     let mut trial = Trial::start("wal_keep_size=16MB");
     trial.server.insert(2, 30_000);
@@ -252,7 +252,7 @@ fn the_log_has_all_commits_over_switches_recycling_and_a_further_point() {
 }
 
 #[test]
-fn the_time_of_the_log_advances_while_that_of_the_other_files_stands_still() {
+fn the_time_of_the_wal_advances_while_that_of_the_other_files_stands_still() {
     let mut trial = Trial::start("");
     trial.server.insert(2, 10);
     let paused_at = WallMs(trial.now);
@@ -290,7 +290,7 @@ fn restarted_trial() -> Trial {
 }
 
 #[test]
-fn a_restart_ends_the_log_and_makes_a_point_due() {
+fn a_restart_ends_the_wal_and_makes_a_point_due() {
     let mut trial = restarted_trial();
     trial.scan_in_vain();
     assert!(trial.agents.wal_state().is_point_due);
@@ -298,7 +298,7 @@ fn a_restart_ends_the_log_and_makes_a_point_due() {
 }
 
 #[test]
-fn after_a_restart_a_look_finds_the_rows_that_the_log_lacks() {
+fn after_a_restart_a_scan_finds_the_rows_that_the_wal_lacks() {
     let mut trial = restarted_trial();
     trial.server.signal(Signal::STOP);
     delay();
@@ -309,7 +309,7 @@ fn after_a_restart_a_look_finds_the_rows_that_the_log_lacks() {
 }
 
 #[test]
-fn a_point_keeps_its_log_if_the_server_restarts_while_it_is_sent() {
+fn a_point_keeps_its_wal_if_the_server_restarts_while_it_is_sent() {
     let mut trial = Trial::start("wal_keep_size=16MB");
     trial.server.insert(2, 30_000);
     trial.await_wal();
@@ -349,7 +349,7 @@ fn a_tablespace_that_came_and_went_reaches_no_standby() {
 }
 
 #[test]
-fn a_source_from_before_the_last_round_overwrites_no_standby() {
+fn a_source_from_before_the_last_batch_overwrites_no_standby() {
     let mut trial = Trial::start("");
     let histories = ["old/data.history", "old/empty.history"].map(|name| trial.nodes.path(name));
     let image = histories.each_ref().map(|path| fs::read(path).unwrap());
@@ -368,7 +368,7 @@ fn a_source_from_before_the_last_round_overwrites_no_standby() {
 }
 
 #[test]
-fn the_log_returns_after_a_restart_without_waiting_for_a_look() {
+fn the_wal_returns_after_a_restart_without_waiting_for_a_scan() {
     let mut trial = restarted_trial();
     while !trial.agents.await_wal_news().is_point_due {}
     trial.point();
@@ -378,7 +378,7 @@ fn the_log_returns_after_a_restart_without_waiting_for_a_look() {
 }
 
 #[test]
-fn a_checkpoint_after_a_bulk_load_does_not_end_the_log() {
+fn a_checkpoint_after_a_bulk_load_does_not_end_the_wal() {
     let mut trial = Trial::start("min_wal_size=80MB");
     // The checkpoint must recycle segments that no batch has read.
     trial.agents.signal(Side::Sender, Signal::STOP);
@@ -430,14 +430,14 @@ fn the_database_of_a_project_returns_to_the_instant_of_its_files() {
 }
 
 #[test]
-fn all_log_is_used_for_a_service_and_for_files_that_are_too_old() {
+fn all_wal_is_used_for_a_service_and_for_files_that_are_too_old() {
     for cut_wal_within in [None, Some(Millis(STEP_MS / 2))] {
         assert_eq!(promote_with_older_files(cut_wal_within), (true, "2000|2000".to_owned()));
     }
 }
 
 #[test]
-fn a_point_of_the_data_directory_replaces_an_earlier_mark() {
+fn a_point_of_the_data_directory_replaces_an_earlier_cutoff() {
     let mut trial = trial_with_file_points(Some(Millis(100 * STEP_MS)));
     trial.server.insert(2, 10);
     trial.await_wal();
@@ -450,7 +450,7 @@ fn a_point_of_the_data_directory_replaces_an_earlier_mark() {
 }
 
 #[test]
-fn a_new_log_still_asks_for_its_point_after_a_quiet_one_was_disturbed() {
+fn a_new_wal_still_asks_for_its_point_after_a_quiescent_one_was_disturbed() {
     let mut trial = restarted_trial();
     let upload = trial.nodes.source("upload");
     // The agent begins to send so many bytes before it has read them all.

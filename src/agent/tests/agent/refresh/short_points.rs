@@ -175,7 +175,7 @@ fn excluded_files_disturb_no_point_and_a_move_takes_them_along() {
 }
 
 #[test]
-fn a_look_names_the_file_that_does_not_rest() {
+fn a_scan_names_the_file_that_keeps_changing() {
     let nodes = Nodes::new();
     let agents = nodes.start_with_wal();
     delay();

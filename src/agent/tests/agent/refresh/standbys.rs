@@ -98,7 +98,7 @@ impl Nodes {
 }
 
 #[test]
-fn resting_files_are_copied_and_confirmed_without_a_pause() {
+fn quiescent_files_are_copied_and_confirmed_without_a_pause() {
     let nodes = Nodes::new();
     create_varied(&nodes.path("old/data")).unwrap();
     let agents = nodes.start_standby();
@@ -247,7 +247,7 @@ fn a_live_capture_copies_any_files_but_those_of_postgres() {
 }
 
 #[test]
-fn only_a_group_with_postgres_says_why_its_log_is_not_shipped() {
+fn only_a_group_with_postgres_says_why_its_wal_is_not_shipped() {
     let nodes = Nodes::new();
     let agents = nodes.fill_standby();
     assert_eq!(agents.wal_state().obstacle, None);

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_shortens_the_rest_and_a_slow_listing_lengthens_it() {
+    fn a_change_shortens_the_delay_and_a_slow_listing_lengthens_it() {
         assert_eq!(delay_after(&Finding::Unchanged, Duration::ZERO), Millis::secs(5));
         assert_eq!(delay_after(&Finding::Busy, Duration::ZERO), Millis(2_050));
         assert_eq!(delay_after(&Finding::Busy, Duration::from_secs(1)), Millis::secs(19));

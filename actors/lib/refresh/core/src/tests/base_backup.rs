@@ -122,7 +122,7 @@ fn sealed(group: &Group) -> (u64, &str) {
 }
 
 #[test]
-fn a_live_point_has_its_label_and_omits_what_a_base_backup_omits() {
+fn a_base_backup_has_its_label_and_omits_what_pg_basebackup_omits() {
     let mut group = group();
     point(&mut group, Need::All, None, 2).unwrap();
     assert_eq!(KEPT.map(|name| copied(&group, name)), [Some("old"); 9]);
@@ -190,7 +190,7 @@ fn the_weekly_reading_of_the_database_does_not_wait_for_the_other_files() {
 }
 
 #[test]
-fn a_changed_copy_needs_a_live_point_also_after_a_point_of_the_files() {
+fn a_changed_copy_needs_a_base_backup_also_after_a_point_of_the_files() {
     let mut group = group();
     group.copy.tick();
     write(&mut group.copy, "db/base/5/100", b"bad");

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const FIRST: WallMs = WallMs(1_000);
 const SECOND: WallMs = WallMs(2_000);
-const MARK: WalCutoff = WalCutoff { lsn: 7, cut_within: None };
+const CUTOFF: WalCutoff = WalCutoff { lsn: 7, cut_within: None };
 
 /// A source and its standby, which has a point at [`FIRST`].
 struct Site {
@@ -56,7 +56,7 @@ impl Site {
             source_side.seal_with_cutoff(
                 Timing::at(SECOND),
                 None,
-                Some(MARK),
+                Some(CUTOFF),
                 &mut self.source,
                 pipe,
             )?;
@@ -128,7 +128,7 @@ fn a_write_that_lands_after_a_short_point_is_in_the_next_one() {
 }
 
 #[test]
-fn after_an_abort_only_a_foreign_change_takes_the_database_from_its_log() {
+fn after_an_abort_only_a_foreign_change_takes_the_database_from_its_wal() {
     for is_changed in [false, true] {
         let mut site = Site::new();
         write(&mut site.source, "db/table", b"longer");
@@ -164,7 +164,7 @@ fn a_further_attempt_flushes_only_the_files_that_have_changed_again() {
 }
 
 #[test]
-fn a_busy_file_needs_no_rest_during_the_full_listings() {
+fn a_busy_file_needs_no_quiescence_during_the_full_listings() {
     let mut site = Site::new();
     let mut states = vec![site.after("log", b"one")];
     // The two short listings, the flush and the reading.
@@ -216,7 +216,7 @@ fn a_large_settled_file_is_read_last_and_must_keep_its_stamp() {
 }
 
 #[test]
-fn a_backlog_of_uploads_needs_no_longer_rest_but_must_keep_its_stamps() {
+fn a_backlog_of_uploads_needs_no_longer_quiescence_but_must_keep_its_stamps() {
     for name in ["log", "7"] {
         let mut site = Site::new();
         for upload in 0..40 {
@@ -269,7 +269,7 @@ fn whatever_changes_during_an_attempt_its_point_is_one_state_of_the_source() {
 }
 
 #[test]
-fn a_point_of_the_files_leaves_a_busy_database_its_point_and_its_log() {
+fn a_point_of_the_files_leaves_a_busy_database_its_point_and_its_wal() {
     let mut site = Site::new();
     write(&mut site.source, "upload", b"new");
     let states = Vec::from_iter((0..8).map(|count| site.after("db/table", &[count])));
@@ -278,7 +278,7 @@ fn a_point_of_the_files_leaves_a_busy_database_its_point_and_its_log() {
     let ledger = Ledger::settle(&mut site.copy, None).unwrap();
     let point = ledger.point().unwrap();
     assert_eq!((point.time, point.outside_wal_time), (FIRST, SECOND));
-    assert_eq!((point.run.as_deref(), point.wal_cutoff), (Some("run"), Some(MARK)));
+    assert_eq!((point.run.as_deref(), point.wal_cutoff), (Some("run"), Some(CUTOFF)));
     assert_eq!(site.copy.read(&path("upload")), Some(&b"new"[..]));
     assert_eq!(site.copy.read(&path("db/table")), Some(&b"old"[..]));
 }
@@ -296,12 +296,15 @@ fn a_new_configuration_or_a_link_into_the_database_needs_a_point_of_all_files() 
 }
 
 #[test]
-fn a_confirmation_moves_the_mark_but_not_the_time_of_the_database() {
+fn a_confirmation_moves_the_cutoff_but_not_the_time_of_the_database() {
     let Site { mut agents, mut copy, .. } = Site::new();
-    agents.source_side.confirm_with_cutoff(MARK, Timing::at(SECOND), &agents.pipe).unwrap();
+    agents.source_side.confirm_with_cutoff(CUTOFF, Timing::at(SECOND), &agents.pipe).unwrap();
     agents.exchange(&mut copy).unwrap();
     let point = agents.standby_side.ledger().point().unwrap();
-    assert_eq!((point.time, point.outside_wal_time, point.wal_cutoff), (FIRST, SECOND, Some(MARK)));
+    assert_eq!(
+        (point.time, point.outside_wal_time, point.wal_cutoff),
+        (FIRST, SECOND, Some(CUTOFF))
+    );
 }
 
 #[test]

@@ -120,7 +120,7 @@ fn a_write_that_keeps_the_stamp_of_a_held_point_is_not_confirmed() {
 }
 
 #[test]
-fn files_that_change_during_a_quiet_point_leave_the_last_point() {
+fn files_that_change_during_a_quiescent_point_leave_the_last_point() {
     let mut group = Group::new();
     let former = group.source.contents();
     write(&mut group.source, "one", b"new");
@@ -141,7 +141,7 @@ fn files_that_change_during_a_quiet_point_leave_the_last_point() {
 }
 
 #[test]
-fn a_log_covers_its_directory_but_no_configuration() {
+fn wal_covers_its_directory_but_no_configuration() {
     let mut group = Group::new();
     group.source.change(&path("db"), &Change::Create(Kind::Directory)).unwrap();
     write(&mut group.source, "db/server.conf", b"old");
@@ -186,7 +186,7 @@ fn a_dropped_slot_needs_a_point_but_a_dropped_database_does_not() {
 }
 
 #[test]
-fn a_log_covers_no_dropped_slot_and_no_file_of_an_extension() {
+fn wal_covers_no_dropped_slot_and_no_file_of_an_extension() {
     let mut group = Group::new();
     for name in ["base", "base/5", "pg_replslot", "pg_replslot/a"] {
         group.source.change(&path(name), &Change::Create(Kind::Directory)).unwrap();
@@ -207,7 +207,7 @@ fn a_log_covers_no_dropped_slot_and_no_file_of_an_extension() {
 }
 
 #[test]
-fn a_resting_file_is_read_after_the_pause_unless_it_has_changed_since() {
+fn a_quiescent_file_is_read_after_the_pause_unless_it_has_changed_since() {
     for is_disturbed in [false, true] {
         let mut group = Group::new();
         write(&mut group.source, "one", b"rests");
@@ -349,7 +349,7 @@ fn a_file_that_is_removed_from_the_standby_returns_after_ten_minutes() {
 }
 
 #[test]
-fn a_log_covers_no_change_of_the_standby_until_the_next_point() {
+fn wal_covers_no_change_of_the_standby_until_the_next_point() {
     let mut group = Group::new();
     let covered_by_wal = [EntryPath::root(0)];
     group.copy.change(&path("one"), &Change::Remove).unwrap();
@@ -474,7 +474,7 @@ fn a_move_back_takes_the_former_source_only_with_its_histories() {
 }
 
 #[test]
-fn a_move_of_data_from_before_the_log_does_not_overwrite_a_standby() {
+fn a_move_of_data_from_before_the_wal_does_not_overwrite_a_standby() {
     let group = Group::new();
     let covered_by_wal = History::advance(&mut group.source.clone()).unwrap();
     let mut pair = move_to_standby(group.source, group.copy);

@@ -14,7 +14,7 @@ fn cut_at(pair: &Pair, cutoff: u64) -> Result<(Option<WallMs>, usize), Fault> {
 }
 
 #[test]
-fn a_cut_has_exactly_the_writes_before_its_mark_wherever_the_rounds_end() {
+fn a_cut_has_exactly_the_writes_before_its_cutoff_wherever_the_batches_end() {
     for writes_per_batch in [1, 3, 50] {
         let mut server = server();
         let mut pair = Pair::new();
@@ -54,7 +54,7 @@ fn no_cut_is_before_the_point_of_the_data_directory() {
 }
 
 #[test]
-fn all_log_is_used_without_a_limit_or_for_files_that_are_older() {
+fn all_wal_is_used_without_a_limit_or_for_files_that_are_older() {
     let mut server = server();
     let mut pair = Pair::new();
     pair.make_point(&server).unwrap();
@@ -65,7 +65,7 @@ fn all_log_is_used_without_a_limit_or_for_files_that_are_older() {
 }
 
 #[test]
-fn a_log_without_a_point_has_no_mark() {
+fn wal_without_a_point_has_no_cutoff() {
     let server = server();
     let mut pair = Pair::new();
     pair.begin_point(&server).unwrap();

@@ -185,7 +185,7 @@ fn a_promoted_standby_has_a_prefix_of_the_writes_and_all_before_its_time() {
 }
 
 #[test]
-fn a_log_that_is_cut_ends_at_an_instant_of_its_mark() {
+fn wal_that_is_cut_ends_at_an_instant_of_its_cutoff() {
     let mut n_cut = 0;
     for seed in 0..500 {
         let busy = Busy(Mutex::new((server(), seed)));

@@ -13,7 +13,7 @@ use jaco_wire::agent::ControlQuery;
 use std::time::Duration;
 
 #[test]
-fn only_a_known_server_in_production_with_a_full_log_is_accepted() {
+fn only_a_known_server_in_production_with_a_full_wal_is_accepted() {
     let query = ControlQuery { programs: Vec::new(), directory: String::new(), uid: 0, gid: 0 };
     let output = server().control_data(&query).unwrap();
     let with = |old, new| control::geometry(&output.replace(old, new));
@@ -65,7 +65,7 @@ fn a_timeline_that_no_checkpoint_names_yet_is_not_shipped() {
 }
 
 #[test]
-fn a_final_page_that_changes_ends_the_log() {
+fn a_final_page_that_changes_ends_the_wal() {
     let mut server = server();
     let mut pair = Pair::new();
     pair.make_point(&server).unwrap();
@@ -77,7 +77,7 @@ fn a_final_page_that_changes_ends_the_log() {
 }
 
 #[test]
-fn a_server_that_resumes_far_before_its_last_page_ends_the_log() {
+fn a_server_that_resumes_far_before_its_last_page_ends_the_wal() {
     let geometry = Geometry { page_bytes: 8 << 10, segment_bytes: 1 << 20, ..GEOMETRY };
     let first = geometry.segment_bytes;
     let mut bytes = vec![0; geometry.segment_bytes as usize];
@@ -97,7 +97,7 @@ fn a_server_that_resumes_far_before_its_last_page_ends_the_log() {
 }
 
 #[test]
-fn a_log_of_another_history_is_not_laid() {
+fn wal_of_another_history_is_not_written() {
     let mut server = server();
     write(&mut server, 1).unwrap();
     let mut other = server.clone();
@@ -160,7 +160,7 @@ fn the_time_of_an_idle_server_outlasts_a_power_cut() {
 }
 
 #[test]
-fn a_point_removes_the_log_before_it() {
+fn a_point_removes_the_wal_before_it() {
     let server = server();
     let mut pair = Pair::new();
     for _ in 0..3 {
@@ -170,7 +170,7 @@ fn a_point_removes_the_log_before_it() {
 }
 
 #[test]
-fn logs_that_keep_ending_ask_for_points_less_and_less_often() {
+fn chains_that_keep_ending_ask_for_points_less_and_less_often() {
     let mut server = server();
     let mut pair = Pair::new();
     let mut waits = Vec::new();
@@ -188,7 +188,7 @@ fn logs_that_keep_ending_ask_for_points_less_and_less_often() {
 }
 
 #[test]
-fn the_first_point_after_failed_ones_has_a_log() {
+fn the_first_point_after_failed_ones_has_wal() {
     let server = server();
     let mut pair = Pair::new();
     for _ in 0..9 {

@@ -181,7 +181,7 @@ fn no_confirmed_byte_is_lost_in_any_order_of_crashes_streams_and_points() {
 
 /// Barman (issues 134 and 393) and PGHoard (147) have left the last, partial segment out.
 #[test]
-fn the_commits_in_a_partial_segment_are_laid() {
+fn the_commits_in_a_partial_segment_are_written() {
     let mut standby = Standby::with_point();
     standby.send(SEGMENT + 3);
     standby.beat(7);
@@ -217,7 +217,7 @@ fn the_stream_continues_without_a_gap_after_a_full_disk() {
 }
 
 #[test]
-fn waiting_frames_share_one_sync_and_idle_streams_add_no_log() {
+fn waiting_frames_share_one_sync_and_idle_streams_add_no_wal() {
     let mut standby = Standby::with_point();
     standby.files.n_syncs = 0;
     (0..3).for_each(|_| standby.send(5));
@@ -231,7 +231,7 @@ fn waiting_frames_share_one_sync_and_idle_streams_add_no_log() {
 }
 
 #[test]
-fn a_log_without_points_leaves_room_and_takes_the_next_point() {
+fn wal_without_points_leaves_room_and_takes_the_next_point() {
     let capacity = 600 * PIECE_BYTES as u64;
     let mut standby = Standby::with_point();
     standby.files.capacity = Some(capacity);
@@ -278,7 +278,7 @@ fn a_gap_another_run_or_another_last_page_needs_a_point() {
 }
 
 #[test]
-fn trimming_keeps_the_log_of_the_point_and_of_one_that_may_arrive() {
+fn trimming_keeps_the_wal_of_the_point_and_of_one_that_may_arrive() {
     let mut standby = Standby::with_point();
     for id in 2..=5 {
         standby.begin(ServerRun { id, ..RUN }, id * START);
@@ -295,7 +295,7 @@ fn trimming_keeps_the_log_of_the_point_and_of_one_that_may_arrive() {
 }
 
 #[test]
-fn a_source_that_has_lost_confirmed_log_is_refused() {
+fn a_source_that_has_lost_confirmed_wal_is_refused() {
     let mut standby = Standby::with_point();
     let restarted = ServerRun { id: 2, ..RUN };
     assert_eq!(standby.begin(restarted, POINT_END - 1), Received::OlderSource);
@@ -308,7 +308,7 @@ fn a_source_that_has_lost_confirmed_log_is_refused() {
 }
 
 #[test]
-fn a_malformed_frame_leaves_the_log_as_it_is() {
+fn a_malformed_frame_leaves_the_wal_as_it_is() {
     let next = encode_frame(&WalFrame::Wal { start: POINT_END }, &[1]);
     let without_pages = ServerRun { page_bytes: 0, ..RUN };
     for frame in [
@@ -325,7 +325,7 @@ fn a_malformed_frame_leaves_the_log_as_it_is() {
 }
 
 #[test]
-fn a_point_with_its_own_log_must_have_the_last_confirmed_byte() {
+fn a_point_with_its_own_wal_must_have_the_last_confirmed_byte() {
     let stored = StreamedWal::read(&Standby::with_point().files).unwrap();
     let copy_with = |segment: u64, bytes: &[u8]| -> Disk {
         let mut copy = server().disk;
@@ -346,7 +346,7 @@ fn a_point_with_its_own_log_must_have_the_last_confirmed_byte() {
 }
 
 #[test]
-fn a_source_that_has_written_other_log_over_the_confirmed_one_is_refused() {
+fn a_source_that_has_written_other_wal_over_the_confirmed_one_is_refused() {
     for (last_byte_differs, expected) in [(false, Received::Taken), (true, Received::OlderSource)] {
         let mut standby = Standby::with_point();
         let end = standby.commit(300).end;

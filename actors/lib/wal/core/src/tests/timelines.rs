@@ -77,7 +77,7 @@ fn any_other_server_stays_as_it_is() {
 }
 
 #[test]
-fn a_live_point_gets_a_new_timeline_despite_its_label_and_syncfs_from_version_14() {
+fn a_base_backup_gets_a_new_timeline_despite_its_label_and_syncfs_from_version_14() {
     let point = StreamedPoint::new(1, 0, 0, &server().layout().unwrap());
     let syncfs = "\ninclude_if_exists = 'pg_snapshots/jaco_first_start'\n";
     for (version, include) in [("13\n", ""), ("14\n", syncfs)] {
@@ -93,7 +93,7 @@ fn a_live_point_gets_a_new_timeline_despite_its_label_and_syncfs_from_version_14
 }
 
 #[test]
-fn the_marks_of_a_laid_log_ask_for_no_new_timeline() {
+fn the_marks_of_written_wal_ask_for_no_new_timeline() {
     let mut disk = copy_with(&[(DONE, "")]);
     prepare_base_backup(&mut disk, &StreamedPoint::new(1, 0, 0, &server().layout().unwrap()))
         .unwrap();
@@ -101,7 +101,7 @@ fn the_marks_of_a_laid_log_ask_for_no_new_timeline() {
 }
 
 #[test]
-fn a_promoted_server_waits_for_no_tap_after_alter_system() {
+fn a_promoted_server_waits_for_no_wal_receiver_after_alter_system() {
     let altered = "port = '1'\nsynchronous_standby_names = 'ANY 1 (jaco)'\n";
     let mut disk = copy_with(&[("postgresql.auto.conf", altered)]);
     remove_sync_setting(&mut disk).unwrap();

@@ -30,7 +30,7 @@ pub(super) struct Server {
     /// From the start of a proof until a release or the end of the server.
     may_commits_wait: bool,
     /// The time without a WAL receiver since one last worked. A mere start does not reset it.
-    tapless: Duration,
+    detached_for: Duration,
     exec: Exec,
     n_exec_failures: u32,
     release_delay: Duration,
@@ -41,7 +41,7 @@ enum Presence {
     #[default]
     Unknown,
     Gone,
-    Tapless(InstanceId),
+    Detached(InstanceId),
     Attached(InstanceId),
 }
 
@@ -86,8 +86,8 @@ impl Server {
     pub(super) fn pass(&mut self, passed: Duration) {
         self.proof_age += passed;
         self.release_delay = self.release_delay.saturating_sub(passed);
-        if matches!(self.presence, Presence::Tapless(_)) {
-            self.tapless += passed;
+        if matches!(self.presence, Presence::Detached(_)) {
+            self.detached_for += passed;
         }
     }
 
@@ -95,7 +95,7 @@ impl Server {
     pub(super) fn found(&mut self, instance: InstanceId, is_recorded: bool) {
         if self.instance() != Some(&instance) {
             *self = Server::new(self.may_commits_wait || is_recorded);
-            self.presence = Presence::Tapless(instance);
+            self.presence = Presence::Detached(instance);
         }
     }
 
@@ -106,10 +106,10 @@ impl Server {
 
     pub(super) fn wal_receiver_started(&mut self) {
         let Some(instance) = self.instance().cloned() else { return };
-        let tapless = self.tapless;
+        let detached_for = self.detached_for;
         *self = Server {
             presence: Presence::Attached(instance),
-            tapless,
+            detached_for,
             ..Server::new(self.may_commits_wait)
         };
     }
@@ -117,7 +117,7 @@ impl Server {
     pub(super) fn wal_receiver_ended(&mut self, obstacle: WalReceiverObstacle) {
         self.check = Some(Err(obstacle));
         if let Presence::Attached(instance) = &self.presence {
-            self.presence = Presence::Tapless(instance.clone());
+            self.presence = Presence::Detached(instance.clone());
             self.setting = Setting::Unknown;
         }
     }
@@ -137,7 +137,7 @@ impl Server {
     pub(super) fn stream_works(&mut self) {
         if self.has_wal_receiver() {
             self.refusal = None;
-            self.tapless = Duration::ZERO;
+            self.detached_for = Duration::ZERO;
         }
     }
 
@@ -193,7 +193,7 @@ impl Server {
         if !self.may_commits_wait {
             return None;
         }
-        if self.n_exec_failures >= EXEC_FAILURES_MAX && self.tapless >= WAL_RECEIVER_WITHIN {
+        if self.n_exec_failures >= EXEC_FAILURES_MAX && self.detached_for >= WAL_RECEIVER_WITHIN {
             self.release_delay = RELEASE_RETRY;
             return self.instance().cloned().map(SyncEffect::EndServer);
         }
@@ -217,7 +217,7 @@ impl Server {
 
     pub(super) fn try_exec(&mut self) -> Option<SyncEffect> {
         if self.has_wal_receiver()
-            || self.tapless < WAL_RECEIVER_WITHIN
+            || self.detached_for < WAL_RECEIVER_WITHIN
             || self.exec != Exec::Untried
         {
             return None;
@@ -257,7 +257,7 @@ impl Server {
 
     pub(super) fn instance(&self) -> Option<&InstanceId> {
         match &self.presence {
-            Presence::Tapless(instance) | Presence::Attached(instance) => Some(instance),
+            Presence::Detached(instance) | Presence::Attached(instance) => Some(instance),
             Presence::Unknown | Presence::Gone => None,
         }
     }

@@ -22,12 +22,12 @@ fn wait(results: &[bool], length: u64, wal: WalExtent, is_demanded: bool) -> Opt
 }
 
 #[test]
-fn a_long_log_gets_points_a_minute_apart_in_a_tenth_of_the_time() {
+fn a_long_wal_gets_points_a_minute_apart_in_a_tenth_of_the_time() {
     assert_eq!([1, 30].map(|length| wait(&[true], length, LONG, false)), [Some(60), Some(270)]);
 }
 
 #[test]
-fn a_short_log_gets_a_point_after_an_hour_unless_it_is_idle() {
+fn a_short_wal_gets_a_point_after_an_hour_unless_it_is_idle() {
     let short = WalExtent { end: LONG.end - 1, ..IDLE };
     assert_eq!([short, IDLE].map(|wal| wait(&[true], 1, wal, false)), [Some(3_600), None]);
     assert_eq!(wait(&[], 0, short, false), None, "a new daemon continues the point");

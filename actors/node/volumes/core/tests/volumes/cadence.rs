@@ -101,7 +101,7 @@ fn a_standby_that_loses_every_point_causes_no_more_pauses() {
 }
 
 #[test]
-fn a_log_whose_captures_fail_waits_for_every_after_one_retry() {
+fn wal_whose_captures_fail_waits_for_every_after_one_retry() {
     let captured = Some(Finding::Failed(Fault::new(ErrorCode::PauseTooLong, "too long")));
     let mut source = Source { captured, ..Source::finding(Finding::Busy) };
     source.cadence.force_point(Mono(0));
@@ -127,7 +127,7 @@ fn a_pause_waits_for_a_health_check() {
 }
 
 #[test]
-fn a_shipped_log_needs_a_capture_only_when_it_forces_one() {
+fn shipped_wal_needs_a_capture_only_when_it_forces_one() {
     let mut source = Source::finding(Finding::CoveredByWal);
     assert!(source.captures_until(599).is_empty());
     source.cadence.force_point(source.now);

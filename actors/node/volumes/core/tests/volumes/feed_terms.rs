@@ -64,7 +64,7 @@ fn only_the_data_and_the_keys_of_the_group_end_its_stream() {
 }
 
 #[test]
-fn only_the_log_of_a_project_is_cut() {
+fn only_the_wal_of_a_project_is_cut() {
     let project = GroupKey::of_project("shop".into());
     assert_eq!(cut_wal_within(&project, &MANUAL), Some(StandbySpec::MAX_AGE));
     assert_eq!(cut_wal_within(&group("db"), &MANUAL), None);

@@ -155,7 +155,7 @@ fn logged_tracker() -> Tracker {
 }
 
 #[test]
-fn a_log_that_arrives_during_a_long_point_allows_a_promotion() {
+fn wal_that_arrives_during_a_long_point_allows_a_promotion() {
     for (wal_s, arrival_s, loss_s, is_allowed) in [
         (400, 400, 460, true),
         (400, 400, 461, false),
@@ -381,7 +381,7 @@ fn is_stale_after_base_backup(server: Option<&str>, fault: Option<Fault>, wal_un
 }
 
 #[test]
-fn a_long_live_point_does_not_age_a_standby_in_sync_that_has_only_postgresql() {
+fn a_long_base_backup_does_not_age_a_standby_in_sync_that_has_only_postgresql() {
     assert!(!is_stale_after_base_backup(Some("db"), None, 3_599));
     assert!(is_stale_after_base_backup(Some("db"), None, 60), "its log has ended");
     assert!(is_stale_after_base_backup(Some("other"), None, 3_599), "`db` writes files");

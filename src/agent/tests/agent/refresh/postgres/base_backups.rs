@@ -177,7 +177,7 @@ fn with_first_point() -> Trial {
 }
 
 #[test]
-fn a_live_point_recovers_after_a_failed_one_and_beside_a_file_that_never_rests() {
+fn a_base_backup_recovers_after_a_failed_one_and_beside_a_file_that_keeps_changing() {
     let mut trial = with_first_point();
     let order = ScanOrder { capture: None, ..flowing(&mut trial, true, true) };
     let lost = Fault::new(ErrorCode::Conflict, "the stream has ended");
@@ -201,7 +201,7 @@ fn a_live_point_recovers_after_a_failed_one_and_beside_a_file_that_never_rests()
 }
 
 #[test]
-fn settings_need_no_live_point_and_a_stopped_server_is_copied_whole() {
+fn settings_need_no_base_backup_and_a_stopped_server_is_copied_whole() {
     let mut trial = with_first_point();
     trial.server.sql(&["ALTER SYSTEM SET work_mem = '77MB'"]);
     let absent = ScanOrder { stream: Some(WalStream::Absent), ..flowing(&mut trial, true, false) };
@@ -248,7 +248,7 @@ fn restore(daemon: &TestDaemon, nodes: &Nodes, backup: String) {
 }
 
 #[test]
-fn a_backup_of_a_busy_server_has_its_log_and_one_of_a_stopped_server_has_all() {
+fn a_backup_of_a_busy_server_has_its_wal_and_one_of_a_stopped_server_has_all() {
     let Trial { server, nodes, .. } = &trial();
     let daemon = TestDaemon::new();
     let mut session = Session::open(server);

@@ -141,7 +141,7 @@ fn settle(nodes: &Nodes) -> Outcome {
 }
 
 #[test]
-fn a_promoted_server_has_each_confirmed_commit_and_waits_for_no_tap() {
+fn a_promoted_server_has_each_confirmed_commit_and_waits_for_no_wal_receiver() {
     let nodes = lose_source("archive_mode=on\narchive_command=true");
     let whole =
         StandbyState::Whole { time: WallMs(5), is_covered_by_wal: true, log_time: Some(WallMs(9)) };
@@ -160,7 +160,7 @@ fn a_promoted_server_has_each_confirmed_commit_and_waits_for_no_tap() {
 }
 
 #[test]
-fn a_log_without_its_last_piece_is_short_and_still_gives_the_earlier_commits() {
+fn wal_without_its_last_piece_is_short_and_still_gives_the_earlier_commits() {
     let nodes = lose_source("");
     fs::remove_file(nodes.path("new/work/stream/1")).expect("each agent has begun a piece");
     assert!(matches!(settle(&nodes), Outcome::ShortWal(StandbyState::Whole { .. })));

@@ -68,7 +68,7 @@ fn a_misplaced_sector_is_noticed_and_a_blank_one_unless_it_may_be_torn() {
 }
 
 #[test]
-fn a_log_that_lacks_its_end_lacks_the_time_of_the_last_beat() {
+fn wal_that_lacks_its_end_lacks_the_time_of_the_last_beat() {
     let mut standby = busy_standby();
     standby.beat(1);
     standby.confirm();
@@ -92,7 +92,7 @@ fn damage_counts_until_the_source_has_sent_all_again() {
 }
 
 #[test]
-fn damage_after_the_end_of_an_idle_log_counts_until_the_next_stream() {
+fn damage_after_the_end_of_an_idle_wal_counts_until_the_next_stream() {
     let mut standby = damaged(&busy_standby(), LAST_PIECE, |piece| piece.extend([1; SECTOR_BYTES]));
     assert!(!is_complete(&standby));
     standby.restart();
