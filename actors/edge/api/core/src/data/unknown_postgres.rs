@@ -4,24 +4,20 @@
 //!
 //! Tested by `actors/edge/api/src/tests/data/sync.rs`.
 
-use crate::backups;
-use crate::facts::Facts;
 use jaco_endpoints::view::Warning;
-use jaco_model::command::ApplyDeployment;
 use jaco_model::name::repository;
-use jaco_model::spec::{Capture, ServiceSpec};
+use jaco_model::spec::{Capture, DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault};
 use jaco_postgres::container::major_in_tag;
 use jaco_postgres::version::{SUPPORTED, is_supported};
-use jaco_state::DataGroup;
+use jaco_state::{DataGroup, State};
 
-/// Returns none for a command that the state machine rejects, because its fault follows.
-pub(crate) fn unknown_postgres(facts: &Facts, command: &ApplyDeployment) -> Vec<Warning> {
+/// Judges the groups of `spec` in the state `after` its apply.
+pub(crate) fn unknown_postgres(after: &State, spec: &DeploymentSpec) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    for service in command.spec.services.values() {
+    for service in spec.services.values() {
         let Some(major) = unknown_major(service) else { continue };
-        let Ok(after) = backups::state_after(facts, command) else { break };
-        let mut groups = after.groups_of(&command.spec.name).into_iter();
+        let mut groups = after.groups_of(&spec.name).into_iter();
         let own = groups.find(|group| group.services.contains(&service.name));
         let Some(consequence) = own.as_ref().and_then(consequence) else { continue };
         let message = format!(
