@@ -5,7 +5,6 @@ use jaco_model::WallMs;
 use jaco_model::command::IncidentChange;
 use jaco_model::entity::{Incident, IncidentPhase};
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_scheduler::promotion_rejection;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -77,7 +76,7 @@ impl Alert {
         if let Some(first) = incident.forecast()
             && !first.stuck.is_empty()
         {
-            let latest = jaco_why::forecast(state, &self.subject, self.since, promotion_rejection);
+            let latest = jaco_why::forecast(state, &self.subject, self.since);
             self.forecast = latest.map(|forecast| forecast.text);
         }
     }

@@ -230,8 +230,7 @@ fn part_in_loss(state: &State, problem: &Problem, since: WallMs) -> Option<Incid
     if problem.kind != ProblemKind::NodeLost {
         return jaco_why::lost_host_behind(state, problem).map(IncidentCause::LostHost);
     }
-    jaco_why::forecast(state, &problem.subject, since, jaco_scheduler::promotion_rejection)
-        .map(IncidentCause::Forecast)
+    jaco_why::forecast(state, &problem.subject, since).map(IncidentCause::Forecast)
 }
 
 fn key(problem: &Problem) -> (ProblemKind, String) {

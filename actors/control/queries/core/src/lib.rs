@@ -41,7 +41,9 @@ pub use data::missing_volume::{expects_data, missing_volume_fault, missing_volum
 pub use data::standby::{
     awaited_promotion, is_group_rolling_out, is_standby_suspended, may_refresh,
 };
-pub use data::takeover::{takeover_estimate, takeover_wait, wait_for_old_files, wait_for_writers};
+pub use data::takeover::{
+    DETECTION_AND_START, takeover_estimate, takeover_wait, wait_for_old_files, wait_for_writers,
+};
 pub use data::unprotected::{GapCause, Protection, Unprotected, unprotected_data};
 pub use data::volatile::{Volatile, volatile_data};
 pub use data::writers::{SHARE_LABEL, Writer};

@@ -21,6 +21,7 @@ use jaco_model::DeploymentName;
 use jaco_model::entity::{Standby, StandbyPhase};
 use jaco_model::spec::{Failover, ServiceSpec};
 use jaco_reports::standby_hindrance;
+use jaco_scheduler::FailoverOutlook;
 use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
 
@@ -63,7 +64,7 @@ fn why_auto_is_off(state: &State, group: &DataGroup, record: &Standby) -> Option
     }
     // The state of the standby already shows that nothing can be promoted.
     record.whole()?;
-    state.auto_obstacle(group).map(|obstacle| obstacle.to_string())
+    FailoverOutlook::of(state, group).obstacle().map(|obstacle| obstacle.to_string())
 }
 
 fn written_files(state: &State, group: &DataGroup) -> Vec<String> {

@@ -59,8 +59,8 @@ pub use facts::{
 pub use listener::{BindFailure, ClosedSocket, Listener, ListenerAnswers, ListenerStatus};
 pub use ports::{PortCheck, PortProblem, PortReport};
 pub use problems::{
-    Cause, RoomCheck, backup_problems, cause_of, diverged_copies, ended_at, ending, forecast,
-    incident_causes, lost_host_behind, no_leader, problems, stalled, superseding,
+    Cause, backup_problems, cause_of, diverged_copies, ended_at, ending, forecast, incident_causes,
+    lost_host_behind, no_leader, problems, stalled, superseding,
 };
 
 use chain::{BrokenLink, Chain};

@@ -15,7 +15,7 @@ mod workload;
 
 pub use causes::{incident_causes, superseding};
 pub use ending::{ended_at, ending};
-pub use forecast::{RoomCheck, forecast};
+pub use forecast::forecast;
 pub use lost_host::lost_host_behind;
 pub use workload::{Cause, cause_of};
 

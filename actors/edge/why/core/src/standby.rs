@@ -16,7 +16,9 @@ use jaco_model::entity::{
 };
 use jaco_model::view::ProblemKind;
 use jaco_reports::{StandbyHindrance, standby_hindrance, standby_overdue_at, sync_hindrance};
-use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
+use jaco_scheduler::FailoverObstacle::{self, Auto};
+use jaco_scheduler::FailoverOutlook;
+use jaco_state::{AutoObstacle, DataGroup, NoLease, NoSync, State};
 use jaco_views::WhyView;
 
 const STEP: &str = "standby";
@@ -66,16 +68,18 @@ pub(crate) fn can_take_over(state: &State, replica: &Replica) -> bool {
 
 fn add_group(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
     let Some(standby) = cx.state.standbys.get(&group.key) else { return };
+    let obstacle = FailoverOutlook::of(cx.state, group).obstacle();
     let link = match stale(cx, group, standby).or_else(|| sync::overdue(cx, group, standby)) {
         Some(link) => Err(link.into_warning()),
-        None => Ok(progress(cx, group, standby)),
+        None => Ok(progress(cx, group, standby, obstacle.as_ref())),
     };
     let since = standby.place.as_ref().map(|place| place.changed_at).or(standby.absent_since);
     let promotion = last_promotion(cx.state, group);
     // The step of an open promotion says all about its standby.
     if promotion.is_none_or(|operation| operation.phase >= DataPhase::Switched) {
         chain.add_since(STEP, "state", since, link);
-        chain.warn_if(!is_dependable(cx.state, group, standby));
+        let is_blocked = obstacle.is_some_and(|obstacle| !obstacle.is_intended());
+        chain.warn_if(is_blocked || !is_following(cx.state, group, standby));
     }
     let Some(operation) = promotion else { return };
     match outcome_link(cx, operation) {
@@ -89,14 +93,9 @@ fn add_group(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
     }
 }
 
-/// Returns true if a standby is complete, gets the changes, and would take over as its manifest says.
-fn is_dependable(state: &State, group: &DataGroup, standby: &Standby) -> bool {
-    let takes_over = matches!(
-        state.auto_obstacle(group),
-        None | Some(AutoObstacle::Unleased(NoLease::Manual) | AutoObstacle::Stopped)
-    );
-    takes_over
-        && (sync_hindrance(state, group).is_none() || state.is_group_stopped(group))
+/// Returns true if a standby is complete, and gets the changes as its manifest says.
+fn is_following(state: &State, group: &DataGroup, standby: &Standby) -> bool {
+    (sync_hindrance(state, group).is_none() || state.is_group_stopped(group))
         && standby.whole().is_some_and(|place| state.can_act(&place.node))
         && standby_hindrance(state, group, standby).is_none()
 }
@@ -167,30 +166,33 @@ fn remedy(
 }
 
 /// Describes a standby that raises no alert.
-fn progress(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> String {
+fn progress(
+    cx: Context<'_>,
+    group: &DataGroup,
+    standby: &Standby,
+    obstacle: Option<&FailoverObstacle>,
+) -> String {
     let key = &group.key;
     let mut detail = match &standby.place {
         None => format!("{key} has no standby yet"),
         Some(place) if place.phase.is_whole() => {
-            format!("{key} has a standby on {}, {}", cx.host(&place.node), takeover(cx, group))
+            let takeover = takeover(cx.state, group, obstacle);
+            format!("{key} has a standby on {}, {takeover}", cx.host(&place.node))
         }
         Some(place) => format!("the standby of {key} is being filled on {}", cx.host(&place.node)),
     };
-    let obstacle = standby.whole().and_then(|_| cx.state.auto_obstacle(group));
-    match (standby_hindrance(cx.state, group, standby), &obstacle) {
-        // The clause about the takeover has named these.
-        (
-            Some(StandbyHindrance::NodeDown(_)),
-            Some(AutoObstacle::Unleased(NoLease::StandbyDown)),
-        )
-        | (Some(StandbyHindrance::Paused), Some(AutoObstacle::Paused))
+    // A cause that the clause about the takeover has named is not repeated.
+    let named = standby.whole().and(obstacle).and_then(as_cause_against_sync);
+    match (standby_hindrance(cx.state, group, standby), named) {
+        (Some(StandbyHindrance::NodeDown(_)), Some(NoSync::NoPromotion(NoLease::StandbyDown)))
+        | (Some(StandbyHindrance::Paused), Some(NoSync::Paused))
         | (None, _) => {}
         (Some(hindrance), _) => detail = format!("{detail}; {hindrance}"),
     }
     if standby.whole().is_some()
         && let Some(hindrance) = sync_hindrance(cx.state, group)
     {
-        if obstacle.is_some_and(|obstacle| obstacle.to_string() == hindrance.reason) {
+        if named.is_some() && named == cx.state.why_no_sync(group) {
             return format!("{detail}; it is not in sync either");
         }
         detail = format!("{detail}; it is not in sync, because {}", hindrance.reason);
@@ -198,14 +200,23 @@ fn progress(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> String {
     detail
 }
 
-fn takeover(cx: Context<'_>, group: &DataGroup) -> String {
-    match cx.state.auto_obstacle(group) {
-        None if cx.state.is_in_sync(&group.key) => {
+fn as_cause_against_sync(obstacle: &FailoverObstacle) -> Option<NoSync> {
+    match obstacle {
+        Auto(AutoObstacle::Unleased(reason)) => Some(NoSync::NoPromotion(*reason)),
+        Auto(AutoObstacle::Paused) => Some(NoSync::Paused),
+        Auto(AutoObstacle::Stopped) => Some(NoSync::Stopped),
+        _ => None,
+    }
+}
+
+fn takeover(state: &State, group: &DataGroup, obstacle: Option<&FailoverObstacle>) -> String {
+    match obstacle {
+        None if state.is_in_sync(&group.key) => {
             "which is in sync and takes over by itself".to_owned()
         }
         None => "which takes over by itself".to_owned(),
-        Some(AutoObstacle::Unleased(NoLease::Manual) | AutoObstacle::NotInSync) => {
-            format!("which takes over with {}", cx.state.promotion_advice(group))
+        Some(Auto(AutoObstacle::Unleased(NoLease::Manual) | AutoObstacle::NotInSync)) => {
+            format!("which takes over with {}", state.promotion_advice(group))
         }
         Some(obstacle) => format!("which does not take over by itself, because {obstacle}"),
     }

@@ -8,7 +8,8 @@ use jaco_model::{Millis, lease};
 use jaco_state::{DataGroup, State};
 
 /// The usual time for the detection of a loss, the switch and the start of a container.
-const DETECTION_AND_START: Millis = Millis::secs(7);
+/// Each estimate of an outage adds it to the waits of the leader.
+pub const DETECTION_AND_START: Millis = Millis::secs(10);
 
 /// The log that a standby lays and PostgreSQL replays in a second.
 const REPLAYED_BYTES_A_SECOND: u64 = 30 << 20;

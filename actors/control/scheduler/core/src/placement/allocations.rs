@@ -113,6 +113,13 @@ fn remove_first<T>(list: &mut Vec<T>, matches: impl Fn(&T) -> bool) {
 }
 
 impl Allocations {
+    /// Counts only one node, for a single question about its room. The result must not be updated.
+    pub(crate) fn of_node(state: &State, node: &NodeId) -> Allocations {
+        let mut allocations = Allocations::default();
+        state.instances_on(node).for_each(|instance| allocations.add_instance(state, instance));
+        allocations
+    }
+
     /// Updates the counts to `state`. Returns the deployments in which an instance changed.
     pub(crate) fn update(&mut self, state: &State) -> BTreeSet<DeploymentName> {
         let before = std::mem::replace(&mut self.state, state.clone());

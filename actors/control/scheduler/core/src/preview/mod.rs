@@ -8,6 +8,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod nodes;
+pub(crate) mod outlook;
 pub(crate) mod promotions;
 pub(crate) mod spec_diff;
 pub(crate) mod survival;

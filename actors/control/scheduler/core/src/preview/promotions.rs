@@ -1,20 +1,17 @@
 //! The promotions of `jaco plan --without-node`.
 //!
-//! Cluster time does not pass in a dry run, so this file applies the conditions of `auto` itself. It
+//! Cluster time does not pass in a dry run, so this file asks the outlook of each group. It
 //! also has the commands with which the dry run then carries those promotions out, so that the plan
 //! shows the services that follow or depend on the promoted ones.
 //!
 //! Tested by `tests/scheduler/standbys/plans.rs`.
 
 use super::changes::send;
-use crate::cluster::node_status::SilentNodes;
-use crate::data::move_room;
-use crate::placement::allocations::Allocations;
-use crate::placement::capacity::ClusterCapacity;
+use super::outlook::{self, FailoverObstacle, FailoverOutlook};
 use jaco_model::command::{Command, DataChange, DataReport};
 use jaco_model::entity::{DataPhase, GroupKey, Node, NodeStatus, Role, Standby, SyncRecord};
 use jaco_model::{DeploymentName, Fault, NodeId, NodeName};
-use jaco_queries::{reaches_majority, takeover_wait};
+use jaco_queries::reaches_majority;
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
 use jaco_views::{PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction};
 use std::collections::BTreeSet;
@@ -73,45 +70,39 @@ fn promotion_of(
     absent: &BTreeSet<NodeName>,
 ) -> Option<Promotion> {
     let primary = state.nodes.get(group.node.as_ref()?)?;
-    let node = state.nodes.get(&state.whole_standby(&group.key)?.node)?;
-    if !absent.contains(&primary.name) || !state.can_act(&node.id) {
+    let node = outlook::usable_node(state, group)?;
+    if !absent.contains(&primary.name) {
         return None;
     }
-    let refusal = state.check_standby_promotion(group).err().map(|fault| fault.message);
     let mut view = PlannedPromotion {
         group: group.key.to_string(),
         node: node.name.to_string(),
         command: group.promote_command(),
-        rejection: refusal.or_else(|| promotion_rejection(state, group, node)),
         ..PlannedPromotion::default()
     };
-    match state.auto_obstacle(group) {
-        None if !keeps_majority(state) => {
-            view.auto_off = Some(NoLease::ThinMajority.describe().to_owned());
-        }
-        None if view.rejection.is_none() => {
-            view.after_seconds = Some(takeover_wait(state, group)?.0 / 1_000);
-        }
-        None | Some(AutoObstacle::Unleased(NoLease::Manual)) => {}
-        Some(obstacle) => view.auto_off = Some(obstacle.to_string()),
+    match FailoverOutlook::of(state, group) {
+        FailoverOutlook::Automatic { wait, .. } => view.after_seconds = Some(wait.0 / 1_000),
+        FailoverOutlook::Blocked(_) => add_obstacles(&mut view, state, group),
     }
     let slots = state.restarting_slots(group);
     let replicas = slots.iter().map(|(_, id)| id.to_string()).collect();
     Some(Promotion { group: group.key.clone(), view, replicas })
 }
 
+fn add_obstacles(view: &mut PlannedPromotion, state: &State, group: &DataGroup) {
+    for obstacle in outlook::obstacles(state, group) {
+        match obstacle {
+            FailoverObstacle::NoRoom { reason, .. } => view.rejection = Some(reason),
+            FailoverObstacle::Refused(fault) => view.rejection = Some(fault.message),
+            FailoverObstacle::Auto(AutoObstacle::Unleased(NoLease::Manual)) => {}
+            FailoverObstacle::Auto(obstacle) => view.auto_off = Some(obstacle.to_string()),
+        }
+    }
+}
+
 pub(crate) fn keeps_majority(state: &State) -> bool {
     let down = state.nodes.values().filter(|node| node.status == NodeStatus::Down);
     reaches_majority(state, &down.map(|node| node.id.clone()).collect())
-}
-
-/// Returns the reason why the services of a group would not fit on the node of its standby now.
-pub fn promotion_rejection(state: &State, group: &DataGroup, node: &Node) -> Option<String> {
-    let mut allocations = Allocations::default();
-    allocations.update(state);
-    let silent = SilentNodes::default();
-    let mut cluster = ClusterCapacity::of(state, &allocations, &silent, state.cluster_time());
-    Some(move_room::rejection_of_group(state, &mut cluster, group, node)?.text())
 }
 
 /// Starts the promotion of a standby, and reports for its node that the copies are settled.

@@ -9,7 +9,7 @@ use jaco_model::entity::{Standby, StandbyPhase};
 use jaco_model::level;
 use jaco_model::prose::list;
 use jaco_reports::{SyncHindrance, standby_hindrance, sync_hindrance};
-use jaco_scheduler::promotion_rejection;
+use jaco_scheduler::{FailoverObstacle, FailoverOutlook};
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State, host_of};
 
 pub(super) fn advise(state: &State) -> Vec<Advice> {
@@ -34,13 +34,12 @@ fn gap(state: &State, group: &DataGroup) -> Option<Advice> {
         let command = format!("jaco status {}", key.deployment);
         return Some(advice.step("See its progress, or the cause", [command]));
     }
-    let node = state.nodes.get(&standby.place.as_ref()?.node)?;
-    if let Some(reason) = promotion_rejection(state, group, node) {
-        let message =
-            format!("{key} would not fit on {}, which has its standby: {reason}.", node.name);
+    let obstacle = FailoverOutlook::of(state, group).obstacle();
+    if let Some(FailoverObstacle::NoRoom { host, reason }) = &obstacle {
+        let message = format!("{key} would not fit on {host}, which has its standby: {reason}.");
         let instruction =
             "Make room there, or name another node in `standby.node`. See what it has";
-        let command = format!("jaco ps --node {}", node.name);
+        let command = format!("jaco ps --node {host}");
         return Some(Advice::to_do(Standbys, message).step(instruction, [command]));
     }
     if let Some(SyncHindrance { reason, remedy, .. }) = sync_hindrance(state, group)
@@ -49,13 +48,16 @@ fn gap(state: &State, group: &DataGroup) -> Option<Advice> {
         let advice = Advice::to_do(Standbys, format!("{key} is not in sync: {reason}; {remedy}."));
         return Some(advice.step("See its progress", [format!("jaco status {}", key.deployment)]));
     }
-    let obstacle = state.auto_obstacle(group)?;
-    if matches!(obstacle, AutoObstacle::Unleased(NoLease::Manual) | AutoObstacle::Stopped) {
-        return None;
-    }
+    let obstacle = obstacle.filter(|obstacle| !obstacle.is_intended())?;
     let message =
         format!("The standby of {key} would not take over by itself, because {obstacle}.");
-    if matches!(obstacle, AutoObstacle::Unleased(NoLease::ThinMajority)) {
+    if let FailoverObstacle::Refused(_) = obstacle {
+        let command = format!("jaco status {}", key.deployment);
+        return Some(
+            Advice::to_do(Standbys, message).step("Remove that cause, and check", [command]),
+        );
+    }
+    if obstacle == FailoverObstacle::Auto(AutoObstacle::Unleased(NoLease::ThinMajority)) {
         // The loss of the service's node would leave no majority for a promotion.
         let instruction = "Bring back the voters that are down. See which they are";
         return Some(Advice::to_do(Standbys, message).step(instruction, ["jaco node ls"]));

@@ -7,7 +7,7 @@ pub(crate) mod moves;
 mod project_backups;
 mod promotions;
 mod restores;
-mod standbys;
+pub(super) mod standbys;
 mod sync;
 mod unused_backups;
 pub(crate) mod volume_backups;

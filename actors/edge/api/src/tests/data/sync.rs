@@ -71,7 +71,7 @@ async fn only_a_held_record_is_shown_as_in_sync() {
         in_sync: true,
         commit_delay_us: Some(800),
         log_bytes: Some(70 * MIB),
-        takeover_ms: Some(12_000),
+        takeover_ms: Some(15_000),
         ..SyncView::default()
     };
     assert_eq!(shown(&server).await.sync, Some(expected));
@@ -86,11 +86,11 @@ async fn only_a_held_record_is_shown_as_in_sync() {
 #[actix_web::test]
 async fn the_advice_names_a_high_price_and_a_group_out_of_sync() {
     let server = in_sync().await;
-    measure(&server, 10_000, 1_500 * MIB);
+    measure(&server, 10_000, 1_410 * MIB);
     let at_limits = advice(&server, AdviceResult::ToDo).await;
     assert!(!at_limits.contains("waits"), "{at_limits}");
 
-    measure(&server, 12_000, 3_300 * MIB);
+    measure(&server, 12_000, 3_210 * MIB);
     let slow = advice(&server, AdviceResult::ToDo).await;
     assert!(slow.contains("waits 12 ms") && slow.contains("only after about 2m"), "{slow}");
 

@@ -2,12 +2,14 @@
 
 use crate::observe::survival::Surveys;
 use crate::tests::Server;
-use crate::tests::data::moves::{cluster, of_db};
+use crate::tests::data::moves::{change_node, cluster, of_db};
+use crate::tests::data::standbys;
 use crate::tests::data::volume_backups::start;
 use crate::tests::jobs::runs;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::entity::{Drain, Forecast, Node, NodeStatus};
+use jaco_model::{ErrorCode, Fault, Millis};
 use std::sync::Arc;
 
 const SHOP: &str = "
@@ -18,7 +20,11 @@ volumes: {data: {name: shopdata}}
 
 /// Returns a cluster whose `db` runs on `a` under a lease, with a whole standby on `b`.
 async fn protected() -> Server {
-    let server = cluster(SHOP).await;
+    protected_with(SHOP).await
+}
+
+async fn protected_with(compose: &str) -> Server {
+    let server = cluster(compose).await;
     start(&server, "shop", "db", "shopdata");
     server.daemon.change(|state| *state = jaco_scheduler::settled(state, &["shop".into()].into()));
     server
@@ -90,4 +96,55 @@ async fn one_state_is_surveyed_once() {
     let state = protected().await.daemon.state();
     let surveys = Surveys::default();
     assert!(Arc::ptr_eq(&surveys.compute(&state), &surveys.compute(&state)));
+}
+
+async fn planned_promotion(server: &Server, compose: &str) -> PlannedPromotion {
+    let documents =
+        DocumentsRequest { name: "shop".into(), compose: compose.into(), ..Default::default() };
+    let body = PlanRequest { documents, without_nodes: vec!["a".into()], ..Default::default() };
+    server.call(Plan { body }).await.expect("a plan").plan.promotions.remove(0)
+}
+
+fn alert_after_loss(server: &Server) -> Forecast {
+    standbys::lose_primary(server);
+    let state = server.daemon.state();
+    jaco_why::forecast(&state, "a", state.cluster_time()).expect("a forecast")
+}
+
+#[actix_web::test]
+async fn status_plan_and_alert_have_one_estimate() {
+    let server = protected().await;
+    let state = server.daemon.state();
+    let group = state.group(&standbys::db()).unwrap();
+    let estimate = jaco_queries::takeover_estimate(&state, &group, 0).unwrap();
+    assert_eq!(shown(&server).await.back_in_seconds.map(Millis::secs), Some(estimate));
+    let wait = Millis::secs(planned_promotion(&server, SHOP).await.after_seconds.unwrap());
+    assert_eq!(wait.0 + jaco_queries::DETECTION_AND_START.0, estimate.0);
+    assert_eq!(alert_after_loss(&server).back_after, estimate);
+}
+
+#[actix_web::test]
+async fn status_why_doctor_plan_and_alert_name_the_same_obstacle() {
+    let compose =
+        SHOP.replace("image: db", "image: db, deploy: {resources: {reservations: {memory: 64M}}}");
+    let shrink: fn(&mut Node) = |node| node.facts.capacity.memory = 1 << 20;
+    for (change, obstacle) in [
+        (shrink, "insufficient_memory"),
+        (|node| node.drain = Some(Drain::Move), "is drained"),
+        (|node| node.status = NodeStatus::Joining, "it is joining"),
+    ] {
+        let server = protected_with(&compose).await;
+        change_node(&server, "b", change);
+        let query = WhyQuestion { subject: Some("shop".into()), ..Default::default() };
+        for answer in [
+            shown(&server).await.summary,
+            standbys::shown(&server).await.auto_off.unwrap(),
+            format!("{:?}", server.call(Why { query }).await.unwrap()),
+            format!("{:?}", server.call(GetAdvice {}).await.unwrap()),
+            format!("{:?}", planned_promotion(&server, &compose).await),
+            alert_after_loss(&server).text,
+        ] {
+            assert!(answer.contains(obstacle), "{obstacle}: {answer}");
+        }
+    }
 }

@@ -9,33 +9,32 @@ use jaco_model::entity::{DataPhase, Forecast, Incident, IncidentCause, Node};
 use jaco_model::prose::list;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
-use jaco_queries::{interrupted_services, rescheduling_delay, wait_for_writers};
+use jaco_queries::{
+    DETECTION_AND_START, interrupted_services, rescheduling_delay, wait_for_writers,
+};
 use jaco_reports::sync_hindrance;
+use jaco_scheduler::FailoverObstacle::{Auto, NoRoom, Refused};
+use jaco_scheduler::FailoverOutlook;
 use jaco_state::{AutoObstacle, DataGroup, State, host_of};
 use std::collections::BTreeMap;
 
-/// The usual time from the decision of the leader until a service is ready.
-const START: Millis = Millis::secs(15);
 /// A forecast has failed once it is overdue by this time.
 const TOLERANCE: Millis = Millis::secs(60);
 /// The deployments that a message names at most.
 const NAMES_MAX: usize = 5;
 
-/// Returns the reason why the services of a group do not fit on a node.
-pub type RoomCheck = fn(&State, &DataGroup, &Node) -> Option<String>;
-
 /// The time at which a deployment is back, or else a clause that tells the user what to do.
 type Outlook = Result<WallMs, String>;
 
 /// Returns the forecast for a host that is down, whose incident has begun at `since`.
-pub fn forecast(state: &State, host: &str, since: WallMs, room: RoomCheck) -> Option<Forecast> {
+pub fn forecast(state: &State, host: &str, since: WallMs) -> Option<Forecast> {
     let node = down_node(state, host)?;
     let mut stuck = BTreeMap::new();
     let mut returning = Vec::new();
     let mut awaits_grace = false;
-    let mut back_at = since.after(START);
+    let mut back_at = since.after(DETECTION_AND_START);
     for name in state.deployments.keys().filter(|name| is_interrupted_by(state, name, node)) {
-        match outlook(state, name, node, room) {
+        match outlook(state, name, node) {
             Ok(time) => {
                 back_at = back_at.max(time);
                 returning.push(name.to_string());
@@ -111,7 +110,7 @@ fn shortened(mut items: Vec<String>, names_max: usize) -> Vec<String> {
     items
 }
 
-fn outlook(state: &State, name: &DeploymentName, node: &Node, room: RoomCheck) -> Outlook {
+fn outlook(state: &State, name: &DeploymentName, node: &Node) -> Outlook {
     let lost_at = node.down_since().unwrap_or(state.cluster_time());
     let Some(record) = state.current(name) else { return Ok(lost_at) };
     let mut services = interrupted_services(state, name);
@@ -119,7 +118,7 @@ fn outlook(state: &State, name: &DeploymentName, node: &Node, room: RoomCheck) -
     for group in state.groups_of(name) {
         let is_needed = services.iter().any(|service| group.services.contains(&service.name));
         if is_needed && group.node.as_ref() == Some(&node.id) && group.standby.is_some() {
-            start_at = start_at.max(promotion(state, &group, node, room)?);
+            start_at = start_at.max(promotion(state, &group, node)?);
             services.retain(|service| !group.services.contains(&service.name));
         }
     }
@@ -139,7 +138,7 @@ fn outlook(state: &State, name: &DeploymentName, node: &Node, room: RoomCheck) -
         }
         start_at = start_at.max(lost_at.after(rescheduling_delay(spec, service)));
     }
-    Ok(start_at.after(START))
+    Ok(start_at.after(DETECTION_AND_START))
 }
 
 /// Returns true if a service waits for a time that only the leader's settings have.
@@ -162,7 +161,7 @@ fn is_lasting(fault: &Fault, is_recreated: bool) -> bool {
     }
 }
 
-fn promotion(state: &State, group: &DataGroup, lost: &Node, room: RoomCheck) -> Outlook {
+fn promotion(state: &State, group: &DataGroup, lost: &Node) -> Outlook {
     if state.open_operation(&group.key).is_some_and(|open| open.as_promotion().is_some()) {
         return Ok(state.cluster_time().after(wait_for_writers(state, group)));
     }
@@ -171,24 +170,24 @@ fn promotion(state: &State, group: &DataGroup, lost: &Node, room: RoomCheck) -> 
         return Err(format!("bring {host} back (there is no complete standby)"));
     };
     let standby_host = host_of(state, &place.node);
-    let Some(node) = state.nodes.get(&place.node).filter(|node| state.can_act(&node.id)) else {
+    if !state.can_act(&place.node) {
         return Err(format!("bring {host} back, or {standby_host} with the standby"));
+    }
+    let obstacle = match FailoverOutlook::of(state, group) {
+        FailoverOutlook::Automatic { switch_at, .. } => return Ok(switch_at),
+        FailoverOutlook::Blocked(obstacle) => obstacle,
     };
     let command = format!("run {} or bring {host} back", state.promotion_advice(group));
-    if let Some(obstacle) = state.auto_obstacle(group) {
-        return Err(match sync_hindrance(state, group).and_then(|hindrance| hindrance.since) {
-            Some(since) if obstacle == AutoObstacle::NotInSync => {
-                format!("{command} (it left sync at {since}, and later commits may be missing)")
-            }
-            Some(_) | None => format!("{command} ({obstacle})"),
-        });
-    }
-    let refusal = state.check_standby_promotion(group).err().map(|fault| fault.message);
-    if let Some(reason) = refusal.or_else(|| room(state, group, node)) {
-        return Err(format!("bring {host} back, or let {standby_host} take over ({reason})"));
-    }
-    let begins_at = state.auto_promotion_at(group).ok_or(command)?;
-    Ok(begins_at.after(wait_for_writers(state, group)))
+    let left_sync_at = sync_hindrance(state, group).and_then(|hindrance| hindrance.since);
+    Err(match (obstacle, left_sync_at) {
+        (Auto(AutoObstacle::NotInSync), Some(since)) => {
+            format!("{command} (it left sync at {since}, and later commits may be missing)")
+        }
+        (Auto(obstacle), _) => format!("{command} ({obstacle})"),
+        (NoRoom { reason, .. } | Refused(Fault { message: reason, .. }), _) => {
+            format!("bring {host} back, or let {standby_host} take over ({reason})")
+        }
+    })
 }
 
 /// Returns the deployments for which the forecast of `loss` has failed, each with what to do.
@@ -205,8 +204,7 @@ fn late(
         if !is_interrupted_by(state, name, node) && !is_still_down(state, name, node) {
             continue;
         }
-        // The scheduler records a lack of room once the promotion is due.
-        let action = match outlook(state, name, node, |_, _, _| None) {
+        let action = match outlook(state, name, node) {
             Err(action) => action,
             Ok(_) if !is_overdue || awaits_cluster_grace(state, name) => continue,
             Ok(time) if time > now => format!("wait until {time}"),

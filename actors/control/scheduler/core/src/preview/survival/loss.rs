@@ -11,15 +11,12 @@ use jaco_model::entity::{PartKind, Volatility};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, Millis, NodeId, NodeName, ServiceName};
 use jaco_queries::{
-    GapCause, Protection, interrupted_services, is_serving, rescheduling_delay, unprotected_data,
-    volatile_data,
+    DETECTION_AND_START, GapCause, Protection, interrupted_services, is_serving,
+    rescheduling_delay, unprotected_data, volatile_data,
 };
 use jaco_state::{DataGroup, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// The usual time for the detection of a loss and the start of a container.
-const DETECTION_AND_START: Duration = Duration::from_secs(10);
 
 pub(super) type Outcome = Result<Recovery, Obstacle>;
 
@@ -184,7 +181,7 @@ impl Loss {
         self.add_uncopied(subject, &mut recovery);
         for service in interrupted {
             wait = wait.max(rescheduling_delay(subject.spec, service));
-            recovery.outage = wait.std() + DETECTION_AND_START;
+            recovery.outage = wait.std() + DETECTION_AND_START.std();
             let Subject { spec, groups } = subject;
             let left = left_files::on_lost_nodes(&self.state, spec, service, groups, &self.nodes);
             recovery.left_files.extend(left);

@@ -19,8 +19,7 @@ impl Cluster {
     pub(super) fn announce_loss(&mut self, host: &str) -> String {
         let since = WallMs(self.world.clock().wall.0);
         self.lose(host);
-        let room = jaco_scheduler::promotion_rejection;
-        let forecast = jaco_why::forecast(&self.world.state, host, since, room).unwrap();
+        let forecast = jaco_why::forecast(&self.world.state, host, since).unwrap();
         let problem = self.problem(ProblemKind::NodeLost).unwrap();
         let causes = vec![IncidentCause::Forecast(forecast.clone())];
         let changes = vec![IncidentChange::Open { problem, since, causes }];
@@ -38,7 +37,7 @@ fn a_takeover_needs_nothing_and_its_problems_belong_to_the_host() {
     let mut cluster = Cluster::protected(&format!("{AUTO}; web after=db:healthy; side joins=db"));
     let text = cluster.announce_loss("a");
     assert!(text.starts_with("Nothing is needed now. Expect shop back at "), "{text}");
-    assert!(text.contains("about 2m15s after the loss. Keep the disk of a"), "{text}");
+    assert!(text.contains("about 2m10s after the loss. Keep the disk of a"), "{text}");
     assert!(cluster.is_consequence(ProblemKind::ServiceDown));
     for _ in 0..10 {
         cluster.wait(30);
