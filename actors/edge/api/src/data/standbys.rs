@@ -66,14 +66,14 @@ fn complete(shown: &mut StandbyView, reading: StandbyReading) {
             shown.log_as_of = Some(log_as_of.to_string());
             shown.log_age_ms = shown.age_ms.map(|age_ms| age_ms.saturating_sub(lead_ms));
             // The state does not show files that lie beside the data directory in its volume.
-            // The log also leads during each live point, so only a cause shows that there are any.
+            // The WAL also leads during each base backup, so only a cause shows that there are any.
             let has_cause = reading.held_back.is_some() || reading.fault.is_some();
             if let Some(sync) = &mut shown.sync
                 && has_cause
                 && lead_ms >= HELD_BACK_MS
             {
                 sync.has_other_files = true;
-                // In sync, the measured age may be that of the log.
+                // In sync, the measured age may be that of the WAL.
                 shown.age_ms = shown.age_ms.map(|age_ms| age_ms.max(lead_ms));
             }
         }
@@ -90,7 +90,7 @@ fn complete(shown: &mut StandbyView, reading: StandbyReading) {
     }
 }
 
-/// Gives the copies of standbys their times.
+/// Gives the volume copies of standbys their times.
 pub(crate) async fn complete_volumes(cluster: &Cluster, state: &State, rows: &mut [VolumeView]) {
     let calls = state.standbys.values().map(|standby| async move {
         let place = standby.whole()?;

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The name of the step.
 pub(crate) const STEP: &str = "copy";
 
-/// Returns the diverged copies of a deployment.
+/// Returns the diverged volume copies of a deployment.
 pub(crate) fn copies_of<'a>(state: &'a State, name: &DeploymentName) -> Vec<&'a VolumeCopy> {
     let copies = state.volume_copies.values().map(AsRef::as_ref);
     let is_own = |copy: &&VolumeCopy| copy.role == Role::Diverged && copy.group.deployment == *name;
@@ -115,7 +115,7 @@ fn data_of(time: WallMs, log_time: Option<WallMs>) -> String {
     }
 }
 
-/// Without a [`Divergence`], the log of a database may reach beyond each recorded time.
+/// Without a [`Divergence`], the WAL of a database may reach beyond each recorded time.
 fn detail_with_bounds(cx: Context<'_>, copy: &VolumeCopy) -> String {
     let lead = title(cx.state, copy);
     let own_time = copy.data_as_of;

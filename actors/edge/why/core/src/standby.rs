@@ -26,7 +26,7 @@ const STEP: &str = "standby";
 /// The name of the step about the promotion of a standby.
 pub(crate) const PROMOTION_STEP: &str = "promotion";
 
-/// Appends the standbys, promotions and diverged copies of `subject` to its explanation.
+/// Appends the standbys, promotions and diverged volume copies of `subject` to its explanation.
 pub(crate) fn with_links(cx: Context<'_>, subject: &Subject, view: WhyView) -> WhyView {
     let state = cx.state;
     let summary = view.summary.clone();

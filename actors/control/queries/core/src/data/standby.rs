@@ -6,7 +6,7 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
 use jaco_state::location::Location;
 use jaco_state::{DataGroup, State, host_of};
 
-/// Returns true if the node of a standby must leave its copies alone. A promotion takes them at
+/// Returns true if the node of a standby must leave its volume copies alone. A promotion takes them at
 /// once, and a move once it has its turn.
 pub fn is_standby_suspended(state: &State, standby: &Standby) -> bool {
     let is_taken = state.open_operation(&standby.group).is_some_and(|open| {

@@ -1,5 +1,8 @@
 //! The time that a standby would take to replace a primary that is lost now.
 //!
+//! An outage is the waits of the leader plus [`DETECTION_AND_START`]. Only the nodes know the WAL to
+//! replay and the age of other files, so these count only where their readings are at hand.
+//!
 //! Tested by `actors/edge/api/src/tests/data/sync.rs` and the scheduler's `standbys/sync_outlook.rs`.
 
 use jaco_model::entity::StandbySync;
@@ -8,13 +11,12 @@ use jaco_model::{Millis, lease};
 use jaco_state::{DataGroup, State};
 
 /// The usual time for the detection of a loss, the switch and the start of a container.
-/// Each estimate of an outage adds it to the waits of the leader.
 pub const DETECTION_AND_START: Millis = Millis::secs(10);
 
-/// The log that a standby lays and PostgreSQL replays in a second.
+/// The WAL that a standby writes into its volume copy and PostgreSQL replays in a second.
 const REPLAYED_BYTES_A_SECOND: u64 = 30 << 20;
 
-/// Estimates the time until the next commit of a group in sync, given the log since its point.
+/// Estimates the time until the next commit of a group in sync, given the WAL since its recovery point.
 pub fn takeover_estimate(state: &State, group: &DataGroup, log_bytes: u64) -> Option<Millis> {
     let replay = Millis::secs(log_bytes / REPLAYED_BYTES_A_SECOND);
     Some(Millis(takeover_wait(state, group)?.0 + DETECTION_AND_START.0 + replay.0))

@@ -42,7 +42,7 @@ pub(crate) fn await_expiry(
         // The fence keeps the old server from acknowledging a commit.
         return false;
     }
-    // A node that is cut off may not have seen the end of its record.
+    // A node that is cut off may not have seen the end of its sync record.
     let standby = state.standbys.get(&operation.group);
     if standby.is_none_or(|standby| standby.sync.record.is_none() && !standby.sync.has_been_in_sync)
     {
@@ -73,7 +73,7 @@ fn down_since(state: &State, instance: &Instance, timers: &mut VisitTimers) -> O
     if state.is_alive(&instance.node) {
         return None;
     }
-    // A stale standby ends the instance's own lease, but not that under the group's record.
+    // A stale standby ends the instance's own lease, but not that under the group's sync record.
     if !instance.status.holds_data_lease() && state.sync_record_over(instance).is_none() {
         return None;
     }

@@ -105,7 +105,7 @@ pub(crate) fn keeps_majority(state: &State) -> bool {
     reaches_majority(state, &down.map(|node| node.id.clone()).collect())
 }
 
-/// Starts the promotion of a standby, and reports for its node that the copies are settled.
+/// Starts the promotion of a standby, and reports for its node that the volume copies are settled.
 pub(crate) fn begin(state: &mut State, group: &GroupKey) -> Result<(), Fault> {
     let change = DataChange::PromoteStandby { group: group.clone(), skips_jobs: false };
     send(state, Command::ChangeData { change: Box::new(change) })?;

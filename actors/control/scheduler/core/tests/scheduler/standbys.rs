@@ -102,7 +102,7 @@ impl Cluster {
         host_of(&self.world.state, &group.node.unwrap())
     }
 
-    /// Returns the copies as `a.0 diverged`, with host and number.
+    /// Returns the volume copies as `a.0 diverged`, with host and number.
     fn copies(&self) -> Vec<String> {
         let state = &self.world.state;
         let copies = state.volume_copies.values().map(|copy| {

@@ -32,8 +32,8 @@ pub fn node_removal_warnings(state: &State, node: &NodeId) -> Vec<Warning> {
     warnings
 }
 
-/// Names the copies that outlast the removal of a deployment without its volumes, although nothing
-/// refreshes or removes them. `after` is the state that the removal leaves.
+/// Names the volume copies that outlast the removal of a deployment without its volumes, although
+/// nothing refreshes or removes them. `after` is the state that the removal leaves.
 pub fn deletion_warnings(
     before: &State,
     after: &State,
@@ -57,7 +57,7 @@ pub fn deletion_warnings(
     kept.into_iter().map(warning).collect()
 }
 
-/// Names the diverged copies of a deployment, which outlast its removal even with its volumes.
+/// Names the diverged volume copies of a deployment, which outlast its removal even with its volumes.
 pub fn diverged_warnings(state: &State, deployment: &DeploymentName) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for copy in state.volume_copies.values() {

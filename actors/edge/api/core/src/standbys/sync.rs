@@ -18,7 +18,7 @@ const MYSQL_IMAGES: [&str; 2] = ["mariadb", "mysql"];
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SyncReading {
     pub commit_delay_us: Option<u64>,
-    /// The log since the last point.
+    /// The WAL since the last recovery point.
     pub log_bytes: u64,
 }
 

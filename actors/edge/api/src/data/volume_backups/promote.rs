@@ -1,4 +1,4 @@
-//! Plans and starts a promotion: the switch of a data group to its standby, or to another copy.
+//! Plans and starts a promotion: the switch of a data group to its standby, or to another volume copy.
 //!
 //! | the request names | the primary | result |
 //! |---|---|---|
@@ -154,7 +154,8 @@ impl<'a> Wanted<'a> {
         }
     }
 
-    /// The state machine chooses the copies, so the plan is read from a preview of its operation.
+    /// The state machine chooses the volume copies, so the plan is read from a preview of its
+    /// operation.
     async fn plan_switch(
         &self,
         api: &Api,

@@ -23,7 +23,7 @@ fn set_status(server: &Server, node: &str, status: NodeStatus) {
     server.daemon.change(|state| Arc::make_mut(state.nodes.get_mut(node).unwrap()).status = status);
 }
 
-/// Lets an operation on `node` switch, and both nodes mark their copies.
+/// Lets an operation on `node` switch, and both nodes mark their volume copies.
 fn finish(server: &Server, node: &str, operation: u64) {
     report(server, node, DataReport::Filled { operation, anonymous: Vec::new() });
     let switch = Step::Data { change: DataStep::Switch { operation } };

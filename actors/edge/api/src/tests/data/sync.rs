@@ -25,7 +25,7 @@ fn number(server: &Server) -> u64 {
     server.daemon.state().sync_record(&db()).expect("a record").number
 }
 
-/// Returns a cluster whose `db` has a record, which it does not hold yet.
+/// Returns a cluster whose `db` has a sync record, which it does not hold yet.
 async fn entering() -> Server {
     let server = whole().await;
     runs::apply(&server, &SHOP.replace("manual", "sync")).await;

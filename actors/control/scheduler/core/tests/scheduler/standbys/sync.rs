@@ -1,4 +1,4 @@
-//! Tests of the record by which a group is in sync.
+//! Tests of the sync record by which a group is in sync.
 
 use super::bad_days::{database, declare, report};
 use super::{AUTO, Cluster, revision};

@@ -188,7 +188,7 @@ fn a_standby_reuses_only_an_old_primary_that_has_passed_each_check() {
     }
 }
 
-/// Announces the shutdown of the primary's node, after its last point.
+/// Announces the shutdown of the primary's node, after its last recovery point.
 fn shut_down(cluster: &mut Cluster) {
     cluster.report_sync(SyncReport::LastPoint { number: cluster.record().number });
     let host = cluster.primary();

@@ -48,7 +48,7 @@ fn is_intact_source(state: &State, source: &VolumeCopy, standby: &VolumeCopy) ->
     // A host may return from an outage with other data.
     let has_stayed_up = state.can_act(&node.id)
         && node.liveness_since.is_none_or(|since| since <= standby.data_as_of);
-    // A promoted copy keeps the time of its retirement.
+    // A promoted volume copy keeps the time of its retirement.
     source.data_as_of == standby.changed_at
         && matches!(source.role, Role::Retired | Role::Primary)
         && source.is_marked

@@ -1,7 +1,7 @@
 //! Starts promotions: switches to a standby, or to copies that are retired or have diverged.
 //!
-//! A promotion fills nothing. Its node only confirms that it still has the copies, and the stop and
-//! the switch are those of a restore.
+//! A promotion fills nothing. Its node only confirms that it still has the volume copies, and the
+//! stop and the switch are those of a restore.
 
 use super::destinations::Destination;
 use super::switch_checks::{self, Work};
@@ -229,8 +229,8 @@ pub(super) fn check_switch(
     switch_checks::check(state, kind, group, &destinations, node)
 }
 
-/// Returns the parts that the copies replace, or `None` if one of them has got another role, or is
-/// no longer the group's.
+/// Returns the parts that the volume copies replace, or `None` if one of them has got another role,
+/// or is no longer the group's.
 pub(super) fn destinations(
     state: &State,
     group: &DataGroup,

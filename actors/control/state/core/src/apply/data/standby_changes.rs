@@ -8,9 +8,9 @@
 //! | its node is removed | is filled anew |
 //! | a move to its node | becomes the primary, and the source becomes the standby |
 //! | a move elsewhere | gets the new source |
-//! | a restore, or the promotion of another copy | is retired |
+//! | a restore, or the promotion of another volume copy | is retired |
 //!
-//! The standby of a project's group keeps the copies that it can still use (`standby_parts.rs`).
+//! The standby of a project's group keeps the volume copies that it can still use (`standby_parts.rs`).
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 

@@ -1,8 +1,8 @@
-//! Keeps the copies of a project's standby when some of its parts join, leave or are replaced.
+//! Keeps the volume copies of a project's standby when some of its parts join, leave or are replaced.
 //!
 //! The standby is filled again on its node, under a new id. The copies that it keeps stay at their
-//! point until one point has all parts. If the primary is lost before that, they are retired with the
-//! time of the others, so that all form one set again.
+//! point until one recovery point has all parts. If the primary is lost before that, they are retired
+//! with the time of the others, so that all form one set again.
 //!
 //! Tested by the scheduler's `tests/scheduler/project_groups.rs`.
 
@@ -70,7 +70,8 @@ pub(super) fn listed(state: &State, group: &DataGroup, found: &[Part]) -> Vec<De
     parts
 }
 
-/// Returns false while the copies may be the last ones, the way back from a move, or in other use.
+/// Returns false while the volume copies may be the last ones, the way back from a move, or in other
+/// use.
 fn may_refill(state: &State, group: &DataGroup, standby: &Standby, place: &StandbyPlace) -> bool {
     group.node.as_ref() == Some(&place.source)
         && state.source_has_data(standby)

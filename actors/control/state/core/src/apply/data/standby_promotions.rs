@@ -168,7 +168,7 @@ pub(super) fn check_still_lost(
     Err(failure(operation, message).with_host(host))
 }
 
-/// Rejects a promotion in sync whose record has ended, because commits no longer wait then.
+/// Rejects a promotion in sync whose sync record has ended, because commits no longer wait then.
 fn check_still_in_sync(
     state: &State,
     operation: &DataOperation,

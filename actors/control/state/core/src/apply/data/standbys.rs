@@ -199,14 +199,14 @@ fn is_name_taken(place: &StandbyPlace, cause: &Fault) -> bool {
     cause.free_copy().is_some_and(|free| place.copies.iter().any(|key| key.number < free))
 }
 
-/// Has the node list the parts again, whose copies then get the free number.
+/// Has the node list the parts again, whose volume copies then get the free number.
 fn list_again(tx: &mut Tx<'_>, standby: &Standby, place: StandbyPlace) {
     set_aside(tx, standby, &place.copies, Role::Retired);
     let place = StandbyPlace { copies: Vec::new(), kept: Vec::new(), ..place };
     enter(tx, standby, place, StandbyPhase::Waiting);
 }
 
-/// Adds the copies of a new standby, or gives up one that has other parts than its source.
+/// Adds the volume copies of a new standby, or gives up one that has other parts than its source.
 fn on_parts_listed(
     tx: &mut Tx<'_>,
     standby: &Standby,
@@ -275,7 +275,7 @@ fn has_missed_return(state: &State, place: &StandbyPlace) -> bool {
     away_since.zip(returned_at).is_some_and(|(away_since, returned_at)| returned_at > away_since)
 }
 
-/// Gives up a standby that is no whole point any more. If it is kept, nothing can promote it.
+/// Gives up a standby that is no whole recovery point any more. If it is kept, nothing can promote it.
 pub(super) fn release_damaged(tx: &mut Tx<'_>, standby: &Standby, reason: &str) {
     release(tx, standby, reason);
     let Some(place) = &standby.place else { return };
@@ -316,7 +316,7 @@ pub(super) fn give_up(tx: &mut Tx<'_>, standby: &Standby, role: Role, reason: &s
     left
 }
 
-/// Gives the whole ones of these copies of a standby a new role, and has the others removed.
+/// Gives the whole ones of these volume copies of a standby a new role, and has the others removed.
 pub(super) fn set_aside(tx: &mut Tx<'_>, standby: &Standby, keys: &[CopyKey], role: Role) {
     let known_time = tx.state.standby_no_older_than(standby);
     for key in keys {
@@ -334,7 +334,7 @@ pub(super) fn set_aside(tx: &mut Tx<'_>, standby: &Standby, keys: &[CopyKey], ro
     }
 }
 
-/// Records the time of the log in those of the copies that have diverged.
+/// Records the time of the WAL in those of the volume copies that have diverged.
 fn set_wal_time(tx: &mut Tx<'_>, keys: &[CopyKey], log_as_of: WallMs) {
     let divergence = Some(Divergence::Logged { log_as_of });
     for key in keys {
@@ -346,7 +346,7 @@ fn set_wal_time(tx: &mut Tx<'_>, keys: &[CopyKey], log_as_of: WallMs) {
     }
 }
 
-/// Records the time of the data in these copies.
+/// Records the time of the data in these volume copies.
 pub(super) fn set_time(tx: &mut Tx<'_>, keys: &[CopyKey], data_as_of: WallMs) {
     for key in keys {
         if let Some(copy) = tx.state.volume_copies.get(key).cloned() {

@@ -1,11 +1,11 @@
-//! Makes, confirms and ends the record by which a group is in sync (ADR 0102).
+//! Makes, confirms and ends the sync record by which a group is in sync (ADR 0102).
 //!
-//! | the record | follows |
+//! | the sync record | follows |
 //! |---|---|
 //! | is made | the source's `Wanted`, while a promotion could follow |
 //! | is held | the source's `Held` with its number |
 //! | ends | the source's `Withdrawn` with its number, unless that node is down |
-//! | ends | another standby, primary or service; a damaged log; a rescue or restore of the cluster |
+//! | ends | another standby, primary or service; damaged WAL; a rescue or restore of the cluster |
 //!
 //! Its end never loses a commit, because no switch in sync can follow it.
 //!
@@ -34,7 +34,7 @@ pub(super) fn on_report(tx: &mut Tx<'_>, node: &NodeId, key: &GroupKey, report: 
         SyncReport::LastPoint { number } if is_present(number) => {
             change_record(tx, key, |record| record.has_last_point = true);
         }
-        // A promotion may count on the record that the node had at its loss.
+        // A promotion may count on the sync record that the node had at its loss.
         _ if !tx.state.is_alive(node) => {}
         SyncReport::Wanted { standby, server } if present.is_none() => {
             make_record(tx, &group, *standby, server);
@@ -85,7 +85,7 @@ fn enter(tx: &mut Tx<'_>, key: &GroupKey) {
     events::sync_entered(tx, key);
 }
 
-/// Ends the record of a group, if it has one.
+/// Ends the sync record of a group, if it has one.
 pub(super) fn leave(tx: &mut Tx<'_>, key: &GroupKey, reason: OutOfSync) {
     let Some(was_held) = tx.state.sync_record(key).map(|record| record.is_held) else { return };
     if was_held {
@@ -108,7 +108,7 @@ pub(super) fn on_fresh_files(tx: &mut Tx<'_>, key: &GroupKey, lost_since: WallMs
     }
 }
 
-/// Forgets the last point of a node that is up again, because its services may write anew.
+/// Forgets the last recovery point of a node that is up again, because its services may write anew.
 pub(super) fn on_source_return(tx: &mut Tx<'_>, key: &GroupKey) {
     change_record(tx, key, |record| record.has_last_point = false);
 }
@@ -123,14 +123,14 @@ pub(super) fn on_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
     }
 }
 
-/// Ends all records, because their withdrawals may be among the entries that are lost.
+/// Ends all sync records, because their withdrawals may be among the entries that are lost.
 pub(super) fn on_recovery(tx: &mut Tx<'_>) {
     for key in tx.state.standbys.clone().keys() {
         leave(tx, key, OutOfSync::Recovered);
     }
 }
 
-/// Keeps the record in line with its group and its standby.
+/// Keeps the sync record in line with its group and its standby.
 pub(super) fn reconcile(tx: &mut Tx<'_>, group: &DataGroup) {
     let key = &group.key;
     if let Some(record) = tx.state.sync_record(key) {
@@ -154,7 +154,7 @@ fn why_void(tx: &Tx<'_>, group: &DataGroup, record: &SyncRecord) -> Option<OutOf
     if tx.state.whole_standby(&group.key).is_none_or(|place| place.id != record.standby) {
         return Some(OutOfSync::NewStandby);
     }
-    // The record would not bar the start of a server under another name.
+    // The sync record would not bar the start of a server under another name.
     if !group.services.contains(&record.service) {
         return Some(OutOfSync::ServerStart);
     }

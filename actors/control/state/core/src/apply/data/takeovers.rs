@@ -1,6 +1,6 @@
 //! The fate of a lost primary after the promotion of its standby (ADR 0103).
 //!
-//! | the old copy is | if |
+//! | the old volume copy is | if |
 //! |---|---|
 //! | `diverged` | the promotion may have lost writes, or the copy has another fingerprint |
 //! | `retired` | the promotion was lossless, or followed a clean shutdown in sync |
@@ -45,7 +45,7 @@ pub(super) fn on_switch(
 
 fn takeover_by(state: &State, operation: &DataOperation) -> Option<Takeover> {
     let fingerprint = operation.as_promotion()?.fingerprint?;
-    // A disk that only claims to sync loses the end of the log with the power.
+    // A disk that only claims to sync loses the end of the WAL with the power.
     let has_booted = state.standbys.get(&operation.group)?.boot.is_some();
     if has_booted || !state.expects_same_data(operation) {
         return None;

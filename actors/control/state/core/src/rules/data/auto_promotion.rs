@@ -1,7 +1,16 @@
-//! The conditions of `failover: auto` and `sync`, and the reasons why they do not act.
+//! Automatic promotion: the conditions under which `auto` and `sync` replace a lost primary.
 //!
-//! The scheduler also checks the room on the standby's node and awaits the leases. That node checks
-//! the exact age of the standby at the loss.
+//! A failover gives up the writes that the standby lacks, and must never leave two primaries. So:
+//!
+//! 1. The primary must be sure to stop. Its node is down and has held the lease (`data_lease.rs`), or
+//!    is up and reports that the group has halted. Each doubt is an [`AutoObstacle`].
+//! 2. After `standby.after`, the scheduler checks the room on the standby's node and proposes the
+//!    promotion. The state machine checks the conditions again, because the proposal may be late.
+//! 3. The standby's node ends its refreshes, and checks the exact age of its data at the loss.
+//! 4. The scheduler awaits the lease. Then one Raft entry, the switch, makes the standby the primary.
+//!
+//! The promotion fails if the primary returns before the switch. Otherwise the old volume copy is set
+//! aside, with any writes that only it has.
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
@@ -32,7 +41,7 @@ pub enum AutoObstacle {
     Rescued,
     /// The primary's node is up, and has not reported that all processes have ended.
     MayStillRun,
-    /// A switch was under way at the loss, so a retired copy may be newer than the standby.
+    /// A switch was under way at the loss, so a retired volume copy may be newer than the standby.
     Switching,
     /// The standby's host has booted, and the primary may have gone on while that host was off.
     Unproven,

@@ -1,4 +1,16 @@
-//! Decides which data groups run under a lease, and whether the leader may count on it (ADR 0072).
+//! The data lease, which fences a primary before its standby replaces it (ADR 0072).
+//!
+//! A node that seems down may only be cut off, and still take writes. To rule out a split brain:
+//!
+//! 1. The node asks for a lease for each instance of the group, and confirms its number in a second
+//!    report. Only that proves that the node has seen the lease, and enforces it.
+//! 2. It renews the lease with linearizable reads that show it as up. It stops the containers 30 s
+//!    after the start of the last renewal, and its watchdog kills them after 45 s.
+//! 3. The leader switches only once it has seen the node down for 50 s.
+//!
+//! The last renewal began before the node was declared down, so no clocks need to agree. But a lease
+//! also stops a healthy primary that loses the majority. This file therefore asks for one only while
+//! a promotion could follow, and decides whether the leader may count on it.
 //!
 //! Tested together with the node's side, by `tests/runtime/data_leases.rs` of the runtime's core.
 
@@ -103,7 +115,7 @@ impl State {
         reason
     }
 
-    /// A group that is entering sync has a record already, so it has its lease once it is in sync.
+    /// A group that is entering sync has a sync record already, so it has its lease once it is in sync.
     fn has_left_sync(&self, group: &DataGroup) -> bool {
         self.feature_level() >= level::QUIET_SYNC
             && self.effective_failover(group) == Failover::Manual

@@ -29,23 +29,24 @@ impl State {
         self.standbys.values().filter_map(|standby| Some((&**standby, standby.place.as_ref()?)))
     }
 
-    /// Returns the place of a group's standby if that is one whole point.
+    /// Returns the place of a group's standby if that is one whole recovery point.
     pub fn whole_standby(&self, key: &GroupKey) -> Option<&StandbyPlace> {
         self.standbys.get(key)?.whole()
     }
 
-    /// Returns the copies of a standby, as far as they still exist.
+    /// Returns the volume copies of a standby, as far as they still exist.
     pub fn standby_copies(&self, place: &StandbyPlace) -> Vec<&VolumeCopy> {
         let copies = place.copies.iter().filter_map(|key| self.volume_copies.get(key));
         copies.map(AsRef::as_ref).collect()
     }
 
-    /// Returns the copies that stay at an earlier point while their standbys are filled again.
+    /// Returns the volume copies that stay at an earlier recovery point while their standbys are
+    /// filled again.
     pub fn kept_standby_copies(&self) -> impl Iterator<Item = &CopyKey> {
         self.placed_standbys().flat_map(|(_, place)| &place.kept)
     }
 
-    /// Returns true if a standby has a point of the volume or directory with this name.
+    /// Returns true if a standby has a recovery point of the volume or directory with this name.
     pub fn is_in_standby(&self, name: &str) -> bool {
         self.copies_named(name).any(|copy| copy.role == Role::Standby)
             || self.kept_standby_copies().any(|key| key.name == name)
@@ -99,7 +100,7 @@ impl State {
             && self.standby_copies(place).into_iter().all(is_on_source)
     }
 
-    /// Returns true if the state expects the group's data where only a diverged copy of it is.
+    /// Returns true if the state expects the group's data where only a diverged volume copy of it is.
     pub fn has_diverged_primary(&self, group: &DataGroup) -> bool {
         let Some(node) = &group.node else { return false };
         self.copies_of_group(group).any(|copy| self.has_displaced_primary(&copy.key.name, node))

@@ -1,4 +1,15 @@
-//! Decides whether a group may be in sync, and what its source may do under a record (ADR 0102).
+//! The sync record: the agreement that each commit of PostgreSQL waits for the standby (ADR 0102).
+//!
+//! A failover loses no commit only while commits wait, yet the primary must go on if its standby
+//! fails. The leader and the primary's node, the source, must never disagree on which holds:
+//!
+//! 1. The source asks for a numbered sync record, and then makes commits wait.
+//! 2. Once the standby has all earlier WAL, it reports the record as held. The group is now in sync.
+//! 3. To leave, it withdraws the record, and releases commits only after it has applied that entry.
+//!
+//! The Raft log orders a withdrawal and a promotion's switch. If the withdrawal is first, the
+//! promotion fails. If the switch is first, it has ended the server's instance, whose commits are
+//! then never released. A source that is cut off applies neither, so its commits keep waiting.
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys/sync.rs`.
 
@@ -19,7 +30,7 @@ pub enum NoSync {
     NoPromotion(NoLease),
     Paused,
     Stopped,
-    /// A move, a restore or the promotion of another copy is under way.
+    /// A move, a restore or the promotion of another volume copy is under way.
     Switching,
 }
 
@@ -44,7 +55,7 @@ impl DataGroup {
 }
 
 impl State {
-    /// Returns the record of a group, whether it is held or not.
+    /// Returns the sync record of a group, whether it is held or not.
     pub fn sync_record(&self, key: &GroupKey) -> Option<&SyncRecord> {
         self.standbys.get(key)?.sync.record.as_ref()
     }
@@ -88,15 +99,15 @@ impl State {
     }
 
     /// Returns true if the commits of a server need not wait for a standby. The state must be no
-    /// older than the last record that the server's node has seen.
+    /// older than the last sync record that the server's node has seen.
     ///
-    /// A switch ends the record too, but also the instances of the old primary.
+    /// A switch ends the sync record too, but also the instances of the old primary.
     pub fn may_release_commits(&self, server: &InstanceId) -> bool {
         let mut records = self.standbys.values().filter_map(|standby| standby.sync.record.as_ref());
         self.instances.contains_key(server) && records.all(|record| record.server != *server)
     }
 
-    /// Returns the record that must be withdrawn before a container of the instance starts, with
+    /// Returns the sync record that must be withdrawn before a container of the instance starts, with
     /// its group. The commits of a new server would not wait.
     pub fn sync_record_barring_start(
         &self,
@@ -108,7 +119,7 @@ impl State {
         self.sync_record_over(instance).filter(|(_, record)| record.service == instance.service)
     }
 
-    /// Returns the record of the group that an instance mounts, with that group.
+    /// Returns the sync record of the group that an instance mounts, with that group.
     pub fn sync_record_over(&self, instance: &Instance) -> Option<(&GroupKey, &SyncRecord)> {
         self.standbys_of(&instance.deployment).find_map(|standby| {
             let record = standby.sync.record.as_ref()?;
@@ -133,7 +144,7 @@ impl State {
     }
 }
 
-/// The promotion that answers a loss needs the record until its switch.
+/// The promotion that answers a loss needs the sync record until its switch.
 fn ends_sync(operation: &DataOperation) -> bool {
     operation.replaces_data() && operation.as_promotion().is_none_or(|work| work.lost.is_none())
 }

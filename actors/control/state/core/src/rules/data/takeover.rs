@@ -1,4 +1,13 @@
-//! The promotion that loses nothing, and the old primary that it leaves (ADR 0103).
+//! The takeover: a promotion in sync, which loses no commit and need not await a lease (ADR 0103).
+//!
+//! 1. The promotion names the held sync record (`sync.rs`), and fails if that ends before the switch.
+//! 2. The standby's node stores a fence, and confirms no more WAL. The old server may still run, but
+//!    its commits wait for those confirmations, so it acknowledges none.
+//! 3. That node writes the received WAL into its volume copy, and the leader switches. The fence stops
+//!    no other service, so the leader first awaits the lease if one of those writes to the group.
+//!
+//! WAL does not cover all files, such as `*.conf`. The old primary is therefore kept, and is reused or
+//! removed only if its node finds that these files have the same fingerprint as on the standby.
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys/takeovers.rs`.
 
@@ -13,7 +22,7 @@ use std::collections::BTreeMap;
 const KEPT_FOR: Millis = Millis::secs(86_400);
 
 impl State {
-    /// Returns the record with which a promotion has begun, while that is held.
+    /// Returns the sync record with which a promotion has begun, while that is held.
     pub fn record_of_promotion(&self, operation: &DataOperation) -> Option<&SyncRecord> {
         let number = operation.as_promotion()?.sync_record?;
         let held = self.standbys.get(&operation.group)?.sync.held();
@@ -35,7 +44,7 @@ impl State {
         self.is_lossless(operation) || (has_last_point && self.feature_level() >= level::QUIET_SYNC)
     }
 
-    /// Returns the copies that such promotions have retired on a node, in one set for each.
+    /// Returns the volume copies that such promotions have retired on a node, in one set for each.
     pub fn old_primaries(&self, node: &NodeId) -> Vec<Vec<&VolumeCopy>> {
         let mut sets: BTreeMap<_, Vec<&VolumeCopy>> = BTreeMap::new();
         for copy in self.volume_copies.values() {

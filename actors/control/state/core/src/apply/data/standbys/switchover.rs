@@ -1,5 +1,5 @@
-//! Evasions: the moves by which the leader takes a group with `auto` from a flapping node to its
-//! standby. Such a node is never down for long enough for a promotion (ADR 0096).
+//! Preventive switchovers: the moves by which the leader takes a group with `auto` from a flapping
+//! node to its standby. Such a node is never down for long enough for a promotion (ADR 0096).
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys/bad_days.rs`.
 
@@ -12,7 +12,7 @@ use jaco_model::command::NewMove;
 use jaco_model::entity::{DataOperation, MoveOptions, NodeStatus, Standby};
 use jaco_model::{Fault, Millis, WallMs, level};
 
-/// The shortest time between two evasions of a group, because each may stop its services.
+/// The shortest time between two switchovers of a group, because each may stop its services.
 const INTERVAL: Millis = Millis::secs(3_600);
 
 impl State {
