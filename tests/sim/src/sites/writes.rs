@@ -118,8 +118,9 @@ fn try_promotion(world: &World, source: &PartSet, copy: &PartSet) -> Result<(), 
         return Err(format!("a promotion finds {settled:?}"));
     };
     let mut ends = BTreeMap::new();
-    for (volume, disk) in source.volumes.iter().zip(&parts.disks) {
-        let rows = rows_of(disk).ok_or_else(|| format!("{volume} is corrupt"))?;
+    for volume in &source.volumes {
+        let rows =
+            rows_of(&parts[name_of(volume)]).ok_or_else(|| format!("{volume} is corrupt"))?;
         ends.insert(name_of(volume), end_of(&rows));
         let original = world.host(source.host).engine.files.get(volume).and_then(rows_of);
         if let Some(next) = original.unwrap_or_default().get(rows.len())

@@ -2,6 +2,8 @@
 
 use super::database;
 use super::postgres::has_setting_in_data;
+use super::till::UPLOADS;
+use crate::backups::name_of;
 use crate::queue::SECOND;
 use crate::standbys::{self, Milestone, Site, count, disk_of, location_of, milestone_of};
 use crate::world::World;
@@ -212,7 +214,8 @@ pub(super) fn role_of(world: &World, state: &State, site: &Site) -> Option<Role>
 pub(super) fn standby_site(world: &World) -> Option<Site> {
     let state = &world.ledger.newest;
     let place = state.whole_standby(&database(world))?;
-    let volume = state.standby_copies(place).first()?.location();
+    let volume =
+        state.standby_copies(place).iter().find(|copy| copy.key.name != UPLOADS)?.location();
     Some(Site { host: world.host_of(&place.node)?, volume })
 }
 
@@ -241,7 +244,7 @@ fn rows_after_promotion(world: &World, standby: &Site) -> Result<Vec<u64>, Strin
     if settled.has_short_wal {
         return Err("its WAL lacks commits that were confirmed".to_owned());
     }
-    Ok(recover(&parts.disks[0]).unwrap_or_default())
+    Ok(recover(&parts[name_of(&standby.volume)]).unwrap_or_default())
 }
 
 /// Invariant 328, for a promotion of the group in sync that would follow a power cut of all hosts now.

@@ -34,17 +34,16 @@ pub(super) fn take_uploads(world: &mut World) {
 
 /// Checks that a standby which loses its power now has each upload from before its time.
 pub(crate) fn check_uploads(world: &mut World, source: &PartSet, copy: &PartSet) {
-    let Some(part) = source.volumes.iter().position(|name| name_of(name) == UPLOADS) else {
+    let Some(volume) = source.volumes.iter().find(|name| name_of(name) == UPLOADS) else {
         return;
     };
     // Invariant 328 is about a standby that could not be promoted.
     let Ok((settled, parts)) = settle_after_crash(world, &copy.first()) else { return };
     let StandbyState::Whole { time, .. } = settled.state else { return };
-    let Some(copied) = rows_of(&parts.disks[part]) else {
+    let Some(copied) = rows_of(&parts[UPLOADS]) else {
         return world.violate(format!("invariant 251: the uploads on {} are torn", copy.host));
     };
-    let original =
-        world.host(source.host).engine.files.get(&source.volumes[part]).and_then(rows_of);
+    let original = world.host(source.host).engine.files.get(volume).and_then(rows_of);
     if original.unwrap_or_default().get(copied.len()).is_some_and(|missing| *missing < time.0) {
         world.violate(format!("invariant 251: {} as of {time} lacks an upload", copy.host));
     }

@@ -106,8 +106,8 @@ impl StandbyNode for Node<'_> {
     async fn create_copies(&mut self) -> Result<(), Fault> {
         let View { state, place, .. } = self.view;
         let copies = self.view.copies();
-        // The parts of a group change in no other scenario.
-        if self.world.sites.is_some() {
+        // The parts of a group change only if it is that of a project.
+        if self.world.standbys.is_none() {
             self.engine().reopen_copies(state, &copies, place.id)?;
         }
         copies.iter().try_for_each(|copy| create(self.engine(), state, copy))

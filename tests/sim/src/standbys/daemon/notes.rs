@@ -12,6 +12,7 @@ use crate::world::World;
 use jaco_model::command::{DataReport, FoundCopy};
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::memory::Disk;
 use jaco_refresh::{Destination, History, Inheritance, WorkFile};
 use jaco_standby::Settled;
 use jaco_state::State;
@@ -269,16 +270,26 @@ impl Engine {
     }
 }
 
-/// Returns what a promotion would get of the standby with this first copy, if its power were cut now.
-pub(crate) fn settle_after_crash(world: &World, first: &Site) -> Result<(Settled, Parts), Fault> {
-    let engine = &world.host(first.host).engine;
-    let work = engine.notes.work.get(&first.volume).ok_or_else(changed)?;
+/// Returns what a promotion would get of the standby that has this copy, if its power were cut now.
+/// The disks go by the names of their parts.
+pub(crate) fn settle_after_crash(
+    world: &World,
+    copy: &Site,
+) -> Result<(Settled, BTreeMap<String, Disk>), Fault> {
+    let engine = &world.host(copy.host).engine;
+    let work = engine
+        .notes
+        .work
+        .values()
+        .find(|work| work.volumes.contains(&copy.volume))
+        .ok_or_else(changed)?;
     let mut parts = engine.parts(&work.volumes)?.duplicate();
     let mut wal = work.wal.clone();
     wal.crash(world.now);
     parts.disks.iter_mut().for_each(|disk| disk.crash(world.now));
     let mut disk = Copies { parts: &mut parts, inheritance: None, kept: Vec::new() };
-    Ok((jaco_standby::settle(&mut disk, &mut wal, false)?, parts))
+    let settled = jaco_standby::settle(&mut disk, &mut wal, false)?;
+    Ok((settled, work.keys.iter().map(|key| key.name.clone()).zip(parts.disks).collect()))
 }
 
 /// Returns the positions of the copies that a standby keeps of an earlier one.

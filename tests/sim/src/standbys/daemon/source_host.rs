@@ -24,6 +24,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
+/// The times that a listing or a transfer takes. Services write only if some time passes.
+const WORK_MS: [u64; 4] = [0, 0, 250, 500];
+
 /// The two threads of a source's agent.
 pub(super) struct AgentProcess {
     pub(super) source: PartSet,
@@ -219,8 +222,8 @@ impl SourceHost for Host {
     }
 
     async fn yield_now(&self) {
-        let mut has_yielded = None;
-        until(|| has_yielded.replace(())).await;
+        let draw = splitmix64(&mut self.ports().seed);
+        self.sleep(Duration::from_millis(WORK_MS[draw as usize % WORK_MS.len()])).await;
     }
 
     fn uptime(&self) -> Duration {
