@@ -114,14 +114,14 @@ fn runs(world: &World, group: &DataGroup) -> bool {
         return false;
     };
     let (host, state) = (world.host(host), &world.ledger.newest);
-    let has_data = |facts: &ContainerFacts| {
-        let mut names = group.parts.iter().map(|(part, source)| source.copy_name(part));
-        names.all(|name| facts.volumes.iter().any(|volume| name_of(volume) == name))
+    let is_in_use = |name: String| {
+        let mut running = host.engine.containers().filter(|facts| facts.running && !facts.paused);
+        running.any(|facts| {
+            facts.volumes.iter().any(|volume| name_of(volume) == name)
+                && replaced_volume(host, facts, state).is_none()
+        })
     };
-    let mut running =
-        host.engine.containers().filter(|container| container.running && !container.paused);
-    running
-        .any(|container| has_data(container) && replaced_volume(host, container, state).is_none())
+    group.parts.iter().map(|(part, source)| source.copy_name(part)).all(is_in_use)
 }
 
 /// Returns a volume of the container whose epoch is older than one that the state has.

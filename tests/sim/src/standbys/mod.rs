@@ -125,10 +125,10 @@ pub enum Milestone {
     LastPoint,
     /// The database has outlasted faults that no lease may answer.
     UnbrokenService,
-    /// Refreshes have gone on without an entry in the log.
-    SilentWal,
+    /// Refreshes have gone on without an entry in the Raft log.
+    SilentRaftLog,
     /// The files beside a database have had a point of their own.
-    PointWithCutoff,
+    FilePoint,
     /// Groups have become a project's group.
     Join,
     /// A project's group has been divided.
@@ -178,7 +178,7 @@ impl Milestone {
         Milestone::FoundCopy,
         Milestone::LastPoint,
         Milestone::UnbrokenService,
-        Milestone::SilentWal,
+        Milestone::SilentRaftLog,
     ];
 
     pub const OF_SITES: [Milestone; 15] = [
@@ -186,7 +186,7 @@ impl Milestone {
         Milestone::AutoPromotion,
         Milestone::MoveToStandby,
         Milestone::Restore,
-        Milestone::PointWithCutoff,
+        Milestone::FilePoint,
         Milestone::Join,
         Milestone::Division,
         Milestone::MemberRestore,

@@ -300,7 +300,7 @@ fn has_been_silent(world: &mut World, index: u64, is_over: bool) -> bool {
         world.violate(format!("invariant 257: entry {newest} is written during refreshes"));
     }
     if is_over {
-        count(world, Milestone::SilentWal);
+        count(world, Milestone::SilentRaftLog);
     }
     is_over
 }

@@ -338,7 +338,7 @@ fn take_message(
     })?;
     if let Step::Advanced(scope, _) = step {
         if scope == Scope::OutsideWal && stream.has_open_point {
-            count(world, Milestone::PointWithCutoff);
+            count(world, Milestone::FilePoint);
         }
         world.host_mut(copy.host).engine.notes.own.extend(copy.volumes.clone());
         sites::check_standby(world, source, copy);
