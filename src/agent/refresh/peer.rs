@@ -3,7 +3,7 @@
 //! One thread only reads the pipe, and another does the work. So the task ends soon after the pipe
 //! does, whatever the work is blocked on.
 //!
-//! The highest bit of a length marks a message of the log. It overtakes those that wait to be sent,
+//! The highest bit of a length marks a WAL message. It overtakes those that wait to be sent,
 //! and has its own queue on the other side.
 
 use super::start_thread;
@@ -33,11 +33,11 @@ const LINGER: Duration = Duration::from_secs(3);
 /// The other agent.
 pub(super) struct Peer {
     outgoing: Mutex<UnixStream>,
-    /// A message of the log holds it while it waits for `outgoing`, and so keeps later ones behind it.
+    /// A WAL message holds it while it waits for `outgoing`, and so keeps later ones behind it.
     turn: Mutex<()>,
-    /// At most one other message competes with one of the log.
+    /// At most one other message competes with a WAL message.
     sending: Mutex<()>,
-    /// Each message has the number of messages of the log that have arrived before it.
+    /// Each message has the number of WAL messages that have arrived before it.
     incoming: Mutex<mpsc::Receiver<(u64, Vec<u8>)>>,
     n_earlier_wal_messages: AtomicU64,
     incoming_wal: Mutex<mpsc::Receiver<Vec<u8>>>,
@@ -151,17 +151,17 @@ impl Peer {
         Ok(message)
     }
 
-    /// Returns the number of messages of the log before the last result of [`Peer::receive`].
+    /// Returns the number of WAL messages before the last result of [`Peer::receive`].
     pub(super) fn n_earlier_wal_messages(&self) -> u64 {
         self.n_earlier_wal_messages.load(Ordering::Relaxed)
     }
 
-    /// Waits for the next message of the log.
+    /// Waits for the next WAL message.
     pub(super) fn receive_wal(&self) -> Result<Vec<u8>, Fault> {
         locked(&self.incoming_wal).recv().map_err(|_| closed())
     }
 
-    /// Sends a message of the log, of at most [`MESSAGE_BYTES_MAX`] bytes.
+    /// Sends a WAL message, of at most [`MESSAGE_BYTES_MAX`] bytes.
     pub(super) fn send_wal(&self, message: &[u8]) -> Result<(), Fault> {
         let _turn = locked(&self.turn);
         self.write(WAL_BIT, message)
@@ -185,7 +185,7 @@ impl Peer {
 impl Pipe for Peer {
     fn send(&self, message: Vec<u8>) -> Result<(), Fault> {
         let _sending = locked(&self.sending);
-        // This waits until a message of the log has gone first.
+        // This waits until a WAL message has gone first.
         drop(locked(&self.turn));
         self.write(0, &message)
     }

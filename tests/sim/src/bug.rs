@@ -90,7 +90,7 @@ pub enum Bug {
     ManualSurvival,
     /// A restore looks only into the repository that its group has now.
     ForgottenRepositories,
-    /// A standby goes on confirming log during its promotion.
+    /// A standby goes on confirming WAL during its promotion.
     NoFence,
     /// A source reports its record as held before the standby has caught up.
     EarlyHeld,

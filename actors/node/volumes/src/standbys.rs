@@ -15,7 +15,7 @@
 //! boot of the source.
 //!
 //! With `standby: sync`, the source runs `sync`, which makes commits wait. The
-//! standby's node takes the log in `wal_stream`, until `fence` ends that for a promotion.
+//! standby's node takes the WAL in `wal_stream`, until `fence` ends that for a promotion.
 
 mod age;
 mod calls;
@@ -87,11 +87,11 @@ struct Held {
     worst_age: WorstAge,
     progress: Option<MoveProgress>,
     wal_obstacle: Option<String>,
-    /// The time that the log of its point has reached.
+    /// The time that the WAL of its point has reached.
     log_time: Option<WallMs>,
-    /// No frame of the log has arrived since this time, also at an earlier daemon.
+    /// No WAL frame has arrived since this time, also at an earlier daemon.
     silent_since: Mono,
-    /// The error of the log's agent, until one confirms log again.
+    /// The error of the WAL store, until one confirms WAL again.
     wal_fault: Option<Fault>,
     /// As in [`StandbyStatus::held_back`].
     held_back: Option<String>,
@@ -101,7 +101,7 @@ struct Held {
 #[derive(Debug, Default)]
 struct Feed {
     scheduler: Mutex<ScanScheduler>,
-    /// The callers that wait for a look which has not begun.
+    /// The callers that wait for a scan which has not begun.
     requests: Mutex<Vec<oneshot::Sender<Result<(), Fault>>>>,
     /// Notified by each such caller, and by news of the WAL.
     has_news: Notify,
@@ -125,13 +125,13 @@ impl Standbys {
         lock(&self.held).entry(id).or_insert_with(new).clone()
     }
 
-    /// Returns the time since the last frame of the log, for a promotion in sync past its fence.
+    /// Returns the time since the last WAL frame, for a promotion in sync past its fence.
     pub(crate) fn silence(&self, state: &State, operation: &DataOperation) -> Option<Millis> {
         let held = self.held(state.record_of_promotion(operation)?.standby);
         Some(now().since(lock(&held).silent_since).into())
     }
 
-    /// Returns what the tap of a group with `sync` has last found about its server.
+    /// Returns what the WAL receiver of a group with `sync` has last found about its server.
     pub(crate) fn volatility_of_server(&self, group: &GroupKey) -> Option<Vec<Volatility>> {
         let sync = self.sync.group(group)?;
         let check = sync.check.borrow();

@@ -1,4 +1,4 @@
-//! The files in which a standby keeps the log, in its work directory.
+//! The files in which a standby keeps the WAL, in its work directory.
 
 use crate::point::names;
 use crate::refresh::{check_room, unwritable};

@@ -1,4 +1,4 @@
-//! The files in which a standby keeps a streamed log, below its work directory.
+//! The files in which a standby keeps streamed WAL, below its work directory.
 //!
 //! A thread fills the next piece with zeros. The sync of a commit then changes no size and no extent,
 //! so it does not wait for the journal of the file system.
@@ -23,13 +23,13 @@ const DIRECTORY: &str = "stream";
 const WATERMARK: &str = "watermark";
 const SPARE: &str = "spare";
 
-/// The directory of the pieces. Only the log's agent writes to it.
+/// The directory of the pieces. Only the WAL store writes to it.
 pub(in crate::refresh) struct StreamDirectory {
     path: PathBuf,
     writer: Option<Writer>,
 }
 
-/// The open files of the log's agent.
+/// The open files of the WAL store.
 struct Writer {
     /// It holds the lock.
     directory: File,
@@ -67,7 +67,7 @@ impl StreamDirectory {
         self.path.try_exists().map_err(failed("open"))
     }
 
-    /// Removes all files, unless the log's agent runs.
+    /// Removes all files, unless the WAL store runs.
     pub(super) fn clear_if_unused(&self) -> Result<(), Fault> {
         if !self.exists()? {
             return Ok(());
@@ -92,7 +92,7 @@ impl StreamDirectory {
         self.writer.as_mut().expect("a store has the lock")
     }
 
-    /// Returns `None` if the log has outrun the thread, or if that has failed.
+    /// Returns `None` if the WAL has outrun the thread, or if that has failed.
     fn rename_spare(&mut self, piece: &Path) -> Result<Option<File>, Fault> {
         let Ok(spare) = self.writer().spares.try_recv() else { return Ok(None) };
         if spare.is_ok() {

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 const ROWS: &str = "rows";
 const LAST_ROW: &str = "last";
 
-/// Per mille of the commits that a checkpoint follows, which recycles a segment of the log.
+/// Per mille of the commits that a checkpoint follows, which recycles a WAL segment.
 const CHECKPOINT_RATE: u64 = 100;
 
 /// The load of a seed, and the memory of its database servers.
@@ -28,7 +28,7 @@ const CHECKPOINT_RATE: u64 = 100;
 pub(super) struct Programs {
     /// Per mille of the ticks at which a container writes.
     write_rate: u64,
-    /// Per mille of the ticks whose writes are still by the time that an agent looks.
+    /// Per mille of the ticks whose writes are still by the time that an agent scans.
     rest_rate: u64,
     /// By host and container. A server has its volume's disk only while it writes.
     servers: BTreeMap<(HostId, String), Server>,

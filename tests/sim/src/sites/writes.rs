@@ -102,7 +102,7 @@ pub(super) fn record_instants(world: &mut World) {
     }
 }
 
-/// Invariant 324, for a promotion of a standby that loses its power after a refresh or a round.
+/// Invariant 324, for a promotion of a standby that loses its power after a refresh or a WAL batch.
 pub(crate) fn check_standby(world: &mut World, source: &PartSet, copy: &PartSet) {
     let check = try_promotion(world, source, copy);
     world.require(

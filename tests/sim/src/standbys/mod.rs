@@ -143,7 +143,7 @@ pub enum Milestone {
     /// It has not, because the primary had gone on alone.
     RefusalAfterBoot,
     Switchover,
-    /// A group has left a node that flaps too fast for an evasion.
+    /// A group has left a node that flaps too fast for a preventive switchover.
     HoldDown,
     /// A drain has left neither a primary nor a standby on its node.
     Evacuation,
@@ -233,7 +233,7 @@ impl Standbys {
         let story = Story::of(seed, bug);
         let mut bank = Bank::draw(random);
         let mut n_nodes = story.draw_nodes(random);
-        // Only a file that rests for a while gets a quiet point.
+        // Only a file that is left alone for a while gets a quiescent recovery point.
         let mut write_rate = [5, 40, 600][random.weighted(&[1, 3, 4])];
         if bug.is_some() {
             bank.failover = Failover::Auto;

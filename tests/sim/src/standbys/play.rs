@@ -31,7 +31,7 @@ const BOOTS_MAX: u64 = 16;
 #[derive(Debug, Default)]
 pub(super) struct Play {
     lines: VecDeque<Line>,
-    /// The time and the index of the log at which the first line has begun.
+    /// The time and the index of the Raft log at which the first line has begun.
     began: Option<(Micros, u64)>,
     cast: Option<Cast>,
     /// The hosts that lack their power, their daemon or their engine.
@@ -293,7 +293,7 @@ fn has_been_refreshed(world: &mut World, cast: &Cast, elapsed: Micros) -> bool {
     time.is_some_and(|time| time.0 >= world.true_time() - elapsed / MILLI)
 }
 
-/// Invariant 257: the log stays at `index`.
+/// Invariant 257: the Raft log stays at `index`.
 fn has_been_silent(world: &mut World, index: u64, is_over: bool) -> bool {
     let newest = world.ledger.newest.applied_index;
     if newest != index {

@@ -129,7 +129,7 @@ pub(super) enum Line {
     ExpectService,
     /// Waits until the standby has had a refresh.
     ExpectRefresh,
-    /// Waits this long, while the log must not grow.
+    /// Waits this long, while the Raft log must not grow.
     ExpectSilence(Micros),
     /// Loses the majority, and lets this host rescue the cluster.
     Rescue(Actor),

@@ -25,7 +25,7 @@ pub(super) struct Commits {
     pub(super) primary: Option<Site>,
     /// The primaries that a promotion in sync has left, while they are `retired` or `diverged`.
     pub(super) old_primaries: BTreeMap<Site, OldPrimary>,
-    /// The story has damaged the standby's log.
+    /// The story has damaged the standby's WAL.
     pub(super) is_wal_damaged: bool,
     /// The standby of a primary that has lost synced writes, and the rows that it must keep.
     last_good_copy: Option<(Site, BTreeSet<u64>)>,

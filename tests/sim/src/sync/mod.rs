@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! till      the deployment
-//! postgres  a server, its clients, and the effects of a tap
+//! postgres  a server, its clients, and the effects of a WAL receiver
 //! servers   the servers in the containers
 //! uploads   the files beside the database
 //! commits   invariants 328, 329, 332 and 333
@@ -66,7 +66,7 @@ pub(crate) struct SyncScenario {
     till: Till,
     /// Per mille of the ticks at which a server gets a commit.
     commit_rate: u64,
-    /// The time that each frame of the log takes to the standby.
+    /// The time that each WAL frame takes to the standby.
     pub(crate) lag: Micros,
     /// Earlier reports of a source arrive again.
     pub(crate) repeats_reports: bool,
@@ -82,16 +82,16 @@ pub(crate) struct SyncScenario {
 /// A condition of a host that only this scenario has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trouble {
-    /// Its tap or the agent of its log ends, and no other starts.
+    /// Its WAL receiver or its WAL store ends, and no other starts.
     NoAgent,
     NoExec,
     /// Its stream passes each partition, so a primary that counts as lost still reaches its standby.
     LastingStream,
-    /// It takes the log more slowly than the server writes it.
+    /// It takes the WAL more slowly than the server writes it.
     SlowStream,
-    /// Its disk has no room for the log.
+    /// Its disk has no room for the WAL.
     NoRoom,
-    /// Its promotions do not get past the laying of the log.
+    /// Its promotions do not get past the writing of the WAL.
     SlowPromotion,
     /// A user runs `ALTER SYSTEM` again and again.
     AlterSystem,

@@ -1,6 +1,6 @@
-//! [`Postgres`]: one run of a server, the commits of its clients, and the effects of a tap on both.
+//! [`Postgres`]: one run of a server, the commits of its clients, and the effects of a WAL receiver on both.
 //!
-//! The files and the log are those of the model in `jaco-wal`. Each commit adds one numbered row.
+//! The files and the WAL are those of the model in `jaco-wal`. Each commit adds one numbered row.
 
 use crate::moves::path;
 use crate::queue::Micros;
@@ -21,7 +21,7 @@ const OWN_SETTING: &str = "work_mem = '8MB'\n";
 /// Each client sends a commit only after the answer to its last one.
 const N_CLIENTS: usize = 8;
 
-/// The row of the commit by which a tap proves that commits wait.
+/// The row of the commit by which a WAL receiver proves that commits wait.
 const PROOF: u64 = u64::MAX - 1;
 
 /// A running server. It has the disk of its volume only within [`super::with_server`].
@@ -31,7 +31,7 @@ pub(crate) struct Postgres {
     pub(crate) container: String,
     pub(crate) instance: InstanceId,
     pub(crate) files: Server,
-    /// The position from which a tap's slot keeps the log.
+    /// The position from which a WAL receiver's slot keeps the WAL.
     pub(crate) slot: Option<u64>,
     /// Commits wait only once the checkpointer has read the setting, which is at this time.
     waits_from: Option<Micros>,
@@ -112,7 +112,7 @@ impl Postgres {
         self.waits_from.is_some_and(|from| from <= now)
     }
 
-    /// Replaces the tap's include by its value, as each `ALTER SYSTEM` does.
+    /// Replaces the WAL receiver's include by its value, as each `ALTER SYSTEM` does.
     pub(super) fn alter_system(&mut self) -> Result<(), Fault> {
         if self.waits_from.is_none() {
             return Ok(());
@@ -120,7 +120,7 @@ impl Postgres {
         self.write_settings(format!("{OWN_SETTING}{}\n", sync_setting::line()).as_bytes())
     }
 
-    /// Performs a tap's check, which also undoes `ALTER SYSTEM`.
+    /// Performs a WAL receiver's check, which also undoes `ALTER SYSTEM`.
     pub(crate) fn check(&mut self) -> Result<ServerCheck, Fault> {
         if has_setting_in_data(&self.files.disk) {
             self.include_setting()?;

@@ -11,7 +11,7 @@ use crate::world::World;
 use jaco_model::Fault;
 use jaco_wal::memory::Server;
 
-/// Per mille of the ticks with a checkpoint, which recycles a segment of the log.
+/// Per mille of the ticks with a checkpoint, which recycles a WAL segment.
 const CHECKPOINT_RATE: u64 = 80;
 
 /// Lets the database of a container that has started recover.

@@ -112,7 +112,7 @@ pub(super) enum Takeover {
     EngineLoss,
     /// Only the node of the old primary can have the next standby.
     Reuse,
-    /// Neither a tap nor `exec` reaches the server.
+    /// Neither a WAL receiver nor `exec` reaches the server.
     NoWayIn,
     /// All hosts lose their power, and that of the primary stays off.
     Blackout,

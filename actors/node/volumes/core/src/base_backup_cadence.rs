@@ -1,10 +1,10 @@
-//! [`BaseBackupCadence`]: the times at which a streamed log gets a live point (ADR 0101).
+//! [`BaseBackupCadence`]: the times at which streamed WAL gets a base backup (ADR 0101).
 //!
 //! | the standby | a point is due |
 //! |---|---|
 //! | has none of a run without an attempt | at once |
 //! | has none, or its agent demands one | 10 s after the last attempt, and at least its length |
-//! | has 128 MiB of log, or any for an hour | a minute after it, and at least nine times its length |
+//! | has 128 MiB of WAL, or any for an hour | a minute after it, and at least nine times its length |
 //!
 //! Failures in a row double the 10 s, up to 5 minutes.
 
@@ -17,17 +17,17 @@ const INTERVAL: Duration = Duration::from_secs(3600);
 
 const APART_MIN: Duration = Duration::from_secs(60);
 
-/// Points that only shorten the log take at most one part in this many of the time.
+/// Base backups that only shorten the replay take at most a tenth of the time.
 const SHARE: u32 = 10;
 
 const RETRY: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
-/// The memory of a source about the live points of one group.
+/// The memory of a source about the base backups of one group.
 #[derive(Clone, Debug, Default)]
 pub struct BaseBackupCadence {
     last: Option<Attempt>,
-    /// The time of the last point or else of the first question, and the end of the log then.
+    /// The time of the last point or else of the first question, and the end of the WAL then.
     idle_from: Option<(Mono, u64)>,
     is_given_up: bool,
 }
@@ -41,11 +41,11 @@ struct Attempt {
     n_failures: u32,
 }
 
-/// A log that is streamed.
+/// WAL that is streamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WalExtent {
     pub run: u64,
-    /// The start of the standby's point, if the log continues it.
+    /// The start of the standby's point, if the WAL continues it.
     pub point: Option<u64>,
     pub end: u64,
 }
@@ -60,7 +60,7 @@ impl BaseBackupCadence {
         wal.point.is_some() && !self.is_given_up
     }
 
-    /// `is_demanded` is true if the copies need a point for another reason than their log.
+    /// `is_demanded` is true if the copies need a point for another reason than their WAL.
     pub fn is_due(&mut self, wal: WalExtent, is_demanded: bool, now: Mono) -> bool {
         let (since, end) = *self.idle_from.get_or_insert((now, wal.end));
         let is_urgent = is_demanded || !self.has_point(wal);

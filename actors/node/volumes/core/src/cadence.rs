@@ -1,19 +1,19 @@
-//! [`Cadence`]: the times at which the source of a standby looks at its files, and may capture them.
+//! [`Cadence`]: the times at which the source of a standby scans its files, and may capture them.
 //!
-//! The agent asks for a rest after each look, and captures only files that have changed and do not
-//! rest. The cadence allows a capture in these cases:
+//! The agent asks for a delay after each scan, and captures only files that keep changing.
+//! The cadence allows a capture in these cases:
 //!
 //! | the standby | a capture is allowed |
 //! |---|---|
 //! | lacks a change | `every` after it was last current, and after the last capture |
 //! | has no point yet | after a live pass, and 10 s after the last capture |
 //! | needs a point after a job | 10 s after the last capture |
-//! | needs a point for its log | ten times the last capture's length after it, from 2 to 10 s |
+//! | needs a point for its WAL | ten times the last capture's length after it, from 2 to 10 s |
 //!
 //! The default of `every` is 100 times the last capture. It is at least 10 s for a pause, and at least
 //! a minute for other captures and after one whose point has not arrived.
 //!
-//! Such a wasted capture is followed by `every`, except that the log gets one early retry. The cadence
+//! Such a wasted capture is followed by `every`, except that the WAL gets one early retry. The cadence
 //! outlasts the streams to a standby, so one that keeps failing causes no further pauses.
 
 use jaco_kit_core::Mono;
@@ -21,36 +21,36 @@ use jaco_model::spec::StandbySpec;
 use jaco_wire::agent::{Finding, ScanReport};
 use std::time::Duration;
 
-/// Without a given `every`, captures take at most one part in this many of the time.
+/// Without a given `every`, captures take at most 1 % of the time.
 const CAPTURE_SHARE: u32 = 100;
 
-/// A log protects nothing until it has its point, so that capture may take a larger part.
+/// WAL protects nothing until it has its point, so that capture may take a larger part.
 const FORCED_SHARE: u32 = 10;
 const FORCED_APART_MIN: Duration = Duration::from_secs(2);
 
-/// The memory of a source about the looks at one group.
+/// The memory of a source about the scans of one group.
 #[derive(Clone, Debug, Default)]
 pub struct Cadence {
     next_scan: Mono,
-    /// The start of the first look that saw a change which the standby lacks.
+    /// The start of the first scan that saw a change which the standby lacks.
     behind_since: Option<Mono>,
-    /// The start of the last look after which the standby lacked nothing.
+    /// The start of the last scan after which the standby lacked nothing.
     current_at: Option<Mono>,
     /// The end of the last capture, whether or not its point has arrived.
     captured_at: Option<Mono>,
     captured_for: Duration,
     /// The standby has not had the point of that capture.
     is_capture_wasted: bool,
-    /// The rounds since the last captured point that have ended with a wasted capture.
+    /// The scans since the last captured point that have ended with a wasted capture.
     n_wasted: u32,
-    /// The present round has a capture.
+    /// The present scan has a capture.
     is_capturing: bool,
     /// The time of the last demand that no point has met.
     demanded_at: Option<Mono>,
     is_forced: bool,
 }
 
-/// The facts about a group that change without a look.
+/// The facts about a group that change without a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Circumstances {
     /// `standby.every`, if it is given.
@@ -66,9 +66,9 @@ pub struct Circumstances {
 /// The next action of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextScan {
-    /// Look without a capture.
+    /// Scan without a capture.
     Scan,
-    /// Look, and capture the files if they have changed and do not rest. With `is_forced`, also
+    /// Scan, and capture the files if they keep changing. With `is_forced`, also
     /// capture files that have not changed.
     Capture { is_forced: bool },
     /// Ask again at this time, or when the circumstances change.
@@ -76,7 +76,7 @@ pub enum NextScan {
 }
 
 impl Cadence {
-    /// Returns the next round. Call it while no look runs.
+    /// Returns the next scan. Call it while no scan runs.
     pub fn next(&self, around: Circumstances, now: Mono) -> NextScan {
         match self.capture_due_at(around) {
             Some(due) if due <= now => NextScan::Capture { is_forced: self.is_forced },
@@ -96,7 +96,7 @@ impl Cadence {
             if around.is_whole { self.demanded_at.is_some() } else { self.behind_since.is_some() };
         if is_urgent {
             let soon = StandbySpec::MIN_EVERY.std().max(self.captured_for).min(every);
-            // The restart of a server that ends its log can also break one capture.
+            // The restart of a server that ends WAL shipping can also break one capture.
             if self.is_forced && self.n_wasted <= 1 {
                 let share = self.captured_for.saturating_mul(FORCED_SHARE);
                 return Some(after_last(share.max(FORCED_APART_MIN).min(soon)));
@@ -114,7 +114,7 @@ impl Cadence {
         around.every.unwrap_or_else(|| least.std().max(share))
     }
 
-    /// Records a new stream. A look without a capture must first show what its standby lacks.
+    /// Records a new stream. A scan without a capture must first show what its standby lacks.
     pub fn connected(&mut self) {
         self.behind_since = None;
         self.next_scan = Mono(0);
@@ -122,7 +122,7 @@ impl Cadence {
     }
 
     /// Records that writers were held or a `tar` has run, for `length` so far. It counts even if the
-    /// stream breaks before the look ends.
+    /// stream breaks before the scan ends.
     pub fn capturing(&mut self, length: Duration, now: Mono) {
         self.captured_at = Some(now);
         self.captured_for = length;
@@ -130,7 +130,7 @@ impl Cadence {
         self.is_capturing = true;
     }
 
-    /// Records the result of a round that began at `began`.
+    /// Records the result of a scan that began at `began`.
     pub fn scanned(&mut self, kind: NextScan, scanned: &ScanReport, began: Mono, now: Mono) {
         self.next_scan = now.plus(scanned.delay.std());
         match &scanned.finding {
@@ -185,7 +185,7 @@ impl Cadence {
         self.demanded_at = Some(now);
     }
 
-    /// Asks for a point even of files that have not changed, as a shipped log may need.
+    /// Asks for a point even of files that have not changed, as shipped WAL may need.
     pub fn force_point(&mut self, now: Mono) {
         self.demand_point(now);
         self.is_forced = true;

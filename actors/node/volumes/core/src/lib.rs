@@ -1,24 +1,17 @@
 //! The decisions of a node about its volumes. `jaco-volumes` and the simulator act on them.
 //!
-//! ```text
-//! plan         the choice of the next work from the state
-//! mover        the next step of a move on its new node
-//! convergence  the end of the live passes, and the estimate of the downtime
-//! retries      the errors after which a move goes on
-//! room         the room for the parts on the new node
-//! source       the answers of the old node
-//! standby      the duties of a standby's nodes
-//! feed_terms   the changes that end a stream to a standby
-//! fence        the end of a standby's confirmations, and the checks of its promotion
-//! tracker      the reports and retries of a standby's node
-//! cadence      the next round of a standby's source
-//! live_cadence the times of its live points
-//! freshness    the age of a standby on its node
-//! worst_age    its peak in the last hour
-//! unclean_end  the wait of a standby until its primary has started after a boot
-//! age_record   that age on the disk, and the reports about it
-//! sync         the way of a source into sync, and out of it
-//! ```
+//! `plan` chooses the next work from the state. For a standby, begin with `scans` and `promotion`.
+//!
+//! | modules | decide |
+//! |---|---|
+//! | `mover`, `convergence`, `retries`, `room` | the steps of a move on its new node |
+//! | `source` | the answers of a move's old node |
+//! | `standby`, `feed_terms`, `unclean_end` | whether a source may feed its standby, and for how long |
+//! | `scans`, `cadence`, `base_backup_cadence` | when that source scans, pauses and takes a base backup |
+//! | `sync`, `relay` | when commits wait for the standby, and where a stream of WAL begins |
+//! | `standby_node`, `tracker` | the steps, reports and retries of a standby's node |
+//! | `freshness`, `worst_age`, `age_record` | a standby's age, its peak, and its record on the disk |
+//! | `promotion`, `fence` | the steps of that node in a promotion |
 
 #![forbid(unsafe_code)]
 

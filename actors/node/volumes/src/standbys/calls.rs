@@ -28,12 +28,12 @@ pub struct StandbyStatus {
     /// The highest age that this daemon has seen in the last hour.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worst_age: Option<Millis>,
-    /// PostgreSQL's log is shipped between points.
+    /// PostgreSQL's WAL is shipped between points.
     pub follows_log: bool,
-    /// The reason why the log of a PostgreSQL in the group is not shipped.
+    /// The reason why the WAL of a PostgreSQL in the group is not shipped.
     #[serde(rename = "log_obstacle")]
     pub wal_obstacle: Option<String>,
-    /// The later time of the log, if a promotion would use all of it.
+    /// The later time of the WAL, if a promotion would use all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_as_of: Option<WallMs>,
     /// The service and the file whose changes keep it old, with the remedy.
@@ -82,7 +82,7 @@ impl Volumes {
             as_of,
             age: held.tracker.freshness.age(now()).map(Millis::from).or(by_wall),
             worst_age: held.worst_age.get(now()).map(Millis::from),
-            // The last point keeps the log that it has, also once no further pages arrive.
+            // The last point keeps the WAL that it has, also once no further pages arrive.
             follows_log: held.tracker.is_wal_shipped && held.wal_obstacle.is_none(),
             wal_obstacle: held.wal_obstacle.clone(),
             log_as_of: held.log_time.filter(is_used),
@@ -114,7 +114,7 @@ impl Volumes {
         if self.request_point(group).await.is_ok() {
             return Ok(());
         }
-        // A `tar` needs a running service, so such a group has a point only once its files rest.
+        // A `tar` needs a running service, so such a group has a point only once its files are quiescent.
         sleep(REST).await;
         self.request_point(group).await
     }
@@ -200,7 +200,7 @@ impl StreamCall for FeedStandby {
     type Output = Raw;
 }
 
-/// Has the source of a standby send the log of its tap. Each item is a result of
+/// Has the source of a standby send its streamed WAL. Each item is a result of
 /// [`jaco_wal::encode_frame`]. A stream has a connection of its own, so it waits for no point.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StreamLog {

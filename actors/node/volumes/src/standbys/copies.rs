@@ -116,7 +116,7 @@ impl<'a> Copies<'a> {
         Ok((mounts, MaintainTask { marks, copies, is_whole }))
     }
 
-    /// Returns the mounts and the task of the log's agent, which cannot reach the copies.
+    /// Returns the mounts and the task of the WAL store, which cannot reach the copies.
     pub(super) async fn wal_task(&self) -> Result<(Mounts, Task), Fault> {
         let mut mounts = Mounts::default();
         let work = StandbyWork::of(self.place, &self.copies);

@@ -1,4 +1,4 @@
-//! The notes by which a standby's node confirms no log once a promotion has begun (ADR 0100).
+//! The notes by which a standby's node confirms no WAL once a promotion has begun (ADR 0100).
 
 use crate::volumes::Volumes;
 use jaco_model::Fault;

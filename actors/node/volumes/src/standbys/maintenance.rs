@@ -1,5 +1,5 @@
 //! The standby's side: attempts without end, each with one stream and one agent. With `sync`, the
-//! log's agent runs beside them.
+//! WAL store runs beside them.
 
 use super::calls::FeedStandby;
 use super::node::Node;
@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
 use tokio::time::timeout;
 
-/// The bounds of the wait after the log's agent has failed. Commits wait for its successor.
+/// The bounds of the wait after the WAL store has failed. Commits wait for its successor.
 const WAL_DELAY_MIN: Duration = Duration::from_millis(100);
 const WAL_DELAY_MAX: Duration = Duration::from_secs(30);
 
@@ -54,7 +54,7 @@ struct Maintenance<'a> {
     volumes: &'a Volumes,
     id: u64,
     held: Arc<Mutex<Held>>,
-    /// The place whose work files the log's agent may use.
+    /// The place whose work files the WAL store may use.
     prepared: watch::Sender<Option<StandbyPlace>>,
     /// It stays set, so that both agents end even if the standby is wanted again at once.
     has_ended: watch::Sender<bool>,
@@ -180,7 +180,7 @@ impl Maintenance<'_> {
         }
     }
 
-    /// Runs one agent of the log, for as long as the place wants it.
+    /// Runs one WAL store, for as long as the place wants it.
     async fn stream(&self, place: &StandbyPlace) -> Result<(), Fault> {
         let mut prepared = self.prepared.subscribe();
         let is_withdrawn = async { drop(prepared.wait_for(Option::is_none).await) };

@@ -17,7 +17,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The wait after a report that the leader has refused.
 const REFUSAL_DELAY: Duration = Duration::from_secs(30);
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
-/// Replaces it while a log that has ended is expected back.
+/// Replaces it while WAL shipping that has ended is expected back.
 const WAL_ASK_INTERVAL: Duration = Duration::from_secs(2);
 /// The time after which an image is pulled again that `docker image prune` has taken.
 const IMAGE_INTERVAL: Duration = Duration::from_secs(30);

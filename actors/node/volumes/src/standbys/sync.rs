@@ -8,7 +8,7 @@
 //!        live_point  calls
 //! ```
 //!
-//! `receiving` keeps a tap at the server, and `orders` makes its commits wait or go on. They run also
+//! `receiving` keeps a WAL receiver at the server, and `orders` makes its commits wait or go on. They run also
 //! without a standby, because a new daemon must release the commits that wait for its predecessor.
 
 mod base_backup;

@@ -15,7 +15,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The longest wait for an answer. The rounds of the log stand still meanwhile.
+/// The longest wait for an answer. The WAL batches stand still meanwhile.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The most bytes that `pg_controldata` may print. It prints about 2,500.
@@ -25,7 +25,7 @@ const OUTPUT_BYTES_MAX: usize = 64 << 10;
 #[derive(Default)]
 pub(super) struct Server(Mutex<Option<Instance>>);
 
-/// Returns a reason unless the group wants its log shipped, and a log can continue its points.
+/// Returns a reason unless the group wants its WAL shipped, and WAL can continue its points.
 pub(super) fn prohibition(group: &DataGroup) -> Option<String> {
     if group.standby.as_ref().is_none_or(|spec| !spec.log) {
         return Some("`standby.log` is `false`".to_owned());

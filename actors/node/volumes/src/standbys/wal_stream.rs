@@ -1,4 +1,4 @@
-//! The standby's end of a streamed log: one agent, and one call of the source after the other.
+//! The standby's end of streamed WAL: one agent, and one call of the source after the other.
 //!
 //! It outlasts the attempts of the maintenance, because commits must not wait for those.
 
@@ -25,7 +25,7 @@ const CALL_DELAY: Duration = Duration::from_millis(200);
 /// A source sends a beat each second.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// The log of one standby.
+/// The WAL of one standby.
 #[derive(Clone)]
 pub(super) struct WalStream {
     pub(super) volumes: Volumes,
@@ -34,7 +34,7 @@ pub(super) struct WalStream {
 }
 
 impl WalStream {
-    /// Confirms log until `ended`, or returns the state of copies that have diverged.
+    /// Confirms WAL until `ended`, or returns the state of copies that have diverged.
     pub(super) async fn run(
         &self,
         ended: impl Future<Output = ()>,

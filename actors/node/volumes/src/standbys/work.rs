@@ -139,7 +139,7 @@ impl StandbyWork {
         standby_at(state, self.id).is_some_and(|(_, place)| place.copies.iter().eq(keys))
     }
 
-    /// Closes the work of earlier standbys that have had one of the copies, so that no journal or log
+    /// Closes the work of earlier standbys that have had one of the copies, so that no journal or WAL
     /// of theirs reaches it later. Returns false if this standby or a later one has begun, which the
     /// state of a daemon that has just started may not show yet.
     pub(super) async fn close_earlier(&self, volumes: &Volumes) -> Result<bool, Fault> {

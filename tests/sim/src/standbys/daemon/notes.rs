@@ -35,7 +35,7 @@ pub(crate) struct Notes {
     pub(crate) ages: BTreeMap<u64, AgeRecord>,
     pub(super) fences: BTreeMap<u64, Fence>,
     pub(super) starts: BTreeMap<u64, StartRecord>,
-    /// A tap has begun to make commits wait, and nothing has released them.
+    /// A WAL receiver has begun to make commits wait, and nothing has released them.
     pub(super) may_commits_wait: bool,
 }
 

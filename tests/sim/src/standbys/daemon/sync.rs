@@ -1,8 +1,8 @@
 //! A daemon's part in `standby: sync`, for the one group of that scenario.
 //!
 //! ```text
-//! supervisor  the source's core, its tap and its orders
-//! relay       the source's end of a streamed log
+//! supervisor  the source's core, its WAL receiver and its orders
+//! relay       the source's end of streamed WAL
 //! log_agent   the standby's end
 //! takeover    the fingerprints of a promoted standby and of an old primary
 //! ```

@@ -1,4 +1,4 @@
-//! The stream as the feed sees it, and the two ends of a live point.
+//! The stream as the feed sees it, and the two ends of a base backup.
 
 use super::GroupSync;
 use crate::standbys::lock;
@@ -49,7 +49,7 @@ impl GroupSync {
             wal_receiver.handle.begin_backup(run).await
         });
         let begun = begun.await;
-        // A server may admit the stream and refuse SQL, and log without a point is of no use.
+        // A server may admit the stream and refuse SQL, and WAL without a point is of no use.
         if let (Err(obstacle @ WalReceiverObstacle::Refused { .. }), None) = (&begun, wal.point) {
             self.refuse_streams(obstacle);
         }
@@ -59,7 +59,7 @@ impl GroupSync {
 }
 
 impl BaseBackup {
-    /// Returns once the standby has all the log that a start from this point needs.
+    /// Returns once the standby has all the WAL that a start from this point needs.
     pub(in crate::standbys) async fn finish(self) -> Result<BackupEnd, Fault> {
         let BaseBackup { run, start, group, mut session } = self;
         let ended = group

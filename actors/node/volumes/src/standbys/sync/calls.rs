@@ -18,17 +18,17 @@ use tokio::time::sleep;
 
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
-/// The measurements of a source whose standby confirms its log.
+/// The measurements of a source whose standby confirms its WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncFigures {
     /// The time for which a commit waits for the standby. `None` until one has waited.
     pub commit_delay_us: Option<u64>,
-    /// The log since the standby's point, which a promotion replays.
+    /// The WAL since the standby's point, which a promotion replays.
     pub log_bytes: u64,
 }
 
 impl Volumes {
-    /// Asks the node of a group's primary, which needs no leader. Returns `None` if no log flows, or
+    /// Asks the node of a group's primary, which needs no leader. Returns `None` if no WAL flows, or
     /// if the node does not answer within a second.
     pub async fn sync_figures(&self, source: &NodeId, group: &GroupKey) -> Option<SyncFigures> {
         self.cluster.rpc().call(source, GetSyncFigures { figures_of: group.clone() }).await.ok()?

@@ -41,7 +41,7 @@ pub(in crate::standbys) struct GroupSync {
 
 pub(super) struct RunningWalReceiver {
     pub(super) handle: WalReceiver,
-    /// The end of the log that it has streamed, which a check may not show yet.
+    /// The end of the WAL that it has streamed, which a check may not show yet.
     pub(super) streamed: AtomicU64,
 }
 
@@ -93,7 +93,7 @@ impl GroupSync {
         lock(&self.core)
     }
 
-    /// Runs `work` with the present tap, and only for as long as that tap is in use.
+    /// Runs `work` with the present WAL receiver, and only for as long as that WAL receiver is in use.
     pub(super) async fn with_wal_receiver<T, F: Future<Output = Result<T, WalReceiverObstacle>>>(
         &self,
         work: impl FnOnce(Arc<RunningWalReceiver>) -> F,
@@ -108,7 +108,7 @@ impl GroupSync {
         }
     }
 
-    /// Leaves the log to the follower of its files, until the next attempt.
+    /// Has the WAL shipped from its files, until the next attempt.
     pub(super) fn refuse_streams(&self, obstacle: &WalReceiverObstacle) {
         *lock(&self.refused_until) = Some(now().plus(REFUSAL_RETRY));
         if let Some(slot) = lock(&self.slot).take() {

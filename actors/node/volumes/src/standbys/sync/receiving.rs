@@ -1,4 +1,4 @@
-//! Keeps a tap at the server of a group, and passes its checks on.
+//! Keeps a WAL receiver at the server of a group, and passes its checks on.
 
 use super::GroupSync;
 use super::group::{Check, RunningWalReceiver};
@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
-/// The same while commits may wait for the tap.
+/// The same while commits may wait for the WAL receiver.
 const URGENT_RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
 /// After the crash of a backend, a server cannot be found for a moment, and keeps its setting.
 const SEARCHES_MAX: u32 = 20;
@@ -29,10 +29,10 @@ const SEARCH_DELAY: Duration = Duration::from_secs(1);
 const SEARCH_DELAY_MAX: Duration = Duration::from_secs(60);
 
 const CHECK_WITHIN: Duration = Duration::from_secs(1);
-/// The checks that a tap may miss while commits wait for it.
+/// The checks that a WAL receiver may miss while commits wait for it.
 const MISSED_CHECKS_MAX: u32 = 4;
 
-/// Starts a tap whenever the group has a server without one.
+/// Starts a WAL receiver whenever the group has a server without one.
 pub(super) async fn keep_wal_receiver(group: &GroupSync) -> Infallible {
     let mut n_failures = 0;
     let mut covered_by_wal = None;
@@ -55,14 +55,14 @@ pub(super) async fn keep_wal_receiver(group: &GroupSync) -> Infallible {
     }
 }
 
-/// Returns the reason why the tap has not started, or has ended.
+/// Returns the reason why the WAL receiver has not started, or has ended.
 async fn run_wal_receiver(group: &GroupSync) -> WalReceiverObstacle {
     let user = user_of(group, &group.volumes.state());
     let server = match find_server(group).await {
         Ok(server) => server,
         Err(obstacle) => return obstacle,
     };
-    // A group that has lost `sync` needs this tap to clean up.
+    // A group that has lost `sync` needs this WAL receiver to clean up.
     let has_other_user = |state: &State| {
         let spec = state.standby_spec_of(&group.key.deployment, &group.key.service);
         spec.is_some_and(|spec| spec.is_sync() && spec.user != user)

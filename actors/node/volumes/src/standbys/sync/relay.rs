@@ -1,4 +1,4 @@
-//! Serves one call of `StreamLog`: the tap's log to the standby, and its confirmations to the tap.
+//! Serves one call of `StreamLog`: the WAL to the standby, and its confirmations back.
 //!
 //! Each commit in sync passes here twice, so neither way reads the state or touches a disk.
 
@@ -29,7 +29,7 @@ const BEAT_EVERY: Duration = Duration::from_secs(1);
 /// The number of samples over which the delay of commits is smoothed.
 const DELAY_SAMPLES: u32 = 32;
 
-/// Relays until the stream, the tap or the standby ends, and returns the reason as an error.
+/// Relays until the stream, the WAL receiver or the standby ends, and returns the reason as an error.
 pub(super) async fn serve(
     volumes: &Volumes,
     caller: &NodeId,
@@ -102,7 +102,7 @@ impl Relay<'_> {
         relayed.await
     }
 
-    /// Waits for a server that has admitted the tap, and has not just refused a stream.
+    /// Waits for a server that has admitted the WAL receiver, and has not just refused a stream.
     async fn until_admitted(&self) -> ServerCheck {
         let mut checks = self.group.check.subscribe();
         loop {
@@ -193,7 +193,7 @@ impl Relay<'_> {
         };
         let sample = stopwatch.elapsed();
         let mut delay = lock(&self.group.commit_delay);
-        // The log with which a standby catches up delays no commit.
+        // The WAL with which a standby catches up delays no commit.
         *delay = if self.group.core().may_commits_wait() {
             Some((delay.unwrap_or(sample) * (DELAY_SAMPLES - 1) + sample) / DELAY_SAMPLES)
         } else {

@@ -1,4 +1,4 @@
-//! [`Slot`]: a stream of the tap, for which the server keeps its log.
+//! [`Slot`]: a stream of the WAL receiver, for which the server keeps its WAL.
 //!
 //! The group keeps the last one after its call has ended, so that a standby which returns needs no point.
 
@@ -11,7 +11,7 @@ use jaco_wire::agent::ServerRun;
 use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
-/// The server frees the log when this is dropped.
+/// The server frees the WAL when this is dropped.
 pub(super) struct Slot {
     pub(super) run: ServerRun,
     pub(super) start: u64,

@@ -23,7 +23,7 @@ pub(super) async fn run(volumes: Volumes, key: GroupKey) -> Result<(), Fault> {
     let me = volumes.member()?;
     let terms = SyncTerms::of(&volumes.state(), &me, &key);
     let note = volumes.waiting_servers.read::<WaitingServer>(&key.to_string()).await;
-    // A note that cannot be read must not keep the tap away.
+    // A note that cannot be read must not keep the WAL receiver away.
     let has_note = !matches!(note, Ok(None));
     let recorded = terms.record.as_ref().map(|record| record.server.clone());
     let group =

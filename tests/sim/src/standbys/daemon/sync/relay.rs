@@ -30,7 +30,7 @@ pub(super) struct Relay {
     beat_at: Micros,
 }
 
-/// Passes confirmations to the core, and new log to the standby.
+/// Passes confirmations to the core, and new WAL to the standby.
 pub(super) fn drive_relay(
     world: &mut World,
     supervisor: &mut Supervisor,

@@ -39,7 +39,7 @@ pub(crate) struct Supervisor {
     pub(crate) core: Synchronizer,
     pub(super) host: HostId,
     wal_receiver: Option<WalReceiver>,
-    /// The last check of that tap.
+    /// The last check of that WAL receiver.
     pub(super) check: Option<ServerCheck>,
     pub(super) checked_at: WallMs,
     pub(super) relay: Option<Relay>,
@@ -236,14 +236,14 @@ impl Supervisor {
         };
         let run = server.files.run().id;
         self.tell(world, SyncInput::ServerFound(server.instance.clone()));
-        // A temporary slot has ended with the last tap.
+        // A temporary slot has ended with the last WAL receiver.
         with_server(world, run, |server| Ok(server.slot.take()));
         let engine_start = world.host(self.host).engine.started_at_ms;
         let starts_at = Some(world.now + world.random.below(WAL_RECEIVER_START_MAX));
         self.wal_receiver = Some(WalReceiver { run, engine_start, starts_at });
     }
 
-    /// Returns `None` without a tap, and while the server is paused.
+    /// Returns `None` without a WAL receiver, and while the server is paused.
     pub(super) fn through_wal_receiver<T>(
         &self,
         world: &mut World,

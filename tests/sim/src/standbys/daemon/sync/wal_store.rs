@@ -36,7 +36,7 @@ const SILENCE_MAX: Micros = 10 * SECOND;
 /// A slow stream delivers one frame in this time.
 const SLOW_FRAME_TIME: Micros = 3 * SECOND / 2;
 
-/// The agents of one standby's log, one after the other.
+/// The agents of one standby's WAL, one after the other.
 #[derive(Debug)]
 pub(crate) struct WalStore {
     place: StandbyPlace,
