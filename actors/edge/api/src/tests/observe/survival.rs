@@ -25,6 +25,7 @@ async fn protected() -> Server {
 
 async fn protected_with(compose: &str) -> Server {
     let server = cluster(compose).await;
+    change_node(&server, "b", |node| node.facts.capacity.memory = 1 << 30);
     start(&server, "shop", "db", "shopdata");
     server.daemon.change(|state| *state = jaco_scheduler::settled(state, &["shop".into()].into()));
     server
