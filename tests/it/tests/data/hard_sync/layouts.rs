@@ -29,7 +29,7 @@ exec $as postgres -k /var/run/postgresql
 "#;
 
 #[test]
-fn a_tap_reaches_each_version_in_the_layouts_of_the_official_images() -> Result<()> {
+fn the_wal_receiver_reaches_each_version_in_the_layouts_of_the_official_images() -> Result<()> {
     with_cluster("layouts", 1, 1, |c| {
         let node = c.node(0);
         remap_users(node.host())?;

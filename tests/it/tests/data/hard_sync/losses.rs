@@ -124,7 +124,7 @@ fn a_rebooted_standby_has_every_commit() -> Result<()> {
 }
 
 #[test]
-fn only_a_command_promotes_a_damaged_log() -> Result<()> {
+fn only_a_command_promotes_damaged_wal() -> Result<()> {
     in_sync("sync-damage", |c, bank| {
         bank.writer().await_more()?;
         c.node_mut(PRIMARY).daemon().pull_plug()?;

@@ -83,7 +83,7 @@ fn a_server_that_crashes_returns_into_sync() -> Result<()> {
 }
 
 #[test]
-fn commits_go_on_without_a_tap() -> Result<()> {
+fn commits_go_on_without_a_wal_receiver() -> Result<()> {
     in_sync("sync-no-tap", |c, bank| {
         let host = c.node(PRIMARY).host();
         commits_through(bank, "taps that end at once", || faults::keep_killing_agents(c, bank))?;

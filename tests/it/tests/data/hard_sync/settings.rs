@@ -195,7 +195,7 @@ fn two_servers_or_none_are_never_in_sync() -> Result<()> {
 }
 
 #[test]
-fn two_nodes_stream_the_log_and_no_commit_waits() -> Result<()> {
+fn two_nodes_stream_the_wal_and_no_commit_waits() -> Result<()> {
     with_cluster("sync-pair", 2, 2, |c| {
         let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
         bank.keep_standby(c, &json!("sync"))?;

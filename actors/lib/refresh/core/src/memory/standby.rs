@@ -83,7 +83,7 @@ impl Standby {
     pub fn hold(&mut self, source: &mut Disk, copy: &mut Disk, now: WallMs) -> Result<(), Fault> {
         self.prepare(copy, now)?;
         self.source_side.rehearse(source, false)?;
-        self.source_side.read_held(source, false, &self.pipe)?;
+        self.source_side.read_paused(source, false, &self.pipe)?;
         self.source_side.send_deferred(source, &self.pipe)?;
         self.source_side.seal(Timing::at(now), None, source, &self.pipe)?;
         self.exchange(copy)

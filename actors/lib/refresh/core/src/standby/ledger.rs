@@ -47,8 +47,9 @@ pub struct Point {
     #[serde(rename = "unlogged_time")]
     pub outside_wal_time: WallMs,
     pub histories: Vec<History>,
-    /// As in [`Seal::run`].
-    pub run: Option<String>,
+    /// As in [`Seal::wal_name`].
+    #[serde(rename = "run")]
+    pub wal_name: Option<String>,
     /// The end of the WAL at the instant of those files.
     #[serde(rename = "log_mark", default, skip_serializing_if = "Option::is_none")]
     pub wal_cutoff: Option<WalCutoff>,
@@ -222,7 +223,7 @@ impl Ledger {
             time,
             outside_wal_time: time,
             histories,
-            run: None,
+            wal_name: None,
             wal_cutoff: None,
             read_at: time,
             n_filled,
@@ -237,12 +238,19 @@ impl Ledger {
             Some(point) if !seal.is_full => point.read_at,
             _ => time,
         };
-        let Seal { histories, run, wal_cutoff, is_files_only, is_database_only, .. } = seal;
-        let point =
-            Point { time, outside_wal_time: time, histories, run, wal_cutoff, read_at, n_filled };
+        let Seal { histories, wal_name, wal_cutoff, is_files_only, is_database_only, .. } = seal;
+        let point = Point {
+            time,
+            outside_wal_time: time,
+            histories,
+            wal_name,
+            wal_cutoff,
+            read_at,
+            n_filled,
+        };
         match &self.point {
             Some(former) if is_files_only => {
-                Point { time: former.time.min(time), run: former.run.clone(), ..point }
+                Point { time: former.time.min(time), wal_name: former.wal_name.clone(), ..point }
             }
             Some(former) if is_database_only => {
                 let time = former.outside_wal_time.min(time);

@@ -76,7 +76,8 @@ pub struct Seal {
     /// The source's histories, as stored after the files were read.
     pub histories: Vec<History>,
     /// Names the run of a database server whose WAL may continue the recovery point.
-    pub run: Option<String>,
+    #[serde(rename = "run")]
+    pub wal_name: Option<String>,
     /// True if both sides have read all files for it.
     pub is_full: bool,
     /// The end of the WAL at the recovery point's instant.

@@ -5,7 +5,7 @@
 //! pause short:
 //!
 //! 1. [`SourceSide::rehearse`] reads the files beforehand, and finds those that have stopped changing.
-//! 2. [`SourceSide::read_held`] reads the others in the pause, into a local **spool**, so that the
+//! 2. [`SourceSide::read_paused`] reads the others in the pause, into a local **spool**, so that the
 //!    pause never waits for the network.
 //! 3. After the pause, the spool is sent. [`SourceSide::send_deferred`] adds the skipped files, and
 //!    fails if the stamp of one has changed.
@@ -307,7 +307,7 @@ impl SourceSide {
         Ok(())
     }
 
-    /// Does the work of [`SourceSide::read_held`] while the writers run, and sends nothing.
+    /// Does the work of [`SourceSide::read_paused`] while the writers run, and sends nothing.
     ///
     /// A file that is quiescent and is equal to its copy is not read again, unless its stamp is
     /// provisional. With `defers`, neither are the files that an earlier rehearsal has found
@@ -355,7 +355,7 @@ impl SourceSide {
     ///
     /// With `defers`, the files that a rehearsal has found quiescent are left to
     /// [`SourceSide::send_deferred`], which must follow the spool's messages in any case.
-    pub fn read_held(
+    pub fn read_paused(
         &mut self,
         source: &dyn Files,
         defers: bool,
@@ -473,18 +473,18 @@ impl SourceSide {
     pub fn seal(
         &mut self,
         timing: Timing,
-        run: Option<String>,
+        wal_name: Option<String>,
         files: &mut dyn HistoryFiles,
         pipe: &dyn Pipe,
     ) -> Result<(), Fault> {
-        self.seal_with_cutoff(timing, run, None, files, pipe)
+        self.seal_with_cutoff(timing, wal_name, None, files, pipe)
     }
 
     /// Like [`SourceSide::seal`], with the end of the WAL at the recovery point's instant.
     pub fn seal_with_cutoff(
         &mut self,
         timing: Timing,
-        run: Option<String>,
+        wal_name: Option<String>,
         wal_cutoff: Option<WalCutoff>,
         files: &mut dyn HistoryFiles,
         pipe: &dyn Pipe,
@@ -496,8 +496,15 @@ impl SourceSide {
         let is_full = std::mem::take(&mut self.is_full);
         self.has_foreign_change &= is_files_only;
         self.sealed_digest = Some(self.index()?.digest_of_data());
-        let seal =
-            Seal { timing, histories, run, is_full, wal_cutoff, is_files_only, is_database_only };
+        let seal = Seal {
+            timing,
+            histories,
+            wal_name,
+            is_full,
+            wal_cutoff,
+            is_files_only,
+            is_database_only,
+        };
         self.ask(Note::Seal(seal), pipe)?;
         pipe.send(end)
     }

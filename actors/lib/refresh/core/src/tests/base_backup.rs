@@ -118,7 +118,7 @@ fn copied<'a>(group: &'a Group, name: &str) -> Option<&'a str> {
 /// Returns the time of the other files, and the name of the WAL.
 fn sealed(group: &Group) -> (u64, &str) {
     let point = group.agents.standby_side.ledger().point().unwrap();
-    (point.outside_wal_time.0, point.run.as_deref().unwrap())
+    (point.outside_wal_time.0, point.wal_name.as_deref().unwrap())
 }
 
 #[test]

@@ -278,7 +278,7 @@ fn a_point_of_the_files_leaves_a_busy_database_its_point_and_its_wal() {
     let ledger = Ledger::settle(&mut site.copy, None).unwrap();
     let point = ledger.point().unwrap();
     assert_eq!((point.time, point.outside_wal_time), (FIRST, SECOND));
-    assert_eq!((point.run.as_deref(), point.wal_cutoff), (Some("run"), Some(CUTOFF)));
+    assert_eq!((point.wal_name.as_deref(), point.wal_cutoff), (Some("run"), Some(CUTOFF)));
     assert_eq!(site.copy.read(&path("upload")), Some(&b"new"[..]));
     assert_eq!(site.copy.read(&path("db/table")), Some(&b"old"[..]));
 }

@@ -66,7 +66,7 @@ fn a_provisional_stamp_needs_no_pause_and_its_file_can_be_read_after_one() {
     group.agents.prepare(&mut group.copy, NOW).unwrap();
     let Standby { source_side, pipe, .. } = &mut group.agents;
     assert!(source_side.rehearse(&group.source, false).unwrap().is_equal);
-    source_side.read_held(&group.source, true, pipe).unwrap();
+    source_side.read_paused(&group.source, true, pipe).unwrap();
     land(&mut group.source);
     source_side.send_deferred(&group.source, pipe).unwrap();
     source_side.seal(Timing::at(NOW), None, &mut group.source, pipe).unwrap();

@@ -218,7 +218,7 @@ fn a_quiescent_file_is_read_after_the_pause_unless_it_has_changed_since() {
         let Standby { source_side, pipe, .. } = &mut group.agents;
         let all = source_side.rehearse(&group.source, false).unwrap();
         assert!(source_side.rehearse(&group.source, true).unwrap().bytes < all.bytes);
-        source_side.read_held(&group.source, true, pipe).unwrap();
+        source_side.read_paused(&group.source, true, pipe).unwrap();
         write(&mut group.source, if is_disturbed { "one" } else { "two" }, b"later");
         let sent = source_side.send_deferred(&group.source, pipe);
         if is_disturbed {

@@ -125,7 +125,7 @@ async fn read_paused(
     let uptime = host.uptime();
     let paused = host.call(pause).await?;
     spool.limit_to(limit);
-    let spooled = side.read_held(&files, defers, &*spool);
+    let spooled = side.read_paused(&files, defers, &*spool);
     // This fails if a writer has run meanwhile, which voids the point.
     let resumed = host.call(Request::Resume).await;
 

@@ -36,7 +36,7 @@ pub(super) enum PointWal<'a> {
 impl<'a> PointWal<'a> {
     /// Decodes the one field in which the ledger stores either kind.
     pub(super) fn of(ledger: &'a Ledger) -> PointWal<'a> {
-        match ledger.point().and_then(|point| point.run.as_deref()) {
+        match ledger.point().and_then(|point| point.wal_name.as_deref()) {
             Some(name) => {
                 StreamedPoint::parse(name).map_or(PointWal::Shipped(name), PointWal::Streamed)
             }
@@ -182,7 +182,7 @@ impl StoredWal {
         let log_time = if is_ahead { log_time } else { None };
         match ledger.state() {
             StandbyState::Whole { .. } => {
-                StandbyState::Whole { time, is_covered_by_wal: point.run.is_some(), log_time }
+                StandbyState::Whole { time, is_covered_by_wal: point.wal_name.is_some(), log_time }
             }
             StandbyState::Diverged { reason, .. } => {
                 StandbyState::Diverged { time, log_time, reason }

@@ -29,7 +29,7 @@ impl StreamedPoint {
         StreamedPoint { run, start, end, data: stored(data), wal: stored(wal), owner: *owner }
     }
 
-    /// Returns the text for [`jaco_refresh::Seal::run`].
+    /// Returns the text for [`jaco_refresh::Seal::wal_name`].
     pub fn name(&self) -> String {
         serde_json::to_string(self).expect("it consists of numbers")
     }

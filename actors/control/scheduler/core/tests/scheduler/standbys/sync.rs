@@ -147,7 +147,7 @@ fn a_primary_that_returns_before_the_switch_stays_in_sync() {
 }
 
 #[test]
-fn only_a_user_promotes_a_damaged_log() {
+fn only_a_user_promotes_damaged_wal() {
     let mut cluster = Cluster::in_sync(SYNC);
     declare(&mut cluster, 0, false);
     cluster.world.converge();
