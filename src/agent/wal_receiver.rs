@@ -7,7 +7,7 @@
 //! 2. The daemons of the two nodes relay it to the standby's WAL store, which syncs and confirms it.
 //! 3. The WAL receiver reports that LSN to the server as flushed, and the commit returns.
 //!
-//! If any link fails, commits keep waiting. The WAL receiver never releases them on its own: that is
+//! If any link fails, commits keep waiting. Unless a user resets the setting, their release is
 //! a decision of the daemon's `Synchronizer` (`jaco-volumes-core`). Each order of the daemon has its
 //! own connection and thread, so that a stalled stream cannot block a release.
 

@@ -4,8 +4,8 @@
 //! therefore started before the node was declared down, and each side can measure from there with
 //! its own clock.
 //!
-//! The constants of this module are for singletons and jobs. Those of [`DataLease`] are for the
-//! containers of a data group that the leader may promote on another node.
+//! The constants of this module are for singletons, jobs and groups with a sync record. Those of
+//! [`DataLease`] are for any other data group that the leader may promote on another node.
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

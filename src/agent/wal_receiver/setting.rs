@@ -1,6 +1,6 @@
-//! The file in the replica that makes commits wait, and its include in `postgresql.auto.conf`.
+//! The file in the server's container that makes commits wait, and its include in `postgresql.auto.conf`.
 //!
-//! The file is the only state that a WAL receiver leaves to its successor. Anything in the replica
+//! The file is the only state that a WAL receiver leaves to its successor. Any process there
 //! can remove it, so the daemon also tells a new WAL receiver whether commits may wait.
 //!
 //! | the file | meaning |

@@ -1,4 +1,4 @@
-//! The run in which a tap reaches PostgreSQL under `AppArmor`. The steps are in `apparmor.sh`.
+//! The run in which a WAL receiver reaches PostgreSQL under `AppArmor`. The steps are in `apparmor.sh`.
 
 use std::fs;
 use std::path::Path;

@@ -1,9 +1,9 @@
-# The steps of the guest in which a tap reaches PostgreSQL under AppArmor.
+# The steps of the guest in which a WAL receiver reaches PostgreSQL under AppArmor.
 # shellcheck shell=bash
 
 slow_jaco() { timeout 500 jaco --request-timeout 60s "$@"; }
 
-# Runs the server with the profile $1. Its backup needs a tap with both kinds of login.
+# Runs the server with the profile $1. Its backup needs a WAL receiver with both kinds of login.
 back_up_under() {
     mkdir -p /root/shop
     cat >/root/shop/compose.yaml <<END
@@ -37,7 +37,7 @@ it_has_a_target() {
 
 a_tap_logs_in_under_the_default_profile() { back_up_under docker-default; }
 
-# One host is never in sync, so a container with the rights of a tap takes those steps.
+# One host is never in sync, so a container with the rights of a WAL receiver takes those steps.
 that_profile_permits_the_setting_and_the_reload() {
     docker run --rm --pid "container:$(container db)" --user 999:999 --cap-drop ALL --read-only \
         --network none --security-opt no-new-privileges postgres:15 sh -ec \

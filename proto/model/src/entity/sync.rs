@@ -80,7 +80,7 @@ pub enum OutOfSync {
     DaemonRestart,
     NewStandby,
     Recovered,
-    /// The server cannot have `sync`, or no tap reaches it. The fault's hint has the remedy.
+    /// The server cannot have `sync`, or no WAL receiver reaches it. The fault's hint has the remedy.
     Unfit(Fault),
 }
 

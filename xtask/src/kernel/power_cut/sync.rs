@@ -1,6 +1,6 @@
 //! The power cut of a standby in sync, which must keep each commit that it has confirmed.
 //!
-//! The guest has both agents of the standby. The lab has a tap beside the source's agent.
+//! The guest has both agents of the standby. The lab has a WAL receiver beside the source's agent.
 
 use std::net::Shutdown;
 use std::path::Path;
@@ -25,7 +25,7 @@ struct Daemons {
     wal_receiver: AgentSocket,
     /// The server's run.
     run: Value,
-    /// The tap's session for the only live point, and the start of that point.
+    /// The WAL receiver's session for the only base backup, and the start of that point.
     backup: OnceLock<(Connection, Value)>,
     /// The end of the log that the standby has confirmed.
     confirmed: AtomicU64,
@@ -64,7 +64,7 @@ pub(crate) fn test(cache: &Path, system: &System) -> Result<()> {
     testbed.down()
 }
 
-/// Sends an order to the tap, and returns its connection and the first news.
+/// Sends an order to the WAL receiver, and returns its connection and the first news.
 fn order(wal_receiver: &AgentSocket, order: &Value) -> Result<(Connection, Value)> {
     let connection =
         until("a connection of the tap", agent::TIMEOUT, || wal_receiver.try_accept())?;

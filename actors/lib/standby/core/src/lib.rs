@@ -7,7 +7,8 @@
 //! point is stored beside the files, and the server replays it after a promotion.
 //!
 //! An **agent** is a helper process that the daemon starts in a container which mounts the volumes.
-//! The **source** is the node of the primary.
+//! The **source** is the node of the primary. The **WAL receiver** is a replication client like
+//! `pg_receivewal`. Unlike PostgreSQL's own, it runs beside the primary.
 //!
 //! ```text
 //!  the source                                  the standby's node

@@ -20,6 +20,9 @@
 //!
 //! The standby applies only a sealed journal, so a failure at any step leaves it at its last point.
 //! The time in a seal is taken before the files are read, so it never claims a write that they lack.
+//!
+//! Two kinds of point are not read at one instant. A base backup becomes consistent by replaying its
+//! WAL. With `capture: live` or `tar`, the user vouches for the files.
 
 mod capture;
 mod connection;

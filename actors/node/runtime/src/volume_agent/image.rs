@@ -97,7 +97,7 @@ async fn entry(
     header.set_path(path.trim_start_matches('/'))?;
     header.set_entry_type(tar::EntryType::Regular);
     header.set_size(size);
-    // Linux lets no user trace a program that it cannot read, so a replica cannot trace its tap.
+    // Linux lets no user trace a program that it cannot read, so a replica cannot trace its WAL receiver.
     header.set_mode(if path == PROGRAM { 0o711 } else { 0o755 });
     header.set_cksum();
     let content = stream::try_unfold(file.take(size), |mut file| async move {

@@ -1,4 +1,4 @@
-//! Finds the servers of PostgreSQL in a container, and gives a tap its way to one (ADR 0099).
+//! Finds the servers of PostgreSQL in a container, and gives a WAL receiver its way to one (ADR 0099).
 
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
@@ -68,7 +68,7 @@ impl Engine {
 }
 
 impl PostgresProcess {
-    /// Makes an agent a tap. Linux opens `/proc/PID/root` to a process without capabilities only if it
+    /// Makes an agent a WAL receiver. Linux opens `/proc/PID/root` to a process without capabilities only if it
     /// has the same user, group and user namespace.
     pub(super) fn admit(&self, agent: &mut ContainerCreateBody) {
         agent.user = Some(self.owner.clone());

@@ -33,7 +33,7 @@ pub struct AgentPlan {
     pub has_trusted_attributes: bool,
     /// The path of a tmpfs for files from outside the cluster. Such an agent has no capabilities.
     pub scratch: Option<String>,
-    /// The server whose tap the agent is.
+    /// The server whose WAL receiver the agent is.
     pub beside: Option<PostgresProcess>,
     /// Commits wait for it, so it has the weights and the OOM score of a service.
     pub confirms_commits: bool,

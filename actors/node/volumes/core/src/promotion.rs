@@ -15,9 +15,11 @@
 //! entries, so only one takes effect, and only one server goes on acknowledging commits.
 //!
 //! Nothing can hold back the writes of other programs, or of PostgreSQL with `auto`. They run under a
-//! **lease**, and are killed when their node cannot renew it. The switch waits until that has happened
-//! (`rules/data/data_lease.rs` in `jaco-state`). A standby with `manual` has no lease: a cut-off primary
-//! may go on writing after `jaco promote`, and its copy is then kept as `diverged`.
+//! **lease**, and are killed when their node cannot renew it. The switch waits for longer than that
+//! takes (`rules/data/data_lease.rs` in `jaco-state`).
+//!
+//! A user's `jaco promote` may overlap with the old primary in two cases: `manual` has no lease, and a
+//! node that is up without its engine goes on renewing it. The old copy is then kept as `diverged`.
 
 use crate::standby_node::reported_wal_time;
 use crate::{Fence, PromotionChecks, StandbyNode};
@@ -45,7 +47,9 @@ pub async fn settle_for_promotion(
     if checks.is_in_sync {
         node.store_fence(Fence::at(state)).await?;
     }
-    let settled = node.settle(reads_own_settings(state, operation)).await?;
+    // A server that cannot be given the settings for a new timeline stays on the old one.
+    let wants_new_timeline = reads_own_settings(state, operation);
+    let settled = node.settle(wants_new_timeline).await?;
     if checks.is_in_sync && settled.has_short_wal {
         node.report(StandbyReport::WalDamaged).await?;
         return Err(short_wal());

@@ -2,8 +2,9 @@
 //!
 //! A failover loses nothing only while every commit waits for the standby. Yet the primary must go on
 //! alone if the standby fails, and it cannot tell that from a partition in which the standby is being
-//! promoted. Raft decides between the two: the cluster's state has a numbered **sync record**, and an
-//! automatic failover needs that record to be **held**.
+//! promoted. Raft decides between the two: the cluster's state has a numbered **sync record**, and a
+//! failover without loss needs that record to be **held**. Until a group has first been in sync, it
+//! fails over as with `auto`. After that, it fails over by itself only with a held record.
 //!
 //! To enter sync:
 //!
@@ -22,6 +23,11 @@
 //! leaving; Raft must commit that request. A primary that is cut off from both the majority and its
 //! standby therefore acknowledges nothing. [`crate::promotion`] has the standby's half of the
 //! argument.
+//!
+//! This covers only commits that PostgreSQL makes wait. It does not for a session with
+//! `synchronous_commit` `local` or `off`, or once a client cancels the wait. Nor does it after a user
+//! has reset the setting, which this node finds by polling and answers with a withdrawal. Only the
+//! lease ends such commits on a primary that is cut off.
 
 mod message;
 mod progress;

@@ -1,4 +1,4 @@
-# Lets the commits of a server return without a tap. It runs in the replica, and needs only a shell.
+# Lets the commits of a server return without a WAL receiver. It runs in the replica, and needs only a shell.
 # The arguments are the server's process, the included file, and the setting in it.
 # shellcheck shell=sh
 set -e

@@ -49,7 +49,7 @@ fn unfit_capture(service: &ServiceSpec) -> Option<String> {
     }
 }
 
-/// The tap joins the server's PID namespace, and needs a `/dev/shm` that ends with the container.
+/// The WAL receiver joins the server's PID namespace, and needs a `/dev/shm` that ends with the container.
 fn unfit_namespaces(service: &ServiceSpec) -> Vec<String> {
     let mut keys = Vec::new();
     if service.container.security.pid == Isolation::Host {
@@ -65,7 +65,7 @@ fn unfit_namespaces(service: &ServiceSpec) -> Vec<String> {
     keys
 }
 
-/// Rejects a `capture: postgres` that no tap could serve, or whose backup would not be one instant.
+/// Rejects a `capture: postgres` that no WAL receiver could serve, or whose backup would not be one instant.
 pub(super) fn check_capture(
     cx: &mut Context,
     input: &Input<'_>,

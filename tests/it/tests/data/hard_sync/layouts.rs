@@ -1,6 +1,6 @@
-//! The tap's way to its server in the layouts of the official images, on an engine with `userns-remap`.
+//! The WAL receiver's way to its server in the layouts of the official images, on an engine with `userns-remap`.
 //!
-//! A backup with `capture: postgres` needs a tap with both kinds of login, and only one host.
+//! A backup with `capture: postgres` needs a WAL receiver with both kinds of login, and only one host.
 
 use anyhow::{Context, Result};
 use jaco_it::{Cluster, Run, Stack, with_cluster};

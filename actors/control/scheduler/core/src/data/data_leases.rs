@@ -3,9 +3,10 @@
 //! The time counts from the visit in which this leader first saw the node down, and not from the
 //! beginning of the promotion. So it runs beside `standby.after`.
 //!
-//! With `sync`, the standby's confirmations renew a shorter lease. Its time counts from the visit in
-//! which this leader first saw the phase `stopping`, which follows the fence. The silence that the
-//! standby has reported is a part of that time (ADR 0103).
+//! With `sync` the lease is shorter, and the standby renews it too, by answering the heartbeats of the
+//! WAL stream. Both kinds of renewal must have expired. The standby's last one was before its fence,
+//! which precedes the phase `stopping`. It reports its **silence**, the time since the last heartbeat
+//! arrived, so the leader waits only for the remainder (ADR 0103).
 //!
 //! A node that is up goes on renewing its lease. No wait helps there: it stops the containers when
 //! it learns of the switch.

@@ -75,7 +75,7 @@ pub struct Seal {
     pub timing: Timing,
     /// The source's histories, as stored after the files were read.
     pub histories: Vec<History>,
-    /// Names the run of a database server whose WAL may continue the recovery point.
+    /// Names the shipped or streamed WAL that may continue the recovery point.
     #[serde(rename = "run")]
     pub wal_name: Option<String>,
     /// True if both sides have read all files for it.

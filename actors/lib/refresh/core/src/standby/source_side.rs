@@ -1,7 +1,7 @@
 //! [`SourceSide`]: reads the primary's files, and sends the standby what it lacks.
 //!
 //! A recovery point is [quiescent](super::quiescent), a [base backup](super::base_backup), or
-//! **held**: read while the writers are paused, which makes it crash-consistent. Three steps keep the
+//! **paused**: read while the writers are frozen, which makes it crash-consistent. Three steps keep the
 //! pause short:
 //!
 //! 1. [`SourceSide::rehearse`] reads the files beforehand, and finds those that have stopped changing.
@@ -74,7 +74,7 @@ pub struct SourceSide {
     aside: Aside,
 }
 
-/// The work that a held recovery point would have now.
+/// The work that a paused recovery point would have now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rehearsal {
     /// The size of its spool.
@@ -372,7 +372,7 @@ impl SourceSide {
         Ok(())
     }
 
-    /// Sends the rest of a held recovery point after the pause. The point can then be sealed.
+    /// Sends the rest of a paused recovery point after the pause. The point can then be sealed.
     ///
     /// A deferred file that still has its trusted stamp after the reading is as it was in the pause.
     /// Any other fails the point with `foreign_writer`.
@@ -408,7 +408,7 @@ impl SourceSide {
         Ok(differing(self.index()?, listing).filter(is_file).map(EntryPath::part).collect())
     }
 
-    /// Makes the quiescent or held recovery point that follows one of [`crate::Selection::outside`].
+    /// Makes the quiescent or paused recovery point that follows one of [`crate::Selection::outside`].
     pub fn set_aside(&mut self, database: &Database) -> Result<(), Fault> {
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
         self.aside = index.set_aside(|path| database.contains(path));

@@ -1,4 +1,5 @@
-//! The scan of a group whose WAL is not streamed, which is each group without `sync`.
+//! The scan of a group whose WAL is not streamed: it lacks `sync`, or its server has ended or cannot
+//! have a stream.
 //!
 //! A **full** recovery point has all files. If they include a running PostgreSQL, its WAL is shipped
 //! from then on, and changes to the data directory need no further point.
@@ -6,7 +7,8 @@
 //! The files beside the database, such as uploads, then get **file points** of their own. Rows refer to
 //! these files, so a promotion should not replay WAL that is newer than they are. Each file point
 //! therefore has a **cut-off LSN**: the end of the WAL at its instant. The WAL up to there is sent
-//! before the seal, so the standby can always recover database and files to one instant (ADR 0094).
+//! before the seal, so the standby can recover database and files to one instant. A promotion cuts the
+//! WAL there only in a project's group, and only if that gives up at most `max_age` (ADR 0094).
 
 use super::capture::{self, Reading};
 use super::quiescent::{self, Attempted, Omitted};

@@ -3,9 +3,9 @@
 //! The WAL receiver has a connection to the server, so the data directory needs no pause. It is
 //! copied as a **base backup**:
 //!
-//! 1. The daemon calls `pg_backup_start`.
+//! 1. The daemon has the WAL receiver call `pg_backup_start`.
 //! 2. The changed blocks are sent while the server writes. Replaying the WAL repairs torn pages.
-//! 3. The daemon calls `pg_backup_stop`, and waits until the standby has the WAL up to there.
+//! 3. After `pg_backup_stop`, the daemon waits until the standby has the WAL up to there.
 //! 4. The recovery point gets its `backup_label`, and is sealed.
 //!
 //! Later base backups keep the replay at a promotion short. Between them, recovery points have only
@@ -179,7 +179,7 @@ impl<Host: SourceHost> StreamedScan<'_, '_, '_, Host> {
             capture::read_point(self.agent, self.scan, Some(candidate), Some(database)).await;
         self.agent.standby.side.take_back();
         Ok(match reading? {
-            // `Quiescent` would tell the daemon that the standby has the server's files too.
+            // The standby now lacks only changes that the WAL has. `Quiescent` would claim all files.
             Reading::Sent { instant, finding: Finding::Quiescent } => {
                 Some((instant, Finding::CoveredByWal))
             }

@@ -60,7 +60,7 @@ impl State {
         self.standbys.get(key)?.sync.record.as_ref()
     }
 
-    /// Returns true if the standby of a group has each commit that was acknowledged.
+    /// Returns true if the standby of a group has each acknowledged commit that has waited for it.
     pub fn is_in_sync(&self, key: &GroupKey) -> bool {
         self.sync_record(key).is_some_and(|record| record.is_held)
     }

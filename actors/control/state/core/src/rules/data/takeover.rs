@@ -2,7 +2,8 @@
 //!
 //! 1. The promotion names the held sync record (`sync.rs`), and fails if that ends before the switch.
 //! 2. The standby's node stores a fence, and confirms no more WAL. The old server may still run, but
-//!    its commits wait for those confirmations, so it acknowledges none.
+//!    its commits wait for those confirmations, so it acknowledges none. `Synchronizer` in
+//!    `jaco-volumes-core` names the commits that PostgreSQL does not make wait.
 //! 3. That node writes the received WAL into its volume copy, and the leader switches. The fence stops
 //!    no other service, so the leader first awaits the lease if one of those writes to the group.
 //!
