@@ -286,7 +286,7 @@ impl Backend for DaemonBackend {
                 worst_age: status.worst_age,
                 follows_log: status.follows_log,
                 wal_obstacle: status.wal_obstacle,
-                log_as_of: status.log_as_of,
+                wal_as_of: status.wal_as_of,
                 held_back: status.held_back,
                 progress: status.progress.map(progress_view),
                 fault: status.fault,
@@ -299,9 +299,9 @@ impl Backend for DaemonBackend {
         let source = source.clone();
         let group = group.clone();
         Box::pin(async move {
-            let SyncFigures { commit_delay_us, log_bytes } =
+            let SyncFigures { commit_delay_us, wal_bytes } =
                 volumes.sync_figures(&source, &group).await?;
-            Some(SyncReading { commit_delay_us, log_bytes })
+            Some(SyncReading { commit_delay_us, wal_bytes })
         })
     }
 

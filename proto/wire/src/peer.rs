@@ -159,7 +159,7 @@ numbers! {
         /// Ask the peer's link who has an address.
         FindStranger = 38,
         /// Receive the log of a PostgreSQL on the peer, and confirm it (a stream).
-        StreamLog = 39,
+        StreamWal = 39,
         /// Read the leader's last polls of the followed branches.
         FollowPolls = 43,
         /// Have the peer connect to the caller at another address.

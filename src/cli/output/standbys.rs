@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_far_behind_the_log_have_their_own_time_and_a_cause() {
+    fn files_that_are_far_behind_the_wal_have_their_own_time_and_a_cause() {
         let behind = |age_ms| StandbyView {
             age_ms: Some(age_ms),
             log_age_ms: Some(900),

@@ -39,7 +39,7 @@ pub(super) fn record_figures(state: &State, groups: &[(GroupKey, SyncFigures)]) 
                 .set(Duration::from_micros(delay_us));
         }
         if let Some(group) = state.group(key)
-            && let Some(estimate) = takeover_estimate(state, &group, figures.log_bytes)
+            && let Some(estimate) = takeover_estimate(state, &group, figures.wal_bytes)
         {
             gauge!("jaco_standby_takeover_seconds", &labels(key)).set(seconds(estimate.0));
         }

@@ -45,7 +45,7 @@ const POINTS: usize = 2;
 const WAL_TIME: Duration = Duration::from_secs(4);
 
 /// The time between two looks of the source.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A PostgreSQL under load, and the empty disk of its standby.
 struct Testbed {
@@ -233,7 +233,7 @@ impl Daemons<'_> {
         let mut answer = json!("Done");
         let mut payload = String::new();
         if request == "NextLook" {
-            pause(LOOK_INTERVAL);
+            pause(SCAN_INTERVAL);
             answer = json!({ "Look": self.progress().next_scan() });
         } else if request == "Pause" {
             self.host.run_docker(&["pause", SERVER])?;

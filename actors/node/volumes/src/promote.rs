@@ -62,11 +62,11 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
         );
         let fingerprint = takeover::fingerprint_for_promotion(volumes, operation, &promoted);
         let ((settled, ()), fingerprint) = with_fingerprint(preparation, fingerprint).await;
-        let (data_as_of, log_as_of) = settled?;
+        let (data_as_of, wal_as_of) = settled?;
         return Ok(DataReport::Settled {
             operation: operation.id,
             data_as_of,
-            log_as_of,
+            wal_as_of,
             fingerprint,
             silence: volumes.standbys.silence(&state, operation),
             anonymous,

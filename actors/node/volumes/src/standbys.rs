@@ -88,7 +88,7 @@ struct Held {
     progress: Option<MoveProgress>,
     wal_obstacle: Option<String>,
     /// The time that the WAL of its point has reached.
-    log_time: Option<WallMs>,
+    wal_time: Option<WallMs>,
     /// No WAL frame has arrived since this time, also at an earlier daemon.
     silent_since: Mono,
     /// The error of the WAL store, until one confirms WAL again.
@@ -116,7 +116,7 @@ impl Standbys {
                 worst_age: WorstAge::default(),
                 progress: None,
                 wal_obstacle: None,
-                log_time: None,
+                wal_time: None,
                 silent_since: now(),
                 wal_fault: None,
                 held_back: None,

@@ -215,8 +215,8 @@ pub enum DataReport {
         operation: u64,
         data_as_of: WallMs,
         /// The time that the log of a database in the copies has reached, if that is later.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        log_as_of: Option<WallMs>,
+        #[serde(rename = "log_as_of", default, skip_serializing_if = "Option::is_none")]
+        wal_as_of: Option<WallMs>,
         /// As in [`crate::entity::PromoteWork::fingerprint`]. Only a promotion in sync has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         fingerprint: Option<u64>,
@@ -277,9 +277,9 @@ impl DataReport {
             DataReport::TargetWait { .. } => level::TARGET_WAITS,
             DataReport::Examined { .. } => level::INVENTORY,
             DataReport::Move { .. } => return Feature { level: level::MOVES, name: "a move" },
-            DataReport::Settled { log_as_of: Some(_), .. }
+            DataReport::Settled { wal_as_of: Some(_), .. }
             | DataReport::Standby {
-                step: StandbyReport::Diverged { log_as_of: Some(_), .. },
+                step: StandbyReport::Diverged { wal_as_of: Some(_), .. },
                 ..
             } => {
                 return Feature { level: level::WAL_TIMES, name: "the time of a standby's log" };

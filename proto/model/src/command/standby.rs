@@ -38,8 +38,8 @@ pub enum StandbyReport {
     Diverged {
         data_as_of: WallMs,
         /// The time that the log of a database in the copies has reached, if that is later.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        log_as_of: Option<WallMs>,
+        #[serde(rename = "log_as_of", default, skip_serializing_if = "Option::is_none")]
+        wal_as_of: Option<WallMs>,
     },
     /// A copy no longer exists, or the copies are no whole point any more.
     Gone,

@@ -249,9 +249,17 @@ pub struct Takeover {
 #[serde(rename_all = "snake_case")]
 pub enum Divergence {
     /// It was the primary, and a standby with these times has taken its place.
-    Replaced { data_as_of: WallMs, log_as_of: Option<WallMs> },
+    Replaced {
+        data_as_of: WallMs,
+        #[serde(rename = "log_as_of")]
+        wal_as_of: Option<WallMs>,
+    },
     /// It was a standby, whose database log reaches beyond the time of its other files.
-    Logged { log_as_of: WallMs },
+    #[serde(rename = "logged")]
+    WalAhead {
+        #[serde(rename = "log_as_of")]
+        wal_as_of: WallMs,
+    },
 }
 
 /// Files of a retired copy that no backup has.

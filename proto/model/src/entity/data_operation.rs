@@ -198,8 +198,8 @@ pub struct PromoteWork {
     /// `stopping` on.
     pub data_as_of: WallMs,
     /// The time that the log of a database in the copies has reached, if that is later.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_as_of: Option<WallMs>,
+    #[serde(rename = "log_as_of", default, skip_serializing_if = "Option::is_none")]
+    pub wal_as_of: Option<WallMs>,
     pub skips_jobs: bool,
     #[serde(default, skip_serializing_if = "PromotionCause::is_user")]
     pub cause: PromotionCause,

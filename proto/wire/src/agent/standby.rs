@@ -168,10 +168,16 @@ pub enum StandbyState {
         #[serde(rename = "is_logged")]
         is_covered_by_wal: bool,
         /// The time that this WAL has reached, if other files hold `time` back.
-        log_time: Option<WallMs>,
+        #[serde(rename = "log_time")]
+        wal_time: Option<WallMs>,
     },
     /// They are whole as of `time`, but the source has other data, or older data.
-    Diverged { time: WallMs, log_time: Option<WallMs>, reason: Fault },
+    Diverged {
+        time: WallMs,
+        #[serde(rename = "log_time")]
+        wal_time: Option<WallMs>,
+        reason: Fault,
+    },
     /// They are no whole recovery point, and must never be promoted.
     Damaged(Fault),
 }

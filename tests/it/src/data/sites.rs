@@ -68,7 +68,7 @@ impl Website {
             compose: application.compose()?,
             members: application.services(),
             keys,
-            has_log: application == Application::GiteaWithPostgres,
+            has_wal: application == Application::GiteaWithPostgres,
         };
         let user = User::new(application, c.lab().add_outsider()?, address);
         Ok(Website { project, user, application, kept: Vec::new() })

@@ -96,20 +96,20 @@ fn moves_to_its_standby(c: &Cluster, bank: &Bank) -> Result<()> {
 }
 
 #[test]
-fn a_project_keeps_its_log_and_its_copies_through_changes() -> Result<()> {
+fn a_project_keeps_its_wal_and_its_copies_through_changes() -> Result<()> {
     with_cluster("project-log", 3, 3, |c| {
         let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
         bank.compose["x-jaco"] = json!({ "standby": { "node": c.node(SECOND).name() } });
         bank.apply(c)?;
-        await_log(c, &bank)?;
+        await_wal(c, &bank)?;
         parts_join(c, &mut bank).context("new parts")?;
         applies_keep_the_stream(c, &mut bank).context("an apply of web")?;
 
         c.node(THIRD).ok(&["restart", "--in-place", GROUP])?;
-        await_log(c, &bank).context("a restart")?;
+        await_wal(c, &bank).context("a restart")?;
         bank.ledger(c.node(FIRST), "db")?.perform(Chore::BulkLoad)?;
         c.node(THIRD).jaco(&["exec", "bank/web", "sh", "-c", "echo new > /uploads/a"])?.exits(0)?;
-        await_log(c, &bank).context("a bulk load")?;
+        await_wal(c, &bank).context("a bulk load")?;
 
         c.lose(FIRST)?;
         c.await_down(FIRST, THIRD)?;
@@ -122,7 +122,7 @@ fn a_project_keeps_its_log_and_its_copies_through_changes() -> Result<()> {
     })
 }
 
-fn await_log(c: &Cluster, bank: &Bank) -> Result<()> {
+fn await_wal(c: &Cluster, bank: &Bank) -> Result<()> {
     let node = c.node(THIRD);
     standbys::await_refresh(node, bank)?;
     standbys::await_view(node, bank, "the log", |standby| standby["follows_log"] == true).map(drop)
@@ -143,7 +143,7 @@ fn parts_join(c: &Cluster, bank: &mut Bank) -> Result<()> {
         standbys::await_view(holder, bank, "a copy of each part", |_| {
             standbys::copies(holder, bank, "standby").is_ok_and(|all| all.len() == 2 + replicas)
         })?;
-        await_log(c, bank)?;
+        await_wal(c, bank)?;
         let is_kept = files_of(holder, bank, "standby", "data")? == files
             && fs::metadata(&files)?.ino() == inode;
         ensure!(is_kept, "the database was copied anew for {replicas} replicas");
@@ -155,7 +155,7 @@ fn applies_keep_the_stream(c: &Cluster, bank: &mut Bank) -> Result<()> {
     let before = agent_containers(c.node(FIRST))?;
     bank.compose["services"]["web"]["environment"] = json!({ "VERSION": "2" });
     bank.apply(c)?;
-    await_log(c, bank)?;
+    await_wal(c, bank)?;
     let after = agent_containers(c.node(FIRST))?;
     ensure!(before.len() == 1 && after == before, "the agents {before:?} are now {after:?}");
     Ok(())

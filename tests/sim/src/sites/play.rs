@@ -139,7 +139,7 @@ fn is_at_rest(world: &World) -> bool {
     let state = &world.ledger.newest;
     let is_protected = |group: &DataGroup| {
         state.whole_standby(&group.key).is_some()
-            && (state.why_no_lease_is_needed(group).is_some()
+            && (state.why_no_auto_failover(group).is_some()
                 || state.check_data_lease(group).is_ok())
     };
     !operator::is_busy(world)

@@ -174,7 +174,7 @@ fn find_cast(world: &World, is_late: bool) -> Option<Cast> {
         });
     }
     let awaits_lease =
-        state.why_no_lease_is_needed(&group).is_none() && state.check_data_lease(&group).is_err();
+        state.why_no_auto_failover(&group).is_none() && state.check_data_lease(&group).is_err();
     let primary = primary?;
     if awaits_lease || switches::containers_on(world, &primary).next().is_none() {
         return None;

@@ -14,7 +14,7 @@ use jaco_it::{pause, unix_ms};
 use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
-use super::{LOOK_INTERVAL, Testbed, start_feed};
+use super::{SCAN_INTERVAL, Testbed, start_feed};
 use crate::kernel::packages::System;
 
 /// The filter that selects this run.
@@ -145,7 +145,7 @@ impl Daemons {
 
     fn answer(&self, request: &Value) -> Result<Value> {
         if request == "NextLook" {
-            pause(LOOK_INTERVAL);
+            pause(SCAN_INTERVAL);
             return Ok(json!({ "Look": self.next_scan() }));
         }
         if request == "EndLivePoint" {

@@ -61,9 +61,9 @@ fn complete(shown: &mut StandbyView, reading: StandbyReading) {
         shown.age_ms = reading.age.map(|age| age.0);
         shown.worst_age_ms = reading.worst_age.map(|age| age.0);
         shown.follows_log = reading.follows_log;
-        if let (Some(as_of), Some(log_as_of)) = (reading.as_of, reading.log_as_of) {
-            let lead_ms = log_as_of.0.saturating_sub(as_of.0);
-            shown.log_as_of = Some(log_as_of.to_string());
+        if let (Some(as_of), Some(wal_as_of)) = (reading.as_of, reading.wal_as_of) {
+            let lead_ms = wal_as_of.0.saturating_sub(as_of.0);
+            shown.log_as_of = Some(wal_as_of.to_string());
             shown.log_age_ms = shown.age_ms.map(|age_ms| age_ms.saturating_sub(lead_ms));
             // The state does not show files that lie beside the data directory in its volume.
             // The WAL also leads during each base backup, so only a cause shows that there are any.

@@ -63,7 +63,7 @@ pub struct StandbyReading {
     /// The reason why the log of a PostgreSQL server is not shipped.
     pub wal_obstacle: Option<String>,
     /// The later time of the log, if a promotion would use all of it.
-    pub log_as_of: Option<WallMs>,
+    pub wal_as_of: Option<WallMs>,
     /// The service and the file whose changes keep it old, with the remedy.
     pub held_back: Option<String>,
     /// The pass that runs while it is filled.

@@ -81,15 +81,15 @@ fn detail(cx: Context<'_>, copy: &VolumeCopy) -> String {
             )
         }
         // A lost node may have run on.
-        Some(Divergence::Replaced { data_as_of, log_as_of }) => format!(
+        Some(Divergence::Replaced { data_as_of, wal_as_of }) => format!(
             "{lead} was in use until about {own_time} or later, and its services went on with {}; later \
              writes may be only in that copy",
-            data_of(data_as_of, log_as_of)
+            data_of(data_as_of, wal_as_of)
         ),
-        Some(Divergence::Logged { log_as_of }) => format!(
+        Some(Divergence::WalAhead { wal_as_of }) => format!(
             "{lead} has {}, and may have writes that its services lack; it has been kept apart \
              since {}",
-            data_of(own_time, Some(log_as_of)),
+            data_of(own_time, Some(wal_as_of)),
             copy.changed_at
         ),
         None => detail_with_bounds(cx, copy),
@@ -108,9 +108,9 @@ fn was_replaced_in_sync(state: &State, copy: &VolumeCopy) -> bool {
     last.and_then(|operation| operation.as_promotion()?.sync_record).is_some()
 }
 
-fn data_of(time: WallMs, log_time: Option<WallMs>) -> String {
-    match log_time {
-        Some(log_time) => format!("the database of {log_time} and the other files of {time}"),
+fn data_of(time: WallMs, wal_time: Option<WallMs>) -> String {
+    match wal_time {
+        Some(wal_time) => format!("the database of {wal_time} and the other files of {time}"),
         None => format!("the data of {time}"),
     }
 }

@@ -34,7 +34,7 @@ pub(crate) fn overdue(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> 
 }
 
 fn is_excused(state: &State, group: &DataGroup) -> bool {
-    state.is_group_stopped(group) || state.why_no_lease_is_needed(group) == Some(NoLease::FewVoters)
+    state.is_group_stopped(group) || state.why_no_auto_failover(group) == Some(NoLease::FewVoters)
 }
 
 /// Returns the time since which the group has its whole standby, its services and the voters.

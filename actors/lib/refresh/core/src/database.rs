@@ -118,7 +118,7 @@ pub struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     /// Selects all that a base backup can have.
-    pub fn lasting(files: &'a dyn Files, database: &'a Database) -> Selection<'a> {
+    pub fn for_base_backup(files: &'a dyn Files, database: &'a Database) -> Selection<'a> {
         Selection { files, database: Some(database), is_omitted: Database::is_transient }
     }
 

@@ -54,9 +54,9 @@ pub async fn settle_for_promotion(
         node.report(StandbyReport::WalDamaged).await?;
         return Err(short_wal());
     }
-    let (as_of, log_time) = match settled.state {
-        StandbyState::Whole { time, log_time, .. }
-        | StandbyState::Diverged { time, log_time, .. } => (time, log_time),
+    let (as_of, wal_time) = match settled.state {
+        StandbyState::Whole { time, wal_time, .. }
+        | StandbyState::Diverged { time, wal_time, .. } => (time, wal_time),
         StandbyState::Filling => return Err(no_standby()),
         StandbyState::Damaged(reason) => return Err(damaged_copy(&reason)),
     };
@@ -69,7 +69,7 @@ pub async fn settle_for_promotion(
             tracker.freshness.check_age_at_loss(max_age.std(), now)
         })?;
     }
-    Ok((as_of, reported_wal_time(state, log_time)))
+    Ok((as_of, reported_wal_time(state, wal_time)))
 }
 
 /// Returns true if PostgreSQL would read the `postgresql.auto.conf` of the copies. Otherwise it would

@@ -112,9 +112,9 @@ pub async fn prepare_connection(
 /// Returns the report about copies whose agent has ended, or `None` if they are still a standby.
 pub fn report_of_end(state: &State, found: &StandbyState) -> Option<StandbyReport> {
     match *found {
-        StandbyState::Diverged { time, log_time, .. } => Some(StandbyReport::Diverged {
+        StandbyState::Diverged { time, wal_time, .. } => Some(StandbyReport::Diverged {
             data_as_of: time,
-            log_as_of: reported_wal_time(state, log_time),
+            wal_as_of: reported_wal_time(state, wal_time),
         }),
         StandbyState::Damaged(_) | StandbyState::Filling => Some(StandbyReport::Gone),
         StandbyState::Whole { .. } => None,
@@ -122,8 +122,8 @@ pub fn report_of_end(state: &State, found: &StandbyState) -> Option<StandbyRepor
 }
 
 /// Returns `None` while the cluster would reject a report with that time.
-pub(crate) fn reported_wal_time(state: &State, log_time: Option<WallMs>) -> Option<WallMs> {
-    if state.feature_level() >= level::WAL_TIMES { log_time } else { None }
+pub(crate) fn reported_wal_time(state: &State, wal_time: Option<WallMs>) -> Option<WallMs> {
+    if state.feature_level() >= level::WAL_TIMES { wal_time } else { None }
 }
 
 /// Returns false once a connection for this place must end.

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 /// The time after which the stamps of files that nothing writes are trusted.
-const REST: Duration = Duration::from_secs(3);
+const STAMP_DELAY: Duration = Duration::from_secs(3);
 
 /// A standby, as its own node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,8 +34,8 @@ pub struct StandbyStatus {
     #[serde(rename = "log_obstacle")]
     pub wal_obstacle: Option<String>,
     /// The later time of the WAL, if a promotion would use all of it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_as_of: Option<WallMs>,
+    #[serde(rename = "log_as_of", default, skip_serializing_if = "Option::is_none")]
+    pub wal_as_of: Option<WallMs>,
     /// The service and the file whose changes keep it old, with the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_back: Option<String>,
@@ -73,8 +73,8 @@ impl Volumes {
         let by_wall = as_of.map(|as_of| Millis(self.cluster.now().0.saturating_sub(as_of.0)));
         let spec = state.standby_spec_of(&group.deployment, &group.service);
         let cut = spec.and_then(|spec| cut_wal_within(group, spec)).unwrap_or(Millis(0));
-        let is_used = |log_time: &WallMs| {
-            as_of.is_some_and(|as_of| log_time.0.saturating_sub(as_of.0) > cut.0)
+        let is_used = |wal_time: &WallMs| {
+            as_of.is_some_and(|as_of| wal_time.0.saturating_sub(as_of.0) > cut.0)
         };
         let by_limit =
             held.tracker.fault().and_then(|fault| held_back::by_limit(&state, group, fault));
@@ -85,7 +85,7 @@ impl Volumes {
             // The last point keeps the WAL that it has, also once no further pages arrive.
             follows_log: held.tracker.is_wal_shipped && held.wal_obstacle.is_none(),
             wal_obstacle: held.wal_obstacle.clone(),
-            log_as_of: held.log_time.filter(is_used),
+            wal_as_of: held.wal_time.filter(is_used),
             held_back: by_limit.or_else(|| held.held_back.clone()),
             progress: held.progress,
             fault: held.tracker.fault().or(held.wal_fault.as_ref()).cloned(),
@@ -115,7 +115,7 @@ impl Volumes {
             return Ok(());
         }
         // A `tar` needs a running service, so such a group has a point only once its files are quiescent.
-        sleep(REST).await;
+        sleep(STAMP_DELAY).await;
         self.request_point(group).await
     }
 
@@ -203,12 +203,12 @@ impl StreamCall for FeedStandby {
 /// Has the source of a standby send its streamed WAL. Each item is a result of
 /// [`jaco_wal::encode_frame`]. A stream has a connection of its own, so it waits for no point.
 #[derive(Serialize, Deserialize)]
-pub(super) struct StreamLog {
+pub(super) struct StreamWal {
     pub(super) standby: u64,
 }
 
-impl StreamCall for StreamLog {
-    const METHOD: Method = Method::StreamLog;
+impl StreamCall for StreamWal {
+    const METHOD: Method = Method::StreamWal;
     type Input = WalReply;
     type Output = Raw;
 }

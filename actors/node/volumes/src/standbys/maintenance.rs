@@ -283,8 +283,8 @@ impl News<'_> {
     fn record(&self, news: &StandbyNews) {
         let mut held = lock(&self.maintenance.held);
         held.tracker.record(news, now());
-        held.log_time = match news.state {
-            StandbyState::Whole { log_time, .. } => log_time,
+        held.wal_time = match news.state {
+            StandbyState::Whole { wal_time, .. } => wal_time,
             _ => None,
         };
         if held.tracker.as_of.is_some() {
@@ -300,7 +300,7 @@ impl Session for News<'_> {
             Request::WalReached(time) => {
                 let mut held = lock(&self.maintenance.held);
                 held.tracker.wal_reached(time, now());
-                held.log_time = Some(time);
+                held.wal_time = Some(time);
             }
             Request::StandbyNews(news) => {
                 self.record(&news);

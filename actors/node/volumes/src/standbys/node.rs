@@ -81,8 +81,8 @@ impl StandbyNode for Node<'_> {
 
     async fn settle(&mut self, wants_new_timeline: bool) -> Result<Settled, Fault> {
         let settled = self.copies().await?.settle_with(wants_new_timeline).await?;
-        if let StandbyState::Whole { log_time, .. } = settled.state {
-            lock(&self.held).log_time = log_time;
+        if let StandbyState::Whole { wal_time, .. } = settled.state {
+            lock(&self.held).wal_time = wal_time;
         }
         Ok(settled)
     }

@@ -3,7 +3,7 @@
 //! ```text
 //!              supervisor   the state, the time and the reports
 //!                  │
-//!  tapping ───── group ───── relay ══ StreamLog ══ the standby's node
+//!  tapping ───── group ───── relay ══ StreamWal ══ the standby's node
 //!  orders        │   │
 //!        live_point  calls
 //! ```

@@ -2,7 +2,7 @@
 //!
 //! It outlasts the attempts of the maintenance, because commits must not wait for those.
 
-use super::calls::StreamLog;
+use super::calls::StreamWal;
 use super::copies::Copies;
 use super::{Held, interrupted, lock, now};
 use crate::agent::{Agent, Connection, Socket, unexpected};
@@ -83,7 +83,7 @@ impl WalStream {
         let (from_agent, to_agent) = pipe.into_stream().into_split();
         let held = Arc::clone(&self.held);
         let replies = replies(from_agent).inspect_ok(move |reply| record(&held, reply));
-        let call = StreamLog { standby: self.place.id };
+        let call = StreamWal { standby: self.place.id };
         let frames = self.volumes.cluster.rpc().duplex(&self.place.source, call, replies.boxed());
         let held = Arc::clone(&self.held);
         let frames = frames.inspect_ok(move |_| lock(&held).silent_since = now());
@@ -105,7 +105,7 @@ fn record(held: &Mutex<Held>, reply: &WalReply) {
     held.wal_fault = None;
     if let Some(time) = time {
         held.tracker.wal_reached(time, now());
-        held.log_time = held.log_time.max(Some(time));
+        held.wal_time = held.wal_time.max(Some(time));
     }
 }
 

@@ -76,7 +76,7 @@ pub(super) struct Agents {
     traffic: Arc<Traffic>,
     /// The last news of the agents of a standby.
     standby_time: Cell<Option<WallMs>>,
-    log_time: Cell<Option<WallMs>>,
+    wal_time: Cell<Option<WallMs>>,
     wal_state: RefCell<WalState>,
     held_back_by: RefCell<Option<BusyFile>>,
     /// The requests by which the source has changed its weight.
@@ -106,7 +106,7 @@ impl Agents {
             postponed: RefCell::default(),
             traffic,
             standby_time: Cell::default(),
-            log_time: Cell::default(),
+            wal_time: Cell::default(),
             wal_state: RefCell::default(),
             held_back_by: RefCell::default(),
             weight_requests: RefCell::default(),
@@ -176,7 +176,7 @@ impl Agents {
             let (request, stream) = match self.next_event() {
                 Event::Request(_, request, stream) => (request, stream),
                 Event::WalReached(time) => {
-                    self.log_time.set(Some(time));
+                    self.wal_time.set(Some(time));
                     continue;
                 }
                 Event::Gone(_) => return Err(Fault::new(ErrorCode::Internal, "gone")),
@@ -236,8 +236,8 @@ impl Agents {
         self.held_back_by.borrow().clone()
     }
 
-    pub(super) fn log_time(&self) -> Option<WallMs> {
-        self.log_time.get()
+    pub(super) fn wal_time(&self) -> Option<WallMs> {
+        self.wal_time.get()
     }
 
     pub(super) fn take_weight_requests(&self) -> Vec<Request> {

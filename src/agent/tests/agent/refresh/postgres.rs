@@ -176,12 +176,12 @@ impl Trial {
         let wanted = Some(WallMs(self.now + STEP_MS));
         for _ in 0..50 {
             self.scan_in_vain();
-            if self.agents.log_time() >= wanted {
+            if self.agents.wal_time() >= wanted {
                 return;
             }
             delay();
         }
-        panic!("the log's time stays at {:?}", self.agents.log_time());
+        panic!("the log's time stays at {:?}", self.agents.wal_time());
     }
 
     fn point(&mut self) {
@@ -226,7 +226,7 @@ impl Trial {
     }
 }
 
-fn has_log(state: &StandbyState) -> bool {
+fn has_wal(state: &StandbyState) -> bool {
     matches!(state, StandbyState::Whole { is_covered_by_wal: true, .. })
 }
 
@@ -247,7 +247,7 @@ fn the_wal_has_all_commits_over_switches_recycling_and_a_further_point() {
     trial.server.insert(180_001, 180_001);
     trial.await_wal();
     let (state, rows) = trial.promote();
-    assert!(has_log(&state), "{state:?}");
+    assert!(has_wal(&state), "{state:?}");
     assert_eq!(rows, "180001|180001");
 }
 
@@ -259,11 +259,11 @@ fn the_time_of_the_wal_advances_while_that_of_the_other_files_stands_still() {
     let wanted = Some(WallMs(trial.now + STEP_MS));
     trial.await_wal_alone();
     let (state, rows) = trial.promote();
-    let StandbyState::Whole { time, is_covered_by_wal: true, log_time } = state else {
+    let StandbyState::Whole { time, is_covered_by_wal: true, wal_time } = state else {
         panic!("{state:?}")
     };
     assert_eq!(time, paused_at);
-    assert!(log_time >= wanted, "{log_time:?}");
+    assert!(wal_time >= wanted, "{wal_time:?}");
     assert_eq!(rows, "10|10");
 }
 
@@ -274,7 +274,7 @@ fn a_minimal_wal_is_not_shipped() {
     trial.scan_in_vain();
     assert!(trial.agents.wal_state().obstacle.unwrap().contains("`wal_level`"));
     let (state, rows) = trial.promote();
-    assert!(!has_log(&state), "{state:?}");
+    assert!(!has_wal(&state), "{state:?}");
     assert_eq!(rows, "1|1");
 }
 
@@ -331,7 +331,7 @@ fn a_point_keeps_its_wal_if_the_server_restarts_while_it_is_sent() {
     });
     assert!(has_restarted && matches!(finding, Ok(Finding::Captured { .. })), "{finding:?}");
     let (state, rows) = trial.promote();
-    assert!(has_log(&state), "{state:?}");
+    assert!(has_wal(&state), "{state:?}");
     assert_eq!(rows, "30000|30000");
 }
 
@@ -419,9 +419,9 @@ fn promote_with_older_files(cut_wal_within: Option<Millis>) -> (bool, String) {
     trial.await_wal_alone();
     assert_eq!(fs::read_to_string(trial.nodes.copy("upload")).expect("it was copied"), "10");
     let (state, rows) = trial.promote();
-    let StandbyState::Whole { time, log_time, .. } = state else { panic!("{state:?}") };
+    let StandbyState::Whole { time, wal_time, .. } = state else { panic!("{state:?}") };
     assert!(files_time <= time && time < WallMs(files_time.0 + STEP_MS), "{time}");
-    (log_time.is_some(), rows)
+    (wal_time.is_some(), rows)
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn capturing(now: u64, capture: Capture) -> ScanOrder {
 }
 
 fn whole(time: u64) -> StandbyState {
-    StandbyState::Whole { time: WallMs(time), is_covered_by_wal: false, log_time: None }
+    StandbyState::Whole { time: WallMs(time), is_covered_by_wal: false, wal_time: None }
 }
 
 /// Waits until all stamps can be trusted.

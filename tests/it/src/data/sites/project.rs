@@ -47,7 +47,7 @@ pub struct Project {
     pub members: &'static [&'static str],
     pub keys: Keys,
     /// True if a standby is ready only once it follows the log of a PostgreSQL.
-    pub has_log: bool,
+    pub has_wal: bool,
 }
 
 /// A power cut of the host that had the data.
@@ -110,8 +110,8 @@ impl Project {
         };
         until_every("the standbys", TIMEOUT, POLL_INTERVAL, || {
             let Ok((standbys, time)) = self.standbys(c) else { return Ok(None) };
-            let has_log = standbys.iter().any(|standby| standby["follows_log"] == true);
-            let are_ready = standbys.iter().all(is_ready) && has_log == self.has_log;
+            let has_wal = standbys.iter().any(|standby| standby["follows_log"] == true);
+            let are_ready = standbys.iter().all(is_ready) && has_wal == self.has_wal;
             Ok((are_ready && time >= called_at).then_some(()))
         })
         .with_context(|| format!("{:#?}", self.standbys(c)))

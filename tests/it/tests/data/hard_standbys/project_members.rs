@@ -37,7 +37,7 @@ fn the_volumes_of_images_join_move_and_fail_over_with_the_project() -> Result<()
         let keys = json!({ "standby": "manual" });
         let compose = FIRST.to_owned();
         let mut project =
-            Project { compose, members: &["db"], keys: Keys::Project, has_log: false };
+            Project { compose, members: &["db"], keys: Keys::Project, has_wal: false };
         project.apply(c, &keys)?;
         project.await_standbys(c)?;
 

@@ -52,7 +52,7 @@ fn a_standby_survives_a_primary_that_returns_empty_or_older() -> Result<()> {
         fs::remove_dir_all(&empty_files)?;
         fs::create_dir(&empty_files)?;
         fs::remove_dir_all(&missing_volume)?;
-        bring_back_with_older_log(c)?;
+        bring_back_with_older_raft_log(c)?;
 
         for bank in [&mut older, &mut empty] {
             goes_on_from_diverged_standby(c, bank, lost_at).context(bank.name())?;
@@ -89,7 +89,7 @@ fn take_images(c: &mut Cluster, volume: &Path) -> Result<[Image; 2]> {
 /// The daemon ends once it finds that its log lacks entries, and systemd would start it again. The next
 /// one rejoins by itself. Only the leader that has sent those entries can show the daemon that they are
 /// missing, so after an election the node just catches up.
-fn bring_back_with_older_log(c: &mut Cluster) -> Result<()> {
+fn bring_back_with_older_raft_log(c: &mut Cluster) -> Result<()> {
     let index = c.node(THIRD).raft_index()?;
     let node = c.node_mut(PRIMARY);
     node.host().power_on()?;

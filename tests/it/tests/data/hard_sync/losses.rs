@@ -128,7 +128,7 @@ fn only_a_command_promotes_damaged_wal() -> Result<()> {
     in_sync("sync-damage", |c, bank| {
         bank.writer().await_more()?;
         c.node_mut(PRIMARY).daemon().pull_plug()?;
-        damage_end_of_log(c.node(HOLDER).host())?;
+        damage_end_of_wal(c.node(HOLDER).host())?;
         await_departure(c, bank)?;
         await_replica_reason(c, "jaco promote")?;
         let unasked = c.node(THIRD).jaco(&["promote", &bank.group()])?;
@@ -140,7 +140,7 @@ fn only_a_command_promotes_damaged_wal() -> Result<()> {
 }
 
 /// Overwrites some of the last records, which only zeros follow.
-fn damage_end_of_log(host: &Host) -> Result<()> {
+fn damage_end_of_wal(host: &Host) -> Result<()> {
     let volumes = host.data_dir().join("docker/volumes");
     let pieces =
         shell(host, &format!("find {} -path '*/stream/[0-9]*' | sort -V", volumes.display()))?;

@@ -33,12 +33,12 @@ fn a_promoted_postgresql_has_its_rows_and_goes_on_archiving() -> Result<()> {
         let mut behind = open_with_archive(c, "behind")?;
         await_standby(c, &tarred, |standby| standby["state"] == "current")?;
 
-        await_log(c, &current)?;
+        await_wal(c, &current)?;
         current.ask(c, "SELECT pg_drop_replication_slot('dropped')")?;
-        await_log(c, &current)?;
+        await_wal(c, &current)?;
         archive_orders(c, &current, [2, 3])?;
-        await_log(c, &current)?;
-        await_log(c, &behind)?;
+        await_wal(c, &current)?;
+        await_wal(c, &behind)?;
 
         // Without the daemon, the server goes on archiving, but its log is not copied.
         c.node_mut(PRIMARY).daemon().kill()?;
@@ -86,7 +86,7 @@ fn open_with_archive(c: &mut Cluster, name: &'static str) -> Result<Shop> {
 }
 
 /// Waits until the standby receives the log, and has all changes up to the time of this call.
-fn await_log(c: &Cluster, shop: &Shop) -> Result<()> {
+fn await_wal(c: &Cluster, shop: &Shop) -> Result<()> {
     let called_at = now();
     let mut asked_at = called_at;
     await_standby(c, shop, |standby| {

@@ -36,11 +36,11 @@ pub(crate) fn settle_for_promotion(
     let tracker = &mut held.tracker.clone();
     let mut node = Node { world, view: View { host, state, standby, place }, tracker };
     let steps = jaco_volumes_core::settle_for_promotion(&mut node, state, operation);
-    let Poll::Ready((data_as_of, log_as_of)) = poll_once(steps)? else { return Ok(None) };
+    let Poll::Ready((data_as_of, wal_as_of)) = poll_once(steps)? else { return Ok(None) };
     Ok(Some(DataReport::Settled {
         operation: operation.id,
         data_as_of,
-        log_as_of,
+        wal_as_of,
         fingerprint: super::sync::fingerprint_for(world, host, state, operation),
         silence,
         anonymous: Vec::new(),

@@ -85,7 +85,7 @@ fn lose_application(
 fn project_of(services: &Value, members: &'static [&'static str]) -> Result<Project> {
     let volumes = Value::from_iter(members.iter().map(|member| (*member, json!({}))));
     let compose = format!("services: {services}\nvolumes: {volumes}\n");
-    Ok(Project { compose, members, keys: Keys::from_environment()?, has_log: false })
+    Ok(Project { compose, members, keys: Keys::from_environment()?, has_wal: false })
 }
 
 /// Returns the keys of the cases that measure no outage, and so need not wait for `after`.

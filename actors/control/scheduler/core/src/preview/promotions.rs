@@ -118,7 +118,7 @@ fn settlement(state: &State, group: &GroupKey) -> Option<Command> {
     let settled = DataReport::Settled {
         operation: operation.id,
         data_as_of: state.cluster_time(),
-        log_as_of: None,
+        wal_as_of: None,
         fingerprint: None,
         silence: None,
         anonymous: Vec::new(),

@@ -56,11 +56,11 @@ impl Entity for VolumeCopy {
             takeover.checked_at.iter_mut().for_each(&mut *visit);
         }
         match &mut self.divergence {
-            Some(Divergence::Replaced { data_as_of, log_as_of }) => {
+            Some(Divergence::Replaced { data_as_of, wal_as_of }) => {
                 visit(data_as_of);
-                log_as_of.iter_mut().for_each(visit);
+                wal_as_of.iter_mut().for_each(visit);
             }
-            Some(Divergence::Logged { log_as_of }) => visit(log_as_of),
+            Some(Divergence::WalAhead { wal_as_of }) => visit(wal_as_of),
             None => {}
         }
     }

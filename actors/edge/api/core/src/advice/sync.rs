@@ -25,15 +25,15 @@ pub(super) fn advise(state: &State, readings: &BTreeMap<GroupKey, SyncReading>) 
             advice.push(Advice::not_checked(Standbys, message));
             continue;
         };
-        advice.extend(slow_takeover(state, group, reading.log_bytes));
+        advice.extend(slow_takeover(state, group, reading.wal_bytes));
         advice.extend(reading.commit_delay_us.and_then(|delay_us| slow_commits(group, delay_us)));
     }
     advice.extend(suggestion(state, &groups));
     advice
 }
 
-fn slow_takeover(state: &State, group: &DataGroup, log_bytes: u64) -> Option<Advice> {
-    let estimate = takeover_estimate(state, group, log_bytes)?;
+fn slow_takeover(state: &State, group: &DataGroup, wal_bytes: u64) -> Option<Advice> {
+    let estimate = takeover_estimate(state, group, wal_bytes)?;
     if estimate <= TAKEOVER_MAX {
         return None;
     }
@@ -42,7 +42,7 @@ fn slow_takeover(state: &State, group: &DataGroup, log_bytes: u64) -> Option<Adv
          node, and has {} MiB of WAL to replay.",
         group.key,
         takeover_wait(state, group)?,
-        log_bytes >> 20
+        wal_bytes >> 20
     );
     // A long wait is the user's choice, or ends by itself after a promotion or a boot.
     if takeover_estimate(state, group, 0)? > TAKEOVER_MAX {
@@ -72,7 +72,7 @@ fn suggestion(state: &State, groups: &[DataGroup]) -> Option<Advice> {
     let suits_sync = |group: &&DataGroup| {
         group.standby.as_ref().is_some_and(|standby| standby.is_auto() && standby.log)
             && matches!(group.capture, Capture::Pause { .. } | Capture::Postgres)
-            && state.why_no_lease_is_needed(group).is_none()
+            && state.why_no_auto_failover(group).is_none()
             && has_only_postgres(state, group)
     };
     let keys = Vec::from_iter(groups.iter().filter(suits_sync).map(|group| &group.key));

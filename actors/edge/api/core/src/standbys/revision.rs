@@ -150,7 +150,7 @@ fn unhealthy_in_pauses(state: &State, group: &DataGroup) -> Option<Warning> {
 }
 
 fn lease(state: &State, group: &DataGroup) -> Option<Warning> {
-    if matches!(state.why_no_lease_is_needed(group), Some(NoLease::Manual | NoLease::FewVoters)) {
+    if matches!(state.why_no_auto_failover(group), Some(NoLease::Manual | NoLease::FewVoters)) {
         return None;
     }
     let message = format!(
@@ -176,7 +176,7 @@ fn sync_for_mysql(state: &State, group: &DataGroup) -> Option<Warning> {
 }
 
 fn too_few_voters(state: &State, automatic: &[DataGroup]) -> Option<Warning> {
-    if state.why_no_lease_is_needed(automatic.first()?) != Some(NoLease::FewVoters) {
+    if state.why_no_auto_failover(automatic.first()?) != Some(NoLease::FewVoters) {
         return None;
     }
     let standbys = automatic.iter().filter_map(|group| group.standby.as_ref());

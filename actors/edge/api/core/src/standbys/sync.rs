@@ -19,7 +19,7 @@ const MYSQL_IMAGES: [&str; 2] = ["mariadb", "mysql"];
 pub struct SyncReading {
     pub commit_delay_us: Option<u64>,
     /// The WAL since the last recovery point.
-    pub log_bytes: u64,
+    pub wal_bytes: u64,
 }
 
 pub(super) fn view(state: &State, group: &DataGroup) -> Option<SyncView> {
@@ -45,8 +45,8 @@ pub fn complete(standby: &mut StandbyView, state: &State, group: &DataGroup, rea
     let Some(shown) = &mut standby.sync else { return };
     let for_files = standby.age_ms.and_then(|age| wait_for_old_files(state, group, Millis(age)));
     shown.commit_delay_us = reading.commit_delay_us;
-    shown.log_bytes = Some(reading.log_bytes);
-    shown.takeover_ms = takeover_estimate(state, group, reading.log_bytes)
+    shown.log_bytes = Some(reading.wal_bytes);
+    shown.takeover_ms = takeover_estimate(state, group, reading.wal_bytes)
         .map(|time| time.0 + for_files.unwrap_or_default().0);
 }
 

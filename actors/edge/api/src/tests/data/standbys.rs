@@ -397,7 +397,7 @@ async fn the_status_names_a_diverged_copy_and_its_remedy() {
     let server = whole().await;
     let before = server.call(GetStatus { query: StatusQuery::default() }).await.unwrap();
     assert!(before.diverged_copies.is_empty());
-    report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1), log_as_of: None });
+    report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1), wal_as_of: None });
     let after = server.call(GetStatus { query: StatusQuery::default() }).await.unwrap();
     let hint = after.diverged_copies[0].hint.as_deref().unwrap();
     assert!(hint.contains("`jaco volume rm shopdata --copy 1 --node b`"), "{hint}");
@@ -406,7 +406,7 @@ async fn the_status_names_a_diverged_copy_and_its_remedy() {
 #[actix_web::test]
 async fn a_deletion_names_the_diverged_copy_that_it_keeps() {
     let server = whole().await;
-    report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1), log_as_of: None });
+    report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1), wal_as_of: None });
     for volumes in [false, true] {
         let call = PlanDelete { name: "shop".into(), query: DeleteQuery { volumes } };
         let warnings = messages(&server.call(call).await.unwrap().warnings);
@@ -417,7 +417,7 @@ async fn a_deletion_names_the_diverged_copy_that_it_keeps() {
 #[actix_web::test]
 async fn the_removal_of_a_node_warns_of_its_diverged_copy() {
     let server = whole().await;
-    report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1), log_as_of: None });
+    report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1), wal_as_of: None });
     let removal = PlanNodeRemoval { name: "b".into(), query: RemoveNodeRequest { force: false } };
     let warnings = messages(&server.call(removal).await.unwrap().warnings);
     assert!(warnings.contains("gives up the diverged copy 1 of shopdata"), "{warnings}");

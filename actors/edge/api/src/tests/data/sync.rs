@@ -49,8 +49,8 @@ fn leave(server: &Server) {
     );
 }
 
-fn measure(server: &Server, delay_us: u64, log_bytes: u64) {
-    let reading = SyncReading { commit_delay_us: Some(delay_us), log_bytes };
+fn measure(server: &Server, delay_us: u64, wal_bytes: u64) {
+    let reading = SyncReading { commit_delay_us: Some(delay_us), wal_bytes };
     server.daemon.disks.lock().expect("no panic").sync = Some(reading);
 }
 
@@ -165,12 +165,12 @@ async fn an_apply_names_a_version_of_postgres_that_its_standby_does_not_support(
 }
 
 #[actix_web::test]
-async fn a_lead_of_the_log_shows_other_files_only_if_some_are_held_back() {
+async fn a_lead_of_the_wal_shows_other_files_only_if_some_are_held_back() {
     let server = in_sync().await;
     for (held_back, expected) in [(None, (false, 2_000)), (Some("a dump grows"), (true, 40_000))] {
         if let Some(reading) = &mut server.daemon.disks.lock().unwrap().standby {
             reading.as_of = Some(WallMs(1_000));
-            reading.log_as_of = Some(WallMs(41_000));
+            reading.wal_as_of = Some(WallMs(41_000));
             reading.age = Some(Millis::secs(2));
             reading.held_back = held_back.map(str::to_owned);
         }

@@ -46,7 +46,7 @@ impl World {
             ["stale"] => self.report_standby(StandbyReport::Stale { data_as_of }),
             ["current"] => self.report_standby(StandbyReport::Current),
             ["diverged"] => {
-                self.report_standby(StandbyReport::Diverged { data_as_of, log_as_of: None })
+                self.report_standby(StandbyReport::Diverged { data_as_of, wal_as_of: None })
             }
             ["hindered", code] => {
                 self.report_standby(StandbyReport::Hindered { cause: Some(fault(code)) });
@@ -65,7 +65,7 @@ impl World {
                 let report = DataReport::Settled {
                     operation: open.id,
                     data_as_of,
-                    log_as_of: None,
+                    wal_as_of: None,
                     fingerprint: None,
                     silence: None,
                     anonymous: Vec::new(),
@@ -183,7 +183,7 @@ fn each_diverged_copy_is_named() {
 }
 
 const FILES_AS_OF: WallMs = WallMs(1_000);
-const LOG_AS_OF: WallMs = WallMs(9_000);
+const WAL_AS_OF: WallMs = WallMs(9_000);
 
 fn with_standby(feature_level: u32) -> World {
     let mut world = World::new();
@@ -194,7 +194,7 @@ fn with_standby(feature_level: u32) -> World {
     world
 }
 
-fn after_promotion(feature_level: u32, log_as_of: Option<WallMs>) -> World {
+fn after_promotion(feature_level: u32, wal_as_of: Option<WallMs>) -> World {
     let mut world = with_standby(feature_level);
     world.run("standby loses n2");
     world.run("standby promote");
@@ -202,7 +202,7 @@ fn after_promotion(feature_level: u32, log_as_of: Option<WallMs>) -> World {
     let report = DataReport::Settled {
         operation,
         data_as_of: FILES_AS_OF,
-        log_as_of,
+        wal_as_of,
         fingerprint: None,
         silence: None,
         anonymous: Vec::new(),
@@ -219,22 +219,22 @@ fn diverged_summary(world: &World) -> String {
 }
 
 #[test]
-fn a_diverged_copy_is_described_with_the_time_of_the_log() {
-    let times = format!("the database of {LOG_AS_OF} and the other files of {FILES_AS_OF}");
-    let summary = diverged_summary(&after_promotion(level::WAL_TIMES, Some(LOG_AS_OF)));
+fn a_diverged_copy_is_described_with_the_time_of_the_wal() {
+    let times = format!("the database of {WAL_AS_OF} and the other files of {FILES_AS_OF}");
+    let summary = diverged_summary(&after_promotion(level::WAL_TIMES, Some(WAL_AS_OF)));
     assert!(summary.contains(&format!("went on with {times};")), "{summary}");
 
     let mut world = with_standby(level::WAL_TIMES);
     world.report_standby(StandbyReport::Diverged {
         data_as_of: FILES_AS_OF,
-        log_as_of: Some(LOG_AS_OF),
+        wal_as_of: Some(WAL_AS_OF),
     });
     let summary = diverged_summary(&world);
     assert!(summary.contains(&format!("has {times},")), "{summary}");
 }
 
 #[test]
-fn below_the_level_of_log_times_the_time_is_a_bound() {
+fn below_the_level_of_wal_times_the_time_is_a_bound() {
     let summary = diverged_summary(&after_promotion(level::STANDBYS, None));
     assert!(summary.contains(&format!("the data of {FILES_AS_OF} or later;")), "{summary}");
 }

@@ -33,7 +33,7 @@ pub enum Need {
     All,
 }
 
-/// Compares a listing of [`Selection::lasting`] with a whole standby.
+/// Compares a listing of [`Selection::for_base_backup`] with a whole standby.
 pub(super) fn need(index: &Index, listing: &Listing, database: &Database) -> Need {
     let has_link = index.entries.iter().any(|(path, entry)| match &entry.kind {
         Kind::HardLink(first) => database.contains(first) || database.contains(path),
@@ -55,7 +55,7 @@ pub(super) struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    /// Sends the configuration files of a listing of [`Selection::lasting`].
+    /// Sends the configuration files of a listing of [`Selection::for_base_backup`].
     pub(super) fn send_configuration(mut self, listing: &Listing) -> Result<(), Fault> {
         let listed = listing.entries.iter().map(|listed| &listed.path);
         let known = self.index.entries.keys().chain(listed);
@@ -73,8 +73,8 @@ impl Stage<'_> {
         let database = self.database;
         let above = BTreeSet::from_iter(database.directories().flat_map(EntryPath::ancestors));
         let is_other = |path: &EntryPath| !database.contains(path) && !above.contains(path);
-        let lasting = Selection::lasting(self.source, database);
-        let all = Listing::collect(|visit| lasting.list_except(&is_other, visit))?;
+        let selection = Selection::for_base_backup(self.source, database);
+        let all = Listing::collect(|visit| selection.list_except(&is_other, visit))?;
         let mut listing =
             all.only(|path| database.init_fork(path).is_none_or(|init| all.get(&init).is_none()));
         let label = database.entry(BACKUP_LABEL);

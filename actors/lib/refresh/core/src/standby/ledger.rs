@@ -60,9 +60,9 @@ pub struct Point {
 }
 
 impl Point {
-    /// Returns the standby's time with WAL of the recovery point's run that is gapless up to `log_time`.
-    pub fn time_with_wal(&self, log_time: WallMs) -> WallMs {
-        self.time.max(self.outside_wal_time.min(log_time))
+    /// Returns the standby's time with WAL of the recovery point's run that is gapless up to `wal_time`.
+    pub fn time_with_wal(&self, wal_time: WallMs) -> WallMs {
+        self.time.max(self.outside_wal_time.min(wal_time))
     }
 }
 
@@ -115,10 +115,10 @@ impl Ledger {
             // Kept parts can diverge before the first recovery point. Only the cluster has their time.
             (Some(reason), time) => {
                 let time = time.unwrap_or_default();
-                StandbyState::Diverged { time, log_time: None, reason: reason.clone() }
+                StandbyState::Diverged { time, wal_time: None, reason: reason.clone() }
             }
             (None, Some(time)) => {
-                StandbyState::Whole { time, is_covered_by_wal: false, log_time: None }
+                StandbyState::Whole { time, is_covered_by_wal: false, wal_time: None }
             }
             (None, None) => StandbyState::Filling,
         }

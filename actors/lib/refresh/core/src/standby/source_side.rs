@@ -59,11 +59,11 @@ pub struct SourceSide {
     /// A recovery point was aborted, and the standby has not yet sent its whole index again.
     has_aborted: bool,
     /// The files that the standby may lack, and that a rehearsal has found settled and has flushed.
-    quiescent: Deferred,
+    deferrable: Deferred,
     /// The files whose stamps only this side knows to be trusted.
     learnt: BTreeSet<EntryPath>,
     /// A recovery point of which only the quiescent files are still unread.
-    held: Option<Outgoing>,
+    half_read: Option<Outgoing>,
     /// The last message of a recovery point that has been read.
     end: Option<Vec<u8>>,
     /// That point leaves the directories of a database to its WAL.
@@ -111,9 +111,9 @@ impl SourceSide {
             has_foreign_change: false,
             sealed_digest: None,
             has_aborted: false,
-            quiescent: Deferred::new(),
+            deferrable: Deferred::new(),
             learnt: BTreeSet::new(),
-            held: None,
+            half_read: None,
             end: None,
             is_files_only: false,
             is_database_only: false,
@@ -199,7 +199,7 @@ impl SourceSide {
         let is_full = self.is_full_reading_due(now);
         self.is_full |= is_full;
         self.prepared_at = now;
-        self.quiescent.clear();
+        self.deferrable.clear();
         self.ask(Note::Prepare { needs_index: self.sender.index.is_none(), is_full }, pipe)
     }
 
@@ -319,7 +319,7 @@ impl SourceSide {
         let mut trial = self.index()?.clone();
         let outgoing = Outgoing::plan(&mut trial, listing, source, &counter)?;
         let none = Deferred::new();
-        let deferred = if defers { &self.quiescent } else { &none };
+        let deferred = if defers { &self.deferrable } else { &none };
         outgoing.read(&mut trial, PassKind::Live, deferred, source, &counter)?;
         self.learn_stamps(&trial, &outgoing.listing)?;
         outgoing.end(&mut trial, &counter)?;
@@ -340,7 +340,7 @@ impl SourceSide {
             }
             let equal = index.entries.get_mut(path).filter(|entry| entry.blocks == read.blocks);
             if equal.is_none() || listed.may_have_stalled_write {
-                self.quiescent.insert(path.clone(), listed.stamp);
+                self.deferrable.insert(path.clone(), listed.stamp);
             }
             if let Some(entry) = equal
                 && entry.origin.stamp.replace(stamp) != Some(stamp)
@@ -362,13 +362,13 @@ impl SourceSide {
         spool: &dyn Pipe,
     ) -> Result<(), Fault> {
         if !defers {
-            self.quiescent.clear();
+            self.deferrable.clear();
         }
         Note::Begin(PassKind::Point).send(spool)?;
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
         let outgoing = Outgoing::plan(index, Listing::of(source)?, source, spool)?;
-        outgoing.read(index, PassKind::Point, &self.quiescent, source, spool)?;
-        self.held = Some(outgoing);
+        outgoing.read(index, PassKind::Point, &self.deferrable, source, spool)?;
+        self.half_read = Some(outgoing);
         Ok(())
     }
 
@@ -377,9 +377,9 @@ impl SourceSide {
     /// A deferred file that still has its trusted stamp after the reading is as it was in the pause.
     /// Any other fails the point with `foreign_writer`.
     pub fn send_deferred(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
-        let outgoing = self.held.take().ok_or_else(malformed)?;
+        let outgoing = self.half_read.take().ok_or_else(malformed)?;
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
-        outgoing.read_deferred(index, &self.quiescent, source, pipe)?;
+        outgoing.read_deferred(index, &self.deferrable, source, pipe)?;
         let mut batch = Batch::new(|message| pipe.send(message));
         for path in std::mem::take(&mut self.learnt) {
             if let Some(entry) = index.entries.get(&path) {
@@ -391,7 +391,7 @@ impl SourceSide {
         Ok(())
     }
 
-    /// Compares a listing of [`crate::Selection::lasting`], for a database whose WAL is streamed.
+    /// Compares a listing of [`crate::Selection::for_base_backup`], for a database whose WAL is streamed.
     pub fn need(&self, listing: &Listing, database: &Database) -> Result<Need, Fault> {
         if !self.is_whole() {
             return Ok(Need::All);
@@ -514,7 +514,7 @@ impl SourceSide {
         // The index has changes that the standby will not get.
         self.sender = Sender::default();
         self.has_aborted = true;
-        self.held = None;
+        self.half_read = None;
         self.end = None;
         self.is_files_only = false;
         self.is_database_only = false;

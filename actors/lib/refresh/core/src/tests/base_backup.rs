@@ -57,7 +57,7 @@ fn group() -> Group {
 }
 
 fn listing(disk: &Disk) -> Listing {
-    Listing::of(&Selection::lasting(disk, &database())).unwrap()
+    Listing::of(&Selection::for_base_backup(disk, &database())).unwrap()
 }
 
 fn need(group: &Group) -> Need {

@@ -14,7 +14,7 @@ const SECOND: WallMs = WallMs(2_000);
 const THIRD: WallMs = WallMs(3_000);
 
 fn whole(time: WallMs) -> StandbyState {
-    StandbyState::Whole { time, is_covered_by_wal: false, log_time: None }
+    StandbyState::Whole { time, is_covered_by_wal: false, wal_time: None }
 }
 
 fn settled(copy: &mut Disk) -> StandbyState {

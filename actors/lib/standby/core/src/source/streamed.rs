@@ -81,7 +81,7 @@ impl<Host: SourceHost> StreamedScan<'_, '_, '_, Host> {
     async fn perform(&mut self, has_point: bool, is_backup_due: bool) -> Result<Finding, Fault> {
         let host = self.agent.host;
         let standby = &mut self.agent.standby;
-        let files = Selection::lasting(host.files(), &self.database);
+        let files = Selection::for_base_backup(host.files(), &self.database);
         host.reset_flush_counts();
         if standby.needs_filling() {
             return standby.fill(&files, self.scan.order.now).await;

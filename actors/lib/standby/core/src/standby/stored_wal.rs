@@ -111,8 +111,8 @@ impl StoredWal {
 
     /// Returns the state that the copies would have with their WAL.
     pub(super) fn state(&mut self, ledger: &Ledger, files: &dyn WalFiles) -> StandbyState {
-        let log_time = self.time(ledger, files);
-        self.state_with(ledger, log_time)
+        let wal_time = self.time(ledger, files);
+        self.state_with(ledger, wal_time)
     }
 
     /// Writes the WAL into the `pg_wal` of copies that are whole.
@@ -126,7 +126,7 @@ impl StoredWal {
             return Ok(Settled { state, has_short_wal: false });
         }
         let streamed = StreamedWal::read(files.streamed())?;
-        let (log_time, is_complete) = match PointWal::of(ledger) {
+        let (wal_time, is_complete) = match PointWal::of(ledger) {
             PointWal::Streamed(point) => {
                 match streamed.write_wal(&point, files.streamed(), copies)? {
                     Some(written) => (written.time, written.is_complete),
@@ -144,7 +144,7 @@ impl StoredWal {
             // The last point of a server that has shut down has all WAL that it had streamed.
             PointWal::Absent => (None, streamed.is_within(copies)?),
         };
-        Ok(Settled { state: self.state_with(ledger, log_time), has_short_wal: !is_complete })
+        Ok(Settled { state: self.state_with(ledger, wal_time), has_short_wal: !is_complete })
     }
 
     /// Returns the time that the WAL of the ledger's point has reached.
@@ -175,17 +175,17 @@ impl StoredWal {
     }
 
     /// The state has a separate time of the WAL if the database would be newer than the other files.
-    fn state_with(&self, ledger: &Ledger, log_time: Option<WallMs>) -> StandbyState {
+    fn state_with(&self, ledger: &Ledger, wal_time: Option<WallMs>) -> StandbyState {
         let Some(point) = ledger.point() else { return ledger.state() };
-        let time = point.time_with_wal(log_time.unwrap_or_default());
-        let is_ahead = log_time > Some(time) && self.cutoff_lsn(ledger).is_none();
-        let log_time = if is_ahead { log_time } else { None };
+        let time = point.time_with_wal(wal_time.unwrap_or_default());
+        let is_ahead = wal_time > Some(time) && self.cutoff_lsn(ledger).is_none();
+        let wal_time = if is_ahead { wal_time } else { None };
         match ledger.state() {
             StandbyState::Whole { .. } => {
-                StandbyState::Whole { time, is_covered_by_wal: point.wal_name.is_some(), log_time }
+                StandbyState::Whole { time, is_covered_by_wal: point.wal_name.is_some(), wal_time }
             }
             StandbyState::Diverged { reason, .. } => {
-                StandbyState::Diverged { time, log_time, reason }
+                StandbyState::Diverged { time, wal_time, reason }
             }
             state @ (StandbyState::Filling | StandbyState::Damaged(_)) => state,
         }

@@ -94,7 +94,7 @@ impl WalStoreAgent {
     fn diverged(&self, files: &mut dyn WalStoreFiles) -> Result<StandbyState, Fault> {
         let reached = Watermark::read(files.stream())?.time().unwrap_or_default();
         let time = self.ledger.point().map_or(reached, |point| point.time_with_wal(reached));
-        let log_time = (reached > time).then_some(reached);
-        Ok(StandbyState::Diverged { time, log_time, reason: History::older_data() })
+        let wal_time = (reached > time).then_some(reached);
+        Ok(StandbyState::Diverged { time, wal_time, reason: History::older_data() })
     }
 }

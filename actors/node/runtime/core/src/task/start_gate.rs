@@ -169,7 +169,7 @@ fn awaits_end_of_halt(assignment: &Assignment, state: &State) -> bool {
     let halted = standbys.filter(|standby| standby.halted_since.is_some());
     halted.filter_map(|standby| state.group(&standby.group)).any(|group| {
         let is_manual = matches!(
-            state.why_no_lease_is_needed(&group),
+            state.why_no_auto_failover(&group),
             Some(NoLease::Manual | NoLease::FewVoters)
         );
         !is_manual && state.group_instances(&group).iter().any(|own| own.id == *assignment.id())

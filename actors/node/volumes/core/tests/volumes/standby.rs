@@ -72,7 +72,7 @@ fn refresh(tracker: &mut Tracker, second: u64) {
     let state = StandbyState::Whole {
         time: WallMs(second * 1_000),
         is_covered_by_wal: false,
-        log_time: None,
+        wal_time: None,
     };
     tracker.record(&StandbyNews { state, age: Some(Millis(0)) }, Mono(second * 1_000));
 }
@@ -149,7 +149,7 @@ fn a_source_whose_data_has_diverged_does_not_feed() {
 fn logged_tracker() -> Tracker {
     let mut tracker = Tracker::new(ID, Mono(0));
     let state =
-        StandbyState::Whole { time: WallMs(100_000), is_covered_by_wal: true, log_time: None };
+        StandbyState::Whole { time: WallMs(100_000), is_covered_by_wal: true, wal_time: None };
     tracker.record(&StandbyNews { state, age: Some(Millis(0)) }, Mono(100_000));
     tracker
 }
@@ -373,7 +373,7 @@ fn is_stale_after_base_backup(server: Option<&str>, fault: Option<Fault>, wal_un
     let now = Mono(3_600_000);
     tracker.wal_reached(WallMs(wal_until * 1_000), now);
     tracker.credit_wal(&state, &standby, now);
-    let point = StandbyState::Whole { time: WallMs(0), is_covered_by_wal: true, log_time: None };
+    let point = StandbyState::Whole { time: WallMs(0), is_covered_by_wal: true, wal_time: None };
     tracker.record(&StandbyNews { state: point, age: Some(Millis(now.0)) }, now);
     let is_stale = tracker.freshness.is_stale(MAX_AGE, now) == Some(true);
     assert_eq!(tracker.freshness.check_age_at_loss(MAX_AGE, now).is_err(), is_stale);

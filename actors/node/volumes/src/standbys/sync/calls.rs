@@ -2,7 +2,7 @@
 
 use super::{GroupSync, relay};
 use crate::moves::naming_this_node;
-use crate::standbys::calls::StreamLog;
+use crate::standbys::calls::StreamWal;
 use crate::standbys::lock;
 use crate::volumes::Volumes;
 use futures_util::future::join_all;
@@ -24,7 +24,8 @@ pub struct SyncFigures {
     /// The time for which a commit waits for the standby. `None` until one has waited.
     pub commit_delay_us: Option<u64>,
     /// The WAL since the standby's point, which a promotion replays.
-    pub log_bytes: u64,
+    #[serde(rename = "log_bytes")]
+    pub wal_bytes: u64,
 }
 
 impl Volumes {
@@ -79,7 +80,7 @@ fn figures(group: &GroupSync) -> Option<SyncFigures> {
     let delay = *lock(&group.commit_delay);
     Some(SyncFigures {
         commit_delay_us: delay.and_then(|delay| delay.as_micros().try_into().ok()),
-        log_bytes: wal.end.saturating_sub(wal.point?),
+        wal_bytes: wal.end.saturating_sub(wal.point?),
     })
 }
 
@@ -117,8 +118,8 @@ pub(in crate::standbys) fn register(volumes: &Volumes, handlers: &mut Handlers) 
         Ok(())
     });
     let worker = volumes.standbys.sync.worker.clone();
-    handlers.run_stream_on::<StreamLog>(move || worker.runtime());
-    handlers.stream(volumes.clone(), |volumes, caller, call: StreamLog, input| {
+    handlers.run_stream_on::<StreamWal>(move || worker.runtime());
+    handlers.stream(volumes.clone(), |volumes, caller, call: StreamWal, input| {
         volumes.standbys.sync.worker.clone().stream(|output| async move {
             let served = relay::serve(&volumes, &caller, call.standby, output, input).await;
             served.map_err(|fault| naming_this_node(&volumes, fault))

@@ -1,4 +1,4 @@
-//! Serves one call of `StreamLog`: the WAL to the standby, and its confirmations back.
+//! Serves one call of `StreamWal`: the WAL to the standby, and its confirmations back.
 //!
 //! Each commit in sync passes here twice, so neither way reads the state or touches a disk.
 

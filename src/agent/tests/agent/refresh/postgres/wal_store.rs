@@ -144,7 +144,7 @@ fn settle(nodes: &Nodes) -> Outcome {
 fn a_promoted_server_has_each_confirmed_commit_and_waits_for_no_wal_receiver() {
     let nodes = lose_source("archive_mode=on\narchive_command=true");
     let whole =
-        StandbyState::Whole { time: WallMs(5), is_covered_by_wal: true, log_time: Some(WallMs(9)) };
+        StandbyState::Whole { time: WallMs(5), is_covered_by_wal: true, wal_time: Some(WallMs(9)) };
     for _ in 0..2 {
         let outcome = settle(&nodes);
         assert!(matches!(&outcome, Outcome::Standby(state) if *state == whole), "{outcome:?}");

@@ -1,4 +1,4 @@
-//! The source's end of one call of `StreamLog`, and the messages that are on their way in it.
+//! The source's end of one call of `StreamWal`, and the messages that are on their way in it.
 
 use super::Supervisor;
 use crate::queue::{MILLI, Micros, SECOND};

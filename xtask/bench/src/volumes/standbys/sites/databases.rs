@@ -101,7 +101,7 @@ fn version(c: &Cluster, database: Database, number: u32) -> Result<Project> {
         server["x-jaco"] = json!({ "max_pause": "1m" });
     }
     let services = json!({ "db": server, "client": client, "web": web });
-    Ok(Project { has_log: database.is_postgres(), ..project_of(&services, &["db"])? })
+    Ok(Project { has_wal: database.is_postgres(), ..project_of(&services, &["db"])? })
 }
 
 fn start_writer(c: &Cluster) -> Result<Writer> {

@@ -9,7 +9,7 @@ use jaco_it::data::sync::{self, HOLDER, NODES, PRIMARY, longest_wait, with_three
 use jaco_lab::ledger::{DATA, Database, Ledger, PORT};
 use jaco_lab::until_every;
 
-use super::losses::{POINT_BYTES, write_log};
+use super::losses::{POINT_BYTES, write_wal};
 use super::template::Template;
 use super::{FAILED_STANDBY_WAIT, Options, PLANNED_WAIT, await_row, count, wait};
 use crate::measure::now;
@@ -76,15 +76,15 @@ fn start_peer(c: &Cluster, template: &Template) -> Result<Ledger> {
 }
 
 fn wait_at_point(c: &Cluster, bank: &Bank, server: &Ledger) -> Result<Duration> {
-    let await_log = |is_met: fn(u64) -> bool| {
+    let await_wal = |is_met: fn(u64) -> bool| {
         until_every("the log since the point", POINT_LIMIT, Duration::from_secs(1), || {
             Ok(sync::await_entry(c)?["sync"]["log_bytes"].as_u64().filter(|bytes| is_met(*bytes)))
         })
     };
-    write_log(server, POINT_BYTES)?;
+    write_wal(server, POINT_BYTES)?;
     longest_wait(bank.writer(), || {
-        await_log(|bytes| bytes >= POINT_BYTES)?;
-        await_log(|bytes| bytes < POINT_BYTES).map(drop)
+        await_wal(|bytes| bytes >= POINT_BYTES)?;
+        await_wal(|bytes| bytes < POINT_BYTES).map(drop)
     })
 }
 

@@ -118,7 +118,7 @@ fn lose_host(c: &mut Cluster, bank: &Bank) -> Result<Takeover> {
     let mut random = Random::new(unix_ms());
     let log_bytes = sync::await_entry(c)?["sync"]["log_bytes"].as_u64().unwrap_or_default();
     let missing_bytes = random.below(POINT_BYTES).saturating_sub(log_bytes);
-    write_log(&bank.ledger(c.node(PRIMARY), "db")?, missing_bytes)?;
+    write_wal(&bank.ledger(c.node(PRIMARY), "db")?, missing_bytes)?;
     sleep(Duration::from_millis(2000 + random.below(2000)));
     let view = &sync::await_entry(c)?["sync"];
     let takeover = Loss::PowerCut.inflict(c, bank)?;
@@ -127,7 +127,7 @@ fn lose_host(c: &mut Cluster, bank: &Bank) -> Result<Takeover> {
 }
 
 /// Rewrites random accounts until the log has grown by this much.
-pub(super) fn write_log(server: &Ledger, bytes: u64) -> Result<()> {
+pub(super) fn write_wal(server: &Ledger, bytes: u64) -> Result<()> {
     let statement = format!(
         "DO $$ DECLARE
             start pg_lsn := pg_current_wal_insert_lsn();

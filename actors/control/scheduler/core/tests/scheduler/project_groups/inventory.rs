@@ -75,7 +75,7 @@ fn a_mount_that_the_standby_has_is_no_gap_under_any_number_of_its_copy() {
     for name in ["jaco_shop_data", "jaco_shop_data.c12"] {
         site.report_mounts("db", &[(&target, name), ("/etc/resolv.conf", "/var/lib/jaco/resolv")]);
         assert_eq!(site.gaps(), [""; 0]);
-        assert!(site.world.state.why_no_lease_is_needed(&site.group()).is_none());
+        assert!(site.world.state.why_no_auto_failover(&site.group()).is_none());
     }
     site.report_mounts("db", &[(&target, "another_volume")]);
     assert_eq!(site.gaps(), [format!("no standby has {target} of db")]);

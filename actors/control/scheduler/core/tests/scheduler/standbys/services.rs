@@ -68,7 +68,7 @@ fn a_job_runs_again_if_the_standby_lacks_its_work_unless_the_user_skips_it() {
             let settled = DataReport::Settled {
                 operation: 1,
                 data_as_of,
-                log_as_of: None,
+                wal_as_of: None,
                 fingerprint: None,
                 silence: None,
                 anonymous: Vec::new(),

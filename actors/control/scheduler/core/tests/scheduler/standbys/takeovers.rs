@@ -134,7 +134,7 @@ fn the_lease_of_other_writers_counts_from_the_last_beat_or_the_loss_if_that_is_l
         let settled = DataReport::Settled {
             operation: promotion.id,
             data_as_of: lost_since,
-            log_as_of: None,
+            wal_as_of: None,
             fingerprint: None,
             silence: Some(Millis::secs(silent_seconds)),
             anonymous: Vec::new(),

@@ -190,7 +190,7 @@ fn next_report(
             Some(DataReport::Settled {
                 operation,
                 data_as_of,
-                log_as_of: None,
+                wal_as_of: None,
                 fingerprint: work.sync_record.and(Some(super::standbys::FINGERPRINT)),
                 silence: None,
                 anonymous: Vec::new(),

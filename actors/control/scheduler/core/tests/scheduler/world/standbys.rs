@@ -67,7 +67,7 @@ fn transition(word: &str, data_as_of: WallMs) -> StandbyReport {
     match word {
         "stale" => StandbyReport::Stale { data_as_of },
         "current" => StandbyReport::Current,
-        "diverged" => StandbyReport::Diverged { data_as_of, log_as_of: None },
+        "diverged" => StandbyReport::Diverged { data_as_of, wal_as_of: None },
         "gone" => StandbyReport::Gone,
         "unfit" => StandbyReport::Unfit,
         _ => panic!("no such report: {word}"),

@@ -81,7 +81,7 @@ pub(super) fn checked_work(
         number: set.number(),
         copies: set.copies.iter().map(|copy| copy.key.clone()).collect(),
         data_as_of: set.retired_at,
-        log_as_of: None,
+        wal_as_of: None,
         skips_jobs: false,
         cause: PromotionCause::User,
         kind,

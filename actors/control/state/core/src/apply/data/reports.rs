@@ -91,14 +91,14 @@ fn advance_operation(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataRe
     let reached = operation.phase;
     match report {
         DataReport::Move { step, .. } => moves::on_report(tx, operation, step),
-        DataReport::Settled { data_as_of, log_as_of, fingerprint, silence, anonymous, .. }
+        DataReport::Settled { data_as_of, wal_as_of, fingerprint, silence, anonymous, .. }
             if reached < Stopping =>
         {
             standby_promotions::settled(
                 tx,
                 operation,
                 *data_as_of,
-                *log_as_of,
+                *wal_as_of,
                 *fingerprint,
                 *silence,
                 anonymous,

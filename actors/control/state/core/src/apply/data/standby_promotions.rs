@@ -115,14 +115,14 @@ pub(super) fn settled(
     tx: &mut Tx<'_>,
     operation: &DataOperation,
     data_as_of: WallMs,
-    log_as_of: Option<WallMs>,
+    wal_as_of: Option<WallMs>,
     fingerprint: Option<u64>,
     silence: Option<Millis>,
     anonymous: &[(Part, String)],
 ) {
     let Some(work) = operation.as_standby_promotion() else { return };
     set_time(tx, &work.copies, data_as_of);
-    let work = PromoteWork { data_as_of, log_as_of, fingerprint, silence, ..work.clone() };
+    let work = PromoteWork { data_as_of, wal_as_of, fingerprint, silence, ..work.clone() };
     let work = DataWork::Promote(work);
     restores::filled(tx, &DataOperation { work, ..operation.clone() }, anonymous);
 }

@@ -134,11 +134,11 @@ pub(super) fn on_report(
             enter(tx, &standby, place, Stale);
         }
         (StandbyReport::Current, Stale) => enter(tx, &standby, place, Current),
-        (StandbyReport::Diverged { data_as_of, log_as_of }, Current | Stale) => {
+        (StandbyReport::Diverged { data_as_of, wal_as_of }, Current | Stale) => {
             set_time(tx, &place.copies, *data_as_of);
             diverge(tx, &standby, "its primary has other or older data");
-            if let Some(log_as_of) = *log_as_of {
-                set_wal_time(tx, &place.copies, log_as_of);
+            if let Some(wal_as_of) = *wal_as_of {
+                set_wal_time(tx, &place.copies, wal_as_of);
             }
         }
         (StandbyReport::Diverged { .. }, Filling) => {
@@ -335,8 +335,8 @@ pub(super) fn set_aside(tx: &mut Tx<'_>, standby: &Standby, keys: &[CopyKey], ro
 }
 
 /// Records the time of the WAL in those of the volume copies that have diverged.
-fn set_wal_time(tx: &mut Tx<'_>, keys: &[CopyKey], log_as_of: WallMs) {
-    let divergence = Some(Divergence::Logged { log_as_of });
+fn set_wal_time(tx: &mut Tx<'_>, keys: &[CopyKey], wal_as_of: WallMs) {
+    let divergence = Some(Divergence::WalAhead { wal_as_of });
     for key in keys {
         if let Some(copy) = tx.state.volume_copies.get(key).cloned()
             && copy.role == Role::Diverged

@@ -27,7 +27,7 @@ pub(super) fn on_switch(
     let Some(lost) = &work.lost else { return };
     let state = tx.state.clone();
     let now = tx.now;
-    let replaced = Divergence::Replaced { data_as_of: work.data_as_of, log_as_of: work.log_as_of };
+    let replaced = Divergence::Replaced { data_as_of: work.data_as_of, wal_as_of: work.wal_as_of };
     let divergence = (state.feature_level() >= level::WAL_TIMES).then_some(replaced);
     let was_primary = |copy: &&VolumeCopy| {
         copy.key.node == lost.node && copy.role == Role::Retired && copy.changed_at == now

@@ -104,7 +104,7 @@ impl State {
             return Some(AutoObstacle::Stopped);
         }
         let Some(lost) = self.lost_primary(group) else {
-            let missing = self.why_no_lease_is_needed(group);
+            let missing = self.why_no_auto_failover(group);
             if missing == Some(NoLease::NotInSync) {
                 return Some(AutoObstacle::NotInSync);
             }
@@ -163,7 +163,7 @@ impl State {
 
     /// Judges the standby and the voters after a loss.
     fn why_no_promotion(&self, group: &DataGroup, standby: &Standby) -> Option<NoLease> {
-        if self.why_no_lease_is_needed(group) == Some(NoLease::FewVoters) {
+        if self.why_no_auto_failover(group) == Some(NoLease::FewVoters) {
             return Some(NoLease::FewVoters);
         }
         if self.has_stale_standby(group) {

@@ -74,7 +74,7 @@ impl State {
         if !was_unleased && !self.has_unleased_instance(group) {
             return Ok(());
         }
-        Err(self.why_no_lease_is_needed(group).unwrap_or(NoLease::NotHeld))
+        Err(self.why_no_auto_failover(group).unwrap_or(NoLease::NotHeld))
     }
 
     /// Returns true if the group's node has held a lease without a break since the entry `index`.
@@ -102,7 +102,7 @@ impl State {
 
     /// Returns `None` if a promotion could follow the loss of the group's node, so that the group's
     /// containers need the lease.
-    pub fn why_no_lease_is_needed(&self, group: &DataGroup) -> Option<NoLease> {
+    pub fn why_no_auto_failover(&self, group: &DataGroup) -> Option<NoLease> {
         if !group.standby.as_ref().is_some_and(StandbySpec::fails_over) {
             return Some(NoLease::Manual);
         }
@@ -148,7 +148,7 @@ impl State {
         standbys.filter_map(|standby| self.group(&standby.group)).any(|group| {
             group.node.as_ref() == node
                 && self.uses_group(&group, spec, service, &instance.slot, node)
-                && self.why_no_lease_is_needed(&group).is_none()
+                && self.why_no_auto_failover(&group).is_none()
         })
     }
 
