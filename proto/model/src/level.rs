@@ -272,7 +272,7 @@ pub const ENTRY: u32 = 7;
 /// back, waits for one.
 pub const APPROVALS: u32 = 8;
 
-/// Enables [`crate::entity::Divergence`], and the time of the log in the reports of a standby.
+/// Enables [`crate::entity::Divergence`], and the time of the WAL in the reports of a standby.
 pub const WAL_TIMES: u32 = 8;
 
 /// Enables the reports by which a standby's node shows its age after a boot or a loss.

@@ -158,7 +158,7 @@ numbers! {
         EntryHost = 37,
         /// Ask the peer's link who has an address.
         FindStranger = 38,
-        /// Receive the log of a PostgreSQL on the peer, and confirm it (a stream).
+        /// Receive the WAL of a PostgreSQL on the peer, and confirm it (a stream).
         StreamWal = 39,
         /// Read the leader's last polls of the followed branches.
         FollowPolls = 43,

@@ -5,7 +5,7 @@ use jaco_endpoints::view::{
 };
 use jaco_model::Millis;
 
-/// The log is ahead of the other files between any two looks, by less than this.
+/// The WAL is ahead of the other files between any two scans, by less than this.
 const USUAL_LEAD_MS: u64 = 15_000;
 
 /// Returns the section with its title, or nothing if no service asks for a standby.
@@ -115,8 +115,8 @@ fn age(standby: &StandbyView) -> String {
     {
         return format!("files as of {}, database as of {}", ago(age_ms), ago(log_age_ms));
     }
-    let log = if standby.follows_log { " (WAL)" } else { "" };
-    format!("as of {}{log}", ago(age_ms))
+    let suffix = if standby.follows_log { " (WAL)" } else { "" };
+    format!("as of {}{suffix}", ago(age_ms))
 }
 
 #[cfg(test)]

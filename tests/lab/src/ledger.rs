@@ -62,7 +62,7 @@ const REDIS_SCRIPT: &str = "#!/bin/sh\nexec python3 /redis_ledger.py \"$@\"\n";
 pub enum Database {
     /// Debian's version.
     Postgres,
-    /// The oldest version whose log is shipped to a standby. It needs `micromamba`.
+    /// The oldest version whose WAL is shipped to a standby. It needs `micromamba`.
     Postgres13,
     /// The newest version of conda-forge. It needs `micromamba`.
     Postgres18,

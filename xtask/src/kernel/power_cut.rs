@@ -41,10 +41,10 @@ const MEGABYTES: u64 = 5;
 /// The second point overwrites files that the first has synced.
 const POINTS: usize = 2;
 
-/// The time after each point in which only the log advances the standby.
+/// The time after each point in which only the WAL advances the standby.
 const WAL_TIME: Duration = Duration::from_secs(4);
 
-/// The time between two looks of the source.
+/// The time between two scans of the source.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A PostgreSQL under load, and the empty disk of its standby.
@@ -200,7 +200,7 @@ impl Daemons<'_> {
         for first in [&maintaining, &feeding] {
             first.0.set_nonblocking(true)?;
         }
-        let reported = until("the standby's log", agent::TIMEOUT, || {
+        let reported = until("the standby's WAL", agent::TIMEOUT, || {
             for socket in [&standby_socket, &source_socket] {
                 if let Some(connection) = socket.try_accept()? {
                     scope.spawn(move || self.serve(&connection));
@@ -251,7 +251,7 @@ impl Daemons<'_> {
         } else if let Some(news) = request.get("Followed") {
             self.progress().reported = Whole::of_state(&news["state"]);
         } else if let Some(scanned) = request.get("Looked") {
-            ensure!(scanned["finding"]["Failed"].is_null(), "the look has failed");
+            ensure!(scanned["finding"]["Failed"].is_null(), "the scan has failed");
             self.progress().is_filled = true;
         }
         Ok((answer, payload))

@@ -33,7 +33,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// This many writes in a row use each connection of each replica many times.
 const STEADY_WRITES: usize = 200;
 
-/// The highest age of a standby that has caught up. Its source looks at the files every 5 s.
+/// The highest age of a standby that has caught up. Its source scans the files every 5 s.
 const CAUGHT_UP_MS: u64 = 6000;
 
 /// Returns the index of the host on which the database runs, and its container.

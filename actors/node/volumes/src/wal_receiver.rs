@@ -52,7 +52,7 @@ impl WalReceiver {
         let agent = agent.map_err(|fault| WalReceiverObstacle::NoWalReceiver(fault.message))?;
         let (connections, spare) = mpsc::channel(1);
         let (ended, end) = watch::channel(None);
-        tokio::spawn(task::isolated("tap", async move {
+        tokio::spawn(task::isolated("wal-receiver", async move {
             ended.send_replace(Some(accept_connections(agent, connections).await));
         }));
         Ok(WalReceiver { spare: Arc::new(Mutex::new(spare)), end, proved: Arc::default() })

@@ -214,7 +214,7 @@ pub enum DataReport {
     Settled {
         operation: u64,
         data_as_of: WallMs,
-        /// The time that the log of a database in the copies has reached, if that is later.
+        /// The time that the WAL of a database in the copies has reached, if that is later.
         #[serde(rename = "log_as_of", default, skip_serializing_if = "Option::is_none")]
         wal_as_of: Option<WallMs>,
         /// As in [`crate::entity::PromoteWork::fingerprint`]. Only a promotion in sync has one.
@@ -282,7 +282,7 @@ impl DataReport {
                 step: StandbyReport::Diverged { wal_as_of: Some(_), .. },
                 ..
             } => {
-                return Feature { level: level::WAL_TIMES, name: "the time of a standby's log" };
+                return Feature { level: level::WAL_TIMES, name: "the time of a standby's WAL" };
             }
             DataReport::Standby {
                 step:

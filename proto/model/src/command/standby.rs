@@ -37,7 +37,7 @@ pub enum StandbyReport {
     /// The source has other roots or a lower count, so the copies must not be overwritten.
     Diverged {
         data_as_of: WallMs,
-        /// The time that the log of a database in the copies has reached, if that is later.
+        /// The time that the WAL of a database in the copies has reached, if that is later.
         #[serde(rename = "log_as_of", default, skip_serializing_if = "Option::is_none")]
         wal_as_of: Option<WallMs>,
     },
@@ -53,7 +53,7 @@ pub enum StandbyReport {
     Resumed,
     /// Its age rules `auto` out, or with `None` no longer does.
     Judged { age_fault: Option<Fault> },
-    /// Its log ends before a position that it has confirmed, so the group is not in sync.
+    /// Its WAL ends before a position that it has confirmed, so the group is not in sync.
     #[serde(rename = "log_damaged")]
     WalDamaged,
     /// Its files were fresh at this loss. See [`crate::entity::SyncRecord::has_fresh_files`].
@@ -66,7 +66,7 @@ pub enum StandbyReport {
 pub enum SyncReport {
     /// Asks for a record for the standby whose place has this id.
     Wanted { standby: u64, server: InstanceId },
-    /// Commits wait, and the standby has confirmed the log past the proof of that.
+    /// Commits wait, and the standby has confirmed the WAL past the proof of that.
     Held { number: u64 },
     /// Ends the record, unless the node is down.
     Withdrawn { number: u64, reason: OutOfSync },

@@ -254,7 +254,7 @@ pub enum Divergence {
         #[serde(rename = "log_as_of")]
         wal_as_of: Option<WallMs>,
     },
-    /// It was a standby, whose database log reaches beyond the time of its other files.
+    /// It was a standby, whose WAL reaches beyond the time of its other files.
     #[serde(rename = "logged")]
     WalAhead {
         #[serde(rename = "log_as_of")]

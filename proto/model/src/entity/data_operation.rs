@@ -197,7 +197,7 @@ pub struct PromoteWork {
     /// The time of the data in the copies. For a standby, the time is exact from the phase
     /// `stopping` on.
     pub data_as_of: WallMs,
-    /// The time that the log of a database in the copies has reached, if that is later.
+    /// The time that the WAL of a database in the copies has reached, if that is later.
     #[serde(rename = "log_as_of", default, skip_serializing_if = "Option::is_none")]
     pub wal_as_of: Option<WallMs>,
     pub skips_jobs: bool,
@@ -216,7 +216,7 @@ pub struct PromoteWork {
     /// rather than lose a commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_record: Option<u64>,
-    /// The digest of the standby's files whose changes no log has, from the phase `stopping` on.
+    /// The digest of the standby's files whose changes no WAL has, from the phase `stopping` on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<u64>,
     /// The least time before the phase `stopping` in which the standby has received no beat, and so

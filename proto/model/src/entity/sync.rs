@@ -66,7 +66,7 @@ pub struct SyncRecord {
 pub enum OutOfSync {
     /// The standby has yet to get a point of this run of the server, or to keep up for long enough.
     CatchingUp,
-    /// Written log has waited too long for the standby.
+    /// Written WAL has waited too long for the standby.
     SlowStandby,
     #[serde(rename = "log_gap")]
     WalGap,
@@ -106,8 +106,8 @@ impl fmt::Display for OutOfSync {
         f.write_str(match self {
             OutOfSync::CatchingUp => "its standby is catching up",
             OutOfSync::SlowStandby => "its standby did not confirm commits in time",
-            OutOfSync::WalGap => "its standby has missed a part of the log",
-            OutOfSync::DamagedWal => "the log of its standby is damaged",
+            OutOfSync::WalGap => "its standby has missed a part of the WAL",
+            OutOfSync::DamagedWal => "the WAL of its standby is damaged",
             OutOfSync::NoPromotion => "its standby could not have taken over",
             OutOfSync::ServerStart => "PostgreSQL was started again",
             OutOfSync::Tablespaces => "its tablespaces have changed",

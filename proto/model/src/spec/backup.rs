@@ -15,7 +15,7 @@ pub enum Capture {
     Live,
     /// The command runs in the replica, and prints the mount at `into` as a tar.
     Tar { command: Vec<String>, into: String },
-    /// A backup reads PostgreSQL while it runs, and adds its log. A standby takes it for `Pause`.
+    /// A backup reads PostgreSQL while it runs, and adds its WAL. A standby takes it for `Pause`.
     Postgres,
 }
 

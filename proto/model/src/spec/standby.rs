@@ -15,7 +15,7 @@ pub struct StandbySpec {
     pub max_age: Millis,
     /// The time for which `auto` or `sync` waits for the primary's node.
     pub after: Millis,
-    /// Ship the log of PostgreSQL between points.
+    /// Ship the WAL of PostgreSQL between points.
     pub log: bool,
     /// Patterns of files that the standby omits, as in a backup. A move takes them along.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -35,7 +35,7 @@ impl StandbySpec {
     /// The default of `max_age`, unless three times a given `every` is longer.
     pub const MAX_AGE: Millis = Millis::secs(15 * 60);
 
-    /// The highest age at the loss from which `auto` promotes a standby whose log is shipped.
+    /// The highest age at the loss from which `auto` promotes a standby whose WAL is shipped.
     pub const MAX_WAL_AGE: Millis = Millis::secs(60);
 
     /// The default of `after`.

@@ -37,7 +37,7 @@ pub struct Connection(pub UnixStream);
 pub struct Whole {
     /// It has each write that was acknowledged before this time.
     pub time: SystemTime,
-    /// True if its point has a log of PostgreSQL.
+    /// True if its point has WAL of PostgreSQL.
     pub is_covered_by_wal: bool,
 }
 

@@ -79,7 +79,7 @@ impl Bank {
     }
 
     /// Like [`Bank::open`] with the files of a stopped PostgreSQL, which is faster than filling one.
-    /// The server has the default limit for its log.
+    /// The server has the default limit for its WAL.
     pub fn open_copy(c: &Cluster, database: Database, volume: &Path) -> Result<Bank> {
         database.import(c.lab())?;
         let first = c.node(0);

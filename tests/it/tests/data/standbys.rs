@@ -16,7 +16,7 @@ const FIRST: usize = 0;
 const SECOND: usize = 1;
 const THIRD: usize = 2;
 
-/// The other files are checked every five seconds, so only a standby without its log gets older.
+/// The other files are checked every five seconds, so only a standby without its WAL gets older.
 const AGE_MAX_MS: u64 = 30_000;
 
 #[test]
@@ -38,7 +38,7 @@ fn gets_a_standby(c: &Cluster, bank: &mut Bank) -> Result<()> {
     let holder = c.node(SECOND).name();
     let server = c.node(FIRST).container(bank.name(), "db")?.id;
     bank.keep_standby(c, &json!({ "node": holder }))?;
-    standbys::await_view(node, bank, "the log", |standby| {
+    standbys::await_view(node, bank, "the WAL", |standby| {
         standby["state"] == "current" && standby["follows_log"] == true
     })?;
     ensure!(c.node(FIRST).container(bank.name(), "db")?.id == server, "the server was replaced");
@@ -125,7 +125,7 @@ fn a_project_keeps_its_wal_and_its_copies_through_changes() -> Result<()> {
 fn await_wal(c: &Cluster, bank: &Bank) -> Result<()> {
     let node = c.node(THIRD);
     standbys::await_refresh(node, bank)?;
-    standbys::await_view(node, bank, "the log", |standby| standby["follows_log"] == true).map(drop)
+    standbys::await_view(node, bank, "the WAL", |standby| standby["follows_log"] == true).map(drop)
 }
 
 /// Two replicas bring a shared volume, and each an anonymous one. One of them then leaves.

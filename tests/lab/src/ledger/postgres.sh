@@ -34,7 +34,7 @@ SQL
     if ! command -v "$server" >/dev/null; then
         python3 -c 'import os, sys; os.symlink(*sys.argv[1:])' "$(command -v postgres)" "$server"
     fi
-    # With the default limit, the log of `fill` would be as large as the tables.
+    # With the default limit, the WAL of `fill` would be as large as the tables.
     exec $as "$server" -D "$2" -h '*' -k $PGHOST -p "$PORT" -c max_wal_size="${MAX_WAL_SIZE:-128MB}" -c checkpoint_warning=0
     ;;
 session)

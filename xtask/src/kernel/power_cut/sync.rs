@@ -27,7 +27,7 @@ struct Daemons {
     run: Value,
     /// The WAL receiver's session for the only base backup, and the start of that point.
     backup: OnceLock<(Connection, Value)>,
-    /// The end of the log that the standby has confirmed.
+    /// The end of the WAL that the standby has confirmed.
     confirmed: AtomicU64,
     has_point: AtomicBool,
     failure: OnceLock<String>,
@@ -67,7 +67,7 @@ pub(crate) fn test(cache: &Path, system: &System) -> Result<()> {
 /// Sends an order to the WAL receiver, and returns its connection and the first news.
 fn order(wal_receiver: &AgentSocket, order: &Value) -> Result<(Connection, Value)> {
     let connection =
-        until("a connection of the tap", agent::TIMEOUT, || wal_receiver.try_accept())?;
+        until("a connection of the WAL receiver", agent::TIMEOUT, || wal_receiver.try_accept())?;
     connection.send(order, &[])?;
     let reply = connection.receive()?;
     let news = reply.get("Ok").with_context(|| format!("{order}: {reply}"))?;
@@ -88,7 +88,7 @@ impl Daemons {
         self.start_stream(scope, standby_socket.accept()?.1)?;
         let (source_socket, _feeding) =
             start_feed(scope, testbed.host(), standby_socket, &maintaining)?;
-        until_true("the live point", agent::TIMEOUT, || {
+        until_true("the base backup", agent::TIMEOUT, || {
             for socket in [standby_socket, &source_socket] {
                 if let Some(connection) = socket.try_accept()? {
                     scope.spawn(move || self.serve(&connection));
@@ -155,7 +155,7 @@ impl Daemons {
             let (session, news) = order(&self.wal_receiver, &json!({ "BeginBackup": self.run }))?;
             self.backup.get_or_init(|| (session, news["BackupBegun"].clone()));
         }
-        ensure!(request["Looked"]["finding"]["Failed"].is_null(), "the look has failed");
+        ensure!(request["Looked"]["finding"]["Failed"].is_null(), "the scan has failed");
         Ok(json!("Done"))
     }
 
@@ -173,7 +173,7 @@ impl Daemons {
         session.send(&json!("EndBackup"), &[])?;
         let ended = &session.receive()?["Ok"]["BackupEnded"];
         let end = ended["end"].as_u64().context("the backup has failed")?;
-        until_true("the log of the point", agent::TIMEOUT, || {
+        until_true("the WAL of the point", agent::TIMEOUT, || {
             Ok(self.confirmed.load(SeqCst) >= end)
         })?;
         Ok(json!({ "run": self.run, "start": start, "end": end, "label": ended["label"] }))
@@ -182,12 +182,12 @@ impl Daemons {
 
 fn relay_wal(wal_receiver: &Connection, standby: &Connection) -> Result<()> {
     loop {
-        let (reply, log) = wal_receiver.receive_with_payload()?;
-        send_frame(standby, &json!({ "Log": { "start": reply["Ok"]["Log"]["start"] } }), &log)?;
+        let (reply, wal) = wal_receiver.receive_with_payload()?;
+        send_frame(standby, &json!({ "Log": { "start": reply["Ok"]["Log"]["start"] } }), &wal)?;
     }
 }
 
-fn send_frame(standby: &Connection, head: &Value, log: &[u8]) -> Result<()> {
-    let frame = agent::frame(head, &lz4_flex::block::compress_prepend_size(log))?;
+fn send_frame(standby: &Connection, head: &Value, wal: &[u8]) -> Result<()> {
+    let frame = agent::frame(head, &lz4_flex::block::compress_prepend_size(wal))?;
     standby.send(&Value::Null, &[&blake3::hash(&frame).as_bytes()[..], &frame].concat())
 }

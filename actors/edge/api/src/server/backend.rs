@@ -60,9 +60,9 @@ pub struct StandbyReading {
     /// The highest age of the last hour.
     pub worst_age: Option<Millis>,
     pub follows_log: bool,
-    /// The reason why the log of a PostgreSQL server is not shipped.
+    /// The reason why the WAL of a PostgreSQL server is not shipped.
     pub wal_obstacle: Option<String>,
-    /// The later time of the log, if a promotion would use all of it.
+    /// The later time of the WAL, if a promotion would use all of it.
     pub wal_as_of: Option<WallMs>,
     /// The service and the file whose changes keep it old, with the remedy.
     pub held_back: Option<String>,

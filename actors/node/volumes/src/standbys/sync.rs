@@ -3,9 +3,9 @@
 //! ```text
 //!              supervisor   the state, the time and the reports
 //!                  │
-//!  tapping ───── group ───── relay ══ StreamWal ══ the standby's node
+//!  receiving ─── group ───── relay ══ StreamWal ══ the standby's node
 //!  orders        │   │
-//!        live_point  calls
+//!       base_backup  calls
 //! ```
 //!
 //! `receiving` keeps a WAL receiver at the server, and `orders` makes its commits wait or go on. They run also

@@ -181,7 +181,7 @@ impl Trial {
             }
             delay();
         }
-        panic!("the log's time stays at {:?}", self.agents.wal_time());
+        panic!("the WAL's time stays at {:?}", self.agents.wal_time());
     }
 
     fn point(&mut self) {

@@ -46,7 +46,7 @@ pub struct Project {
     /// The services with data.
     pub members: &'static [&'static str],
     pub keys: Keys,
-    /// True if a standby is ready only once it follows the log of a PostgreSQL.
+    /// True if a standby is ready only once it follows the WAL of a PostgreSQL.
     pub has_wal: bool,
 }
 

@@ -144,7 +144,7 @@ fn damage_end_of_wal(host: &Host) -> Result<()> {
     let volumes = host.data_dir().join("docker/volumes");
     let pieces =
         shell(host, &format!("find {} -path '*/stream/[0-9]*' | sort -V", volumes.display()))?;
-    let piece = pieces.lines().last().context("the standby has no log")?;
+    let piece = pieces.lines().last().context("the standby has no WAL")?;
     let end = fs::read(piece)?.iter().rposition(|byte| *byte != 0).context("no record")?;
     let garbage = [0xff; 2000];
     let start = end.saturating_sub(garbage.len()) as u64;

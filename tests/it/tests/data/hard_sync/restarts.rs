@@ -86,14 +86,19 @@ fn a_server_that_crashes_returns_into_sync() -> Result<()> {
 fn commits_go_on_without_a_wal_receiver() -> Result<()> {
     in_sync("sync-no-tap", |c, bank| {
         let host = c.node(PRIMARY).host();
-        commits_through(bank, "taps that end at once", || faults::keep_killing_agents(c, bank))?;
-        ensure!(!is_in_sync(&standbys::view(c.node(THIRD), bank)?), "in sync without a tap");
+        commits_through(bank, "WAL receivers that end at once", || {
+            faults::keep_killing_agents(c, bank)
+        })?;
+        ensure!(
+            !is_in_sync(&standbys::view(c.node(THIRD), bank)?),
+            "in sync without a WAL receiver"
+        );
         bank.is_whole_on(c, PRIMARY)?;
         sync::await_entry(c)?;
 
         // Without Docker, nothing can change the setting of the server.
         host.pause_engine()?;
-        let outcome = commits_through(bank, "no tap and no Docker", || {
+        let outcome = commits_through(bank, "no WAL receiver and no Docker", || {
             faults::kill_agents(c, PRIMARY);
             standbys::await_start(c.node(HOLDER), bank)
         });

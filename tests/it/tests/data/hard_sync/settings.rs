@@ -84,7 +84,7 @@ fn a_server_that_cannot_have_sync_gives_the_reason() -> Result<()> {
         for advice in ["local replication", "local all", "Bitnami"] {
             ensure!(standby["sync"].to_string().contains(advice), "{standby:#}");
         }
-        standbys::await_view(c.node(THIRD), &bank, "the log", |view| view["follows_log"] == true)?;
+        standbys::await_view(c.node(THIRD), &bank, "the WAL", |view| view["follows_log"] == true)?;
         reload_with(c, &bank, &logins, &usual_logins)?;
         sync::await_entry(c)?;
 

@@ -40,7 +40,7 @@ fn a_promoted_postgresql_has_its_rows_and_goes_on_archiving() -> Result<()> {
         await_wal(c, &current)?;
         await_wal(c, &behind)?;
 
-        // Without the daemon, the server goes on archiving, but its log is not copied.
+        // Without the daemon, the server goes on archiving, but its WAL is not copied.
         c.node_mut(PRIMARY).daemon().kill()?;
         archive_orders(c, &behind, [2, 3])?;
         save_archive(c, &current)?;
@@ -52,7 +52,7 @@ fn a_promoted_postgresql_has_its_rows_and_goes_on_archiving() -> Result<()> {
         let slots = current.ask(c, "SELECT slot_name FROM pg_replication_slots")?;
         ensure!(slots.is_empty(), "a slot has returned: {slots}");
         load_archive(c, &current)?;
-        goes_on_archiving(c, &current).context("a standby with all of the log")?;
+        goes_on_archiving(c, &current).context("a standby with all of the WAL")?;
 
         promote(c, &mut behind, "1")?;
         load_archive(c, &behind)?;
@@ -85,7 +85,7 @@ fn open_with_archive(c: &mut Cluster, name: &'static str) -> Result<Shop> {
     Ok(shop)
 }
 
-/// Waits until the standby receives the log, and has all changes up to the time of this call.
+/// Waits until the standby receives the WAL, and has all changes up to the time of this call.
 fn await_wal(c: &Cluster, shop: &Shop) -> Result<()> {
     let called_at = now();
     let mut asked_at = called_at;

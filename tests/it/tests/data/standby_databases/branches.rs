@@ -110,7 +110,7 @@ fn chosen() -> Result<Vec<Branch>> {
     Ok(branches)
 }
 
-/// Waits until each standby is on this node, could take over, and has a log if it can have one.
+/// Waits until each standby is on this node, could take over, and has WAL if it can have one.
 pub(crate) fn await_standbys(c: &Cluster, branches: &[Branch], node: usize) -> Result<()> {
     let mut standbys = Value::Null;
     until_every("the standbys", TIMEOUT, POLL_INTERVAL, || {

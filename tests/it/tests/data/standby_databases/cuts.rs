@@ -19,7 +19,7 @@ use crate::branches::{self, Branch, EVERY, Event, OBSERVER, POLL_INTERVAL, TIMEO
 
 const CUTS: usize = 30;
 
-/// The events before the cuts, in turn. Each fifth one ends the log, because the source waits longer
+/// The events before the cuts, in turn. Each fifth one ends the WAL, because the source waits longer
 /// and longer after logs that end within a minute.
 const EVENTS: [Event; 15] = [
     Event::Chore(Chore::BulkLoad),
@@ -86,11 +86,11 @@ fn clones_from_random_cuts_are_sound_and_complete() -> Result<()> {
             let oldest = cuts.iter().map(|cut| cut.age).max().unwrap_or_default();
             let name = branch.name;
             println!(
-                "{name}: {count} cuts, {in_points} in a point, {covered_by_wal} with a log, at most {oldest:.1?} old"
+                "{name}: {count} cuts, {in_points} in a point, {covered_by_wal} with WAL, at most {oldest:.1?} old"
             );
             ensure!(
                 !branch.database.is_postgres() || covered_by_wal * 2 >= count,
-                "{name} lacks its log"
+                "{name} lacks its WAL"
             );
         }
         ensure!(cuts.iter().flatten().any(|cut| cut.has_journal), "no cut has met a point");
@@ -128,7 +128,7 @@ fn cut_repeatedly(
         let cut = cut.with_context(|| format!("cut {number}, after {event:?}"))?;
         let Cut { age, has_journal, is_covered_by_wal, rows, .. } = cut;
         println!(
-            "{} {number}: {rows} rows, {age:.1?} old, journal {has_journal}, log {is_covered_by_wal}, {event:?}",
+            "{} {number}: {rows} rows, {age:.1?} old, journal {has_journal}, WAL {is_covered_by_wal}, {event:?}",
             branch.name
         );
         cuts.push(cut);

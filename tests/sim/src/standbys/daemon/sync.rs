@@ -3,7 +3,7 @@
 //! ```text
 //! supervisor  the source's core, its WAL receiver and its orders
 //! relay       the source's end of streamed WAL
-//! log_agent   the standby's end
+//! wal_store   the standby's end
 //! takeover    the fingerprints of a promoted standby and of an old primary
 //! ```
 

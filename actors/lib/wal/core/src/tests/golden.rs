@@ -58,7 +58,7 @@ impl Script {
                 let (time, writes) = pair.promote()?;
                 assert!(server.writes.starts_with(&writes));
                 let time = time.map_or("none".to_owned(), |time| time.0.to_string());
-                return Ok(format!("{} writes, time of the log: {time}\n", writes.len()));
+                return Ok(format!("{} writes, time of the WAL: {time}\n", writes.len()));
             }
             _ => panic!("unknown command {command:?}"),
         }

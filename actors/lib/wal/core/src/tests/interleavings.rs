@@ -181,7 +181,7 @@ fn a_promoted_standby_has_a_prefix_of_the_writes_and_all_before_its_time() {
             gained += check(&pair, &busy, seed).unwrap();
         }
     }
-    assert!(gained > 10_000, "the log has added only {gained} writes");
+    assert!(gained > 10_000, "the WAL has added only {gained} writes");
 }
 
 #[test]

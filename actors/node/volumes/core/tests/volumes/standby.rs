@@ -383,7 +383,7 @@ fn is_stale_after_base_backup(server: Option<&str>, fault: Option<Fault>, wal_un
 #[test]
 fn a_long_base_backup_does_not_age_a_standby_in_sync_that_has_only_postgresql() {
     assert!(!is_stale_after_base_backup(Some("db"), None, 3_599));
-    assert!(is_stale_after_base_backup(Some("db"), None, 60), "its log has ended");
+    assert!(is_stale_after_base_backup(Some("db"), None, 60), "its WAL has ended");
     assert!(is_stale_after_base_backup(Some("other"), None, 3_599), "`db` writes files");
     assert!(is_stale_after_base_backup(None, None, 3_599), "it is not in sync");
     let fault = Fault::new(ErrorCode::PauseTooLong, "its other files get no point");

@@ -211,7 +211,7 @@ impl Supervisor {
             self.tell(
                 world,
                 SyncInput::WalReceiverEnded(WalReceiverObstacle::NoWalReceiver(
-                    "the tap has ended".into(),
+                    "the WAL receiver has ended".into(),
                 )),
             );
         } else if engine.mode == Mode::Up

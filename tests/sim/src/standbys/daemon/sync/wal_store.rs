@@ -121,10 +121,10 @@ impl WalStore {
         let host = self.copy.host;
         self.running = None;
         world.trace.note(world.now, &[32, host.number()], || {
-            format!("{host}   sync: the log's agent ends: {fault}")
+            format!("{host}   sync: the WAL store ends: {fault}")
         });
         if fault.code == ErrorCode::Internal {
-            world.violate(format!("the log of {} has a defect: {fault}", self.copy));
+            world.violate(format!("the WAL of {} has a defect: {fault}", self.copy));
         }
     }
 

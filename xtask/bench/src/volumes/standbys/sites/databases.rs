@@ -28,7 +28,7 @@ pub(in crate::volumes) const MARIADB_METHOD: &str = "A project with a top-level 
     at most. Then the host loses its link and its power once, and `jaco promote` and `CHECK TABLE` \
     follow. The lost time is the age of the oldest lost commit at the cut.";
 
-/// The shortest time before a cut. It is twice the goal, so a log that stands still misses that.
+/// The shortest time before a cut. It is twice the goal, so WAL that stands still misses that.
 const DELAY: Duration = Duration::from_secs(4);
 
 pub(super) fn lose_during_apply(c: &mut Cluster, cuts: u32, reporter: &mut Reporter) -> Result<()> {

@@ -77,7 +77,7 @@ fn start_peer(c: &Cluster, template: &Template) -> Result<Ledger> {
 
 fn wait_at_point(c: &Cluster, bank: &Bank, server: &Ledger) -> Result<Duration> {
     let await_wal = |is_met: fn(u64) -> bool| {
-        until_every("the log since the point", POINT_LIMIT, Duration::from_secs(1), || {
+        until_every("the WAL since the point", POINT_LIMIT, Duration::from_secs(1), || {
             Ok(sync::await_entry(c)?["sync"]["log_bytes"].as_u64().filter(|bytes| is_met(*bytes)))
         })
     };

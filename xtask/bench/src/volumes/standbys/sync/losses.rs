@@ -30,7 +30,7 @@ pub(in crate::volumes) const METHOD: &str = "Each loss has a new cluster of thre
     tries both hosts in turn. After 5 to 15 s of commits, the host of both primaries is cut in the \
     same way. The network has no delay, which is the best case for an asynchronous replica.";
 
-/// A point is due after this much log.
+/// A point is due after this much WAL.
 pub(super) const POINT_BYTES: u64 = 128 << 20;
 
 /// Timeout for the first point of a large database.
@@ -122,11 +122,11 @@ fn lose_host(c: &mut Cluster, bank: &Bank) -> Result<Takeover> {
     sleep(Duration::from_millis(2000 + random.below(2000)));
     let view = &sync::await_entry(c)?["sync"];
     let takeover = Loss::PowerCut.inflict(c, bank)?;
-    eprintln!("a power cut with {} bytes of log: {takeover:.1?}", view["log_bytes"]);
+    eprintln!("a power cut with {} bytes of WAL: {takeover:.1?}", view["log_bytes"]);
     Ok(takeover)
 }
 
-/// Rewrites random accounts until the log has grown by this much.
+/// Rewrites random accounts until the WAL has grown by this much.
 pub(super) fn write_wal(server: &Ledger, bytes: u64) -> Result<()> {
     let statement = format!(
         "DO $$ DECLARE
