@@ -9,7 +9,7 @@
 //! | [`Listing`] | the entries of all parts, each with a [`Stamp`] that reveals changes |
 //! | index | the entries and block hashes of the volume copies, which both sides hold |
 //! | live pass | a transfer while the files change, which leaves the copies inconsistent |
-//! | recovery point | a transfer of the files at one instant, which the copies take atomically |
+//! | recovery point | a transfer of a consistent state of the files, which the copies take atomically |
 //! | journal | the file in which the receiver collects a recovery point before it applies any of it |
 //!
 //! A [`Receiver`] starts each pass, and a [`Sender`] answers. They exchange messages over a [`Pipe`],

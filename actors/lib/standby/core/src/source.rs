@@ -5,11 +5,14 @@
 //!
 //! | the files | the scan | see |
 //! |---|---|---|
-//! | are unchanged | confirms that, which advances the standby's time | `plain` |
+//! | are unchanged | only advances the standby's time | `plain` |
 //! | stay unchanged while they are read | sends a quiescent recovery point | `quiescent` |
 //! | keep changing | reads them under a pause, if the daemon allows one | `capture` |
 //! | belong to a PostgreSQL whose WAL is shipped | leaves them to the WAL | `wal_shipper` |
 //! | belong to a PostgreSQL with `sync` | does so too, and at times takes a base backup | `streamed` |
+//! | lie beside such a database, as uploads do | sends them in a recovery point of their own | `plain`, `streamed` |
+//!
+//! A scan begins in `streamed` while the WAL is streamed, and otherwise in `plain`.
 //!
 //! Each recovery point is made in three steps:
 //!

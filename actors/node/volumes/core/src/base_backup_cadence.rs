@@ -1,8 +1,8 @@
 //! [`BaseBackupCadence`]: the times at which streamed WAL gets a base backup (ADR 0101).
 //!
-//! | the standby | a point is due |
+//! | the standby | a base backup is due |
 //! |---|---|
-//! | has none of a run without an attempt | at once |
+//! | has none of this run of the server, and none was attempted | at once |
 //! | has none, or its agent demands one | 10 s after the last attempt, and at least its length |
 //! | has 128 MiB of WAL, or any for an hour | a minute after it, and at least nine times its length |
 //!

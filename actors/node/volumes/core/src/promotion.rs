@@ -12,14 +12,16 @@
 //! With `sync`, the old primary answers a commit only after the standby has confirmed it, so from step 1
 //! on its commits hang. It stops waiting for the standby only after Raft has committed the withdrawal of
 //! its sync record ([`crate::Synchronizer`]), and the switch needs that same record. Raft orders the two
-//! entries, so only one takes effect, and only one server goes on acknowledging commits.
+//! entries, so only one takes effect, and only one server goes on acknowledging commits that wait for
+//! a standby. `Synchronizer` names those that do not.
 //!
 //! Nothing can hold back the writes of other programs, or of PostgreSQL with `auto`. They run under a
 //! **lease**, and are killed when their node cannot renew it. The switch waits for longer than that
 //! takes (`rules/data/data_lease.rs` in `jaco-state`).
 //!
-//! A user's `jaco promote` may overlap with the old primary in two cases: `manual` has no lease, and a
-//! node that is up without its engine goes on renewing it. The old copy is then kept as `diverged`.
+//! `auto` begins no promotion without that lease. A user's `jaco promote` may, and then overlaps with
+//! the old primary; [`jaco_state::NoLease`] lists the cases. So it does if the old node is up without
+//! its engine, and goes on renewing the lease. The old copy is then kept as `diverged`.
 
 use crate::standby_node::reported_wal_time;
 use crate::{Fence, PromotionChecks, StandbyNode};

@@ -7,9 +7,9 @@
 //! |---|---|
 //! | `NextScan` | [`ScanScheduler::next`] until a scan is due, and then [`ScanScheduler::begin`] |
 //! | `Pause`, `Resume` | [`ScanScheduler::capturing`], [`ScanScheduler::captured`] |
-//! | `PlainPoint`, `BeginLivePoint`, `EndLivePoint` | the methods of [`StreamedScans`] |
+//! | `PlainPoint`, `BeginBaseBackup`, `EndBaseBackup` | the methods of [`StreamedScans`] |
 //! | `Wal` | [`ScanScheduler::wal_changed`] |
-//! | `ScanReport` | [`ScanScheduler::end`] |
+//! | `Scanned` | [`ScanScheduler::end`] |
 //!
 //! [`Cadence`] has the intervals. This module adds the reasons to deviate from them.
 
@@ -204,6 +204,9 @@ impl ScanScheduler {
     }
 
     /// Records the end of a scan. Fails unless the standby's files have all writes up to its start.
+    ///
+    /// That result is for a caller who has asked for all files, such as a move. A scan that leaves a
+    /// database to its WAL has succeeded, but does not satisfy such a caller.
     pub fn end(&mut self, report: ScanReport, now: Mono) -> Result<(), Fault> {
         let RunningScan { kind, began, .. } = self.running.take().ok_or_else(no_point)?;
         // A capture that was never tried must not delay the next one.

@@ -19,15 +19,19 @@
 //! 2. `Release` them once this node's state lacks the record, but still has the server's instance.
 //!    A completed promotion removes the record too, but also that instance.
 //!
-//! So while the record is held, the standby has every acknowledged commit. A timeout only requests
-//! leaving; Raft must commit that request. A primary that is cut off from both the majority and its
-//! standby therefore acknowledges nothing. [`crate::promotion`] has the standby's half of the
-//! argument.
+//! So while the record is held, the standby has each acknowledged commit that has waited for it. A
+//! timeout only requests leaving; Raft must commit that request. A primary that is cut off from both
+//! the majority and its standby therefore acknowledges no such commit. [`crate::promotion`] has the
+//! standby's half of the argument.
 //!
-//! This covers only commits that PostgreSQL makes wait. It does not for a session with
-//! `synchronous_commit` `local` or `off`, or once a client cancels the wait. Nor does it after a user
-//! has reset the setting, which this node finds by polling and answers with a withdrawal. Only the
-//! lease ends such commits on a primary that is cut off.
+//! If the WAL receiver is gone and `docker exec` fails too, nothing can release the commits. The node
+//! then keeps the record and **halts** the group, so that the standby takes over.
+//!
+//! A commit does not wait in a session with `synchronous_commit` `local` or `off`, or once a client
+//! cancels the wait. Nor does it after a user has reset the setting, which this node finds by polling
+//! and answers with a withdrawal. Only the lease ends such commits on a primary that is cut off, and
+//! the switch does not await that lease if PostgreSQL is the only writer. They can then overlap with
+//! the new primary for up to 15 s, and stay only in the old copy.
 
 mod message;
 mod progress;
@@ -280,6 +284,7 @@ impl Synchronizer {
         if !record.is_held {
             return self.why_entering_fails(now, record).map(Ending::Withdrawal);
         }
+        // Without a WAL receiver, only `docker exec` can release the commits after a withdrawal.
         match self.server.exec() {
             Exec::Works => Some(Ending::Withdrawal(self.server.lack_of_wal_receiver())),
             Exec::Fails => Some(Ending::Halt { since: now }),

@@ -7,7 +7,8 @@
 //! 1. The other files, read while they are quiescent or their writers are paused.
 //! 2. Either all files of the database and its `backup_label`, or only its configuration.
 //!
-//! The stages share nothing but directories, so applying the journal stays idempotent.
+//! The stages share nothing but directories, so applying the journal stays idempotent. If the
+//! other files keep changing, a later base backup goes without the first stage.
 
 use super::comparison::differing;
 use crate::index::{Aside, Index};

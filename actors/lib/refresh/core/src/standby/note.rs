@@ -78,7 +78,7 @@ pub struct Seal {
     /// Names the shipped or streamed WAL that may continue the recovery point.
     #[serde(rename = "run")]
     pub wal_name: Option<String>,
-    /// True if both sides have read all files for it.
+    /// True if both sides have read every file again for it, instead of trusting their stamps.
     pub is_full: bool,
     /// The end of the WAL at the recovery point's instant.
     #[serde(rename = "log_mark", default, skip_serializing_if = "Option::is_none")]

@@ -52,13 +52,15 @@ pub struct SourceSide {
     is_full: bool,
     /// The time at which the standby was last asked to examine its copies.
     prepared_at: WallMs,
-    /// Something other than a recovery point has changed the copies, so WAL cannot make them current.
+    /// Something other than a recovery point, such as a user, has changed the standby's copies. WAL
+    /// cannot make them current.
     has_foreign_change: bool,
     /// The digest of the data of the last recovery point that this side has sealed.
     sealed_digest: Option<Hash>,
     /// A recovery point was aborted, and the standby has not yet sent its whole index again.
     has_aborted: bool,
-    /// The files that the standby may lack, and that a rehearsal has found settled and has flushed.
+    /// The files that can be read after a pause: a [rehearsal](SourceSide::rehearse) has flushed them,
+    /// and any later write changes their stamps.
     deferrable: Deferred,
     /// The files whose stamps only this side knows to be trusted.
     learnt: BTreeSet<EntryPath>,
@@ -309,8 +311,8 @@ impl SourceSide {
 
     /// Does the work of [`SourceSide::read_paused`] while the writers run, and sends nothing.
     ///
-    /// A file that is quiescent and is equal to its copy is not read again, unless its stamp is
-    /// provisional. With `defers`, neither are the files that an earlier rehearsal has found
+    /// A file that is quiescent and is equal to its copy is not read again, unless a stalled write
+    /// may have left its stamp unchanged. With `defers`, neither are the files that an earlier rehearsal has found
     /// quiescent.
     pub fn rehearse(&mut self, source: &dyn Files, defers: bool) -> Result<Rehearsal, Fault> {
         let listing = Listing::of(source)?;
@@ -351,7 +353,7 @@ impl SourceSide {
         Ok(())
     }
 
-    /// Lists and reads the source while its writers are held, and writes the changes to a spool.
+    /// Lists and reads the source while its writers are paused, and writes the changes to a spool.
     ///
     /// With `defers`, the files that a rehearsal has found quiescent are left to
     /// [`SourceSide::send_deferred`], which must follow the spool's messages in any case.
@@ -469,7 +471,7 @@ impl SourceSide {
         Ok(())
     }
 
-    /// Stores the raised counts, and then lets the standby apply the recovery point that was sent.
+    /// Stores a higher count in each [`History`], and then lets the standby apply the recovery point.
     pub fn seal(
         &mut self,
         timing: Timing,

@@ -2,13 +2,16 @@
 //! have a stream.
 //!
 //! A **full** recovery point has all files. If they include a running PostgreSQL, its WAL is shipped
-//! from then on, and changes to the data directory need no further point.
+//! from then on. The data directory then needs a further point only if the WAL has grown long, or
+//! does not record a change, such as the drop of a replication slot.
 //!
-//! The files beside the database, such as uploads, then get **file points** of their own. Rows refer to
-//! these files, so a promotion should not replay WAL that is newer than they are. Each file point
-//! therefore has a **cut-off LSN**: the end of the WAL at its instant. The WAL up to there is sent
-//! before the seal, so the standby can recover database and files to one instant. A promotion cuts the
-//! WAL there only in a project's group, and only if that gives up at most `max_age` (ADR 0094).
+//! The files beside the database, such as uploads, then get **file points** of their own. These use no
+//! pause, so files that keep changing fall back to a full point under one.
+//!
+//! By default a promotion replays all WAL, so rows may refer to files that the standby lacks. A
+//! project's group avoids that. Each file point has a **cut-off LSN**: the end of the WAL at its
+//! instant. The WAL up to there is sent before the seal, and the promotion stops the replay there,
+//! unless that would give up more than `max_age` of commits (ADR 0094).
 
 use super::capture::{self, Reading};
 use super::quiescent::{self, Attempted, Omitted};

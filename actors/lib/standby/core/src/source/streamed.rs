@@ -11,6 +11,9 @@
 //! Later base backups keep the replay at a promotion short. Between them, recovery points have only
 //! what the WAL lacks: the server's configuration, and the files beside the database. They have no
 //! cut-off LSN, because `sync` gives up no commit. So those files may be older than the rows.
+//!
+//! If those files keep changing, their writers are paused. That includes the server if it mounts a
+//! volume in which one of them has changed.
 
 use super::capture::{self, Reading};
 use super::connection::Moment;

@@ -45,6 +45,7 @@ pub(super) struct Progress {
 /// Tells whether the group may enter sync on the recovery point that the standby confirms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Point {
+    /// It stays until another base backup replaces it.
     #[default]
     Lasting,
     /// A recovery point without WAL may replace it at any time.

@@ -8,12 +8,15 @@
 //!    after the start of the last renewal, and its watchdog kills them after 45 s.
 //! 3. The leader switches only once it has seen the node down for 50 s.
 //!
-//! Under a sync record the times are 10, 15 and 17 s, and the standby's confirmations renew it too.
-//!
 //! The last renewal began before the node was declared down, so no clocks need to agree. The node's
-//! own clock must run, though, which that of a frozen virtual machine may not. A lease
-//! also stops a healthy primary that loses the majority. This file therefore asks for one only while
-//! a promotion could follow, and decides whether the leader may count on it.
+//! own clock must run, though, which that of a frozen virtual machine may not.
+//!
+//! Under a sync record the times are 10, 15 and 17 s, and the standby's confirmations renew the lease
+//! too. So the leader also waits for 17 s after the last heartbeat that the standby has received
+//! (`data/data_leases.rs` in `jaco-scheduler`).
+//!
+//! A lease also stops a healthy primary that loses the majority. This file therefore asks for one only
+//! while a promotion could follow, and decides whether the leader may count on it.
 //!
 //! Tested together with the node's side, by `tests/runtime/data_leases.rs` of the runtime's core.
 

@@ -1,5 +1,8 @@
 //! A project's group: its members, its parts and its node (ADR 0092).
 //!
+//! `backup` or `standby` at the top of a compose file joins the data of its services into this one
+//! group, so that a database and its uploads are saved, moved and promoted together.
+//!
 //! It has every slot of its members, so it is never split. Their data is on one node, because no
 //! revision may join data of several, and the scheduler places a new member with the others.
 //!

@@ -1,4 +1,5 @@
-//! The takeover: a promotion in sync, which loses no commit and need not await a lease (ADR 0103).
+//! The takeover: a promotion in sync, which loses no commit that has waited for the standby. If only
+//! PostgreSQL writes to the group, it need not await a lease either (ADR 0103).
 //!
 //! 1. The promotion names the held sync record (`sync.rs`), and fails if that ends before the switch.
 //! 2. The standby's node stores a fence, and confirms no more WAL. The old server may still run, but
