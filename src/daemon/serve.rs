@@ -2,7 +2,7 @@
 
 mod dashboard;
 mod data_leases;
-mod life;
+mod lifecycle;
 mod recovery;
 mod requests;
 mod shutdown;

@@ -1,7 +1,7 @@
 //! The requests that end this process, so that the next one starts in another lineage.
 
 use super::Daemon;
-use super::life::JoinReply;
+use super::lifecycle::JoinReply;
 use crate::api_backend::Request;
 use jaco_endpoints::view::{JoinRequest, RecoverRequest, RecoveryView};
 use jaco_kit::task;

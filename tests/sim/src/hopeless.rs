@@ -1,5 +1,5 @@
 //! Replicas that never become ready, or do not stay so, whatever the cluster does. They give the
-//! checks of `check/truth.rs` something to be wrong about.
+//! checks of `check/explanations.rs` something to be wrong about.
 
 use crate::client::spec::{apply, service};
 use crate::clock::START;

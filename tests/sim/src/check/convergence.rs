@@ -1,7 +1,7 @@
 //! Checks after all faults have ended: members agree, acknowledged writes exist, and no work is
 //! pending.
 
-use super::{cluster_network, truth};
+use super::{cluster_network, explanations};
 use crate::backups::{self, check_backups_ended};
 use crate::data_moves::check_data_moved;
 use crate::entry::check_entry_settled;
@@ -94,7 +94,7 @@ pub(crate) fn settled_but_for_paths(world: &World) -> Result<(), String> {
     check_data_moved(world)?;
     check_follows_settled(world)?;
     check_work_deleted(world)?;
-    truth::check_explanations(world)?;
+    explanations::check_explanations(world)?;
     check_certificates(state)?;
     check_rekeys_finished(world)?;
     members.iter().try_for_each(|host| check_containers(host, state))?;

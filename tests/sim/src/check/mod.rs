@@ -4,12 +4,12 @@
 mod cluster_network;
 mod convergence;
 mod dead_engine;
+mod explanations;
 mod ledger;
 mod one_shot;
 mod one_writer;
 mod reserves;
 mod stateful;
-mod truth;
 mod words;
 
 use crate::event::{EngineOp, HostId};
@@ -25,12 +25,12 @@ pub(crate) use convergence::{
     check_acknowledged_writes, check_paths_cleared, check_voters, settled, settled_but_for_paths,
     stale_members, voter_count,
 };
+pub(crate) use explanations::{Doubts, check_truth};
 pub(crate) use ledger::Ledger;
 pub(crate) use one_shot::{OneShot, advance_one_shot, check_one_shot_start};
 pub(crate) use one_writer::check_one_writer;
 pub(crate) use reserves::check_reserves;
 pub(crate) use stateful::{awaits_first_data, check_stateful, singleton_hosts};
-pub(crate) use truth::{Doubts, check_truth};
 pub(crate) use words::{Words, check_words};
 
 /// Log entries between two full consistency checks of a daemon's state.

@@ -6,7 +6,7 @@
 //! agent learns of the end of its operation from the state, and "active" follows the engines, so
 //! those get a delay.
 
-use super::truth::{self, DELAY_MAX, Doubts};
+use super::explanations::{self, DELAY_MAX, Doubts};
 use crate::activity::{self, Activity, Performer};
 use crate::engine::Mode;
 use crate::event::HostId;
@@ -62,7 +62,7 @@ pub(crate) fn check_words(world: &mut World) {
 
 fn check_delayed(world: &mut World, mut about_agents: Vec<String>, activities: &[Activity]) {
     let mut about_active = Vec::new();
-    if truth::can_report(world) {
+    if explanations::can_report(world) {
         let state = &world.ledger.newest;
         let deployments = state.deployments.values();
         about_active.extend(deployments.filter_map(|one| missing_replica(state, one, activities)));
@@ -75,7 +75,7 @@ fn check_delayed(world: &mut World, mut about_agents: Vec<String>, activities: &
 }
 
 fn excuse_hosts(world: &mut World) {
-    let can_report = truth::can_report(world);
+    let can_report = explanations::can_report(world);
     let needs_excuse = |host: &&Host| {
         let node = host.node.as_ref().and_then(|node| world.ledger.newest.nodes.get(node));
         node.is_none_or(|node| node.status == NodeStatus::Down || node.lacks_engine())

@@ -3,7 +3,7 @@
 //! The driver performs one step at a time. If one fails, it discards the controller and makes a new
 //! one from the proxies that it then finds, as a new daemon does. So a daemon may end at any step.
 
-use crate::life::SILENCE_MAX;
+use crate::lifecycle::SILENCE_MAX;
 use crate::messages::{Hello, Pid, Status};
 use jaco_ingress_core::{ListenKey, ListenKind, Table, TableOrigin};
 use jaco_kit_core::Mono;

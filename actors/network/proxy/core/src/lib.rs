@@ -7,7 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod controller;
-mod life;
+mod lifecycle;
 mod messages;
 mod remaining;
 mod retired;
@@ -15,7 +15,7 @@ mod sockets;
 mod unit;
 
 pub use controller::{Controller, Step};
-pub use life::{DaemonId, LAST_REQUESTS, Life, SILENCE_MAX};
+pub use lifecycle::{DaemonId, LAST_REQUESTS, Life, SILENCE_MAX};
 pub use messages::{FlowRecord, Hello, Pid, Request, Status, Stop};
 pub use remaining::Remaining;
 pub use retired::{RETIRED_MAX, RetiredProxy, surplus};
