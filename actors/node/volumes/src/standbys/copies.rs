@@ -72,6 +72,10 @@ impl<'a> Copies<'a> {
     /// Creates the copies that an earlier attempt has not left.
     pub(super) async fn create(&self) -> Result<(), Fault> {
         let Copies { volumes, engine, state, place, .. } = self;
+        // This state is newer than the caller's, and a whole standby must keep its ledger and WAL.
+        if place.phase.is_whole() {
+            return Ok(());
+        }
         if StandbyWork::of(place, &self.copies).close_earlier(volumes).await? {
             filling::reopen(volumes, engine, &self.copies).await?;
         }
