@@ -366,6 +366,9 @@ pub const FIXED_START_LIMITS: u32 = 9;
 /// A run that passes options to any well-known image of PostgreSQL counts as a second server.
 pub const POSTGRES_IMAGES: u32 = 9;
 
+/// A move waits while its new node repairs its firewall.
+pub const PATIENT_MOVES: u32 = 9;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),

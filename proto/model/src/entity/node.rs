@@ -264,8 +264,11 @@ impl Node {
     /// The condition of both ends of a broken path.
     pub const PATH_BROKEN: &str = "path_broken";
 
+    /// The condition of a node whose firewall is not in force.
+    pub const ISOLATION_UNAVAILABLE: &str = "isolation_unavailable";
+
     /// The conditions of its network under which a node gets no new replica.
-    pub const NETWORK_CONDITIONS: [&str; 2] = ["isolation_unavailable", "pool_conflict"];
+    pub const NETWORK_CONDITIONS: [&str; 2] = [Node::ISOLATION_UNAVAILABLE, "pool_conflict"];
 
     /// The conditions of its engine under which a node gets no new replica.
     pub const ENGINE_CONDITIONS: [&str; 3] =

@@ -11,7 +11,7 @@ use crate::pass::decisions::Decisions;
 use crate::pass::revisit::{Revisit, SILENCE_CHECK_INTERVAL};
 use crate::pass::snapshot::Snapshot;
 use jaco_model::command::{DataStep, Step};
-use jaco_model::entity::{DataOperation, DataPhase, MoveWork, Node};
+use jaco_model::entity::{DataOperation, DataPhase, MoveWork};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_state::{MoveWait, RestoreLock, State, host_of};
 
@@ -54,14 +54,8 @@ fn step_before_stop(
     if silent.is_some() {
         revisit.after(SILENCE_CHECK_INTERVAL);
     }
-    // A node repairs its network by itself, such as a firewall whose update has collided with Docker's.
-    // A preventive switchover that failed for this would not be tried again for an hour.
-    let repairing = state.nodes.get(&operation.node).filter(|node| {
-        Node::NETWORK_CONDITIONS.iter().any(|condition| node.has_condition(condition))
-    });
-    let unready = silent.or(repairing.map(|node| &node.id));
-    let for_node = unready.map(|node| MoveWait::Node { host: host_of(state, node) });
-    if let Some(wait) = state.move_wait(operation).or(for_node) {
+    let silence = silent.map(|node| MoveWait::Node { host: host_of(state, node) });
+    if let Some(wait) = state.move_wait(operation).or(silence) {
         let limit = WallMs(close_at.0.saturating_add(WAIT_LIMIT.0));
         if revisit.wait_until_cluster_time(limit) {
             return None;

@@ -7,11 +7,12 @@ use super::data_group::DataGroup;
 use crate::State;
 use crate::rules::deploy::instances::{host_of, target_hash};
 use jaco_model::entity::{
-    DataOperation, DataPhase, Desired, Drain, Instance, MoveWork, NodeStatus, Replica, Run, Slot,
+    DataOperation, DataPhase, Desired, Drain, Instance, MoveWork, Node, NodeStatus, Replica, Run,
+    Slot,
 };
 use jaco_model::name::replica_in;
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{Fault, NodeId, ReplicaId, RunId, ServiceName};
+use jaco_model::{Fault, NodeId, ReplicaId, RunId, ServiceName, level};
 use std::fmt;
 
 /// The reason why a move that has stopped nothing does not go on.
@@ -72,11 +73,23 @@ impl State {
             return Some(MoveWait::Turn { source: host_of(self, &work.source) });
         }
         work.close_at?;
+        if self.is_repairing_firewall(&operation.node) {
+            return Some(MoveWait::Node { host: host_of(self, &operation.node) });
+        }
         let group = self.group(&operation.group)?;
         // A job holds up its rollout, and is the better explanation.
         let run = self.awaited_run(&group).map(|run| MoveWait::Run(run.id.clone()));
         run.or_else(|| self.awaited_rollout(&group).map(MoveWait::Rollout))
             .or_else(|| self.awaited_replica(&group))
+    }
+
+    /// The move itself makes Docker change nftables on its new node, which can collide with an update
+    /// of the firewall. The node repairs that by itself, and a preventive switchover that failed for
+    /// it would not be tried again for an hour.
+    fn is_repairing_firewall(&self, node: &NodeId) -> bool {
+        let node = self.nodes.get(node);
+        self.feature_level() >= level::PATIENT_MOVES
+            && node.is_some_and(|node| node.has_condition(Node::ISOLATION_UNAVAILABLE))
     }
 
     fn is_ready_for_move(&self, node: &NodeId) -> bool {
