@@ -10,6 +10,7 @@ use jaco_model::prose::list;
 use jaco_model::spec::Capture;
 use jaco_model::{Millis, level};
 use jaco_queries::{takeover_estimate, takeover_wait};
+use jaco_scheduler::FailoverOutlook;
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeMap;
 
@@ -34,7 +35,8 @@ pub(super) fn advise(state: &State, readings: &BTreeMap<GroupKey, SyncReading>) 
 
 fn slow_takeover(state: &State, group: &DataGroup, wal_bytes: u64) -> Option<Advice> {
     let estimate = takeover_estimate(state, group, wal_bytes)?;
-    if estimate <= TAKEOVER_MAX {
+    // A standby that would not take over at all has its own advice.
+    if estimate <= TAKEOVER_MAX || FailoverOutlook::of(state, group).obstacle().is_some() {
         return None;
     }
     let message = format!(

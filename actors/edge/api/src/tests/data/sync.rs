@@ -86,6 +86,11 @@ async fn only_a_held_record_is_shown_as_in_sync() {
 #[actix_web::test]
 async fn the_advice_names_a_high_price_and_a_group_out_of_sync() {
     let server = in_sync().await;
+    measure(&server, 10_000, 3_210 * MIB);
+    let unleased = advice(&server, AdviceResult::ToDo).await;
+    assert!(unleased.contains("would not take over") && !unleased.contains("after"), "{unleased}");
+
+    server.daemon.change(|state| *state = jaco_scheduler::settled(state, &["shop".into()].into()));
     measure(&server, 10_000, 1_410 * MIB);
     let at_limits = advice(&server, AdviceResult::ToDo).await;
     assert!(!at_limits.contains("waits"), "{at_limits}");

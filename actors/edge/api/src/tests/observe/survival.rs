@@ -149,3 +149,14 @@ async fn status_why_doctor_plan_and_alert_name_the_same_obstacle() {
         }
     }
 }
+
+#[actix_web::test]
+async fn a_lack_of_room_does_not_hide_that_a_user_must_promote() {
+    let compose = SHOP
+        .replace("image: db", "image: db, deploy: {resources: {reservations: {memory: 64M}}}")
+        .replace("auto", "manual");
+    let server = protected_with(&compose).await;
+    change_node(&server, "b", |node| node.facts.capacity.memory = 1 << 20);
+    let alert = alert_after_loss(&server).text;
+    assert!(alert.contains("`jaco promote") && alert.contains("insufficient_memory"), "{alert}");
+}

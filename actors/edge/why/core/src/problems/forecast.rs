@@ -179,11 +179,18 @@ fn promotion(state: &State, group: &DataGroup, lost: &Node) -> Outlook {
     };
     let command = format!("run {} or bring {host} back", state.promotion_advice(group));
     let left_sync_at = sync_hindrance(state, group).and_then(|hindrance| hindrance.since);
-    Err(match (obstacle, left_sync_at) {
-        (Auto(AutoObstacle::NotInSync), Some(since)) => {
+    let by_user = |condition: &AutoObstacle| match (condition, left_sync_at) {
+        (AutoObstacle::NotInSync, Some(since)) => {
             format!("{command} (it left sync at {since}, and later commits may be missing)")
         }
-        (Auto(obstacle), _) => format!("{command} ({obstacle})"),
+        _ => format!("{command} ({condition})"),
+    };
+    // Room alone starts no takeover that is also ruled out for another reason.
+    let unmet = state.auto_obstacle(group);
+    let unmet = unmet.filter(|condition| !matches!(condition, AutoObstacle::Withheld(_)));
+    Err(match (&obstacle, unmet) {
+        (Auto(condition), _) => by_user(condition),
+        (NoRoom { .. }, Some(condition)) => format!("{}, though {obstacle}", by_user(&condition)),
         (NoRoom { reason, .. } | Refused(Fault { message: reason, .. }), _) => {
             format!("bring {host} back, or let {standby_host} take over ({reason})")
         }

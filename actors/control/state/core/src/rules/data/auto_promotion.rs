@@ -257,9 +257,11 @@ impl State {
                 self.auto_promotion_at(group)?,
                 FlapDamping::STEADY_AFTER
             ),
-            None => {
-                format!("its standby on {host} takes over at {}", self.auto_promotion_at(group)?)
-            }
+            // Only the scheduler can judge the room, and withholds the promotion without it.
+            None => format!(
+                "its standby on {host} takes over at {}, if that node has room",
+                self.auto_promotion_at(group)?
+            ),
             Some(AutoObstacle::Unleased(NoLease::Manual)) => {
                 format!("{command} starts it from its standby on {host}")
             }
