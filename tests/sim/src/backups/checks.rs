@@ -114,14 +114,19 @@ fn runs(world: &World, group: &DataGroup) -> bool {
         return false;
     };
     let (host, state) = (world.host(host), &world.ledger.newest);
-    let is_in_use = |name: String| {
+    let has_container_with = |names: &[String]| {
         let mut running = host.engine.containers().filter(|facts| facts.running && !facts.paused);
         running.any(|facts| {
-            facts.volumes.iter().any(|volume| name_of(volume) == name)
+            names.iter().all(|name| facts.volumes.iter().any(|volume| name_of(volume) == name))
                 && replaced_volume(host, facts, state).is_none()
         })
     };
-    group.parts.iter().map(|(part, source)| source.copy_name(part)).all(is_in_use)
+    let names = Vec::from_iter(group.parts.iter().map(|(part, source)| source.copy_name(part)));
+    // Only the parts of a project's group belong to several containers.
+    if group.key.is_project() && !names.is_empty() {
+        return names.chunks(1).all(has_container_with);
+    }
+    has_container_with(&names)
 }
 
 /// Returns a volume of the container whose epoch is older than one that the state has.

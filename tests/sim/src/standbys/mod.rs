@@ -356,7 +356,7 @@ pub(crate) fn disk_of<'a>(world: &'a World, site: &Site) -> Option<&'a Disk> {
 }
 
 /// Returns the time of a group's standby, as the daemon of its node has it.
-fn standby_time(world: &World, group: &GroupKey) -> Option<WallMs> {
+pub(crate) fn standby_time(world: &World, group: &GroupKey) -> Option<WallMs> {
     let place = world.ledger.newest.whole_standby(group)?;
     let process = world.host(world.host_of(&place.node)?).running()?;
     process.volumes.standbys.time_of(place.id)

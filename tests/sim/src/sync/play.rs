@@ -102,6 +102,11 @@ impl Play {
             Line::Await(fact, seconds) => {
                 disappoint(world, &format!("{fact:?} has not come within {seconds} s"))
             }
+            Line::AwaitTakeoverOfUploads => {
+                for (offset, line) in takeover_of_uploads(world).into_iter().enumerate() {
+                    self.lines.insert(1 + offset, line);
+                }
+            }
             Line::Keep(facts) => self.kept = facts,
             Line::Strike(actor, blow) => self.strike(world, self.host_of(world, actor), blow),
             Line::Recover(actor) => self.recover(world, self.host_of(world, actor)),
@@ -258,6 +263,23 @@ impl Play {
             Fact::OldPrimaryReused => standby_site(world).as_ref() == Some(&self.cast().primary),
             Fact::OldPrimaryClean => is_clean(world, &self.cast().primary),
         }
+    }
+}
+
+/// Returns the course that the manual promises: files that are over 10 s old at the loss delay the
+/// switch by two minutes. Otherwise it waits only for the lease of the other writer.
+fn takeover_of_uploads(world: &World) -> Vec<Line> {
+    let as_of = standbys::standby_time(world, &database(world));
+    match as_of.map(|as_of| world.true_time().saturating_sub(as_of.0)) {
+        Some(..9_000) => vec![Line::Await(Fact::Switched, 30)],
+        Some(16_000..) => vec![
+            Line::Keep(&[Fact::SamePrimary]),
+            Line::Wait(115 * SECOND),
+            Line::Keep(&[]),
+            Line::Await(Fact::Switched, 35),
+        ],
+        // The standby knows the time of the loss only to within the time of its detection.
+        Some(_) | None => vec![Line::Await(Fact::Switched, 150)],
     }
 }
 

@@ -23,6 +23,8 @@ pub(super) enum Line {
     Wait(Micros),
     /// Waits for a fact. In a quiet seed it must come within this many seconds.
     Await(Fact, u64),
+    /// Waits for the switch after a loss, whose time depends on the present age of the standby's files.
+    AwaitTakeoverOfUploads,
     /// In a quiet seed these facts must hold until the next such line.
     Keep(&'static [Fact]),
     Strike(Actor, Blow),

@@ -208,7 +208,7 @@ impl Story {
             Story::Takeover(story) => story.script(random),
             Story::Departure(story) => story.script(random),
             Story::Refusal(story) => story.script(random),
-            Story::Uploads { rate } => uploads_script(rate, random),
+            Story::Uploads { .. } => uploads_script(random),
             Story::LostWrites { overtakes } => lost_writes_script(overtakes),
             Story::Stall => vec![
                 Keep(&[Fact::SameServer, Fact::SamePrimary]),
@@ -447,17 +447,13 @@ impl Refusal {
     }
 }
 
-fn uploads_script(rate: u64, random: &mut Random) -> Vec<Line> {
-    // Uploads without a gap are copied only once in each interval of the health check. Files of that
-    // age make the leader wait for two minutes.
-    let wait_for_old_files = if rate == 1_000 { 120 } else { 0 };
+fn uploads_script(random: &mut Random) -> Vec<Line> {
     vec![
         Keep(&[Fact::SameServer, Fact::InSync, Fact::WaitsAtMost(1)]),
         wait(random, 110, 130),
         Keep(&[]),
         Strike(Primary, Blow::PowerCut),
-        // The switch also waits for the lease of the other writer.
-        Await(Fact::Switched, 30 + wait_for_old_files),
+        Line::AwaitTakeoverOfUploads,
         Recover(Primary),
         ENTER,
     ]
