@@ -19,11 +19,12 @@ import time
 # A short timeout keeps the measured downtime close to the real one.
 CONNECT_TIMEOUT_S = 0.2
 CONNECT_PAUSE_S = 0.05
-REPLY_TIMEOUT_S = 10
 
 HOSTS = sys.argv[1].split(",")
 INTERVAL_S = float(sys.argv[2])
 CLIENT = sys.argv[3:]
+# A partition hides the end of a TCP session. Any other session that hangs is a fault to be seen.
+REPLY_TIMEOUT_S = None if CLIENT else 10
 STARTED = time.monotonic()
 # The entries of an earlier writer have lower numbers.
 NUMBERS = itertools.count(time.time_ns() // 1000)

@@ -1,7 +1,7 @@
 """Receivers of alerts: three SMTP servers and a webhook with and without TLS.
 
-Usage: alerts.py ADDRESS DIRECTORY. The directory holds `tls.crt` and `tls.key`. Each message that
-is accepted becomes a line of JSON in `inbox.jsonl`.
+Usage: receivers.py ADDRESS DIRECTORY. The directory holds `tls.crt` and `tls.key`. Each message
+that is accepted becomes a line of JSON in `inbox.jsonl`.
 """
 
 import email
