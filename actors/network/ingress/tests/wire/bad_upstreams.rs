@@ -77,10 +77,9 @@ async fn read_quietly(stream: &mut TcpStream) -> bool {
 }
 
 async fn proxy_to(address: SocketAddr) -> Proxy {
-    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], address.port(), |spec| {
+    Proxy::serving(table(&[Ipv4Addr::LOCALHOST], address.port(), |spec| {
         spec.options.timeouts.response = Millis::secs(2);
-    }));
-    proxy
+    }))
 }
 
 fn post(method: &str) -> String {

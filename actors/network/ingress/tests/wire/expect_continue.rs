@@ -11,8 +11,7 @@ use tokio::net::TcpStream;
 const INNER: &str = "GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n";
 
 async fn proxy_to(service: SocketAddr) -> Proxy {
-    let proxy = Proxy::serving(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
-    proxy
+    Proxy::serving(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}))
 }
 
 fn head(length: usize) -> String {
