@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::install::site::Site;
-use jaco_it::{IMAGE, Run, Stack, jaco_binary, probe};
+use jaco_it::{IMAGE, Stack, jaco_binary, probe};
 use jaco_lab::{Lab, LabOptions, Laptop, SUDO_USER, Tmux, output, probe_binary, until};
 use serde_json::json;
 

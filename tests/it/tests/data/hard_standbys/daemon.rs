@@ -9,7 +9,7 @@ use jaco_it::data::moves::with_one_server;
 use jaco_it::data::standbys;
 use jaco_it::{Cluster, now, pause, with_cluster};
 use jaco_lab::ledger::Database;
-use jaco_lab::{until, until_true};
+use jaco_lab::until_true;
 
 use crate::{HOLDER, NODES, PRIMARY, THIRD, open, protect};
 

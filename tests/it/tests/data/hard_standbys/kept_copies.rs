@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
-use jaco_it::{Cluster, Node, Run, jaco_binary, list, with_cluster};
+use jaco_it::{Cluster, Node, Run, list, with_cluster};
 use jaco_lab::ledger::Database;
 use jaco_lab::{until, until_true};
 use serde_json::json;

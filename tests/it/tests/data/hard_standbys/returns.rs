@@ -15,7 +15,7 @@ use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
 use jaco_it::{Cluster, now, with_cluster};
 use jaco_lab::ledger::Database;
-use jaco_lab::{until, until_true};
+use jaco_lab::until_true;
 
 use crate::{HOLDER, NODES, PRIMARY, THIRD, copy_entries, directory_of, open, protect};
 

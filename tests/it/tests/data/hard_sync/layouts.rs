@@ -3,7 +3,7 @@
 //! A backup with `capture: postgres` needs a WAL receiver with both kinds of login, and only one host.
 
 use anyhow::{Context, Result};
-use jaco_it::{Cluster, Run, Stack, with_cluster};
+use jaco_it::{Cluster, Stack, with_cluster};
 use jaco_lab::{Host, ImageFiles, output};
 use serde_json::{Value, json};
 use std::fs;

@@ -19,7 +19,6 @@ use jaco_it::data::sync::faults::await_departure;
 use jaco_it::data::sync::{self, Loss, PRIMARY, THIRD, with_three_nodes};
 use jaco_it::{Cluster, jaco_binary};
 use jaco_lab::ledger::Database;
-use jaco_lab::until;
 use serde_json::Value;
 
 /// Runs a test that begins in sync.

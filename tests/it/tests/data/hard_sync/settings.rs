@@ -10,7 +10,7 @@ use jaco_it::data::standbys;
 use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, is_in_sync, with_three_nodes};
 use jaco_it::{Cluster, Stack, jaco_binary, pause, with_cluster};
 use jaco_lab::ledger::{DATA, Database, Ledger};
-use jaco_lab::{until, until_true};
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 use crate::{await_departure, commits_through, in_sync, query, survives};

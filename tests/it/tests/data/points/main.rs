@@ -10,8 +10,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, quick_update, with_cluster};
-use jaco_lab::{Host, ImageFiles, Program, until, until_true};
+use jaco_it::{Cluster, Node, Run, quick_update, with_cluster};
+use jaco_lab::{Host, ImageFiles, Program, until_true};
 use serde_json::{Value, json};
 
 const POINTS: usize = 50;

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Node, Run, Stack, list, probe, with_cluster};
-use jaco_lab::{S3Server, SftpDisk, SftpServer, until, until_true};
+use jaco_it::{Node, Run, list, probe, with_cluster};
+use jaco_lab::{S3Server, SftpDisk, SftpServer, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(90);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Run, Stack, list, probe, with_cluster};
-use jaco_lab::{HttpRelay, Relayed, S3Server, Treatment, until, until_true};
+use jaco_lab::{HttpRelay, Relayed, S3Server, Treatment, until_true};
 use serde_json::{Value, json};
 
 use super::TIMEOUT;

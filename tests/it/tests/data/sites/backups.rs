@@ -1,6 +1,5 @@
 //! An application is backed up under load, and each backup has its rows and files from one instant.
 
-use std::fs;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};

@@ -8,7 +8,7 @@ use jaco_it::data::sites::{
 };
 use jaco_it::{Cluster, jaco_binary, now};
 use jaco_lab::applications::Application;
-use jaco_lab::{Release, until, until_true};
+use jaco_lab::{Release, until_true};
 use serde_json::Value;
 
 use crate::backups::{Backup, add_target};

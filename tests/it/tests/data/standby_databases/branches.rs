@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
 use jaco_it::data::{bank, moves};
-use jaco_it::{Cluster, Node, Random, Stack, list, pause};
+use jaco_it::{Cluster, Node, Random, list, pause};
 use jaco_lab::ledger::{Chore, Database, Writer};
 use jaco_lab::until_every;
 use jaco_model::WallMs;

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::install::release::Publisher;
 use jaco_it::install::site::{Site, inventory, is_unchanged, shell};
 use jaco_it::{Run, list};
-use jaco_lab::{Host, Lab, LabOptions, until, until_true};
+use jaco_lab::{Host, Lab, LabOptions, until_true};
 
 const AMD64: &str = concat!("jaco-v", env!("CARGO_PKG_VERSION"), "-linux-amd64");
 const ARM64: &str = concat!("jaco-v", env!("CARGO_PKG_VERSION"), "-linux-arm64");

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use jaco_it::Run;
 use jaco_it::install::release::LAB_URL;
 use jaco_it::install::site::{Site, shell};
 use jaco_lab::{Host, Pebble, PebbleOptions, Server, output};

@@ -5,7 +5,7 @@ use jaco_it::install::release::Publisher;
 use jaco_it::install::site::{Site, shell};
 use jaco_it::traffic::entry;
 use jaco_it::{list, now};
-use jaco_lab::{Lab, LabOptions, until, until_true};
+use jaco_lab::{Lab, LabOptions, until_true};
 
 #[test]
 fn an_upgrade_moves_nothing() -> Result<()> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::{ALL, Cluster, Run, list, row_of, with_cluster};
-use jaco_lab::{until, until_true};
+use jaco_lab::until_true;
 
 /// Longer than the 30 s for which a starting daemon waits for a leader.
 const TIMEOUT: Duration = Duration::from_secs(60);

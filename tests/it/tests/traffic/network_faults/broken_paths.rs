@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{ALL, Cluster, Stack, probe, with_cluster};
+use jaco_it::{ALL, Cluster, probe, with_cluster};
 use jaco_lab::{until, until_true};
 use serde_json::json;
 

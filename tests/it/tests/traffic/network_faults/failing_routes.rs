@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Node, Run, Stack, probe, with_cluster};
+use jaco_it::{Node, probe, with_cluster};
 use jaco_lab::{output, until, until_true};
-use serde_json::{Value, json};
+use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(130);
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Container, Node, Run, Stack, probe, with_node};
-use jaco_lab::{until, until_true};
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use jaco_it::data::bank::{Bank, GROUP, Storage};
 use jaco_it::data::moves::pinned;
 use jaco_it::data::standbys;
 use jaco_it::install::site::shell;
-use jaco_it::{Cluster, Node, Run, Runbook, Stack, now, probe, with_cluster};
+use jaco_it::{Cluster, Node, Runbook, Stack, now, probe, with_cluster};
 use jaco_lab::ledger::Database;
 use jaco_lab::{Host, ipv6_of, output, until_every};
 use serde_json::json;

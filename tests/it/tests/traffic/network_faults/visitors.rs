@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::entry;
-use jaco_it::{Node, Run, Stack, list, probe, with_cluster};
-use jaco_lab::{until, until_true};
+use jaco_it::{Node, Run, list, probe, with_cluster};
+use jaco_lab::until_true;
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
