@@ -32,8 +32,7 @@ const HALT_CHECK_INTERVAL: Micros = 2 * SECOND;
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     pub(super) scheduler: ScanScheduler,
-    /// A caller waits for a recovery point with all writes so far.
-    pub(super) is_requested: bool,
+    pub(super) request: PointRequest,
     stream: Option<Stream>,
 }
 
@@ -186,10 +185,38 @@ pub(super) fn reach_agent<'a>(
     }
 }
 
+/// The progress of `Volumes::refresh_standby`, which asks once more after a scan that has failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum PointRequest {
+    #[default]
+    None,
+    First,
+    SecondAt(Micros),
+    Met,
+}
+
+impl PointRequest {
+    pub(super) fn is_due(self, now: Micros) -> bool {
+        match self {
+            PointRequest::First => true,
+            PointRequest::SecondAt(time) => time <= now,
+            PointRequest::None | PointRequest::Met => false,
+        }
+    }
+
+    pub(super) fn after_scan(self, is_met: bool, now: Micros) -> PointRequest {
+        match self {
+            _ if is_met => PointRequest::Met,
+            PointRequest::First => PointRequest::SecondAt(now + 3 * SECOND),
+            _ => PointRequest::None,
+        }
+    }
+}
+
 /// Asks for a recovery point with all writes so far, as a daemon does before it stops.
 pub(crate) fn request_point(world: &mut World, host: HostId, group: &GroupKey) {
     if let Some(memory) = memory_mut(world, host) {
-        memory.feeds.entry(group.clone()).or_default().is_requested = true;
+        memory.feeds.entry(group.clone()).or_default().request = PointRequest::First;
     }
 }
 
@@ -220,6 +247,9 @@ pub(super) fn drive_feeds(world: &mut World, host: HostId, state: &State, me: &N
     }
 }
 
+/// An agent that sends more at one instant is in a loop, which would otherwise hang the seed.
+const REQUESTS_MAX: u32 = 1_000;
+
 fn drive_stream(
     world: &mut World,
     (state, me): (&State, &NodeId),
@@ -242,7 +272,7 @@ fn drive_stream(
     }
     // Only the waits of the agent count as steps, because its daemon answers at once if it can.
     let mut n_steps = world.random.between(1, STEPS_MAX);
-    loop {
+    for _ in 0..REQUESTS_MAX {
         let request = agent.ports().request.take();
         if let Some(request) = request {
             let Some(reply) = scans.answer(world, state, feed, &request).transpose() else {
@@ -257,6 +287,7 @@ fn drive_stream(
         }
         agent.resume(world)?;
     }
+    Err(Fault::new(ErrorCode::Internal, "its agent scans without a delay"))
 }
 
 pub(super) fn report_halts(world: &mut World, host: HostId, state: &State, me: &NodeId) {

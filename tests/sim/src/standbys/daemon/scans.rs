@@ -78,7 +78,7 @@ impl Scans {
             stream: self
                 .flow(world)
                 .map_or(StreamState::Awaited, |(run, wal)| StreamState::Flowing(run, wal)),
-            is_requested: feed.is_requested,
+            is_requested: feed.request.is_due(world.now),
             awaits_health_check: Some(self.awaits_health_check(world)),
             now: since_boot(world),
         };
@@ -89,7 +89,7 @@ impl Scans {
                 else {
                     return Ok(None);
                 };
-                self.is_requested = feed.is_requested;
+                self.is_requested = facts.is_requested;
                 let order = feed.scheduler.begin(kind, &facts, WallMs(world.true_time()), false);
                 Ok(Some(Answer::Scan(Box::new(order))))
             }
@@ -147,11 +147,12 @@ impl Scans {
             }
             _ => {}
         }
-        if feed.scheduler.end(report.clone(), since_boot(world)).is_ok() {
-            feed.is_requested &= !self.is_requested;
-            if world.leader().is_none() {
-                count(world, Milestone::RefreshWithoutLeader);
-            }
+        let is_current = feed.scheduler.end(report.clone(), since_boot(world)).is_ok();
+        if self.is_requested {
+            feed.request = feed.request.after_scan(is_current, world.now);
+        }
+        if is_current && world.leader().is_none() {
+            count(world, Milestone::RefreshWithoutLeader);
         }
     }
 

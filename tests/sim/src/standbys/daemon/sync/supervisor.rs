@@ -9,6 +9,7 @@ use crate::moves;
 use crate::phase::Phase;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::requests::propose_once;
+use crate::standbys::daemon::feed::PointRequest;
 use crate::standbys::daemon::{check_agent, memory_mut, request_point, since_boot};
 use crate::sync::{Postgres, Trouble, database, has_trouble, server_on, with_server};
 use crate::world::World;
@@ -346,7 +347,7 @@ impl Supervisor {
         }
         let key = database(world);
         let feed = memory_mut(world, self.host).and_then(|memory| memory.feeds.get(&key));
-        if feed.is_some_and(|feed| !feed.is_requested)
+        if feed.is_some_and(|feed| feed.request == PointRequest::Met)
             && let Some(record) = state.sync_record(&key)
             && !record.has_last_point
         {
