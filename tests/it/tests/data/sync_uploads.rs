@@ -32,8 +32,10 @@ fn a_site_in_sync_keeps_its_commits_and_copied_uploads() -> Result<()> {
             writes.retain(|write| write.number % UPLOAD_EVERY == 0);
             Ok((writes.len() >= UPLOADS_MIN).then_some(writes))
         })?;
-        standbys::await_refresh(c.node(THIRD), &bank)?;
         sync::await_entry(c)?;
+        // A quick takeover needs uploads that are at most ten seconds old. At the entry they are as
+        // old as the base backup before it, which may take longer, so the refresh must come after it.
+        standbys::await_refresh(c.node(THIRD), &bank)?;
 
         Loss::PowerCut.inflict(c, &bank).context("the takeover")?.check()?;
         visitor.await_steady(now(), STEADY_WRITES).context("the site after the takeover")?;
