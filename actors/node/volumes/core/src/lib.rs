@@ -8,6 +8,7 @@
 //! | `source` | the answers of a move's old node |
 //! | `standby`, `feed_terms`, `unclean_end` | whether a source may feed its standby, and for how long |
 //! | `scans`, `cadence`, `base_backup_cadence` | when that source scans, pauses and takes a base backup |
+//! | `point_request` | how often it tries for a last recovery point |
 //! | `sync`, `relay` | when commits wait for the standby, and where a stream of WAL begins |
 //! | `standby_node`, `tracker` | the steps, reports and retries of a standby's node |
 //! | `freshness`, `worst_age`, `age_record` | a standby's age, its peak, and its record on the disk |
@@ -24,6 +25,7 @@ mod fence;
 mod freshness;
 mod mover;
 mod plan;
+mod point_request;
 mod promotion;
 mod relay;
 mod retries;
@@ -45,6 +47,7 @@ pub use fence::{Fence, PromotionChecks, should_stream};
 pub use freshness::{AgeNote, Freshness};
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};
+pub use point_request::PointRequest;
 pub use promotion::{damaged_copy, promoted_standby, settle_for_promotion};
 pub use relay::{Beats, OpeningStep, WalEnd, has_wal_of_backup, opening_steps};
 pub use room::{Need, room_after, unfilled_moves};

@@ -8,15 +8,12 @@ use jaco_model::entity::{GroupKey, Part};
 use jaco_model::spec::IdShift;
 use jaco_model::{Fault, Millis, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Method, Raw, StreamCall};
-use jaco_volumes_core::cut_wal_within;
+use jaco_volumes_core::{PointRequest, cut_wal_within};
 use jaco_wire::agent::WalReply;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
-
-/// The time after which the stamps of files that nothing writes are trusted.
-const STAMP_DELAY: Duration = Duration::from_secs(3);
 
 /// A standby, as its own node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,12 +108,13 @@ impl Volumes {
     /// # Errors
     /// Fails if no point could be made, or if the connection breaks meanwhile.
     pub async fn refresh_standby(&self, group: &GroupKey) -> Result<(), Fault> {
-        if self.request_point(group).await.is_ok() {
-            return Ok(());
+        let mut request = PointRequest::First;
+        loop {
+            let result = self.request_point(group).await;
+            request = request.after_scan(result.is_ok(), now());
+            let PointRequest::SecondAt(time) = request else { return result };
+            sleep(time.since(now())).await;
         }
-        // A `tar` needs a running service, so such a group has a point only once its files are quiescent.
-        sleep(STAMP_DELAY).await;
-        self.request_point(group).await
     }
 
     async fn request_point(&self, group: &GroupKey) -> Result<(), Fault> {

@@ -22,7 +22,7 @@ use jaco_model::{ErrorCode, Fault, Millis, NodeId};
 use jaco_refresh::{History, Ledger};
 use jaco_runtime_core::volume_location;
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{FeedTerms, Permission, ScanScheduler, may_feed, standby_at};
+use jaco_volumes_core::{FeedTerms, Permission, PointRequest, ScanScheduler, may_feed, standby_at};
 use jaco_wire::agent::FeedTask;
 use std::sync::MutexGuard;
 
@@ -182,34 +182,6 @@ pub(super) fn reach_agent<'a>(
             Ok(stream.agent.ports())
         }
         _ => Err(interrupted("the source has ended the stream")),
-    }
-}
-
-/// The progress of `Volumes::refresh_standby`, which asks once more after a scan that has failed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum PointRequest {
-    #[default]
-    None,
-    First,
-    SecondAt(Micros),
-    Met,
-}
-
-impl PointRequest {
-    pub(super) fn is_due(self, now: Micros) -> bool {
-        match self {
-            PointRequest::First => true,
-            PointRequest::SecondAt(time) => time <= now,
-            PointRequest::None | PointRequest::Met => false,
-        }
-    }
-
-    pub(super) fn after_scan(self, is_met: bool, now: Micros) -> PointRequest {
-        match self {
-            _ if is_met => PointRequest::Met,
-            PointRequest::First => PointRequest::SecondAt(now + 3 * SECOND),
-            _ => PointRequest::None,
-        }
     }
 }
 

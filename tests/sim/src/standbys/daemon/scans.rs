@@ -78,7 +78,7 @@ impl Scans {
             stream: self
                 .flow(world)
                 .map_or(StreamState::Awaited, |(run, wal)| StreamState::Flowing(run, wal)),
-            is_requested: feed.request.is_due(world.now),
+            is_requested: feed.request.is_due(since_boot(world)),
             awaits_health_check: Some(self.awaits_health_check(world)),
             now: since_boot(world),
         };
@@ -149,7 +149,7 @@ impl Scans {
         }
         let is_current = feed.scheduler.end(report.clone(), since_boot(world)).is_ok();
         if self.is_requested {
-            feed.request = feed.request.after_scan(is_current, world.now);
+            feed.request = feed.request.after_scan(is_current, since_boot(world));
         }
         if is_current && world.leader().is_none() {
             count(world, Milestone::RefreshWithoutLeader);

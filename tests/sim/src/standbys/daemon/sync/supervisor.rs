@@ -9,7 +9,6 @@ use crate::moves;
 use crate::phase::Phase;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::requests::propose_once;
-use crate::standbys::daemon::feed::PointRequest;
 use crate::standbys::daemon::{check_agent, memory_mut, request_point, since_boot};
 use crate::sync::{Postgres, Trouble, database, has_trouble, server_on, with_server};
 use crate::world::World;
@@ -19,7 +18,7 @@ use jaco_model::{Fault, NodeId, WallMs};
 use jaco_runtime_core::{DaemonPlan, Input};
 use jaco_state::State;
 use jaco_volumes_core::{
-    SyncEffect, SyncInput, SyncPlan, SyncTerms, Synchronizer, synchronized_groups,
+    PointRequest, SyncEffect, SyncInput, SyncPlan, SyncTerms, Synchronizer, synchronized_groups,
 };
 use jaco_wire::agent::{ServerCheck, ServerRun, WalConfirmation, WalReceiverObstacle};
 
