@@ -17,8 +17,8 @@ pub const DETECTION_AND_START: Millis = Millis::secs(10);
 const REPLAYED_BYTES_A_SECOND: u64 = 30 << 20;
 
 /// Estimates the time until the next commit of a group in sync, given the WAL since its recovery point.
-pub fn takeover_estimate(state: &State, group: &DataGroup, log_bytes: u64) -> Option<Millis> {
-    let replay = Millis::secs(log_bytes / REPLAYED_BYTES_A_SECOND);
+pub fn takeover_estimate(state: &State, group: &DataGroup, wal_bytes: u64) -> Option<Millis> {
+    let replay = Millis::secs(wal_bytes / REPLAYED_BYTES_A_SECOND);
     Some(Millis(takeover_wait(state, group)?.0 + DETECTION_AND_START.0 + replay.0))
 }
 
