@@ -21,28 +21,28 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FailoverOutlook {
     /// The leader switches to the standby after `wait`, which ends at `switch_at`.
-    Automatic {
-        wait: Millis,
-        switch_at: WallMs,
-    },
-    Blocked(FailoverObstacle),
+    Automatic { wait: Millis, switch_at: WallMs },
+    /// It has at least one obstacle, and at most one of each kind, in the order of their enum.
+    Blocked(Vec<FailoverObstacle>),
 }
 
-/// The first reason why a group does not fail over by itself.
+/// A reason why a group does not fail over by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FailoverObstacle {
     /// The services do not fit on the standby's node.
     NoRoom { host: NodeName, reason: String },
     /// The leader leaves the promotion to a user.
     Auto(AutoObstacle),
-    /// The state machine would reject the promotion.
+    /// The state machine would reject the promotion. That often only repeats another obstacle.
     Refused(Fault),
 }
 
 impl FailoverOutlook {
     pub fn of(state: &State, group: &DataGroup) -> FailoverOutlook {
-        if let Some(obstacle) = obstacles(state, group).next() {
-            return FailoverOutlook::Blocked(obstacle);
+        let checks = [lack_of_room, unmet_condition, refusal];
+        let obstacles = Vec::from_iter(checks.iter().filter_map(|check| check(state, group)));
+        if !obstacles.is_empty() {
+            return FailoverOutlook::Blocked(obstacles);
         }
         let wait = takeover_wait(state, group).unwrap_or_default();
         let switch_at = match state.auto_promotion_at(group) {
@@ -52,10 +52,11 @@ impl FailoverOutlook {
         FailoverOutlook::Automatic { wait, switch_at }
     }
 
+    /// Returns the obstacle to name if there is room for only one.
     pub fn obstacle(self) -> Option<FailoverObstacle> {
         match self {
             FailoverOutlook::Automatic { .. } => None,
-            FailoverOutlook::Blocked(obstacle) => Some(obstacle),
+            FailoverOutlook::Blocked(obstacles) => obstacles.into_iter().next(),
         }
     }
 }
@@ -79,16 +80,6 @@ impl fmt::Display for FailoverObstacle {
             FailoverObstacle::Refused(fault) => f.write_str(&fault.message),
         }
     }
-}
-
-/// Returns at most one of each kind. A refusal is last, because it often only repeats another.
-pub(super) fn obstacles(
-    state: &State,
-    group: &DataGroup,
-) -> impl Iterator<Item = FailoverObstacle> {
-    [lack_of_room, unmet_condition, refusal]
-        .into_iter()
-        .filter_map(move |check| check(state, group))
 }
 
 fn lack_of_room(state: &State, group: &DataGroup) -> Option<FailoverObstacle> {

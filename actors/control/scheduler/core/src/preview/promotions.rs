@@ -82,15 +82,15 @@ fn promotion_of(
     };
     match FailoverOutlook::of(state, group) {
         FailoverOutlook::Automatic { wait, .. } => view.after_seconds = Some(wait.0 / 1_000),
-        FailoverOutlook::Blocked(_) => add_obstacles(&mut view, state, group),
+        FailoverOutlook::Blocked(obstacles) => add_obstacles(&mut view, obstacles),
     }
     let slots = state.restarting_slots(group);
     let replicas = slots.iter().map(|(_, id)| id.to_string()).collect();
     Some(Promotion { group: group.key.clone(), view, replicas })
 }
 
-fn add_obstacles(view: &mut PlannedPromotion, state: &State, group: &DataGroup) {
-    for obstacle in outlook::obstacles(state, group) {
+fn add_obstacles(view: &mut PlannedPromotion, obstacles: Vec<FailoverObstacle>) {
+    for obstacle in obstacles {
         match obstacle {
             FailoverObstacle::NoRoom { reason, .. } => view.rejection = Some(reason),
             FailoverObstacle::Refused(fault) => view.rejection = Some(fault.message),

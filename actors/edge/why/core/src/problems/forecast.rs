@@ -173,9 +173,9 @@ fn promotion(state: &State, group: &DataGroup, lost: &Node) -> Outlook {
     if !state.can_act(&place.node) {
         return Err(format!("bring {host} back, or {standby_host} with the standby"));
     }
-    let obstacle = match FailoverOutlook::of(state, group) {
+    let obstacles = match FailoverOutlook::of(state, group) {
         FailoverOutlook::Automatic { switch_at, .. } => return Ok(switch_at),
-        FailoverOutlook::Blocked(obstacle) => obstacle,
+        FailoverOutlook::Blocked(obstacles) => obstacles,
     };
     let command = format!("run {} or bring {host} back", state.promotion_advice(group));
     let left_sync_at = sync_hindrance(state, group).and_then(|hindrance| hindrance.since);
@@ -185,13 +185,16 @@ fn promotion(state: &State, group: &DataGroup, lost: &Node) -> Outlook {
         }
         _ => format!("{command} ({condition})"),
     };
-    // Room alone starts no takeover that is also ruled out for another reason.
-    let unmet = state.auto_obstacle(group);
-    let unmet = unmet.filter(|condition| !matches!(condition, AutoObstacle::Withheld(_)));
-    Err(match (&obstacle, unmet) {
-        (Auto(condition), _) => by_user(condition),
-        (NoRoom { .. }, Some(condition)) => format!("{}, though {obstacle}", by_user(&condition)),
-        (NoRoom { reason, .. } | Refused(Fault { message: reason, .. }), _) => {
+    Err(match obstacles.as_slice() {
+        [] => command,
+        [Auto(condition), ..] => by_user(condition),
+        // Room alone starts no takeover that is also ruled out for another reason.
+        [lack @ NoRoom { .. }, Auto(condition), ..]
+            if !matches!(condition, AutoObstacle::Withheld(_)) =>
+        {
+            format!("{}, though {lack}", by_user(condition))
+        }
+        [NoRoom { reason, .. } | Refused(Fault { message: reason, .. }), ..] => {
             format!("bring {host} back, or let {standby_host} take over ({reason})")
         }
     })
