@@ -10,6 +10,7 @@ use std::time::Duration;
 /// The time after which the stamps of files that nothing writes are trusted.
 const STAMP_DELAY: Duration = Duration::from_secs(3);
 
+/// The progress of one request for such a point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PointRequest {
     /// Nobody has asked, or both scans have failed.
