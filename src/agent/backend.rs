@@ -4,9 +4,11 @@
 //! and a snapshot or configuration stays in memory until [`Backend::publish`].
 
 mod cache;
+mod disk_cache;
 mod files;
 
 use crate::daemon::Daemon;
+use crate::parallel::in_parallel;
 use bytes::Bytes;
 use cache::Cache;
 use jaco_kit::{Branch, task};
@@ -17,10 +19,17 @@ use rustic_core::{
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 
+pub(crate) use disk_cache::DiskCache;
 pub(crate) use files::{Files, has_hash};
 
 /// The packs that are uploaded at the same time. rustic itself writes one after the other.
 const UPLOADS: usize = 4;
+
+/// The files that [`Backend::read_ahead`] requests at the same time, which is all that a daemon takes.
+const READS_AHEAD: usize = 16;
+
+/// The largest file that is read ahead. Frequent backups write thousands of smaller ones.
+const SMALL_FILE_BYTES: u32 = 8 << 10;
 
 /// The files of one repository.
 #[derive(Debug)]
@@ -31,6 +40,7 @@ pub(crate) struct Backend {
     uploads: Mutex<VecDeque<Upload>>,
     unpublished: Mutex<Vec<Unpublished>>,
     cache: Mutex<Cache>,
+    disk_cache: Option<DiskCache>,
     damaged: Mutex<BTreeSet<Id>>,
     hidden: Mutex<BTreeSet<Id>>,
     /// The only files to list, during [`Backend::listing_only`].
@@ -50,12 +60,21 @@ struct Unpublished {
 
 impl Backend {
     pub(crate) fn new(daemon: &Daemon) -> Arc<Backend> {
+        Backend::with(daemon, None)
+    }
+
+    pub(crate) fn with_disk_cache(daemon: &Daemon, disk_cache: DiskCache) -> Arc<Backend> {
+        Backend::with(daemon, Some(disk_cache))
+    }
+
+    fn with(daemon: &Daemon, disk_cache: Option<DiskCache>) -> Arc<Backend> {
         Arc::new(Backend {
             files: Files::new(daemon),
             failure: Failure::default(),
             uploads: Mutex::default(),
             unpublished: Mutex::default(),
             cache: Mutex::default(),
+            disk_cache,
             damaged: Mutex::default(),
             hidden: Mutex::default(),
             shown: Mutex::default(),
@@ -71,8 +90,31 @@ impl Backend {
     pub(crate) fn publish(&self) -> Result<Id, Fault> {
         let file = locked(&self.unpublished).pop().expect("the caller has saved a file");
         self.finish_uploads()?;
-        self.files.write(file.kind, &file.id, &[file.bytes])?;
+        let stored = self.files.write(file.kind, &file.id, &[file.bytes])?;
+        if file.kind == FileType::Snapshot {
+            self.remember(&file.id, stored);
+        }
         Ok(file.id)
+    }
+
+    /// Lists the snapshots or the index files, and fetches the small ones. rustic would read only as
+    /// many at a time as the host has processors, and each read may cross the internet.
+    pub(crate) fn read_ahead(&self, kind: FileType) -> RusticResult<Vec<Id>> {
+        let files = self.list_with_size(kind)?;
+        let small = files.iter().filter(|(_, size)| *size <= SMALL_FILE_BYTES);
+        let n_fitting = cache::BYTES_MAX / SMALL_FILE_BYTES as usize;
+        // The later read of a file meets its error again.
+        let _ = in_parallel(READS_AHEAD, Vec::from_iter(small.take(n_fitting)), |(id, _)| {
+            self.read_cached(kind, id).map(drop)
+        });
+        Ok(files.into_iter().map(|(id, _)| id).collect())
+    }
+
+    /// As in [`DiskCache::remove_unused`].
+    pub(crate) fn trim_disk_cache(&self) {
+        if let Some(disk_cache) = &self.disk_cache {
+            disk_cache.remove_unused();
+        }
     }
 
     /// Returns the packs of trees that were read since the last call and lack their hash.
@@ -106,19 +148,30 @@ impl Backend {
         if let Some(bytes) = locked(&self.cache).get(id) {
             return Ok(bytes);
         }
+        if let Some(bytes) = self.disk_cache.as_ref().and_then(|disk_cache| disk_cache.get(id)) {
+            locked(&self.cache).insert(*id, bytes.clone());
+            return Ok(bytes);
+        }
         let bytes = self.read(kind, id, None)?;
         if kind == FileType::Pack && !has_hash(&bytes, id) {
             locked(&self.damaged).insert(*id);
         }
-        locked(&self.cache).insert(*id, bytes.clone());
+        self.remember(id, bytes.clone());
         Ok(bytes)
+    }
+
+    fn remember(&self, id: &Id, bytes: Bytes) {
+        if let Some(disk_cache) = &self.disk_cache {
+            disk_cache.insert(id, &bytes);
+        }
+        locked(&self.cache).insert(*id, bytes);
     }
 
     /// Writes a file that will be read again.
     fn write_cached(&self, kind: FileType, id: &Id, pieces: &[Bytes]) -> Result<(), Fault> {
         self.finish_uploads()?;
         let bytes = self.failure.note(self.files.write(kind, id, pieces))?;
-        locked(&self.cache).insert(*id, bytes);
+        self.remember(id, bytes);
         Ok(())
     }
 
@@ -170,7 +223,7 @@ impl ReadBackend for Backend {
             return Ok(bytes);
         }
         match kind {
-            FileType::Index => self.read_cached(kind, id).map_err(wrap),
+            FileType::Index | FileType::Snapshot => self.read_cached(kind, id).map_err(wrap),
             _ => self.read(kind, id, None).map_err(wrap),
         }
     }

@@ -4,6 +4,7 @@ mod archive;
 mod capture;
 mod digest;
 mod dump;
+pub(crate) mod frequent;
 mod items;
 mod maintenance;
 mod postgres;
@@ -13,12 +14,13 @@ mod source;
 
 pub(crate) use dump::output as command_output;
 
+use crate::backend::Backend;
 use crate::daemon::Daemon;
 use crate::point::Part;
-use crate::repository::{Description, Opened, describe};
+use crate::repository::{Described, Description, Opened, describe};
 use crate::{catalog, damage};
 use archive::Archive;
-use capture::Point;
+use capture::{Earlier, Point};
 use jaco_model::Fault;
 use jaco_model::catalog::History;
 use jaco_model::command::Maintenance;
@@ -40,7 +42,7 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     limit_processors();
     let parts = Part::open_all(&task)?;
     let mut contents = restorable_contents(&task, &parts)?;
-    let target = Opened::open_or_create(daemon, &task.repository)?;
+    let target = Opened::open_or_create(Backend::new(daemon), &task.repository)?;
     daemon.call(&Request::Opened, &[])?;
 
     daemon.call(&Request::Phase(DataPhase::Capturing), &[])?;
@@ -58,19 +60,20 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
         }
     }
     let lacks_dump = dumps.len() < task.contents.dumps().len();
-    let point = capture::capture(daemon, &task, &mut archive, dumps, parts, parent)?;
+    let known = Earlier { parent, current_tree: None };
+    let point = capture::capture(daemon, &task, &mut archive, dumps, parts, known)?;
 
     daemon.call(&Request::Phase(DataPhase::Verifying), &[])?;
     let history = earlier.next_history(point.pass.size(), point.time, task.accepted.as_deref());
     let mut history = History { is_requested: task.is_requested, ..history };
     let sizes = if contents.members.is_empty() { Sizes::new() } else { point.pass.sizes.clone() };
-    if let Some(before) = earlier.latest(point.time, |_| true)
+    if let Some(before) = earlier.latest_scheduled(point.time)
         && has_shrunk(&sizes, before, &snapshots)
     {
         history.shrank_from = history.shrank_from.max(Some(before.size));
     }
     let description = Description {
-        contents,
+        described: Described::Scheduled(contents),
         paused: point.paused,
         boot_id,
         history: Some(history),
@@ -140,6 +143,9 @@ fn snapshot(task: &BackUpTask, point: &Point, description: &Description) -> Snap
     };
     snapshot.paths.add("/".to_owned());
     snapshot.tags.add("jaco".to_owned());
+    if description.is_frequent() {
+        snapshot.tags.add("frequent".to_owned());
+    }
     snapshot
 }
 
@@ -154,7 +160,7 @@ mod tests {
         let snapshot = |(byte, boot_id): (u8, Option<&str>)| {
             let boot_id = boot_id.map(str::to_owned);
             let own = Description {
-                contents: Contents::default(),
+                described: Described::Scheduled(Contents::default()),
                 paused: None,
                 boot_id,
                 history: None,

@@ -60,6 +60,7 @@ pub(crate) fn read(target: &Opened, losses: Option<&BTreeSet<Id>>) -> Result<Cat
         let mut backup = describe(snapshot);
         let mut notes = Notes {
             is_foreign: description.is_none(),
+            is_frequent: description.as_ref().is_some_and(Description::is_frequent),
             history: description.and_then(|description| description.history),
             is_damaged: false,
         };

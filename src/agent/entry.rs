@@ -88,6 +88,9 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
     let done = |()| Outcome::Done;
     match task {
         Task::BackUp(task) => backup::run(daemon, task),
+        Task::BackUpFrequently(task, options) => {
+            backup::frequent::run(daemon, &task, &options).map(done)
+        }
         Task::List(repository) => catalog::list(daemon, &repository).map(Outcome::Listed),
         Task::Check(repository) => catalog::check(daemon, &repository).map(Outcome::Listed),
         Task::Restore(task) => {
@@ -96,6 +99,10 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         }
         Task::Overwrite(task) => {
             let written = restore::overwrite(daemon, &task);
+            written.map(done).map_err(|fault| damage::note_cause(daemon, &task.repository, fault))
+        }
+        Task::Extract(task) => {
+            let written = restore::extract(daemon, &task);
             written.map(done).map_err(|fault| damage::note_cause(daemon, &task.repository, fault))
         }
         Task::Send(task) => refresh::send(daemon, task).map(done),

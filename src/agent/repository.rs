@@ -89,10 +89,9 @@ impl Opened {
     }
 
     pub(crate) fn open_or_create(
-        daemon: &Daemon,
+        backend: Arc<Backend>,
         wanted: &jaco_wire::agent::Repository,
     ) -> Result<Opened, Fault> {
-        let backend = Backend::new(daemon);
         let repository = match open_through(&backend, wanted)? {
             Some(repository) => repository,
             None => create(&backend, wanted.password.reveal())?,
@@ -124,7 +123,7 @@ impl Opened {
 
     /// Reads all snapshots. A damaged one must prevent neither a list nor a new backup.
     pub(crate) fn snapshots(&self) -> Result<Snapshots, Fault> {
-        let mut unread = self.checked(self.backend.list(FileType::Snapshot))?;
+        let mut unread = self.checked(self.backend.read_ahead(FileType::Snapshot))?;
         let ids = unread.iter().map(|id| (*id).into()).collect();
         let files = self.checked(self.repository.stream_files_list::<SnapshotFile>(ids))?.flatten();
         let mut snapshots = Vec::from_iter(files.map(|(id, file)| SnapshotFile { id, ..file }));
@@ -168,8 +167,8 @@ fn create(backend: &Arc<Backend>, password: &str) -> Result<Repository<OpenStatu
 /// The JSON in the description of a snapshot, which marks it as JACO's own.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Description {
-    #[serde(rename = "jaco")]
-    pub(crate) contents: Contents,
+    #[serde(flatten)]
+    pub(crate) described: Described,
     pub(crate) paused: Option<Millis>,
     /// The boot of the host during which the snapshot's stamps are trusted.
     pub(crate) boot_id: Option<String>,
@@ -183,7 +182,28 @@ pub(crate) struct Description {
     pub(crate) spares_postgres: bool,
 }
 
+/// The kind of a backup, which is the key of its contents.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Described {
+    /// It was scheduled or requested.
+    #[serde(rename = "jaco")]
+    Scheduled(Contents),
+    /// Version 0.8 takes it for the snapshot of another program. Its `keep` would otherwise count it,
+    /// and forget the backups with dumps in its favour.
+    #[serde(rename = "jaco_frequent")]
+    Frequent(Contents),
+}
+
 impl Description {
+    pub(crate) fn is_frequent(&self) -> bool {
+        matches!(self.described, Described::Frequent(_))
+    }
+
+    fn into_contents(self) -> Contents {
+        let (Described::Scheduled(contents) | Described::Frequent(contents)) = self.described;
+        contents
+    }
+
     pub(crate) fn of(snapshot: &SnapshotFile) -> Option<Description> {
         serde_json::from_str(snapshot.description.as_ref()?).ok()
     }
@@ -200,7 +220,7 @@ pub(crate) fn describe(snapshot: &SnapshotFile) -> Backup {
         added: summary.map_or(0, |summary| summary.data_added_packed),
         paused: own.as_ref().and_then(|own| own.paused),
         is_verified: own.is_some(),
-        contents: own.map(|own| own.contents).unwrap_or_default(),
+        contents: own.map(Description::into_contents).unwrap_or_default(),
     }
 }
 

@@ -5,17 +5,19 @@
 //! descriptor of a directory that this restore has made or opened. So no link is ever followed.
 
 mod base_backup;
+mod extract;
 mod files;
 mod fill;
 mod metadata;
 mod overwrite;
 mod room;
 
+pub(crate) use extract::run as extract;
 pub(crate) use overwrite::run as overwrite;
 
 use crate::change;
 use crate::daemon::Daemon;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Snapshot, Walk};
 use base_backup::Nesting;
 use fill::fill;
 use jaco_model::entity::Part;
@@ -44,6 +46,8 @@ struct Destination {
     root: File,
     /// The paths that an overwrite has left in `root`. `None` for a new copy.
     kept: Option<BTreeSet<PathBuf>>,
+    /// As in [`Walk::confined_to`].
+    only: PathBuf,
 }
 
 impl Destination {
@@ -57,8 +61,19 @@ impl Destination {
         open: fn(&Path) -> io::Result<File>,
     ) -> Result<Destination, Fault> {
         let name = saved.directory();
-        let mut node = snapshot.find(&name)?;
+        let node = snapshot.find(&name)?;
         let nesting = Nesting::of(snapshot, &node, pgdata)?;
+        Destination::at(name, node, nesting, location, open)
+    }
+
+    /// Like [`Destination::new`], for any directory or file of the backup.
+    fn at(
+        name: String,
+        mut node: Node,
+        nesting: Nesting,
+        location: &Path,
+        open: fn(&Path) -> io::Result<File>,
+    ) -> Result<Destination, Fault> {
         let root = match location.parent().zip(location.file_name()) {
             Some((above, file_name)) if node.is_file() => {
                 let renamed = Node::new_node(file_name, node.node_type, node.meta);
@@ -68,7 +83,11 @@ impl Destination {
             Some(_) | None => open(location),
         };
         let root = root.map_err(failed("create", Path::new(&name)))?;
-        Ok(Destination { name, node, nesting, root, kept: None })
+        Ok(Destination { name, node, nesting, root, kept: None, only: PathBuf::new() })
+    }
+
+    fn walk<'a>(&self, snapshot: &'a Snapshot) -> Result<Walk<'a>, Fault> {
+        Ok(Walk::of_part(snapshot, &self.node)?.confined_to(&self.only))
     }
 
     /// Returns true for a path whose present entry takes the place of that in the backup.

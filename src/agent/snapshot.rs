@@ -11,7 +11,7 @@ use bytes::Bytes;
 use jaco_model::{ErrorCode, Fault};
 use packs::{Packs, Span};
 use rustic_core::repofile::{BlobType, Node, NodeType, PackId, SnapshotId};
-use rustic_core::{Credentials, DataId, IndexedFullStatus, PackedId, Repository};
+use rustic_core::{Credentials, DataId, IndexedFullStatus, PackedId, Repository, RusticResult};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
@@ -72,10 +72,7 @@ impl Snapshot {
         let file = opened.get_snapshot_from_str(id, |_| true).map_err(fault)?;
         // rustic_core decodes only what it has read itself, so it gets a backend that reads ahead.
         let packs = Arc::new(Packs::of(daemon));
-        let repository = repository::closed(packs.clone())
-            .and_then(|closed| closed.open(&Credentials::Masterkey(opened.key())))
-            .and_then(Repository::to_indexed)
-            .map_err(fault)?;
+        let repository = indexed(&packs, &Credentials::Masterkey(opened.key())).map_err(fault)?;
         let root = Node { node_type: NodeType::Dir, subtree: Some(file.tree), ..Node::default() };
         Ok(Snapshot {
             is_described: Description::of(&file).is_some(),
@@ -208,6 +205,22 @@ impl Snapshot {
         };
         let bytes = self.repository_with(id).cat_blob(BlobType::Data, id.to_hex().as_str());
         bytes.ok().filter(is_sound).ok_or_else(|| damaged(span.pack))
+    }
+}
+
+/// Reads the index. A prune may replace its files meanwhile, which is no damage.
+fn indexed(packs: &Arc<Packs>, key: &Credentials) -> RusticResult<Repository<IndexedFullStatus>> {
+    let mut listed = packs.read_index_ahead()?;
+    loop {
+        let error = match repository::closed(packs.clone())?.open(key)?.to_indexed() {
+            Ok(repository) => return Ok(repository),
+            Err(error) => error,
+        };
+        let present = packs.read_index_ahead()?;
+        if listed.is_subset(&present) {
+            return Err(error);
+        }
+        listed = present;
     }
 }
 

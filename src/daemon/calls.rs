@@ -80,7 +80,12 @@ pub(crate) fn table(
     let explain_stop = Arc::new(move |instance: &InstanceId| {
         jaco_reports::explain_stop(&states.borrow(), instance)
     });
-    channels.sessions.register(&mut handlers, engine, &content.images, progress, explain_stop);
+    let volumes = content.volumes.clone();
+    let extract: jaco_sessions::Extract = Arc::new(move |extraction, volume, shift| {
+        Box::pin(volumes.clone().extract_backup(extraction, volume, shift))
+    });
+    let images = &content.images;
+    channels.sessions.register(&mut handlers, engine, images, progress, explain_stop, extract);
     content.store.register(&mut handlers);
     content.images.register(&mut handlers);
     content.volumes.register(&mut handlers);

@@ -21,9 +21,23 @@ pub struct SessionQuery {
     /// then runs in a new container without a network, on a clone of that copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<u32>,
-    /// The node of `copy`, if several have that number.
+    /// Like `copy`, with the files of the backup whose id begins with this. It has precedence over `at`
+    /// if a backup matches. If the files are those of PostgreSQL, a command without `entrypoint` runs
+    /// beside a server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// Like `backup`, with the last one up to this time, in milliseconds since the Unix epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<u64>,
+    /// The node of `copy`, if several have that number, or the node that fetches the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
+}
+
+impl SessionQuery {
+    pub fn names_backup(&self) -> bool {
+        self.backup.is_some() || self.at.is_some()
+    }
 }
 
 /// The instance with which a session is open.
@@ -35,7 +49,8 @@ pub struct Opened {
     pub host: String,
     /// The other replicas of the service have other data.
     pub has_own_data: bool,
-    /// For a session with a retired or diverged copy: its role, node and time, in words.
+    /// For a session with a retired or diverged copy: its role, node and time, in words. For one with
+    /// a backup: its id and time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<String>,
     /// Explains why the audit log lacks this session.

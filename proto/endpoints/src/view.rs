@@ -20,6 +20,7 @@ mod deploy;
 mod deployment;
 mod entry;
 mod follow;
+mod frequent_backups;
 mod image;
 mod log;
 mod node;
@@ -63,6 +64,7 @@ pub use deployment::{
 };
 pub use entry::{EntryPortsView, EntryState, EntryView, PlannedEntry};
 pub use follow::{ApproveRequest, BranchView, FollowRequest};
+pub use frequent_backups::{BackupRangeView, FrequentBackupsView};
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
 pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{

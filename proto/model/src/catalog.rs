@@ -3,11 +3,17 @@
 //! The agent decides by it what to forget, and the API what to restore and to announce. None of it
 //! is in the replicated state, so it outlasts a deployment and a cluster.
 
+mod extraction;
+mod frequent;
+#[cfg(test)]
+mod frequent_tests;
 mod members;
 mod retention;
 #[cfg(test)]
 mod tests;
 
+pub use extraction::{Extraction, SavedMount};
+pub use frequent::{ALL_FREQUENT_KEPT, HOURLY_FREQUENT_KEPT};
 pub use members::{ExportForm, Member, Members, Selection};
 pub use retention::{Policy, REQUESTED_KEPT, Verdict};
 
@@ -42,6 +48,8 @@ pub struct Notes {
     pub is_foreign: bool,
     /// It needs a file of the repository that is lost or damaged.
     pub is_damaged: bool,
+    /// `backup.every` has made it.
+    pub is_frequent: bool,
 }
 
 /// The place of a backup among those before it, as stored in its snapshot.
@@ -118,6 +126,12 @@ impl Catalog {
         later.or(wanted.last().copied())
     }
 
+    /// Like [`Catalog::latest`], among the scheduled and requested backups. Only their sizes are
+    /// compared, because data that is deleted bit by bit never halves within a minute.
+    pub fn latest_scheduled(&self, now: WallMs) -> Option<&Backup> {
+        self.latest(now, |backup| !self.is_frequent(backup))
+    }
+
     /// Returns the size from which the backups up to `backup` have shrunk, unless that is accepted.
     /// `accepted` is the id of a backup up to which no size is in doubt.
     pub fn shrank_from(&self, backup: &Backup, accepted: Option<&str>) -> Option<u64> {
@@ -129,7 +143,7 @@ impl Catalog {
                 return found.max(history.shrank_from);
             }
             // Nothing is forgotten after a shrunken backup, so its predecessor is still there.
-            let Some(before) = earlier.next() else { break };
+            let Some(before) = earlier.find(|other| !self.is_frequent(other)) else { break };
             found = found.max(shrinkage(before.size, current.size));
             current = before;
         }
@@ -138,11 +152,15 @@ impl Catalog {
 
     /// Returns the history of a new backup of `size` bytes.
     pub fn next_history(&self, size: u64, now: WallMs, accepted: Option<&str>) -> History {
-        let last = self.backups.iter().filter_map(|backup| self.sequence_of(backup)).max();
-        let shrank_from = self.latest(now, |_| true).and_then(|before| {
+        let shrank_from = self.latest_scheduled(now).and_then(|before| {
             shrinkage(before.size, size).max(self.shrank_from(before, accepted))
         });
-        History { sequence: last.unwrap_or(0).saturating_add(1), is_requested: false, shrank_from }
+        History { sequence: self.next_sequence(), is_requested: false, shrank_from }
+    }
+
+    pub fn next_sequence(&self) -> u64 {
+        let last = self.backups.iter().filter_map(|backup| self.sequence_of(backup)).max();
+        last.unwrap_or(0).saturating_add(1)
     }
 
     fn sequence_of(&self, backup: &Backup) -> Option<u64> {

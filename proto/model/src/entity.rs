@@ -19,6 +19,7 @@ mod event;
 mod failing_route;
 mod flap_damping;
 mod follow;
+mod frequent_backups;
 mod image;
 mod image_follow;
 mod incident;
@@ -76,6 +77,7 @@ pub use follow::{
     Follow, FollowDuty, FollowHold, FollowOutage, FollowProject, FollowSettings, FollowSource,
     Refusal,
 };
+pub use frequent_backups::{Coverage, FrequentBackups, LastingFault, Stretch};
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use image_follow::{FollowedTag, ImageFollow, SkippedDigest};
 pub use incident::{Forecast, Incident, IncidentCause, IncidentPhase, Promise};

@@ -369,6 +369,12 @@ pub const POSTGRES_IMAGES: u32 = 9;
 /// A move waits while its new node repairs its firewall.
 pub const PATIENT_MOVES: u32 = 9;
 
+/// Enables [`crate::spec::BackupSpec::every`], and its report.
+pub const FREQUENT_BACKUPS: u32 = 9;
+
+/// Each node can open a backup for `cp --at` and `run --at`.
+pub const BACKUP_SESSIONS: u32 = 9;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),
@@ -475,6 +481,7 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
         (has_observed_bind, OBSERVED_BINDS, "a finding about a host path"),
         (has_kept_out, OBSERVED_BINDS, "a list of the services with `data: separate`"),
         (has_fixed_start_limit, FIXED_START_LIMITS, "a fixed start_limit"),
+        (spec.backups().any(|backup| backup.every.is_some()), FREQUENT_BACKUPS, "backup.every"),
         (uses_sync(spec), SYNC, "standby: sync"),
         (services().any(has_postgres_capture), SYNC, "capture: postgres"),
         (uses_project_data(spec), PROJECT_DATA, "a standby or backup for the whole project"),

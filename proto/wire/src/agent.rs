@@ -23,8 +23,8 @@ pub use standby::{
 };
 pub use stream::{WalConfirmation, WalFrame, WalReply, WalResume};
 pub use task::{
-    BackUpTask, CopyAction, IdShifts, MarkerFile, OverwriteTask, OverwrittenPlace, Place,
-    Repository, RestoreTask, RestoredPlace, Task,
+    BackUpTask, CopyAction, ExtractTask, FrequentOptions, IdShifts, MaintenanceLevel, MarkerFile,
+    OverwriteTask, OverwrittenPlace, Place, Repository, RestoreTask, RestoredPlace, Task,
 };
 pub use wal::{BaseBackupWal, ControlQuery, WalCutoff, WalState, WalStream};
 pub use wal_receiver::{

@@ -1,10 +1,10 @@
-//! The index files and packs of trees that were last used. rustic reads them several times.
+//! The snapshots, index files and packs of trees that were last used. rustic reads them several times.
 
 use bytes::Bytes;
 use rustic_core::Id;
 use std::collections::VecDeque;
 
-const BYTES_MAX: usize = 24 << 20;
+pub(super) const BYTES_MAX: usize = 24 << 20;
 
 /// Files by their id, the least recently used first.
 #[derive(Debug, Default)]

@@ -10,7 +10,7 @@ use jaco_model::{ErrorCode, Fault, Millis};
 use rustic_core::repofile::{Chunker, Node, SnapshotFile, SnapshotId};
 use rustic_core::{
     BackupOptions, Id, IndexedFullStatus, ParentOptions, RepairSnapshotsOptions, Repository,
-    RusticResult,
+    RusticResult, TreeId,
 };
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -51,7 +51,16 @@ impl<'a> Archive<'a> {
         search_limit: Millis,
     ) -> Result<Archive<'a>, Fault> {
         let lost_files = repair::before_backup(target, noted, search_limit)?;
+        Ok(Archive { lost_files, ..Archive::open_without_repair(target, search_limit)? })
+    }
+
+    /// Trusts the index, and so saves the listing of all packs.
+    pub(super) fn open_without_repair(
+        target: &'a Opened,
+        search_limit: Millis,
+    ) -> Result<Archive<'a>, Fault> {
         let indexed = indexed(target, FILES)?;
+        let lost_files = BTreeSet::new();
         Ok(Archive { target, indexed, added: 0, added_packed: 0, lost_files, search_limit })
     }
 
@@ -196,6 +205,11 @@ impl Pass {
     /// Returns the bytes of the files in the tree.
     pub(super) fn size(&self) -> u64 {
         bytes_processed(&self.snapshot)
+    }
+
+    /// Returns true if the items are exactly those of `tree`.
+    pub(super) fn has_tree(&self, tree: TreeId) -> bool {
+        self.is_whole() && self.snapshot.tree == tree
     }
 
     /// Returns true if the tree has every item.

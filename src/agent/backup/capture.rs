@@ -17,6 +17,7 @@ use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_wire::agent::{Answer, BackUpTask, Place, Request, Source};
+use rustic_core::TreeId;
 use rustic_core::repofile::SnapshotId;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,14 +32,23 @@ pub(super) struct Point {
     pub(super) paused: Option<Millis>,
 }
 
-/// Stores a point of the parts beside the dumps. `earlier` is a backup whose stamps are trusted.
+/// The help that earlier backups give.
+#[derive(Clone, Copy)]
+pub(super) struct Earlier {
+    /// A backup whose stamps are trusted.
+    pub(super) parent: Option<SnapshotId>,
+    /// The tree of a backup that may stand for this one.
+    pub(super) current_tree: Option<TreeId>,
+}
+
+/// Stores a point of the parts beside the dumps.
 pub(super) fn capture(
     daemon: &Daemon,
     task: &BackUpTask,
     archive: &mut Archive<'_>,
     dumps: Vec<StoredDump>,
     mut parts: Vec<Part>,
-    earlier: Option<SnapshotId>,
+    earlier: Earlier,
 ) -> Result<Point, Fault> {
     let mut run = Run { daemon, archive, dumps, earlier };
     if parts.is_empty() {
@@ -58,13 +68,18 @@ struct Run<'a, 'b> {
     daemon: &'a Daemon,
     archive: &'a mut Archive<'b>,
     dumps: Vec<StoredDump>,
-    earlier: Option<SnapshotId>,
+    earlier: Earlier,
 }
 
 impl Run<'_, '_> {
     fn paused(&mut self, parts: &mut [Part], limit: Millis) -> Result<Point, Fault> {
         let since = Stopwatch::start();
         let first = self.first_pass(parts, None, items::settled)?;
+        // Each file still had its trusted stamp when it was listed, so none had changed at the start
+        // of this task. An idle service is therefore never paused.
+        if self.earlier.current_tree.is_some_and(|tree| first.has_tree(tree)) {
+            return Ok(Point { pass: first, time: self.captured()?, paused: None });
+        }
         let is_stored = |entry: &CapturedFile| first.files.has(entry);
         // A short pass that has found no touched file is prediction enough.
         if !first.is_whole() || since.elapsed() > limit.std() / 10 {
@@ -150,7 +165,7 @@ impl Run<'_, '_> {
             items::joined(dumps, settled.collect())
         };
         let parents = Vec::from_iter(dumps.iter().map(|dump| dump.snapshot));
-        self.archive.add_after(items, &parents, self.earlier)
+        self.archive.add_after(items, &parents, self.earlier.parent)
     }
 
     /// Stores the listings of a pause, unless the first pass has exactly their entries.

@@ -8,7 +8,7 @@ use jaco_model::catalog::{Catalog, Policy};
 use jaco_model::command::Maintenance;
 use jaco_model::entity::{Backup, Contents, ForgottenBackup};
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
-use jaco_wire::agent::{BackUpTask, Request};
+use jaco_wire::agent::{BackUpTask, MaintenanceLevel, Request};
 use rustic_core::repofile::Chunker;
 use rustic_core::{CheckOptions, FileType, Id, PruneOptions, ReadBackend};
 use std::collections::BTreeSet;
@@ -46,6 +46,55 @@ pub(super) fn run(
     (backup, Maintenance { shrank_from: None, is_checked, fault, forgotten: maintainer.forgotten })
 }
 
+/// Maintains the repository after a frequent backup, which has no say about the other backups.
+pub(super) fn after_frequent(
+    target: &Opened,
+    level: MaintenanceLevel,
+    now: WallMs,
+    damage: &Damage,
+) -> Result<(), Fault> {
+    if level == MaintenanceLevel::None {
+        return Ok(());
+    }
+    let mut catalog = inspect(target, damage)?;
+    thin(target, &mut catalog, now)?;
+    let pruned = if level == MaintenanceLevel::Prune { prune(target) } else { Ok(()) };
+    ensure_whole(&catalog).and(pruned)
+}
+
+/// Returns the catalog, and withdraws the notes of damage that no backup suffers from. Fails if the
+/// backup has found new damage.
+fn inspect(target: &Opened, Damage { noted, found }: &Damage) -> Result<Catalog, Fault> {
+    if noted.is_empty() && found.is_empty() {
+        return catalog::read(target, None);
+    }
+    let catalog = catalog::read(target, Some(&BTreeSet::new()))?;
+    if catalog.damaged().next().is_none() {
+        damage::withdraw(&target.backend.files, noted.union(found));
+    }
+    // Damage that was noted has been reported. If it is mended, that is the end of it.
+    if noted.is_empty() {
+        ensure_none_lost(found.len())?;
+    }
+    Ok(catalog)
+}
+
+/// Forgets the frequent backups that have expired. There are too many of them to report each.
+fn thin(target: &Opened, catalog: &mut Catalog, now: WallMs) -> Result<(), Fault> {
+    let expired = catalog.expired_frequent(now);
+    let expired = BTreeSet::from_iter(expired.iter().map(|backup| backup.id.clone()));
+    for id in &expired {
+        remove_snapshot(target, id)?;
+    }
+    catalog.backups.retain(|backup| !expired.contains(&backup.id));
+    Ok(())
+}
+
+fn remove_snapshot(target: &Opened, id: &str) -> Result<(), Fault> {
+    let file = id.parse().expect("it was formatted from an id");
+    target.backend.files.remove(FileType::Snapshot, &file)
+}
+
 struct Maintainer<'a> {
     daemon: &'a Daemon,
     target: &'a Opened,
@@ -55,30 +104,16 @@ struct Maintainer<'a> {
 
 impl Maintainer<'_> {
     fn maintain(&mut self, now: WallMs, damage: &Damage) -> Result<(), Fault> {
-        let mut catalog = self.inspect(damage)?;
-        // Damage that was noted has been reported. If it is mended, that is the end of it.
-        if damage.noted.is_empty() {
-            ensure_none_lost(damage.found.len())?;
-        }
+        let mut catalog = inspect(self.target, damage)?;
         if let Some(keep) = self.task.keep {
             let policy = Policy::new(keep, &self.task.timezone)?
                 .keeping_dumps_of(unsaved_members(&self.task.contents));
             self.forget(&mut catalog, &policy, now)?;
+            // Nothing else does once `every` has been removed.
+            thin(self.target, &mut catalog, now)?;
         }
         let checked = if self.task.is_check_due { self.prune_and_check() } else { Ok(()) };
         ensure_whole(&catalog).and(checked)
-    }
-
-    /// Returns the catalog, and withdraws the notes of damage that no backup suffers from.
-    fn inspect(&self, Damage { noted, found }: &Damage) -> Result<Catalog, Fault> {
-        if noted.is_empty() && found.is_empty() {
-            return catalog::read(self.target, None);
-        }
-        let catalog = catalog::read(self.target, Some(&BTreeSet::new()))?;
-        if catalog.damaged().next().is_none() {
-            damage::withdraw(&self.target.backend.files, noted.union(found));
-        }
-        Ok(catalog)
     }
 
     /// Removes backups one by one, so that a failure leaves none unreported.
@@ -86,8 +121,7 @@ impl Maintainer<'_> {
         let verdicts = policy.judge(catalog, now);
         let expired = verdicts.iter().filter(|verdict| verdict.reasons.is_empty());
         for Backup { id, time, .. } in expired.map(|verdict| verdict.backup) {
-            let file = id.parse().expect("it was formatted from an id");
-            self.target.backend.files.remove(FileType::Snapshot, &file)?;
+            remove_snapshot(self.target, id)?;
             let forgotten = ForgottenBackup { id: id.clone(), time: *time };
             self.forgotten.push(forgotten.clone());
             self.daemon.call(&Request::Forgot(forgotten), &[])?;

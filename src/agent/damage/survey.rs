@@ -27,7 +27,7 @@ impl Survey {
     /// Reads the index before it lists the packs. A backup writes in the opposite order, so one that
     /// runs meanwhile looks like no loss.
     pub(crate) fn of(target: &Opened) -> Result<Survey, Fault> {
-        let ids = target.checked(target.backend.list(FileType::Index))?;
+        let ids = target.checked(target.backend.read_ahead(FileType::Index))?;
         let mut survey = Survey::default();
         survey.unreadable_indexes.extend(&ids);
         let ids = ids.into_iter().map(Into::into).collect();

@@ -2,7 +2,7 @@
 
 use super::files::Files;
 use super::{Destination, PRIVATE, failed, metadata, open_directory};
-use crate::snapshot::{Identity, Snapshot, Step, Walk};
+use crate::snapshot::{Identity, Snapshot, Step};
 use jaco_model::Fault;
 use jaco_wire::agent::IdShifts;
 use rustic_core::repofile::{Node, NodeType};
@@ -42,7 +42,7 @@ pub(super) fn fill(
         }
     };
     destination.nesting.first_steps().into_iter().try_for_each(&mut perform)?;
-    for step in Walk::of_part(snapshot, &destination.node)? {
+    for step in destination.walk(snapshot)? {
         destination.nesting.steps_for(step?).into_iter().try_for_each(&mut perform)?;
     }
     // A single file has no directory whose end would complete it.

@@ -184,7 +184,7 @@ fn check_room(snapshot: &Snapshot, places: &[Place<'_>]) -> Result<(), Fault> {
         let device = destination.root.metadata().map_err(failed("examine", shown))?.dev();
         let balance =
             by_device.entry(device).or_insert(Balance { destination, needed: 0, freed: 0 });
-        balance.needed += room::size_below(snapshot, &destination.node)?;
+        balance.needed += room::size_of(snapshot, destination)?;
         balance.freed += place.bytes_freed().map_err(failed("examine", shown))?;
     }
     by_device.into_values().try_for_each(check_disk)

@@ -1,9 +1,8 @@
 //! Refuses a restore that would fill a disk beyond 90 %.
 
 use super::{Destination, failed};
-use crate::snapshot::{Identity, Snapshot, Step, Walk};
+use crate::snapshot::{Identity, Snapshot, Step};
 use jaco_model::{ErrorCode, Fault};
-use rustic_core::repofile::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -15,20 +14,21 @@ const BLOCK: u64 = 4096;
 /// Checks before the first write that each file system has room for all its parts.
 pub(super) fn check_all(snapshot: &Snapshot, destinations: &[Destination]) -> Result<(), Fault> {
     let mut by_device = BTreeMap::new();
-    for Destination { name, node, root, .. } in destinations {
+    for destination in destinations {
+        let Destination { name, root, .. } = destination;
         let device = root.metadata().map_err(failed("examine", Path::new(name)))?.dev();
         let bytes = by_device.entry(device).or_insert(0);
-        *bytes += size_below(snapshot, node)?;
+        *bytes += size_of(snapshot, destination)?;
         check(root, *bytes, Path::new(name))?;
     }
     Ok(())
 }
 
 /// Returns the bytes on a disk, without holes and further links.
-pub(super) fn size_below(snapshot: &Snapshot, part: &Node) -> Result<u64, Fault> {
+pub(super) fn size_of(snapshot: &Snapshot, destination: &Destination) -> Result<u64, Fault> {
     let mut bytes = 0;
     let mut seen = BTreeSet::new();
-    for step in Walk::of_part(snapshot, part)? {
+    for step in destination.walk(snapshot)? {
         match step? {
             Step::Enter(..) => bytes += BLOCK,
             Step::Leaf(_, node) if node.is_file() => {

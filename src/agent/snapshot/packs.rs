@@ -8,6 +8,7 @@ use rustic_core::repofile::PackId;
 use rustic_core::{
     BytesList, ErrorKind, FileType, Id, ReadBackend, RusticError, RusticResult, WriteBackend,
 };
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 pub(super) struct Packs {
@@ -44,6 +45,11 @@ impl Drop for Loaded<'_> {
 impl Packs {
     pub(super) fn of(daemon: &Daemon) -> Packs {
         Packs { target: Backend::new(daemon), loaded: Mutex::default() }
+    }
+
+    /// Returns the ids of the index files.
+    pub(super) fn read_index_ahead(&self) -> RusticResult<BTreeSet<Id>> {
+        self.target.read_ahead(FileType::Index).map(BTreeSet::from_iter)
     }
 
     pub(super) fn load(&self, span: Span) -> RusticResult<Loaded<'_>> {

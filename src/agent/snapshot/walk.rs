@@ -5,7 +5,7 @@ use crate::point::SPECIAL_BITS;
 use jaco_model::Fault;
 use rustic_core::repofile::Node;
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The entries below a directory, with paths relative to it.
 pub(crate) struct Walk<'a> {
@@ -14,6 +14,7 @@ pub(crate) struct Walk<'a> {
     /// The entered directories, the innermost last.
     levels: Vec<Level>,
     single: Option<Node>,
+    only: PathBuf,
 }
 
 struct Level {
@@ -41,7 +42,7 @@ pub(crate) enum Step {
 impl<'a> Walk<'a> {
     pub(crate) fn below(snapshot: &'a Snapshot, directory: &Node) -> Result<Walk<'a>, Fault> {
         let levels = vec![Level::of(snapshot, directory)?];
-        Ok(Walk { snapshot, path: PathBuf::new(), levels, single: None })
+        Ok(Walk { snapshot, path: PathBuf::new(), levels, single: None, only: PathBuf::new() })
     }
 
     /// Like [`Walk::below`], but a part that is a single file has one step, for that file.
@@ -49,7 +50,20 @@ impl<'a> Walk<'a> {
         if !part.is_file() {
             return Walk::below(snapshot, part);
         }
-        Ok(Walk { snapshot, path: PathBuf::new(), levels: Vec::new(), single: Some(part.clone()) })
+        let single = Some(part.clone());
+        Ok(Walk {
+            snapshot,
+            path: PathBuf::new(),
+            levels: Vec::new(),
+            single,
+            only: PathBuf::new(),
+        })
+    }
+
+    /// Visits only the entry at a relative path, the directories above it and all below it. No other
+    /// directory is read.
+    pub(crate) fn confined_to(self, only: &Path) -> Walk<'a> {
+        Walk { only: only.to_owned(), ..self }
     }
 
     fn visit(&mut self, node: Node) -> Result<Step, Fault> {
@@ -75,7 +89,9 @@ impl Iterator for Walk<'_> {
         if let Some(file) = self.single.take() {
             return Some(Ok(Step::Leaf(PathBuf::new(), file)));
         }
-        if let Some(node) = self.levels.last_mut()?.remaining.next() {
+        let wanted = self.only.iter().nth(self.levels.len().checked_sub(1)?);
+        let is_wanted = |node: &Node| wanted.is_none_or(|name| *node.name() == *name);
+        if let Some(node) = self.levels.last_mut()?.remaining.find(is_wanted) {
             return Some(self.visit(node));
         }
         let step = Step::Leave(self.path.clone(), self.levels.pop()?.directory);

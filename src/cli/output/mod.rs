@@ -6,6 +6,7 @@ pub(crate) mod addresses;
 pub(crate) mod check;
 mod destination;
 mod file;
+pub(crate) mod frequent_backups;
 pub(crate) mod guards;
 pub(crate) mod overrides;
 pub(crate) mod prompt;

@@ -75,5 +75,5 @@ pub use observe::usage::{Cgroup, Counters};
 pub use processes::{has_process, terminate};
 pub use volume_agent::{
     AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, AgentWeight, CopyContainer,
-    CopyMount, KEEPER_VERB, PostgresProcess, VolumeLayout,
+    CopyMount, KEEPER_VERB, PostgresProcess, ScratchVolume, VolumeLayout,
 };

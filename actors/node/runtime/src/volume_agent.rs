@@ -8,6 +8,7 @@ mod image;
 mod keeper;
 mod postgres;
 mod request;
+mod scratch;
 mod storage;
 mod weight;
 
@@ -16,6 +17,7 @@ pub use keeper::KEEPER_VERB;
 pub(crate) use keeper::is_keeper;
 pub use postgres::PostgresProcess;
 pub use request::{AgentMount, AgentPlan, AgentSource};
+pub use scratch::ScratchVolume;
 pub use storage::VolumeLayout;
 pub use weight::AgentWeight;
 

@@ -1,6 +1,7 @@
 //! The streams between the node that admits a session and the node of its container.
 
 use crate::attach::{self, Progress};
+use crate::backup::Extract;
 use crate::kept_copy::{self, OpenCopy};
 use crate::list::ListSessions;
 use crate::session::{Daemon, ExplainStop, Sessions};
@@ -95,6 +96,7 @@ impl Sessions {
         images: &Arc<Images>,
         progress: Progress,
         explain_stop: ExplainStop,
+        extract: Extract,
     ) {
         let daemon = Daemon { driver: driver.clone(), explain_stop };
         handlers.stream(
@@ -106,6 +108,7 @@ impl Sessions {
                 })
             },
         );
+        let of_copies = (self.clone(), daemon.clone(), extract);
         let context = (self.clone(), daemon, images.clone());
         handlers.stream(
             context.clone(),
@@ -121,10 +124,10 @@ impl Sessions {
                 copy::run(session, input, call.request)
             })
         });
-        handlers.stream(context.clone(), |(all, daemon, _), _, call: OpenCopy, input| {
+        handlers.stream(of_copies, |(all, daemon, extract), _, call: OpenCopy, input| {
             let container = call.container();
             all.start(daemon, container, None, input, |session, input| {
-                kept_copy::run(session, input, call)
+                kept_copy::run(session, input, call, extract)
             })
         });
         handlers.stream(context, |(all, daemon, _), _, call: Call<forward::Ports>, input| {

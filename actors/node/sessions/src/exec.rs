@@ -40,7 +40,7 @@ impl Command {
 
 pub(crate) async fn run(
     session: Session,
-    mut input: Input,
+    input: Input,
     command: Command,
     images: Arc<Images>,
 ) -> Result<u8, Fault> {
@@ -50,10 +50,20 @@ pub(crate) async fn run(
         None => None,
     };
     let id = debug.as_ref().map_or(&*session.container.id, DebugContainer::id);
+    run_in(&session, input, id, &command.request).await
+}
+
+/// Runs the command in the container `id`, which is that of the session or one beside it.
+pub(crate) async fn run_in(
+    session: &Session,
+    mut input: Input,
+    id: &str,
+    request: &ExecRequest,
+) -> Result<u8, Fault> {
     let guard = session.driver.guard_command(&session.container.id);
-    let process = start(&session, id, &command.request).await?;
-    let Session { output, container, engine, .. } = &session;
-    let has_terminal = command.request.terminal.is_some();
+    let process = start(session, id, request).await?;
+    let Session { output, container, engine, .. } = session;
+    let has_terminal = request.terminal.is_some();
     let relay = async {
         tokio::select! {
             code = pass_output(&process, container, output) => code,

@@ -1,5 +1,6 @@
 //! A session with a retired or diverged copy: a download from it, or a command on a clone of it.
 
+use crate::backup::{self, Extract};
 use crate::calls::{Container, Work};
 use crate::copy;
 use crate::exec::{pass_input, pass_output};
@@ -7,6 +8,7 @@ use crate::session::{Input, Session};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_endpoints::frame::{Frame, STDOUT};
 use jaco_endpoints::{CopyRequest, ExecRequest};
+use jaco_model::catalog::Extraction;
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::ContainerSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId};
@@ -24,6 +26,9 @@ pub struct KeptCopy {
     pub image: ImagePin,
     pub service: ContainerSpec,
     pub mounts: Vec<CopyMount>,
+    /// Set instead of `mounts` if the node must first fetch the files from a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Extraction>,
 }
 
 /// The request of the session's stream.
@@ -35,7 +40,7 @@ pub(crate) struct OpenCopy {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Action {
+pub(crate) enum Action {
     Download { path: String, follow_link: bool },
     Run(Box<ExecRequest>),
 }
@@ -71,22 +76,47 @@ pub fn open_copy(rpc: &Rpc, copy: KeptCopy, work: Work, input: Items<Vec<u8>>) -
     output.map_ok(|Raw(frame)| frame).boxed()
 }
 
-pub(crate) async fn run(mut session: Session, input: Input, call: OpenCopy) -> Result<u8, Fault> {
-    let OpenCopy { copy, action } = call;
+pub(crate) async fn run(
+    session: Session,
+    input: Input,
+    call: OpenCopy,
+    extract: Extract,
+) -> Result<u8, Fault> {
+    let OpenCopy { mut copy, action } = call;
+    if let Some(extraction) = copy.backup.take() {
+        return backup::run(session, input, copy, extraction, action, extract).await;
+    }
     let image = fetch_image(&session, &copy).await?;
+    perform(session, input, &copy, image, action).await
+}
+
+/// Performs the action without a change to the files of `copy`.
+pub(crate) async fn perform(
+    mut session: Session,
+    input: Input,
+    copy: &KeptCopy,
+    image: String,
+    action: Action,
+) -> Result<u8, Fault> {
     let reader = CopyContainer::reader(&session.engine, image, &copy.service, &copy.mounts).await;
-    let reader = reader.map_err(|fault| not_opened(&copy, &fault))?;
+    let reader = reader.map_err(|fault| not_opened(copy, &fault))?;
     match action {
         Action::Download { path, follow_link } => {
             reader.id().clone_into(&mut session.container.id);
             copy::run(session, input, CopyRequest::Download { path, follow_link }).await
         }
-        Action::Run(request) => run_on_clone(&session, input, &copy, reader, *request).await,
+        Action::Run(request) => {
+            let notice = "Cloning the copy; the clone is removed when the command ends";
+            session.output.notice(notice.to_owned()).await?;
+            let clone = reader.into_clone(&copy.mounts).await;
+            let clone = clone.map_err(|fault| not_opened(copy, &fault))?;
+            run_on(&session, input, copy, &clone, *request).await
+        }
     }
 }
 
 /// Returns the engine's name of the service's image.
-async fn fetch_image(session: &Session, copy: &KeptCopy) -> Result<String, Fault> {
+pub(crate) async fn fetch_image(session: &Session, copy: &KeptCopy) -> Result<String, Fault> {
     let reference = &copy.image.reference;
     let failed = |fault: PullFault| {
         Fault::new(ErrorCode::ImagePullFailed, format!("{reference}: {}", fault.message))
@@ -107,23 +137,19 @@ async fn fetch_image(session: &Session, copy: &KeptCopy) -> Result<String, Fault
     Ok(found.map_or(exact, |(name, _)| name))
 }
 
-async fn run_on_clone(
+/// Runs the command in a new container with the mounts of `files`.
+pub(crate) async fn run_on(
     session: &Session,
     mut input: Input,
     copy: &KeptCopy,
-    reader: CopyContainer,
+    files: &CopyContainer,
     request: ExecRequest,
 ) -> Result<u8, Fault> {
     let Session { driver, container, output, .. } = session;
-    let failed = |fault: EngineFault| not_opened(copy, &fault);
-    output
-        .notice("Cloning the copy; the clone is removed when the command ends".to_owned())
-        .await?;
-    let clone = reader.into_clone(&copy.mounts).await.map_err(failed)?;
     let terminal = request.terminal.map(|size| (size.columns, size.rows));
     let service = with_request(copy.service.clone(), request);
-    let started = clone.start_command(driver, &copy.deployment, &service, terminal).await;
-    let (_command, process) = started.map_err(failed)?;
+    let started = files.start_command(driver, &copy.deployment, &service, terminal).await;
+    let (_command, process) = started.map_err(|fault| not_opened(copy, &fault))?;
     // The first data tells the client that its keys now go to the program.
     output.send(Frame::Data(STDOUT, Vec::new())).await?;
     tokio::select! {
@@ -145,7 +171,7 @@ fn with_request(mut service: ContainerSpec, request: ExecRequest) -> ContainerSp
     service
 }
 
-fn not_opened(copy: &KeptCopy, fault: &EngineFault) -> Fault {
+pub(crate) fn not_opened(copy: &KeptCopy, fault: &EngineFault) -> Fault {
     let message = format!("{}: {}", copy.instance.replica, fault.reason);
     let code = fault.code_or(ErrorCode::DockerError);
     Fault::new(code, message).with_engine_operation(fault.op).before_start()

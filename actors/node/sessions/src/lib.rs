@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod attach;
+mod backup;
 mod calls;
 mod copy;
 mod exec;
@@ -15,6 +16,7 @@ mod list;
 mod session;
 
 pub use attach::Progress;
+pub use backup::Extract;
 pub use calls::{Work, open};
 pub use jaco_runtime::CopyMount;
 pub use kept_copy::{KeptCopy, open_copy};

@@ -224,7 +224,7 @@ impl Agent {
 /// Returns the code of the error if the agent of a task dies.
 fn failure_code(task: &Task) -> ErrorCode {
     match task {
-        Task::BackUp(_) => ErrorCode::BackupFailed,
+        Task::BackUp(_) | Task::BackUpFrequently(..) => ErrorCode::BackupFailed,
         Task::Serve { .. } => ErrorCode::TargetUnavailable,
         // A move starts another agent after an error with this code.
         Task::Send(_)
@@ -242,6 +242,7 @@ fn failure_code(task: &Task) -> ErrorCode {
         | Task::Fingerprint(_)
         | Task::Restore(_)
         | Task::Overwrite(_)
+        | Task::Extract(_)
         | Task::Change(_) => ErrorCode::RestoreFailed,
     }
 }
@@ -251,6 +252,7 @@ fn may_write(task: &Task) -> bool {
         task,
         Task::Restore(_)
             | Task::Overwrite(_)
+            | Task::Extract(_)
             | Task::Receive(_)
             | Task::Maintain(_)
             | Task::Settle(_)
@@ -261,9 +263,12 @@ fn may_write(task: &Task) -> bool {
 
 fn needs_trusted_attributes(volumes: &Volumes, task: &Task) -> bool {
     match task {
-        Task::BackUp(_) => volumes.state().feature_level() >= level::TRUSTED_ATTRIBUTES,
+        Task::BackUp(_) | Task::BackUpFrequently(..) => {
+            volumes.state().feature_level() >= level::TRUSTED_ATTRIBUTES
+        }
         Task::Restore(_)
         | Task::Overwrite(_)
+        | Task::Extract(_)
         | Task::Send(_)
         | Task::Receive(_)
         | Task::Feed(_)

@@ -2,6 +2,7 @@
 
 mod base_backup;
 mod empty_dump;
+pub(crate) mod frequent;
 mod hooks;
 pub(crate) mod inherited_hooks;
 mod places;
@@ -17,16 +18,16 @@ use crate::volumes::{Volumes, id_shift};
 use jaco_model::catalog::{Member, Members, shrinkage};
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::{
-    Backup, Contents, DataOperation, DataPhase, ForgottenBackup, GroupKey, GroupRecord,
+    Backup, Contents, Coverage, DataOperation, DataPhase, ForgottenBackup, GroupKey, GroupRecord,
 };
 use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
-use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName, WallMs, level};
 use jaco_queries::{accepted_backup, lacks_backup_container};
 use jaco_state::{DataGroup, State};
-use jaco_targets::Patience;
+use jaco_targets::{Patience, Store};
 use jaco_wire::agent::{BackUpTask, Outcome, Task};
 use session::{BackupSession, SessionWork};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::Mutex;
 
 /// The time from the end of a repository's check to the next. With a full week, a weekly backup would
@@ -47,6 +48,10 @@ struct Stored {
 #[derive(Default)]
 struct Results {
     published: OnceLock<Stored>,
+    /// Takes the place of `published` in a frequent backup.
+    coverage: OnceLock<Coverage>,
+    /// The time for which services were held.
+    pause: OnceLock<Millis>,
     forgotten: Mutex<Vec<ForgottenBackup>>,
     /// The error of the `after` hook. The files are captured by then, so the backup goes on.
     failed_hook: OnceLock<Fault>,
@@ -175,20 +180,10 @@ async fn back_up(
     results: &Results,
 ) -> Result<Stored, Fault> {
     let id = operation.id;
-    let name = group.key.to_string();
     volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Capturing }).await?;
-    let (store, repository) =
-        volumes.open_repository(&operation.target, &name, true, patience).await?;
-    let engine = volumes.engine().await?;
+    let Prepared { store, parts, mounts, task } =
+        prepare(volumes, &operation.node, group, spec, patience).await?;
     let state = volumes.state();
-    let parts = if spec.files {
-        parts::find(&engine, &state, group, &operation.node, Purpose::Backup).await?
-    } else {
-        Vec::new()
-    };
-    let mut mounts = Mounts::default();
-    let places = places::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
-    let shift = id_shift(&engine, &state, &group.key).await?;
     hooks::before_all(volumes, group).await?;
     // Between its two hooks a service may be locked. The session ends the hurry.
     let commands = group.backup_commands();
@@ -197,8 +192,55 @@ async fn back_up(
 
     let now = volumes.cluster.now();
     let record = state.data_groups.get(&group.key).map(AsRef::as_ref);
-    let work = SessionWork { operation: id, group, parts: &parts, patience, results };
-    let session = BackupSession::new(volumes, work, repository.must_exist, now);
+    let unopened = if task.repository.must_exist { None } else { Some(id) };
+    let work = SessionWork { unopened, group, parts: &parts, patience, results };
+    let session = BackupSession::new(volumes, work, now);
+    let task = BackUpTask {
+        now,
+        keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
+        is_requested: jaco_queries::is_requested(&state, operation),
+        accepted: accepted_backup(&state, &group.key, &operation.target).map(str::to_owned),
+        is_check_due: record.is_some_and(|record| is_check_due(record, now)),
+        ..task
+    };
+    let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;
+    let outcome = tokio::select! {
+        outcome = session.serve(agent, &*store) => outcome?,
+        never = session.report_phases(id) => match never {},
+    };
+    match outcome {
+        Outcome::BackedUp(backup, maintenance) => Ok(Stored { backup, maintenance }),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// All that the agent of a backup needs. The task forgets and checks nothing.
+struct Prepared {
+    store: Arc<dyn Store>,
+    parts: Vec<Found>,
+    mounts: Mounts,
+    task: BackUpTask,
+}
+
+async fn prepare(
+    volumes: &Volumes,
+    me: &NodeId,
+    group: &DataGroup,
+    spec: &BackupSpec,
+    patience: &Patience,
+) -> Result<Prepared, Fault> {
+    let name = group.key.to_string();
+    let (store, repository) = volumes.open_repository(&spec.to, &name, true, patience).await?;
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
+    let parts = if spec.files {
+        parts::find(&engine, &state, group, me, Purpose::Backup).await?
+    } else {
+        Vec::new()
+    };
+    let mut mounts = Mounts::default();
+    let places = places::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
+    let shift = id_shift(&engine, &state, &group.key).await?;
     let members = group.member_backups.iter();
     let member_excludes = members.map(|(name, own)| (name.clone(), own.exclude.clone())).collect();
     let task = BackUpTask {
@@ -209,25 +251,15 @@ async fn back_up(
         exclude: spec.exclude.clone(),
         member_excludes,
         contents: contents(&state, group, spec, &parts, shift),
-        now,
+        now: volumes.cluster.now(),
         timezone: spec.timezone.clone(),
-        keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
-        is_requested: jaco_queries::is_requested(&state, operation),
-        accepted: accepted_backup(&state, &group.key, &operation.target).map(str::to_owned),
+        keep: None,
+        is_requested: false,
+        accepted: None,
         search_limit: Millis(spec.timeout.0 / SEARCH_SHARE),
-        is_check_due: record.is_some_and(|record| is_check_due(record, now)),
+        is_check_due: false,
     };
-    let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;
-    let outcome = tokio::select! {
-        outcome = agent.run(Some(&*store), &session) => outcome,
-        fault = session.base_backup.until_wal_is_too_long() => return Err(fault),
-        never = session.report_phases() => match never {},
-    };
-    let advise = |fault| base_backup::with_advice(fault, &group.capture, state.feature_level());
-    match outcome.map_err(advise)? {
-        Outcome::BackedUp(backup, maintenance) => Ok(Stored { backup, maintenance }),
-        other => Err(unexpected(&other)),
-    }
+    Ok(Prepared { store, parts, mounts, task })
 }
 
 fn contents(
@@ -328,6 +360,7 @@ mod tests {
             maintained_at: None,
             maintenance_fault: None,
             forgotten: Vec::new(),
+            frequent: None,
         }
     }
 

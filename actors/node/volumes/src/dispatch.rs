@@ -40,6 +40,7 @@ impl Volumes {
             never = standbys::unclean_end::note_starts(&self) => match never {},
             never = volatility::report(&self) => match never {},
             never = backup::inherited_hooks::pay(&self) => match never {},
+            never = backup::frequent::remove_unused_caches(&self) => match never {},
             never = standbys::synchronize(&self) => match never {},
             never = standbys::report_halts(&self) => match never {},
             never = copies::takeover::check_old_primaries(&self) => match never {},
@@ -82,6 +83,10 @@ impl Volumes {
             Work::Remove(key) => repeat(&work, || copies::remove(self, key)).await,
             Work::Maintain(id) => {
                 repeat(&work, || self.worker.run(standbys::maintain(self.clone(), *id))).await;
+            }
+            Work::BackUpFrequently(key) => {
+                let run = || self.worker.run(backup::frequent::run(self.clone(), key.clone()));
+                repeat(&work, run).await;
             }
             Work::Move(id, _) => {
                 let operation = self.state().data_operations.get(id).cloned();

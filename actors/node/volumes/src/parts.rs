@@ -221,7 +221,7 @@ fn uses(state: &State, instance: &Instance, part: &Part) -> bool {
 }
 
 fn last_parts<'a>(state: &'a State, group: &DataGroup) -> &'a [Part] {
-    let last = state.data_groups.get(&group.key).and_then(|record| record.last_backup.as_ref());
+    let last = state.data_groups.get(&group.key).and_then(|record| record.newest_backup());
     last.map_or(&[], |backup| &backup.contents.parts)
 }
 

@@ -1,15 +1,20 @@
-//! Lists, checks and exports the backups in a target. Any node can, because no volume is involved.
+//! Lists, checks, exports and extracts the backups in a target. Any node can, because no data in use
+//! is involved.
 
 use crate::agent::{Agent, Mounts, Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jaco_model::catalog::{Catalog, ExportForm};
+use jaco_model::catalog::{Catalog, ExportForm, Extraction};
 use jaco_model::entity::GroupKey;
+use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::Items;
+use jaco_runtime::AgentSource;
 use jaco_targets::Patience;
-use jaco_wire::agent::{Answer, Outcome, Repository, Request, StoreRequest, Task};
+use jaco_wire::agent::{
+    Answer, ExtractTask, IdShifts, Outcome, Repository, Request, StoreRequest, Task,
+};
 use std::time::Duration;
 use tokio::sync::{SemaphorePermit, mpsc};
 
@@ -90,6 +95,34 @@ impl Volumes {
         });
         let first = output.try_next().await?;
         Ok(stream::iter(first.map(Ok)).chain(output).boxed())
+    }
+
+    /// Restores files of a backup into a volume, for containers whose root has the ids `to`.
+    pub async fn extract_backup(
+        self,
+        extraction: Extraction,
+        volume: String,
+        to: IdShift,
+    ) -> Result<(), Fault> {
+        let Extraction { target, group, backup, id_shift, mounts: saved } = extraction;
+        let worker = self.worker.clone();
+        let extracted = worker.run(async move {
+            let _reader = self.admit_reader().await?;
+            let path = group.to_string();
+            let (store, repository) =
+                self.open_repository(&target, &path, false, &Patience::brief()).await?;
+            let mut mounts = Mounts::default();
+            let directory = mounts.writable(AgentSource::Volume(volume));
+            let id_shifts = IdShifts { from: id_shift, to };
+            let task = ExtractTask { repository, backup, directory, mounts: saved, id_shifts };
+            let agent = Agent::start(&self, mounts, Task::Extract(task)).await?;
+            let outcome = agent.run(Some(&*store), &()).await;
+            if let Err(fault) = &outcome {
+                self.report_if_damage(&target, &path, fault).await;
+            }
+            outcome.map(drop)
+        });
+        extracted.await
     }
 
     /// Waits until this node runs few enough agents for requests, each of which takes memory.

@@ -1,11 +1,10 @@
 //! Cleans up after a daemon that was killed: its agents, and the `after` hooks that it owed.
 
-use crate::backup::pay_owed_hooks;
+use crate::backup::{frequent, pay_owed_hooks};
 use crate::volumes::Volumes;
 use crate::{moves, standbys};
 use jaco_agents::engine_fault;
 use jaco_model::Fault;
-use std::collections::BTreeSet;
 
 pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
     if matches!(volumes.directory.try_exists(), Ok(false)) {
@@ -15,7 +14,8 @@ pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
     let removed = engine.remove_other_agents(Some(volumes.agents.files().owner())).await;
     volumes.agents.files().remove_others();
     pay_owed_hooks(volumes).await;
-    let needed = BTreeSet::from_iter(volumes.state().data_groups.keys().map(ToString::to_string));
+    let mut needed = frequent::cache_owners(volumes, &volumes.state());
+    needed.extend(volumes.state().data_groups.keys().map(ToString::to_string));
     let is_needed = |owner: &str| {
         needed.contains(owner)
             || moves::is_open_owner(&volumes.state(), owner)

@@ -91,6 +91,10 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         DataReport::Opened { .. } | DataReport::Damaged { .. } | DataReport::TargetWait { .. } => {
             true
         }
+        DataReport::FrequentBackup { group, progress, .. } => {
+            let record = state.data_groups.get(group);
+            record.is_none_or(|record| record.frequent.as_ref() == Some(progress))
+        }
         DataReport::Standby { id, step } => is_step_shown(state, *id, step),
         DataReport::Halted { group, is_halted } => {
             let standby = state.standbys.get(group);

@@ -1,6 +1,7 @@
 //! [`Volumes`], and the part of the daemon that it needs.
 
 use crate::add_target::ProbeTarget;
+use crate::backup::frequent;
 use crate::capture::HoldLocks;
 use crate::directory::ServeDirectory;
 use crate::moves::{self, Moves};
@@ -51,6 +52,7 @@ pub struct Volumes {
     /// Has the sockets and the notes. It is absent on a node that has never run an agent.
     pub(crate) directory: Arc<Path>,
     pub(crate) readers: Arc<Semaphore>,
+    pub(crate) frequent_backups: Arc<Semaphore>,
     /// The `after` hooks that are owed, by group.
     pub(crate) owed_hooks: Notes,
     /// The promotions after which this node has run the hooks that the lost primary owed.
@@ -93,6 +95,7 @@ impl Volumes {
             worker: agents.worker().clone(),
             agents,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
+            frequent_backups: Arc::new(Semaphore::new(frequent::AT_A_TIME)),
             owed_hooks: Notes(directory.join("owed-hooks")),
             inherited_hooks: Notes(directory.join("inherited-hooks")),
             own_copies: Notes(directory.join("own-copies")),

@@ -1,8 +1,8 @@
 //! The cluster at a glance, as the dashboard shows it.
 
 use super::{
-    BackupRow, DeploymentRow, EntryView, NodeCondition, NodeState, OperationKind, OperationPhase,
-    Problem, ReplicaState, ServiceMode, Warning,
+    BackupRow, DeploymentRow, EntryView, FrequentBackupsView, NodeCondition, NodeState,
+    OperationKind, OperationPhase, Problem, ReplicaState, ServiceMode, Warning,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -71,6 +71,9 @@ pub struct OverviewGroup {
     /// RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_backup: Option<String>,
+    /// Omitted without `backup.every`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub frequent: Option<FrequentBackupsView>,
     /// The operation that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationKind>,

@@ -1,9 +1,9 @@
 //! The response of `status`, with its row for each deployment.
 
 use super::{
-    BackupRow, CertificateView, DeploymentState, EntryPortsView, FollowView, OperationView,
-    OverrideView, Problem, ProblemRow, ReplicaRow, RouteRow, ScheduleView, StandbyView,
-    SurvivalView, Warning, WrittenFileRow,
+    BackupRow, CertificateView, DeploymentState, EntryPortsView, FollowView, FrequentBackupsView,
+    OperationView, OverrideView, Problem, ProblemRow, ReplicaRow, RouteRow, ScheduleView,
+    StandbyView, SurvivalView, Warning, WrittenFileRow,
 };
 use jaco_model::{entity, open_enum};
 use schemars::JsonSchema;
@@ -122,6 +122,9 @@ pub struct DeploymentRow {
     /// One for each data group whose manifest asks for a standby, by group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<StandbyView>,
+    /// One for each data group that has `backup.every`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub frequent_backups: Vec<FrequentBackupsView>,
     /// Omitted with one node, without a leader, and while one of its services is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survival: Option<SurvivalView>,

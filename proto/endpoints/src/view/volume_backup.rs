@@ -1,6 +1,6 @@
 //! Requests and responses for backup targets, and for backups and restores of volumes.
 
-use super::{Warning, WorkView};
+use super::{BackupRangeView, Warning, WorkView};
 use jaco_model::open_enum;
 use jaco_model::spec::SecretText;
 use schemars::JsonSchema;
@@ -256,8 +256,11 @@ pub struct VolumeBackupsView {
     /// The data group, such as `shop/db`, or `shop/db@1` for a further replica.
     pub group: String,
     pub target: String,
-    /// Oldest first.
+    /// Oldest first, and without those of `backup.every`.
     pub backups: Vec<VolumeBackupView>,
+    /// The backups of `backup.every`, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ranges: Vec<BackupRangeView>,
     /// `backup_invalid` if the repository is damaged, and doubts about the backup that a restore
     /// would take.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

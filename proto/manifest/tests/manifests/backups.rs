@@ -39,6 +39,7 @@ fn one_line_gives_nightly_backups_and_changes_nothing_else() {
         after: None,
         exclude: Vec::new(),
         timeout: Millis::secs(6 * 3_600),
+        every: None,
     };
     assert_eq!(service.backup.as_deref(), Some(&expected));
     assert_eq!(ServiceSpec { backup: None, ..service }, db("data:/data", ""));
@@ -78,6 +79,7 @@ fn every_key_of_backup_reaches_the_spec() {
         after: Some(words("unlock all")),
         exclude: words("*.log /data/tmp /d[a-z]t?/**/[[]"),
         timeout: Millis::secs(3_600),
+        every: None,
     };
     assert_eq!(db("data:/data", keys).backup.as_deref(), Some(&expected));
     let keys = "backup: {to: t, schedule: 'CRON_TZ=Asia/Tokyo @daily', timezone: Europe/Berlin}";

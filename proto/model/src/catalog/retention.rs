@@ -26,7 +26,7 @@ pub struct Policy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict<'a> {
     pub backup: &'a Backup,
-    /// Rules of `keep` and `last-dump`; or one of `requested`, `foreign` and `future`.
+    /// Rules of `keep` and `last-dump`; or one of `requested`, `foreign`, `frequent` and `future`.
     pub reasons: BTreeSet<&'static str>,
 }
 
@@ -132,6 +132,9 @@ fn protection(backup: &Backup, notes: Notes, now: WallMs) -> Option<&'static str
     let is_requested = notes.history.is_some_and(|history| history.is_requested);
     if notes.is_foreign {
         Some("foreign")
+    } else if notes.is_frequent {
+        // They are thinned by rules of their own.
+        Some("frequent")
     } else if backup.time > now {
         // A clock was wrong, then or now.
         Some("future")

@@ -2,8 +2,8 @@
 
 use super::{FoundCopy, StandbyReport, StandbyStep, SyncReport};
 use crate::entity::{
-    Backup, BackupTarget, CopyKey, DataPhase, ForgottenBackup, GroupKey, MoveEstimate, MoveOptions,
-    Part, RestoreOptions, Role,
+    Backup, BackupTarget, CopyKey, DataPhase, ForgottenBackup, FrequentBackups, GroupKey,
+    MoveEstimate, MoveOptions, Part, RestoreOptions, Role,
 };
 use crate::level::{self, Feature};
 use crate::{DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
@@ -148,7 +148,6 @@ impl DataStep {
 /// A node's report about its own operations and copies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[expect(clippy::large_enum_variant, reason = "the command boxes it")]
 pub enum DataReport {
     /// The operation has reached `capturing`, `uploading`, `verifying` or `filling`.
     Phase {
@@ -251,6 +250,12 @@ pub enum DataReport {
         volatility: Vec<crate::entity::Volatility>,
         replaced_mounts: Vec<String>,
     },
+    /// From the group's node, after each attempt of a frequent backup to this target.
+    FrequentBackup {
+        group: GroupKey,
+        target: String,
+        progress: FrequentBackups,
+    },
 }
 
 /// The steps of a move, in their order.
@@ -276,6 +281,7 @@ impl DataReport {
             DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
             DataReport::TargetWait { .. } => level::TARGET_WAITS,
             DataReport::Examined { .. } => level::INVENTORY,
+            DataReport::FrequentBackup { .. } => level::FREQUENT_BACKUPS,
             DataReport::Move { .. } => return Feature { level: level::MOVES, name: "a move" },
             DataReport::Settled { wal_as_of: Some(_), .. }
             | DataReport::Standby {

@@ -1,6 +1,6 @@
 //! Data groups, the copies of their volumes, and the targets of their backups.
 
-use super::Slot;
+use super::{FrequentBackups, Slot};
 use crate::catalog::Members;
 use crate::data::DataSource;
 use crate::spec::IdShift;
@@ -134,6 +134,7 @@ pub struct GroupRecord {
     pub since: WallMs,
     /// The times of the schedule up to this one have started a backup.
     pub done_until: WallMs,
+    /// The last scheduled or requested one.
     pub last_backup: Option<Backup>,
     /// The failures since the last success.
     pub failures: Option<Failures>,
@@ -147,6 +148,18 @@ pub struct GroupRecord {
     /// The backups that were forgotten after the last one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forgotten: Vec<ForgottenBackup>,
+    /// Set from the first attempt of `backup.every` until that key is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub frequent: Option<FrequentBackups>,
+}
+
+impl GroupRecord {
+    /// Returns the last backup of any kind.
+    pub fn newest_backup(&self) -> Option<&Backup> {
+        let coverage = self.frequent.as_ref().and_then(|frequent| frequent.coverage.as_ref());
+        let frequent = coverage.map(|coverage| &coverage.newest);
+        frequent.into_iter().chain(&self.last_backup).max_by_key(|backup| backup.time)
+    }
 }
 
 /// A backup that retention has removed.

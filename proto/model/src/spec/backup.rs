@@ -70,6 +70,9 @@ pub struct BackupSpec {
     pub exclude: Vec<String>,
     /// A backup that takes longer has failed.
     pub timeout: Millis,
+    /// The interval of the frequent backups between the scheduled ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub every: Option<Millis>,
 }
 
 /// The numbers of backups that stay, as in `restic forget`.

@@ -6,7 +6,7 @@ use super::{
 };
 use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
-use jaco_model::entity::{Backup, DataPhase, ForgottenBackup, Part};
+use jaco_model::entity::{Backup, Coverage, DataPhase, ForgottenBackup, Part};
 use jaco_model::{Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +36,8 @@ pub enum Request {
         backup: Box<Backup>,
         shrank_from: Option<u64>,
     },
+    /// Like [`Request::Published`], for a frequent backup. That may have had no need to write.
+    Covered(Box<Coverage>),
     /// This backup is gone, whatever becomes of the rest of the maintenance.
     Forgot(ForgottenBackup),
     /// The payload is the next part of an export.

@@ -1,7 +1,7 @@
 //! The tasks of an agent. Each agent performs one. Paths are those inside its container.
 
 use super::{FeedTask, MaintainTask, ReceiveTask, SendTask, StandbyCopies, WalReceiverTask};
-use jaco_model::catalog::ExportForm;
+use jaco_model::catalog::{ExportForm, SavedMount};
 use jaco_model::entity::{Contents, Marker, Part};
 use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
 use jaco_model::{Millis, ServiceName, WallMs};
@@ -11,15 +11,18 @@ use std::path::PathBuf;
 
 /// The work of one agent.
 #[derive(Debug, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "an agent has one")]
 pub enum Task {
     BackUp(BackUpTask),
+    /// It sends [`super::Request::Covered`] once the repository has the files. The task has no dumps,
+    /// and its fields from `keep` on are ignored, except `search_limit`.
+    BackUpFrequently(BackUpTask, FrequentOptions),
     /// Lists the backups of a repository.
     List(Repository),
     /// Like [`Task::List`], after reading all data.
     Check(Repository),
     Restore(RestoreTask),
     Overwrite(OverwriteTask),
+    Extract(ExtractTask),
     Send(SendTask),
     Receive(ReceiveTask),
     #[serde(rename = "Lead")]
@@ -122,6 +125,24 @@ impl BackUpTask {
     }
 }
 
+/// The further settings of a backup for `backup.every`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FrequentOptions {
+    /// A directory that lasts between the backups, unless somebody removes it.
+    pub cache: PathBuf,
+    pub maintenance: MaintenanceLevel,
+}
+
+/// The work on the repository that accompanies a frequent backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MaintenanceLevel {
+    None,
+    /// Look for lost packs before the backup, and forget the expired frequent backups after it.
+    Thin,
+    /// Also prune.
+    Prune,
+}
+
 /// Fills new copies from a backup, and syncs their file systems.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestoreTask {
@@ -131,6 +152,18 @@ pub struct RestoreTask {
     /// The markers of the new volumes, which are written before any file.
     pub marks: Vec<CopyAction>,
     pub places: Vec<RestoredPlace>,
+    pub id_shifts: IdShifts,
+}
+
+/// Restores some files of a backup into a scratch directory.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ExtractTask {
+    pub repository: Repository,
+    /// The snapshot's id.
+    pub backup: String,
+    pub directory: PathBuf,
+    /// As in [`jaco_model::catalog::Extraction::mounts`].
+    pub mounts: Vec<SavedMount>,
     pub id_shifts: IdShifts,
 }
 

@@ -2,7 +2,9 @@
 
 mod commands;
 mod damage;
+mod extract;
 mod foreign;
+mod frequent;
 mod maintenance;
 mod point;
 mod sync_setting;

@@ -63,7 +63,10 @@ impl TestDaemon {
     ) -> Result<Outcome, Fault> {
         let (socket, listener) = self.listen();
         let session = Session {
-            now: if let Task::BackUp(task) = &task { task.now } else { WallMs::default() },
+            now: match &task {
+                Task::BackUp(task) | Task::BackUpFrequently(task, _) => task.now,
+                _ => WallMs::default(),
+            },
             task: Mutex::new(Some(task)),
             store: Directory::open(&self.repository()).expect("the directory exists"),
             hook: Mutex::new(hook),

@@ -9,6 +9,7 @@ mod transfer;
 mod unpack;
 mod upload;
 
+use super::at::{At, flag_of_past};
 use crate::connect::client::Client;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
@@ -36,7 +37,12 @@ pub(crate) struct Cp {
     /// read from the retired or diverged copy with this number, as `jaco volume ls` shows it
     #[argh(option, arg_name = "N")]
     copy: Option<u32>,
-    /// with --copy, the node of the copy, if several nodes have that number
+    /// read from the backup with this id, or from the last one before a time such as
+    /// 2026-01-31T12:00 or an age such as 3h
+    #[argh(option, arg_name = "TIME_OR_ID")]
+    at: Option<String>,
+    /// with --copy, the node of the copy, if several nodes have that number; with --at, the node that
+    /// fetches the files
     #[argh(option, arg_name = "NODE")]
     node: Option<String>,
     /// what to copy: SERVICE:PATH, a local path, or - for a tar archive; DIR/. means the contents
@@ -65,18 +71,24 @@ pub(crate) fn run(globals: &Globals, verb: &Cp) -> Outcome {
     if verb.all && (!is_upload || verb.source == STREAM || verb.index.is_some()) {
         return Err(Failure::usage("--all needs a local file or directory as SRC, and no --index"));
     }
-    if verb.copy.is_some() && is_upload {
-        return Err(Failure::usage("--copy only reads; SRC must be SERVICE:PATH"));
+    let flag_of_past = flag_of_past(verb.copy, verb.at.as_deref())?;
+    if let Some(flag) = flag_of_past
+        && is_upload
+    {
+        return Err(Failure::usage(format!("{flag} only reads; SRC must be SERVICE:PATH")));
     }
-    if verb.copy.is_none() && verb.node.is_some() {
-        return Err(Failure::usage("--node needs --copy"));
+    if flag_of_past.is_none() && verb.node.is_some() {
+        return Err(Failure::usage("--node needs --copy or --at"));
     }
+    let at = At::parse(verb.at.as_deref())?;
     let client = Client::new(globals)?;
     let target = project::target(globals, &client, Some(target))?;
     let query = SessionQuery {
         target,
         index: verb.index,
         copy: verb.copy,
+        backup: at.id,
+        at: at.time,
         node: verb.node.clone(),
         ready: false,
     };

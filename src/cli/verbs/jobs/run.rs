@@ -8,6 +8,7 @@ use crate::connect::stdio::Input;
 use crate::output::{notice, one_line, show};
 use crate::project::Project;
 use crate::project::upload;
+use crate::verbs::data::at::{At, flag_of_past};
 use crate::wait::progress::parse_timeout;
 use crate::wait::runs;
 use crate::wait::{Pace, Waiter};
@@ -57,7 +58,11 @@ pub(crate) struct Run {
     /// run on a clone of the retired or diverged copy with this number, without a network
     #[argh(option, arg_name = "N")]
     copy: Option<u32>,
-    /// with --copy, use the copy of the replica with this number, counted from 0
+    /// run on the files of the backup with this id, or of the last one before a time or an age such
+    /// as 3h, without a network; PostgreSQL is started first, unless you pass --entrypoint
+    #[argh(option, arg_name = "TIME_OR_ID")]
+    at: Option<String>,
+    /// with --copy or --at, use the data of the replica with this number, counted from 0
     #[argh(option, arg_name = "N")]
     index: Option<u32>,
     /// run on this node
@@ -124,11 +129,11 @@ impl Run {
 pub(crate) fn run(globals: &Globals, verb: Run) -> Outcome {
     conclude(globals, |client| {
         let input = Input::choose(verb.no_input);
-        if verb.copy.is_some() {
-            return run_on_copy(globals, client, verb, input);
+        if let Some(flag) = flag_of_past(verb.copy, verb.at.as_deref())? {
+            return run_on_past(globals, client, verb, flag, input);
         }
         if verb.index.is_some() {
-            return Err(Failure::usage("--index needs --copy"));
+            return Err(Failure::usage("--index needs --copy or --at"));
         }
         let mut body = verb.request(input.terminal_size().is_some())?;
         let name;
@@ -145,15 +150,26 @@ pub(crate) fn run(globals: &Globals, verb: Run) -> Outcome {
 }
 
 /// The command is a session and no run: it has no record or log, and ends with its client.
-fn run_on_copy(globals: &Globals, client: &Client, verb: Run, input: Input) -> Result<u8, Failure> {
+fn run_on_past(
+    globals: &Globals,
+    client: &Client,
+    verb: Run,
+    flag: &str,
+    input: Input,
+) -> Result<u8, Failure> {
     if verb.detach || verb.image.is_some() || verb.timeout.is_some() {
-        return Err(Failure::usage("--copy does not work with --detach, --image or --timeout"));
+        return Err(Failure::usage(format!(
+            "{flag} does not work with --detach, --image or --timeout"
+        )));
     }
+    let at = At::parse(verb.at.as_deref())?;
     let (deployment, service) = resolve(globals, client, &verb.service)?;
     let query = SessionQuery {
         target: format!("{deployment}/{service}"),
         index: verb.index,
         copy: verb.copy,
+        backup: at.id,
+        at: at.time,
         node: verb.node,
         ready: false,
     };

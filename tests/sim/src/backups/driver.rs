@@ -28,7 +28,7 @@ use jaco_model::work::WorkKind;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest};
 use jaco_state::State;
-use jaco_volumes_core::{Work, is_backup, is_performed, next_work};
+use jaco_volumes_core::{Work, group_to_back_up, is_backup, is_performed, next_work};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -161,6 +161,10 @@ fn take_step(world: &mut World, host: HostId, view: (&State, &NodeId), work: &Wo
             let has_ended = maintain_standby(world, host, state, me, *id);
             (if has_ended { Step::Done } else { Step::Begin }, None)
         }
+        Work::BackUpFrequently(key) => match group_to_back_up(state, me, key) {
+            Some(group) => (Step::Begin, super::frequent::attempt(world, host, state, &group)),
+            None => (Step::Done, None),
+        },
         Work::FailInterrupted(id) => failed(*id, "the daemon was restarted"),
         _ if world.host(host).engine.mode != Mode::Up => (Step::Begin, None),
         Work::Recover => (Step::Done, None),

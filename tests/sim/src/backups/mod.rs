@@ -6,6 +6,7 @@
 mod checks;
 mod cluster_backup;
 mod driver;
+mod frequent;
 mod holds;
 pub(crate) mod records;
 

@@ -36,11 +36,14 @@ pub(super) fn deployment(capture: &Capture, second: u64) -> Command {
     let mut request = apply(&DEPLOYMENT.into(), 0, 0, 0, None);
     request.images.clear();
     request.spec.services.clear();
+    // A tenth of the seeds that pause have frequent backups too.
+    let has_every = matches!(capture, Capture::Pause { .. }) && second % 10 == 9;
+    let every = has_every.then_some(Millis::secs(60));
     for (name, replicas) in [(SINGLETON, 1), (RING, RING_REPLICAS)] {
         let spec = ServiceSpec {
             singleton: name == SINGLETON,
             capture: Some(capture.clone()),
-            backup: Some(Box::new(backup_spec(second))),
+            backup: Some(Box::new(BackupSpec { every, ..backup_spec(second) })),
             ..with_volume(name, replicas)
         };
         let volume =
@@ -100,6 +103,7 @@ pub(crate) fn backup_spec(second: u64) -> BackupSpec {
         after: None,
         exclude: Vec::new(),
         timeout: Millis::secs(40),
+        every: None,
     }
 }
 

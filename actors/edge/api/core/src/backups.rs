@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `targets` | warns about the targets that a revision names |
 //! | [`forecast`] | names the backups that a lower `keep` gives up |
+//! | [`frequent`] | describes the backups of `every`, and guards the choice among them |
 //! | `unused_backups` | keeps a new data group from starting empty beside its backups |
 //! | `first_restores` | selects the restores of `restore_from` |
 //! | `data_presence` | finds the data that these must leave alone |
@@ -12,6 +13,7 @@
 mod data_presence;
 mod first_restores;
 pub mod forecast;
+pub mod frequent;
 mod listing;
 mod listings;
 mod restore;

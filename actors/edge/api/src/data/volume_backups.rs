@@ -152,9 +152,13 @@ fn list_view(api: &Api, source: &Source, found: Listings) -> ApiResult<VolumeBac
     }
     let Listing { target, group, rivals, .. } = &found.own;
     let mut backups = Vec::new();
+    let mut ranges = Vec::new();
     let mut warnings = rivals.clone();
     for listing in found.iter() {
-        backups.extend(listing.catalog.backups.iter().map(|backup| VolumeBackupView {
+        ranges.extend(listing.ranges());
+        let listed =
+            listing.catalog.backups.iter().filter(|backup| !listing.catalog.is_frequent(backup));
+        backups.extend(listed.map(|backup| VolumeBackupView {
             damaged: listing.catalog.notes_of(backup).is_damaged,
             kept: reasons.remove(&backup.id),
             from: (listing.group != *group).then(|| listing.group.to_string()),
@@ -165,12 +169,17 @@ fn list_view(api: &Api, source: &Source, found: Listings) -> ApiResult<VolumeBac
     if source.selection.is_none() {
         warnings.extend(unlisted_warning(&state, &found.own));
     }
-    if let Some(latest) = found.own.latest() {
-        warnings.extend(found.own.shrunk(latest));
-        warnings.extend(found.own.passed_over(latest));
-    }
+    warnings.extend(found.own.latest_scheduled().and_then(|latest| found.own.shrunk(latest)));
+    warnings.extend(found.own.latest().and_then(|latest| found.own.passed_over(latest)));
+    ranges.sort_by(|one, other| one.from.cmp(&other.from));
     backups.sort_by(|one, other| one.time.cmp(&other.time));
-    Ok(VolumeBackupsView { group: group.to_string(), target: target.clone(), backups, warnings })
+    Ok(VolumeBackupsView {
+        group: group.to_string(),
+        target: target.clone(),
+        backups,
+        ranges,
+        warnings,
+    })
 }
 
 /// A new backup mends only the repository of the group `own`.
@@ -210,7 +219,10 @@ impl Handle for ExportVolumeBackup {
         let replica = query.replica.as_deref();
         let target = query.target.as_deref();
         let source = Source::named(&api, &name, &query.service, replica, target)?;
-        let found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
+        let mut found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
+        if query.dump {
+            found.iter_mut().for_each(|listing| listing.omit_frequent(query.backup.as_deref()));
+        }
         let found = source.choose(found, query.backup.as_deref(), query.at)?;
         let backup = found.select(query.backup.as_deref(), query.at)?;
         let group = &found.group;
@@ -228,7 +240,8 @@ impl Handle for ExportVolumeBackup {
         let group = group.to_string();
         let target = found.target.clone();
         let is_default = query.backup.is_none() && query.at.is_none();
-        let warnings = found.doubts(backup, is_default);
+        let mut warnings = found.doubts(backup, is_default);
+        warnings.extend(found.check_time(backup, query.backup.as_deref(), query.at)?);
         let view = ExportView {
             group: group.clone(),
             target,

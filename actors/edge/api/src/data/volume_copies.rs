@@ -127,7 +127,7 @@ fn has_volume_record(state: &State, key: &CopyKey) -> bool {
 fn last_backups(state: &State) -> BTreeMap<(String, NodeId), WallMs> {
     let mut times = BTreeMap::new();
     for record in state.data_groups.values() {
-        let Some(backup) = &record.last_backup else { continue };
+        let Some(backup) = record.newest_backup() else { continue };
         let Some(group) = state.group(&record.key) else { continue };
         let Some(node) = &group.node else { continue };
         for (part, source) in group.parts {
@@ -145,7 +145,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
     let record = state.data_groups.get(&copy.group);
     let is_primary = copy.role == Role::Primary;
     let last_backup =
-        if is_primary { record.and_then(|record| record.last_backup.as_ref()) } else { None };
+        if is_primary { record.and_then(|record| record.newest_backup()) } else { None };
     let last_backup = last_backup.filter(|backup| backup.contents.covers(&copy.part));
     let view = VolumeView {
         moving_to: if is_primary { moving_to(state, &copy.key.name, &copy.key.node) } else { None },

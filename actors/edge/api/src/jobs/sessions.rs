@@ -1,6 +1,7 @@
 //! Admits sessions with containers: chooses the instance, checks the right, and records the caller.
 
 mod attach;
+mod backup;
 mod choice;
 mod kept_copy;
 mod privilege;
@@ -11,7 +12,7 @@ pub(crate) use relay::read_first_line;
 
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
-use crate::server::response::ApiResult;
+use crate::server::response::{ApiResult, invalid_field};
 use jaco_endpoints::{CopyFiles, CopyRequest, Exec, ForwardPorts, Opened, SessionQuery};
 use jaco_model::command::{Command, SessionKind};
 use jaco_model::entity::Instance;
@@ -38,7 +39,7 @@ enum Subject {
     Instance(Arc<Instance>),
     /// A run, which may still wait for a node.
     Run(RunId),
-    /// A container that the node makes for a retired or diverged copy.
+    /// A container that the node makes for a retired or diverged copy, or for a backup.
     Copy(Box<KeptCopy>),
 }
 
@@ -78,6 +79,12 @@ async fn admit(
     kind: SessionKind,
     work: Work,
 ) -> ApiResult<Admitted> {
+    if query.names_backup() {
+        if query.copy.is_some() {
+            return Err(invalid_field("copy", "conflict", "copy excludes backup and at").into());
+        }
+        return backup::admit(api, request, query, kind, work).await;
+    }
     if let Some(number) = query.copy {
         return kept_copy::admit(api, request, query, number, kind, work).await;
     }

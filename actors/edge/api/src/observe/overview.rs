@@ -238,7 +238,7 @@ fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> Ove
 }
 
 fn group(state: &State, group: &DataGroup) -> OverviewGroup {
-    let last = state.data_groups.get(&group.key).and_then(|record| record.last_backup.as_ref());
+    let last = state.data_groups.get(&group.key).and_then(|record| record.newest_backup());
     let operation = state.open_operation(&group.key);
     let parts = group.parts.iter().map(|(part, _)| match &part.kind {
         PartKind::Volume(key) => key.clone(),
@@ -251,6 +251,7 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
         last_backup: last.map(|backup| backup.time.to_string()),
         last_size: last.map(|backup| backup.size),
         next_backup: jaco_reports::next_backup(state, group).map(|time| time.to_string()),
+        frequent: jaco_api_core::backups::frequent::view(state, group),
         operation: operation.map(|operation| OperationKind::from(&operation.work)),
         phase: operation.map(|operation| operation.phase.into()),
     }

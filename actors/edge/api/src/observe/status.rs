@@ -199,6 +199,7 @@ pub(crate) fn deployment_row(
         overrides: scale_overrides(state, &deployment.name),
         moves: move_views(state, deployment),
         standbys: jaco_api_core::standbys::views(state, &deployment.name),
+        frequent_backups: jaco_api_core::backups::frequent::views(state, &deployment.name),
         survival: None,
     };
     crate::traffic::ports::mark_row(&mut row, &deployment.name, ports);

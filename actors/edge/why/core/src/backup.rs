@@ -5,7 +5,7 @@ use crate::checks::Context;
 use crate::endpoint::is_down;
 use crate::replica::in_progress;
 use crate::{data_move, standby};
-use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupRecord};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupRecord, LastingFault};
 use jaco_model::view::ProblemKind;
 use jaco_model::{ErrorCode, Fault};
 use jaco_reports::backup_overdue_at;
@@ -18,7 +18,7 @@ pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
     let target = &spec.to;
     let findings = findings(cx, group);
     if findings.is_empty() {
-        let last = cx.state.data_groups.get(key).and_then(|record| record.last_backup.as_ref());
+        let last = cx.state.data_groups.get(key).and_then(|record| record.newest_backup());
         let detail = match last {
             Some(last) => format!("the last backup of {key} to {target} is of {}", last.time),
             None => format!("{key} has no backup in {target} from this cluster yet"),
@@ -38,8 +38,9 @@ pub(crate) fn findings(cx: Context<'_>, group: &DataGroup) -> Vec<(ProblemKind, 
     }
     let Some(record) = cx.state.data_groups.get(&group.key) else { return Vec::new() };
     let back_up = cx.state.command_for_group("backup", &group.key);
+    let failure = read_only(cx, group).or_else(|| failed(record, &back_up));
     let all = [
-        (ProblemKind::BackupFailed, read_only(cx, group).or_else(|| failed(record, &back_up))),
+        (ProblemKind::BackupFailed, failure.or_else(|| frequent_failed(record))),
         (ProblemKind::BackupOverdue, overdue(cx, group, record, &back_up)),
         (ProblemKind::BackupShrank, shrank(cx, record, &back_up)),
         (ProblemKind::BackupMaintenanceFailed, unmaintained(record, &back_up)),
@@ -64,6 +65,16 @@ fn failed(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
         format!("the backup of {} has failed{times}: {}", record.key, failures.fault.message);
     let fix = format!("{}; `{back_up}` then tries again", remedy(&failures.fault));
     Some(BrokenLink::new(failures.fault.code, detail, fix))
+}
+
+fn frequent_failed(record: &GroupRecord) -> Option<BrokenLink> {
+    let LastingFault { since, fault } = record.frequent.as_ref()?.alarming_failure()?;
+    let detail = format!(
+        "the frequent backups of {} have failed since {since}: {}",
+        record.key, fault.message
+    );
+    let fix = format!("{}; they go on by themselves", remedy(fault));
+    Some(BrokenLink::new(fault.code, detail, fix))
 }
 
 fn overdue(
@@ -110,7 +121,8 @@ fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<Broken
              has {last}"
         )
     };
-    let detail = format!("{finding}; no backup is forgotten meanwhile");
+    let spared = if record.frequent.is_some() { "scheduled backup" } else { "backup" };
+    let detail = format!("{finding}; no {spared} is forgotten meanwhile");
     let fix = format!(
         "if data was lost, choose a backup with `{}` and restore it; otherwise run `{back_up} \
          --acknowledge`",
@@ -121,7 +133,8 @@ fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<Broken
 
 fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
     let key = &record.key;
-    let fault = record.maintenance_fault.as_ref()?;
+    let of_frequent = record.frequent.as_ref().and_then(|own| own.maintenance_fault.as_ref());
+    let fault = record.maintenance_fault.as_ref().or(of_frequent)?;
     let (lead, fix) = match fault.code {
         ErrorCode::HookFailed => (
             format!("the backup of {key} is stored, but"),
@@ -139,7 +152,11 @@ fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
     };
     let detail = format!("{lead} {}", fault.message);
     let fix = fault.detail("hint").unwrap_or(fix);
-    let fix = format!("{fix}; `{back_up}` then tries again");
+    let fix = if record.maintenance_fault.is_some() {
+        format!("{fix}; `{back_up}` then tries again")
+    } else {
+        format!("{fix}; the frequent backups try again within an hour")
+    };
     Some(BrokenLink::new(ProblemKind::BackupMaintenanceFailed.as_str(), detail, fix))
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn required(state: &State, instance: &Instance) -> Vec<String> {
     let found = state.find_group(&instance.deployment, &instance.service, Some(&instance.slot));
     let Ok(group) = found else { return Vec::new() };
     let record = state.data_groups.get(&group.key);
-    let has_backup = record.is_some_and(|record| record.last_backup.is_some());
+    let has_backup = record.is_some_and(|record| record.newest_backup().is_some());
 
     let mut required = Vec::new();
     for (_, source) in group.parts {

@@ -1,10 +1,11 @@
-//! The containers through which a user looks at a retired or diverged copy.
+//! The containers through which a user looks at a retired or diverged copy, or at a backup.
 //!
 //! | container | mounts | is started |
 //! |---|---|---|
 //! | the reader | the copy, read-only | never |
 //! | the clone | anonymous volumes, filled from the reader | never |
-//! | the command | the volumes of the clone, and the service's uploaded files, read-only | without a network |
+//! | the writer | files from a backup, which need no clone | never |
+//! | the command | the mounts of the clone or the writer, and the service's uploaded files, read-only | without a network |
 //!
 //! They have the label of agents, so the next daemon removes those that a killed one has left.
 
@@ -40,6 +41,8 @@ const FREE_BYTES_MIN: u64 = 512 << 20;
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A host that runs out of memory kills the command before a service.
 const OOM_SCORE_ADJUSTMENT: i64 = 800;
+/// Enough for the file in which PostgreSQL describes its run.
+const TEXT_BYTES_MAX: u64 = 4 << 10;
 /// Pieces of an archive that wait for the engine. With more, the reading waits.
 const QUEUED_PIECES: usize = 4;
 /// A volume cannot be mounted on a file. So a clone has each single file in a numbered volume below
@@ -58,9 +61,9 @@ pub struct CopyMount {
 /// A container that is removed with its anonymous volumes when this value is dropped.
 #[derive(Debug)]
 pub struct CopyContainer {
-    engine: Engine,
+    pub(super) engine: Engine,
     id: String,
-    /// The settings that all three containers share.
+    /// The settings that all these containers share.
     base: ContainerCreateBody,
     /// Empty but in a clone.
     single_files: Vec<ClonedFile>,
@@ -92,6 +95,34 @@ impl CopyContainer {
         let base = confined(image, service.security.userns_host);
         let body = unstarted(&base, mounts.iter().map(read_only).collect());
         create(engine, base, body).await
+    }
+
+    /// Like [`CopyContainer::reader`], for scratch files that a command may change.
+    pub async fn writer(
+        engine: &Engine,
+        image: String,
+        service: &ContainerSpec,
+        mounts: &[CopyMount],
+    ) -> Result<CopyContainer, EngineFault> {
+        let writable = |mount| Mount { read_only: Some(false), ..read_only(mount) };
+        let base = confined(image, service.security.userns_host);
+        let body = unstarted(&base, mounts.iter().map(writable).collect());
+        create(engine, base, body).await
+    }
+
+    /// Returns the beginning of a small file in this container, or `None` if there is no such file.
+    pub async fn read_text(&self, path: &str) -> Result<Option<String>, EngineFault> {
+        if !matches!(self.engine.path_entry(&self.id, path).await?, PathEntry::File) {
+            return Ok(None);
+        }
+        match self.head_of(path, TEXT_BYTES_MAX).await {
+            Ok(head) => Ok(Some(String::from_utf8_lossy(&head).into_owned())),
+            // A server that starts replaces its files.
+            Err(fault) => match self.engine.path_entry(&self.id, path).await? {
+                PathEntry::Missing => Ok(None),
+                _ => Err(fault),
+            },
+        }
     }
 
     pub fn id(&self) -> &str {
@@ -191,7 +222,7 @@ impl CopyContainer {
         tokio::try_join!(read, self.engine.upload(&clone.id, parent, archive)).map(drop)
     }
 
-    /// Starts the command of `service` on the volumes of this clone.
+    /// Starts the command of `service` on the mounts of this clone or writer.
     pub async fn start_command(
         &self,
         driver: &DriverHandle,

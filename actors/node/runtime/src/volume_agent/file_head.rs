@@ -24,7 +24,7 @@ const TARGET: &str = "/file";
 impl Engine {
     /// Returns the first 64 bytes of a regular file on the host, or all of a shorter one.
     pub async fn file_head(&self, path: &str) -> Result<Vec<u8>, EngineFault> {
-        match look_up(path, |path: &Path| head(File::open(path)?)).await {
+        match look_up(path, |path: &Path| head(File::open(path)?, HEAD_BYTES)).await {
             Some(Ok(head)) => Ok(head),
             Some(Err(_)) => self.file_head_by_container(path).await,
             None => Err(refusal(format!("the file system of {path} does not answer"))),
@@ -38,25 +38,32 @@ impl Engine {
         let reader =
             CopyContainer::reader(self, image.to_owned(), &ContainerSpec::default(), &[mount])
                 .await?;
-        let mut archive = pin!(self.download(reader.id(), TARGET));
+        reader.head_of(TARGET, HEAD_BYTES).await
+    }
+}
+
+impl CopyContainer {
+    /// Returns the first bytes of a file in this container. `length` must be a few KiB at most.
+    pub(super) async fn head_of(&self, path: &str, length: u64) -> Result<Vec<u8>, EngineFault> {
+        let mut archive = pin!(self.engine.download(self.id(), path));
         let mut start = Vec::new();
         while start.len() < ARCHIVE_START_BYTES
             && let Some(bytes) = archive.try_next().await?
         {
             start.extend_from_slice(&bytes);
         }
-        head_of_first_entry(&start).map_err(|error| refusal(format!("{path}: {error}")))
+        head_of_first_entry(&start, length).map_err(|error| refusal(format!("{path}: {error}")))
     }
 }
 
-fn head(file: impl Read) -> io::Result<Vec<u8>> {
+fn head(file: impl Read, length: u64) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
-    file.take(HEAD_BYTES).read_to_end(&mut head)?;
+    file.take(length).read_to_end(&mut head)?;
     Ok(head)
 }
 
-fn head_of_first_entry(archive: &[u8]) -> io::Result<Vec<u8>> {
+fn head_of_first_entry(archive: &[u8], length: u64) -> io::Result<Vec<u8>> {
     let mut archive = tar::Archive::new(archive);
     let entry = archive.entries()?.next().ok_or(io::ErrorKind::UnexpectedEof)??;
-    head(entry)
+    head(entry, length)
 }

@@ -4,6 +4,7 @@
 //!
 //! | modules | decide |
 //! |---|---|
+//! | `frequent` | whether and when it makes the backups of `backup.every` |
 //! | `mover`, `convergence`, `retries`, `room` | the steps of a move on its new node |
 //! | `source` | the answers of a move's old node |
 //! | `standby`, `feed_terms`, `unclean_end` | whether a source may feed its standby, and for how long |
@@ -22,6 +23,7 @@ mod cadence;
 mod convergence;
 mod feed_terms;
 mod fence;
+mod frequent;
 mod freshness;
 mod mover;
 mod plan;
@@ -44,6 +46,9 @@ pub use base_backup_cadence::{BaseBackupCadence, WalExtent};
 pub use cadence::{Cadence, Circumstances, NextScan};
 pub use feed_terms::{FeedTerms, cut_wal_within};
 pub use fence::{Fence, PromotionChecks, should_stream};
+pub use frequent::{
+    FrequentAttempt, FrequentTimes, due_maintenance, frequent_groups, group_to_back_up,
+};
 pub use freshness::{AgeNote, Freshness};
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};

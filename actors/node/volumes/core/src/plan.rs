@@ -1,5 +1,6 @@
 //! The choice of this node's next work, as a pure function of the state.
 
+use crate::frequent::group_to_back_up;
 use crate::standby::should_maintain;
 use jaco_model::NodeId;
 use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role, VolumeCopy};
@@ -21,6 +22,8 @@ pub enum Work {
     Move(u64, GroupKey),
     /// Keeps the standby whose place has this id current, until [`should_maintain`] is false.
     Maintain(u64),
+    /// Makes the frequent backups of a group, until [`group_to_back_up`] no longer returns it.
+    BackUpFrequently(GroupKey),
     /// Fails an operation that has begun and that nothing performs.
     FailInterrupted(u64),
     /// Gives the copies of a volume or directory their roles on the disk.
@@ -31,7 +34,9 @@ pub enum Work {
 /// Returns the work to start beside that which is `running`.
 pub fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) -> Vec<Work> {
     let mut busy = Vec::from_iter(running.iter().filter_map(|work| match work {
-        Work::Operate(_, group) | Work::Move(_, group) => Some(group),
+        Work::Operate(_, group) | Work::Move(_, group) | Work::BackUpFrequently(group) => {
+            Some(group)
+        }
         Work::Recover
         | Work::Maintain(_)
         | Work::FailInterrupted(_)
@@ -65,6 +70,11 @@ pub fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) -> Vec<Wo
                 busy.push(&operation.group);
                 n_operating += 1;
                 next.insert(Work::Operate(operation.id, operation.group.clone()));
+            }
+        }
+        for key in state.data_groups.keys().filter(|key| !busy.contains(key)) {
+            if group_to_back_up(state, me, key).is_some() {
+                next.insert(Work::BackUpFrequently(key.clone()));
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
-use super::base_backup::BaseBackup;
+use super::base_backup::{self, BaseBackup};
 use super::{Results, Stored, empty_dump, hooks};
-use crate::agent::{Session, unexpected};
+use crate::agent::{Agent, Session, unexpected};
 use crate::capture::{HeldWriters, start_command, tar_service};
 use crate::parts::Found;
 use crate::volumes::Volumes;
@@ -13,14 +13,15 @@ use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jaco_runtime::CommandOutput;
 use jaco_state::DataGroup;
-use jaco_targets::Patience;
-use jaco_wire::agent::{Answer, Request, Source};
+use jaco_targets::{Patience, Store};
+use jaco_wire::agent::{Answer, Outcome, Request, Source};
 use std::convert::Infallible;
 use tokio::sync::{Mutex, watch};
 
 /// The backup that a session serves.
 pub(super) struct SessionWork<'a> {
-    pub(super) operation: u64,
+    /// The operation that must report its repository, because the state does not have that yet.
+    pub(super) unopened: Option<u64>,
     pub(super) group: &'a DataGroup,
     pub(super) parts: &'a [Found],
     pub(super) patience: &'a Patience,
@@ -31,12 +32,11 @@ pub(super) struct SessionWork<'a> {
 pub(super) struct BackupSession<'a> {
     volumes: &'a Volumes,
     work: SessionWork<'a>,
-    is_repository_recorded: bool,
     phase: watch::Sender<DataPhase>,
     point: Mutex<Point>,
     dumps: Vec<Mutex<Option<CommandOutput>>>,
     tar: Mutex<Option<CommandOutput>>,
-    pub(super) base_backup: BaseBackup,
+    base_backup: BaseBackup,
 }
 
 /// The instant that a backup shows.
@@ -53,14 +53,12 @@ impl<'a> BackupSession<'a> {
     pub(super) fn new(
         volumes: &'a Volumes,
         work: SessionWork<'a>,
-        is_repository_recorded: bool,
         now: WallMs,
     ) -> BackupSession<'a> {
         let dumps = work.group.dumps().iter().map(|_| Mutex::default()).collect();
         BackupSession {
             volumes,
             work,
-            is_repository_recorded,
             phase: watch::Sender::new(DataPhase::Capturing),
             point: Mutex::new(Point { time: now, hold: None, had_writers: false }),
             dumps,
@@ -69,17 +67,24 @@ impl<'a> BackupSession<'a> {
         }
     }
 
+    /// Answers the agent until its task ends.
+    pub(super) async fn serve(&self, agent: Agent, store: &dyn Store) -> Result<Outcome, Fault> {
+        let outcome = tokio::select! {
+            outcome = agent.run(Some(store), self) => outcome,
+            fault = self.base_backup.until_wal_is_too_long() => return Err(fault),
+        };
+        let level = self.volumes.state().feature_level();
+        outcome.map_err(|fault| base_backup::with_advice(fault, &self.work.group.capture, level))
+    }
+
     /// Reports the phases beside the backup, which therefore goes on without a leader.
-    pub(super) async fn report_phases(&self) -> Infallible {
+    pub(super) async fn report_phases(&self, operation: u64) -> Infallible {
         let mut phases = self.phase.subscribe();
         let mut reported = DataPhase::Capturing;
         while let Ok(phase) = phases.wait_for(move |new| *new > reported).await.map(|new| *new) {
             reported = phase;
             // The last report of the operation meets the same error.
-            let _ = self
-                .volumes
-                .report(DataReport::Phase { operation: self.work.operation, phase })
-                .await;
+            let _ = self.volumes.report(DataReport::Phase { operation, phase }).await;
         }
         std::future::pending().await
     }
@@ -166,9 +171,10 @@ impl Session for BackupSession<'_> {
     async fn answer(&self, request: Request, _: Bytes) -> Result<(Answer, Bytes), Fault> {
         let answer = match request {
             Request::Read(source) => return self.read(source).await,
-            Request::Opened if self.is_repository_recorded => Answer::Done,
             Request::Opened => {
-                self.volumes.report(DataReport::Opened { operation: self.work.operation }).await?;
+                if let Some(operation) = self.work.unopened {
+                    self.volumes.report(DataReport::Opened { operation }).await?;
+                }
                 Answer::Done
             }
             Request::Phase(phase) => {
@@ -179,6 +185,7 @@ impl Session for BackupSession<'_> {
             Request::Resume => {
                 let length = self.resume().await?;
                 if self.point.lock().await.had_writers {
+                    self.work.results.pause.get_or_init(|| length);
                     Answer::Held(length)
                 } else {
                     Answer::Done
@@ -202,6 +209,10 @@ impl Session for BackupSession<'_> {
             Request::Published { backup, shrank_from } => {
                 let maintenance = Maintenance { shrank_from, ..Maintenance::default() };
                 self.work.results.published.get_or_init(|| Stored { backup: *backup, maintenance });
+                Answer::Done
+            }
+            Request::Covered(coverage) => {
+                self.work.results.coverage.get_or_init(|| *coverage);
                 Answer::Done
             }
             Request::Forgot(backup) => {

@@ -13,6 +13,7 @@ use std::ops::RangeInclusive;
 const BACKUP: Schema = Schema {
     synonyms: &[
         ("cron", "schedule"),
+        ("interval", "every"),
         ("retention", "keep"),
         ("schedule_timezone", "timezone"),
         ("target", "to"),
@@ -21,6 +22,7 @@ const BACKUP: Schema = Schema {
         honoured("after"),
         honoured("before"),
         honoured("dump"),
+        honoured("every"),
         honoured("exclude"),
         honoured("files"),
         honoured("keep"),
@@ -36,6 +38,7 @@ const OF_PROJECT: Schema = Schema {
         refused("after", COMMAND_OF_PROJECT),
         refused("before", COMMAND_OF_PROJECT),
         refused("dump", COMMAND_OF_PROJECT),
+        honoured("every"),
         honoured("exclude"),
         honoured("files"),
         honoured("keep"),
@@ -48,7 +51,7 @@ const OF_PROJECT: Schema = Schema {
 const COMMAND_OF_PROJECT: &str =
     "a command runs in one service; write it in the x-jaco.backup of that service";
 /// The keys that hold for a whole data group.
-const GROUP_KEYS: [&str; 6] = ["files", "keep", "schedule", "timeout", "timezone", "to"];
+const GROUP_KEYS: [&str; 7] = ["every", "files", "keep", "schedule", "timeout", "timezone", "to"];
 const KEEP: Schema = closed(&[
     honoured("daily"),
     honoured("hourly"),
@@ -61,6 +64,7 @@ const DUMP: Schema = closed(&[honoured("command"), honoured("name"), honoured("u
 
 const TIMEOUT: Millis = Millis::secs(6 * 3_600);
 const TIMEOUTS: RangeInclusive<Millis> = Millis::secs(1)..=Millis::secs(7 * 86_400);
+const INTERVALS: RangeInclusive<Millis> = Millis::secs(60)..=Millis::secs(86_400);
 const DUMP_NAME: &str = "dump";
 
 /// The content of `backup`. `None` means not set.
@@ -77,6 +81,7 @@ pub(crate) struct Backup {
     after: Option<Spanned<Vec<String>>>,
     pub(crate) exclude: Vec<Spanned<String>>,
     timeout: Option<Millis>,
+    every: Option<Spanned<Millis>>,
     /// The places of the keys that no member of a project's group may have.
     pub(crate) group_keys: Vec<Location>,
 }
@@ -86,6 +91,10 @@ impl Backup {
     pub(crate) fn commands(&self) -> impl Iterator<Item = &Location> {
         let hooks = self.before.iter().chain(&self.after).map(|hook| &hook.location);
         hooks.chain(self.dump.iter().map(|dump| &dump.location))
+    }
+
+    pub(crate) fn location_of_every(&self) -> Option<&Location> {
+        self.every.as_ref().map(|every| &every.location)
     }
 
     pub(crate) fn has_target(&self) -> bool {
@@ -101,6 +110,7 @@ impl Backup {
             timezone: own.timezone.or_else(|| project.timezone.clone()),
             keep: own.keep.or(project.keep),
             timeout: own.timeout.or(project.timeout),
+            every: own.every.or_else(|| project.every.clone()),
             ..own
         }
     }
@@ -120,6 +130,7 @@ impl Backup {
             after: self.after.clone().map(|hook| hook.value),
             exclude: self.exclude.iter().map(|pattern| pattern.value.clone()).collect(),
             timeout: self.timeout.unwrap_or(TIMEOUT),
+            every: self.every.as_ref().map(|every| every.value),
         }
     }
 }
@@ -179,6 +190,9 @@ fn without_commands(cx: &mut Context, fields: &Fields<'_>) -> Backup {
         files: fields.get("files").and_then(|files| Some(files.spanned(files.boolean(cx)?))),
         exclude: exclude::decode(cx, fields, exclude::EMPTY_BACKUP),
         timeout: fields.get("timeout").and_then(|timeout| timeout.duration_in(cx, TIMEOUTS)),
+        every: fields
+            .get("every")
+            .and_then(|every| Some(every.spanned(every.duration_in(cx, INTERVALS)?))),
         group_keys: GROUP_KEYS.iter().filter_map(|key| Some(fields.get(key)?.location)).collect(),
         ..Backup::default()
     }

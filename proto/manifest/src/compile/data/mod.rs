@@ -7,6 +7,7 @@ pub(crate) mod capture;
 mod deployed_mounts;
 mod exclude;
 mod file_names;
+mod frequent_checks;
 pub(crate) mod host_data;
 pub(crate) mod mounts;
 mod path_advice;

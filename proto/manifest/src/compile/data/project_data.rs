@@ -16,7 +16,7 @@ mod shared_patterns;
 mod shared_volumes;
 
 use super::backup::{self, Backup};
-use super::{backup_checks, standby, standby_checks};
+use super::{backup_checks, frequent_checks, standby, standby_checks};
 use crate::Reason;
 use crate::compile::Input;
 use crate::compile::decode::context::{Context, Fields, Location, Spanned};
@@ -77,7 +77,8 @@ pub(crate) fn resolve(
         for location in services.iter().filter_map(|draft| draft.options.separate.as_ref()) {
             cx.warn(location, "ignored: the project has no top-level standby or backup");
         }
-        return check_own_keys(cx, input, spec, services);
+        check_own_keys(cx, input, spec, services);
+        return frequent_checks::check(cx, input, spec, None, services);
     };
     input.cluster.require(cx, location, "a standby or backup of a project", level::PROJECT_DATA);
 
@@ -96,6 +97,7 @@ pub(crate) fn resolve(
     }
     spec.project_data = Some(Box::new(ProjectData { standby, backup, separate, kept_out }));
     shared_patterns::hand_over(cx, spec, &members);
+    frequent_checks::check(cx, input, spec, project.map(|backup| &backup.value), services);
 }
 
 /// The effect of the project's keys on its services.

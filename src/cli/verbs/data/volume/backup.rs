@@ -3,7 +3,7 @@
 use super::failures::for_each;
 use super::group::{Group, Subject, await_success, cancel_each, is_failed_hook};
 use crate::connect::client::Client;
-use crate::output::{Table, notice, short_id, show};
+use crate::output::{Table, frequent_backups, notice, short_id, show};
 use crate::verbs::deploy::apply::print_warning;
 use crate::verbs::observe::stats::size;
 use crate::wait::operations;
@@ -158,11 +158,16 @@ fn list_group(
     } else {
         client.call(ListVolumeBackups { name: deployment, query })?
     };
+    let is_empty = view.backups.is_empty() && view.ranges.is_empty();
     show(globals, &view, || {
-        if view.backups.is_empty() {
+        if is_empty {
             notice(globals, &format!("{} has no backup of {}", view.target, view.group));
         }
-        table(globals, &view, is_one_of_several)
+        let backups = table(globals, &view, is_one_of_several);
+        if view.ranges.is_empty() {
+            return backups;
+        }
+        format!("{backups}\n{}", frequent_backups::table(globals, &view.group, &view.ranges))
     });
     let (mut damage, warnings): (Vec<_>, Vec<_>) = view
         .warnings
@@ -173,7 +178,7 @@ fn list_group(
     if let Some(fault) = last_damage {
         return Err(fault.clone().into());
     }
-    if verb.check && !view.backups.is_empty() {
+    if verb.check && !is_empty {
         notice(
             globals,
             &format!("All data of {} in {} was read, and is sound", view.group, view.target),

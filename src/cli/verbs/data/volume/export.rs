@@ -4,6 +4,7 @@ use super::group::{Group, Subject};
 use super::restore::Choice;
 use crate::connect::client::Client;
 use crate::output::{OutputFile, notice, show};
+use crate::verbs::data::at::At;
 use crate::verbs::deploy::apply::print_warning;
 use crate::verbs::file_fault;
 use crate::wait::operations;
@@ -43,7 +44,7 @@ pub(super) fn run(
 ) -> Outcome {
     let Export { choice, file, dump } = *flags;
     let Group { deployment, service, replica } = only_group(globals, subject, choice)?;
-    let at = choice.parse_at()?;
+    let at = At::parse(choice.at)?;
     let target = choice.target.map(str::to_owned);
     let query = ExportQuery { service, replica, target, backup: at.id, at: at.time, dump };
     write(globals, client, deployment, query, file)

@@ -54,11 +54,13 @@ pub(crate) fn run(
     call: Exec,
     input: Input,
 ) -> Result<u8, Failure> {
-    let terminal = match (call.body.terminal, call.query.copy) {
-        (None, _) => Terminal::Unused,
-        (Some(_), None) => Terminal::Raw,
-        // Ctrl-C must end the wait for a large clone.
-        (Some(_), Some(_)) => Terminal::RawOnceStarted,
+    let terminal = if call.body.terminal.is_none() {
+        Terminal::Unused
+    } else if call.query.copy.is_some() || call.query.names_backup() {
+        // Ctrl-C must end the wait for a large clone or backup.
+        Terminal::RawOnceStarted
+    } else {
+        Terminal::Raw
     };
     client.block_on(async {
         let session = client.duplex(call).await?;

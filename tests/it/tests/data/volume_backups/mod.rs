@@ -2,6 +2,7 @@
 
 mod bad_days;
 mod database;
+mod frequent;
 mod members;
 mod names;
 mod neighbours;

@@ -20,6 +20,17 @@ impl Entity for GroupRecord {
         visit(&mut self.done_until);
         self.last_backup.iter_mut().for_each(|backup| visit(&mut backup.time));
         self.failures.iter_mut().for_each(|failures| visit(&mut failures.at));
+        if let Some(frequent) = &mut self.frequent {
+            visit(&mut frequent.attempted_at);
+            visit(&mut frequent.pruned_at);
+            frequent.maintained_at.iter_mut().for_each(&mut *visit);
+            frequent.failure.iter_mut().for_each(|failure| visit(&mut failure.since));
+            if let Some(coverage) = &mut frequent.coverage {
+                visit(&mut coverage.oldest);
+                visit(&mut coverage.newest.time);
+                visit(&mut coverage.until);
+            }
+        }
         self.maintained_at.iter_mut().for_each(visit);
     }
     fn digest(&self, level: u32) -> DigestSum {

@@ -236,6 +236,7 @@ fn the_settings_of_backups_do_not_change_the_spec_hash() {
         after: None,
         exclude: Vec::new(),
         timeout: Capture::MAX_STOP,
+        every: None,
     };
     let (capture, backup) = (Some(Capture::Live), Some(Box::new(backup)));
     let backed_up = ServiceSpec { capture, backup, ..plain.clone() };

@@ -83,16 +83,19 @@ fn groups(state: &State, now: WallMs) -> Vec<Group<'_>> {
 
 fn protection(state: &State, group: &DataGroup, now: WallMs) -> Protection {
     let Some(backup) = &group.backup else { return Protection::Unconfigured };
-    let record = state.data_groups.get(&group.key).filter(|record| record.last_backup.is_some());
+    let record =
+        state.data_groups.get(&group.key).filter(|record| record.newest_backup().is_some());
     let Some(record) = record else { return Protection::NeverSucceeded };
     let is_overdue = backup_overdue_at(state, group).is_some_and(|overdue_at| overdue_at <= now);
-    if record.failures.is_some() || is_overdue || state.check_target_writable(&backup.to).is_err() {
+    let is_failing = record.failures.is_some()
+        || record.frequent.as_ref().is_some_and(|frequent| frequent.alarming_failure().is_some());
+    if is_failing || is_overdue || state.check_target_writable(&backup.to).is_err() {
         return Protection::Lapsed;
     }
     if state.is_paused() {
         return Protection::Paused;
     }
-    if record.last_backup.as_ref().is_some_and(|last| lacks_part(state, group, &last.contents)) {
+    if record.newest_backup().is_some_and(|last| lacks_part(state, group, &last.contents)) {
         return Protection::Incomplete;
     }
     let name = group.key.to_string();

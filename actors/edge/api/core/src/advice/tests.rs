@@ -275,6 +275,7 @@ impl World {
             maintained_at: None,
             maintenance_fault: None,
             forgotten: Vec::new(),
+            frequent: None,
         };
         let mut record =
             self.state.data_groups.get(&key).map_or(empty, |record| GroupRecord::clone(record));

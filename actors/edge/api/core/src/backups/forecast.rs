@@ -18,7 +18,7 @@ pub fn reasons(state: &State, listing: &Listing) -> Option<Vec<Vec<String>>> {
     let is_recorded =
         state.data_groups.get(&listing.group).is_some_and(|record| record.shrank_from.is_some());
     let is_inherited = listing
-        .latest()
+        .latest_scheduled()
         .is_some_and(|latest| catalog.shrank_from(latest, listing.accepted.as_deref()).is_some());
     let protection = if !target.prune {
         Some("no-prune")

@@ -72,6 +72,11 @@ impl Listing {
         self.catalog.latest(self.now, |_| true)
     }
 
+    /// Like [`Listing::latest`], without those of `backup.every`.
+    pub fn latest_scheduled(&self) -> Option<&Backup> {
+        self.catalog.latest_scheduled(self.now)
+    }
+
     /// Like [`Listing::latest`], among those that have more than a dump.
     pub fn latest_with_files(&self) -> Option<&Backup> {
         self.catalog.latest(self.now, |backup| !backup.contents.parts.is_empty())
@@ -168,6 +173,7 @@ impl Listing {
     fn partly_shrunk(&self, backup: &Backup) -> Warning {
         let whole = self.catalog.latest(self.now, |other| {
             other.time < backup.time
+                && !self.catalog.is_frequent(other)
                 && self.catalog.shrank_from(other, self.accepted.as_deref()).is_none()
         });
         let message = format!(

@@ -95,6 +95,13 @@ pub fn read_only_warning(name: &str) -> Warning {
     Fault::new(ErrorCode::TargetNotOwned, message).with("hint", "turn that cluster off first")
 }
 
+/// Returns the name of the node that has a `dir://` target.
+pub(super) fn node_of_target<'a>(state: &'a State, target: &str) -> Option<&'a str> {
+    let (host, _) =
+        state.backup_targets.get(target)?.url.strip_prefix("dir://")?.split_once('/')?;
+    Some(host)
+}
+
 /// Warns if the target is a directory on `node`, which has the data of `group`.
 pub fn same_node_warning(
     state: &State,
@@ -102,8 +109,7 @@ pub fn same_node_warning(
     group: &str,
     node: &NodeId,
 ) -> Option<Warning> {
-    let (host, _) =
-        state.backup_targets.get(target)?.url.strip_prefix("dir://")?.split_once('/')?;
+    let host = node_of_target(state, target)?;
     if host != host_of(state, node) {
         return None;
     }

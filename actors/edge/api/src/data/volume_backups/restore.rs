@@ -60,6 +60,11 @@ async fn plan(
     let found = source.choose(found, wanted, request.at)?;
     let backup = found.select(wanted, request.at)?.clone();
     check_access(&state, &caller.rights, &found.group, &backup.contents)?;
+    let gap = found.check_time(&backup, wanted, request.at)?;
+    let is_default = wanted.is_none() && request.at.is_none();
+    if is_default && request.from.is_none() {
+        found.check_default(&state, &group, &backup)?;
+    }
     let member = member(&group, request, &found);
     let group = state.stopped_by_restore(&group, member.as_ref(), &node);
     let service = member.clone().unwrap_or_else(|| group.key.service.clone());
@@ -76,8 +81,7 @@ async fn plan(
         warnings: image_warnings(&state, &subject, &backup),
     };
     view.warnings.extend(restore_node::target_warning(&state, &group, &node));
-    let is_default = wanted.is_none() && request.at.is_none();
-    view.warnings.extend(found.doubts(&backup, is_default));
+    view.warnings.extend(found.doubts(&backup, is_default).into_iter().chain(gap));
     if is_default {
         view.warnings.extend(age_warning(&state, source.key(), &found, &backup));
     }
@@ -173,7 +177,7 @@ fn age_warning(
     newest: &Backup,
 ) -> Option<Warning> {
     let target = &found.target;
-    let time = state.data_groups.get(group)?.last_backup.as_ref()?.time;
+    let time = state.data_groups.get(group)?.newest_backup()?.time;
     if time <= newest.time {
         return None;
     }

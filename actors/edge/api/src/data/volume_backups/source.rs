@@ -72,7 +72,7 @@ impl Source {
     }
 
     /// Returns the source for a service. With a `target`, the service need not be deployed.
-    pub(super) fn named(
+    pub(crate) fn named(
         cluster: &Cluster,
         deployment: &str,
         service: &str,
@@ -102,7 +102,7 @@ impl Source {
 
     /// Reads the backups for a request about `deployment`, unless the target is beyond the caller's
     /// reach. If `wanted` is the whole id of the group's last backup, the state answers with that one.
-    pub(super) async fn list(
+    pub(crate) async fn list(
         &self,
         cluster: &Cluster,
         caller: &Caller,
@@ -149,7 +149,7 @@ impl Source {
     }
 
     /// Returns the list that has the backup with this id, or else the last one up to `at`.
-    pub(super) fn choose(
+    pub(crate) fn choose(
         &self,
         listings: Listings,
         id: Option<&str>,

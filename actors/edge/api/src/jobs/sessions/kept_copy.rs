@@ -45,7 +45,10 @@ pub(super) async fn admit(
     check_readable(&state, &set, &title)?;
     let mounts =
         mounts_of(&revision.spec, service, slot.as_ref().unwrap_or(&group.key.slot), &set.copies);
-    check_work(&work, &mounts, &title)?;
+    if mounts.is_empty() {
+        return Err(lacks_service(&title).into());
+    }
+    check_work(&work, &Vec::from_iter(mounts.iter().map(|mount| mount.target.as_str())), &title)?;
 
     let arch = state.nodes.get(set.node).map_or("", |node| &node.facts.platform.arch);
     let image = revision.images.get(&name).ok_or_else(unknown)?.for_arch(arch);
@@ -60,7 +63,15 @@ pub(super) async fn admit(
         warning: record(&api, request, &deployment, &instance, kind).await?,
     };
     let service = service.container.clone();
-    let copy = KeptCopy { node: set.node.clone(), deployment, instance, image, service, mounts };
+    let copy = KeptCopy {
+        node: set.node.clone(),
+        deployment,
+        instance,
+        image,
+        service,
+        mounts,
+        backup: None,
+    };
     Ok(Admitted { api, subject: Subject::Copy(Box::new(copy)), work, opened })
 }
 
@@ -73,13 +84,16 @@ pub(super) fn check_no_option_of_copy(query: &SessionQuery, work: &Work) -> Resu
     Ok(())
 }
 
-fn service_of(state: &State, text: &str) -> Result<(DeploymentName, ServiceName), Fault> {
+pub(super) fn service_of(
+    state: &State,
+    text: &str,
+) -> Result<(DeploymentName, ServiceName), Fault> {
     let target = match Target::parse(state, text)? {
         Target::Deployment(name) => only_service(state, name)?,
         target => target,
     };
     let Target::Service(deployment, service) = target else {
-        let message = format!("{text} is one container; a copy needs DEPLOYMENT/SERVICE");
+        let message = format!("{text} is one container; a copy or backup needs DEPLOYMENT/SERVICE");
         return Err(invalid_field("target", "conflict", message));
     };
     Ok((deployment, service))
@@ -165,15 +179,16 @@ fn location_in(copy: &VolumeCopy, source: &DataSource) -> Option<String> {
     }
 }
 
-fn check_work(work: &Work, mounts: &[CopyMount], title: &str) -> Result<(), Fault> {
-    if mounts.is_empty() {
-        let message = format!("{title} has only the data of other services");
-        return Err(Fault::new(ErrorCode::NotFound, message)
-            .with("hint", "`jaco volume ls` shows the copies"));
-    }
+fn lacks_service(title: &str) -> Fault {
+    let message = format!("{title} has only the data of other services");
+    Fault::new(ErrorCode::NotFound, message).with("hint", "`jaco volume ls` shows the copies")
+}
+
+/// `targets` are the paths at which the session has the files of `title`.
+pub(super) fn check_work(work: &Work, targets: &[&str], title: &str) -> Result<(), Fault> {
     match work {
         Work::Exec(request, _) if request.image.is_none() && !request.privileged => Ok(()),
-        Work::Copy(CopyRequest::Download { path, .. }) => check_within(path, mounts, title),
+        Work::Copy(CopyRequest::Download { path, .. }) => check_within(path, targets, title),
         _ => {
             let message =
                 format!("{title} can only be read, or cloned for the service's own image");
@@ -183,13 +198,13 @@ fn check_work(work: &Work, mounts: &[CopyMount], title: &str) -> Result<(), Faul
 }
 
 /// Rejects a path whose files would be those of the image.
-fn check_within(given: &str, mounts: &[CopyMount], title: &str) -> Result<(), Fault> {
+fn check_within(given: &str, targets: &[&str], title: &str) -> Result<(), Fault> {
     let path = Path::new("/").join(given);
     let goes_up = path.components().any(|component| component == Component::ParentDir);
-    if !goes_up && mounts.iter().any(|mount| path.starts_with(&mount.target)) {
+    if !goes_up && targets.iter().any(|target| path.starts_with(target)) {
         return Ok(());
     }
-    let targets = Vec::from_iter(mounts.iter().map(|mount| mount.target.as_str())).join(", ");
+    let targets = targets.join(", ");
     let fault = Fault::new(ErrorCode::NotFound, format!("{given} is not in {title}"));
     Err(fault.with("hint", format!("it has the files below {targets}")))
 }
@@ -227,7 +242,11 @@ mod tests {
             ("/site/../etc", false),
             ("/", false),
         ] {
-            assert_eq!(check_within(path, &mounts, "copy 2").is_ok(), is_within, "{path}");
+            assert_eq!(
+                check_within(path, &["/site", "/uploads"], "copy 2").is_ok(),
+                is_within,
+                "{path}"
+            );
         }
     }
 }

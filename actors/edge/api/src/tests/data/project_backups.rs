@@ -372,6 +372,7 @@ async fn a_volume_has_no_last_backup_from_another_at_the_same_path() {
         maintained_at: None,
         maintenance_fault: None,
         forgotten: Vec::new(),
+        frequent: None,
     };
     server.daemon.change(|state| {
         state.data_groups.insert(record.key.clone(), Arc::new(record));

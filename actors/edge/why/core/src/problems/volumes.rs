@@ -134,7 +134,7 @@ fn outcome_of_backups(
         // A target that was only read raises it without a failure.
         ProblemKind::BackupFailed if is_taken_over(state, group) => Some("can be backed up again"),
         // Only a change of the target ends the others without a backup.
-        _ if record.is_none_or(|record| record.last_backup.is_none()) => {
+        _ if record.is_none_or(|record| record.newest_backup().is_none()) => {
             Some("has another backup target")
         }
         ProblemKind::BackupShrank => Some("has its smaller backups acknowledged"),

@@ -7,8 +7,8 @@ use jaco_model::command::{
     NewRestore, Step, VolumeReport,
 };
 use jaco_model::entity::{
-    Backup, BackupTarget, Contents, DataPhase, GroupKey, InstanceState, MoveEstimate, MoveOptions,
-    NodeStatus, Part, PartKind, Slot, Tombstone,
+    Backup, BackupTarget, Contents, DataPhase, FrequentBackups, GroupKey, InstanceState,
+    LastingFault, MoveEstimate, MoveOptions, NodeStatus, Part, PartKind, Slot, Tombstone,
 };
 use jaco_model::spec::{BackupSpec, Mount, MountKind, Retention, VolumeSpec};
 use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, Millis};
@@ -24,6 +24,13 @@ impl World {
             }
             ["apply"] => self.send(Command::Apply(Box::new(vault(true)))),
             ["apply", "without", "backup"] => self.send(Command::Apply(Box::new(vault(false)))),
+            ["apply", "with", "every"] => {
+                let mut request = vault(true);
+                let backups = request.spec.services.values_mut().flat_map(|db| &mut db.backup);
+                backups.for_each(|backup| backup.every = Some(Millis::secs(60)));
+                self.send(Command::Apply(Box::new(request)));
+            }
+            ["frequent", "fail", "for", minutes] => self.fail_frequently(minutes.parse().unwrap()),
             ["apply", "restoring"] => {
                 let restores = vec![self.restore()];
                 self.send(Command::Apply(Box::new(ApplyDeployment { restores, ..vault(true) })));
@@ -52,6 +59,22 @@ impl World {
             ["moving", ref step @ ..] => self.advance_move(step),
             _ => self.advance(words),
         }
+    }
+
+    fn fail_frequently(&mut self, minutes: u64) {
+        let since = self.state.cluster_time();
+        let progress = FrequentBackups {
+            attempted_at: since.after(Millis::secs(60 * minutes)),
+            stretch: None,
+            coverage: None,
+            failure: Some(LastingFault { since, fault: fault("target_unavailable") }),
+            maintained_at: None,
+            pruned_at: since,
+            maintenance_fault: None,
+        };
+        let report =
+            DataReport::FrequentBackup { group: group(), target: TARGET.to_owned(), progress };
+        self.send(Command::ReportData { node: "n2".into(), report: Box::new(report) });
     }
 
     fn report_volume(&mut self) {
@@ -221,6 +244,7 @@ pub(crate) fn vault(has_backup: bool) -> ApplyDeployment {
             after: None,
             exclude: Vec::new(),
             timeout: Millis::secs(6 * 3_600),
+            every: None,
         })
     });
     let mut spec = fixtures::deployment("vault", &[db]);

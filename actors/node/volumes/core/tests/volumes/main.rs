@@ -4,6 +4,7 @@ mod age_record;
 mod base_backup_cadence;
 mod cadence;
 mod feed_terms;
+mod frequent;
 mod freshness;
 mod mover;
 mod plan;

@@ -36,6 +36,13 @@ fn an_operation_waits_until_the_last_one_of_its_group_has_cleaned_up() {
 }
 
 #[test]
+fn an_operation_begins_only_once_the_frequent_backups_of_its_group_have_ended() {
+    let all = [restore(1, "a", Waiting), operation(2, "b", Waiting), operation(3, "c", Waiting)];
+    let frequent = [Work::BackUpFrequently(group("a"))];
+    assert_eq!(plan(&all, &[], &frequent), [operate(2, "b"), operate(3, "c")]);
+}
+
+#[test]
 fn a_restarted_daemon_recovers_and_then_fails_only_what_needs_an_agent() {
     let all = [
         operation(1, "a", Capturing),

@@ -1,9 +1,9 @@
 //! Replaces the data of a service or deployment by backups: plans, asks, starts and follows.
 
 use super::Choice;
-use super::choice::At;
 use crate::connect::client::Client;
 use crate::output::notice;
+use crate::verbs::data::at::At;
 use crate::verbs::data::volume::failures::for_each;
 use crate::verbs::data::volume::group::{Group, Subject};
 use crate::verbs::data::volume::switch::{OldData, Switch, require_terminal_or_yes};
@@ -43,7 +43,7 @@ pub(super) fn run(
     subject: Subject,
     flags: &Replace<'_>,
 ) -> Outcome {
-    let at = flags.choice.parse_at()?;
+    let at = At::parse(flags.choice.at)?;
     let limit = parse_timeout(flags.timeout.unwrap_or(START_MAX))?;
     require_terminal_or_yes(globals, "volume restore")?;
 

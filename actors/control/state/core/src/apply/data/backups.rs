@@ -8,7 +8,8 @@ use crate::rules::data::data_group::DataGroup;
 use crate::{State, host_of};
 use jaco_model::command::{Maintenance, Reply};
 use jaco_model::entity::{
-    AuditType, Backup, DataOperation, DataPhase, DataWork, Failures, GroupKey, GroupRecord,
+    AuditType, Backup, DataOperation, DataPhase, DataWork, Failures, FrequentBackups, GroupKey,
+    GroupRecord,
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 
@@ -137,6 +138,27 @@ pub(super) fn succeed(
             record.maintained_at = Some(now);
         }
     });
+}
+
+/// Stores the outcome of a frequent backup, unless the group has another node, target or no `every` by
+/// now. It makes no event, because there is one each minute.
+pub(super) fn record_frequent(
+    tx: &mut Tx<'_>,
+    node: &NodeId,
+    key: &GroupKey,
+    target: &str,
+    progress: &FrequentBackups,
+) {
+    let Some(group) = tx.state.group(key) else { return };
+    let is_wanted =
+        group.backup.is_some_and(|backup| backup.to == target && backup.every.is_some());
+    if !is_wanted || group.node.as_ref() != Some(node) {
+        return;
+    }
+    if progress.coverage.is_some() {
+        targets::record_repository(tx, target, key.to_string());
+    }
+    update(tx, key, |record| record.frequent = Some(progress.clone()));
 }
 
 /// Records damage in a repository, if a group is backed up to it. The next backup judges it anew.

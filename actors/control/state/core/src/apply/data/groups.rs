@@ -25,6 +25,7 @@ pub(super) fn new_record(key: &GroupKey, now: WallMs) -> GroupRecord {
         maintained_at: None,
         maintenance_fault: None,
         forgotten: Vec::new(),
+        frequent: None,
     }
 }
 
@@ -42,6 +43,11 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
     let mut groups = linked_services(spec);
     groups.retain(|services| !is_member(&services[0].name));
     groups.iter().try_for_each(|services| check_backup(state, services))?;
+    for backup in spec.backups().filter(|backup| backup.every.is_some()) {
+        state
+            .check_target_prunes(&backup.to)
+            .map_err(|fault| fault.with("field", "x-jaco.backup.every"))?;
+    }
     // Under another name, a group that waits for its first restore would start empty.
     for lock in &locks {
         let keeps_name = match lock.operation.group.owner() {
@@ -92,8 +98,11 @@ fn has_backup(spec: &DeploymentSpec) -> bool {
 /// Restarts the schedules that a new revision changes. The revision before it is still current.
 pub(in crate::apply) fn on_revision(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     let Some(before) = tx.state.current(&spec.name).cloned() else { return };
-    for record in records_of(tx.state, &spec.name) {
+    for mut record in records_of(tx.state, &spec.name) {
         let [old, new] = [&*before.spec, spec].map(|spec| spec.backup_of(record.key.owner()));
+        if new.is_none_or(|backup| backup.every.is_none()) && record.frequent.take().is_some() {
+            tx.state.put(record.clone());
+        }
         let times = |backup: &BackupSpec| (backup.schedule.clone(), backup.timezone.clone());
         if old.map(|backup| &backup.to) != new.map(|backup| &backup.to) {
             tx.state.put(GroupRecord { epoch: record.epoch, ..new_record(&record.key, tx.now) });

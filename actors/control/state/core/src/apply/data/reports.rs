@@ -39,6 +39,10 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
             backups::record_damage(tx, target, repository, fault);
             return Ok(());
         }
+        DataReport::FrequentBackup { group, target, progress } => {
+            backups::record_frequent(tx, node, group, target, progress);
+            return Ok(());
+        }
         DataReport::Standby { id, step } => return standbys::on_report(tx, node, *id, step),
         DataReport::Halted { group, is_halted } => {
             standbys::record_halt(tx, node, group, *is_halted);

@@ -141,7 +141,7 @@ impl State {
         if group.backup.is_none() || matches!(group.key.slot, Slot::Node(_)) {
             return None;
         }
-        let last = self.data_groups.get(&group.key).and_then(|record| record.last_backup.as_ref());
+        let last = self.data_groups.get(&group.key).and_then(|record| record.newest_backup());
         let backup = match (last.map(|backup| backup.time), lost_at) {
             (Some(time), Some(lost_at)) if time <= lost_at => {
                 format!("its backup of {time}, made {} before {loss}", rounded(lost_at.0 - time.0))

@@ -3,6 +3,7 @@
 mod backup_findings;
 mod backups;
 mod copies;
+mod frequent_backups;
 mod groups;
 mod mounts;
 mod moves;

@@ -1,0 +1,107 @@
+//! The choice among frequent backups, their ranges, and sessions with a backup.
+
+use super::volume_backups::{backup, shop};
+use crate::tests::Server;
+use jaco_endpoints::view::*;
+use jaco_endpoints::*;
+use jaco_kit::Clock;
+use jaco_model::catalog::Notes;
+use jaco_model::{ErrorCode, Fault, WallMs};
+
+const MINUTE: u64 = 60_000;
+
+/// Gives [`shop`] the frequent backups `cc01` to `cc04`. Returns the present time too.
+async fn busy_shop() -> (Server, u64) {
+    let server = shop().await;
+    let now = Clock::new().wall().0;
+    for (id, age) in [("cc01", 300), ("cc02", 200), ("cc03", 10), ("cc04", 9)] {
+        let frequent = backup(id, now - age * MINUTE);
+        let notes = Notes { is_frequent: true, ..Notes::default() };
+        server.daemon.backup_notes.lock().unwrap().insert(frequent.id.clone(), notes);
+        server.daemon.backups.lock().unwrap().get_mut("shop/db").unwrap().push(frequent);
+    }
+    (server, now)
+}
+
+async fn plan(server: &Server, request: RestoreRequest) -> Result<RestorePlanView, Fault> {
+    let body = RestoreRequest { service: "db".into(), ..request };
+    server.call(PlanRestore { name: "shop".into(), body }).await
+}
+
+fn at(time: u64) -> RestoreRequest {
+    RestoreRequest { at: Some(time), ..Default::default() }
+}
+
+#[actix_web::test]
+async fn a_list_has_ranges_in_place_of_frequent_backups() {
+    let (server, now) = busy_shop().await;
+    let query = BackupsQuery { service: "db".into(), ..Default::default() };
+    let view = server.call(ListVolumeBackups { name: "shop".into(), query }).await.unwrap();
+    let range = |from: u64, to: u64, is_hourly| BackupRangeView {
+        from: WallMs(now - from * MINUTE).to_string(),
+        to: WallMs(now - to * MINUTE).to_string(),
+        count: 2,
+        is_hourly,
+    };
+    assert_eq!(view.ranges, [range(300, 200, true), range(10, 9, false)]);
+    assert_eq!((view.backups.len(), view.warnings), (3, Vec::new()));
+}
+
+#[actix_web::test]
+async fn a_restore_over_present_data_takes_the_newest_frequent_backup_only_by_name() {
+    let (server, _) = busy_shop().await;
+    let refusal = plan(&server, RestoreRequest::default()).await.unwrap_err();
+    let hint = refusal.detail("hint").unwrap();
+    assert!(hint.contains("--at cc040000") && hint.contains("--at bb330000"), "{hint}");
+    let named = RestoreRequest { backup: Some("cc04".into()), ..Default::default() };
+    plan(&server, named).await.unwrap();
+
+    server.daemon.change(|state| {
+        let lost = state.nodes.get_mut("a").unwrap();
+        std::sync::Arc::make_mut(lost).status = jaco_model::entity::NodeStatus::Down;
+    });
+    let elsewhere = RestoreRequest { node: Some("b".into()), ..Default::default() };
+    assert!(plan(&server, elsewhere).await.unwrap().backup.id.starts_with("cc04"));
+}
+
+#[actix_web::test]
+async fn a_time_without_a_backup_names_the_nearest_ones() {
+    let (server, now) = busy_shop().await;
+    let time = |age: u64| WallMs(now - age * MINUTE).to_string();
+    let gaps = async |age: u64| {
+        let view = plan(&server, at(now - age * MINUTE + 5_000)).await.unwrap();
+        Vec::from_iter(view.warnings.into_iter().filter(|one| one.code == ErrorCode::NotFound))
+    };
+    assert_eq!(gaps(10).await, []);
+    let gap = &gaps(100).await[0].message;
+    assert!(gap.contains(&time(200)) && gap.contains(&time(10)), "{gap}");
+
+    let future = plan(&server, at(now + 60 * MINUTE)).await.unwrap_err().message;
+    assert!(future.contains("in the future") && future.ends_with(&time(9)), "{future}");
+    let past = plan(&server, at(0)).await.unwrap_err().message;
+    assert!(past.ends_with("the oldest is of 1970-01-01T10:00:00Z"), "{past}");
+    plan(&shop().await, at(now + 60 * MINUTE)).await.expect("without `every`, it is the newest");
+}
+
+#[actix_web::test]
+async fn a_session_reads_only_the_mounts_of_the_chosen_backup() {
+    let (server, now) = busy_shop().await;
+    let open = async |target: &str, body: CopyRequest| {
+        let at = Some(now - 10 * MINUTE);
+        let query = SessionQuery { target: target.into(), at, ..Default::default() };
+        let response = server.send(CopyFiles { query, body }.encode()).await?;
+        let description = response.headers().get(DESCRIPTION).unwrap();
+        Ok::<_, Fault>(serde_json::from_slice::<Opened>(description.as_bytes()).unwrap())
+    };
+    let download = |path: &str| CopyRequest::Download { path: path.into(), follow_link: false };
+    let opened = open("shop/db", download("/data/tea.jpg")).await.unwrap();
+    assert_eq!((opened.host.as_str(), opened.replica.as_str()), ("a", "shop-db-backup-cc030000"));
+    for (target, path, expected) in [
+        ("shop/db", "/etc/passwd", "/etc/passwd is not in backup cc030000 of shop/db"),
+        ("shop/db", "/data/../etc", "/data/../etc is not in backup cc030000 of shop/db"),
+        ("shop/cache", "/cache", "shop/cache has no backup"),
+    ] {
+        let message = open(target, download(path)).await.unwrap_err().message;
+        assert!(message.starts_with(expected), "{message}");
+    }
+}
