@@ -2,6 +2,7 @@
 
 mod archive;
 mod capture;
+mod continued;
 mod digest;
 mod dump;
 pub(crate) mod frequent;
@@ -9,6 +10,7 @@ mod items;
 mod maintenance;
 mod postgres;
 mod repair;
+mod server_wal;
 mod sizes;
 mod source;
 
@@ -79,6 +81,7 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
         history: Some(history),
         sizes,
         spares_postgres: true,
+        wal: None,
     };
     let snapshot = archive.publish(&point.pass, snapshot(&task, &point, &description))?;
     let damage = Damage { noted, found: std::mem::take(&mut archive.lost_files) };
@@ -166,6 +169,7 @@ mod tests {
                 history: None,
                 sizes: Sizes::new(),
                 spares_postgres: true,
+                wal: None,
             };
             let description = serde_json::to_string(&own).ok();
             SnapshotFile { id: id(byte), description, ..SnapshotFile::default() }

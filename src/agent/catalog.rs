@@ -58,6 +58,9 @@ pub(crate) fn read(target: &Opened, losses: Option<&BTreeSet<Id>>) -> Result<Cat
     for snapshot in &readable {
         let description = Description::of(snapshot);
         let mut backup = describe(snapshot);
+        if let Some(wal) = description.as_ref().and_then(|description| description.wal.as_ref()) {
+            wal.note(&backup, &mut catalog);
+        }
         let mut notes = Notes {
             is_foreign: description.is_none(),
             is_frequent: description.as_ref().is_some_and(Description::is_frequent),

@@ -12,6 +12,7 @@ mod source_agent;
 mod spool;
 mod standby_agent;
 mod tar;
+mod timeline;
 mod wal;
 mod wal_store;
 mod work;
@@ -19,6 +20,7 @@ mod work;
 pub(crate) use fingerprint::fingerprint;
 pub(crate) use source_agent::feed;
 pub(crate) use standby_agent::{maintain, settle};
+pub(crate) use timeline::request_new_timeline;
 pub(crate) use wal::Replica;
 pub(crate) use wal_store::store_wal;
 

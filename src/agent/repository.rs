@@ -4,9 +4,10 @@ mod key;
 
 use crate::backend::Backend;
 use crate::daemon::Daemon;
-use jaco_model::catalog::History;
+use jaco_model::catalog::{Catalog, History};
 use jaco_model::entity::{Backup, Contents};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_wal::WalSpan;
 use rustic_core::repofile::{Chunker, ConfigFile, SnapshotFile};
 use rustic_core::{
     ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, ReadBackend, Repository,
@@ -15,6 +16,7 @@ use rustic_core::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::path::Path;
 use std::sync::Arc;
 
 /// About a dozen packs of data are in memory during a backup.
@@ -180,6 +182,30 @@ pub(crate) struct Description {
     /// False up to version 0.7, whose relative patterns also omit files that PostgreSQL needs.
     #[serde(default)]
     pub(crate) spares_postgres: bool,
+    /// Set if the backup belongs to a history of PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) wal: Option<SavedWal>,
+}
+
+/// The WAL that a backup has since the full backup of its history.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SavedWal {
+    /// The sequence number of that full backup.
+    pub(crate) history: u64,
+    /// The paths in the backup of the data directory, and of the directory with the segments.
+    pub(crate) data: String,
+    pub(crate) directory: String,
+    pub(crate) span: WalSpan,
+}
+
+impl SavedWal {
+    /// Adds the backup that has this WAL to its history.
+    pub(crate) fn note(&self, backup: &Backup, catalog: &mut Catalog) {
+        let mut parts = backup.contents.parts.iter();
+        if let Some(part) = parts.find(|part| Path::new(&self.data).starts_with(part.directory())) {
+            catalog.add_to_history(self.history, part, backup);
+        }
+    }
 }
 
 /// The kind of a backup, which is the key of its contents.

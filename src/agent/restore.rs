@@ -5,6 +5,7 @@
 //! descriptor of a directory that this restore has made or opened. So no link is ever followed.
 
 mod base_backup;
+mod cut;
 mod extract;
 mod files;
 mod fill;
@@ -15,14 +16,15 @@ mod room;
 pub(crate) use extract::run as extract;
 pub(crate) use overwrite::run as overwrite;
 
-use crate::change;
 use crate::daemon::Daemon;
 use crate::snapshot::{Snapshot, Walk};
+use crate::{change, refresh};
 use base_backup::Nesting;
+use cut::Cut;
 use fill::fill;
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{RestoreTask, RestoredPlace};
+use jaco_wire::agent::{IdShifts, RestoreTask, RestoredPlace};
 use rustic_core::repofile::Node;
 use rustix::fs::{self, Mode, OFlags};
 use std::collections::BTreeSet;
@@ -98,15 +100,35 @@ impl Destination {
 
 pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
     change::run(&task.marks)?;
-    let snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
+    let mut snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
+    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref())?;
     let mut destinations = Vec::new();
     for RestoredPlace { saved, directory, pgdata } in &task.places {
         let pgdata = pgdata.as_deref();
         destinations.push(Destination::new(&snapshot, saved, directory, pgdata, open_empty)?);
     }
     room::check_all(&snapshot, &destinations)?;
-    for destination in &destinations {
-        fill(&snapshot, destination, task.id_shifts)?;
+    let places = task.places.iter().map(|place| (place.saved.clone(), place.directory.clone()));
+    let destinations = Vec::from_iter(&destinations);
+    fill_durably(&snapshot, cut.as_ref(), &destinations, &Vec::from_iter(places), task.id_shifts)
+}
+
+/// Fills the copies on which services will start. `places` has the directory of each.
+fn fill_durably(
+    snapshot: &Snapshot,
+    cut: Option<&Cut>,
+    destinations: &[&Destination],
+    places: &[(Part, PathBuf)],
+    id_shifts: IdShifts,
+) -> Result<(), Fault> {
+    for destination in destinations {
+        fill(snapshot, destination, id_shifts)?;
+    }
+    if let Some(cut) = cut {
+        cut.apply(destinations)?;
+        refresh::request_new_timeline(places, cut.data_directory())?;
+    }
+    for destination in destinations {
         fs::syncfs(&destination.root).map_err(failed("sync", Path::new(&destination.name)))?;
     }
     Ok(())

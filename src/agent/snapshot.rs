@@ -10,8 +10,10 @@ use crate::repository::{self, Description, fault};
 use bytes::Bytes;
 use jaco_model::{ErrorCode, Fault};
 use packs::{Packs, Span};
-use rustic_core::repofile::{BlobType, Node, NodeType, PackId, SnapshotId};
-use rustic_core::{Credentials, DataId, IndexedFullStatus, PackedId, Repository, RusticResult};
+use rustic_core::repofile::{BlobType, Node, NodeType, PackId, SnapshotFile, SnapshotId};
+use rustic_core::{
+    Credentials, DataId, IndexedFullStatus, PackedId, Repository, RusticResult, TreeId,
+};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
@@ -44,6 +46,8 @@ pub(crate) struct Snapshot {
     pub(crate) spares_postgres: bool,
     /// The results of the tests for zeros.
     holes: Mutex<BTreeMap<DataId, bool>>,
+    /// The entries that some directories have in place of their own.
+    replaced: BTreeMap<TreeId, Vec<Node>>,
 }
 
 /// One blob of a file.
@@ -73,16 +77,27 @@ impl Snapshot {
         // rustic_core decodes only what it has read itself, so it gets a backend that reads ahead.
         let packs = Arc::new(Packs::of(daemon));
         let repository = indexed(&packs, &Credentials::Masterkey(opened.key())).map_err(fault)?;
-        let root = Node { node_type: NodeType::Dir, subtree: Some(file.tree), ..Node::default() };
         Ok(Snapshot {
             is_described: Description::of(&file).is_some(),
             spares_postgres: Description::of(&file).is_some_and(|own| own.spares_postgres),
             repository,
             unindexed: OnceLock::new(),
             packs,
-            root,
+            root: root_of(&file),
             holes: Mutex::default(),
+            replaced: BTreeMap::new(),
         })
+    }
+
+    /// Returns the root and the description of any backup in the repository.
+    pub(crate) fn other(&self, id: &str) -> Result<(Node, Option<Description>), Fault> {
+        let file = self.repository.get_snapshot_from_str(id, |_| true).map_err(fault)?;
+        Ok((root_of(&file), Description::of(&file)))
+    }
+
+    /// Gives a directory other entries, which may be those of another backup.
+    pub(crate) fn replace_entries(&mut self, directory: &Node, entries: Vec<Node>) {
+        self.replaced.extend(directory.subtree.map(|tree| (tree, entries)));
     }
 
     /// Returns the repository whose index has a blob. A damaged pack leaves the index whole, and an
@@ -124,11 +139,14 @@ impl Snapshot {
         Ok(Some(node))
     }
 
-    fn entries(&self, directory: &Node) -> Result<Vec<Node>, Fault> {
+    pub(crate) fn entries(&self, directory: &Node) -> Result<Vec<Node>, Fault> {
         let tree = match directory.subtree {
             Some(tree) if directory.is_dir() => tree,
             _ => return Err(invalid(format_args!("{:?} is not a directory", directory.name()))),
         };
+        if let Some(entries) = self.replaced.get(&tree) {
+            return Ok(entries.clone());
+        }
         let repository = self.repository_with(&tree);
         let cause = match repository.get_tree(&tree) {
             Ok(read) => return Ok(read.nodes),
@@ -206,6 +224,10 @@ impl Snapshot {
         let bytes = self.repository_with(id).cat_blob(BlobType::Data, id.to_hex().as_str());
         bytes.ok().filter(is_sound).ok_or_else(|| damaged(span.pack))
     }
+}
+
+fn root_of(file: &SnapshotFile) -> Node {
+    Node { node_type: NodeType::Dir, subtree: Some(file.tree), ..Node::default() }
 }
 
 /// Reads the index. A prune may replace its files meanwhile, which is no damage.

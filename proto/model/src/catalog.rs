@@ -7,6 +7,7 @@ mod extraction;
 mod frequent;
 #[cfg(test)]
 mod frequent_tests;
+mod histories;
 mod members;
 mod retention;
 #[cfg(test)]
@@ -14,6 +15,7 @@ mod tests;
 
 pub use extraction::{Extraction, SavedMount};
 pub use frequent::{ALL_FREQUENT_KEPT, HOURLY_FREQUENT_KEPT};
+pub use histories::WalHistory;
 pub use members::{ExportForm, Member, Members, Selection};
 pub use retention::{Policy, REQUESTED_KEPT, Verdict};
 
@@ -36,6 +38,9 @@ pub struct Catalog {
     pub unreadable: Vec<String>,
     /// The number of other files in use that are known to be lost or damaged.
     pub damaged_files: usize,
+    /// By the sequence number of the full backup.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub histories: BTreeMap<u64, WalHistory>,
 }
 
 /// The facts about a backup that only its repository has.

@@ -63,7 +63,7 @@ pub use data::{
 pub use data_choice::DataChoice;
 pub use data_operation::{
     DataOperation, DataPhase, DataWork, LostPrimary, OverwrittenPart, PromoteWork, PromotionCause,
-    PromotionKind, RestoreOptions, RestoreWork,
+    PromotionKind, Replay, RestoreOptions, RestoreWork,
 };
 pub use defect::{Defect, Defects};
 pub use entry::{

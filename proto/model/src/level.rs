@@ -369,7 +369,7 @@ pub const POSTGRES_IMAGES: u32 = 9;
 /// A move waits while its new node repairs its firewall.
 pub const PATIENT_MOVES: u32 = 9;
 
-/// Enables [`crate::spec::BackupSpec::every`], and its report.
+/// Enables [`crate::spec::BackupSpec::every`], its report, and [`crate::entity::Replay`].
 pub const FREQUENT_BACKUPS: u32 = 9;
 
 /// Each node can open a backup for `cp --at` and `run --at`.

@@ -13,7 +13,7 @@ use rustic_core::{
     RusticResult, TreeId,
 };
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The passes of one backup. Their snapshots stay in memory.
@@ -149,27 +149,56 @@ impl<'a> Archive<'a> {
         let mut all = Digest::default();
         let mut files = Vec::new();
         let mut part_sizes = Sizes::new();
-        let mut directories = vec![(PathBuf::new(), snapshot.tree)];
-        while let Some((directory, tree)) = directories.pop() {
+        let visited = self.visit(snapshot, |directory, nodes| {
             let mut bytes: u64 = 0;
-            for node in self.target.checked(self.indexed.get_tree(&tree))?.nodes {
-                let path = directory.join(node.name());
-                if self.target.checked(self.stored_size(&node))? == node.meta.size {
-                    let digest = Digest::of(&path, &node);
-                    all.include(digest);
-                    if node.is_file() {
-                        files.push(digest);
-                        bytes += node.meta.size;
-                    }
-                }
-                if let Some(subtree) = node.subtree {
-                    directories.push((path, subtree));
+            for node in nodes {
+                let digest = Digest::of(&directory.join(node.name()), &node);
+                all.include(digest);
+                if node.is_file() {
+                    files.push(digest);
+                    bytes += node.meta.size;
                 }
             }
-            sizes::add(&mut part_sizes, &directory, bytes);
-        }
+            sizes::add(&mut part_sizes, directory, bytes);
+        });
+        self.target.checked(visited)?;
         files.sort_unstable();
         Ok((all, StoredFiles(files), part_sizes))
+    }
+
+    /// Passes each entry of a tree to `each`. Returns false if the repository has lost a part of it.
+    pub(super) fn visit_sound(
+        &self,
+        snapshot: &SnapshotFile,
+        mut each: impl FnMut(PathBuf, Node),
+    ) -> Result<bool, Fault> {
+        let visited = self.visit(snapshot, |directory, nodes| {
+            nodes.into_iter().for_each(|node| each(directory.join(node.name()), node));
+        });
+        self.target.backend.failure.check()?;
+        Ok(visited.is_ok())
+    }
+
+    /// Passes each directory to `each`, with those of its entries whose blobs add up to their size.
+    fn visit(
+        &self,
+        snapshot: &SnapshotFile,
+        mut each: impl FnMut(&Path, Vec<Node>),
+    ) -> RusticResult<()> {
+        let mut directories = vec![(PathBuf::new(), snapshot.tree)];
+        while let Some((directory, tree)) = directories.pop() {
+            let mut whole = Vec::new();
+            for node in self.indexed.get_tree(&tree)?.nodes {
+                if let Some(subtree) = node.subtree {
+                    directories.push((directory.join(node.name()), subtree));
+                }
+                if self.stored_size(&node)? == node.meta.size {
+                    whole.push(node);
+                }
+            }
+            each(&directory, whole);
+        }
+        Ok(())
     }
 
     /// Returns the bytes of a node's blobs. Fails if the index lacks one.

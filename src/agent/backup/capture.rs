@@ -11,7 +11,7 @@ use super::source::Items;
 use super::{dump, items};
 use crate::daemon::Daemon;
 use crate::entry::defect;
-use crate::point::{self, CapturedFile, Listing, Part, Tree};
+use crate::point::{self, Listing, Part, Tree};
 use jaco_kit::Stopwatch;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
@@ -58,10 +58,22 @@ pub(super) fn capture(
         Capture::Pause { max_pause } | Capture::Stop { max_pause } => {
             run.paused(&mut parts, *max_pause)
         }
-        Capture::Postgres => run.postgres(&mut parts, &task.places),
+        Capture::Postgres => run.postgres(&mut parts, &task.places, &Request::BeginBaseBackup),
         Capture::Live => run.live(&parts),
         Capture::Tar { into, .. } => run.tar(&parts, &part_at(task, into)?, into),
     }
+}
+
+/// Stores a base backup of the server, whatever the task's capture is. The other files are of no
+/// single instant, so only a backup that continues this one may be published.
+pub(super) fn capture_server(
+    daemon: &Daemon,
+    task: &BackUpTask,
+    archive: &mut Archive<'_>,
+    earlier: Earlier,
+) -> Result<Point, Fault> {
+    let mut run = Run { daemon, archive, dumps: Vec::new(), earlier };
+    run.postgres(&mut Part::open_all(task)?, &task.places, &Request::BeginBaseBackupOfServer)
 }
 
 struct Run<'a, 'b> {
@@ -80,22 +92,10 @@ impl Run<'_, '_> {
         if self.earlier.current_tree.is_some_and(|tree| first.has_tree(tree)) {
             return Ok(Point { pass: first, time: self.captured()?, paused: None });
         }
-        let is_stored = |entry: &CapturedFile| first.files.has(entry);
-        // A short pass that has found no touched file is prediction enough.
-        if !first.is_whole() || since.elapsed() > limit.std() / 10 {
-            point::rehearse(parts, is_stored, limit)?;
-        }
-        self.daemon.call(&Request::Pause, &[])?;
-        let listings = point::under_pause(parts, is_stored, limit);
-        let resumed = self.resume();
-        // This fault has the remedies. Any other may only follow from a broken pause.
-        if let Err(fault) = &listings
-            && fault.code == ErrorCode::PauseTooLong
-        {
-            return Err(fault.clone());
-        }
-        let paused = resumed?;
-        let listings = listings?;
+        rehearse_if_needed(parts, &first, since, limit)?;
+        let (listings, paused) = during_pause(self.daemon, &Request::Pause, || {
+            point::under_pause(parts, |entry| first.files.has(entry), limit)
+        })?;
         let time = self.captured()?;
         let pass = self.listed_pass(first, parts, listings)?;
         Ok(Point { pass, time, paused })
@@ -130,13 +130,18 @@ impl Run<'_, '_> {
     }
 
     /// Takes a base backup. Pauses instead if no server runs, or if another service writes too.
-    fn postgres(&mut self, parts: &mut [Part], places: &[Place]) -> Result<Point, Fault> {
+    fn postgres(
+        &mut self,
+        parts: &mut [Part],
+        places: &[Place],
+        begin: &Request,
+    ) -> Result<Point, Fault> {
         let Some(server) = ServerFiles::find(self.daemon, places, parts)? else {
             return self.paused(parts, Capture::MAX_PAUSE);
         };
         // The server keeps its WAL only while the files that change are stored.
         let first = self.first_pass(parts, None, |tree| server.settled(tree))?;
-        if let (Answer::Missing, _) = self.daemon.call(&Request::BeginBaseBackup, &[])? {
+        if let (Answer::Missing, _) = self.daemon.call(begin, &[])? {
             return self.paused(parts, Capture::MAX_PAUSE);
         }
         let live =
@@ -213,15 +218,6 @@ impl Run<'_, '_> {
         items::joined(&self.dumps, parts.collect())
     }
 
-    /// Ends the pause, and returns its length unless nothing was running.
-    fn resume(&self) -> Result<Option<Millis>, Fault> {
-        match self.daemon.call(&Request::Resume, &[])? {
-            (Answer::Held(length), _) => Ok(Some(length)),
-            (Answer::Done, _) => Ok(None),
-            _ => Err(Fault::new(ErrorCode::Internal, "the daemon has sent no length")),
-        }
-    }
-
     /// Reports that the volumes are no longer read, and returns the time of the point.
     fn captured(&self) -> Result<WallMs, Fault> {
         let (Answer::Time(time), _) = self.daemon.call(&Request::Captured, &[])? else {
@@ -229,6 +225,43 @@ impl Run<'_, '_> {
         };
         self.daemon.call(&Request::Phase(DataPhase::Uploading), &[])?;
         Ok(time)
+    }
+}
+
+/// Prepares the pause after the pass `first`, which has taken the time of `since`.
+pub(super) fn rehearse_if_needed(
+    parts: &mut [Part],
+    first: &Pass,
+    since: Stopwatch,
+    limit: Millis,
+) -> Result<(), Fault> {
+    // A short pass that has found no touched file is prediction enough.
+    if first.is_whole() && since.elapsed() <= limit.std() / 10 {
+        return Ok(());
+    }
+    point::rehearse(parts, |entry| first.files.has(entry), limit)
+}
+
+/// Performs `work` in the pause that `request` asks for. Returns its length too, unless nothing was
+/// running.
+pub(super) fn during_pause<T>(
+    daemon: &Daemon,
+    request: &Request,
+    work: impl FnOnce() -> Result<T, Fault>,
+) -> Result<(T, Option<Millis>), Fault> {
+    daemon.call(request, &[])?;
+    let result = work();
+    let resumed = daemon.call(&Request::Resume, &[]);
+    // This fault has the remedies. Any other may only follow from a broken pause.
+    if let Err(fault) = &result
+        && fault.code == ErrorCode::PauseTooLong
+    {
+        return Err(fault.clone());
+    }
+    match resumed? {
+        (Answer::Held(length), _) => Ok((result?, Some(length))),
+        (Answer::Done, _) => Ok((result?, None)),
+        _ => Err(Fault::new(ErrorCode::Internal, "the daemon has sent no length")),
     }
 }
 

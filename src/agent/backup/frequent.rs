@@ -5,24 +5,34 @@
 //! - It reads the repository through the node's [`DiskCache`].
 //! - It lists the packs, and forgets and prunes, only when the daemon says that this is due.
 //! - If the files equal those of the last backup, it writes nothing, and that one counts as current.
+//! - It continues a running PostgreSQL by its WAL. If anything is in the way, it makes a full backup,
+//!   which begins a new history. That is the only handling of gaps.
 
 use super::archive::Archive;
-use super::capture::{self, Earlier};
+use super::capture::{self, Earlier, Point};
+use super::continued::{Continuation, Continued, Hindrance};
 use super::maintenance::{self, Damage};
+use super::server_wal::{Server, ServerWal};
 use super::{limit_processors, parent, restorable_contents, snapshot};
 use crate::backend::{Backend, DiskCache};
 use crate::daemon::Daemon;
 use crate::point::Part;
-use crate::repository::{Described, Description, Opened, describe};
+use crate::repository::{Described, Description, Opened, SavedWal, describe};
 use crate::{catalog, damage};
-use jaco_model::Fault;
 use jaco_model::catalog::{Catalog, History, Notes};
 use jaco_model::entity::{Backup, Contents, Coverage};
+use jaco_model::spec::Capture;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_wal::Obstacle;
 use jaco_wire::agent::{BackUpTask, FrequentOptions, MaintenanceLevel, Request};
 use rustic_core::repofile::SnapshotFile;
 use std::collections::BTreeMap;
+use std::path::Path;
 
-/// An error after [`Request::Covered`] is one of the maintenance.
+/// A history ends once its WAL exceeds both this and the database, because a restore replays all of it.
+const WAL_BYTES_KEPT_MIN: u64 = 1 << 30;
+
+/// An error after [`Request::Covered`] is one of the maintenance, or of a full backup that was due.
 pub(crate) fn run(
     daemon: &Daemon,
     task: &BackUpTask,
@@ -31,71 +41,207 @@ pub(crate) fn run(
     limit_processors();
     let backend = Backend::with_disk_cache(daemon, DiskCache::new(&options.cache));
     let target = Opened::open_or_create(backend, &task.repository)?;
-    let (coverage, damage) = store(daemon, &target, task, options.maintenance)?;
-    let now = coverage.until;
-    daemon.call(&Request::Covered(Box::new(coverage)), &[])?;
-    target.backend.trim_disk_cache();
-    maintenance::after_frequent(&target, options.maintenance, now, &damage)
-}
-
-fn store(
-    daemon: &Daemon,
-    target: &Opened,
-    task: &BackUpTask,
-    maintenance: MaintenanceLevel,
-) -> Result<(Coverage, Damage), Fault> {
-    let parts = Part::open_all(task)?;
-    let contents = restorable_contents(task, &parts)?;
     let noted = damage::noted(&target.backend.files)?;
     // A new backup must not rely on a pack that a reader has found damaged.
-    let mut archive = if maintenance == MaintenanceLevel::None && noted.is_empty() {
-        Archive::open_without_repair(target, task.search_limit)?
+    let archive = if options.maintenance == MaintenanceLevel::None && noted.is_empty() {
+        Archive::open_without_repair(&target, task.search_limit)?
     } else {
-        Archive::open(target, &noted, task.search_limit)?
+        Archive::open(&target, &noted, task.search_limit)?
     };
-    let boot_id = jaco_kit::boot_id();
-    let snapshots = target.snapshots()?.readable;
-    let mut catalog = catalog::read(target, None)?;
-    let last = last_with(&contents, &catalog, &snapshots, task);
-    let earlier = Earlier {
-        parent: parent(&snapshots, boot_id.as_deref()),
-        current_tree: last.map(|last| last.tree),
+    let mut run = Run {
+        daemon,
+        task,
+        spool_directory: &options.cache,
+        contents: restorable_contents(task, &Part::open_all(task)?)?,
+        snapshots: target.snapshots()?.readable,
+        catalog: catalog::read(&target, None)?,
+        archive,
+        covered_until: None,
     };
-    let point = capture::capture(daemon, task, &mut archive, Vec::new(), parts, earlier)?;
-
-    let newest = match last {
-        Some(last) if point.pass.has_tree(last.tree) => describe(last),
-        Some(_) | None => {
-            let history = History { sequence: catalog.next_sequence(), ..History::default() };
-            let description = Description {
-                described: Described::Frequent(contents),
-                paused: point.paused,
-                boot_id,
-                history: Some(history),
-                sizes: BTreeMap::new(),
-                spares_postgres: true,
-            };
-            let new =
-                describe(&archive.publish(&point.pass, snapshot(task, &point, &description))?);
-            let notes = Notes { history: Some(history), is_frequent: true, ..Notes::default() };
-            catalog.insert(new.clone(), notes);
-            new
-        }
-    };
-    let oldest = catalog.oldest_lasting(point.time).unwrap_or(newest.time);
-    let coverage = Coverage { oldest, newest, until: point.time };
-    Ok((coverage, Damage { noted, found: std::mem::take(&mut archive.lost_files) }))
+    let stored = run.store();
+    let damage = Damage { noted, found: std::mem::take(&mut run.archive.lost_files) };
+    let Some(now) = run.covered_until else { return stored };
+    // The maintenance needs its memory.
+    drop(run);
+    target.backend.trim_disk_cache();
+    maintenance::after_frequent(&target, options.maintenance, now, &damage).and(stored)
 }
 
-/// Returns the last snapshot, if it can stand for the present files as long as those are unchanged.
-fn last_with<'a>(
-    contents: &Contents,
-    catalog: &Catalog,
-    snapshots: &'a [SnapshotFile],
-    task: &BackUpTask,
-) -> Option<&'a SnapshotFile> {
-    // `--at` would not find one that a wrong clock has dated in the future.
-    let can_stand = |last: &&Backup| last.contents == *contents && last.time <= task.now;
-    let last = catalog.latest(task.now, |_| true).filter(can_stand)?;
-    snapshots.iter().find(|snapshot| snapshot.id.to_hex().as_str() == last.id)
+struct Run<'a> {
+    daemon: &'a Daemon,
+    task: &'a BackUpTask,
+    spool_directory: &'a Path,
+    contents: Contents,
+    snapshots: Vec<SnapshotFile>,
+    catalog: Catalog,
+    archive: Archive<'a>,
+    /// Set once the daemon knows that the repository has the files.
+    covered_until: Option<WallMs>,
+}
+
+impl Run<'_> {
+    fn store(&mut self) -> Result<(), Fault> {
+        // Files that were read live are no base for a recovery.
+        if self.task.capture == Capture::Live {
+            return self.store_without_wal(None);
+        }
+        let server = match Server::find(self.daemon, &self.task.places) {
+            Ok(server) => server,
+            Err(Obstacle::NoDatabase | Obstacle::NotRunning) => {
+                return self.store_without_wal(None);
+            }
+            Err(obstacle) => return self.store_without_wal(Some(&obstacle)),
+        };
+        let cause = match self.continue_history(&server) {
+            Ok(()) => return Ok(()),
+            Err(Hindrance::Fault(fault)) => return Err(fault),
+            Err(Hindrance::Obstacle(obstacle)) => obstacle,
+        };
+        match server.open_wal(self.spool_directory, None) {
+            Ok(wal) => wal.during(|| self.begin_history(&wal, &cause)),
+            Err(obstacle) => self.store_without_wal(Some(&obstacle)),
+        }
+    }
+
+    /// Returns an obstacle after a success too, if the history has become too long.
+    fn continue_history(&mut self, server: &Server) -> Result<(), Hindrance> {
+        let Some((last, saved)) = self.last_with_wal() else {
+            return Err(because("it was the first of this PostgreSQL").into());
+        };
+        let wal = server.open_wal(self.spool_directory, Some(&saved.span))?;
+        let Continued { point, span, database_bytes } =
+            wal.during(|| self.continued(&wal, &last))?;
+        let is_too_long = span.bytes() > database_bytes.max(WAL_BYTES_KEPT_MIN);
+        self.publish(&point, Some(&last), Some(SavedWal { span, ..saved }), None)?;
+        if is_too_long { Err(because("the WAL had outgrown the database").into()) } else { Ok(()) }
+    }
+
+    /// Captures all files, and at once continues that tree. So the first backup of a history is like all
+    /// others, and has the WAL of its whole upload.
+    fn begin_history(&mut self, wal: &ServerWal<'_>, cause: &Obstacle) -> Result<(), Fault> {
+        let last = self.last_that_can_stand();
+        let (full, overrun) = match self.capture(last.as_ref()) {
+            Err(overrun) if overrun.code == ErrorCode::PauseTooLong => {
+                let earlier = self.earlier(None);
+                match capture::capture_server(self.daemon, self.task, &mut self.archive, earlier) {
+                    Ok(point) => (point, Some(overrun)),
+                    Err(fault) => return Err(overrun.with("cause", fault.message)),
+                }
+            }
+            captured => (captured?, None),
+        };
+        match (self.continued(wal, &full.pass.snapshot), overrun) {
+            (Ok(Continued { point, span, .. }), _) => {
+                let history = self.catalog.next_sequence();
+                let Server { data, wal, .. } = wal.server;
+                let saved = SavedWal { history, data: data.clone(), directory: wal.clone(), span };
+                self.publish(&point, None, Some(saved), Some(cause))
+            }
+            (Err(Hindrance::Fault(fault)), _) => Err(fault),
+            (Err(Hindrance::Obstacle(obstacle)), Some(overrun)) => {
+                Err(overrun.with("cause", obstacle))
+            }
+            (Err(Hindrance::Obstacle(obstacle)), None) => {
+                self.publish(&full, last.as_ref(), None, Some(&obstacle))
+            }
+        }
+    }
+
+    fn store_without_wal(&mut self, cause: Option<&Obstacle>) -> Result<(), Fault> {
+        let last = self.last_that_can_stand();
+        let point = self.capture(last.as_ref())?;
+        self.publish(&point, last.as_ref(), None, cause)
+    }
+
+    fn capture(&mut self, last: Option<&SnapshotFile>) -> Result<Point, Fault> {
+        let earlier = self.earlier(last);
+        let parts = Part::open_all(self.task)?;
+        capture::capture(self.daemon, self.task, &mut self.archive, Vec::new(), parts, earlier)
+    }
+
+    fn continued(
+        &mut self,
+        wal: &ServerWal<'_>,
+        base: &SnapshotFile,
+    ) -> Result<Continued, Hindrance> {
+        Continuation { daemon: self.daemon, task: self.task, archive: &mut self.archive, wal }
+            .of(base)
+    }
+
+    fn earlier(&self, last: Option<&SnapshotFile>) -> Earlier {
+        let parent = parent(&self.snapshots, jaco_kit::boot_id().as_deref());
+        Earlier { parent, current_tree: last.map(|last| last.tree) }
+    }
+
+    /// Writes a snapshot unless `last` can stand for the point, and tells the daemon.
+    fn publish(
+        &mut self,
+        point: &Point,
+        last: Option<&SnapshotFile>,
+        wal: Option<SavedWal>,
+        full_backup_cause: Option<&Obstacle>,
+    ) -> Result<(), Fault> {
+        let unchanged = last.filter(|last| point.pass.has_tree(last.tree)).map(describe);
+        let newest = match unchanged {
+            Some(last) if self.can_stand(&last) => last,
+            Some(_) | None => self.write_snapshot(point, wal)?,
+        };
+        let oldest = self.catalog.oldest_lasting(point.time).unwrap_or(newest.time);
+        let full_backup_cause = full_backup_cause.map(Obstacle::to_string);
+        let coverage = Coverage { oldest, newest, until: point.time, full_backup_cause };
+        self.daemon.call(&Request::Covered(Box::new(coverage)), &[])?;
+        self.covered_until = Some(point.time);
+        Ok(())
+    }
+
+    fn write_snapshot(&mut self, point: &Point, wal: Option<SavedWal>) -> Result<Backup, Fault> {
+        let history = History { sequence: self.catalog.next_sequence(), ..History::default() };
+        let description = Description {
+            described: Described::Frequent(self.contents.clone()),
+            paused: point.paused,
+            boot_id: jaco_kit::boot_id(),
+            history: Some(history),
+            sizes: BTreeMap::new(),
+            spares_postgres: true,
+            wal,
+        };
+        let file = self.archive.publish(&point.pass, snapshot(self.task, point, &description))?;
+        let new = describe(&file);
+        self.snapshots.push(file);
+        if let Some(wal) = &description.wal {
+            wal.note(&new, &mut self.catalog);
+        }
+        let notes = Notes { history: Some(history), is_frequent: true, ..Notes::default() };
+        self.catalog.insert(new.clone(), notes);
+        Ok(new)
+    }
+
+    /// Returns the last snapshot, if it can stand for the present files as long as those are unchanged.
+    fn last_that_can_stand(&self) -> Option<SnapshotFile> {
+        let last =
+            self.catalog.latest(self.task.now, |_| true).filter(|last| self.can_stand(last))?;
+        self.file_of(last).cloned()
+    }
+
+    /// `--at` would not find a backup that a wrong clock has dated in the future.
+    fn can_stand(&self, backup: &Backup) -> bool {
+        backup.contents == self.contents && backup.time <= self.task.now
+    }
+
+    /// Returns the last snapshot of the last history.
+    fn last_with_wal(&self) -> Option<(SnapshotFile, SavedWal)> {
+        let (_, history) = self.catalog.histories.last_key_value()?;
+        let last =
+            self.catalog.latest(self.task.now, |backup| history.backups.contains(&backup.id))?;
+        let file = self.file_of(last)?;
+        Some((file.clone(), Description::of(file)?.wal?))
+    }
+
+    fn file_of(&self, backup: &Backup) -> Option<&SnapshotFile> {
+        self.snapshots.iter().find(|snapshot| snapshot.id.to_hex().as_str() == backup.id)
+    }
+}
+
+fn because(cause: &str) -> Obstacle {
+    Obstacle::Failed(cause.to_owned())
 }

@@ -26,6 +26,20 @@ pub(super) fn joined(dumps: &[StoredDump], parts: Vec<(PathBuf, Items)>) -> Item
     }))
 }
 
+/// Inserts entries, which are in order, at their places.
+pub(super) fn merged(items: Items, inserted: Vec<Item>) -> Items {
+    let mut items = items.peekable();
+    let mut inserted = inserted.into_iter().peekable();
+    Box::new(std::iter::from_fn(move || {
+        let is_due = |own: &Item| match items.peek() {
+            Some(Ok(next)) => own.path < next.path,
+            Some(Err(_)) => false,
+            None => true,
+        };
+        inserted.next_if(is_due).map(Ok).or_else(|| items.next())
+    }))
+}
+
 pub(super) fn directory(path: PathBuf) -> Item {
     Item::new(&CapturedFile::directory(path), true, Content::Stored)
 }

@@ -57,7 +57,7 @@ pub(super) fn after_frequent(
         return Ok(());
     }
     let mut catalog = inspect(target, damage)?;
-    thin(target, &mut catalog, now)?;
+    thin(target, &mut catalog, |all| all.expired_frequent(now))?;
     let pruned = if level == MaintenanceLevel::Prune { prune(target) } else { Ok(()) };
     ensure_whole(&catalog).and(pruned)
 }
@@ -80,9 +80,12 @@ fn inspect(target: &Opened, Damage { noted, found }: &Damage) -> Result<Catalog,
 }
 
 /// Forgets the frequent backups that have expired. There are too many of them to report each.
-fn thin(target: &Opened, catalog: &mut Catalog, now: WallMs) -> Result<(), Fault> {
-    let expired = catalog.expired_frequent(now);
-    let expired = BTreeSet::from_iter(expired.iter().map(|backup| backup.id.clone()));
+fn thin(
+    target: &Opened,
+    catalog: &mut Catalog,
+    find_expired: impl Fn(&Catalog) -> Vec<&Backup>,
+) -> Result<(), Fault> {
+    let expired = BTreeSet::from_iter(find_expired(catalog).iter().map(|backup| backup.id.clone()));
     for id in &expired {
         remove_snapshot(target, id)?;
     }
@@ -109,8 +112,9 @@ impl Maintainer<'_> {
             let policy = Policy::new(keep, &self.task.timezone)?
                 .keeping_dumps_of(unsaved_members(&self.task.contents));
             self.forget(&mut catalog, &policy, now)?;
-            // Nothing else does once `every` has been removed.
-            thin(self.target, &mut catalog, now)?;
+            if !self.task.has_frequent {
+                thin(self.target, &mut catalog, |all| all.expired_without_every(now))?;
+            }
         }
         let checked = if self.task.is_check_due { self.prune_and_check() } else { Ok(()) };
         ensure_whole(&catalog).and(checked)

@@ -42,13 +42,18 @@ impl Part {
 
     /// Opens the places of a task, in the order of a backup's tree.
     pub(crate) fn open_all(task: &BackUpTask) -> Result<Vec<Part>, Fault> {
+        Part::open_except(task, &[])
+    }
+
+    /// Like [`Part::open_all`]. The parts lack the directories with these paths in a backup.
+    pub(crate) fn open_except(task: &BackUpTask, omitted: &[PathBuf]) -> Result<Vec<Part>, Fault> {
         for place in &task.places {
             Directory::remove_stale(&place.work, &task.group)?;
         }
         let mut parts = Vec::new();
         for place in &task.places {
             let directory = Directory::create(&place.work, &task.group)?;
-            let tree = Arc::new(Tree::open(place, task, directory.path())?);
+            let tree = Arc::new(Tree::open(place, task, directory.path())?.omitting(omitted));
             parts.push(Part::of_tree(tree, directory)?);
         }
         parts.sort_by(|one, other| one.tree.path.cmp(&other.tree.path));

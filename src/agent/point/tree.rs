@@ -25,6 +25,8 @@ pub(crate) struct Tree {
     /// The name of a host path that is no directory. `root` is then the directory above it.
     single: Option<OsString>,
     excludes: Excludes,
+    /// The paths in a backup of further directories that it lacks, among which may be its root.
+    omitted: Vec<PathBuf>,
     /// A relative pattern may omit a whole data directory, as a service with a dump does on purpose.
     may_omit_database: bool,
     trust: Trust,
@@ -59,11 +61,20 @@ impl Tree {
         let root = root.map_err(|error| unreadable(&path, error))?;
         let trust = Trust::of(&root, work).map_err(|error| unreadable(&path, error))?;
         let excludes = Excludes::default();
-        Ok(Tree { path, root, single, excludes, may_omit_database: false, trust })
+        let omitted = Vec::new();
+        Ok(Tree { path, root, single, excludes, omitted, may_omit_database: false, trust })
     }
 
     pub(crate) fn without(self, excludes: Excludes) -> Tree {
         Tree { excludes, ..self }
+    }
+
+    pub(super) fn omitting(self, directories: &[PathBuf]) -> Tree {
+        Tree { omitted: directories.to_vec(), ..self }
+    }
+
+    pub(super) fn omits(&self, path: &Path) -> bool {
+        self.omitted.iter().any(|directory| directory == path)
     }
 
     pub(crate) fn is_directory(&self) -> bool {

@@ -54,7 +54,7 @@ impl Walk {
                 continue;
             };
             let path = parent.path.join(&name);
-            if is_skipped(&path) || self.tree.is_excluded(&path) {
+            if is_skipped(&path) || self.tree.omits(&path) || self.tree.is_excluded(&path) {
                 continue;
             }
             let visited = unless_gone(visit(&parent.file, &name, &path), &path)?;
@@ -68,6 +68,9 @@ impl Walk {
     }
 
     fn visit_root(&mut self) -> Result<Option<CapturedFile>, Fault> {
+        if self.tree.omits(&self.tree.path) {
+            return Ok(None);
+        }
         let root = visit(&self.tree.root, self.tree.root_name(), &self.tree.path);
         let (entry, directory) = root.map_err(|error| unreadable(&self.tree.path, error))?;
         if entry.stat.kind() == FileType::Socket {

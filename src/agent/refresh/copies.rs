@@ -4,6 +4,7 @@ use super::directories::{Directories, Root};
 use super::entries::{self, Slot};
 use super::work::WorkDirectory;
 use super::{check_room, unwritable};
+use crate::entry::defect;
 use crate::point::Stat;
 use jaco_model::Fault;
 use jaco_refresh::{
@@ -18,7 +19,8 @@ use std::sync::Arc;
 /// The copies and the work directory.
 pub(super) struct Copies {
     directories: Directories,
-    work: WorkDirectory,
+    /// `None` for copies that receive nothing.
+    work: Option<WorkDirectory>,
     id_shifts: IdShifts,
     /// The directory of the last change, in which the next one probably is. A change opens its own
     /// parent last, so it never removes this directory.
@@ -43,7 +45,21 @@ impl Copies {
             roots.push(Root::open(&place.part, &place.directory, None)?);
         }
         let directories = Directories::new(roots)?;
-        Ok(Copies { directories, work, id_shifts, last_parent: None, last_file: None })
+        Ok(Copies { directories, work: Some(work), id_shifts, last_parent: None, last_file: None })
+    }
+
+    /// Opens whole copies, for small changes with the ids that they have.
+    pub(super) fn of_directories(directories: Directories) -> Copies {
+        let id_shifts = IdShifts::default();
+        Copies { directories, work: None, id_shifts, last_parent: None, last_file: None }
+    }
+
+    fn work(&self) -> Result<&WorkDirectory, Fault> {
+        self.work.as_ref().ok_or_else(no_work_directory)
+    }
+
+    fn work_mut(&mut self) -> Result<&mut WorkDirectory, Fault> {
+        self.work.as_mut().ok_or_else(no_work_directory)
     }
 
     pub(super) fn set_id_shifts(&mut self, id_shifts: IdShifts) {
@@ -162,6 +178,10 @@ impl Files for Copies {
     }
 }
 
+fn no_work_directory() -> Fault {
+    defect("it has no work directory")
+}
+
 impl Destination for Copies {
     fn apply(&mut self, path: &EntryPath, change: &Change<'_>) -> Result<(), Fault> {
         let (verb, result) = match change {
@@ -214,30 +234,30 @@ impl Destination for Copies {
     }
 
     fn create_work(&mut self, file: WorkFile) -> Result<(), Fault> {
-        self.work.create(file)
+        self.work_mut()?.create(file)
     }
 
     fn append_work(&mut self, file: WorkFile, bytes: &[u8]) -> Result<(), Fault> {
-        self.work.append(file, bytes)
+        self.work()?.append(file, bytes)
     }
 
     fn read_work(&self, file: WorkFile, offset: u64, buffer: &mut [u8]) -> Result<bool, Fault> {
-        self.work.read(file, offset, buffer)
+        self.work()?.read(file, offset, buffer)
     }
 
     fn complete_journal(&mut self) -> Result<(), Fault> {
-        self.work.complete_journal()
+        self.work_mut()?.complete_journal()
     }
 
     fn remove_work(&mut self, file: WorkFile) -> Result<(), Fault> {
-        self.work.remove(file)
+        self.work_mut()?.remove(file)
     }
 
     fn read_ledger(&self) -> Result<Option<Vec<u8>>, Fault> {
-        self.work.read_whole(WorkFile::Ledger)
+        self.work()?.read_whole(WorkFile::Ledger)
     }
 
     fn replace_ledger(&mut self, bytes: &[u8]) -> Result<(), Fault> {
-        self.work.replace(WorkFile::Ledger, bytes)
+        self.work_mut()?.replace(WorkFile::Ledger, bytes)
     }
 }

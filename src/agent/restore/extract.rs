@@ -2,7 +2,7 @@
 //!
 //! Nothing is synced, because the files do not outlive their session.
 
-use super::{Destination, Nesting, fill, open_empty, room};
+use super::{Cut, Destination, Nesting, fill, open_empty, room};
 use crate::daemon::Daemon;
 use crate::snapshot::Snapshot;
 use jaco_model::catalog::SavedMount;
@@ -12,7 +12,8 @@ use rustic_core::repofile::Node;
 use std::path::{Path, PathBuf};
 
 pub(crate) fn run(daemon: &Daemon, task: &ExtractTask) -> Result<(), Fault> {
-    let snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
+    let mut snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
+    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref())?;
     let mut destinations = Vec::new();
     for (position, SavedMount { saved, only, .. }) in task.mounts.iter().enumerate() {
         let node = snapshot.find(saved)?;
@@ -23,7 +24,8 @@ pub(crate) fn run(daemon: &Daemon, task: &ExtractTask) -> Result<(), Fault> {
         destinations.push(Destination { only, ..whole });
     }
     room::check_all(&snapshot, &destinations).map_err(with_advice)?;
-    destinations.iter().try_for_each(|destination| fill(&snapshot, destination, task.id_shifts))
+    destinations.iter().try_for_each(|destination| fill(&snapshot, destination, task.id_shifts))?;
+    cut.iter().try_for_each(|cut| cut.apply(&Vec::from_iter(&destinations)))
 }
 
 /// Returns `only`, or the whole mount if a link lies on the way, which may lead anywhere in it.

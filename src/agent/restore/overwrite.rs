@@ -4,7 +4,7 @@
 //! Nothing undoes this. So a trial comes first, while the services still run: it reads and verifies
 //! all of the backup, and checks that it fits. The files that no backup has are never removed.
 
-use super::{Destination, failed, fill, metadata, open_or_create, room};
+use super::{Cut, Destination, failed, fill_durably, metadata, open_or_create, room};
 use crate::change;
 use crate::daemon::Daemon;
 use crate::point::{Excludes, Stat, is_needed_by_postgres};
@@ -34,11 +34,13 @@ struct Place<'a> {
 }
 
 pub(crate) fn run(daemon: &Daemon, task: &OverwriteTask) -> Result<(), Fault> {
-    let snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
+    let mut snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
+    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref())?;
     let places = task.places.iter().map(|place| Place::open(&snapshot, place));
     let mut places = places.collect::<Result<Vec<_>, _>>()?;
     if task.is_trial {
         check_room(&snapshot, &places)?;
+        cut.iter().try_for_each(|cut| cut.check_in(&snapshot))?;
         return places.iter().try_for_each(|place| read_all(&snapshot, &place.destination));
     }
     mark(task, Role::Filling)?;
@@ -47,10 +49,9 @@ pub(crate) fn run(daemon: &Daemon, task: &OverwriteTask) -> Result<(), Fault> {
         let emptied = place.empty();
         emptied.map_err(failed("empty", Path::new(&place.destination.name)))?;
     }
-    for Place { destination, .. } in &places {
-        fill(&snapshot, destination, task.id_shifts)?;
-        fs::syncfs(&destination.root).map_err(failed("sync", Path::new(&destination.name)))?;
-    }
+    let destinations = Vec::from_iter(places.iter().map(|place| &place.destination));
+    let located = task.places.iter().map(|place| (place.saved.clone(), place.directory.clone()));
+    fill_durably(&snapshot, cut.as_ref(), &destinations, &Vec::from_iter(located), task.id_shifts)?;
     mark(task, Role::Primary)
 }
 

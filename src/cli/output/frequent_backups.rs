@@ -21,7 +21,12 @@ fn line(view: &FrequentBackupsView, now: WallMs) -> String {
     };
     match &view.obstacle {
         Some(obstacle) => clauses.push(format!("none is made now: {}", obstacle.message)),
-        None => clauses.extend(stretch(view)),
+        None => {
+            let cause = view.full_backup_cause.as_ref();
+            clauses
+                .extend(cause.map(|cause| format!("the last was a full backup, because {cause}")));
+            clauses.extend(stretch(view));
+        }
     }
     format!("{}: {}\n", view.group, clauses.join("; "))
 }
@@ -53,8 +58,10 @@ fn whole_seconds(ms: u64) -> Millis {
 
 /// Returns the table of the ranges under its title.
 pub(crate) fn table(globals: &Globals, group: &str, ranges: &[BackupRangeView]) -> String {
-    let kept = |range: &BackupRangeView| {
-        if range.is_hourly { "one of each hour, for 7 days" } else { "all, for 2 hours" }
+    let kept = |range: &BackupRangeView| match &range.any_second_of {
+        Some(service) => format!("any second of {service}, for 7 days"),
+        None if range.is_hourly => "one of each hour, for 7 days".to_owned(),
+        None => "all, for 2 hours".to_owned(),
     };
     let table = Table::of(ranges)
         .column("FROM", |range| &range.from)
@@ -84,6 +91,7 @@ mod tests {
         let stretched = FrequentBackupsView {
             stretched_to_ms: Some(150_000),
             pause_ms: Some(1_500),
+            full_backup_cause: Some("`wal_level` is `minimal`".to_owned()),
             ..working.clone()
         };
         let on_node = FrequentBackupsView {
@@ -98,6 +106,7 @@ Frequent backups:
 shop/db: none yet
 shop/db: can go back to 1970-01-01T00:00:00Z; losing all hosts would cost the last 42s of writes
 shop/db: can go back to 1970-01-01T00:00:00Z; losing all hosts would cost the last 42s of writes; \
+the last was a full backup, because `wal_level` is `minimal`; \
 the interval is 2m30s instead of 1m, because the last one paused the services for 1s500ms
 shop/db: can go back to 1970-01-01T00:00:00Z; the target lacks the last 42s of writes, and is a \
 directory of node-2; none is made now: the target is full

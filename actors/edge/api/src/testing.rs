@@ -24,7 +24,7 @@ use jaco_inspect::{Inventory, InventoryRequest, LogNodes, MeasureUsage, Usages};
 use jaco_inspect_core::{Excerpt, ExcerptRequest, UsageRing};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
-use jaco_model::catalog::{Catalog, ExportForm, Notes};
+use jaco_model::catalog::{Catalog, ExportForm, Notes, WalHistory};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
@@ -70,6 +70,7 @@ pub(crate) struct TestDaemon {
     pub(crate) backups: Mutex<BTreeMap<String, Vec<Backup>>>,
     /// By the id of the backup.
     pub(crate) backup_notes: Mutex<BTreeMap<String, Notes>>,
+    pub(crate) wal_histories: Mutex<BTreeMap<u64, WalHistory>>,
     /// The ids of the damaged snapshots in every repository.
     pub(crate) unreadable_snapshots: Mutex<Vec<String>>,
     /// The failure of each list of a repository.
@@ -123,6 +124,7 @@ impl TestDaemon {
             unplugged: Mutex::default(),
             backups: Mutex::default(),
             backup_notes: Mutex::default(),
+            wal_histories: Mutex::default(),
             unreadable_snapshots: Mutex::default(),
             repository_faults: Mutex::default(),
             rings: Mutex::default(),
@@ -290,6 +292,7 @@ impl Backend for TestDaemon {
         Box::pin(ready(Ok(Catalog {
             notes,
             unreadable,
+            histories: self.wal_histories.lock().unwrap().clone(),
             ..Catalog::of(backups.unwrap_or_default())
         })))
     }

@@ -49,9 +49,9 @@ struct Stored {
 struct Results {
     published: OnceLock<Stored>,
     /// Takes the place of `published` in a frequent backup.
-    coverage: OnceLock<Coverage>,
-    /// The time for which services were held.
-    pause: OnceLock<Millis>,
+    coverage: Mutex<Option<Coverage>>,
+    /// The time for which services were held, in all pauses.
+    pause: Mutex<Option<Millis>>,
     forgotten: Mutex<Vec<ForgottenBackup>>,
     /// The error of the `after` hook. The files are captured by then, so the backup goes on.
     failed_hook: OnceLock<Fault>,
@@ -258,6 +258,7 @@ async fn prepare(
         accepted: None,
         search_limit: Millis(spec.timeout.0 / SEARCH_SHARE),
         is_check_due: false,
+        has_frequent: spec.every.is_some(),
     };
     Ok(Prepared { store, parts, mounts, task })
 }

@@ -5,12 +5,13 @@
 use crate::agent::unexpected;
 use crate::backup::{may_write, replica};
 use crate::parts::Found;
-use crate::volumes::Volumes;
-use jaco_model::entity::{GroupKey, Instance};
+use crate::volumes::{Volumes, cluster_id};
+use jaco_model::entity::{GroupKey, Instance, Part};
 use jaco_model::spec::Capture;
-use jaco_model::{Fault, InstanceId, Millis, ServiceName};
-use jaco_runtime::{CommandOutput, Hold, HoldKind};
+use jaco_model::{ErrorCode, Fault, InstanceId, Millis, ServiceName};
+use jaco_runtime::{Audit, Breach, CommandOutput, Hold, HoldKind, Writer};
 use jaco_state::DataGroup;
+use jaco_volumes_core::may_spare_server;
 use jaco_wire::agent::Request;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -51,8 +52,32 @@ impl HeldWriters {
         HeldWriters::hold_except(volumes, group, parts, None, &sources).await
     }
 
+    /// Holds the writers of the files beside a server whose WAL is read. The server itself is held only
+    /// if it can write to a part in which those have changed.
+    pub(crate) async fn hold_beside(
+        volumes: &Volumes,
+        group: &DataGroup,
+        parts: &[Found],
+        server: &InstanceId,
+        changed: &[Part],
+    ) -> Result<HeldWriters, Fault> {
+        let mut parts_of_server = Vec::new();
+        let mut other_sources = Vec::new();
+        for Found { part, source, .. } in parts {
+            if has_writer(volumes, std::slice::from_ref(source), Some(server)).await? {
+                parts_of_server.push(part.clone());
+            } else {
+                other_sources.push(source.clone());
+            }
+        }
+        if !may_spare_server(&parts_of_server, changed) {
+            return HeldWriters::hold(volumes, group, parts).await;
+        }
+        HeldWriters::hold_except(volumes, group, parts, Some(server), &other_sources).await
+    }
+
     /// Like [`HeldWriters::hold`], but lets one instance run. It must not write to `sources`.
-    pub(crate) async fn hold_except(
+    async fn hold_except(
         volumes: &Volumes,
         group: &DataGroup,
         parts: &[Found],
@@ -76,6 +101,25 @@ impl HeldWriters {
     /// Returns the length of the hold, or the error that voids its point.
     pub(crate) async fn release(self) -> Result<Millis, Fault> {
         Ok(self.hold.release().await?.into())
+    }
+}
+
+/// Returns true if this instance, or else any container, runs and can write to one of the sources.
+pub(crate) async fn has_writer(
+    volumes: &Volumes,
+    sources: &[String],
+    instance: Option<&InstanceId>,
+) -> Result<bool, Fault> {
+    if sources.is_empty() {
+        return Ok(false);
+    }
+    let engine = volumes.engine().await?;
+    let cluster = cluster_id(&volumes.state());
+    let is_other = |writer: &Writer| instance.is_some() && writer.instance.as_ref() != instance;
+    match Audit::forecast(&engine, cluster, sources, is_other).await {
+        Ok(()) => Ok(false),
+        Err(Breach::Writer { .. }) => Ok(true),
+        Err(Breach::Other(reason)) => Err(Fault::new(ErrorCode::Conflict, reason)),
     }
 }
 

@@ -32,6 +32,7 @@ mod pacing;
 mod parts;
 mod promote;
 mod purpose;
+mod queried_server;
 mod reading;
 mod recover;
 mod report;

@@ -104,7 +104,7 @@ impl Volumes {
         volume: String,
         to: IdShift,
     ) -> Result<(), Fault> {
-        let Extraction { target, group, backup, id_shift, mounts: saved } = extraction;
+        let Extraction { target, group, backup, replay, id_shift, mounts: saved } = extraction;
         let worker = self.worker.clone();
         let extracted = worker.run(async move {
             let _reader = self.admit_reader().await?;
@@ -114,7 +114,8 @@ impl Volumes {
             let mut mounts = Mounts::default();
             let directory = mounts.writable(AgentSource::Volume(volume));
             let id_shifts = IdShifts { from: id_shift, to };
-            let task = ExtractTask { repository, backup, directory, mounts: saved, id_shifts };
+            let task =
+                ExtractTask { repository, backup, replay, directory, mounts: saved, id_shifts };
             let agent = Agent::start(&self, mounts, Task::Extract(task)).await?;
             let outcome = agent.run(Some(&*store), &()).await;
             if let Err(fault) = &outcome {

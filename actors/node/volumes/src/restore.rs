@@ -72,7 +72,9 @@ async fn fill(
     }
     let marks = copies::marks(&engine, &copies, &mut mounts).await?;
     let id_shifts = id_shifts(&engine, &state, operation, work).await?;
-    let task = RestoreTask { repository, backup: work.backup.id.clone(), marks, places, id_shifts };
+    let backup = work.backup.id.clone();
+    let task =
+        RestoreTask { repository, backup, replay: work.replay.clone(), marks, places, id_shifts };
     let agent = Agent::start(volumes, mounts, Task::Restore(task)).await?;
     agent.run(Some(&*store), &()).await?;
     replaced_anonymous(&engine, &copies).await

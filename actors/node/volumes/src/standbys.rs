@@ -31,7 +31,6 @@ mod node;
 mod scans;
 mod sync;
 pub(crate) mod unclean_end;
-mod wal;
 mod wal_stream;
 pub(crate) mod work;
 
@@ -181,7 +180,7 @@ fn now() -> Mono {
     Mono(Clock::since_boot())
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

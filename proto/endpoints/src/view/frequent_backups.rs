@@ -26,12 +26,15 @@ pub struct FrequentBackupsView {
     /// The node whose directory is the target, so that the backups may be lost with the hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_node: Option<String>,
+    /// The reason why the last one did not continue a running PostgreSQL by its WAL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub full_backup_cause: Option<String>,
     /// The reason why they fail or are not made at present.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Warning>,
 }
 
-/// Frequent backups that one rule keeps.
+/// Frequent backups that one rule keeps, or between which the WAL has no gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupRangeView {
     /// The time of the first one. RFC 3339.
@@ -41,4 +44,7 @@ pub struct BackupRangeView {
     pub count: u64,
     /// True if they are old enough to be thinned to one of each hour.
     pub is_hourly: bool,
+    /// The service whose PostgreSQL can go back to any second of the range. Such a range overlaps others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub any_second_of: Option<String>,
 }

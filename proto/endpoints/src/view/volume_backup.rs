@@ -100,7 +100,8 @@ pub struct RestoreRequest {
     pub target: Option<String>,
     /// The id of the backup, or its beginning. It has precedence over `at` if a backup matches.
     pub backup: Option<String>,
-    /// Selects the last backup up to this time, in milliseconds since the Unix epoch.
+    /// Selects the last backup up to this time, in milliseconds since the Unix epoch. If frequent
+    /// backups have the WAL of that second, the service's PostgreSQL gets the commits up to it.
     pub at: Option<u64>,
     /// The node of the restored data. Defaults to the one that has the data now.
     pub node: Option<String>,
@@ -292,6 +293,9 @@ pub struct RestorePlanView {
     /// The node of the restored data.
     pub node: String,
     pub backup: VolumeBackupView,
+    /// The time up to which PostgreSQL gets the commits, if that is after the backup. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commits_until: Option<String>,
     #[serde(default)]
     pub restart: RestartPlanView,
     pub warnings: Vec<Warning>,

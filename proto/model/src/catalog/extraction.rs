@@ -1,6 +1,6 @@
 //! [`Extraction`]: the files of a backup that `cp --at` or `run --at` needs on a node.
 
-use crate::entity::GroupKey;
+use crate::entity::{GroupKey, Replay};
 use crate::spec::IdShift;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +12,7 @@ pub struct Extraction {
     pub group: GroupKey,
     /// The snapshot's id.
     pub backup: String,
+    pub replay: Option<Replay>,
     /// As in [`crate::entity::Contents::id_shift`].
     pub id_shift: IdShift,
     /// Each is restored under its position in this list as a name.

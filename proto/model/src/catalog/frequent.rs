@@ -30,9 +30,26 @@ impl Catalog {
         // A damaged backup ages like any other, but takes the place of no sound one.
         let mut sound = past.clone();
         sound.retain(|backup| !self.notes_of(backup).is_damaged);
-        let kept = &kept(&past, now) | &kept(&sound, now);
+        let mut kept = &kept(&past, now) | &kept(&sound, now);
+        // A replay needs a backup before its time and one after it.
+        for (_, backups) in self.covering_histories() {
+            let ends = backups.first().into_iter().chain(backups.last());
+            let recent = ends.filter(|backup| backup.time.after(HOURLY_FREQUENT_KEPT) > now);
+            kept.extend(recent.map(|backup| backup.id.as_str()));
+        }
         past.retain(|backup| self.is_frequent(backup) && !kept.contains(backup.id.as_str()));
         past
+    }
+
+    /// Like [`Catalog::expired_frequent`], once `every` has been removed. No successor of the last one
+    /// comes then, and `keep` may give up each scheduled backup that has replaced it.
+    pub fn expired_without_every(&self, now: WallMs) -> Vec<&Backup> {
+        let is_old = |backup: &&Backup| backup.time.after(HOURLY_FREQUENT_KEPT) <= now;
+        let mut expired = self.expired_frequent(now);
+        expired.retain(|backup| !is_old(backup));
+        expired
+            .extend(self.backups.iter().filter(is_old).filter(|backup| self.is_frequent(backup)));
+        expired
     }
 
     /// Returns the time of the oldest sound backup with files that outlasts a thinning at `now`.

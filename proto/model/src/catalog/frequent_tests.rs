@@ -112,3 +112,30 @@ fn frequent_backups_count_neither_for_keep_nor_for_a_shrinking() {
     let next = catalog.next_history(400, WallMs(HOUR), None);
     assert_eq!((next.sequence, next.shrank_from), (3 * MINUTE + 1, Some(1_000)));
 }
+
+#[test]
+fn each_second_of_a_history_can_be_replayed_for_a_week_and_no_other() {
+    let mut catalog = Catalog::default();
+    // The server restarts between the minutes 29 and 32, and rests from the minute 50 on.
+    for (number, minutes) in [(1, 10..30), (2, 32..51)] {
+        for minute in minutes {
+            add(&mut catalog, minute * MINUTE, 100, FREQUENT);
+            let backup = catalog.backups.last().unwrap().clone();
+            catalog.add_to_history(number, &backup.contents.parts[0], &backup);
+        }
+    }
+    add(&mut catalog, DAY, 100, FREQUENT);
+    let forgotten = expired(&catalog, 6 * DAY);
+    catalog.backups.retain(|backup| !forgotten.contains(&backup.time.0));
+    let replay = |catalog: &Catalog, time: u64| {
+        let (base, replay) = catalog.replay_to(WallMs(time), |_| true)?;
+        Some([&base.id, &replay.wal_of].map(|id| id.parse::<u64>().unwrap() / MINUTE))
+    };
+    let replays = [9, 10, 28, 29, 31, 49, 50].map(|minute| replay(&catalog, minute * MINUTE + 1));
+    let (first, second) = (Some([10, 29]), Some([32, 50]));
+    assert_eq!(replays, [None, first, first, None, None, second, None]);
+    assert_eq!(expired(&catalog, 7 * DAY + HOUR), [10, 29, 32].map(|minute| minute * MINUTE));
+
+    catalog.notes.get_mut(&(50 * MINUTE).to_string()).unwrap().is_damaged = true;
+    assert_eq!(replay(&catalog, 49 * MINUTE), None);
+}

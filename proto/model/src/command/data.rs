@@ -3,7 +3,7 @@
 use super::{FoundCopy, StandbyReport, StandbyStep, SyncReport};
 use crate::entity::{
     Backup, BackupTarget, CopyKey, DataPhase, ForgottenBackup, FrequentBackups, GroupKey,
-    MoveEstimate, MoveOptions, Part, RestoreOptions, Role,
+    MoveEstimate, MoveOptions, Part, Replay, RestoreOptions, Role,
 };
 use crate::level::{self, Feature};
 use crate::{DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
@@ -53,6 +53,9 @@ impl DataChange {
             DataChange::Promote(_) => (level::PROMOTIONS, "a promotion"),
             DataChange::PromoteStandby { .. } => return STANDBY,
             DataChange::Move(_) => (level::MOVES, "a move"),
+            DataChange::Restore(new) if new.replay.is_some() => {
+                (level::FREQUENT_BACKUPS, "a restore of PostgreSQL to a time between its backups")
+            }
             DataChange::Restore(new) if !new.options.is_default() => {
                 (level::RESTORE_OPTIONS, "a restore with --skip-jobs or --overwrite")
             }
@@ -99,6 +102,8 @@ pub struct NewRestore {
     /// In a project's group: only the data of this service and of those that share it is replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<ServiceName>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replay>,
 }
 
 /// A decision of the scheduler.

@@ -160,6 +160,30 @@ pub struct RestoreWork {
     /// In a project's group: only the data of this service and of those that share it is replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<ServiceName>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replay>,
+}
+
+impl RestoreWork {
+    pub fn data_as_of(&self) -> WallMs {
+        self.backup.time_after(self.replay.as_ref())
+    }
+}
+
+/// Takes the PostgreSQL in a backup on to a later time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replay {
+    /// The id of a later backup of the same history.
+    pub wal_of: String,
+    /// The database gets the commits up to this time.
+    pub until: WallMs,
+}
+
+impl Backup {
+    /// Returns the time of the data that a restore of this backup leaves.
+    pub fn time_after(&self, replay: Option<&Replay>) -> WallMs {
+        replay.map_or(self.time, |replay| replay.until)
+    }
 }
 
 /// A user's choices for a restore.

@@ -33,6 +33,8 @@ pub struct Coverage {
     /// `newest` has all writes up to this time. It is later than that backup's own if the files have
     /// not changed since.
     pub until: WallMs,
+    /// The reason why a running PostgreSQL was not continued by its WAL. It follows a "because".
+    pub full_backup_cause: Option<String>,
 }
 
 /// An interval that is longer than `every`.

@@ -28,6 +28,8 @@ pub enum Request {
     /// The volumes are no longer read, and the `after` hook can run. Returns [`Answer::Time`], the
     /// time of the recovery point: that of the pause, or else of the task's start.
     Captured,
+    /// Returns [`Answer::Time`], by the clock that dates the recovery points.
+    Now,
     /// Returns the next bytes of a command's output as the payload, and starts the command at the
     /// first request. An empty payload is the end. It fails instead unless the exit code was 0.
     Read(Source),
@@ -36,7 +38,8 @@ pub enum Request {
         backup: Box<Backup>,
         shrank_from: Option<u64>,
     },
-    /// Like [`Request::Published`], for a frequent backup. That may have had no need to write.
+    /// Like [`Request::Published`], for a frequent backup. That may have had no need to write, and a
+    /// further one may follow.
     Covered(Box<Coverage>),
     /// This backup is gone, whatever becomes of the rest of the maintenance.
     Forgot(ForgottenBackup),
@@ -82,6 +85,9 @@ pub enum Request {
     /// Calls `pg_backup_start`. A backup gets [`Answer::Missing`] if no server runs.
     #[serde(rename = "BeginLivePoint")]
     BeginBaseBackup,
+    /// Like [`Request::BeginBaseBackup`], even if other services write beside the server. The agent
+    /// captures their files afterwards, at an instant up to which it has the WAL.
+    BeginBaseBackupOfServer,
     /// Calls `pg_backup_stop`, and returns [`Answer::BaseBackup`]. A standby has that WAL by then. For
     /// a backup it stays in `pg_wal` until [`Request::Captured`].
     #[serde(rename = "EndLivePoint")]
@@ -89,7 +95,8 @@ pub enum Request {
     /// Asks whether a scan may treat the PostgreSQL in these parts as it would without `sync`. Returns
     /// [`Answer::Missing`] while its stream is awaited.
     PlainPoint(Vec<Part>),
-    /// Like [`Request::Pause`], but spares a streamed server unless it can write to one of these parts.
+    /// Like [`Request::Pause`], but spares the server whose WAL is read, unless it can write to one of
+    /// these parts.
     PauseForFiles(Vec<Part>),
     /// The last request.
     Finish(Box<Result<Outcome, Fault>>),

@@ -2,7 +2,7 @@
 
 use super::{FeedTask, MaintainTask, ReceiveTask, SendTask, StandbyCopies, WalReceiverTask};
 use jaco_model::catalog::{ExportForm, SavedMount};
-use jaco_model::entity::{Contents, Marker, Part};
+use jaco_model::entity::{Contents, Marker, Part, Replay};
 use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
 use jaco_model::{Millis, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
@@ -115,6 +115,8 @@ pub struct BackUpTask {
     pub search_limit: Millis,
     /// Read back a tenth of the old data, after pruning if backups may be forgotten.
     pub is_check_due: bool,
+    /// The group has `backup.every`.
+    pub has_frequent: bool,
 }
 
 impl BackUpTask {
@@ -149,6 +151,7 @@ pub struct RestoreTask {
     pub repository: Repository,
     /// The snapshot's id.
     pub backup: String,
+    pub replay: Option<Replay>,
     /// The markers of the new volumes, which are written before any file.
     pub marks: Vec<CopyAction>,
     pub places: Vec<RestoredPlace>,
@@ -161,6 +164,7 @@ pub struct ExtractTask {
     pub repository: Repository,
     /// The snapshot's id.
     pub backup: String,
+    pub replay: Option<Replay>,
     pub directory: PathBuf,
     /// As in [`jaco_model::catalog::Extraction::mounts`].
     pub mounts: Vec<SavedMount>,
@@ -192,6 +196,7 @@ pub struct OverwriteTask {
     pub repository: Repository,
     /// The snapshot's id.
     pub backup: String,
+    pub replay: Option<Replay>,
     pub places: Vec<OverwrittenPlace>,
     pub id_shifts: IdShifts,
     /// Only read all of the backup and check the room, and change no file.

@@ -88,6 +88,7 @@ impl Site {
             accepted: None,
             search_limit: Millis::secs(600),
             is_check_due: false,
+            has_frequent: false,
         }
     }
 
@@ -163,7 +164,7 @@ impl Site {
 }
 
 /// Returns all paths below a directory, sorted.
-fn below(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn below(directory: &Path) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         paths.push(entry.path());

@@ -35,6 +35,7 @@ fn task(daemon: &TestDaemon, backup: &str, directory: &str, is_trial: bool) -> T
         places: vec![place],
         id_shifts: Default::default(),
         is_trial,
+        replay: None,
     })
 }
 

@@ -28,6 +28,7 @@ fn shifted_task(daemon: &TestDaemon, backup: &str, keys: &[&str], id_shifts: IdS
         marks: Vec::new(),
         places: keys.iter().map(place).collect(),
         id_shifts,
+        replay: None,
     })
 }
 

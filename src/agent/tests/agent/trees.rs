@@ -52,6 +52,7 @@ pub(crate) fn backup_task(daemon: &TestDaemon, keys: &[&str]) -> BackUpTask {
         accepted: None,
         search_limit: jaco_model::Millis::secs(600),
         is_check_due: false,
+        has_frequent: false,
     }
 }
 

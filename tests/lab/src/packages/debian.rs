@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::layout::DATA_ROOT;
 use crate::packages::apt::Apt;
-use crate::packages::debian_suite::once;
+use crate::packages::debian_suite::{once, staging_of};
 use crate::report::report;
 use crate::run::run;
 
@@ -96,6 +96,17 @@ impl Program {
     /// Installs a program from conda-forge. Fails on a machine without `micromamba`.
     pub fn of_conda_forge(package: &str, name: &str) -> Result<Program> {
         Program::in_conda_root(&conda_root(name), package, name)
+    }
+
+    /// Like [`Program::of_conda_forge`], for a program of a major version of PostgreSQL.
+    pub fn of_conda_postgres(version: u8, name: &str) -> Result<Program> {
+        let root = conda_root(&format!("pg{version}"));
+        let program = Program::in_conda_root(&root, &format!("postgresql={version}"), name)?;
+        // The programs seek their files where they were installed.
+        match std::os::unix::fs::symlink(&root, staging_of(&root)) {
+            Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => Err(error.into()),
+            Ok(()) | Err(_) => Ok(program),
+        }
     }
 
     /// Like [`Program::of_conda_forge`], in a given [`conda_root`].

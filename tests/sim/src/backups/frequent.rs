@@ -27,7 +27,12 @@ pub(super) fn attempt(
     }
     let has_failed = world.host(host).engine.mode != Mode::Up
         || (world.phase == Phase::Chaos && world.random.chance(100));
-    let coverage = Coverage { oldest: now, newest: backup_of(state, group), until: now };
+    let coverage = Coverage {
+        oldest: now,
+        newest: backup_of(state, group),
+        until: now,
+        full_backup_cause: None,
+    };
     let attempt = FrequentAttempt {
         began_at: now,
         length: Millis(0),

@@ -117,6 +117,7 @@ pub(crate) fn restore(state: &State, group: &DataGroup, node: NodeId) -> Command
         backup,
         node,
         options: RestoreOptions::default(),
+        replay: None,
     };
     change(DataChange::Restore(new))
 }

@@ -124,6 +124,7 @@ pub(super) fn restore_command(
         from: found.group,
         node,
         options: RestoreOptions::default(),
+        replay: None,
     })))
 }
 

@@ -64,6 +64,25 @@ impl Database {
         files::is_configuration(name) && self.contains(path) && !has_relations(&parent)
     }
 
+    /// Returns true for a file in the server's directories whose changes no recovery repeats, and that is
+    /// not just a log or a cache: a setting, the data of an extension, or a file of a user.
+    pub fn is_beyond_wal(&self, path: &EntryPath) -> bool {
+        let (Some(parent), Some(name)) = (path.parent(), path.name()) else { return false };
+        if path.is_within(&self.wal) || !self.contains(path) {
+            return false;
+        }
+        if has_relations(&parent) {
+            return files::is_of_extension(name);
+        }
+        let is_foreign = |entry: EntryPath| {
+            let (Some(parent), Some(name)) = (entry.parent(), entry.name()) else { return false };
+            (parent == self.data && !files::is_of_server(name))
+                || (self.tablespaces.contains(&parent) && !files::is_tablespace(name))
+                || (has_relations(&parent) && files::is_of_extension(name))
+        };
+        self.is_configuration(path) || path.ancestors().any(is_foreign)
+    }
+
     /// Returns true for a file that no recovery repairs if it changes while it is read.
     pub fn must_be_untorn(&self, path: &EntryPath) -> bool {
         let has_checksum = path.name().is_some_and(files::has_checksum);

@@ -31,6 +31,10 @@ impl Stamp {
         Stamp(crate::blocks::shortened(hasher.update(boot).finalize()))
     }
 
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     /// Returns the form that an index has if a stalled write could land after the reading (ADR 0093).
     ///
     /// It equals the stamp of no file, so each pass reads that file again.

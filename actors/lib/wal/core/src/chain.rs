@@ -75,14 +75,37 @@ impl Chain {
 
     /// Reads the new pages, and then makes sure that they are of this run.
     pub(crate) fn read(&mut self, source: &dyn Source) -> Result<Pages, Obstacle> {
-        let pages = self.tail.advance(source);
-        // A restart explains a gap better than the gap does.
-        self.check_files(source)?;
-        let pages = pages?;
+        let pages = self.read_unconfirmed(source)?;
         if !pages.bytes.is_empty() {
             self.check_start(source)?;
         }
         Ok(pages)
+    }
+
+    /// Like [`Chain::read`]. The pages must not be used before a later [`Chain::check_start`].
+    pub(crate) fn read_unconfirmed(&mut self, source: &dyn Source) -> Result<Pages, Obstacle> {
+        let pages = self.tail.advance(source);
+        // A restart explains a gap better than the gap does.
+        self.check_files(source)?;
+        pages
+    }
+
+    /// Makes the next reading begin at the first page of a segment.
+    pub(crate) fn rewind_to(&mut self, segment: u64) {
+        self.tail = Tail::at_segment(self.geometry, self.layout.wal.clone(), segment);
+    }
+
+    pub(crate) fn geometry(&self) -> Geometry {
+        self.geometry
+    }
+
+    /// Returns a text that only chains of the same run share.
+    pub(crate) fn run_digest(&self) -> String {
+        let mut hasher = blake3::Hasher::new();
+        for text in self.pid_file.run.iter().chain([&self.start]) {
+            hasher.update(text.as_bytes()).update(&[0]);
+        }
+        hasher.update(self.layout.tablespaces_stamp.as_bytes()).finalize().to_string()
     }
 
     /// Returns the LSN up to which the pages were read as final.
@@ -118,7 +141,7 @@ impl Chain {
         Ok(())
     }
 
-    fn check_start(&self, source: &dyn Source) -> Result<(), Obstacle> {
+    pub(crate) fn check_start(&self, source: &dyn Source) -> Result<(), Obstacle> {
         if source.start()? == self.start { Ok(()) } else { Err(Obstacle::NewRun) }
     }
 }

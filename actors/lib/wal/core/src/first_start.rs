@@ -33,10 +33,7 @@ pub fn prepare_base_backup(copy: &mut dyn Destination, point: &StreamedPoint) ->
     let Some(data) = point.data_directory() else { return Ok(()) };
     let mut entries = list_entries(&*copy)?;
     request_syncfs(copy, &mut entries, &data)?;
-    // JACO has created the `.done` files along with the WAL, so they do not show that the server
-    // archives.
-    entries.retain(|path, _| path.name().is_none_or(|name| !name.ends_with(b".done")));
-    timeline::prepare(copy, &entries, &data)
+    timeline::prepare_with_own_marks(copy, entries, &data)
 }
 
 fn request_syncfs(

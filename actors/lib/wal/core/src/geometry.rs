@@ -2,6 +2,7 @@
 //!
 //! A standby has the architecture of its source, so numbers are in the native byte order.
 
+use crate::archive::SEGMENT_NAME_BYTES;
 use jaco_wire::agent::{BaseBackupWal, ServerRun};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -62,6 +63,12 @@ impl Geometry {
         let field = |start: usize| u32::from_str_radix(&name[start..start + 8], 16).ok();
         let low = u32::try_from(u64::from(field(16)?) * self.segment_bytes).ok()?;
         Some((field(0)?, (u64::from(field(8)?) << 32) | u64::from(low)))
+    }
+
+    /// Returns the first LSN of the segment of this timeline with whose name that of a file begins.
+    pub(crate) fn segment_of_file(&self, name: &str) -> Option<u64> {
+        let (timeline, segment) = self.parse(name.get(..SEGMENT_NAME_BYTES)?)?;
+        if timeline == self.timeline { Some(segment) } else { None }
     }
 
     /// Returns true if the bytes begin with the header of this LSN. The pages of a recycled

@@ -18,7 +18,10 @@
 //! If a validation fails, WAL shipping stops until the next recovery point. The standby stays
 //! consistent, but lacks later commits.
 //!
-//! This crate parses no WAL records, only page headers. [`memory`] has a model of a server.
+//! A frequent backup continues the one before by the same rules, through a [`WalCopy`] (ADR 0108).
+//! Only the search for the cut of a restore parses WAL records. All else reads just page headers.
+//!
+//! [`memory`] has a model of a server.
 
 #![forbid(unsafe_code)]
 
@@ -34,6 +37,7 @@ pub mod memory;
 mod message;
 mod obstacle;
 pub mod protocol;
+mod records;
 mod recovery;
 mod sender;
 mod settings;
@@ -44,6 +48,7 @@ mod tail;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod wal_copy;
 mod write_wal;
 
 pub use files::{Pieces, Source};
@@ -52,6 +57,7 @@ pub use first_start::{prepare_base_backup, remove_sync_setting};
 pub use geometry::segment_names;
 pub use layout::{Layout, Mount};
 pub use obstacle::Obstacle;
+pub use records::{Segments, check_records, find_cut};
 pub use sender::{BATCH_INTERVAL, Batch, Sender};
 pub use store::Store;
 pub use stream::{
@@ -59,4 +65,5 @@ pub use stream::{
     encode_frame,
 };
 pub use sync_setting::without_sync_setting;
-pub use timeline::request_new_timeline;
+pub use timeline::{request_new_timeline, request_new_timeline_at};
+pub use wal_copy::{Spool, SpooledSegment, WalCopy, WalSpan};

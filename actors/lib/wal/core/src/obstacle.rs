@@ -23,6 +23,8 @@ pub enum Obstacle {
     NewTimeline,
     NewRun,
     TablespacesChanged,
+    /// A file of the server that the WAL does not cover differs from that in the backup.
+    FileChanged,
     /// Pages were recycled or rewritten before they were sent.
     Gap,
     /// Too much WAL has accumulated since the last recovery point.
@@ -59,6 +61,9 @@ impl fmt::Display for Obstacle {
             Obstacle::NewTimeline => "PostgreSQL has made no checkpoint since it left recovery",
             Obstacle::NewRun => "PostgreSQL has stopped or restarted",
             Obstacle::TablespacesChanged => "a tablespace was created or dropped",
+            Obstacle::FileChanged => {
+                "a file in PostgreSQL's directory has changed that the WAL does not cover"
+            }
             Obstacle::Gap => "PostgreSQL has reused a part of its WAL before that was sent",
             Obstacle::TooLong => "no full refresh has succeeded for too long",
             Obstacle::AwaitsPoint => "the standby needs a full refresh first",

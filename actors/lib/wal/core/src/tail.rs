@@ -49,21 +49,26 @@ pub(crate) struct Pages {
 }
 
 impl Tail {
+    /// Begins at the first page of a segment.
+    pub(crate) fn at_segment(geometry: Geometry, directory: EntryPath, segment: u64) -> Tail {
+        Tail {
+            geometry,
+            directory,
+            next: segment,
+            open_page: Vec::new(),
+            guard: Vec::new(),
+            finals: blake3::Hasher::new(),
+            stamp: None,
+        }
+    }
+
     /// Begins at the last page that the server has written.
     pub(crate) fn find(
         source: &dyn Source,
         geometry: Geometry,
         directory: EntryPath,
     ) -> Result<Tail, Obstacle> {
-        let mut tail = Tail {
-            geometry,
-            directory,
-            next: 0,
-            open_page: Vec::new(),
-            guard: Vec::new(),
-            finals: blake3::Hasher::new(),
-            stamp: None,
-        };
+        let mut tail = Tail::at_segment(geometry, directory, 0);
         let segment = tail.newest_segment(source)?;
         let end = tail.written_end(source, segment, segment + geometry.segment_bytes)?;
         if end == segment {

@@ -5,6 +5,7 @@ mod cutoffs;
 mod golden;
 mod interleavings;
 mod layouts;
+mod records;
 mod refusals;
 mod streams;
 mod timelines;

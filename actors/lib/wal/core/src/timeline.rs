@@ -55,6 +55,22 @@ pub fn request_new_timeline(copy: &mut dyn Destination) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Like [`request_new_timeline`], for the server in a backup whose WAL was cut.
+pub fn request_new_timeline_at(copy: &mut dyn Destination, data: &EntryPath) -> Result<(), Fault> {
+    let entries = list_entries(&*copy)?;
+    prepare_with_own_marks(copy, entries, data)
+}
+
+/// JACO has created the `.done` files along with the WAL, so they do not show that the server archives.
+pub(crate) fn prepare_with_own_marks(
+    copy: &mut dyn Destination,
+    mut entries: Entries,
+    data: &EntryPath,
+) -> Result<(), Fault> {
+    entries.retain(|path, _| path.name().is_none_or(|name| !name.ends_with(b".done")));
+    prepare(copy, &entries, data)
+}
+
 pub(crate) fn list_entries(copy: &dyn Files) -> Result<Entries, Fault> {
     let mut entries = Entries::new();
     copy.list(&mut |listed| {
@@ -67,11 +83,7 @@ pub(crate) fn list_entries(copy: &dyn Files) -> Result<Entries, Fault> {
     Ok(entries)
 }
 
-pub(crate) fn prepare(
-    copy: &mut dyn Destination,
-    entries: &Entries,
-    data: &EntryPath,
-) -> Result<(), Fault> {
+fn prepare(copy: &mut dyn Destination, entries: &Entries, data: &EntryPath) -> Result<(), Fault> {
     let Some(wal) = wal_directory(entries, data) else { return Ok(()) };
     let Some(auto) = settings_file(entries, data, AUTO_SETTINGS) else { return Ok(()) };
     let is_config = |path: &&EntryPath| path.name().is_some_and(is_settings);

@@ -70,7 +70,7 @@ pub struct FrequentAttempt {
     pub maintenance: MaintenanceLevel,
     /// Set if the repository has the present files.
     pub coverage: Option<Coverage>,
-    /// With `coverage`, this is an error of the maintenance.
+    /// With `coverage`, this is an error of the maintenance, or of a full backup that was due.
     pub fault: Option<Fault>,
 }
 
@@ -115,7 +115,7 @@ impl FrequentTimes {
     ) -> FrequentBackups {
         let mut next = FrequentBackups {
             attempted_at: attempt.began_at,
-            stretch: self.stretch(&attempt),
+            stretch: self.stretch(last, &attempt),
             ..last.cloned().unwrap_or_else(|| before_first(attempt.began_at))
         };
         let FrequentAttempt { began_at, maintenance, coverage, fault, .. } = attempt;
@@ -127,6 +127,7 @@ impl FrequentTimes {
         next.coverage = coverage;
         next.failure = None;
         if maintenance == MaintenanceLevel::None {
+            next.maintenance_fault = fault.or(next.maintenance_fault);
             return next;
         }
         // A damaged backup that waits for its user must not cause a prune each hour.
@@ -140,12 +141,16 @@ impl FrequentTimes {
         next
     }
 
-    fn stretch(self, attempt: &FrequentAttempt) -> Option<Stretch> {
+    fn stretch(self, last: Option<&FrequentBackups>, attempt: &FrequentAttempt) -> Option<Stretch> {
+        let is_full = |coverage: &Coverage| coverage.full_backup_cause.is_some();
+        // The backups that continue a full one of PostgreSQL do not repeat its pause.
+        let is_exception = attempt.coverage.as_ref().is_some_and(is_full)
+            && !last.and_then(|last| last.coverage.as_ref()).is_some_and(is_full);
         let has_overrun =
             attempt.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::PauseTooLong);
         let pause = if has_overrun { Some(self.max_pause) } else { attempt.pause };
         let by_pause = Millis(pause.unwrap_or_default().0.saturating_mul(INTERVAL_PER_PAUSE));
-        if by_pause > self.every.max(attempt.length) {
+        if !is_exception && by_pause > self.every.max(attempt.length) {
             return Some(Stretch { interval: by_pause, pause });
         }
         if attempt.length > self.every {

@@ -20,6 +20,13 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 #[derive(Default)]
 pub(super) struct BaseBackup(Mutex<Option<Begun>>);
 
+/// The files that a base backup must give one instant.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum BaseBackupOf {
+    Group,
+    Server,
+}
+
 struct Begun {
     run: ServerRun,
     session: BackupSession,
@@ -33,6 +40,7 @@ impl BaseBackup {
         &self,
         volumes: &Volumes,
         group: &DataGroup,
+        subject: BaseBackupOf,
     ) -> Result<Answer, Fault> {
         let server = match Server::find(volumes, group).await {
             Err(WalReceiverObstacle::NoServer) => return Ok(Answer::Missing),
@@ -40,7 +48,9 @@ impl BaseBackup {
         };
         // An apply refuses other writers, but cannot see the volumes of their images. Only a pause
         // gives their files the instant of the database.
-        if volumes.state().has_other_writers(group, &server.instance.service) {
+        if subject == BaseBackupOf::Group
+            && volumes.state().has_other_writers(group, &server.instance.service)
+        {
             return Ok(Answer::Missing);
         }
         let wal_receiver =

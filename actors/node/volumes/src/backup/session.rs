@@ -1,16 +1,17 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
-use super::base_backup::{self, BaseBackup};
+use super::base_backup::{self, BaseBackup, BaseBackupOf};
 use super::{Results, Stored, empty_dump, hooks};
 use crate::agent::{Agent, Session, unexpected};
 use crate::capture::{HeldWriters, start_command, tar_service};
 use crate::parts::Found;
+use crate::queried_server::QueriedServer;
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use jaco_model::command::{DataReport, Maintenance};
-use jaco_model::entity::{DataPhase, ForgottenBackup, GroupKey};
+use jaco_model::entity::{DataPhase, ForgottenBackup, GroupKey, Part};
 use jaco_model::spec::Capture;
-use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
+use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_runtime::CommandOutput;
 use jaco_state::DataGroup;
 use jaco_targets::{Patience, Store};
@@ -37,6 +38,7 @@ pub(super) struct BackupSession<'a> {
     dumps: Vec<Mutex<Option<CommandOutput>>>,
     tar: Mutex<Option<CommandOutput>>,
     base_backup: BaseBackup,
+    server: QueriedServer,
 }
 
 /// The instant that a backup shows.
@@ -64,6 +66,7 @@ impl<'a> BackupSession<'a> {
             dumps,
             tar: Mutex::default(),
             base_backup: BaseBackup::default(),
+            server: QueriedServer::default(),
         }
     }
 
@@ -89,18 +92,31 @@ impl<'a> BackupSession<'a> {
         std::future::pending().await
     }
 
-    async fn pause(&self) -> Result<WallMs, Fault> {
-        let hold = HeldWriters::hold(self.volumes, self.work.group, self.work.parts).await?;
+    /// With `changed`, it spares the server as [`Request::PauseForFiles`] says.
+    async fn pause(&self, changed: Option<&[Part]>) -> Result<WallMs, Fault> {
+        let SessionWork { group, parts, .. } = self.work;
+        let hold = match changed {
+            Some(changed) => {
+                let server = self.server.instance()?.id;
+                HeldWriters::hold_beside(self.volumes, group, parts, &server, changed).await?
+            }
+            None => HeldWriters::hold(self.volumes, group, parts).await?,
+        };
         let now = self.volumes.cluster.now();
         let had_writers = hold.had_writers;
         *self.point.lock().await = Point { time: now, hold: Some(hold), had_writers };
         Ok(now)
     }
 
-    async fn resume(&self) -> Result<Millis, Fault> {
+    async fn resume(&self) -> Result<Answer, Fault> {
         let hold = self.point.lock().await.hold.take();
         let Some(hold) = hold else { return Err(unexpected(&Request::Resume)) };
-        hold.release().await
+        let length = hold.release().await?;
+        if !self.point.lock().await.had_writers {
+            return Ok(Answer::Done);
+        }
+        self.work.results.pause.lock().await.get_or_insert_default().0 += length.0;
+        Ok(Answer::Held(length))
     }
 
     /// Returns the next bytes of a command's output, or none at its successful end. The first answer
@@ -169,7 +185,15 @@ fn not_running(group: &GroupKey, service: &ServiceName) -> Fault {
 
 impl Session for BackupSession<'_> {
     async fn answer(&self, request: Request, _: Bytes) -> Result<(Answer, Bytes), Fault> {
+        let SessionWork { group, parts, .. } = self.work;
         let answer = match request {
+            Request::ControlData(query) => {
+                let output = self.server.control_data(self.volumes, group, parts, &query).await?;
+                return Ok((Answer::Done, output));
+            }
+            Request::ServerStart => {
+                return Ok((Answer::Done, self.server.start(self.volumes).await?));
+            }
             Request::Read(source) => return self.read(source).await,
             Request::Opened => {
                 if let Some(operation) = self.work.unopened {
@@ -181,18 +205,15 @@ impl Session for BackupSession<'_> {
                 self.phase.send_replace(phase);
                 Answer::Done
             }
-            Request::Pause => Answer::Time(self.pause().await?),
-            Request::Resume => {
-                let length = self.resume().await?;
-                if self.point.lock().await.had_writers {
-                    self.work.results.pause.get_or_init(|| length);
-                    Answer::Held(length)
-                } else {
-                    Answer::Done
-                }
-            }
+            Request::Now => Answer::Time(self.volumes.cluster.now()),
+            Request::Pause => Answer::Time(self.pause(None).await?),
+            Request::PauseForFiles(changed) => Answer::Time(self.pause(Some(&changed)).await?),
+            Request::Resume => self.resume().await?,
             Request::BeginBaseBackup => {
-                self.base_backup.begin(self.volumes, self.work.group).await?
+                self.base_backup.begin(self.volumes, group, BaseBackupOf::Group).await?
+            }
+            Request::BeginBaseBackupOfServer => {
+                self.base_backup.begin(self.volumes, group, BaseBackupOf::Server).await?
             }
             Request::EndBaseBackup => {
                 self.point.lock().await.time = self.volumes.cluster.now();
@@ -200,7 +221,7 @@ impl Session for BackupSession<'_> {
             }
             Request::Captured => {
                 self.base_backup.release_wal().await;
-                if let Err(fault) = hooks::after_all(self.volumes, self.work.group).await {
+                if let Err(fault) = hooks::after_all(self.volumes, group).await {
                     self.work.results.failed_hook.get_or_init(|| fault);
                 }
                 self.work.patience.set_hurried(false);
@@ -212,11 +233,11 @@ impl Session for BackupSession<'_> {
                 Answer::Done
             }
             Request::Covered(coverage) => {
-                self.work.results.coverage.get_or_init(|| *coverage);
+                *self.work.results.coverage.lock().await = Some(*coverage);
                 Answer::Done
             }
             Request::Forgot(backup) => {
-                let group = &self.work.group.key;
+                let group = &group.key;
                 let ForgottenBackup { id, time } = &backup;
                 tracing::info!(%group, id, %time, "a backup was forgotten");
                 self.work.results.forgotten.lock().await.push(backup);

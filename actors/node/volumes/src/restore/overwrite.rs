@@ -69,6 +69,7 @@ async fn run_agent(
     let task = OverwriteTask {
         repository,
         backup: work.backup.id.clone(),
+        replay: work.replay.clone(),
         places,
         id_shifts: id_shifts(&engine, &state, operation, work).await?,
         is_trial,

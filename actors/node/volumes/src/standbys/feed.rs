@@ -4,7 +4,7 @@
 
 use super::calls::{FeedStandby, SourceParts};
 use super::scans::Scans;
-use super::{changed, history, interrupted, unclean_end, wal};
+use super::{changed, history, interrupted, unclean_end};
 use crate::agent::{Agent, Mounts};
 use crate::moves::mounted_directories::MountedDirectories;
 use crate::moves::pipe::{self, Pipe};
@@ -12,6 +12,7 @@ use crate::moves::prefetch;
 use crate::parts::{self, Found, subpath_of};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
+use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, NodeId, Revision};
 use jaco_peers::rpc::{Items, Raw};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
@@ -242,10 +243,21 @@ async fn task(
     let task = FeedTask {
         places,
         histories,
-        wal_prohibition: wal::prohibition(group),
+        wal_prohibition: wal_prohibition(group),
         exclude: terms.exclude.clone(),
         has_file_points: terms.has_file_points,
         cut_wal_within: terms.cut_wal_within,
     };
     Ok((mounts, Task::Feed(task)))
+}
+
+/// Returns a reason unless the group wants its WAL shipped, and WAL can continue its points.
+fn wal_prohibition(group: &DataGroup) -> Option<String> {
+    if group.standby.as_ref().is_none_or(|spec| !spec.log) {
+        return Some("`standby.log` is `false`".to_owned());
+    }
+    if !matches!(group.capture, Capture::Pause { .. }) {
+        return Some("that needs `capture: pause`".to_owned());
+    }
+    None
 }

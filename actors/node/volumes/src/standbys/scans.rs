@@ -2,21 +2,21 @@
 //! containers here, as well as the pause or the `tar` of a capture.
 
 use super::sync::{BaseBackup, GroupSync};
-use super::wal::Server;
 use super::{Feed, lock, now};
 use crate::agent::{Session, unexpected};
 use crate::capture::{self, HeldWriters};
 use crate::moves::mounted_directories::MountedDirectories;
 use crate::parts::Found;
-use crate::volumes::{Volumes, cluster_id};
+use crate::queried_server::QueriedServer;
+use crate::volumes::Volumes;
 use bytes::Bytes;
 use jaco_agents::engine_fault;
 use jaco_model::entity::Part;
 use jaco_model::spec::Capture;
-use jaco_model::{ErrorCode, Fault, InstanceId, Millis, WallMs};
-use jaco_runtime::{AgentWeight, Audit, Breach, CommandOutput, Writer};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_runtime::{AgentWeight, CommandOutput};
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{NextScan, ScanFacts, ScanScheduler, StreamState, may_spare_server};
+use jaco_volumes_core::{NextScan, ScanFacts, ScanScheduler, StreamState};
 use jaco_wire::agent::{Answer, BackupEnd, BaseBackupWal, Request, ScanOrder, ScanReport, Source};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub(super) struct Scans<'a> {
     feed: Arc<Feed>,
     /// As in [`ScanScheduler::connect`].
     connection: u64,
-    server: Server,
+    server: QueriedServer,
     open: Mutex<Open>,
 }
 
@@ -61,7 +61,7 @@ impl<'a> Scans<'a> {
     ) -> Scans<'a> {
         let feed = volumes.standbys.feed(&group.key);
         let connection = lock(&feed.scheduler).connect(&volumes.state(), &group, now());
-        let server = Server::default();
+        let server = QueriedServer::default();
         let open = Mutex::default();
         Scans { volumes, group, parts, mounted, weight, feed, connection, server, open }
     }
@@ -167,19 +167,7 @@ impl<'a> Scans<'a> {
         let Scans { volumes, group, parts, .. } = self;
         let server =
             self.sync().and_then(|sync| sync.streamed_server()).ok_or_else(stream_ended)?;
-        let mut parts_of_server = Vec::new();
-        let mut other_sources = Vec::new();
-        for Found { part, source, .. } in parts {
-            if self.has_writer(std::slice::from_ref(source), Some(&server)).await? {
-                parts_of_server.push(part.clone());
-            } else {
-                other_sources.push(source.clone());
-            }
-        }
-        if !may_spare_server(&parts_of_server, changed) {
-            return HeldWriters::hold(volumes, group, parts).await;
-        }
-        HeldWriters::hold_except(volumes, group, parts, Some(&server), &other_sources).await
+        HeldWriters::hold_beside(volumes, group, parts, &server, changed).await
     }
 
     async fn resume(&self) -> Result<Millis, Fault> {
@@ -219,7 +207,7 @@ impl<'a> Scans<'a> {
         let recorded = state.sync_record(&self.group.key).map(|record| &record.server);
         let found = self.parts.iter().filter(|found| parts_of_server.contains(&found.part));
         let sources = Vec::from_iter(found.map(|found| found.source.clone()));
-        let is_server_running = self.has_writer(&sources, recorded).await?;
+        let is_server_running = capture::has_writer(self.volumes, &sources, recorded).await?;
         let facts = self.facts(&state);
         let give_up_point = || self.sync().is_none_or(|sync| sync.core().give_up_point());
         Ok(self.scheduler().streamed.allows_plain_point(&facts, is_server_running, give_up_point))
@@ -242,25 +230,6 @@ impl<'a> Scans<'a> {
         let BackupEnd { end, label } = backup.finish().await?;
         self.scheduler().streamed.end_backup(end);
         Ok(BaseBackupWal { run, start, end, label })
-    }
-
-    /// Returns true if this instance, or else any container, runs and can write to one of the sources.
-    async fn has_writer(
-        &self,
-        sources: &[String],
-        instance: Option<&InstanceId>,
-    ) -> Result<bool, Fault> {
-        if sources.is_empty() {
-            return Ok(false);
-        }
-        let engine = self.volumes.engine().await?;
-        let cluster = cluster_id(&self.volumes.state());
-        let is_other = |writer: &Writer| instance.is_some() && writer.instance.as_ref() != instance;
-        match Audit::forecast(&engine, cluster, sources, is_other).await {
-            Ok(()) => Ok(false),
-            Err(Breach::Writer { .. }) => Ok(true),
-            Err(Breach::Other(reason)) => Err(Fault::new(ErrorCode::Conflict, reason)),
-        }
     }
 
     fn facts<'f>(&'f self, state: &'f State) -> ScanFacts<'f> {

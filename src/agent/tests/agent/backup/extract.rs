@@ -31,6 +31,7 @@ fn extract(site: &Site, backup: &Backup, saved: &str, only: &str) -> Result<(Str
         directory: scratch.path().to_owned(),
         mounts: vec![mount],
         id_shifts: IdShifts::default(),
+        replay: None,
     };
     let mut fetched = 0;
     site.daemon.run_with(Task::Extract(task), |request, _| {

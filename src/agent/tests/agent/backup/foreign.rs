@@ -53,6 +53,7 @@ fn a_snapshot_is_restored_after_restic_has_tagged_or_copied_it() {
                 from: IdShift::default(),
                 to: IdShift { uid: 100_000, gid: 100_000 },
             },
+            replay: None,
         };
         site.daemon.run(Task::Restore(task)).unwrap();
         assert_eq!(fs::read_to_string(restored.join("file")).unwrap(), "rows");

@@ -122,8 +122,7 @@ fn a_damaged_or_outdated_cache_changes_no_backup() {
 
     // Another program removes all that the cache knows.
     let known = below(&site.cache());
-    site.restic(&["forget", &first.id]);
-    for file in [site.stored("index"), site.stored("data")].concat() {
+    for file in ["snapshots", "index", "data"].map(|kind| site.stored(kind)).concat() {
         fs::remove_file(file).unwrap();
     }
     let second = site.frequent(2).coverage.newest;
@@ -167,8 +166,7 @@ fn frequent_and_scheduled_backups_forget_by_their_own_rules() {
     assert_eq!(scheduled(DAY).unwrap().1.forgotten.len(), 1);
     assert_eq!(site.times()[0], at(3));
     scheduled(9 * DAY).unwrap();
-    scheduled(17 * DAY).unwrap();
-    assert_eq!(site.times(), [at(17 * DAY)]);
+    assert_eq!(site.times(), [at(9 * DAY)]);
 }
 
 #[test]

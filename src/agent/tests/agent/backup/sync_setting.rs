@@ -42,6 +42,7 @@ fn a_restore_takes_the_setting_out_of_a_snapshot_of_restic() {
         marks: Vec::new(),
         places: vec![RestoredPlace { saved, directory: directory.clone(), pgdata: None }],
         id_shifts: IdShifts::default(),
+        replay: None,
     };
     site.daemon.run(Task::Restore(task)).unwrap();
     assert_eq!(fs::read_to_string(directory.join(FILE)).unwrap().trim(), "work_mem = '1MB'");

@@ -1,8 +1,8 @@
 //! The WAL of a real PostgreSQL. Its pause is a `SIGSTOP`, and its promotion a start on the copy.
 
-mod wal_store;
-
 mod base_backups;
+mod histories;
+mod wal_store;
 
 use super::Nodes;
 use super::agents::{Agents, Moment, Side};
@@ -31,6 +31,15 @@ const STEP_MS: u64 = 1_000_000;
 /// A running server, which listens only at a socket in its data directory.
 pub(crate) struct Server {
     pub(crate) data: PathBuf,
+    version: Version,
+}
+
+/// The origin of a server's programs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Version {
+    Debian,
+    /// A major version of conda-forge.
+    Conda(u8),
 }
 
 /// A server in the volume `data`, and the agents of its standby.
@@ -42,13 +51,22 @@ struct Trial {
 }
 
 pub(crate) fn command(name: &str) -> Command {
-    let program = Program::fetch("postgresql", name).expect("PostgreSQL can be had");
-    let mut command = program.command();
-    command.env("LC_ALL", "C").current_dir("/");
-    if geteuid().is_root() {
-        command.uid(NOBODY).gid(NOBODY);
+    Version::Debian.command(name)
+}
+
+impl Version {
+    fn command(self, name: &str) -> Command {
+        let program = match self {
+            Version::Debian => Program::fetch("postgresql", name),
+            Version::Conda(major) => Program::of_conda_postgres(major, name),
+        };
+        let mut command = program.expect("PostgreSQL can be had").command();
+        command.env("LC_ALL", "C").current_dir("/");
+        if geteuid().is_root() {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        command
     }
-    command
 }
 
 fn run(command: &mut Command) -> String {
@@ -70,20 +88,28 @@ pub(crate) fn open_to_all(directory: &Path) {
 
 impl Server {
     pub(crate) fn create(data: PathBuf, settings: &str) -> Server {
+        Server::create_of(Version::Debian, data, settings)
+    }
+
+    fn create_of(version: Version, data: PathBuf, settings: &str) -> Server {
         let options = ["-U", "test", "-A", "trust", "--no-sync", "--data-checksums"];
-        run(command("initdb").args(options).arg("--wal-segsize=1").arg(&data));
+        run(version.command("initdb").args(options).arg("--wal-segsize=1").arg(&data));
         let common = "listen_addresses=''\nfsync=off\nmin_wal_size=2MB\nautovacuum=off";
         fs::write(data.join("postgresql.auto.conf"), format!("{common}\n{settings}\n"))
             .expect("the file exists");
-        Server::start(data)
+        Server::start_of(version, data)
     }
 
     fn start(data: PathBuf) -> Server {
+        Server::start_of(Version::Debian, data)
+    }
+
+    fn start_of(version: Version, data: PathBuf) -> Server {
         let options = format!("-k {}", data.display());
-        let mut start = command("pg_ctl");
+        let mut start = version.command("pg_ctl");
         start.args(["start", "-w", "-o", &options, "-l"]).arg(data.join("server.log"));
         run(start.arg("-D").arg(&data));
-        Server { data }
+        Server { data, version }
     }
 
     /// Runs each statement by itself, and returns the output.
@@ -94,7 +120,7 @@ impl Server {
     }
 
     pub(crate) fn restart(&self) {
-        let mut restart = command("pg_ctl");
+        let mut restart = self.version.command("pg_ctl");
         restart.args(["restart", "-w", "-l"]).arg(self.data.join("server.log"));
         run(restart.arg("-D").arg(&self.data));
     }
@@ -125,7 +151,12 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let _ = command("pg_ctl").args(["stop", "-m", "immediate", "-D"]).arg(&self.data).output();
+        let _ = self
+            .version
+            .command("pg_ctl")
+            .args(["stop", "-m", "immediate", "-D"])
+            .arg(&self.data)
+            .output();
     }
 }
 

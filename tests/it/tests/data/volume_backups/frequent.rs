@@ -1,5 +1,5 @@
-//! A site on one host has `every: 1m`. A user takes back a `DELETE` and an overwritten upload, and
-//! then a new host takes the site over from the target.
+//! A site on one host has `every: 1m`. A user takes back a `DELETE` and an overwritten upload, first to
+//! the second and then to the minute. Then a new host takes the site over from the target.
 
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
@@ -58,11 +58,15 @@ fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() ->
         sql(c, "shop", "INSERT INTO orders VALUES (2)")?;
         output(c, &manual, "jaco exec web sh -c 'echo tea > /uploads/tea.txt'")?;
         let before = await_backup(c.node(FIRST))?;
+        sql(c, "shop", "INSERT INTO orders VALUES (20)")?;
+        let last_good_second = await_next_second()?;
         sql(c, "shop", "DELETE FROM orders")?;
         output(c, &manual, "jaco exec web sh -c 'echo lost > /uploads/tea.txt'")?;
 
         the_past_is_read_beside_production(c, &manual, &before).context("reading")?;
+        await_backup(c.node(FIRST))?;
         the_lists_show_how_far_back(c, &manual).context("the lists")?;
+        the_database_goes_back(c, &manual, &last_good_second).context("a replay")?;
         the_project_goes_back(c, &manual, &before).context("a restore")?;
         a_new_host_takes_over(c, &manual).context("a total loss")
     })
@@ -78,9 +82,20 @@ fn error(c: &mut Cluster, manual: &Runbook, line: &str) -> Result<String> {
     Ok(run.stderr)
 }
 
+fn wall_time() -> Result<WallMs> {
+    Ok(WallMs(now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?))
+}
+
+/// Returns a whole second after all commits so far, once it has passed.
+fn await_next_second() -> Result<String> {
+    let second = WallMs((wall_time()?.0 + 1).next_multiple_of(1_000));
+    until_true("the next second", TIMEOUT, || Ok(wall_time()? > second))?;
+    Ok(second.to_string())
+}
+
 /// Waits until `status` says that the target has all writes so far, and returns that time.
 fn await_backup(node: &Node) -> Result<String> {
-    let called_at = WallMs(now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?);
+    let called_at = wall_time()?;
     let mut view = serde_json::Value::Null;
     until_every("a frequent backup", BACKUP_TIMEOUT, Duration::from_secs(1), || {
         view = node.api().get("/v1/status")?["deployments"][0]["frequent_backups"][0].take();
@@ -122,8 +137,20 @@ fn the_lists_show_how_far_back(c: &mut Cluster, manual: &Runbook) -> Result<()> 
     ensure!(status.contains("losing all hosts would cost the last "), "{status}");
     let backups = output(c, manual, "jaco volume backups shop/ --check")?;
     ensure!(backups.contains("requested") && backups.contains("all, for 2 hours"), "{backups}");
+    ensure!(backups.contains("any second of db"), "{backups}");
+    ensure!(!status.contains("full backup"), "{status}");
     let dump = output(c, manual, "jaco volume restore shop/db --output - --dump")?;
     ensure!(dump.contains("FROM stdin;\n1\n\\."), "{dump}");
+    Ok(())
+}
+
+fn the_database_goes_back(c: &mut Cluster, manual: &Runbook, second: &str) -> Result<()> {
+    let query = format!("jaco run --at {second} db psql -U postgres -Atc \"{ORDERS}\"");
+    ensure!(output(c, manual, &query)? == "1 2 20\n");
+    let restored = output(c, manual, &format!("jaco volume restore shop/db --at {second}"))?;
+    ensure!(restored.contains(&format!("commits up to {second}")), "{restored}");
+    ensure!(sql(c, "shop", ORDERS)?.trim() == "1 2 20");
+    ensure!(output(c, manual, "jaco cp web:/uploads/tea.txt . && cat tea.txt")? == "lost\n");
     Ok(())
 }
 

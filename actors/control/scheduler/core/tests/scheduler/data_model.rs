@@ -72,6 +72,7 @@ fn restore_all(world: &mut World, host: &str) {
             backup: fixtures::backup(WallMs(0), parts),
             node: world.node_id(host),
             options: RestoreOptions::default(),
+            replay: None,
         };
         drop(world.send(fixtures::change(DataChange::Restore(restore))));
     }

@@ -125,6 +125,7 @@ fn restore_of(
         node,
         options: RestoreOptions::default(),
         member,
+        replay: None,
     }))
 }
 

@@ -4,8 +4,8 @@ use super::listing::Listing;
 use super::targets::node_of_target;
 use jaco_endpoints::invalid_field;
 use jaco_endpoints::view::{BackupRangeView, FrequentBackupsView, Warning};
-use jaco_model::catalog::{ALL_FREQUENT_KEPT, Catalog};
-use jaco_model::entity::Backup;
+use jaco_model::catalog::{ALL_FREQUENT_KEPT, Catalog, WalHistory};
+use jaco_model::entity::{Backup, Replay};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_state::location::Location;
 use jaco_state::{DataGroup, State, host_of};
@@ -40,6 +40,7 @@ pub fn view(state: &State, group: &DataGroup) -> Option<FrequentBackupsView> {
         oldest: coverage.map(|coverage| coverage.oldest.to_string()),
         saved_until: coverage.map(|coverage| coverage.until.to_string()),
         target_node: node_of_target(state, &spec.to).map(str::to_owned),
+        full_backup_cause: coverage.and_then(|coverage| coverage.full_backup_cause.clone()),
         obstacle: suspension(state, group, &spec.to)
             .or_else(|| failure.map(|failure| failure.fault.clone())),
     })
@@ -62,7 +63,7 @@ fn suspension(state: &State, group: &DataGroup, target: &str) -> Option<Fault> {
 }
 
 impl Listing {
-    /// Returns the sound frequent backups as ranges, the older one first.
+    /// Returns the sound frequent backups as ranges, the older one first, and then the histories.
     pub fn ranges(&self) -> Vec<BackupRangeView> {
         let mut times = Vec::new();
         for backup in self.frequent() {
@@ -78,9 +79,40 @@ impl Listing {
                 to: times.last()?.to_string(),
                 count: times.len() as u64,
                 is_hourly,
+                any_second_of: None,
             })
         };
-        range(hourly, true).into_iter().chain(range(recent, false)).collect()
+        let mut ranges =
+            Vec::from_iter(range(hourly, true).into_iter().chain(range(recent, false)));
+        for (history, backups) in self.catalog.covering_histories() {
+            let mut times = Vec::from_iter(backups.iter().map(|backup| backup.time));
+            // A replay goes to a whole second, which must not be before the first backup.
+            times[0] = WallMs(times[0].0.next_multiple_of(1_000));
+            let any_second_of = Some(history.part.service.to_string());
+            ranges.extend(range(&times, false).map(|all| BackupRangeView { any_second_of, ..all }));
+        }
+        ranges
+    }
+
+    /// Like [`Listing::select`]. If a wanted history covers `at`, it returns that history's backup, and
+    /// the replay from there.
+    pub fn select_with_replay(
+        &self,
+        id: Option<&str>,
+        at: Option<u64>,
+        is_wanted: impl Fn(&WalHistory) -> bool,
+    ) -> Result<(&Backup, Option<Replay>), Fault> {
+        let selected = self.select(id, at)?;
+        // Times are shown in seconds, and the data must be that of the time shown.
+        let replay = at.and_then(|at| self.catalog.replay_to(WallMs(at - at % 1_000), is_wanted));
+        let is_chosen_by_id = id.is_some_and(|id| selected.id.starts_with(id));
+        match replay {
+            // A client that has shown a plan names its backup beside the time.
+            Some((base, replay)) if !is_chosen_by_id || base == selected => {
+                Ok((base, Some(replay)))
+            }
+            Some(_) | None => Ok((selected, None)),
+        }
     }
 
     /// Removes the frequent backups, which have no dump. One that `id` names stays, for its error.
@@ -92,8 +124,8 @@ impl Listing {
         });
     }
 
-    /// Judges the time for which [`Listing::select`] has returned `chosen`. A user of frequent backups expects the data
-    /// of that very minute, so this fails for the future, and warns of a gap.
+    /// Judges the time for which [`Listing::select`] has returned `chosen`. A user of frequent backups
+    /// expects the data of that very minute, so this fails for the future, and warns of a gap.
     pub fn check_time(
         &self,
         chosen: &Backup,

@@ -58,9 +58,13 @@ async fn plan(
     let wanted = request.backup.as_deref();
     let found = source.list(api, caller, &group.key.deployment, wanted).await?;
     let found = source.choose(found, wanted, request.at)?;
-    let backup = found.select(wanted, request.at)?.clone();
+    // The rows of a whole project must not be later than its files.
+    let is_service = request.service != GroupKey::PROJECT;
+    let (backup, replay) = found.select_with_replay(wanted, request.at, |_| is_service)?;
+    let backup = backup.clone();
     check_access(&state, &caller.rights, &found.group, &backup.contents)?;
-    let gap = found.check_time(&backup, wanted, request.at)?;
+    let gap =
+        if replay.is_some() { None } else { found.check_time(&backup, wanted, request.at)? };
     let is_default = wanted.is_none() && request.at.is_none();
     if is_default && request.from.is_none() {
         found.check_default(&state, &group, &backup)?;
@@ -70,6 +74,7 @@ async fn plan(
     let service = member.clone().unwrap_or_else(|| group.key.service.clone());
     let subject = GroupKey { service, ..group.key.clone() };
     let backup = found.fitted_to(&backup, &group);
+    let data_as_of = backup.time_after(replay.as_ref());
     let mut view = RestorePlanView {
         group: subject.to_string(),
         services: group.services.iter().map(ToString::to_string).collect(),
@@ -77,7 +82,8 @@ async fn plan(
         target: found.target.clone(),
         node: host_of(&state, &node),
         backup: backup_view(&backup),
-        restart: switch::restart_plan(api, &state, &group, backup.time, request.skip_jobs).await,
+        commits_until: replay.as_ref().map(|replay| replay.until.to_string()),
+        restart: switch::restart_plan(api, &state, &group, data_as_of, request.skip_jobs).await,
         warnings: image_warnings(&state, &subject, &backup),
     };
     view.warnings.extend(restore_node::target_warning(&state, &group, &node));
@@ -93,15 +99,22 @@ async fn plan(
         node,
         options: RestoreOptions { skips_jobs: request.skip_jobs, overwrites: request.overwrite },
         member,
+        replay,
     };
     let restore = command(DataChange::Restore(new));
     let started = switch::preview(api, &restore, &group)?;
-    view.warnings.extend(omissions(&started, &group));
-    view.warnings.extend(gaps::of_image_volumes(&started, &group));
-    view.warnings.extend(gaps::warnings(&state, &group, Protection::Backup));
-    view.warnings.extend(switch::excluded_warnings(&started, &group));
-    view.warnings.extend(switch::standby_warning(&started, &group));
+    view.warnings.extend(effect_warnings(&state, &started, &group));
     Ok((restore, view))
+}
+
+/// Warns about the data that the restore omits or leaves unprotected. `started` is the state with it.
+fn effect_warnings(state: &State, started: &State, group: &DataGroup) -> Vec<Warning> {
+    let mut warnings = omissions(started, group);
+    warnings.extend(gaps::of_image_volumes(started, group));
+    warnings.extend(gaps::warnings(state, group, Protection::Backup));
+    warnings.extend(switch::excluded_warnings(started, group));
+    warnings.extend(switch::standby_warning(started, group));
+    warnings
 }
 
 /// Returns the member that the request names, or else the one whose earlier backup it has chosen.

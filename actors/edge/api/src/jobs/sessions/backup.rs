@@ -9,10 +9,10 @@ use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use jaco_api_core::backups::{Listing, check_access};
 use jaco_endpoints::{CopyRequest, Opened, SessionQuery};
-use jaco_model::catalog::{Extraction, SavedMount};
+use jaco_model::catalog::{Extraction, SavedMount, WalHistory};
 use jaco_model::command::SessionKind;
 use jaco_model::data::{DataSource, DataUse};
-use jaco_model::entity::{Backup, Node, PartKind, Slot};
+use jaco_model::entity::{Backup, Node, PartKind, Replay, Slot};
 use jaco_model::level::{self, Feature};
 use jaco_model::spec::{DeploymentSpec, MountKind, ServiceSpec};
 use jaco_model::template::Task;
@@ -44,7 +44,8 @@ pub(super) async fn admit(
     let group = state.find_group(&deployment, &name, slot.as_ref())?;
     let node = choose_node(&state, &group, query.node.as_deref())?;
 
-    let (found, backup, warning) = choose_backup(&api, request, query, &group, service).await?;
+    let Choice { found, backup, replay, warnings } =
+        choose_backup(&api, request, query, &group, service, &work).await?;
     let title = format!("backup {:.8} of {}", backup.id, found.group);
     let slot = slot.unwrap_or_else(|| group.key.slot.clone());
     let mut mounts = mounts_of(&revision.spec, service, &slot, &group, &backup);
@@ -66,13 +67,14 @@ pub(super) async fn admit(
         instance: instance.to_string(),
         host: node.name.to_string(),
         has_own_data: false,
-        copy: Some(format!("{title}, of {}", backup.time)),
-        warning: warning.into_iter().chain(unrecorded).reduce(|one, next| one + "; " + &next),
+        copy: Some(describe(&title, &backup, replay.as_ref())),
+        warning: warnings.into_iter().chain(unrecorded).reduce(|one, next| one + "; " + &next),
     };
     let extraction = Extraction {
         target: found.target,
         group: found.group,
         backup: backup.id,
+        replay,
         id_shift: backup.contents.id_shift,
         mounts,
     };
@@ -88,14 +90,29 @@ pub(super) async fn admit(
     Ok(Admitted { api, subject: Subject::Copy(Box::new(copy)), work, opened })
 }
 
-/// Returns the backup with its list, and the doubts about it.
+fn describe(title: &str, backup: &Backup, replay: Option<&Replay>) -> String {
+    match replay {
+        Some(replay) => format!("{title}, with the commits up to {}", replay.until),
+        None => format!("{title}, of {}", backup.time),
+    }
+}
+
+/// A backup with its list, and the doubts about it.
+struct Choice {
+    found: Listing,
+    backup: Backup,
+    replay: Option<Replay>,
+    warnings: Vec<String>,
+}
+
 async fn choose_backup(
     api: &Api,
     request: &RequestContext,
     query: &SessionQuery,
     group: &DataGroup,
     service: &ServiceSpec,
-) -> ApiResult<(Listing, Backup, Vec<String>)> {
+    work: &Work,
+) -> ApiResult<Choice> {
     let deployment = &group.key.deployment;
     // The replicas of a project's member share its backups.
     let replica = query.index.map(|index| index.to_string());
@@ -104,12 +121,18 @@ async fn choose_backup(
     let id = query.backup.as_deref();
     let found = source.list(api, &request.caller, deployment, id).await?;
     let found = source.choose(found, id, query.at)?;
-    let backup = found.select(id, query.at)?;
+    // Only a server replays, and a download starts none.
+    let is_download = matches!(work, Work::Copy(_));
+    let is_wanted = |history: &WalHistory| !is_download && history.part.service == service.name;
+    let (backup, replay) = found.select_with_replay(id, query.at, is_wanted)?;
     check_access(&api.states.unfiltered(), &request.caller.rights, &found.group, &backup.contents)?;
     let mut warnings = found.doubts(backup, false);
-    warnings.extend(found.check_time(backup, id, query.at)?);
+    if replay.is_none() {
+        warnings.extend(found.check_time(backup, id, query.at)?);
+    }
     let backup = found.fitted_to(backup, group);
-    Ok((found, backup, warnings.into_iter().map(|warning| warning.message).collect()))
+    let warnings = warnings.into_iter().map(|warning| warning.message).collect();
+    Ok(Choice { found, backup, replay, warnings })
 }
 
 /// Prefers the node of the data, which has the service's image and the right architecture for its files.

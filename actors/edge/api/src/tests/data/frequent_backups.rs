@@ -5,7 +5,7 @@ use crate::tests::Server;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_kit::Clock;
-use jaco_model::catalog::Notes;
+use jaco_model::catalog::{Notes, WalHistory};
 use jaco_model::{ErrorCode, Fault, WallMs};
 
 const MINUTE: u64 = 60_000;
@@ -42,6 +42,7 @@ async fn a_list_has_ranges_in_place_of_frequent_backups() {
         to: WallMs(now - to * MINUTE).to_string(),
         count: 2,
         is_hourly,
+        any_second_of: None,
     };
     assert_eq!(view.ranges, [range(300, 200, true), range(10, 9, false)]);
     assert_eq!((view.backups.len(), view.warnings), (3, Vec::new()));
@@ -104,4 +105,26 @@ async fn a_session_reads_only_the_mounts_of_the_chosen_backup() {
         let message = open(target, download(path)).await.unwrap_err().message;
         assert!(message.starts_with(expected), "{message}");
     }
+}
+
+#[actix_web::test]
+async fn a_time_in_a_history_is_replayed_to_its_second_unless_another_backup_is_named() {
+    let (server, now) = busy_shop().await;
+    let history = WalHistory {
+        part: backup("cc02", 0).contents.parts.remove(0),
+        backups: ["cc02", "cc03"].map(|id| backup(id, 0).id).into(),
+    };
+    server.daemon.wal_histories.lock().unwrap().insert(1, history);
+    let time = now - 100 * MINUTE;
+    let planned = async |id: Option<&str>, time: u64| {
+        let request = RestoreRequest { backup: id.map(str::to_owned), ..at(time) };
+        let view = plan(&server, request).await.unwrap();
+        assert!(view.warnings.iter().all(|warning| warning.code != ErrorCode::NotFound));
+        (view.backup.id[..4].to_owned(), view.commits_until)
+    };
+    let replayed = ("cc02".to_owned(), Some(WallMs(time).to_string()));
+    assert_eq!(planned(None, time).await, replayed);
+    assert_eq!(planned(Some("cc02"), time).await, replayed);
+    assert_eq!(planned(Some("cc01"), time).await, ("cc01".to_owned(), None));
+    assert_eq!(planned(None, now - 10 * MINUTE + 5_000).await, ("cc03".to_owned(), None));
 }

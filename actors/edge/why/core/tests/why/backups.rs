@@ -187,6 +187,7 @@ impl World {
             backup,
             node: "n2".into(),
             options: Default::default(),
+            replay: None,
         }
     }
 

@@ -19,7 +19,12 @@ fn success(began_at: u64) -> FrequentAttempt {
         length: Millis::secs(2),
         pause: Some(Millis(100)),
         maintenance: MaintenanceLevel::None,
-        coverage: Some(Coverage { oldest: WallMs(0), newest, until: time }),
+        coverage: Some(Coverage {
+            oldest: WallMs(0),
+            newest,
+            until: time,
+            full_backup_cause: None,
+        }),
         fault: None,
     }
 }
@@ -129,4 +134,16 @@ fn a_replica_keeps_to_its_own_time_of_each_interval() {
     let last = second.after(None, success(HOUR + 20_300));
     assert_eq!(second.next_at(Some(&last), WallMs(HOUR + 25_000)), WallMs(HOUR + 80_000));
     assert!(second.next_at(Some(&last), WallMs(HOUR + 80_010)) <= WallMs(HOUR + 80_010));
+}
+
+#[test]
+fn only_full_backups_of_postgres_in_a_row_stretch_the_interval() {
+    let full = |now| {
+        let mut attempt = FrequentAttempt { pause: Some(Millis::secs(3)), ..success(now) };
+        attempt.coverage.as_mut().unwrap().full_backup_cause = Some("it has restarted".to_owned());
+        attempt
+    };
+    let records = play(HOUR, |now, _| if now < 2 * MINUTE { full(now) } else { success(now) });
+    let times = Vec::from_iter(records.iter().map(|(_, record)| record.attempted_at.0 / MINUTE));
+    assert_eq!(times[..4], [0, 1, 6, 7]);
 }

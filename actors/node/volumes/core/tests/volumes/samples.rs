@@ -46,6 +46,7 @@ pub(crate) fn restore(id: u64, service: &str, phase: DataPhase) -> DataOperation
         has_incomplete_files: false,
         skips_jobs: false,
         overwritten: Vec::new(),
+        replay: None,
     };
     DataOperation { work: DataWork::Restore(work), ..operation(id, service, phase) }
 }

@@ -31,7 +31,7 @@ const CHURN: [&str; 6] = [
 const SYNC_SETTING: &str = "synchronous_standby_names = 'ANY 1 (jaco)'\n";
 
 /// The session in which a server's backup runs.
-struct Session<'a> {
+pub(super) struct Session<'a> {
     server: &'a Server,
     psql: Child,
     start: u64,
@@ -39,7 +39,7 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    fn open(server: &'a Server) -> Session<'a> {
+    pub(super) fn open(server: &'a Server) -> Session<'a> {
         let mut psql = command("psql");
         psql.args(["-XqAt0", "-v", "ON_ERROR_STOP=1", "-U", "test", "-d", "postgres", "-h"]);
         let psql = psql.arg(&server.data).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
@@ -47,7 +47,7 @@ impl<'a> Session<'a> {
     }
 
     /// Adds the rows up to 5,000 after the files were read, so that only the WAL has them.
-    fn answer(&mut self, request: &Request) -> Option<Answer> {
+    pub(super) fn answer(&mut self, request: &Request) -> Option<Answer> {
         match request {
             Request::Pause => panic!("the server is paused"),
             Request::BeginBaseBackup => {
@@ -243,6 +243,7 @@ fn restore(daemon: &TestDaemon, nodes: &Nodes, backup: String) {
         marks: Vec::new(),
         places: places.into(),
         id_shifts: IdShifts::default(),
+        replay: None,
     };
     daemon.run(Task::Restore(task)).expect("the restore succeeds");
 }

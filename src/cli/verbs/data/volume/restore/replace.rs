@@ -56,13 +56,17 @@ pub(super) fn run(
     };
     for planned in &all {
         let plan = &planned.plan;
+        if let Some(until) = &plan.commits_until {
+            let text = format!("`jaco run --at {until}` reads those rows, and replaces nothing");
+            notice(globals, &text);
+        }
         planned.switch(flags, &volumes, limit).confirm(globals, &question(plan), &plan.warnings)?;
     }
     // All start before any is awaited, because the services of one group may need another.
     let started = Vec::from_iter(all.iter().map(|planned| (planned, client.call(planned.call()))));
     for_each(globals, started, |(planned, operation)| {
-        let RestorePlanView { group, node, backup, .. } = &planned.plan;
-        let result = format!("Restored {group} on {node} from {}", operations::name(backup));
+        let RestorePlanView { group, node, .. } = &planned.plan;
+        let result = format!("Restored {group} on {node} from {}", restored_data(&planned.plan));
         planned.switch(flags, &volumes, limit).watch(globals, client, operation?, &result)
     })
 }
@@ -124,7 +128,7 @@ impl Planned {
         let body = RestoreRequest {
             backup: Some(self.plan.backup.id.clone()),
             node: Some(self.plan.node.clone()),
-            at: None,
+            at: if self.plan.commits_until.is_some() { self.request.at } else { None },
             ..self.request.clone()
         };
         RestoreVolumes { name: self.deployment.clone(), body }
@@ -172,9 +176,18 @@ fn source(from: &str, subject: &Subject) -> Result<String, Failure> {
     }
 }
 
-fn question(RestorePlanView { group, from, node, backup, .. }: &RestorePlanView) -> String {
+fn question(plan: &RestorePlanView) -> String {
+    let RestorePlanView { group, from, node, .. } = plan;
     let source = if from == group { String::new() } else { format!(" of {from}") };
-    format!("Replace the data of {group} by {}{source}, on {node}?", operations::name(backup))
+    format!("Replace the data of {group} by {}{source}, on {node}?", restored_data(plan))
+}
+
+fn restored_data(plan: &RestorePlanView) -> String {
+    let backup = operations::name(&plan.backup);
+    match &plan.commits_until {
+        Some(until) => format!("{backup} and PostgreSQL's commits up to {until}"),
+        None => backup,
+    }
 }
 
 #[cfg(test)]

@@ -131,6 +131,7 @@ fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> Ne
         backup,
         node: world.node_id(host),
         options,
+        replay: None,
     }
 }
 

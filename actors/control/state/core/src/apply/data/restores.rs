@@ -89,15 +89,17 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Re
     let (in_place, copied): (Vec<_>, Vec<_>) = destinations
         .into_iter()
         .partition(|to| new.options.overwrites && can_overwrite(tx.state, &group, to, node));
+    let data_as_of = new.backup.time_after(new.replay.as_ref());
     let work = RestoreWork {
         repository: new.from.to_string(),
         backup: new.backup.clone(),
-        copies: copies::add_filling(tx, key, node, copied, new.backup.time),
+        copies: copies::add_filling(tx, key, node, copied, data_as_of),
         blocks_start: blocks_start || failed_first.is_some(),
         has_incomplete_files: failed_first.is_some_and(|failed| failed.has_incomplete_files()),
         skips_jobs: new.options.skips_jobs,
         overwritten: in_place.into_iter().map(overwritten_part).collect(),
         member: new.member.clone(),
+        replay: new.replay.clone(),
     };
     targets::record_repository(tx, &new.target, work.repository.clone());
     let id = begin(tx, key, &new.target, node, DataWork::Restore(work));
@@ -127,6 +129,7 @@ fn audit_start(tx: &mut Tx<'_>, new: &NewRestore) {
         ("host", host_of(tx.state, &new.node)),
     ];
     facts.extend(new.member.iter().map(|member| ("member", member.to_string())));
+    facts.extend(new.replay.iter().map(|replay| ("until", replay.until.to_string())));
     if new.options.skips_jobs {
         facts.push(("skip_jobs", "true".to_owned()));
     }
@@ -169,7 +172,7 @@ pub(super) fn overwritten(tx: &mut Tx<'_>, operation: &DataOperation) {
     let Some(restore) = restore_of(operation) else { return };
     for part in &restore.overwritten {
         if let Some(primary) = tx.state.primary_copy(&part.name, &operation.node).cloned() {
-            tx.state.put(VolumeCopy { data_as_of: restore.backup.time, ..primary });
+            tx.state.put(VolumeCopy { data_as_of: restore.data_as_of(), ..primary });
         }
     }
     advance(tx, operation, DataPhase::Succeeded);

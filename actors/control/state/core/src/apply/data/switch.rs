@@ -113,7 +113,7 @@ fn end_lost(tx: &mut Tx<'_>, operation: &DataOperation, instance: &Instance) {
 /// Repeats or waives the jobs whose work the new data lacks.
 fn decide_jobs(tx: &mut Tx<'_>, before: &State, group: &DataGroup, operation: &DataOperation) {
     let (point, skips_jobs) = match &operation.work {
-        DataWork::Restore(restore) => (restore.backup.time, restore.skips_jobs),
+        DataWork::Restore(restore) => (restore.data_as_of(), restore.skips_jobs),
         DataWork::Promote(promotion) => (promotion.data_as_of, promotion.skips_jobs),
         DataWork::Move(_) | DataWork::Backup(_) => return,
     };

@@ -24,11 +24,12 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
         (DataPhase::Succeeded, DataWork::Backup(_)) => {
             ("backed_up", format!("{group} backed up to {target}"))
         }
-        (DataPhase::Waiting, DataWork::Restore(restore)) => {
-            ("restoring", format!("restoring {group} from {target}, as of {}", restore.backup.time))
-        }
+        (DataPhase::Waiting, DataWork::Restore(restore)) => (
+            "restoring",
+            format!("restoring {group} from {target}, as of {}", restore.data_as_of()),
+        ),
         (DataPhase::Succeeded, DataWork::Restore(restore)) => {
-            ("restored", format!("{group} restored as of {}", restore.backup.time))
+            ("restored", format!("{group} restored as of {}", restore.data_as_of()))
         }
         (DataPhase::Waiting, DataWork::Promote(work)) if work.kind == PromotionKind::Standby => {
             let manner = if work.cause == PromotionCause::Auto { " automatically" } else { "" };

@@ -120,6 +120,7 @@ impl World {
             backup: self.backup(from),
             node: "n1".into(),
             options: Default::default(),
+            replay: None,
         }
     }
 

@@ -19,7 +19,7 @@ fn success(world: &World, target: &str) -> DataReport {
     let progress = FrequentBackups {
         attempted_at: time,
         stretch: None,
-        coverage: Some(Coverage { oldest: time, newest, until: time }),
+        coverage: Some(Coverage { oldest: time, newest, until: time, full_backup_cause: None }),
         failure: None,
         maintained_at: None,
         pruned_at: time,

@@ -39,6 +39,7 @@ impl World {
                     backup: fixtures::backup(WallMs(0), parts(&found)),
                     node: to.into(),
                     options: RestoreOptions::default(),
+                    replay: None,
                 })
             }
         };

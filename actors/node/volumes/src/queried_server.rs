@@ -1,12 +1,11 @@
-//! Answers the questions of the source's agent about the PostgreSQL of its group (ADR 0073).
+//! Answers the questions of an agent about the PostgreSQL whose WAL it reads (ADR 0073, 0108).
 
-use super::lock;
 use crate::capture;
 use crate::parts::Found;
+use crate::standbys::lock;
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use jaco_model::entity::Instance;
-use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::DataGroup;
 use jaco_wire::agent::ControlQuery;
@@ -23,22 +22,16 @@ const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
 /// The replica that runs the server, once one has answered.
 #[derive(Default)]
-pub(super) struct Server(Mutex<Option<Instance>>);
+pub(crate) struct QueriedServer(Mutex<Option<Instance>>);
 
-/// Returns a reason unless the group wants its WAL shipped, and WAL can continue its points.
-pub(super) fn prohibition(group: &DataGroup) -> Option<String> {
-    if group.standby.as_ref().is_none_or(|spec| !spec.log) {
-        return Some("`standby.log` is `false`".to_owned());
+impl QueriedServer {
+    /// Returns the replica that has answered last.
+    pub(crate) fn instance(&self) -> Result<Instance, Fault> {
+        lock(&self.0).clone().ok_or_else(not_running)
     }
-    if !matches!(group.capture, Capture::Pause { .. }) {
-        return Some("that needs `capture: pause`".to_owned());
-    }
-    None
-}
 
-impl Server {
     /// Returns the output of the first program that succeeds in a replica that can write the data.
-    pub(super) async fn control_data(
+    pub(crate) async fn control_data(
         &self,
         volumes: &Volumes,
         group: &DataGroup,
@@ -68,8 +61,8 @@ impl Server {
     }
 
     /// Returns the container of the replica that has answered last, and the time of its start.
-    pub(super) async fn start(&self, volumes: &Volumes) -> Result<Bytes, Fault> {
-        let instance = lock(&self.0).clone().ok_or_else(not_running)?;
+    pub(crate) async fn start(&self, volumes: &Volumes) -> Result<Bytes, Fault> {
+        let instance = self.instance()?;
         let driver = volumes.driver()?;
         let start = in_time(driver.last_start(&instance)).await?;
         let (container, time) = start.ok_or_else(not_running)?;

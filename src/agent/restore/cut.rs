@@ -1,0 +1,200 @@
+//! Takes the PostgreSQL in a backup on to a later second, by WAL that ends there (ADR 0108).
+//!
+//! The backup's `pg_wal` gets the segments of a later backup of its history, up to the cut, and zeros
+//! after it. The server then needs no recovery target: it replays all that it finds.
+
+use super::{Destination, failed, open_directory};
+use crate::backend::locked;
+use crate::repository::SavedWal;
+use crate::snapshot::Snapshot;
+use jaco_model::entity::Replay;
+use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::files::ARCHIVE_STATUS;
+use jaco_wal::{Segments, check_records, find_cut};
+use rustic_core::repofile::Node;
+use rustix::fs::{Mode, OFlags, openat};
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Mutex;
+
+/// The bytes of a stored segment that are fetched at once. Most segments have this size.
+const WINDOW_BYTES: u64 = 16 << 20;
+
+/// The WAL that a restore leaves.
+pub(super) struct Cut(SavedWal);
+
+impl Cut {
+    /// Finds the cut, and gives the snapshot with the id `backup` the segments up to it.
+    pub(super) fn prepare(
+        snapshot: &mut Snapshot,
+        backup: &str,
+        replay: Option<&Replay>,
+    ) -> Result<Option<Cut>, Fault> {
+        let Some(replay) = replay else { return Ok(None) };
+        let (own_directory, own) = wal_of(snapshot, backup)?;
+        let (later_directory, later) = wal_of(snapshot, &replay.wal_of)?;
+        if own.history != later.history || own.span.bytes() > later.span.bytes() {
+            return Err(not_continued(&replay.wal_of));
+        }
+        let mut segments = StoredSegments::of(snapshot, &later_directory)?;
+        let span = find_cut(&mut segments, &own.span, &later.span, replay.until)?;
+
+        let up_to_cut = |directory: &Node| {
+            let mut entries = snapshot.entries(directory)?;
+            entries.retain(|entry| !span.ends_before(&entry.name().to_string_lossy()));
+            Ok::<_, Fault>(entries)
+        };
+        let marks = snapshot.find_below(&later_directory, Path::new(ARCHIVE_STATUS))?;
+        let marks = marks.ok_or_else(|| not_continued(&replay.wal_of))?;
+        let kept_segments = up_to_cut(&later_directory)?;
+        let kept_marks = up_to_cut(&marks)?;
+        snapshot.replace_entries(&own_directory, kept_segments);
+        snapshot.replace_entries(&marks, kept_marks);
+        Ok(Some(Cut(SavedWal { span, ..later })))
+    }
+
+    pub(super) fn data_directory(&self) -> &Path {
+        Path::new(&self.0.data)
+    }
+
+    /// Checks the records in the repository, for a restore that cannot be undone.
+    pub(super) fn check_in(&self, snapshot: &Snapshot) -> Result<(), Fault> {
+        let directory = snapshot.find(&self.0.directory)?;
+        check_records(&mut StoredSegments::of(snapshot, &directory)?, &self.0.span)
+    }
+
+    /// Ends the restored WAL at the cut, and checks the files that the server will read.
+    pub(super) fn apply(&self, destinations: &[&Destination]) -> Result<(), Fault> {
+        let path = Path::new(&self.0.directory);
+        let holder = destinations.iter().find_map(|destination| {
+            Some((&destination.root, path.strip_prefix(&destination.name).ok()?))
+        });
+        let (root, below) = holder.ok_or_else(|| not_restored(path))?;
+        let directory =
+            root.try_clone().and_then(|root| below.iter().try_fold(root, open_directory));
+        let directory = directory.map_err(failed("open", path))?;
+        let (name, n_kept) = self.0.span.last_file();
+        let zeroed = open_in(&directory, &name, OFlags::RDWR).and_then(|last| {
+            let size = last.metadata()?.len();
+            last.set_len(n_kept)?;
+            last.set_len(size)
+        });
+        zeroed.map_err(failed("write", &path.join(name)))?;
+        check_records(&mut RestoredSegments { directory, path, last: None }, &self.0.span)
+    }
+}
+
+/// Returns the directory with the segments of a backup, and their description.
+fn wal_of(snapshot: &Snapshot, id: &str) -> Result<(Node, SavedWal), Fault> {
+    let (root, description) = snapshot.other(id)?;
+    let wal = description.and_then(|own| own.wal).ok_or_else(|| not_continued(id))?;
+    let directory = snapshot.find_below(&root, Path::new(&wal.directory))?;
+    Ok((directory.ok_or_else(|| not_continued(id))?, wal))
+}
+
+struct StoredSegments<'a> {
+    snapshot: &'a Snapshot,
+    files: Vec<Node>,
+    /// The name of the file that was read last, and the range of it that `bytes` has.
+    window: (String, Range<u64>),
+    bytes: Vec<u8>,
+}
+
+impl<'a> StoredSegments<'a> {
+    fn of(snapshot: &'a Snapshot, directory: &Node) -> Result<StoredSegments<'a>, Fault> {
+        let files = snapshot.entries(directory)?;
+        Ok(StoredSegments { snapshot, files, window: (String::new(), 0..0), bytes: Vec::new() })
+    }
+
+    /// Fetches whole blobs from `offset` on. A file that is absent leaves the window empty.
+    fn fetch(&mut self, name: &str, offset: u64) -> Result<(), Fault> {
+        let file = self.files.iter().find(|file| *file.name() == *name);
+        let mut pieces =
+            file.map(|file| self.snapshot.pieces(file)).transpose()?.unwrap_or_default();
+        pieces.retain(|piece| {
+            piece.offset + piece.length > offset && piece.offset < offset + WINDOW_BYTES
+        });
+        let start = pieces.first().map_or(0, |first| first.offset);
+        let length: u64 = pieces.iter().map(|piece| piece.length).sum();
+        let window = Mutex::new(vec![0; length as usize]);
+        let wanted = pieces.into_iter().filter(|piece| !piece.is_hole).map(|piece| (piece, ()));
+        self.snapshot.read(wanted.collect(), |piece, (), bytes| {
+            let at = (piece.offset - start) as usize;
+            locked(&window)[at..at + bytes.len()].copy_from_slice(bytes);
+            Ok(())
+        })?;
+        self.bytes = std::mem::take(&mut *locked(&window));
+        self.window = (name.to_owned(), start..start + length);
+        Ok(())
+    }
+
+    fn in_window(&self, name: &str, offset: u64, length: usize) -> Option<&[u8]> {
+        let (own_name, range) = &self.window;
+        if own_name != name || !range.contains(&offset) {
+            return None;
+        }
+        self.bytes[(offset - range.start) as usize..].get(..length)
+    }
+}
+
+impl Segments for StoredSegments<'_> {
+    fn read(&mut self, name: &str, offset: u64, buffer: &mut [u8]) -> Result<bool, Fault> {
+        if self.in_window(name, offset, buffer.len()).is_none() {
+            self.fetch(name, offset)?;
+        }
+        let Some(bytes) = self.in_window(name, offset, buffer.len()) else { return Ok(false) };
+        buffer.copy_from_slice(bytes);
+        Ok(true)
+    }
+}
+
+struct RestoredSegments<'a> {
+    directory: File,
+    /// Its path in the backup, which errors name.
+    path: &'a Path,
+    last: Option<(String, File)>,
+}
+
+impl RestoredSegments<'_> {
+    fn read_exactly(&mut self, name: &str, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let (_, file) = match self.last.take() {
+            Some(last) if last.0 == name => self.last.insert(last),
+            _ => {
+                self.last.insert((name.to_owned(), open_in(&self.directory, name, OFlags::RDONLY)?))
+            }
+        };
+        file.read_exact_at(buffer, offset)
+    }
+}
+
+impl Segments for RestoredSegments<'_> {
+    fn read(&mut self, name: &str, offset: u64, buffer: &mut [u8]) -> Result<bool, Fault> {
+        match self.read_exactly(name, offset, buffer) {
+            Ok(()) => Ok(true),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) =>
+            {
+                Ok(false)
+            }
+            Err(error) => Err(failed("read", &self.path.join(name))(error)),
+        }
+    }
+}
+
+fn open_in(directory: &File, name: &str, access: OFlags) -> io::Result<File> {
+    let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    Ok(openat(directory, name, flags, Mode::empty())?.into())
+}
+
+fn not_continued(id: &str) -> Fault {
+    let message = format!("backup {id:.8} lacks the WAL that this restore needs");
+    Fault::new(ErrorCode::BackupInvalid, message).with("hint", "choose another time with `--at`")
+}
+
+fn not_restored(path: &Path) -> Fault {
+    let message = format!("the service has no place for {path:?}, which has PostgreSQL's WAL");
+    Fault::new(ErrorCode::RestoreFailed, message).with("hint", "give it the volumes of the backup")
+}
