@@ -106,6 +106,11 @@ fn cause_first(error: &anyhow::Error) -> String {
 }
 
 impl Cluster {
+    /// Exchanges two positions, so that steps which use the first node use the host that replaces it.
+    pub fn swap_nodes(&mut self, one: usize, other: usize) {
+        self.nodes.swap(one, other);
+    }
+
     /// Imports the probe, and starts an uninitialized daemon with the variables `env` on each host.
     pub fn start(jaco: &Path, lab: Lab, env: &[(String, String)]) -> Result<Cluster> {
         lab.import_probe_everywhere(&probe_binary()?, IMAGE)?;

@@ -62,16 +62,21 @@ impl Website {
     /// Gives the cluster the images and an entry address. The caller applies the project.
     pub fn prepare(c: &Cluster, application: Application, keys: Keys) -> Result<Website> {
         application.import(c.lab())?;
-        let address = entry::address(c.lab());
-        c.node(0).ok(&["cluster", "set", &format!("entry.address={address}")])?;
+        Website::announce(c)?;
         let project = Project {
             compose: application.compose()?,
             members: application.services(),
             keys,
             has_wal: application == Application::GiteaWithPostgres,
         };
-        let user = User::new(application, c.lab().add_outsider()?, address);
+        let user = User::new(application, c.lab().add_outsider()?, entry::address(c.lab()));
         Ok(Website { project, user, application, kept: Vec::new() })
+    }
+
+    /// Gives the cluster of the first node the address at which the user seeks the site.
+    pub fn announce(c: &Cluster) -> Result<()> {
+        let address = entry::address(c.lab());
+        c.node(0).ok(&["cluster", "set", &format!("entry.address={address}")]).map(drop)
     }
 
     /// Deploys and installs an application with this value of `x-jaco`.

@@ -4,4 +4,5 @@
 
 mod backups;
 mod losses;
+mod only_host;
 mod upgrade;

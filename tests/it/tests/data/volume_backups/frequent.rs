@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Runbook, list, now, with_cluster};
-use jaco_lab::{SftpServer, until_every, until_true};
+use jaco_lab::{Release, SftpServer, until_every, until_true};
 use jaco_model::WallMs;
 
 use super::TIMEOUT;
@@ -42,16 +42,8 @@ const ORDERS: &str = "SELECT string_agg(n::text, ' ' ORDER BY n) FROM orders";
 #[test]
 fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() -> Result<()> {
     with_cluster("frequent", 2, 1, |c| {
-        c.lab().import_postgres()?;
         let server = SftpServer::start(c.lab().address())?;
-        let manual = Runbook::with_target(&server.url())?;
-        fs::copy(server.identity(), manual.dir().join("backup.key"))?;
-        fs::write(manual.dir().join("compose.yaml"), PROJECT)?;
-        let added = manual.run(c, "reference/backups.md#Add a target", &[FIRST])?;
-        let password = added.lines().find_map(|line| line.strip_prefix("Password: "));
-        fs::write(manual.dir().join("offsite.password"), password.context("no password")?)?;
-        output(c, &manual, "jaco apply")?;
-
+        let manual = open_shop(c, &server, PROJECT)?;
         sql(c, "shop", "CREATE TABLE orders AS SELECT 1 AS n")?;
         // It takes the repository from the first frequent backup, which may still run.
         output(c, &manual, "jaco volume backup shop/")?;
@@ -70,6 +62,19 @@ fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() ->
         the_project_goes_back(c, &manual, &before).context("a restore")?;
         a_new_host_takes_over(c, &manual).context("a total loss")
     })
+}
+
+/// Adds the target and applies the project, on the first host.
+fn open_shop(c: &mut Cluster, server: &SftpServer, project: &str) -> Result<Runbook> {
+    c.lab().import_postgres()?;
+    let manual = Runbook::with_target(&server.url())?;
+    fs::copy(server.identity(), manual.dir().join("backup.key"))?;
+    fs::write(manual.dir().join("compose.yaml"), project)?;
+    let added = manual.run(c, "reference/backups.md#Add a target", &[FIRST])?;
+    let password = added.lines().find_map(|line| line.strip_prefix("Password: "));
+    fs::write(manual.dir().join("offsite.password"), password.context("no password")?)?;
+    output(c, &manual, "jaco apply")?;
+    Ok(manual)
 }
 
 fn output(c: &mut Cluster, manual: &Runbook, line: &str) -> Result<String> {
@@ -175,4 +180,32 @@ fn a_new_host_takes_over(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     fs::write(manual.dir().join("compose.yaml"), PROJECT.replace(", every: 1m", ""))?;
     manual.shell(c, SECOND, "jaco apply")?.exits(0)?;
     until_true("the removal of the cache", TIMEOUT, || Ok(!has_cache(c.node(SECOND))?))
+}
+
+#[test]
+fn release_0_8_takes_over_frequent_backups_and_keeps_the_dumps() -> Result<()> {
+    with_cluster("frequent-older", 2, 1, |c| {
+        c.node_mut(SECOND).daemon().restart_as(&Release::FIFTH.binary()?)?;
+        let server = SftpServer::start(c.lab().address())?;
+        let project = PROJECT.replace("every: 1m", "every: 1m, keep: {last: 2}");
+        let manual = open_shop(c, &server, &project)?;
+        sql(c, "shop", "CREATE TABLE orders AS SELECT 1 AS n")?;
+        output(c, &manual, "jaco volume backup shop/")?;
+        for n in [2, 3] {
+            sql(c, "shop", &format!("INSERT INTO orders VALUES ({n})"))?;
+            await_backup(c.node(FIRST))?;
+        }
+        c.lose(FIRST)?;
+
+        fs::write(manual.dir().join("compose.yaml"), project.replace(" every: 1m,", ""))?;
+        manual.run(c, "reference/failures.md#Total loss with data#3", &[SECOND])?;
+        ensure!(sql(c, "shop", ORDERS)?.trim() == "1 2 3");
+        // A requested backup stays for a week anyway. The reason shows that no frequent one counts.
+        let listed = c.node(SECOND).ok(&["volume", "backups", "shop/"])?.to_string();
+        ensure!(listed.matches("foreign").count() >= 2, "{listed}");
+        manual.shell(c, SECOND, "jaco volume backup shop/")?.exits(0)?;
+        let listed = c.node(SECOND).ok(&["volume", "backups", "shop/"])?.to_string();
+        ensure!(listed.matches("db/shop.sql").count() == 2, "{listed}");
+        Ok(())
+    })
 }

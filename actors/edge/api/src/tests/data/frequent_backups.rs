@@ -2,6 +2,7 @@
 
 use super::volume_backups::{backup, shop};
 use crate::tests::Server;
+use jaco_endpoints::reply::DESCRIPTION;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_kit::Clock;
