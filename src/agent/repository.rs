@@ -203,7 +203,7 @@ impl SavedWal {
     pub(crate) fn note(&self, backup: &Backup, catalog: &mut Catalog) {
         let mut parts = backup.contents.parts.iter();
         if let Some(part) = parts.find(|part| Path::new(&self.data).starts_with(part.directory())) {
-            catalog.add_to_history(self.history, part, backup);
+            catalog.add_to_history(self.history, part, self.span.timeline(), backup);
         }
     }
 }

@@ -101,7 +101,8 @@ impl Destination {
 pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
     change::run(&task.marks)?;
     let mut snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
-    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref())?;
+    let restored = Vec::from_iter(task.places.iter().map(|place| place.saved.directory()));
+    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref(), &restored)?;
     let mut destinations = Vec::new();
     for RestoredPlace { saved, directory, pgdata } in &task.places {
         let pgdata = pgdata.as_deref();
@@ -126,7 +127,7 @@ fn fill_durably(
     }
     if let Some(cut) = cut {
         cut.apply(destinations)?;
-        refresh::request_new_timeline(places, cut.data_directory())?;
+        refresh::request_timeline_after(places, Path::new(&cut.wal.data), cut.last_timeline)?;
     }
     for destination in destinations {
         fs::syncfs(&destination.root).map_err(failed("sync", Path::new(&destination.name)))?;

@@ -142,6 +142,10 @@ impl Catalog {
     pub fn shrank_from(&self, backup: &Backup, accepted: Option<&str>) -> Option<u64> {
         let mut earlier = self.usable().rev().skip_while(|other| other.id != backup.id).skip(1);
         let mut current = backup;
+        // The size of a frequent backup is not judged, so it has the verdict of the scheduled one before.
+        if self.is_frequent(backup) {
+            current = earlier.find(|other| !self.is_frequent(other))?;
+        }
         let mut found = None;
         while accepted != Some(current.id.as_str()) {
             if let Some(history) = self.notes_of(current).history {

@@ -201,6 +201,17 @@ pub fn is_copied_from_wal(name: &[u8]) -> bool {
     name == ARCHIVE_STATUS.as_bytes() || name.ends_with(b".history")
 }
 
+/// Returns the name in [`WAL`] of the file that says where a timeline has branched off.
+pub fn timeline_history(timeline: u32) -> String {
+    format!("{timeline:08X}.history")
+}
+
+/// Returns true for a name in [`REPLICATION_SLOTS`] that outlasts its session. The names tell for the slots
+/// of JACO and of `pg_basebackup`, and for one that is half made.
+pub fn may_be_permanent_slot(name: &[u8]) -> bool {
+    !name.starts_with(b"jaco_") && !is_slot_of_base_backup(name) && !name.ends_with(b".tmp")
+}
+
 /// Returns true for a directory in which the server itself names files after segments.
 pub fn has_names_of_segments(directory: &[u8]) -> bool {
     [WAL, ARCHIVE_STATUS, "summaries"].iter().any(|own| own.as_bytes() == directory)

@@ -27,10 +27,6 @@ use jaco_wal::Obstacle;
 use jaco_wire::agent::{BackUpTask, FrequentOptions, MaintenanceLevel, Request};
 use rustic_core::repofile::SnapshotFile;
 use std::collections::BTreeMap;
-use std::path::Path;
-
-/// A history ends once its WAL exceeds both this and the database, because a restore replays all of it.
-const WAL_BYTES_KEPT_MIN: u64 = 1 << 30;
 
 /// An error after [`Request::Covered`] is one of the maintenance, or of a full backup that was due.
 pub(crate) fn run(
@@ -51,7 +47,7 @@ pub(crate) fn run(
     let mut run = Run {
         daemon,
         task,
-        spool_directory: &options.cache,
+        options,
         contents: restorable_contents(task, &Part::open_all(task)?)?,
         snapshots: target.snapshots()?.readable,
         catalog: catalog::read(&target, None)?,
@@ -70,7 +66,7 @@ pub(crate) fn run(
 struct Run<'a> {
     daemon: &'a Daemon,
     task: &'a BackUpTask,
-    spool_directory: &'a Path,
+    options: &'a FrequentOptions,
     contents: Contents,
     snapshots: Vec<SnapshotFile>,
     catalog: Catalog,
@@ -85,7 +81,7 @@ impl Run<'_> {
         if self.task.capture == Capture::Live {
             return self.store_without_wal(None);
         }
-        let server = match Server::find(self.daemon, &self.task.places) {
+        let server = match Server::find(self.daemon, self.task) {
             Ok(server) => server,
             Err(Obstacle::NoDatabase | Obstacle::NotRunning) => {
                 return self.store_without_wal(None);
@@ -97,23 +93,42 @@ impl Run<'_> {
             Err(Hindrance::Fault(fault)) => return Err(fault),
             Err(Hindrance::Obstacle(obstacle)) => obstacle,
         };
-        match server.open_wal(self.spool_directory, None) {
-            Ok(wal) => wal.during(|| self.begin_history(&wal, &cause)),
+        self.store_full(&server, &cause)
+    }
+
+    fn store_full(&mut self, server: &Server, cause: &Obstacle) -> Result<(), Fault> {
+        match server.open_wal(&self.options.cache, None) {
+            Ok(wal) => wal.during(|| self.begin_history(&wal, cause)),
             Err(obstacle) => self.store_without_wal(Some(&obstacle)),
         }
     }
 
-    /// Returns an obstacle after a success too, if the history has become too long.
     fn continue_history(&mut self, server: &Server) -> Result<(), Hindrance> {
         let Some((last, saved)) = self.last_with_wal() else {
             return Err(because("it was the first of this PostgreSQL").into());
         };
-        let wal = server.open_wal(self.spool_directory, Some(&saved.span))?;
-        let Continued { point, span, database_bytes } =
-            wal.during(|| self.continued(&wal, &last))?;
-        let is_too_long = span.bytes() > database_bytes.max(WAL_BYTES_KEPT_MIN);
-        self.publish(&point, Some(&last), Some(SavedWal { span, ..saved }), None)?;
-        if is_too_long { Err(because("the WAL had outgrown the database").into()) } else { Ok(()) }
+        let wal = server.open_wal(&self.options.cache, Some(&saved.span))?;
+        wal.during(|| {
+            let Continued { point, span, database_bytes } = self.continued(&wal, &last)?;
+            let is_too_long = span.bytes() > database_bytes.max(self.options.wal_bytes_allowed);
+            self.publish(&point, Some(&last), Some(SavedWal { span, ..saved.clone() }), None)?;
+            if !is_too_long {
+                return Ok(());
+            }
+            let cause = because("the WAL had outgrown the database");
+            self.store_full(server, &cause)?;
+            // The old history ends after the new one has begun, so that no second is between them.
+            match self.continued(&wal, &last) {
+                Ok(Continued { point, span, .. }) => Ok(self.publish(
+                    &point,
+                    None,
+                    Some(SavedWal { span, ..saved }),
+                    Some(&cause),
+                )?),
+                Err(Hindrance::Obstacle(_)) => Ok(()),
+                Err(fault) => Err(fault),
+            }
+        })
     }
 
     /// Captures all files, and at once continues that tree. So the first backup of a history is like all

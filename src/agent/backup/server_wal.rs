@@ -2,12 +2,13 @@
 
 use crate::backend::locked;
 use crate::daemon::Daemon;
+use crate::point::Part;
 use crate::refresh::Replica;
 use crate::room;
 use jaco_model::{ErrorCode, Fault};
 use jaco_refresh::EntryPath;
 use jaco_wal::{Layout, Obstacle, Source, Spool, WalCopy, WalSpan};
-use jaco_wire::agent::Place;
+use jaco_wire::agent::BackUpTask;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::ops::Range;
@@ -47,10 +48,11 @@ pub(super) struct ServerWal<'a> {
 pub(super) struct SpoolFile(Arc<File>);
 
 impl Server {
-    pub(super) fn find(daemon: &Daemon, places: &[Place]) -> Result<Server, Obstacle> {
-        let mut places = places.to_vec();
+    pub(super) fn find(daemon: &Daemon, task: &BackUpTask) -> Result<Server, Obstacle> {
+        let mut places = task.places.clone();
         places.retain(|place| place.directory.is_dir());
-        let replica = Replica::open(daemon, &places)?;
+        let copied = Part::open_all(task)?.into_iter().map(|part| part.tree).collect();
+        let replica = Replica::open(daemon, &places)?.with_excludes_of(copied);
         let layout = replica.layout()?;
         let in_backup = |path: &EntryPath| {
             let part = &replica.files().parts()[path.part()];

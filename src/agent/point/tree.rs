@@ -102,7 +102,7 @@ impl Tree {
         std::iter::from_fn(move || walk.advance(is_skipped).transpose())
     }
 
-    pub(super) fn is_excluded(&self, path: &Path) -> bool {
+    pub(crate) fn is_excluded(&self, path: &Path) -> bool {
         self.excludes.matches(self.below_root(path), |entry| {
             is_needed_by_postgres(entry, |directory| {
                 let is_meant = self.may_omit_database && directory == entry;

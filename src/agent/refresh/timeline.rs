@@ -10,12 +10,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// `data` is the path of the server's data directory in the backup.
-pub(crate) fn request_new_timeline(parts: &[(Part, PathBuf)], data: &Path) -> Result<(), Fault> {
+pub(crate) fn request_timeline_after(
+    parts: &[(Part, PathBuf)],
+    data: &Path,
+    last_timeline: u32,
+) -> Result<(), Fault> {
     let roots = parts.iter().map(|(part, directory)| Root::open(part, directory, None));
     let mut copies = Copies::of_directories(Directories::new(roots.collect::<Result<_, _>>()?)?);
     let in_copies = (0..).zip(copies.parts()).find_map(|(position, part)| {
         EntryPath::new(position, data.strip_prefix(part).ok()?.as_os_str().as_bytes())
     });
     let data = in_copies.ok_or_else(|| defect("it has not restored the data directory"))?;
-    jaco_wal::request_new_timeline_at(&mut copies, &data)
+    jaco_wal::request_timeline_after(&mut copies, &data, last_timeline)
 }

@@ -24,17 +24,30 @@ use std::sync::Mutex;
 const WINDOW_BYTES: u64 = 16 << 20;
 
 /// The WAL that a restore leaves.
-pub(super) struct Cut(SavedWal);
+pub(super) struct Cut {
+    pub(super) wal: SavedWal,
+    pub(super) last_timeline: u32,
+}
 
 impl Cut {
     /// Finds the cut, and gives the snapshot with the id `backup` the segments up to it.
+    ///
+    /// `restored` has the paths in the backup that this task fills. It returns `None` if the server is not
+    /// among them, because a restore has one task for new copies and another for overwritten ones.
     pub(super) fn prepare(
         snapshot: &mut Snapshot,
         backup: &str,
         replay: Option<&Replay>,
+        restored: &[String],
     ) -> Result<Option<Cut>, Fault> {
         let Some(replay) = replay else { return Ok(None) };
         let (own_directory, own) = wal_of(snapshot, backup)?;
+        let is_restored = |path: &str| restored.iter().any(|own| Path::new(path).starts_with(own));
+        match (is_restored(&own.data), is_restored(&own.directory)) {
+            (false, false) => return Ok(None),
+            (true, true) => {}
+            _ => return Err(restored_apart()),
+        }
         let (later_directory, later) = wal_of(snapshot, &replay.wal_of)?;
         if own.history != later.history || own.span.bytes() > later.span.bytes() {
             return Err(not_continued(&replay.wal_of));
@@ -53,37 +66,33 @@ impl Cut {
         let kept_marks = up_to_cut(&marks)?;
         snapshot.replace_entries(&own_directory, kept_segments);
         snapshot.replace_entries(&marks, kept_marks);
-        Ok(Some(Cut(SavedWal { span, ..later })))
-    }
-
-    pub(super) fn data_directory(&self) -> &Path {
-        Path::new(&self.0.data)
+        Ok(Some(Cut { wal: SavedWal { span, ..later }, last_timeline: replay.last_timeline }))
     }
 
     /// Checks the records in the repository, for a restore that cannot be undone.
     pub(super) fn check_in(&self, snapshot: &Snapshot) -> Result<(), Fault> {
-        let directory = snapshot.find(&self.0.directory)?;
-        check_records(&mut StoredSegments::of(snapshot, &directory)?, &self.0.span)
+        let directory = snapshot.find(&self.wal.directory)?;
+        check_records(&mut StoredSegments::of(snapshot, &directory)?, &self.wal.span)
     }
 
     /// Ends the restored WAL at the cut, and checks the files that the server will read.
     pub(super) fn apply(&self, destinations: &[&Destination]) -> Result<(), Fault> {
-        let path = Path::new(&self.0.directory);
+        let path = Path::new(&self.wal.directory);
         let holder = destinations.iter().find_map(|destination| {
             Some((&destination.root, path.strip_prefix(&destination.name).ok()?))
         });
-        let (root, below) = holder.ok_or_else(|| not_restored(path))?;
+        let (root, below) = holder.ok_or_else(restored_apart)?;
         let directory =
             root.try_clone().and_then(|root| below.iter().try_fold(root, open_directory));
         let directory = directory.map_err(failed("open", path))?;
-        let (name, n_kept) = self.0.span.last_file();
+        let (name, n_kept) = self.wal.span.last_file();
         let zeroed = open_in(&directory, &name, OFlags::RDWR).and_then(|last| {
             let size = last.metadata()?.len();
             last.set_len(n_kept)?;
             last.set_len(size)
         });
         zeroed.map_err(failed("write", &path.join(name)))?;
-        check_records(&mut RestoredSegments { directory, path, last: None }, &self.0.span)
+        check_records(&mut RestoredSegments { directory, path, last: None }, &self.wal.span)
     }
 }
 
@@ -194,7 +203,8 @@ fn not_continued(id: &str) -> Fault {
     Fault::new(ErrorCode::BackupInvalid, message).with("hint", "choose another time with `--at`")
 }
 
-fn not_restored(path: &Path) -> Fault {
-    let message = format!("the service has no place for {path:?}, which has PostgreSQL's WAL");
-    Fault::new(ErrorCode::RestoreFailed, message).with("hint", "give it the volumes of the backup")
+fn restored_apart() -> Fault {
+    let message = "a replay must restore PostgreSQL's data directory and its WAL in the same way";
+    let hint = "give the service both volumes, and leave out `--overwrite`";
+    Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
 }

@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 
 pub(crate) fn run(daemon: &Daemon, task: &ExtractTask) -> Result<(), Fault> {
     let mut snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
-    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref())?;
+    let restored = Vec::from_iter(task.mounts.iter().map(|mount| mount.saved.clone()));
+    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref(), &restored)?;
     let mut destinations = Vec::new();
     for (position, SavedMount { saved, only, .. }) in task.mounts.iter().enumerate() {
         let node = snapshot.find(saved)?;

@@ -35,7 +35,8 @@ struct Place<'a> {
 
 pub(crate) fn run(daemon: &Daemon, task: &OverwriteTask) -> Result<(), Fault> {
     let mut snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
-    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref())?;
+    let restored = Vec::from_iter(task.places.iter().map(|place| place.saved.directory()));
+    let cut = Cut::prepare(&mut snapshot, &task.backup, task.replay.as_ref(), &restored)?;
     let places = task.places.iter().map(|place| Place::open(&snapshot, place));
     let mut places = places.collect::<Result<Vec<_>, _>>()?;
     if task.is_trial {

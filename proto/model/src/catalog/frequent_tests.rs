@@ -121,7 +121,7 @@ fn each_second_of_a_history_can_be_replayed_for_a_week_and_no_other() {
         for minute in minutes {
             add(&mut catalog, minute * MINUTE, 100, FREQUENT);
             let backup = catalog.backups.last().unwrap().clone();
-            catalog.add_to_history(number, &backup.contents.parts[0], &backup);
+            catalog.add_to_history(number, &backup.contents.parts[0], 1, &backup);
         }
     }
     add(&mut catalog, DAY, 100, FREQUENT);
@@ -138,4 +138,15 @@ fn each_second_of_a_history_can_be_replayed_for_a_week_and_no_other() {
 
     catalog.notes.get_mut(&(50 * MINUTE).to_string()).unwrap().is_damaged = true;
     assert_eq!(replay(&catalog, 49 * MINUTE), None);
+}
+
+#[test]
+fn a_frequent_backup_after_a_shrinking_is_in_doubt_too() {
+    let mut catalog = Catalog::default();
+    add(&mut catalog, MINUTE, 100, Notes::default());
+    catalog.notes.get_mut(&MINUTE.to_string()).unwrap().history =
+        Some(History { shrank_from: Some(1_000), ..History::default() });
+    add(&mut catalog, 2 * MINUTE, 100, FREQUENT);
+    let doubt = |accepted| catalog.shrank_from(&catalog.backups[1], accepted);
+    assert_eq!((doubt(None), doubt(Some("60000"))), (Some(1_000), None));
 }

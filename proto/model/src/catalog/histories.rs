@@ -11,14 +11,15 @@ use std::collections::BTreeSet;
 pub struct WalHistory {
     /// The part with the data directory.
     pub part: Part,
+    pub timeline: u32,
     /// The ids of its backups.
     pub backups: BTreeSet<String>,
 }
 
 impl Catalog {
     /// `number` is the sequence number of the history's full backup.
-    pub fn add_to_history(&mut self, number: u64, part: &Part, backup: &Backup) {
-        let new = || WalHistory { part: part.clone(), backups: BTreeSet::new() };
+    pub fn add_to_history(&mut self, number: u64, part: &Part, timeline: u32, backup: &Backup) {
+        let new = || WalHistory { part: part.clone(), timeline, backups: BTreeSet::new() };
         self.histories.entry(number).or_insert_with(new).backups.insert(backup.id.clone());
     }
 
@@ -42,11 +43,12 @@ impl Catalog {
         until: WallMs,
         is_wanted: impl Fn(&WalHistory) -> bool,
     ) -> Option<(&Backup, Replay)> {
+        let last_timeline = self.histories.values().map(|history| history.timeline).max()?;
         let wanted = self.covering_histories().filter(|(history, _)| is_wanted(history));
         let replays = wanted.filter_map(|(_, backups)| {
             let last = backups.last().filter(|last| until < last.time)?;
             let base = backups.iter().rfind(|backup| backup.time <= until)?;
-            Some((*base, Replay { wal_of: last.id.clone(), until }))
+            Some((*base, Replay { wal_of: last.id.clone(), until, last_timeline }))
         });
         replays.last()
     }

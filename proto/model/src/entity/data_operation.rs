@@ -177,6 +177,8 @@ pub struct Replay {
     pub wal_of: String,
     /// The database gets the commits up to this time.
     pub until: WallMs,
+    /// The highest timeline in the repository. An earlier restore may have begun it, and archived its WAL.
+    pub last_timeline: u32,
 }
 
 impl Backup {

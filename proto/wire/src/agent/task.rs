@@ -133,6 +133,8 @@ pub struct FrequentOptions {
     /// A directory that lasts between the backups, unless somebody removes it.
     pub cache: PathBuf,
     pub maintenance: MaintenanceLevel,
+    /// A history of PostgreSQL ends once its WAL exceeds both this and the database.
+    pub wal_bytes_allowed: u64,
 }
 
 /// The work on the repository that accompanies a frequent backup.

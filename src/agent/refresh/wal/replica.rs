@@ -1,22 +1,27 @@
 //! The server of a source: its files in the parts, and its replica, which only the daemon reaches.
 
 use crate::daemon::Daemon;
-use crate::point::{Stat, names};
+use crate::point::{Stat, Tree, names};
 use crate::refresh::directories::{Directories, Root};
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault};
 use jaco_refresh::{EntryPath, Files, Stamp};
 use jaco_wal::{Layout, Mount, Obstacle, Source};
 use jaco_wire::agent::{ControlQuery, Place, Request};
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
 
 /// The [`Source`] of the source's agent.
 pub(crate) struct Replica {
     daemon: Daemon,
     directories: Directories,
     mounts: Vec<Mount>,
+    /// The same parts with their `exclude`. The search for the server ignores that, which may name its pid.
+    copied: Vec<Arc<Tree>>,
 }
 
 impl Replica {
@@ -33,7 +38,11 @@ impl Replica {
             Some(Mount { directory, target, service })
         };
         let mounts = places.iter().filter_map(mount).collect();
-        Ok(Replica { daemon: daemon.clone(), directories, mounts })
+        Ok(Replica { daemon: daemon.clone(), directories, mounts, copied: Vec::new() })
+    }
+
+    pub(crate) fn with_excludes_of(self, copied: Vec<Arc<Tree>>) -> Replica {
+        Replica { copied, ..self }
     }
 
     pub(crate) fn layout(&self) -> Result<Layout, Obstacle> {
@@ -61,6 +70,16 @@ impl Replica {
 impl Source for Replica {
     fn files(&self) -> &dyn Files {
         &self.directories
+    }
+
+    fn is_excluded(&self, path: &EntryPath) -> bool {
+        let part = Path::new(&self.directories.parts()[path.part()]);
+        let tree = self.copied.iter().find(|tree| tree.path == part);
+        let is_root = path.parent().is_none();
+        !is_root
+            && tree.is_some_and(|tree| {
+                tree.is_excluded(&part.join(OsStr::from_bytes(&path.relative())))
+            })
     }
 
     fn names(&self, directory: &EntryPath) -> Result<Vec<String>, Fault> {

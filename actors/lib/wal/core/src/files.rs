@@ -8,6 +8,11 @@ use jaco_wire::agent::ControlQuery;
 pub trait Source {
     fn files(&self) -> &dyn Files;
 
+    /// Returns true for an entry that the user has left out of the copy.
+    fn is_excluded(&self, _path: &EntryPath) -> bool {
+        false
+    }
+
     /// Returns the names in a directory.
     fn names(&self, directory: &EntryPath) -> Result<Vec<String>, Fault>;
 

@@ -65,5 +65,5 @@ pub use stream::{
     encode_frame,
 };
 pub use sync_setting::without_sync_setting;
-pub use timeline::{request_new_timeline, request_new_timeline_at};
+pub use timeline::{request_new_timeline, request_timeline_after};
 pub use wal_copy::{Spool, SpooledSegment, WalCopy, WalSpan};

@@ -16,7 +16,7 @@ use crate::settings::{FILE_BYTES_MAX, Settings};
 use jaco_model::Fault;
 use jaco_postgres::files::{
     ARCHIVE_STATUS, AUTO_SETTINGS, BACKUP_LABEL, CONTROL, MAIN_SETTINGS, OPTIONS, PID,
-    RECOVERY_SIGNAL, STANDBY_SIGNAL, WAL, is_settings,
+    RECOVERY_SIGNAL, STANDBY_SIGNAL, WAL, is_settings, timeline_history,
 };
 use jaco_refresh::{
     Change, Destination, EntryPath, Files, Kind, Listed, Metadata, data_directory_of,
@@ -55,10 +55,30 @@ pub fn request_new_timeline(copy: &mut dyn Destination) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Like [`request_new_timeline`], for the server in a backup whose WAL was cut.
-pub fn request_new_timeline_at(copy: &mut dyn Destination, data: &EntryPath) -> Result<(), Fault> {
+/// Like [`request_new_timeline`], for the server in a backup whose WAL was cut. Its new timeline comes
+/// after `last_timeline`, which the backup may be too old to know.
+pub fn request_timeline_after(
+    copy: &mut dyn Destination,
+    data: &EntryPath,
+    last_timeline: u32,
+) -> Result<(), Fault> {
     let entries = list_entries(&*copy)?;
-    prepare_with_own_marks(copy, entries, data)
+    prepare_with_own_marks(copy, entries.clone(), data)?;
+    if copy.open(&below(data, RECOVERY_SIGNAL))?.is_none() {
+        return Ok(());
+    }
+    let Some(wal) = wal_directory(&entries, data) else { return Ok(()) };
+    let Some(control) = entries.get(&below(data, CONTROL)) else { return Ok(()) };
+    // A server takes the first number that has no history file. It reads none of these.
+    for timeline in 2..=last_timeline {
+        let history = below(&wal, &timeline_history(timeline));
+        if !entries.contains_key(&history) {
+            copy.apply(&history, &Change::Create(Kind::File))?;
+            let empty = Metadata { is_allocated: false, ..control.metadata.clone() };
+            copy.apply(&history, &Change::Describe(empty))?;
+        }
+    }
+    copy.sync()
 }
 
 /// JACO has created the `.done` files along with the WAL, so they do not show that the server archives.

@@ -7,6 +7,7 @@ use crate::chain::Chain;
 use crate::geometry::Geometry;
 use crate::{Layout, Obstacle, Source};
 use jaco_model::Fault;
+use jaco_postgres::files::{REPLICATION_SLOTS, may_be_permanent_slot};
 use jaco_refresh::{EntryPath, Kind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -66,6 +67,10 @@ impl WalSpan {
     pub(crate) fn for_test(geometry: Geometry, end: u64) -> WalSpan {
         let [run, files, final_pages] = Default::default();
         WalSpan { geometry, start: 0, end, run, files, final_pages }
+    }
+
+    pub fn timeline(&self) -> u32 {
+        self.geometry.timeline
     }
 
     pub fn bytes(&self) -> u64 {
@@ -195,22 +200,30 @@ impl<S: Spool> WalCopy<S> {
     }
 }
 
-/// Hashes the names and stamps of the files in the server's directories that no recovery writes.
+/// Hashes the names and stamps of the files in the server's directories that no recovery writes. Slots
+/// count by their names: one that came back after it was dropped would keep WAL until the disk is full.
 fn digest_of_files(source: &dyn Source, layout: &Layout) -> Result<String, Fault> {
     let database = layout.database();
-    let is_elsewhere = |path: &EntryPath| {
-        !database.contains(path) && !layout.directories().any(|own| own.is_within(path))
+    let slots = database.entry(REPLICATION_SLOTS);
+    let is_skipped = |path: &EntryPath| {
+        let is_elsewhere =
+            !database.contains(path) && !layout.directories().any(|own| own.is_within(path));
+        is_elsewhere || source.is_excluded(path)
     };
     let mut stamps = BTreeMap::new();
-    source.files().list_except(&is_elsewhere, &mut |listed| {
-        if listed.kind != Kind::Directory && database.is_beyond_wal(&listed.path) {
-            stamps.insert(listed.path, listed.stamp);
+    source.files().list_except(&is_skipped, &mut |listed| {
+        let is_slot = listed.path.parent().as_ref() == Some(&slots)
+            && listed.path.name().is_some_and(may_be_permanent_slot);
+        if is_slot {
+            stamps.insert(listed.path, Vec::new());
+        } else if listed.kind != Kind::Directory && database.is_beyond_wal(&listed.path) {
+            stamps.insert(listed.path, listed.stamp.as_bytes().to_vec());
         }
         Ok(())
     })?;
     let mut hasher = blake3::Hasher::new();
     for (path, stamp) in stamps {
-        hasher.update(&path.relative()).update(&[0]).update(stamp.as_bytes());
+        hasher.update(&path.relative()).update(&[0]).update(&stamp);
     }
     Ok(hasher.finalize().to_string())
 }

@@ -26,6 +26,9 @@ use tokio::time::sleep;
 /// The frequent backups that a node makes at a time. Each has an agent, which takes memory.
 pub(crate) const AT_A_TIME: usize = 4;
 
+/// A restore replays all WAL since the full backup. A small database need not have one for less than this.
+const WAL_BYTES_ALLOWED: u64 = 1 << 30;
+
 /// The longest sleep. It lets a new `every` or a step of the clock take effect.
 const PLAN_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -143,7 +146,8 @@ async fn back_up(
     let cache = mounts.writable(AgentSource::Volume(cache.map_err(engine_fault)?));
     let work = SessionWork { unopened: None, group, parts: &parts, patience, results };
     let session = BackupSession::new(volumes, work, task.now);
-    let task = Task::BackUpFrequently(task, FrequentOptions { cache, maintenance });
+    let options = FrequentOptions { cache, maintenance, wal_bytes_allowed: WAL_BYTES_ALLOWED };
+    let task = Task::BackUpFrequently(task, options);
     let agent = Agent::start(volumes, mounts, task).await?;
     session.serve(agent, &*store).await.map(drop)
 }

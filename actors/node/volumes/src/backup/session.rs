@@ -111,12 +111,16 @@ impl<'a> BackupSession<'a> {
     async fn resume(&self) -> Result<Answer, Fault> {
         let hold = self.point.lock().await.hold.take();
         let Some(hold) = hold else { return Err(unexpected(&Request::Resume)) };
-        let length = hold.release().await?;
-        if !self.point.lock().await.had_writers {
-            return Ok(Answer::Done);
+        let released = hold.release().await;
+        let Point { time, had_writers, .. } = *self.point.lock().await;
+        if !had_writers {
+            return released.map(|_| Answer::Done);
         }
-        self.work.results.pause.lock().await.get_or_insert_default().0 += length.0;
-        Ok(Answer::Held(length))
+        // A pause that has failed has held the services too.
+        let since_start = self.volumes.cluster.now().0.saturating_sub(time.0);
+        let length = released.as_ref().map_or(since_start, |length| length.0);
+        self.work.results.pause.lock().await.get_or_insert_default().0 += length;
+        released.map(Answer::Held)
     }
 
     /// Returns the next bytes of a command's output, or none at its successful end. The first answer

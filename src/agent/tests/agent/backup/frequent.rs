@@ -43,7 +43,7 @@ impl Site {
 
     fn frequent_with(&self, minute: u64, maintenance: MaintenanceLevel) -> Attempt {
         fs::create_dir_all(self.cache()).expect("a directory");
-        let options = FrequentOptions { cache: self.cache(), maintenance };
+        let options = FrequentOptions { cache: self.cache(), maintenance, wal_bytes_allowed: 0 };
         let (mut coverage, mut requests, mut has_paused) = (None, Vec::new(), false);
         let task = Task::BackUpFrequently(self.task_at(minute), options);
         let result = self.daemon.run_with(task, |request, _| {

@@ -2,22 +2,22 @@
 
 mod base_backups;
 mod histories;
+mod version;
 mod wal_store;
 
 use super::Nodes;
 use super::agents::{Agents, Moment, Side};
 use super::standbys::{PAUSE, delay, scan};
-use jaco_lab::Program;
 use jaco_model::{Millis, WallMs};
 use jaco_wire::agent::{ControlQuery, Finding, IdShifts, ScanOrder, StandbyState};
-use rustix::process::{Pid, Signal, geteuid, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, Permissions};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use tempfile::TempDir;
+use version::Version;
 
 /// PostgreSQL refuses to run as root.
 pub(crate) const NOBODY: u32 = 65_534;
@@ -34,14 +34,6 @@ pub(crate) struct Server {
     version: Version,
 }
 
-/// The origin of a server's programs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Version {
-    Debian,
-    /// A major version of conda-forge.
-    Conda(u8),
-}
-
 /// A server in the volume `data`, and the agents of its standby.
 struct Trial {
     agents: Agents,
@@ -52,21 +44,6 @@ struct Trial {
 
 pub(crate) fn command(name: &str) -> Command {
     Version::Debian.command(name)
-}
-
-impl Version {
-    fn command(self, name: &str) -> Command {
-        let program = match self {
-            Version::Debian => Program::fetch("postgresql", name),
-            Version::Conda(major) => Program::of_conda_postgres(major, name),
-        };
-        let mut command = program.expect("PostgreSQL can be had").command();
-        command.env("LC_ALL", "C").current_dir("/");
-        if geteuid().is_root() {
-            command.uid(NOBODY).gid(NOBODY);
-        }
-        command
-    }
 }
 
 fn run(command: &mut Command) -> String {

@@ -25,7 +25,8 @@ x-jaco:
 services:
   db:
     image: postgres:15
-    environment: {POSTGRES_PASSWORD: secret}
+    environment: {POSTGRES_PASSWORD_FILE: /run/secrets/password}
+    secrets: [password]
     volumes: [data:/var/lib/postgresql/data]
     x-jaco:
       backup: {dump: {command: [pg_dump, --username=postgres, postgres], name: shop.sql}}
@@ -35,6 +36,7 @@ services:
     stop_grace_period: 1s
     volumes: [uploads:/uploads]
 volumes: {data: {}, uploads: {}}
+secrets: {password: {file: password.txt}}
 "#;
 
 const ORDERS: &str = "SELECT string_agg(n::text, ' ' ORDER BY n) FROM orders";
@@ -69,6 +71,7 @@ fn open_shop(c: &mut Cluster, server: &SftpServer, project: &str) -> Result<Runb
     c.lab().import_postgres()?;
     let manual = Runbook::with_target(&server.url())?;
     fs::copy(server.identity(), manual.dir().join("backup.key"))?;
+    fs::write(manual.dir().join("password.txt"), "secret")?;
     fs::write(manual.dir().join("compose.yaml"), project)?;
     let added = manual.run(c, "reference/backups.md#Add a target", &[FIRST])?;
     let password = added.lines().find_map(|line| line.strip_prefix("Password: "));

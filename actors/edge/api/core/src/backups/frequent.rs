@@ -147,14 +147,18 @@ impl Listing {
             return Err(invalid_field("at", "range", message).with("hint", hint));
         }
         let next = self.catalog.usable().find(|backup| backup.time > chosen.time);
-        let Some(next) = next else { return Ok(None) };
-        if at <= chosen.time.after(TOLERANCE) {
+        let is_current =
+            next.is_none() && self.saved_until.is_some_and(|until| at <= until.after(TOLERANCE));
+        if is_current || at <= chosen.time.after(TOLERANCE) {
             return Ok(None);
         }
-        let message = format!(
-            "{group} has no backup of {at}; the nearest are this one of {}, and one of {}",
-            chosen.time, next.time
-        );
+        let nearest = match next {
+            Some(next) => {
+                format!("the nearest are this one of {}, and one of {}", chosen.time, next.time)
+            }
+            None => format!("the newest is this one of {}", chosen.time),
+        };
+        let message = format!("{group} has no backup of {at}; {nearest}");
         Ok(Some(Fault::new(ErrorCode::NotFound, message)))
     }
 

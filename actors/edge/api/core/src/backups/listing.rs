@@ -17,6 +17,8 @@ pub struct Listing {
     /// The id of a backup up to which no size is in doubt.
     pub accepted: Option<String>,
     pub now: WallMs,
+    /// The time up to which the group's node has found its last frequent backup current.
+    pub saved_until: Option<WallMs>,
     /// Without backups, the other groups of the deployment that the target is known to have.
     pub others: Vec<String>,
     /// The name of this group or of one of `others` is not deployed, as after a renaming.
@@ -33,7 +35,9 @@ impl Listing {
         group: GroupKey,
         catalog: Catalog,
     ) -> Listing {
+        let frequent = state.data_groups.get(&group).and_then(|record| record.frequent.as_ref());
         Listing {
+            saved_until: frequent.and_then(|frequent| Some(frequent.coverage.as_ref()?.until)),
             accepted: accepted_backup(state, &group, &target).map(str::to_owned),
             now,
             target,

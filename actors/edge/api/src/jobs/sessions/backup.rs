@@ -12,7 +12,7 @@ use jaco_endpoints::{CopyRequest, Opened, SessionQuery};
 use jaco_model::catalog::{Extraction, SavedMount, WalHistory};
 use jaco_model::command::SessionKind;
 use jaco_model::data::{DataSource, DataUse};
-use jaco_model::entity::{Backup, Node, PartKind, Replay, Slot};
+use jaco_model::entity::{Backup, Node, Part, PartKind, Replay, Slot};
 use jaco_model::level::{self, Feature};
 use jaco_model::spec::{DeploymentSpec, MountKind, ServiceSpec};
 use jaco_model::template::Task;
@@ -44,11 +44,16 @@ pub(super) async fn admit(
     let group = state.find_group(&deployment, &name, slot.as_ref())?;
     let node = choose_node(&state, &group, query.node.as_deref())?;
 
-    let Choice { found, backup, replay, warnings } =
-        choose_backup(&api, request, query, &group, service, &work).await?;
-    let title = format!("backup {:.8} of {}", backup.id, found.group);
     let slot = slot.unwrap_or_else(|| group.key.slot.clone());
-    let mut mounts = mounts_of(&revision.spec, service, &slot, &group, &backup);
+    let mounts_in = |parts: &[Part]| mounts_of(&revision.spec, service, &slot, &group, parts);
+    // Only a server replays, and a download starts none.
+    let needs_replay = |history: &WalHistory| {
+        !matches!(work, Work::Copy(_)) && !mounts_in(std::slice::from_ref(&history.part)).is_empty()
+    };
+    let Choice { found, backup, replay, warnings } =
+        choose_backup(&api, request, query, &group, service, needs_replay).await?;
+    let title = format!("backup {:.8} of {}", backup.id, found.group);
+    let mut mounts = mounts_in(&backup.contents.parts);
     if mounts.is_empty() {
         return Err(lacks_service(&title, service).into());
     }
@@ -111,7 +116,7 @@ async fn choose_backup(
     query: &SessionQuery,
     group: &DataGroup,
     service: &ServiceSpec,
-    work: &Work,
+    needs_replay: impl Fn(&WalHistory) -> bool,
 ) -> ApiResult<Choice> {
     let deployment = &group.key.deployment;
     // The replicas of a project's member share its backups.
@@ -121,10 +126,7 @@ async fn choose_backup(
     let id = query.backup.as_deref();
     let found = source.list(api, &request.caller, deployment, id).await?;
     let found = source.choose(found, id, query.at)?;
-    // Only a server replays, and a download starts none.
-    let is_download = matches!(work, Work::Copy(_));
-    let is_wanted = |history: &WalHistory| !is_download && history.part.service == service.name;
-    let (backup, replay) = found.select_with_replay(id, query.at, is_wanted)?;
+    let (backup, replay) = found.select_with_replay(id, query.at, needs_replay)?;
     check_access(&api.states.unfiltered(), &request.caller.rights, &found.group, &backup.contents)?;
     let mut warnings = found.doubts(backup, false);
     if replay.is_none() {
@@ -153,15 +155,14 @@ fn choose_node<'a>(
     })
 }
 
-/// Returns the service's mounts whose files the backup has. All others are left out.
+/// Returns the service's mounts whose files these parts have. All others are left out.
 fn mounts_of(
     spec: &DeploymentSpec,
     service: &ServiceSpec,
     slot: &Slot,
     group: &DataGroup,
-    backup: &Backup,
+    saved_parts: &[Part],
 ) -> Vec<SavedMount> {
-    let saved_parts = &backup.contents.parts;
     let task = Task::of_slot(spec, service, slot);
     let mut mounts = Vec::new();
     for mount in &service.container.mounts {

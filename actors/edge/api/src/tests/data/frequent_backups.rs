@@ -77,6 +77,7 @@ async fn a_time_without_a_backup_names_the_nearest_ones() {
     assert_eq!(gaps(10).await, []);
     let gap = &gaps(100).await[0].message;
     assert!(gap.contains(&time(200)) && gap.contains(&time(10)), "{gap}");
+    assert!(gaps(1).await[0].message.ends_with(&time(9)));
 
     let future = plan(&server, at(now + 60 * MINUTE)).await.unwrap_err().message;
     assert!(future.contains("in the future") && future.ends_with(&time(9)), "{future}");
@@ -113,6 +114,7 @@ async fn a_time_in_a_history_is_replayed_to_its_second_unless_another_backup_is_
     let (server, now) = busy_shop().await;
     let history = WalHistory {
         part: backup("cc02", 0).contents.parts.remove(0),
+        timeline: 1,
         backups: ["cc02", "cc03"].map(|id| backup(id, 0).id).into(),
     };
     server.daemon.wal_histories.lock().unwrap().insert(1, history);

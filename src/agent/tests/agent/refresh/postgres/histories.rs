@@ -55,6 +55,7 @@ struct Site {
     daemon: TestDaemon,
     /// The rows of `t`, each with the microsecond of its commit.
     commits: Vec<(u32, u64)>,
+    wal_bytes_allowed: u64,
 }
 
 /// All that the daemon has seen of one frequent backup.
@@ -85,7 +86,13 @@ impl Site {
         let server =
             Server::create_of(version, nodes.source(DATA), &format!("{SETTINGS}\n{settings}"));
         server.sql(&["CREATE TABLE t (id int PRIMARY KEY)"]);
-        let mut site = Site { server, nodes, daemon: TestDaemon::new(), commits: Vec::new() };
+        let mut site = Site {
+            server,
+            nodes,
+            daemon: TestDaemon::new(),
+            commits: Vec::new(),
+            wal_bytes_allowed: 1 << 30,
+        };
         site.commit();
         delay();
         site
@@ -114,8 +121,17 @@ impl Site {
         mut hook: impl FnMut(&Request) -> Option<Result<Answer, Fault>> + Send,
     ) -> Attempt {
         let task = backup_task(&self.daemon, &["data", "empty"]);
-        let task = BackUpTask { places: self.nodes.sent_places(), now: now(), ..task };
-        let options = FrequentOptions { cache: self.nodes.path("cache"), maintenance };
+        let task = BackUpTask {
+            places: self.nodes.sent_places(),
+            now: now(),
+            exclude: vec!["*.dump".to_owned()],
+            ..task
+        };
+        let options = FrequentOptions {
+            cache: self.nodes.path("cache"),
+            maintenance,
+            wal_bytes_allowed: self.wal_bytes_allowed,
+        };
         let mut coverage = None;
         let mut pauses = Vec::new();
         let mut has_uploaded = false;
@@ -348,6 +364,10 @@ fn whatever_breaks_the_wal_causes_one_full_backup() {
     causes_one(&mut site, "the first");
     site.server.sql(&["ALTER SYSTEM SET work_mem = '7MB'"]);
     causes_one(&mut site, "does not cover");
+    site.server.sql(&["SELECT pg_create_physical_replication_slot('replica')"]);
+    causes_one(&mut site, "does not cover");
+    fs::write(site.server.data.join("excluded.dump"), "rows").unwrap();
+    assert_eq!(site.cause(), "");
     for _ in 0..8 {
         site.server.sql(&["UPDATE t SET id = id", "SELECT pg_switch_wal()", "CHECKPOINT"]);
     }
@@ -361,8 +381,11 @@ fn whatever_breaks_the_wal_causes_one_full_backup() {
     let restored = site.start_on(site.nodes.copy(DATA));
     assert_eq!(restored.sql(&[ROWS, "SHOW work_mem"]), format!("{}\n7MB", site.rows_at(now())));
 
-    site.server
-        .sql(&["ALTER SYSTEM SET wal_level = minimal", "ALTER SYSTEM SET max_wal_senders = 0"]);
+    site.server.sql(&[
+        "SELECT pg_drop_replication_slot('replica')",
+        "ALTER SYSTEM SET wal_level = minimal",
+        "ALTER SYSTEM SET max_wal_senders = 0",
+    ]);
     site.server.restart();
     assert!(site.cause().contains("`wal_level`"));
 }
@@ -407,8 +430,11 @@ fn an_overwrite_saves_a_dropped_database_and_leaves_the_timeline_of_the_archive(
 
     let catalog = site.catalog();
     let (backup, replay) = catalog.replay_to(time, |_| true).unwrap();
-    for is_trial in [true, false] {
-        let place = |key: &str| OverwrittenPlace {
+    // An earlier restore has begun the timeline 2.
+    let replay = Replay { last_timeline: 2, ..replay };
+    // A restore has a task for its new copies, and another for the directories that it overwrites.
+    for (key, is_trial) in [("data", true), ("empty", true), ("empty", false), ("data", false)] {
+        let place = OverwrittenPlace {
             saved: part(key),
             directory: site.nodes.path("new").join(key),
             target: part(key).target,
@@ -422,7 +448,7 @@ fn an_overwrite_saves_a_dropped_database_and_leaves_the_timeline_of_the_archive(
             repository: repository(true),
             backup: backup.id.clone(),
             replay: Some(replay.clone()),
-            places: vec![place("data"), place("empty")],
+            places: vec![place],
             id_shifts: IdShifts::default(),
             is_trial,
         };
@@ -432,5 +458,25 @@ fn an_overwrite_saves_a_dropped_database_and_leaves_the_timeline_of_the_archive(
     let timeline = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)";
     let found =
         restored.sql(&[ROWS, timeline, "\\connect shop", "SELECT count(*) > 0 FROM pg_class"]);
-    assert_eq!(found, "1 2\n00000002\nt");
+    assert_eq!(found, "1 2\n00000003\nt");
+}
+
+#[test]
+fn a_history_that_has_outgrown_its_database_overlaps_the_next() {
+    let mut site = Site::new(Version::Debian, "wal_keep_size=128MB");
+    site.wal_bytes_allowed = 0;
+    site.back_up();
+    site.server.sql(&["SELECT pg_logical_emit_message(true, 'test', repeat('x', 40000000))"]);
+    let mut during_full = None;
+    let attempt = site.back_up_with(MaintenanceLevel::None, |request| {
+        if matches!(request, Request::Captured) {
+            site.server.sql(&["INSERT INTO t VALUES (2)"]);
+            during_full = Some(WallMs(now().0 + 1));
+            site.server.sql(&["INSERT INTO t VALUES (3)"]);
+        }
+        None
+    });
+    assert!(attempt.coverage.full_backup_cause.unwrap().contains("outgrown"));
+    assert_eq!(site.restore_to(during_full.unwrap()).sql(&[ROWS]), "1 2");
+    assert_eq!(site.cause(), "");
 }

@@ -86,6 +86,7 @@ fn plan_all(
         let unsaved = groups.iter().filter(|group| at.id.is_some() || group.target.is_none());
         optional.extend(unsaved.map(|group| Group::of(name, group)));
     }
+    let is_deployment = matches!(subject, Subject::Deployment { .. });
     let is_own_source = from.is_none() && flags.choice.target.is_none();
     let groups =
         if is_own_source { subject.into_backed_up(globals) } else { subject.into_groups() };
@@ -93,8 +94,8 @@ fn plan_all(
     let mut skipped = Vec::new();
     for group in groups {
         let request = request(&group, from.as_deref(), flags, at);
-        match client.call(PlanRestore { name: group.deployment.clone(), body: request.clone() }) {
-            Ok(plan) => all.push(Planned { deployment: group.deployment, request, plan }),
+        match plan(client, &group, request, is_deployment) {
+            Ok(planned) => all.push(planned),
             Err(failure) if optional.contains(&group) && lacks_backup(&failure) => {
                 skipped.push((group, failure));
             }
@@ -108,6 +109,23 @@ fn plan_all(
         notice(globals, &format!("Skipping {}, which has no such backup", group.name()));
     }
     Ok(all)
+}
+
+/// In a whole deployment, PostgreSQL stays at its backup. Later rows might name files that those of the
+/// other groups lack.
+fn plan(
+    client: &Client,
+    group: &Group,
+    request: RestoreRequest,
+    is_deployment: bool,
+) -> Result<Planned, Failure> {
+    let deployment = group.deployment.clone();
+    let view = client.call(PlanRestore { name: deployment.clone(), body: request.clone() })?;
+    if is_deployment && view.commits_until.is_some() {
+        let by_id = RestoreRequest { backup: Some(view.backup.id), at: None, ..request };
+        return plan(client, group, by_id, false);
+    }
+    Ok(Planned { deployment, request, plan: view })
 }
 
 fn lacks_backup(failure: &Failure) -> bool {
