@@ -3,6 +3,8 @@
 //! `TIMES` sets the number of random times in each version. The server's own record of its commits,
 //! `track_commit_timestamp`, says which rows a time must have.
 
+mod kills;
+
 use super::base_backups::Session;
 use super::{DATA, Nodes, Server, Version, delay, open_to_all, run};
 use crate::daemon::{PASSWORD, TestDaemon, repository};
@@ -118,8 +120,16 @@ impl Site {
     fn back_up_with(
         &self,
         maintenance: MaintenanceLevel,
-        mut hook: impl FnMut(&Request) -> Option<Result<Answer, Fault>> + Send,
+        hook: impl FnMut(&Request) -> Option<Result<Answer, Fault>> + Send,
     ) -> Attempt {
+        self.try_back_up(maintenance, hook).expect("the backup succeeds")
+    }
+
+    fn try_back_up(
+        &self,
+        maintenance: MaintenanceLevel,
+        mut hook: impl FnMut(&Request) -> Option<Result<Answer, Fault>> + Send,
+    ) -> Result<Attempt, Fault> {
         let task = backup_task(&self.daemon, &["data", "empty"]);
         let task = BackUpTask {
             places: self.nodes.sent_places(),
@@ -160,8 +170,10 @@ impl Site {
             }
             None
         });
-        let Some(coverage) = coverage else { panic!("{result:?}") };
-        Attempt { coverage, pauses, has_uploaded }
+        match coverage {
+            Some(coverage) => Ok(Attempt { coverage, pauses, has_uploaded }),
+            None => Err(result.expect_err("a success has a coverage")),
+        }
     }
 
     /// Returns the cause of a backup's being a full one, or nothing.
@@ -174,6 +186,12 @@ impl Site {
             Ok(Outcome::Listed(catalog)) => catalog,
             other => panic!("{other:?}"),
         }
+    }
+
+    fn restic(&self, arguments: &[&str]) {
+        let mut restic = Program::fetch("restic", "restic").expect("Debian has it").command();
+        restic.env("RESTIC_PASSWORD", PASSWORD).args(["--no-cache", "--repo"]);
+        run(restic.arg(self.daemon.repository()).args(arguments));
     }
 
     fn restore(&self, backup: &str, replay: Option<Replay>) {
@@ -322,15 +340,10 @@ fn a_continued_backup_spares_the_server_and_needs_only_restic_after_its_base_is_
     });
     assert_eq!((continued.pauses, continued.coverage.full_backup_cause), (vec!["uploads"], None));
 
-    let restic = |arguments: &[&str]| {
-        let mut restic = Program::fetch("restic", "restic").unwrap().command();
-        restic.env("RESTIC_PASSWORD", PASSWORD).args(["--no-cache", "--repo"]);
-        run(restic.arg(site.daemon.repository()).args(arguments))
-    };
-    restic(&["forget", "--prune", &full.coverage.newest.id]);
-    restic(&["check", "--read-data"]);
+    site.restic(&["forget", "--prune", &full.coverage.newest.id]);
+    site.restic(&["check", "--read-data"]);
     let restored = site.nodes.path("new");
-    restic(&["restore", "latest", "--target", restored.to_str().unwrap()]);
+    site.restic(&["restore", "latest", "--target", restored.to_str().unwrap()]);
     assert_eq!(site.start_on(restored.join("volumes/data").join(DATA)).sql(&[ROWS]), committed);
     assert_eq!(fs::read_to_string(restored.join("volumes/empty/upload")).unwrap(), "tea");
 }
