@@ -40,16 +40,26 @@ pub(crate) fn parse_time_flag(
 }
 
 /// Parses RFC 3339, in which the clock or its last parts may be missing. The default zone is UTC.
+/// The zone may also be written as by psql, by PostgreSQL's log or by git: `+01`, ` UTC`, ` +0100`.
 fn parse_date(text: &str) -> Option<u64> {
+    let text = text.strip_suffix(" UTC").unwrap_or(text);
     let (date, rest) = text.split_at_checked("2026-01-31".len())?;
     let (clock, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len()));
+    let clock = clock.trim_end();
     let missing = match clock.matches(':').count() {
         0 if clock.is_empty() => "T00:00:00",
         0 => ":00:00",
         1 => ":00",
         _ => "",
     };
-    let zone = if zone.is_empty() { "Z" } else { zone };
+    let zone = match zone.split_at_checked("+01".len()) {
+        Some((hours, "")) => format!("{hours}:00"),
+        Some((hours, minutes)) => {
+            format!("{hours}:{}", minutes.strip_prefix(':').unwrap_or(minutes))
+        }
+        None if zone.is_empty() => "Z".to_owned(),
+        None => zone.to_owned(),
+    };
     parse(text).or_else(|| parse(&format!("{date}{clock}{missing}{zone}")))
 }
 
@@ -132,6 +142,9 @@ mod tests {
             ("1970-01-02 03:04", DAY + 3 * HOUR + 4 * MINUTE),
             ("1970-01-02T00:04-01:00", DAY + HOUR + 4 * MINUTE),
             ("1970-01-02T00:00:05.25", DAY + 5_250),
+            ("1970-01-02 00:00:05.123456+00", DAY + 5_123),
+            ("1970-01-02 00:00:05.250 UTC", DAY + 5_250),
+            ("1970-01-02 00:00:05 +0130", DAY + 5 * SECOND - HOUR - 30 * MINUTE),
             ("1769860800", 1_769_860_800_000),
             ("1769860800.123456789", 1_769_860_800_123),
         ] {
