@@ -112,17 +112,19 @@ impl CopyContainer {
 
     /// Returns the beginning of a small file in this container, or `None` if there is no such file.
     pub async fn read_text(&self, path: &str) -> Result<Option<String>, EngineFault> {
+        match self.read_text_once(path).await {
+            Ok(text) => Ok(text),
+            // A server that starts removes a file and creates it anew, maybe between the two requests.
+            Err(_) => self.read_text_once(path).await,
+        }
+    }
+
+    async fn read_text_once(&self, path: &str) -> Result<Option<String>, EngineFault> {
         if !matches!(self.engine.path_entry(&self.id, path).await?, PathEntry::File) {
             return Ok(None);
         }
-        match self.head_of(path, TEXT_BYTES_MAX).await {
-            Ok(head) => Ok(Some(String::from_utf8_lossy(&head).into_owned())),
-            // A server that starts replaces its files.
-            Err(fault) => match self.engine.path_entry(&self.id, path).await? {
-                PathEntry::Missing => Ok(None),
-                _ => Err(fault),
-            },
-        }
+        let head = self.head_of(path, TEXT_BYTES_MAX).await?;
+        Ok(Some(String::from_utf8_lossy(&head).into_owned()))
     }
 
     pub fn id(&self) -> &str {
