@@ -5,7 +5,9 @@ use crate::checks::Context;
 use crate::endpoint::is_down;
 use crate::replica::in_progress;
 use crate::{data_move, standby};
-use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupRecord, LastingFault};
+use jaco_model::entity::{
+    DataOperation, DataPhase, DataWork, FrequentBackups, GroupKey, GroupRecord, LastingFault,
+};
 use jaco_model::view::ProblemKind;
 use jaco_model::{ErrorCode, Fault};
 use jaco_reports::backup_overdue_at;
@@ -18,13 +20,19 @@ pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
     let target = &spec.to;
     let findings = findings(cx, group);
     if findings.is_empty() {
-        let last = cx.state.data_groups.get(key).and_then(|record| record.newest_backup());
+        let record = cx.state.data_groups.get(key);
+        let last = record.and_then(|record| record.newest_backup());
         let detail = match last {
             Some(last) => format!("the last backup of {key} to {target} is of {}", last.time),
-            None => format!("{key} has no backup in {target} from this cluster yet"),
+            None => format!("{key} has no scheduled backup in {target} from this cluster yet"),
         };
         chain.add("backups", "state", Ok(detail));
         chain.warn_if(last.is_none());
+        // It is too short for an alert, but whoever asks must learn of it.
+        if let Some(failure) = record.and_then(|record| record.frequent.as_ref()?.failure.as_ref())
+        {
+            chain.add("backups", "state", Err(frequent_failed(key, failure).into_warning()));
+        }
     }
     for (_, link) in findings {
         chain.add("backups", "state", Err(link.into_warning()));
@@ -39,8 +47,10 @@ pub(crate) fn findings(cx: Context<'_>, group: &DataGroup) -> Vec<(ProblemKind, 
     let Some(record) = cx.state.data_groups.get(&group.key) else { return Vec::new() };
     let back_up = cx.state.command_for_group("backup", &group.key);
     let failure = read_only(cx, group).or_else(|| failed(record, &back_up));
+    let lasting = record.frequent.as_ref().and_then(FrequentBackups::alarming_failure);
+    let failure = failure.or(lasting.map(|lasting| frequent_failed(&group.key, lasting)));
     let all = [
-        (ProblemKind::BackupFailed, failure.or_else(|| frequent_failed(record))),
+        (ProblemKind::BackupFailed, failure),
         (ProblemKind::BackupOverdue, overdue(cx, group, record, &back_up)),
         (ProblemKind::BackupShrank, shrank(cx, record, &back_up)),
         (ProblemKind::BackupMaintenanceFailed, unmaintained(record, &back_up)),
@@ -67,14 +77,11 @@ fn failed(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
     Some(BrokenLink::new(failures.fault.code, detail, fix))
 }
 
-fn frequent_failed(record: &GroupRecord) -> Option<BrokenLink> {
-    let LastingFault { since, fault } = record.frequent.as_ref()?.alarming_failure()?;
-    let detail = format!(
-        "the frequent backups of {} have failed since {since}: {}",
-        record.key, fault.message
-    );
+fn frequent_failed(key: &GroupKey, LastingFault { since, fault }: &LastingFault) -> BrokenLink {
+    let detail =
+        format!("the frequent backups of {key} have failed since {since}: {}", fault.message);
     let fix = format!("{}; they go on by themselves", remedy(fault));
-    Some(BrokenLink::new(fault.code, detail, fix))
+    BrokenLink::new(fault.code, detail, fix)
 }
 
 fn overdue(

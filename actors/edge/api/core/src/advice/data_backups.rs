@@ -162,7 +162,8 @@ fn unconfigured(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
 }
 
 fn never_succeeded(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
-    let message = format!("Backups of {} are set up, but none has succeeded yet.", keys(groups)?);
+    let message =
+        format!("Backups of {} are set up, but no scheduled one has succeeded yet.", keys(groups)?);
     Some(with_backup_step(Advice::to_do(DataBackups, message), state, groups))
 }
 
