@@ -31,7 +31,8 @@ pub struct Route {
     pub status: u16,
     /// The media type of a reply that is not a stream.
     pub media_type: &'static str,
-    /// The request may move gigabytes, so a client waits as long as the daemon is alive.
+    /// The request may move gigabytes or wait for a backup target, so a client waits as long as the daemon
+    /// is alive.
     pub is_slow: bool,
     /// The body is one line, after which the request goes on with the frames of a session.
     pub is_session: bool,

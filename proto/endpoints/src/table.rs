@@ -223,13 +223,13 @@ endpoints! {
 
     /// Runs a command in a container, or beside it.
     Exec { query: SessionQuery, body: ExecRequest } -> Session
-        = session("/v1/exec"), on Target(query.target);
+        = session("/v1/exec").slow(), on Target(query.target);
     /// Connects to the streams of a run that waits for its client, and so starts it.
     AttachRun { query: AttachQuery, body: AttachRequest } -> Session
         = session("/v1/attach"), on Target(query.run);
     /// Copies files into or out of a container, as a tar archive.
     CopyFiles { query: SessionQuery, body: CopyRequest } -> Session
-        = session("/v1/copy"), on Target(query.target);
+        = session("/v1/copy").slow(), on Target(query.target);
     /// Carries TCP connections to the ports of a container.
     ForwardPorts { query: SessionQuery, body: ForwardRequest } -> Session
         = session("/v1/port-forward"), on Target(query.target);

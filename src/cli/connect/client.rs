@@ -21,6 +21,7 @@ pub(crate) use session::Session;
 pub(crate) use tunnel::CONNECTED;
 
 use crate::connect::server::Server;
+use crate::time::format_estimate;
 use crate::{Failure, Globals, notice};
 use exchange::{Call, Exchange, Response};
 use jaco_endpoints::reply::{Download, Streamed, Whole};
@@ -312,6 +313,10 @@ impl Client {
             loop {
                 let outcome = self.session.send(call, self.limit).await;
                 let fault = outcome.as_ref().err().and_then(Failure::fault);
+                if let Some(fault) = fault.filter(|fault| fault.lasts_until_next_backup()) {
+                    await_backup(fault).await;
+                    continue;
+                }
                 let code = fault.map(|fault| fault.code);
                 // An unreachable daemon is reported immediately: its address may be mistyped. The
                 // daemon has already retried a backup target, and a git server may lock a repeated login.
@@ -337,6 +342,15 @@ impl Client {
             }
         })
     }
+}
+
+/// It counts as no retry, because the daemon stops asking for it once that backup is overdue.
+async fn await_backup(fault: &Fault) {
+    let seconds = fault.retry_after_seconds().and_then(|text| text.parse().ok()).unwrap_or(1);
+    let length = format_estimate(seconds * 1_000);
+    let alternative = fault.detail("hint").map(|hint| format!("; {hint}")).unwrap_or_default();
+    crate::eprint_line(&format!("Waiting {length}, because {}{alternative}", fault.message));
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
 /// Marks the failure of a retry whose first attempt may have been committed. Only the state machine

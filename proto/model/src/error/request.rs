@@ -34,6 +34,8 @@ marks! {
     "kind" = "call": about_endpoint, is_about_endpoint;
     /// A backup is missing, or in the way.
     "kind" = "backup": about_backup, is_about_backup;
+    /// The time that a request names is in a backup that is due after `retry_after`.
+    "reason" = "backup_due": until_next_backup, lasts_until_next_backup;
     /// A deletion is in the way.
     "operation" = "delete": during_deletion, is_during_deletion;
     /// The client cannot decode the response.

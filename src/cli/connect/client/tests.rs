@@ -104,6 +104,16 @@ fn a_change_whose_server_is_lost_goes_to_the_next_with_the_same_key() {
 }
 
 #[test]
+fn the_wait_for_a_backup_is_no_retry() {
+    const DUE: Step = Respond(
+        409,
+        r#"{"error":{"code":"conflict","message":"due","details":{"reason":"backup_due","retry_after":"0"}}}"#,
+    );
+    let servers = servers(&[&[Accept, Receive, DUE, Receive, RAISED]]);
+    servers.client.call_once(RaiseLevel {}).unwrap();
+}
+
+#[test]
 fn a_server_without_a_leader_is_left_for_one_that_has_one() {
     const ALONE: Step = Respond(503, r#"{"error":{"code":"no_leader","message":"alone"}}"#);
     let servers = servers(&[

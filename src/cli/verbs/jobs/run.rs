@@ -59,7 +59,8 @@ pub(crate) struct Run {
     #[argh(option, arg_name = "N")]
     copy: Option<u32>,
     /// run on the files of the backup with this id, or of the last one before a time or an age such
-    /// as 3h, without a network; PostgreSQL is started first, unless you pass --entrypoint
+    /// as 3h, without a network; PostgreSQL is started first, with `every` at that very second,
+    /// unless you pass --entrypoint
     #[argh(option, arg_name = "TIME_OR_ID")]
     at: Option<String>,
     /// with --copy or --at, use the data of the replica with this number, counted from 0

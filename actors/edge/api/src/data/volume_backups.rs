@@ -241,7 +241,7 @@ impl Handle for ExportVolumeBackup {
         let target = found.target.clone();
         let is_default = query.backup.is_none() && query.at.is_none();
         let mut warnings = found.doubts(backup, is_default);
-        warnings.extend(found.check_time(backup, query.backup.as_deref(), query.at)?);
+        warnings.extend(found.check_time(backup, query.backup.as_deref(), query.at, |_| false)?);
         let view = ExportView {
             group: group.clone(),
             target,

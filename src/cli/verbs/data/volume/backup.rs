@@ -167,7 +167,8 @@ fn list_group(
         if view.ranges.is_empty() {
             return backups;
         }
-        format!("{backups}\n{}", frequent_backups::table(globals, &view.group, &view.ranges))
+        let ranges = frequent_backups::table(globals, &view.group, &view.ranges);
+        if view.backups.is_empty() { ranges } else { format!("{backups}\n{ranges}") }
     });
     let (mut damage, warnings): (Vec<_>, Vec<_>) = view
         .warnings

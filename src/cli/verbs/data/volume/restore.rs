@@ -28,7 +28,7 @@ pub(super) struct Restore {
     #[argh(option, arg_name = "N")]
     replica: Option<String>,
     /// restore the backup with this id, or the last one before a time such as 2026-01-31T12:00 or
-    /// an age such as 3h (default: the newest)
+    /// an age such as 3h; with `every`, PostgreSQL gets that very second (default: the newest)
     #[argh(option, arg_name = "TIME_OR_ID")]
     at: Option<String>,
     /// restore a backup of this other service or deployment, such as shop/db or shop/

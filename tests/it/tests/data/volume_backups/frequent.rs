@@ -57,6 +57,10 @@ fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() ->
         sql(c, "shop", "DELETE FROM orders")?;
         output(c, &manual, "jaco exec web sh -c 'echo lost > /uploads/tea.txt'")?;
 
+        // That second is in no backup yet, so the command must wait for the next one.
+        let query =
+            format!("jaco run --at {last_good_second} db psql -U postgres -Atc \"{ORDERS}\"");
+        ensure!(output(c, &manual, &query)? == "1 2 20\n");
         the_past_is_read_beside_production(c, &manual, &before).context("reading")?;
         await_backup(c.node(FIRST))?;
         the_lists_show_how_far_back(c, &manual).context("the lists")?;
@@ -153,8 +157,6 @@ fn the_lists_show_how_far_back(c: &mut Cluster, manual: &Runbook) -> Result<()> 
 }
 
 fn the_database_goes_back(c: &mut Cluster, manual: &Runbook, second: &str) -> Result<()> {
-    let query = format!("jaco run --at {second} db psql -U postgres -Atc \"{ORDERS}\"");
-    ensure!(output(c, manual, &query)? == "1 2 20\n");
     let restored = output(c, manual, &format!("jaco volume restore shop/db --at {second}"))?;
     ensure!(restored.contains(&format!("commits up to {second}")), "{restored}");
     ensure!(sql(c, "shop", ORDERS)?.trim() == "1 2 20");

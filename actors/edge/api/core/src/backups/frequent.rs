@@ -5,13 +5,16 @@ use super::targets::node_of_target;
 use jaco_endpoints::invalid_field;
 use jaco_endpoints::view::{BackupRangeView, FrequentBackupsView, Warning};
 use jaco_model::catalog::{ALL_FREQUENT_KEPT, Catalog, WalHistory};
-use jaco_model::entity::{Backup, Replay};
+use jaco_model::entity::{Backup, GroupKey, Replay};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_state::location::Location;
 use jaco_state::{DataGroup, State, host_of};
 
 /// The difference up to which a client's clock may be ahead, or a backup counts as being of a time.
 const TOLERANCE: Millis = Millis::secs(120);
+
+/// The time that a client allows a due backup, before it asks again.
+const BACKUP_LENGTH: Millis = Millis::secs(5);
 
 /// Returns a view for each group of a deployment that has `every`.
 pub fn views(state: &State, name: &DeploymentName) -> Vec<FrequentBackupsView> {
@@ -44,6 +47,25 @@ pub fn view(state: &State, group: &DataGroup) -> Option<FrequentBackupsView> {
         obstacle: suspension(state, group, &spec.to)
             .or_else(|| failure.map(|failure| failure.fault.clone())),
     })
+}
+
+/// Returns the time of a group's next frequent backup, unless it cannot be counted on.
+pub(super) fn next_due_at(
+    state: &State,
+    key: &GroupKey,
+    target: &str,
+    now: WallMs,
+) -> Option<WallMs> {
+    let group = state.group(key)?;
+    let view = view(state, &group)?;
+    if view.obstacle.is_some() || group.backup?.to != target {
+        return None;
+    }
+    let saved_until = state.data_groups.get(key)?.frequent.as_ref()?.coverage.as_ref()?.until;
+    let interval = Millis(view.stretched_to_ms.unwrap_or(view.every_ms));
+    let due_at = saved_until.after(interval);
+    // An attempt that hangs reports no failure, and nobody may wait for it without end.
+    if now < due_at.after(interval) { Some(due_at) } else { None }
 }
 
 /// Returns the reason why no attempt is made.
@@ -126,11 +148,15 @@ impl Listing {
 
     /// Judges the time for which [`Listing::select`] has returned `chosen`. A user of frequent backups
     /// expects the data of that very minute, so this fails for the future, and warns of a gap.
+    ///
+    /// If `chosen` belongs to a wanted history, the user expects that very second. Then even a short
+    /// gap has a warning, and a time that the next backup will cover is refused until then.
     pub fn check_time(
         &self,
         chosen: &Backup,
         id: Option<&str>,
         at: Option<u64>,
+        is_wanted: impl Fn(&WalHistory) -> bool,
     ) -> Result<Option<Warning>, Fault> {
         let Some(at) = at.map(WallMs) else { return Ok(None) };
         let is_chosen_by_id = id.is_some_and(|id| chosen.id.starts_with(id));
@@ -146,11 +172,23 @@ impl Listing {
             let hint = "check the time zone, or give an age such as --at 10m";
             return Err(invalid_field("at", "range", message).with("hint", hint));
         }
+        let wants_second = self.catalog.histories.values().any(|history| {
+            is_wanted(history)
+                && history.backups.contains(&chosen.id)
+                && chosen.contents.parts.contains(&history.part)
+        });
+        let tolerance = if wants_second { Millis(0) } else { TOLERANCE };
+        let is_reached_by = |time: WallMs| at.0 / 1_000 <= time.after(tolerance).0 / 1_000;
         let next = self.catalog.usable().find(|backup| backup.time > chosen.time);
-        let is_current =
-            next.is_none() && self.saved_until.is_some_and(|until| at <= until.after(TOLERANCE));
-        if is_current || at <= chosen.time.after(TOLERANCE) {
+        let is_current = next.is_none() && self.saved_until.is_some_and(is_reached_by);
+        if is_current || is_reached_by(chosen.time) {
             return Ok(None);
+        }
+        if wants_second
+            && next.is_none()
+            && let Some(due_at) = self.next_due_at
+        {
+            return Err(self.not_yet_saved(chosen, at, due_at));
         }
         let nearest = match next {
             Some(next) => {
@@ -160,6 +198,17 @@ impl Listing {
         };
         let message = format!("{group} has no backup of {at}; {nearest}");
         Ok(Some(Fault::new(ErrorCode::NotFound, message)))
+    }
+
+    /// A restore would end the history, and with it the chance to reach that second.
+    fn not_yet_saved(&self, newest: &Backup, at: WallMs, due_at: WallMs) -> Fault {
+        let message = format!("only the next backup of {} has the commits up to {at}", self.group);
+        let hint = format!("--at {:.8} takes the newest one, of {}", newest.id, newest.time);
+        let wait_ms = due_at.0.saturating_sub(self.now.0) + BACKUP_LENGTH.0;
+        Fault::new(ErrorCode::Conflict, message)
+            .with("hint", hint)
+            .with_retry_after_seconds(wait_ms.div_ceil(1_000))
+            .until_next_backup()
     }
 
     /// Refuses the newest frequent backup as the default of a restore over data that is still there.

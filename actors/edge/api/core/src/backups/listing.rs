@@ -1,10 +1,12 @@
 //! [`Listing`]: selects a backup among those of a repository, and says what speaks against it.
 
+use super::frequent::next_due_at;
 use jaco_endpoints::view::Warning;
 use jaco_endpoints::{invalid_field, not_found};
 use jaco_model::catalog::{Catalog, Selection, shrinkage};
 use jaco_model::entity::{Backup, GroupKey, PartKind};
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::prose::list;
+use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_queries::accepted_backup;
 use jaco_state::{DataGroup, State};
 
@@ -19,6 +21,10 @@ pub struct Listing {
     pub now: WallMs,
     /// The time up to which the group's node has found its last frequent backup current.
     pub saved_until: Option<WallMs>,
+    /// The time of the next frequent backup, unless something keeps it from being made.
+    pub next_due_at: Option<WallMs>,
+    /// The services whose data [`Listing::narrow`] has left, if that has removed backups.
+    pub narrowed_to: Vec<ServiceName>,
     /// Without backups, the other groups of the deployment that the target is known to have.
     pub others: Vec<String>,
     /// The name of this group or of one of `others` is not deployed, as after a renaming.
@@ -38,6 +44,8 @@ impl Listing {
         let frequent = state.data_groups.get(&group).and_then(|record| record.frequent.as_ref());
         Listing {
             saved_until: frequent.and_then(|frequent| Some(frequent.coverage.as_ref()?.until)),
+            next_due_at: next_due_at(state, &group, &target, now),
+            narrowed_to: Vec::new(),
             accepted: accepted_backup(state, &group, &target).map(str::to_owned),
             now,
             target,
@@ -60,10 +68,14 @@ impl Listing {
         if !self.group.is_project() {
             return;
         }
+        let n_before = self.catalog.backups.len();
         self.catalog.backups.retain_mut(|backup| {
             backup.contents.narrow(selection);
             !backup.contents.parts.is_empty() || !backup.contents.dumps().is_empty()
         });
+        if self.catalog.backups.len() < n_before {
+            self.narrowed_to.clone_from(&selection.services);
+        }
     }
 
     /// Fails if an empty list might hide the group's backups under another name.
@@ -114,7 +126,13 @@ impl Listing {
             return unread.clone();
         }
         let Listing { target, group, others, .. } = self;
-        let message = format!("target {target} has no backup of {group}{which}{}", instead(others));
+        let subject = if self.narrowed_to.is_empty() {
+            group.to_string()
+        } else {
+            format!("{group} with data of {}", list(&self.narrowed_to))
+        };
+        let message =
+            format!("target {target} has no backup of {subject}{which}{}", instead(others));
         let listed = others.first().cloned().unwrap_or_else(|| group.to_string());
         let hint = format!("jaco volume backups {listed} --target {target}");
         not_found("backup", &group.to_string(), message).with("hint", hint)

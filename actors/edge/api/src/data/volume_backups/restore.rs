@@ -63,8 +63,11 @@ async fn plan(
     let (backup, replay) = found.select_with_replay(wanted, request.at, |_| is_service)?;
     let backup = backup.clone();
     check_access(&state, &caller.rights, &found.group, &backup.contents)?;
-    let gap =
-        if replay.is_some() { None } else { found.check_time(&backup, wanted, request.at)? };
+    let gap = if replay.is_some() {
+        None
+    } else {
+        found.check_time(&backup, wanted, request.at, |_| is_service)?
+    };
     let is_default = wanted.is_none() && request.at.is_none();
     if is_default && request.from.is_none() {
         found.check_default(&state, &group, &backup)?;

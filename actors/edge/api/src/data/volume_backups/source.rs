@@ -207,8 +207,11 @@ impl Source {
     }
 
     async fn read_one(&self, cluster: &Cluster, key: &GroupKey) -> Result<Listing, Fault> {
+        // A later state could tell of a frequent backup that this list lacks.
+        let state = cluster.states.unfiltered();
         let catalog = cluster.backend.list_backups(&self.target, key).await?;
-        Ok(listing(cluster, self.target.clone(), key.clone(), catalog))
+        let now = cluster.backend.cluster_time();
+        Ok(Listing::new(&state, now, self.target.clone(), key.clone(), catalog))
     }
 }
 

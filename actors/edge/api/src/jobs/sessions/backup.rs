@@ -126,11 +126,11 @@ async fn choose_backup(
     let id = query.backup.as_deref();
     let found = source.list(api, &request.caller, deployment, id).await?;
     let found = source.choose(found, id, query.at)?;
-    let (backup, replay) = found.select_with_replay(id, query.at, needs_replay)?;
+    let (backup, replay) = found.select_with_replay(id, query.at, &needs_replay)?;
     check_access(&api.states.unfiltered(), &request.caller.rights, &found.group, &backup.contents)?;
     let mut warnings = found.doubts(backup, false);
     if replay.is_none() {
-        warnings.extend(found.check_time(backup, id, query.at)?);
+        warnings.extend(found.check_time(backup, id, query.at, needs_replay)?);
     }
     let backup = found.fitted_to(backup, group);
     let warnings = warnings.into_iter().map(|warning| warning.message).collect();

@@ -1,20 +1,23 @@
 //! The choice among frequent backups, their ranges, and sessions with a backup.
 
-use super::volume_backups::{backup, shop};
+use super::volume_backups::{SHOP, backup, shop};
 use crate::tests::Server;
+use crate::tests::jobs::runs;
 use jaco_endpoints::reply::DESCRIPTION;
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_kit::Clock;
 use jaco_model::catalog::{Notes, WalHistory};
+use jaco_model::command::{Command, DataReport};
+use jaco_model::entity::{Coverage, FrequentBackups, LastingFault};
 use jaco_model::{ErrorCode, Fault, WallMs};
 
 const MINUTE: u64 = 60_000;
 
-/// Gives [`shop`] the frequent backups `cc01` to `cc04`. Returns the present time too.
+/// Gives [`shop`] the frequent backups `cc01` to `cc04`. Returns the present second too.
 async fn busy_shop() -> (Server, u64) {
     let server = shop().await;
-    let now = Clock::new().wall().0;
+    let now = Clock::new().wall().0 / 1_000 * 1_000;
     for (id, age) in [("cc01", 300), ("cc02", 200), ("cc03", 10), ("cc04", 9)] {
         let frequent = backup(id, now - age * MINUTE);
         let notes = Notes { is_frequent: true, ..Notes::default() };
@@ -109,25 +112,70 @@ async fn a_session_reads_only_the_mounts_of_the_chosen_backup() {
     }
 }
 
+fn add_history(server: &Server, ids: [&str; 2]) {
+    let history = WalHistory {
+        part: backup(ids[0], 0).contents.parts.remove(0),
+        timeline: 1,
+        backups: ids.map(|id| backup(id, 0).id).into(),
+    };
+    server.daemon.wal_histories.lock().unwrap().insert(1, history);
+}
+
 #[actix_web::test]
 async fn a_time_in_a_history_is_replayed_to_its_second_unless_another_backup_is_named() {
     let (server, now) = busy_shop().await;
-    let history = WalHistory {
-        part: backup("cc02", 0).contents.parts.remove(0),
-        timeline: 1,
-        backups: ["cc02", "cc03"].map(|id| backup(id, 0).id).into(),
-    };
-    server.daemon.wal_histories.lock().unwrap().insert(1, history);
+    add_history(&server, ["cc02", "cc03"]);
     let time = now - 100 * MINUTE;
     let planned = async |id: Option<&str>, time: u64| {
         let request = RestoreRequest { backup: id.map(str::to_owned), ..at(time) };
         let view = plan(&server, request).await.unwrap();
-        assert!(view.warnings.iter().all(|warning| warning.code != ErrorCode::NotFound));
-        (view.backup.id[..4].to_owned(), view.commits_until)
+        let has_gap = view.warnings.iter().any(|warning| warning.code == ErrorCode::NotFound);
+        (view.backup.id[..4].to_owned(), view.commits_until, has_gap)
     };
-    let replayed = ("cc02".to_owned(), Some(WallMs(time).to_string()));
+    let replayed = ("cc02".to_owned(), Some(WallMs(time).to_string()), false);
     assert_eq!(planned(None, time).await, replayed);
     assert_eq!(planned(Some("cc02"), time).await, replayed);
-    assert_eq!(planned(Some("cc01"), time).await, ("cc01".to_owned(), None));
-    assert_eq!(planned(None, now - 10 * MINUTE + 5_000).await, ("cc03".to_owned(), None));
+    assert_eq!(planned(Some("cc01"), time).await, ("cc01".to_owned(), None, false));
+    let end = now - 10 * MINUTE;
+    assert_eq!(planned(None, end).await, ("cc03".to_owned(), None, false));
+    assert_eq!(planned(None, end + 1_000).await, ("cc03".to_owned(), None, true));
+}
+
+#[actix_web::test]
+async fn a_second_after_the_newest_backup_waits_for_the_next_one_if_that_can_come() {
+    let (server, now) = busy_shop().await;
+    runs::apply(&server, &SHOP.replace("to: offsite", "to: offsite, every: 1m")).await;
+    add_history(&server, ["cc03", "cc04"]);
+    let time = now - 10_000;
+    let planned = async |saved_until: u64, failure: Option<LastingFault>| {
+        let until = WallMs(saved_until);
+        let newest = backup("cc04", now - 9 * MINUTE);
+        let progress = FrequentBackups {
+            attempted_at: until,
+            stretch: None,
+            coverage: Some(Coverage { oldest: WallMs(0), newest, until, full_backup_cause: None }),
+            failure,
+            maintained_at: None,
+            pruned_at: until,
+            maintenance_fault: None,
+        };
+        let group = server.daemon.state().groups_of(&"shop".into()).into_iter();
+        let group = group.map(|group| group.key).find(|key| key.service.as_str() == "db").unwrap();
+        let report = DataReport::FrequentBackup { group, target: "offsite".into(), progress };
+        let command = Command::ReportData { node: "a".into(), report: Box::new(report) };
+        server.daemon.commit(command).unwrap();
+        let view = plan(&server, at(time)).await?;
+        Ok::<_, Fault>(view.warnings.iter().any(|warning| warning.code == ErrorCode::NotFound))
+    };
+    let refusal = planned(now - 20_000, None).await.unwrap_err();
+    assert!(refusal.lasts_until_next_backup() && refusal.retry_after_seconds().is_some());
+    assert!(refusal.detail("hint").unwrap().starts_with("--at cc040000"), "{refusal:?}");
+    let named = RestoreRequest { backup: Some("cc04".into()), ..Default::default() };
+    plan(&server, named).await.unwrap();
+
+    assert_eq!(planned(time, None).await, Ok(false), "nothing has changed up to then");
+    let fault = Fault::new(ErrorCode::TargetUnavailable, "it is away");
+    let failure = LastingFault { since: WallMs(now), fault };
+    assert_eq!(planned(now - 20_000, Some(failure)).await, Ok(true));
+    assert_eq!(planned(now - 3 * MINUTE, None).await, Ok(true), "it is overdue");
 }

@@ -202,6 +202,17 @@ async fn the_data_of_a_former_member_does_not_go_to_another_with_the_same_path()
 }
 
 #[actix_web::test]
+async fn a_backup_from_before_the_start_of_a_member_is_not_said_to_be_absent() {
+    let server = project().await;
+    stock_project(&server, "shop", |contents| {
+        contents.parts.truncate(1);
+        contents.members.retain(|name, _| name.as_str() == "db");
+    });
+    let message = plan(&server, of("web")).await.unwrap_err().message;
+    assert!(message.contains("has no backup of shop/@project with data of web"), "{message}");
+}
+
+#[actix_web::test]
 async fn an_export_has_only_the_data_of_the_named_service() {
     let server = project().await;
     for (service, dump, expected) in [

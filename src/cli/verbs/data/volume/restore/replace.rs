@@ -57,7 +57,7 @@ pub(super) fn run(
     for planned in &all {
         let plan = &planned.plan;
         if let Some(until) = &plan.commits_until {
-            let text = format!("`jaco run --at {until}` reads those rows, and replaces nothing");
+            let text = format!("To read rows without replacing any, use `jaco run --at {until}`");
             notice(globals, &text);
         }
         planned.switch(flags, &volumes, limit).confirm(globals, &question(plan), &plan.warnings)?;
