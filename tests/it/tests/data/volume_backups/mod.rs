@@ -8,6 +8,7 @@ mod names;
 mod neighbours;
 mod pauses;
 mod prunes;
+mod random_times;
 mod undo;
 mod ways_back;
 mod worst_day;
