@@ -96,10 +96,10 @@ fn serve(mut client: &TcpStream, server: SocketAddr, shared: &Mutex<Shared>) -> 
     let mut body = Vec::new();
     reader.take(wanted).read_to_end(&mut body)?;
     match treatment {
-        Treatment::Forward => client.write_all(&exchange(server, &head, &body)?),
+        Treatment::Forward => exchange(server, &head, &body, &mut client),
         Treatment::SlowDown => client.write_all(SLOW_DOWN.as_bytes()),
         Treatment::CutRequest => Ok(()),
-        Treatment::CutResponse => exchange(server, &head, &body).map(drop),
+        Treatment::CutResponse => exchange(server, &head, &body, &mut io::sink()),
     }
 }
 
@@ -121,13 +121,17 @@ fn read_head(reader: &mut impl BufRead) -> io::Result<(String, u64)> {
     Err(io::ErrorKind::UnexpectedEof.into())
 }
 
-fn exchange(server: SocketAddr, head: &str, body: &[u8]) -> io::Result<Vec<u8>> {
+/// Passes the response on as it arrives, because SeaweedFS at times leaves the connection open after it.
+fn exchange(
+    server: SocketAddr,
+    head: &str,
+    body: &[u8],
+    client: &mut impl Write,
+) -> io::Result<()> {
     let mut connection = TcpStream::connect(server)?;
     connection.write_all(format!("{head}Connection: close\r\n\r\n").as_bytes())?;
     connection.write_all(body)?;
-    let mut response = Vec::new();
-    connection.read_to_end(&mut response)?;
-    Ok(response)
+    io::copy(&mut connection, client).map(drop)
 }
 
 fn locked(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {

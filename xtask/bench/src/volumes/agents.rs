@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::measure::{Cost, watching_agents};
 
 /// The argument that makes a process an agent.
-const VERB: &str = "volume-agent";
+pub(super) const VERB: &str = "volume-agent";
 
 /// One command of JACO.
 pub(super) struct Measured {

@@ -56,22 +56,35 @@ pub(super) fn container_of(host: &Host, service: &str) -> Result<Value> {
 pub(super) fn pauses_of(host: &Host, service: &str, since: SystemTime) -> Result<Vec<Duration>> {
     let container = container_of(host, service)?;
     let id = container["Id"].as_str().context("no id")?;
+    times_between(host, id, ["pause", "unpause"], since)
+}
+
+/// Returns the time from each event `first` to the next event `second`. `container` is an id, or the
+/// beginning of the names of containers that run one after the other.
+pub(super) fn times_between(
+    host: &Host,
+    container: &str,
+    [first, second]: [&str; 2],
+    since: SystemTime,
+) -> Result<Vec<Duration>> {
     let mut events = host.docker(["events", "--format={{.Action}} {{.TimeNano}}"]);
-    events.arg(format!("--filter=container={id}"));
+    events.arg(format!("--filter=container={container}"));
     for (flag, time) in [("--since", since), ("--until", now())] {
         let time = time.duration_since(UNIX_EPOCH)?;
         events.arg(format!("{flag}={}.{:09}", time.as_secs(), time.subsec_nanos()));
     }
-    let (mut pauses, mut paused_at) = (Vec::new(), None);
+    let (mut lengths, mut began_at) = (Vec::new(), None);
     for event in output(&mut events)?.lines() {
         match event.split_once(' ') {
-            Some(("pause", time)) => paused_at = Some(Duration::from_nanos(time.parse()?)),
-            Some(("unpause", time)) => {
+            Some((action, time)) if action == first => {
+                began_at = Some(Duration::from_nanos(time.parse()?));
+            }
+            Some((action, time)) if action == second => {
                 let time = Duration::from_nanos(time.parse()?);
-                pauses.extend(paused_at.take().map(|start| time.saturating_sub(start)));
+                lengths.extend(began_at.take().map(|start| time.saturating_sub(start)));
             }
             _ => {}
         }
     }
-    Ok(pauses)
+    Ok(lengths)
 }

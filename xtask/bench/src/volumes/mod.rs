@@ -1,8 +1,9 @@
 //! `cargo xtask bench volumes`: backups, restores, moves and standbys of a volume, beside Debian's
-//! restic, rsync, Patroni and `pg_receivewal`.
+//! restic, pgBackRest, rsync, Patroni and `pg_receivewal`.
 
 mod agents;
 mod files;
+mod frequent;
 mod ledgers;
 mod moves;
 mod restic;
@@ -33,6 +34,7 @@ use testbed::{Testbed, mount_xfs};
 enum Part {
     Ext4,
     Xfs,
+    Frequent,
     Move,
     Site(Case),
     Sync(sync::Case),
@@ -42,7 +44,7 @@ enum Part {
 #[derive(Debug)]
 struct Parts(Vec<Part>);
 
-const PARTS: [PartSpec<Part>; 14] = [
+const PARTS: [PartSpec<Part>; 15] = [
     (
         "ext4",
         Part::Ext4,
@@ -61,6 +63,7 @@ const PARTS: [PartSpec<Part>; 14] = [
         "The files of the part `ext4` are on XFS with reflinks, on a loop device. The service \
          changes a quarter of the large files five times a second during one backup.",
     ),
+    ("frequent", Part::Frequent, frequent::METHOD),
     (
         "move",
         Part::Move,
@@ -93,19 +96,20 @@ const PARTS: [PartSpec<Part>; 14] = [
     name = "volumes",
     note = "Backs up and restores 1 GB beside restic, measures the pause on ext4 and XFS,",
     note = "moves a PostgreSQL beside rsync, and loses hosts with standbys.",
+    note = "The part frequent has `backup.every` beside pgBackRest, and needs micromamba.",
     note = "The part sites has projects with one standby for all data;",
     note = "it needs micromamba and 20 GB of disk, and CUTS=N sets its power cuts.",
     note = "The part sync has `standby: sync` beside Patroni and pg_receivewal,",
     note = "and the waits of its commits; sync-stalls alone takes an hour."
 )]
 pub(crate) struct Volumes {
-    /// use 10 GB instead of 1 GB; needs 35 GB of disk, and leaves out moves and standbys
+    /// use 10 GB instead of 1 GB; needs 35 GB of disk, and runs only the parts ext4 and xfs
     #[argh(switch)]
     large: bool,
-    /// try the parts of standbys with little data and two rounds
+    /// try the parts frequent, sites and sync with little data and two rounds
     #[argh(switch)]
     quick: bool,
-    /// run only this part: ext4, xfs, move, sites or sync; or one of sites-wordpress,
+    /// run only this part: ext4, xfs, frequent, move, sites or sync; or one of sites-wordpress,
     /// sites-gitea-postgres, sites-gitea-sqlite, sites-files, sites-apply, sites-mariadb,
     /// sync-patroni, sync-commits, sync-upgrade, sync-faults and sync-stalls
     #[argh(option, from_str_fn(part))]
@@ -172,10 +176,11 @@ impl Volumes {
                         }
                         on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
                     }),
-                    Part::Move | Part::Site(_) | Part::Sync(_) if self.large => {
-                        eprintln!("left out, because --large is only for backups");
+                    Part::Frequent | Part::Move | Part::Site(_) | Part::Sync(_) if self.large => {
+                        eprintln!("left out, because --large is only for ext4 and xfs");
                         Ok(())
                     }
+                    Part::Frequent => frequent::measure(&jaco, scale, reporter),
                     Part::Move => moves::measure(&jaco, reporter),
                     Part::Site(case) => sites::measure(&jaco, case, scale, reporter),
                     Part::Sync(case) => sync::measure(case, sync_options, reporter),

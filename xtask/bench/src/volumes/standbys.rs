@@ -10,8 +10,8 @@ use crate::measure::median;
 /// The sizes and lengths of a measurement.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scale {
-    rounds: u32,
-    postgres_megabytes: u64,
+    pub(super) rounds: u32,
+    pub(super) postgres_megabytes: u64,
     mariadb_megabytes: u64,
     /// The length of the load on that MariaDB.
     updates: Duration,
@@ -20,6 +20,8 @@ pub(super) struct Scale {
     /// The number of files in the part `sites-files`.
     files: u32,
     stalls: u32,
+    /// The age of the repository in the part `frequent`.
+    pub(super) earlier_hours: u64,
 }
 
 impl Scale {
@@ -31,6 +33,7 @@ impl Scale {
         saturation: Duration::from_secs(6),
         files: 50_000,
         stalls: 60,
+        earlier_hours: 7 * 24,
     };
 
     pub(super) const QUICK: Scale = Scale {
@@ -41,13 +44,14 @@ impl Scale {
         saturation: Duration::from_secs(1),
         files: 1000,
         stalls: 2,
+        earlier_hours: 1,
     };
 }
 
-fn median_of<T>(samples: &[T], value: impl Fn(&T) -> f64) -> f64 {
+pub(super) fn median_of<T>(samples: &[T], value: impl Fn(&T) -> f64) -> f64 {
     median(&mut Vec::from_iter(samples.iter().map(value)))
 }
 
-fn highest_of<T>(samples: &[T], value: impl Fn(&T) -> f64) -> f64 {
+pub(super) fn highest_of<T>(samples: &[T], value: impl Fn(&T) -> f64) -> f64 {
     samples.iter().map(value).fold(0.0, f64::max)
 }
