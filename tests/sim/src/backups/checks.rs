@@ -1,6 +1,6 @@
-//! Invariants 244 to 247. They compare the state with the containers and markers in the engines.
+//! Invariants 244 to 247, and 335. They compare the state with the containers and markers in the engines.
 
-use super::{DEPLOYMENT, RING_REPLICAS};
+use super::{DEPLOYMENT, RING_REPLICAS, SINGLETON};
 use crate::event::HostId;
 use crate::host::Host;
 use crate::rescue::has_forgetful_rescue;
@@ -9,6 +9,7 @@ use jaco_model::DeploymentName;
 use jaco_model::entity::{DataPhase, GroupKey, Role, Slot};
 use jaco_runtime_core::{ContainerFacts, Effect, copy_at};
 use jaco_state::{DataGroup, State};
+use jaco_volumes_core::{Work, group_to_back_up};
 
 /// Returns true in the scenarios whose operator moves or replaces data.
 pub(crate) fn switches_copies(world: &World) -> bool {
@@ -31,6 +32,17 @@ pub(super) fn check_one_hold(world: &mut World, id: u64, group: &GroupKey) {
         && counts(&id)
     {
         world.violate(format!("invariant 244: {group} is held beside {}", other.group));
+    }
+}
+
+/// Invariant 335, checked whenever a node has chosen its work.
+pub(super) fn check_one_writer(world: &mut World, host: HostId, works: &[Work]) {
+    for work in works {
+        if let Work::Operate(id, group) | Work::Move(id, group) = work
+            && works.contains(&Work::BackUpFrequently(group.clone()))
+        {
+            world.violate(format!("invariant 335: {host} backs {group} up beside operation {id}"));
+        }
     }
 }
 
@@ -71,7 +83,24 @@ pub(crate) fn check_backups_ended(world: &World) -> Result<(), String> {
         return Ok(());
     }
     check_operations_ended(world)?;
-    check_groups_run(world, &DEPLOYMENT.into(), 1 + RING_REPLICAS as usize)
+    check_groups_run(world, &DEPLOYMENT.into(), 1 + RING_REPLICAS as usize)?;
+    check_frequent_backups_succeed(&world.ledger.newest)
+}
+
+/// A replica of several has a fixed second, which the scheduled backups of each minute may always take.
+fn check_frequent_backups_succeed(state: &State) -> Result<(), String> {
+    for group in state.groups_of(&DEPLOYMENT.into()) {
+        if group.key.service.as_str() != SINGLETON {
+            continue;
+        }
+        let Some(node) = &group.node else { continue };
+        let last = state.data_groups.get(&group.key).and_then(|record| record.frequent.as_ref());
+        let has_succeeded = last.is_some_and(|last| last.failure.is_none());
+        if group_to_back_up(state, node, &group.key).is_some() && !has_succeeded {
+            return Err(format!("the last frequent backup of {} is {last:?}", group.key));
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn check_operations_ended(world: &World) -> Result<(), String> {

@@ -4,12 +4,15 @@
 //! | work | steps |
 //! |---|---|
 //! | a backup | `Begin`, `Prepare`, `Reserve`, perhaps `Stop`, `Hold`, `Resume`, `Transfer`, `Done` |
+//! | frequent backups | `Begin` and `Transfer` in turn, `Done` |
 //! | a restore | `Begin`, `Prepare`, `Transfer`, `Done` |
 //! | a promotion | `Begin`, `Done` |
 //! | a move | `Begin` for as long as its [`Transfer`] goes on, `Done` |
 //! | a standby | `Begin` for as long as it is maintained, `Done` |
 //! | any other | `Begin` until the engine is up, `Done` |
 
+use super::checks::check_one_writer;
+use super::frequent;
 use super::holds::{begin_hold, release_hold, request_hold, reserve_hold, take_hold_notice};
 use super::records::backup_of;
 use crate::engine::{Mode, plan_of_copy};
@@ -137,7 +140,9 @@ pub(super) fn drive_volumes(world: &mut World, host: HostId) {
         driver.last_job += 1;
         jobs.insert(work, Job { number: driver.last_job, step: Step::Begin, due: 0 });
     }
+    let works = Vec::from_iter(jobs.keys().cloned());
     (driver.jobs, driver.state) = (jobs, Some(state));
+    check_one_writer(world, host, &works);
 }
 
 fn take_step(world: &mut World, host: HostId, view: (&State, &NodeId), work: &Work, job: &mut Job) {
@@ -162,7 +167,11 @@ fn take_step(world: &mut World, host: HostId, view: (&State, &NodeId), work: &Wo
             (if has_ended { Step::Done } else { Step::Begin }, None)
         }
         Work::BackUpFrequently(key) => match group_to_back_up(state, me, key) {
-            Some(group) => (Step::Begin, super::frequent::attempt(world, host, state, &group)),
+            Some(group) if job.step == Step::Transfer => {
+                (Step::Begin, frequent::end_attempt(world, host, state, &group))
+            }
+            Some(group) if frequent::is_due(world, host, state, &group) => (Step::Transfer, None),
+            Some(_) => (Step::Begin, None),
             None => (Step::Done, None),
         },
         Work::FailInterrupted(id) => failed(*id, "the daemon was restarted"),

@@ -8,12 +8,18 @@ use crate::phase::Phase;
 use crate::world::World;
 use jaco_model::command::DataReport;
 use jaco_model::entity::Coverage;
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{FrequentAttempt, FrequentTimes, due_maintenance};
 
-/// Returns the report of an attempt, if one is due.
-pub(super) fn attempt(
+pub(super) fn is_due(world: &World, host: HostId, state: &State, group: &DataGroup) -> bool {
+    let last = state.data_groups.get(&group.key).and_then(|record| record.frequent.as_ref());
+    let Some(now) = cluster_now(world, host) else { return false };
+    FrequentTimes::of(state, group).is_some_and(|times| times.next_at(last, now) <= now)
+}
+
+/// Returns the report of the attempt that ends now.
+pub(super) fn end_attempt(
     world: &mut World,
     host: HostId,
     state: &State,
@@ -21,10 +27,7 @@ pub(super) fn attempt(
 ) -> Option<DataReport> {
     let times = FrequentTimes::of(state, group)?;
     let last = state.data_groups.get(&group.key)?.frequent.as_ref();
-    let now = state.cluster_time();
-    if times.next_at(last, now) > now {
-        return None;
-    }
+    let now = cluster_now(world, host)?;
     let has_failed = world.host(host).engine.mode != Mode::Up
         || (world.phase == Phase::Chaos && world.random.chance(100));
     let coverage = Coverage {
@@ -44,4 +47,10 @@ pub(super) fn attempt(
     let target = group.backup.as_ref()?.to.clone();
     let progress = times.after(last, attempt);
     Some(DataReport::FrequentBackup { group: group.key.clone(), target, progress })
+}
+
+/// The time of the state advances only with a commit, so it would pass over a replica's own second.
+fn cluster_now(world: &World, host: HostId) -> Option<WallMs> {
+    let process = world.host(host).running()?;
+    Some(WallMs(process.cluster_now(world.clock(host)).wall.0))
 }

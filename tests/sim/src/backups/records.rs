@@ -36,8 +36,8 @@ pub(super) fn deployment(capture: &Capture, second: u64) -> Command {
     let mut request = apply(&DEPLOYMENT.into(), 0, 0, 0, None);
     request.images.clear();
     request.spec.services.clear();
-    // A tenth of the seeds that pause have frequent backups too.
-    let has_every = matches!(capture, Capture::Pause { .. }) && second % 10 == 9;
+    // Half of the seeds that pause have frequent backups too.
+    let has_every = matches!(capture, Capture::Pause { .. }) && second % 2 == 1;
     let every = has_every.then_some(Millis::secs(60));
     for (name, replicas) in [(SINGLETON, 1), (RING, RING_REPLICAS)] {
         let spec = ServiceSpec {
