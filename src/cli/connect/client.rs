@@ -313,10 +313,6 @@ impl Client {
             loop {
                 let outcome = self.session.send(call, self.limit).await;
                 let fault = outcome.as_ref().err().and_then(Failure::fault);
-                if let Some(fault) = fault.filter(|fault| fault.lasts_until_next_backup()) {
-                    await_backup(fault).await;
-                    continue;
-                }
                 let code = fault.map(|fault| fault.code);
                 // An unreachable daemon is reported immediately: its address may be mistyped. The
                 // daemon has already retried a backup target, and a git server may lock a repeated login.
@@ -338,19 +334,22 @@ impl Client {
                 if retry == RETRIES_WITHOUT_LEADER && matches!(code, Some(NoLeader | QuorumLost)) {
                     self.session.prefer_next();
                 }
-                tokio::time::sleep(RETRY_EVERY).await;
+                tokio::time::sleep(fault.map_or(RETRY_EVERY, pause_before_retry)).await;
             }
         })
     }
 }
 
-/// It counts as no retry, because the daemon stops asking for it once that backup is overdue.
-async fn await_backup(fault: &Fault) {
-    let seconds = fault.retry_after_seconds().and_then(|text| text.parse().ok()).unwrap_or(1);
-    let length = format_estimate(seconds * 1_000);
+/// A backup that is due takes so long that the user is told of it.
+fn pause_before_retry(fault: &Fault) -> Duration {
+    if !fault.lasts_until_next_backup() {
+        return RETRY_EVERY;
+    }
+    let seconds: u32 = fault.retry_after_seconds().and_then(|text| text.parse().ok()).unwrap_or(1);
+    let length = format_estimate(u64::from(seconds) * 1_000);
     let alternative = fault.detail("hint").map(|hint| format!("; {hint}")).unwrap_or_default();
     crate::eprint_line(&format!("Waiting {length}, because {}{alternative}", fault.message));
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
+    Duration::from_secs(seconds.into())
 }
 
 /// Marks the failure of a retry whose first attempt may have been committed. Only the state machine

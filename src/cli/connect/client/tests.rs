@@ -104,13 +104,10 @@ fn a_change_whose_server_is_lost_goes_to_the_next_with_the_same_key() {
 }
 
 #[test]
-fn the_wait_for_a_backup_is_no_retry() {
-    const DUE: Step = Respond(
-        409,
-        r#"{"error":{"code":"conflict","message":"due","details":{"reason":"backup_due","retry_after":"0"}}}"#,
-    );
-    let servers = servers(&[&[Accept, Receive, DUE, Receive, RAISED]]);
-    servers.client.call_once(RaiseLevel {}).unwrap();
+fn a_retry_waits_for_a_backup_that_is_due() {
+    let fault = Fault::new(ErrorCode::Conflict, "not yet").with_retry_after_seconds(41);
+    assert_eq!(pause_before_retry(&fault), RETRY_EVERY);
+    assert_eq!(pause_before_retry(&fault.until_next_backup()), Duration::from_secs(41));
 }
 
 #[test]
