@@ -149,8 +149,8 @@ impl Listing {
     /// Judges the time for which [`Listing::select`] has returned `chosen`. A user of frequent backups
     /// expects the data of that very minute, so this fails for the future, and warns of a gap.
     ///
-    /// If `chosen` belongs to a wanted history, the user expects that very second. Then even a short
-    /// gap has a warning, and a time that the next backup will cover is refused until then.
+    /// If `chosen` has the server of a wanted history, the user expects that very second. Then even a
+    /// short gap has a warning, and a time that the next backup will cover is refused until then.
     pub fn check_time(
         &self,
         chosen: &Backup,
@@ -172,11 +172,11 @@ impl Listing {
             let hint = "check the time zone, or give an age such as --at 10m";
             return Err(invalid_field("at", "range", message).with("hint", hint));
         }
-        let wants_second = self.catalog.histories.values().any(|history| {
-            is_wanted(history)
-                && history.backups.contains(&chosen.id)
-                && chosen.contents.parts.contains(&history.part)
-        });
+        let wants_second = self
+            .catalog
+            .histories
+            .values()
+            .any(|history| is_wanted(history) && chosen.contents.parts.contains(&history.part));
         let tolerance = if wants_second { Millis(0) } else { TOLERANCE };
         let is_reached_by = |time: WallMs| at.0 / 1_000 <= time.after(tolerance).0 / 1_000;
         let next = self.catalog.usable().find(|backup| backup.time > chosen.time);

@@ -139,6 +139,7 @@ async fn a_time_in_a_history_is_replayed_to_its_second_unless_another_backup_is_
     let end = now - 10 * MINUTE;
     assert_eq!(planned(None, end).await, ("cc03".to_owned(), None, false));
     assert_eq!(planned(None, end + 1_000).await, ("cc03".to_owned(), None, true));
+    assert_eq!(planned(None, end + MINUTE + 1_000).await, ("cc04".to_owned(), None, true));
 }
 
 #[actix_web::test]
