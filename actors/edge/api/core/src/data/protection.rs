@@ -109,7 +109,10 @@ fn successors<'a>(
         // A backup without parts has a dump.
         let has_unlisted_data = current.with_anonymous_volumes.contains(&member.name)
             || (parts.is_empty() && group.len() == 1);
-        if has_unlisted_data {
+        // A new name keeps the protection. The list has its own entry for the anonymous volumes.
+        let is_renamed = own_group.is_none()
+            && parts.iter().any(|(_, source)| protection_of(source, spec, &new_groups).is_some());
+        if has_unlisted_data && !is_renamed {
             successors.push(own.clone());
         }
         for (_, source) in &parts {

@@ -174,3 +174,16 @@ fn each_loss_of_protection_is_a_change_to_data() {
         assert!(found.iter().any(|change| change.contains(expected)), "{web}: {found:?}");
     }
 }
+
+#[test]
+fn a_renamed_member_keeps_the_protection_of_the_project() {
+    // The second image also has an anonymous volume.
+    for (image, count) in [("app", 0), ("nested", 1)] {
+        let member = |name: &str| format!("{name}: {{image: {image}, volumes: ['data:/data']}}");
+        let mut world = World::running(&member("db"));
+        world.apply(&world.compile_with(BOTH, &member("db")));
+        let found = changes(&world, BOTH, &member("postgres"));
+        assert_eq!(found.len(), count, "{found:?}");
+        assert!(found.iter().all(|change| change.contains("anonymous volume")), "{found:?}");
+    }
+}
