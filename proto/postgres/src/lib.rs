@@ -12,5 +12,6 @@
 pub mod container;
 pub mod control;
 pub mod files;
+pub mod first_start;
 pub mod pid_file;
 pub mod version;

@@ -464,7 +464,8 @@ pub(crate) fn warn_from_server(globals: &Globals, checked: &Checked, warnings: &
     };
     for warning in warnings.iter().filter(|warning| !is_printed(warning)) {
         let message = values.hide_in_text(&warning.message);
-        print_warning_line(globals, warning, &format!("warning: {message}"));
+        let label = if warning.is_notice() { "notice" } else { "warning" };
+        print_warning_line(globals, warning, &format!("{label}: {message}"));
     }
 }
 

@@ -44,6 +44,8 @@ marks! {
     "reason" = "reach": beyond_reach, is_beyond_reach;
     /// A route would lose an access rule.
     "reason" = "guard_lost": with_lost_guard, has_lost_guard;
+    /// A warning only informs: nothing is wrong with the request.
+    "severity" = "notice": marked_as_notice, is_notice;
     /// Two deployments would write to the same data.
     "confirm" = "share_data": asking_to_share_data, asks_to_share_data;
 }

@@ -18,6 +18,7 @@
 //! | `protection` | finds the backups and standbys that end or get weaker |
 //! | `separate_volumes` | tells of replicas that do not share a volume as under Compose |
 //! | `unknown_postgres` | warns of a version of PostgreSQL that a standby or backup does not support |
+//! | `first_start` | tells of a changed variable that a database reads only at its first start |
 //! | `data_owner` | finds the other containers that write to the data |
 //! | `lost_data` | gives up the data of removed nodes |
 
@@ -28,6 +29,7 @@ pub(crate) mod data_owner;
 mod earlier_copies;
 mod emptied_uploads;
 mod existing_data;
+mod first_start;
 mod former_homes;
 mod layouts;
 mod left_data;
@@ -55,6 +57,7 @@ use left_data::NewMounts;
 pub(crate) use changes::{list_changes, list_rollback_changes};
 pub use changes::{restart_warnings, scale_warnings};
 pub(crate) use existing_data::settle_constraints;
+pub(crate) use first_start::first_start_notices;
 pub(crate) use left_data::has_data;
 pub(crate) use lost_data::{given_up, loss_warnings};
 pub(crate) use project_node::check as check_project_node;

@@ -85,6 +85,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     command.restores = backups::decide_new_groups(request, facts, &command, &mut findings)?;
     findings.warn(WarningKind::DeletedData, data::loss_warnings(state, &given_up));
     findings.warn(WarningKind::DataAdvice, protection_warnings(facts, &command));
+    findings.warn(WarningKind::DataAdvice, data::first_start_notices(state, &command.spec));
 
     let bound_files = project::newly_bound_files(&command.spec, project, facts.home.as_ref());
     let (warnings, objections) = findings.finish();
