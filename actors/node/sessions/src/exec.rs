@@ -144,7 +144,7 @@ async fn start(session: &Session, id: &str, request: &ExecRequest) -> Result<Pro
             is_privileged: request.privileged,
             terminal: request.terminal.map(|size| (size.columns, size.rows)),
         };
-        match session.engine.start_process(id, spec).await {
+        match session.driver.start_after_pause(&session.engine, id, spec).await {
             Ok(process) => return Ok(process),
             Err(NotStarted::Missing) => {}
             Err(NotStarted::NotExecutable) => {

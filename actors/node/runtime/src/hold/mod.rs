@@ -12,18 +12,22 @@ pub use audit::{Audit, Breach};
 pub(crate) use note::Notes;
 
 use crate::driver::{DriverHandle, engine_unavailable};
+use crate::engine::Engine;
 use crate::lease_watchdog::Watchdog;
+use crate::process::{NotStarted, Process, ProcessSpec};
 use crate::watch::Deliver;
 use holder::Holder;
 use jaco_kit::{Clock, task};
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime_core::{HeldRuns, HoldKind, HoldNotice, HoldRequest, Input};
+use note::CHECK_EVERY;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
 
 /// The notices before the end of a hold: `Reserved`, `Stopped` and `Broken`, each at most once.
 /// `Ended`, which a restarted core repeats, takes no place: it closes the channel.
@@ -78,6 +82,30 @@ impl DriverHandle {
         match has_begun.await {
             Ok(()) => Ok(hold),
             Err(_) => hold.release().await.and(Err(broken("it did not begin"))),
+        }
+    }
+
+    /// Starts a command in a container, after the end of a hold that has paused it. A pause of the user
+    /// has no deadline, so it is an error, as in Docker.
+    pub async fn start_after_pause(
+        &self,
+        engine: &Engine,
+        container: &str,
+        spec: ProcessSpec,
+    ) -> Result<Process, NotStarted> {
+        let notes = self.holds().watchdog.notes();
+        let is_held = || notes.all().iter().any(|note| note.runs.contains_key(container));
+        let mut is_retry = false;
+        loop {
+            let started = engine.start_process(container, spec.clone()).await;
+            // A hold may end between the refusal and the look at its note, so there is always one retry.
+            if !started.as_ref().is_err_and(NotStarted::is_paused) || (is_retry && !is_held()) {
+                return started;
+            }
+            while is_held() {
+                sleep(CHECK_EVERY).await;
+            }
+            is_retry = true;
         }
     }
 }

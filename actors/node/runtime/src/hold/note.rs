@@ -18,7 +18,7 @@ use std::time::Duration;
 use std::{fs, io};
 use tokio::time::sleep;
 
-const CHECK_EVERY: Duration = Duration::from_millis(100);
+pub(super) const CHECK_EVERY: Duration = Duration::from_millis(100);
 const RETRY_EVERY: Duration = Duration::from_millis(500);
 /// Milliseconds after the deadline in which a container that stops late is still started.
 const START_WITHIN_MS: u64 = 600_000;

@@ -129,12 +129,14 @@ impl DriverHandle {
         engine.until_unlocked(&container).await;
         let guard = self.guard_command(&container);
         let process =
-            engine.start_process(&container, spec).await.map_err(|error| match error {
-                NotStarted::Missing => not_started("the program does not exist in its image"),
-                NotStarted::NotExecutable => not_started("the program is not executable"),
-                NotStarted::Refused(reason) => not_started(&reason),
-                NotStarted::Engine(fault) => not_started(&fault.reason),
-            })?;
+            self.start_after_pause(&engine, &container, spec).await.map_err(
+                |error| match error {
+                    NotStarted::Missing => not_started("the program does not exist in its image"),
+                    NotStarted::NotExecutable => not_started("the program is not executable"),
+                    NotStarted::Refused(reason) => not_started(&reason),
+                    NotStarted::Engine(fault) => not_started(&fault.reason),
+                },
+            )?;
         let (sender, items) = mpsc::channel(QUEUED_MAX);
         // A task of its own, because the engine drops the last output unless it is taken in time.
         tokio::spawn(task::isolated("command-output", async move {

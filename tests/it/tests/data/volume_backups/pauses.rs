@@ -24,6 +24,7 @@ pub(crate) fn a_killed_agent_ends_the_pause(node: &Node, shop: &Shop) -> Result<
     for signal in ["KILL", "STOP"] {
         let frozen = FrozenBackup::new(node, shop)?;
         send(node, signal, frozen.agent)?;
+        node.ok(&["exec", "shop/web", "true"]).context("a command that meets the pause")?;
         frozen.pause_ends_in_time(node)?;
         _ = send(node, "CONT", frozen.agent);
         frozen.leaves_nothing(node)?;
