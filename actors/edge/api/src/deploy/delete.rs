@@ -10,13 +10,14 @@ use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
 use jaco_endpoints::view::{DeletedView, DirectoryView};
 use jaco_endpoints::{DeleteDeployment, PlanDelete};
 use jaco_model::command::Command;
+use jaco_model::data::declared_parts;
 use jaco_model::entity::{PartKind, Role};
 use jaco_model::name::is_deployment_name;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_queries::closed_routes;
 use jaco_reports::nodes_to_clear;
 use jaco_state::{State, host_of};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Handle for DeleteDeployment {
@@ -87,10 +88,22 @@ async fn prepare_erasure(
 /// Names the volumes whose data a restore or a move has put under another name. Compose would mount
 /// the plain name, and find old data there, or none.
 fn numbered_volumes(state: &State, deployment: &DeploymentName) -> Vec<Fault> {
+    let Some(spec) = state.live_spec(deployment) else { return Vec::new() };
+    // The spec also finds the volumes that another deployment has made, whose name their copies keep.
+    let mut volumes = BTreeMap::new();
+    for (part, source) in spec.services.values().flat_map(|service| declared_parts(spec, service)) {
+        if let PartKind::Volume(key) = &part.kind {
+            volumes.insert(source.copy_name(&part), key.clone());
+        }
+    }
     let mut warnings = Vec::new();
-    for copy in state.volume_copies.values().filter(|copy| copy.group.deployment == *deployment) {
+    for copy in state.volume_copies.values() {
+        let key = match (volumes.get(&copy.key.name), &copy.part.kind) {
+            (Some(key), _) => key,
+            (None, PartKind::Volume(key)) if copy.group.deployment == *deployment => key,
+            (None, _) => continue,
+        };
         let location = copy.location();
-        let PartKind::Volume(key) = &copy.part.kind else { continue };
         if copy.role == Role::Primary && location != copy.key.name {
             let host = host_of(state, &copy.key.node);
             let message = format!("the data of the volume {key} is in {location} on {host}");
