@@ -1,6 +1,7 @@
-//! Marks, renames and removes copies. Each change is on the disk before the next one begins.
+//! Creates, marks, renames and removes copies. Each change is on the disk before the next one begins.
 
 use jaco_model::entity::Marker;
+use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::CopyAction;
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, openat, unlinkat};
@@ -21,6 +22,9 @@ pub(crate) fn run(actions: &[CopyAction]) -> Result<(), Fault> {
             }
             CopyAction::Rename { from, to } => {
                 rename(from, to, &actions[index..]).map_err(failed("rename", from))?;
+            }
+            CopyAction::Create { directory, owner } => {
+                create(directory, *owner).map_err(failed("create", directory))?;
             }
             CopyAction::Remove(path) => remove(path).map_err(failed("remove", path))?,
         }
@@ -44,6 +48,12 @@ fn mark(file: &Path, marker: &Marker) -> io::Result<()> {
     jaco_kit::remove_unfinished_writes(file)?;
     let for_all = |path: &Path| fs::set_permissions(path, Permissions::from_mode(0o644));
     jaco_kit::write_atomic_with(file, &serde_json::to_vec(marker)?, for_all)
+}
+
+fn create(directory: &Path, owner: IdShift) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    std::os::unix::fs::lchown(directory, Some(owner.uid), Some(owner.gid))?;
+    sync_parent(directory)
 }
 
 fn rename(from: &Path, to: &Path, later: &[CopyAction]) -> io::Result<()> {

@@ -4,13 +4,14 @@
 use crate::config;
 use crate::content::{ClusterHandle, Content};
 use crate::hub::{
-    DescribeEntryHost, DigestChannels, FindStranger, ReadFollowPolls, StatusChannels, overloaded,
+    DescribeEntryHost, DigestChannels, FindStranger, ReadFollowPolls, StatusChannels,
 };
+use crate::main_requests::{Request, send_request};
 use crate::network_setup::forwarders;
 use futures_util::future::join_all;
 use jaco_api::{
     Admission, Backend, BoxFuture, ByteStream, ChannelDigests, ChannelResult, Cluster, DataSizes,
-    NodeConfig, PeerReachability, StandbyReading, SyncReading,
+    NodeConfig, PeerReachability, StandbyReading, SurveyQuery, SyncReading, VersionQuery,
 };
 use jaco_cluster_backup::{Backups, Parts};
 use jaco_dns_providers::Resolvers;
@@ -37,8 +38,9 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
-use jaco_peers::NodeFiles;
+use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
+use jaco_postgres::Major;
+use jaco_postgres::upgrade::survey::Survey;
 use jaco_sessions::Work;
 use jaco_state::State;
 use jaco_volumes::{MeasuredPart, MoveProgress, SyncFigures, Volumes};
@@ -47,37 +49,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
-
-/// A request to the main thread.
-pub(crate) enum Request {
-    /// Propose a command.
-    Propose(Box<Envelope>, oneshot::Sender<Result<Reply, Fault>>),
-    /// Become the first member of a new cluster.
-    Init(Option<String>, oneshot::Sender<Result<InitView, Fault>>),
-    /// Wait until all acknowledged writes are applied (a consistent read).
-    Read(oneshot::Sender<Result<u64, Fault>>),
-    /// Derive a join token with the given lifetime from a seed.
-    JoinToken(RequestId, Duration, oneshot::Sender<Result<(JoinTokenView, Command), Fault>>),
-    /// Join a cluster.
-    Join(JoinRequest, oneshot::Sender<Result<JoinView, Fault>>),
-    /// Rejoin this node's cluster; with `discard`, even if that loses commands.
-    Rejoin { discard: bool, reply_tx: oneshot::Sender<Result<JoinView, Fault>> },
-    /// Inspect the survivors of a lost majority, or become the only voter.
-    Recover(RecoverRequest, oneshot::Sender<Result<RecoveryView, Fault>>),
-    /// A node without a running member has examined its log and stays as it is.
-    EndRecover,
-    /// A join or rejoin has finished; start the member if it succeeded.
-    Begin(
-        Result<Box<(jaco_membership::Storage, JoinView)>, Fault>,
-        oneshot::Sender<Result<JoinView, Fault>>,
-    ),
-    /// Store this node's first certificate and open the cluster ports.
-    OpenPorts(NodeFiles),
-}
-
-/// Capacity of the main thread's request queue.
-pub(crate) const REQUESTS_MAX: usize = 1_024;
+use tokio::sync::mpsc;
 
 /// Returns the API's handle of the cluster.
 pub(crate) fn cluster(
@@ -142,28 +114,6 @@ struct DaemonBackend {
     resolvers: Resolvers,
     /// Path of the configuration file.
     file: Option<PathBuf>,
-}
-
-/// Sends a request to the main thread and awaits the reply. Fails if the queue is full.
-pub(crate) fn send_request<R, T: Send + 'static>(
-    requests: &mpsc::Sender<R>,
-    request: impl FnOnce(oneshot::Sender<Result<T, Fault>>) -> R,
-) -> BoxFuture<Result<T, Fault>> {
-    let (sender, receiver) = oneshot::channel();
-    let sent = requests.try_send(request(sender)).map_err(|_| overloaded());
-    Box::pin(async move {
-        sent?;
-        receiver.await.unwrap_or_else(|_| Err(stopping()))
-    })
-}
-
-/// Returns the error for a request that was dropped because the daemon is stopping.
-pub(crate) fn stopping() -> Fault {
-    Fault::new(
-        ErrorCode::NoLeader,
-        "the daemon is stopping or cannot write; the change may or may not be committed",
-    )
-    .with_unknown_outcome()
 }
 
 fn progress_view(progress: MoveProgress) -> MoveProgressView {
@@ -266,6 +216,18 @@ impl Backend for DaemonBackend {
             }
             Ok(sizes)
         })
+    }
+
+    fn postgres_version(&self, query: VersionQuery) -> BoxFuture<Result<Option<Major>, Fault>> {
+        let volumes = self.volumes.clone();
+        let VersionQuery { node, name, copy, directory } = query;
+        Box::pin(async move { volumes.postgres_version(&node, name, copy, directory).await })
+    }
+
+    fn survey_postgres(&self, query: SurveyQuery) -> BoxFuture<Result<Survey, Fault>> {
+        let volumes = self.volumes.clone();
+        let SurveyQuery { node, deployment, upgrade } = query;
+        Box::pin(async move { volumes.survey_postgres(&node, deployment, upgrade).await })
     }
 
     fn move_progress(&self, operation: &DataOperation) -> BoxFuture<Option<MoveProgressView>> {

@@ -1,7 +1,7 @@
 //! Connects the content store, the image store and the backups to the cluster and to the engine.
 
-use crate::api_backend::{Request, send_request};
 use crate::hub::{HubHandle, StatusChannels};
+use crate::main_requests::{Request, send_request};
 use futures_util::future::BoxFuture;
 use jaco_api::Membership;
 use jaco_cluster_backup::{Backups, Source};

@@ -15,6 +15,7 @@ mod host_lock;
 mod hub;
 mod installation;
 mod logging;
+mod main_requests;
 mod metrics;
 #[cfg(target_env = "gnu")]
 mod name_lookup;

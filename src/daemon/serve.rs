@@ -9,12 +9,12 @@ mod shutdown;
 #[cfg(test)]
 mod tests;
 
-use crate::api_backend::{REQUESTS_MAX, Request};
 use crate::boot::{self, RunningMember};
 use crate::config::{self, Config};
 use crate::content::ClusterHandle;
 use crate::host_lock::HostLock;
 use crate::hub::{Hub, HubHandle, HubTask, StatusChannels};
+use crate::main_requests::{REQUESTS_MAX, Request};
 use crate::socket_activation::InheritedSockets;
 use crate::socket_store::SocketStore;
 use crate::{api_socket, logging, sd_notify};

@@ -52,10 +52,13 @@ pub(crate) fn breaking_changes(known: &str, found: &BTreeSet<String>) -> Vec<Str
             || owner(line).ends_with(" body") && !line.ends_with(" optional")
     };
     let added = found.iter().filter(|line| !known.contains(line.as_str()));
-    // Clients may omit a new optional object or list, so its required fields break nothing.
-    let prefix = |line: &String| match line.strip_suffix(" list of object optional") {
-        Some(list) => Some(format!("{list}[].")),
-        None => Some(format!("{}.", line.strip_suffix(" object optional")?)),
+    // Older programs omit a new object or list that is not required, so its fields break nothing.
+    let prefix = |line: &String| {
+        let line = line.strip_suffix(" optional").unwrap_or(line);
+        match line.strip_suffix(" list of object") {
+            Some(list) => Some(format!("{list}[].")),
+            None => Some(format!("{}.", line.strip_suffix(" object")?)),
+        }
     };
     let new_objects: Vec<_> = added.clone().filter_map(prefix).collect();
     let added = added.filter(|line| !new_objects.iter().any(|object| line.starts_with(object)));

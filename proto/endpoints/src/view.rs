@@ -73,7 +73,7 @@ pub use node::{
     RemovedNodeView, Suffrage,
 };
 pub use node_condition::NodeCondition;
-pub use operation::{OperationKind, OperationPhase, OperationView};
+pub use operation::{DataUpgradeView, OperationKind, OperationPhase, OperationView};
 pub use overview::{
     OverviewBackup, OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica,
     OverviewService, OverviewView,

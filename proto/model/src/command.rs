@@ -354,6 +354,9 @@ impl Command {
     pub fn describe(&self) -> Description<'_> {
         match self {
             Command::Apply(apply) => user("apply").needing(level::needed_by(apply)),
+            Command::Rollback(Rollback { restore_data: Some(_), .. }) => {
+                user("rollback").since(level::DATA_UPGRADES, "a rollback with --restore-data")
+            }
             Command::Rollback(_) => user("rollback"),
             Command::Delete { .. } => user("delete"),
             Command::EraseLogs { .. } => {
@@ -612,6 +615,9 @@ pub struct ApplyDeployment {
     /// Set by a follow, whose rights the command then has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub followed: Option<FollowedCommit>,
+    /// Upgrade this data first, and make the revision only with its switch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<crate::entity::DataUpgrade>,
 }
 
 /// Payload of [`Command::Rollback`].
@@ -628,6 +634,9 @@ pub struct Rollback {
     pub discard_writes: bool,
     /// Reject the command unless this is the current revision.
     pub expected_revision: Option<Revision>,
+    /// Promote this data, and make the revision only with its switch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_data: Option<crate::entity::RestoredData>,
 }
 
 /// The target of `jaco restart`.

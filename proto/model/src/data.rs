@@ -37,5 +37,5 @@ pub use relation::{Relation, shares_data};
 pub use source::DataSource;
 pub use uses::{
     DataUse, Declaration, Storage, data_of, declared_data, declared_parts, is_mounted, may_migrate,
-    mounts_any, parts_of,
+    mounts_any, part_at, parts_of,
 };

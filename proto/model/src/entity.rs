@@ -39,6 +39,7 @@ mod secret_setting;
 mod standby;
 mod sync;
 mod token;
+mod upgrade_work;
 
 pub use acme::{
     AccountFailure, AcmeAccount, AcmeDirectoryState, AcmeOrder, CaClockSkew, CaKind,
@@ -105,3 +106,7 @@ pub use secret_setting::{SecretKey, SecretSetting, SettingText};
 pub use standby::{Standby, StandbyBoot, StandbyPhase, StandbyPlace};
 pub use sync::{OutOfSync, StandbySync, SyncRecord};
 pub use token::Token;
+pub use upgrade_work::{
+    DataDirectory, DataUpgrade, PendingRevision, RestoredData, RevisionCommand, TiedRevision,
+    UpgradeWork,
+};

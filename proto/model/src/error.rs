@@ -153,6 +153,7 @@ error_codes! {
     BackupFailed "backup_failed" 500 1 false,
     RestoreFailed "restore_failed" 500 1 false,
     MoveFailed "move_failed" 500 1 false,
+    DataUpgradeFailed "data_upgrade_failed" 500 1 false,
     DowntimeTooLong "downtime_too_long" 409 1 false,
     RepositoryUnavailable "repository_unavailable" 502 1 true,
     TargetUnavailable "target_unavailable" 502 1 true,

@@ -375,6 +375,9 @@ pub const FREQUENT_BACKUPS: u32 = 9;
 /// Each node can open a backup for `cp --at` and `run --at`.
 pub const BACKUP_SESSIONS: u32 = 9;
 
+/// Upgrades of PostgreSQL's data, and rollbacks with data.
+pub const DATA_UPGRADES: u32 = 9;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),
@@ -461,9 +464,6 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
         .flat_map(|service| &service.placement.constraints)
         .any(|constraint| !constraint.data.is_empty());
     let shares_port = services().flat_map(|service| &service.ports).any(|port| port.is_shared());
-    let has_cloud_dns = spec.acme_dns.values().any(|provider| {
-        matches!(provider.method, DnsMethod::Cloudflare { .. } | DnsMethod::Route53 { .. })
-    });
     let matches_characters = options().any(|options| options.matches_characters);
     let has_preflights =
         options().flat_map(|options| &options.basic_auth).any(|auth| auth.forward_preflights);
@@ -478,6 +478,7 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     let has_fixed_start_limit = services().any(|service| service.is_start_limit_fixed);
     // Ordered by descending level, so the first match is the strictest.
     let features = [
+        (apply.upgrade.is_some(), DATA_UPGRADES, "an upgrade of data"),
         (has_observed_bind, OBSERVED_BINDS, "a finding about a host path"),
         (has_kept_out, OBSERVED_BINDS, "a list of the services with `data: separate`"),
         (has_fixed_start_limit, FIXED_START_LIMITS, "a fixed start_limit"),
@@ -515,7 +516,7 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
         (has_variants, IMAGE_VARIANTS, "an image for several architectures"),
         (shares_port, COMPOSE, "a service on port 80, 443 or 53"),
         (matches_characters, COMPOSE, "a route whose path matches by characters"),
-        (has_cloud_dns, COMPOSE, "a DNS provider of type cloudflare or route53"),
+        (uses_cloud_dns(spec), COMPOSE, "a DNS provider of type cloudflare or route53"),
         (spec.cluster_networks().next().is_some(), COMPOSE, "a network of the cluster"),
         (services().any(|service| service.partition_grace.is_some()), LEASES, "partition: stop"),
         (spec.volumes.values().any(|volume| volume.shared), SHARED_VOLUMES, "a shared volume"),
@@ -530,6 +531,12 @@ fn uses_sync(spec: &crate::spec::DeploymentSpec) -> bool {
     let of_project = spec.project_data.iter().flat_map(|data| &data.standby);
     let of_services = spec.services.values().flat_map(|service| &service.standby);
     of_project.chain(of_services).any(crate::spec::StandbySpec::is_sync)
+}
+
+fn uses_cloud_dns(spec: &crate::spec::DeploymentSpec) -> bool {
+    spec.acme_dns.values().any(|provider| {
+        matches!(provider.method, DnsMethod::Cloudflare { .. } | DnsMethod::Route53 { .. })
+    })
 }
 
 fn has_postgres_capture(service: &crate::spec::ServiceSpec) -> bool {

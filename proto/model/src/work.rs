@@ -53,7 +53,7 @@ listed_enum! {
         /// An `exec`, `debug`, `cp` or `port-forward`.
         Session = "session",
         Backup = "backup",
-        /// A restore or a promotion.
+        /// A restore, a promotion or an upgrade of data.
         Restore = "restore",
         /// A move of a data group, which is work on both of its nodes.
         Move = "move",

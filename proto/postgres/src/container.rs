@@ -2,6 +2,8 @@
 
 /// The variable with the data directory. From `postgres:18` on, its default has the major version.
 pub const DATA_VARIABLE: &str = "PGDATA";
+/// The variable in which the official image, and each that is built on it, names its major version.
+pub const MAJOR_VARIABLE: &str = "PG_MAJOR";
 /// The variable with the name of the superuser.
 pub const USER_VARIABLE: &str = "POSTGRES_USER";
 /// The variable with the path of a file that has that name.
@@ -26,6 +28,14 @@ const PLAUSIBLE_MAJORS: std::ops::Range<u32> = 9..100;
 pub fn is_image(repository: &str) -> bool {
     let name = last_part(repository);
     SERVER_IMAGES.contains(&name) || EXTENSION_IMAGES.contains(&name)
+}
+
+/// Returns true for the repository of an image that is known not to upgrade its data, also in a mirror.
+/// It must be canonical, as `docker.io/library/postgres` is: anybody may call an own image `postgres`.
+pub fn never_upgrades(repository: &str) -> bool {
+    ["/library/postgres", "/postgis/postgis", "/pgvector/pgvector", "/timescale/timescaledb"]
+        .iter()
+        .any(|known| repository.ends_with(known))
 }
 
 /// Returns the major version that the tag of a well-known image names.

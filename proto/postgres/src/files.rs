@@ -132,6 +132,13 @@ pub fn is_of_server(name: &[u8]) -> bool {
         || (name.starts_with(b"pg_") && !name.contains(&b'.'))
 }
 
+/// Returns true for a name in the data directory that an upgrade leaves behind. Unlike [`is_of_server`]
+/// it does not guess, because the old data expires with any file that was mistaken for the server's.
+pub fn is_made_anew_by_upgrade(name: &[u8]) -> bool {
+    !is_settings(name)
+        && (entry(name).is_some() || is_temporary(name) || name == OPTIONS.as_bytes())
+}
+
 /// Returns true for a file or directory that each start removes or builds anew, wherever it is.
 pub fn is_temporary(name: &[u8]) -> bool {
     name.starts_with(b"pgsql_tmp") || name.starts_with(b"pg_internal.init")

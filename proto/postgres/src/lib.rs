@@ -13,5 +13,9 @@ pub mod container;
 pub mod control;
 pub mod files;
 pub mod first_start;
+mod major;
 pub mod pid_file;
+pub mod upgrade;
 pub mod version;
+
+pub use major::Major;

@@ -170,6 +170,8 @@ numbers! {
         ListKeptLogs = 50,
         /// Read or count selected lines of a present or kept log (a stream).
         SearchLog = 51,
+        /// Read the version of PostgreSQL's data on the peer, or ask its server what it has.
+        SurveyPostgres = 52,
     }
 }
 

@@ -4,7 +4,7 @@
 //! `cargo xtask tidy` refuses a sleep in a verb, and `tests` has the table of the verbs that wait.
 //!
 //! The other files have the waits that several verbs share: for rollouts, runs, operations on
-//! volumes, moves and the entry.
+//! volumes, moves, upgrades of data and the entry.
 
 pub(crate) mod entry;
 pub(crate) mod failed_revision;
@@ -17,6 +17,7 @@ pub(crate) mod progress;
 pub(crate) mod runs;
 #[cfg(test)]
 mod tests;
+pub(crate) mod upgrades;
 mod waiter;
 
 pub(crate) use interrupt::{canceled, or_leave};

@@ -1,7 +1,7 @@
 //! The steps that `move` and `node drain --with-data` share: the preview of a move, and the wait
 //! for its switch and for the services on the new node.
 
-mod display;
+pub(super) mod display;
 pub(crate) mod status;
 
 use crate::connect::client::Client;

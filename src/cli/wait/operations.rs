@@ -128,6 +128,7 @@ pub(crate) fn fault(operation: &OperationView) -> Option<Fault> {
             let code = match kind {
                 OperationKind::Backup => ErrorCode::BackupFailed,
                 OperationKind::Move => ErrorCode::MoveFailed,
+                OperationKind::Upgrade => ErrorCode::DataUpgradeFailed,
                 _ => ErrorCode::RestoreFailed,
             };
             Fault { code, message, details: error.details }.with("reason", error.code)

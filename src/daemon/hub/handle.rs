@@ -1,7 +1,7 @@
 //! [`HubHandle`], through which other threads run work on the hub.
 
 use super::Hub;
-use crate::api_backend::send_request;
+use crate::main_requests::send_request;
 use jaco_api::BoxFuture;
 use jaco_kit::task;
 use jaco_model::Fault;

@@ -19,7 +19,7 @@ impl Cluster for Hub {
     async fn propose(&self, envelope: &Envelope) -> Result<Reply, Fault> {
         let (reply_tx, outcome) = oneshot::channel();
         self.submit(envelope, reply_tx);
-        outcome.await.map_err(|_| crate::api_backend::stopping())?.1
+        outcome.await.map_err(|_| crate::main_requests::stopping())?.1
     }
 
     async fn read_as_leader(&self) -> Result<u64, Fault> {

@@ -2,7 +2,7 @@
 //! snapshots and removal notices.
 
 use super::{Hub, Inner};
-use crate::api_backend::stopping;
+use crate::main_requests::stopping;
 use jaco_kit::{Stopwatch, task};
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Heartbeat;

@@ -1,7 +1,7 @@
 //! The hub's part in backups and rescues: the state, the log, and whether there is a leader.
 
 use super::Hub;
-use crate::api_backend::stopping;
+use crate::main_requests::stopping;
 use jaco_cluster_backup::Source;
 use jaco_membership::Running;
 use jaco_membership_core::messages::LogReport;

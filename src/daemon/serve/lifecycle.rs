@@ -1,10 +1,10 @@
 //! The changes of the daemon's [`Life`]: start, init, join, rejoin and leaving the cluster.
 
 use super::Daemon;
-use crate::api_backend::Request;
 use crate::boot::{self, StartOptions};
 use crate::host_lock::HostLock;
 use crate::hub::remove_entry_address;
+use crate::main_requests::Request;
 use jaco_api::Membership;
 use jaco_endpoints::view::{InitView, JoinRequest, JoinView};
 use jaco_kit::{Branch, error_chain, task};

@@ -2,7 +2,7 @@
 
 use super::Daemon;
 use super::lifecycle::JoinReply;
-use crate::api_backend::Request;
+use crate::main_requests::Request;
 use jaco_endpoints::view::{JoinRequest, RecoverRequest, RecoveryView};
 use jaco_kit::task;
 use jaco_membership::Exit;

@@ -1,8 +1,8 @@
 //! Dispatches the requests of the API and of local tasks on the main thread.
 
 use super::Daemon;
-use crate::api_backend::{Request, stopping};
 use crate::hub::Hub;
+use crate::main_requests::{Request, stopping};
 use jaco_kit::task;
 use jaco_model::{Fault, WallMs};
 use tokio::sync::oneshot;

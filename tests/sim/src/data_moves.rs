@@ -70,6 +70,7 @@ pub(crate) fn move_data(world: &mut World) {
                 to: None,
                 cause: None,
                 discard_writes: false,
+                restore_data: None,
                 expected_revision: None,
             }),
             _ => delete(live),

@@ -28,8 +28,11 @@ pub(crate) fn decide_command(
     let cluster_time = state.cluster_time();
     let facts = Facts { state, now, cluster_time, ..Facts::default() };
     match wish {
-        Command::Apply(wish) => decide_apply(world, facts, *wish),
-        Command::Rollback(wish) => decide_rollback(world, facts, &wish),
+        Command::Apply(wish) if wish.upgrade.is_none() => decide_apply(world, facts, *wish),
+        Command::Rollback(wish) if wish.restore_data.is_none() => {
+            decide_rollback(world, facts, &wish)
+        }
+        // Simulated data has no version from which the API could decide on an upgrade or its way back.
         other => Ok(other),
     }
 }
@@ -99,8 +102,8 @@ fn answer_need(world: &World, need: Need, facts: &mut Facts) {
                 facts.backups.insert(query, Ok(empty));
             }
         }
-        Need::SameFiles(_) | Need::ExposedPorts(_) => {
-            unreachable!("no simulated deployment has files, or routes from labels")
+        Need::SameFiles(_) | Need::ExposedPorts(_) | Need::Versions(_) | Need::Survey(_) => {
+            unreachable!("no simulated deployment has files, routes from labels, or PG_MAJOR")
         }
     }
 }

@@ -30,6 +30,7 @@ pub use access::upload_ledger::UploadLedger;
 pub use cluster::join_api::JoinService;
 pub use follow::serve_follow_agent;
 pub use jaco_api_core::standbys::sync::SyncReading;
+pub use jaco_api_core::{SurveyQuery, VersionQuery};
 pub use jaco_endpoints::ChannelResult;
 pub use observe::dashboard::serve_dashboard;
 pub use observe::survival::Surveys;

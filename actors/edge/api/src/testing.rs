@@ -342,6 +342,20 @@ impl Backend for TestDaemon {
         Box::pin(ready(sizes))
     }
 
+    fn postgres_version(
+        &self,
+        _: jaco_api_core::VersionQuery,
+    ) -> BoxFuture<Result<Option<jaco_postgres::Major>, Fault>> {
+        Box::pin(ready(Ok(None)))
+    }
+
+    fn survey_postgres(
+        &self,
+        _: jaco_api_core::SurveyQuery,
+    ) -> BoxFuture<Result<jaco_postgres::upgrade::survey::Survey, Fault>> {
+        Box::pin(ready(Ok(Default::default())))
+    }
+
     fn move_progress(&self, _: &DataOperation) -> BoxFuture<Option<MoveProgressView>> {
         Box::pin(ready(self.disks.lock().unwrap().progress))
     }

@@ -14,7 +14,7 @@ const STATES = Object.entries({
   ok: "running active ready issued renewed",
   busy: "pulling starting updating draining stopping deleting renewing joining staging in_progress moving",
   waiting: "pending waiting",
-  warn: "degraded paused rolled_back unknown missed cordoned move_failed",
+  warn: "degraded paused rolled_back unknown missed cordoned move_failed upgrade_failed",
   bad: "failed lost down expired",
   done: "completed succeeded applied moved",
 });

@@ -45,9 +45,11 @@ impl Images {
         };
         let caller = ProjectFiles::default();
         let layout = self.read_config(&tag.deployment, image, &caller, true, |image| image.layout);
-        layout.await?.ok_or_else(|| {
+        let layout = layout.await?.ok_or_else(|| {
             let message = format!("{reference}: the image was removed before it could be read");
             Fault::new(ErrorCode::ImagePullFailed, message).with_image(reference)
-        })
+        })?;
+        // The state stores this layout, and a node of 0.8.0 would drop that field.
+        Ok(ImageLayout { postgres_major: None, ..layout })
     }
 }

@@ -74,6 +74,7 @@ pub use observe::shortages::scarce_memory;
 pub use observe::usage::{Cgroup, Counters};
 pub use processes::{has_process, terminate};
 pub use volume_agent::{
-    AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, AgentWeight, CopyContainer,
-    CopyMount, KEEPER_VERB, PostgresProcess, ScratchVolume, VolumeLayout,
+    AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, AgentWeight, Completed,
+    CopyContainer, CopyMount, KEEPER_VERB, PostgresProcess, ScratchVolume, ServerContainer,
+    ServerPlan, VolumeLayout,
 };

@@ -9,6 +9,7 @@ mod keeper;
 mod postgres;
 mod request;
 mod scratch;
+mod server_container;
 mod storage;
 mod weight;
 
@@ -18,6 +19,7 @@ pub(crate) use keeper::is_keeper;
 pub use postgres::PostgresProcess;
 pub use request::{AgentMount, AgentPlan, AgentSource};
 pub use scratch::ScratchVolume;
+pub use server_container::{Completed, ServerContainer, ServerPlan};
 pub use storage::VolumeLayout;
 pub use weight::AgentWeight;
 
@@ -36,6 +38,8 @@ use tokio::net::unix::OwnedWriteHalf;
 
 /// The label of an agent's container. Its value is [`AgentPlan::owner`].
 const AGENT_LABEL: &str = "jaco.volume_agent";
+/// The value of that label for the container in which an upgrade runs the old server.
+const SERVER_ROLE: &str = "server";
 
 const OP: &str = "start the volume agent";
 const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
@@ -200,6 +204,12 @@ impl Drop for Removal {
 pub(crate) fn is_agent(labels: &HashMap<String, String>) -> bool {
     labels.contains_key(AGENT_LABEL)
         && !labels.contains_key(jaco_runtime_core::Label::ClusterId.key())
+}
+
+/// Returns true for an agent beside which a service may run. The lock file of PostgreSQL does not keep
+/// the server of an upgrade and that of the service apart, because they share no process ids.
+pub(crate) fn is_harmless_agent(labels: &HashMap<String, String>) -> bool {
+    is_agent(labels) && labels[AGENT_LABEL] != SERVER_ROLE
 }
 
 /// Recognises the errors of runc and crun about `io.weight`, `blkio.weight` and `cpu.weight`.

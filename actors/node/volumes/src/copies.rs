@@ -344,7 +344,11 @@ fn needs_note(copy: &VolumeCopy) -> bool {
     copy.epoch == 0 && copy.key.number > 0
 }
 
-async fn change(volumes: &Volumes, mounts: Mounts, actions: Vec<CopyAction>) -> Result<(), Fault> {
+pub(crate) async fn change(
+    volumes: &Volumes,
+    mounts: Mounts,
+    actions: Vec<CopyAction>,
+) -> Result<(), Fault> {
     if actions.is_empty() {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 
 use crate::purpose::Purpose;
 use crate::volumes::Volumes;
-use crate::{backup, copies, moves, promote, recover, restore, standbys, volatility};
+use crate::{backup, copies, moves, promote, recover, restore, standbys, upgrade, volatility};
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -129,6 +129,10 @@ impl Volumes {
                     result = promote::confirm(&self, &operation) => result,
                     fault = stop => Err(fault),
                 },
+                DataWork::Upgrade(work) => tokio::select! {
+                    result = Box::pin(upgrade::run(&self, &operation, work)) => result,
+                    fault = stop => Err(fault),
+                },
                 DataWork::Move(_) => {
                     Err(Fault::new(ErrorCode::Internal, "a move was started as other work"))
                 }
@@ -194,9 +198,7 @@ impl Volumes {
 
 /// Returns true while the state expects this node to work on an operation.
 fn is_wanted(operation: &DataOperation) -> bool {
-    operation.phase == DataPhase::Waiting
-        || is_performed(operation.phase)
-        || operation.is_overwriting()
+    operation.phase == DataPhase::Waiting || is_performed(operation) || operation.is_overwriting()
 }
 
 /// Repeats work that cannot be given up until it succeeds. Each attempt reads the state anew.

@@ -4,6 +4,7 @@
 //! dispatch                 the start of the work that `jaco-volumes-core` chooses
 //! backup, restore, copies  that work, and `report` for its results
 //! moves                    both sides of a move
+//! upgrade                  the data of PostgreSQL in a later major version
 //! standbys                 both sides of a standby
 //! capture                  the hold or `tar` of a backup or a standby
 //! parts                    the volumes and directories that a backup, move or standby reads
@@ -42,6 +43,7 @@ mod samples;
 mod standbys;
 mod target;
 mod turns;
+mod upgrade;
 mod volatility;
 mod volumes;
 mod wal_receiver;

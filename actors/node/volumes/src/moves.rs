@@ -75,7 +75,8 @@ impl Moves {
         self.lock().get(&id)?.progress
     }
 
-    fn set_progress(&self, id: u64, progress: Option<MoveProgress>) {
+    /// An upgrade keeps that of its load here too.
+    pub(crate) fn set_progress(&self, id: u64, progress: Option<MoveProgress>) {
         self.lock().entry(id).or_default().progress = progress;
     }
 

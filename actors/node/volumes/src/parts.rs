@@ -131,6 +131,7 @@ fn missing_data(state: &State, me: &NodeId, missing: &str, purpose: Purpose) -> 
     let verb = match purpose {
         Purpose::Move => "move",
         Purpose::Standby => "copy",
+        Purpose::Upgrade => "upgrade",
         Purpose::Backup | Purpose::Restore | Purpose::Promotion => "back up",
     };
     let message = format!("{} has no {missing}, so there is nothing to {verb}", host_of(state, me));

@@ -11,6 +11,7 @@ pub(crate) enum Purpose {
     Promotion,
     Move,
     Standby,
+    Upgrade,
 }
 
 impl Purpose {
@@ -20,6 +21,7 @@ impl Purpose {
             DataWork::Restore(_) => Purpose::Restore,
             DataWork::Promote(_) => Purpose::Promotion,
             DataWork::Move(_) => Purpose::Move,
+            DataWork::Upgrade(_) => Purpose::Upgrade,
         }
     }
 
@@ -30,6 +32,7 @@ impl Purpose {
             Purpose::Promotion => "promotion",
             Purpose::Move => "move",
             Purpose::Standby => "standby",
+            Purpose::Upgrade => "upgrade",
         }
     }
 
@@ -45,6 +48,7 @@ impl Purpose {
             Purpose::Restore | Purpose::Promotion => ErrorCode::RestoreFailed,
             Purpose::Move => ErrorCode::MoveFailed,
             Purpose::Standby => ErrorCode::VolumeWaiting,
+            Purpose::Upgrade => ErrorCode::DataUpgradeFailed,
         };
         Fault::new(code, message)
     }

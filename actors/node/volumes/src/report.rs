@@ -129,6 +129,7 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         },
         DataReport::BackedUp { operation, .. }
         | DataReport::Failed { operation, .. }
+        | DataReport::Upgraded { operation }
         | DataReport::Overwritten { operation } => {
             let operation = state.data_operations.get(operation);
             operation.is_none_or(|operation| {

@@ -119,7 +119,7 @@ impl Volumes {
         self.agents.clone()
     }
 
-    /// Adds the handlers of the calls about targets, moves and standbys.
+    /// Adds the handlers of the calls about targets, moves, standbys and upgrades.
     pub fn register(&self, handlers: &mut Handlers) {
         handlers.call(self.clone(), |volumes, _, call: ProbeTarget| call.serve(volumes));
         handlers.stream(self.clone(), |volumes, _, call: ServeDirectory, input| {
@@ -127,6 +127,7 @@ impl Volumes {
         });
         moves::register(self, handlers);
         standbys::register(self, handlers);
+        crate::upgrade::register(self, handlers);
     }
 
     /// Ends the running operations, so that no service stays paused until its deadline.

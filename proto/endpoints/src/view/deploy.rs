@@ -75,6 +75,12 @@ pub struct ApplyRequest {
     /// Let requests reach a service without a guard that they had, instead of rejecting the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drop_guards: bool,
+    /// Upgrade the data of a PostgreSQL whose image has a later major version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub upgrade_data: bool,
+    /// Accept the downtime of that upgrade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_switch: bool,
 }
 
 /// Body of `POST /v1/plan`.
@@ -99,6 +105,9 @@ pub struct PlanRequest {
     /// Also plan a restart of each service of which the apply would keep a container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force_recreate: bool,
+    /// Plan an apply that has this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub upgrade_data: bool,
 }
 
 /// Response to `plan`.
@@ -164,6 +173,12 @@ pub struct RollbackRequest {
     /// Let requests reach a service without a guard that they had, instead of rejecting the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drop_guards: bool,
+    /// Also return to the data that PostgreSQL had in the major version of that revision.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restore_data: bool,
+    /// Accept that this data lacks the later writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_switch: bool,
 }
 
 /// Body of `POST /v1/deployments/{name}/scale`.
@@ -221,6 +236,9 @@ pub struct AppliedView {
     /// The restores that `restore_from` has started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restores: Vec<OperationView>,
+    /// The operation that `upgrade_data` or `restore_data` has started. Its switch makes the revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<OperationView>,
     /// Duration of the request.
     pub duration_seconds: f64,
     /// The work other than replicas that the request ends or leaves going.

@@ -1,6 +1,6 @@
 //! The progress and result of a backup, restore, promotion or move.
 
-use super::{ForgottenView, MoveView, VolumeBackupView, Warning};
+use super::{ForgottenView, MoveProgressView, MoveView, VolumeBackupView, Warning};
 use jaco_model::entity::{DataPhase, DataWork};
 use jaco_model::{Fault, open_enum};
 use schemars::JsonSchema;
@@ -32,6 +32,12 @@ pub struct OperationView {
     /// The details of a move.
     #[serde(default, rename = "move", skip_serializing_if = "Option::is_none")]
     pub moving: Option<MoveView>,
+    /// The details of an upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<DataUpgradeView>,
+    /// The revision that its switch makes current.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     /// The reason why it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Fault>,
@@ -39,6 +45,16 @@ pub struct OperationView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<String>,
     pub warnings: Vec<Warning>,
+}
+
+/// The upgrade of a service's data to a later major version of PostgreSQL.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DataUpgradeView {
+    pub from: String,
+    pub to: String,
+    /// The size of the new databases beside that of the old ones, while they are loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<MoveProgressView>,
 }
 
 impl OperationView {
@@ -54,6 +70,8 @@ open_enum! {
         /// A switch to a standby, or to a retired or diverged copy.
         Promotion = "promotion",
         Move = "move",
+        /// To a later major version of PostgreSQL.
+        Upgrade = "upgrade",
     }
 }
 
@@ -64,6 +82,7 @@ impl From<&DataWork> for OperationKind {
             DataWork::Restore(_) => OperationKind::Restore,
             DataWork::Promote(_) => OperationKind::Promotion,
             DataWork::Move(_) => OperationKind::Move,
+            DataWork::Upgrade(_) => OperationKind::Upgrade,
         }
     }
 }
@@ -71,7 +90,7 @@ impl From<&DataWork> for OperationKind {
 open_enum! {
     /// The phase of an operation. Between `waiting` and its end, a backup is `capturing`,
     /// `uploading` and `verifying`, and a restore is `filling`, `stopping` and `switched`. A move
-    /// has `finishing` before `switched`.
+    /// and an upgrade have `finishing` before `switched`.
     pub enum OperationPhase {
         Waiting = "waiting",
         Capturing = "capturing",

@@ -122,7 +122,7 @@ pub enum DataStep {
     ExpireService { deployment: DeploymentName, service: ServiceName },
     /// Lets the services of a move stop: its copies are close, and no other work is in the way.
     Stop { operation: u64 },
-    /// Lets a move send the last changes, once the group's services have stopped.
+    /// Lets a move or an upgrade read the data, once the group's services have stopped.
     Finish { operation: u64 },
     /// Places, replaces or promotes a standby.
     Standby { group: GroupKey, step: StandbyStep },
@@ -191,6 +191,10 @@ pub enum DataReport {
     },
     /// The parts that a restore writes in place are whole and synced.
     Overwritten {
+        operation: u64,
+    },
+    /// The copy of an upgrade has all rows of the stopped server, and is synced. Its entry is the switch.
+    Upgraded {
         operation: u64,
     },
     /// An expired copy was written after its retirement, and the node has kept it.
@@ -285,6 +289,7 @@ impl DataReport {
             }
             DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
             DataReport::TargetWait { .. } => level::TARGET_WAITS,
+            DataReport::Upgraded { .. } => level::DATA_UPGRADES,
             DataReport::Examined { .. } => level::INVENTORY,
             DataReport::FrequentBackup { .. } => level::FREQUENT_BACKUPS,
             DataReport::Move { .. } => return Feature { level: level::MOVES, name: "a move" },

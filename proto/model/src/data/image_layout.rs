@@ -1,6 +1,6 @@
 //! The part of an image that decides where its containers keep data.
 
-use jaco_postgres::container::DATA_VARIABLE;
+use jaco_postgres::container::{DATA_VARIABLE, MAJOR_VARIABLE};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -13,18 +13,24 @@ pub struct ImageLayout {
     pub volumes: BTreeSet<String>,
     /// Its `PGDATA`, which has the major version from `postgres:18` on.
     pub pgdata: Option<String>,
+    /// Its `PG_MAJOR`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub postgres_major: Option<String>,
 }
 
 impl ImageLayout {
     /// Reads the `Config` of an inspected image.
     pub fn of_config(config: &serde_json::Value) -> ImageLayout {
         let paths = config["Volumes"].as_object().into_iter().flat_map(|volumes| volumes.keys());
-        let mut variables = config["Env"].as_array().into_iter().flatten();
-        let pgdata = variables
-            .find_map(|variable| variable.as_str()?.strip_prefix(DATA_VARIABLE)?.strip_prefix('='));
+        let variable = |name: &str| {
+            let mut lines = config["Env"].as_array().into_iter().flatten();
+            let value = lines.find_map(|line| line.as_str()?.strip_prefix(name)?.strip_prefix('='));
+            value.map(str::to_owned)
+        };
         ImageLayout {
             volumes: paths.filter(|path| path.starts_with('/')).cloned().collect(),
-            pgdata: pgdata.map(str::to_owned),
+            pgdata: variable(DATA_VARIABLE),
+            postgres_major: variable(MAJOR_VARIABLE),
         }
     }
 }
@@ -35,10 +41,13 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_layout_has_the_volumes_and_no_variable_but_pgdata() {
-        let config = json!({ "Volumes": { "/pg": {} }, "Env": ["OLD_PGDATA=/a", "PGDATA=/pg/18"] });
-        let expected =
-            ImageLayout { volumes: ["/pg".into()].into(), pgdata: Some("/pg/18".into()) };
+    fn the_layout_has_the_volumes_and_no_variable_but_those_of_postgres() {
+        let config = json!({ "Volumes": { "/pg": {} }, "Env": ["OLD_PGDATA=/a", "PGDATA=/pg/18", "PG_MAJOR=18"] });
+        let expected = ImageLayout {
+            volumes: ["/pg".into()].into(),
+            pgdata: Some("/pg/18".into()),
+            postgres_major: Some("18".into()),
+        };
         assert_eq!(ImageLayout::of_config(&config), expected);
         assert_eq!(ImageLayout::of_config(&json!({ "Volumes": null })), ImageLayout::default());
     }

@@ -2,7 +2,7 @@
 
 use super::{DataSource, DataUse, Declaration, ImageLayout, Storage};
 use crate::ReplicaId;
-use crate::entity::Slot;
+use crate::entity::{DataDirectory, Slot};
 use crate::name::replica_in;
 use crate::spec::{DeploymentSpec, Mount, MountKind, ServiceMode, ServiceSpec, is_file_target};
 use crate::template::Task;
@@ -136,6 +136,14 @@ impl MountTable {
 
     pub fn has_data(&self) -> bool {
         self.data().next().is_some()
+    }
+
+    /// Returns the place of `PGDATA`, if that is set and in a mount with data.
+    pub fn data_directory(&self) -> Option<DataDirectory> {
+        let pgdata = self.pgdata.as_ref()?;
+        let (mount, _) = self.data().find(|(target, _)| Some(*target) == self.mount_of(pgdata))?;
+        let text = |path: &Path| PathBuf::from_iter(path.components()).display().to_string();
+        Some(DataDirectory { mount: text(mount), below: text(pgdata.strip_prefix(mount).ok()?) })
     }
 
     pub(super) fn targets(&self) -> impl Iterator<Item = &Path> {

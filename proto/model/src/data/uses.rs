@@ -8,6 +8,7 @@ use crate::spec::{
     is_file_target,
 };
 use crate::template::Task;
+use std::path::Path;
 
 /// The slot that is assumed when a spec is checked without a state, which has the real slots.
 static FIRST_SLOT: Slot = Slot::Index(0);
@@ -73,6 +74,18 @@ pub fn declared_data<'a>(spec: &'a DeploymentSpec, service: &'a ServiceSpec) -> 
 /// Returns the data that a slot has on its node.
 pub fn parts_of(spec: &DeploymentSpec, task: Task<'_>) -> Vec<(Part, DataSource)> {
     data_of(spec, task).into_iter().filter_map(DataUse::into_part).collect()
+}
+
+/// Returns the part that a slot has at a path with data. A path without a mount is a volume of the image.
+pub fn part_at(spec: &DeploymentSpec, task: Task<'_>, target: &str) -> Option<(Part, DataSource)> {
+    let is_there = |used: &DataUse<'_>| Path::new(&used.target) == Path::new(target);
+    if let Some(used) = data_of(spec, task).into_iter().find(is_there) {
+        return used.into_part();
+    }
+    let service = task.service.name.clone();
+    let owner = replica_in(&spec.name, &service, task.slot);
+    let part = Part { kind: PartKind::Anonymous, service, target: target.to_owned(), replica: 0 };
+    Some((part, DataSource::Anonymous(owner)))
 }
 
 /// Returns the parts of a service's first slot.

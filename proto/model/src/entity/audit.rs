@@ -133,6 +133,7 @@ audit_types! {
     VolumeDiverge "volume_diverge",
     VolumeMove "volume_move",
     VolumePromote "volume_promote",
+    VolumeUpgrade "volume_upgrade",
     VolumeRemove "volume_remove",
     VolumeRestore "volume_restore",
     VolumeSwitch "volume_switch",

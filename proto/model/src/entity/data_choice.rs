@@ -14,6 +14,7 @@ pub enum DataChoice {
     DiscardWrites,
     /// With the name of a backup target.
     RestoreFrom(String),
+    UpgradeData,
 }
 
 impl DataChoice {
@@ -36,16 +37,17 @@ impl DataChoice {
             "--adopt-volumes" => Some(DataChoice::AdoptVolumes),
             "--new-volumes" => Some(DataChoice::NewVolumes),
             "--discard-writes" => Some(DataChoice::DiscardWrites),
+            "--upgrade-data" => Some(DataChoice::UpgradeData),
             _ => Some(DataChoice::RestoreFrom(flag.strip_prefix("--restore-from ")?.to_owned())),
         }
     }
 
     /// Returns true if both set the same option of an apply, which has only one value.
     pub fn excludes(&self, other: &DataChoice) -> bool {
-        use DataChoice::{AdoptVolumes, DiscardWrites, NewVolumes, RestoreFrom};
+        use DataChoice::{AdoptVolumes, DiscardWrites, NewVolumes, RestoreFrom, UpgradeData};
         match self {
             AdoptVolumes | NewVolumes => matches!(other, AdoptVolumes | NewVolumes),
-            DiscardWrites => *other == DiscardWrites,
+            DiscardWrites | UpgradeData => other == self,
             RestoreFrom(_) => matches!(other, RestoreFrom(_)),
         }
     }
@@ -57,6 +59,7 @@ impl fmt::Display for DataChoice {
             DataChoice::AdoptVolumes => f.write_str("--adopt-volumes"),
             DataChoice::NewVolumes => f.write_str("--new-volumes"),
             DataChoice::DiscardWrites => f.write_str("--discard-writes"),
+            DataChoice::UpgradeData => f.write_str("--upgrade-data"),
             DataChoice::RestoreFrom(target) => write!(f, "--restore-from {target}"),
         }
     }

@@ -1,16 +1,16 @@
-//! Backups, restores, promotions and moves of data groups that are in progress, or have just ended.
+//! Backups, restores, promotions, moves and upgrades of data groups that are in progress, or have just ended.
 
-use super::{Backup, CopyKey, GroupKey, MoveWork, Part};
+use super::{Backup, CopyKey, GroupKey, MoveWork, Part, TiedRevision, UpgradeWork};
 use crate::{Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
-/// One backup, restore, promotion or move. A group has at most one that has not ended.
+/// One backup, restore, promotion, move or upgrade. A group has at most one that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataOperation {
     /// Never used again in the cluster.
     pub id: u64,
     pub group: GroupKey,
-    /// The name of the target. Empty for a promotion or a move.
+    /// The name of the target. Empty for all but a backup and a restore.
     pub target: String,
     pub work: DataWork,
     /// The node that performs it, which for a move is the one that receives the data.
@@ -27,12 +27,13 @@ pub struct DataOperation {
 }
 
 impl DataOperation {
-    /// Returns the service to which a restore or promotion in a project's group is confined.
+    /// Returns the service to which a restore, promotion or upgrade in a project's group is confined.
     pub fn restored_member(&self) -> Option<&ServiceName> {
         match &self.work {
             DataWork::Restore(restore) => restore.member.as_ref(),
             DataWork::Promote(promotion) => promotion.member.as_ref(),
-            DataWork::Backup(_) | DataWork::Move(_) => None,
+            DataWork::Upgrade(work) if self.group.is_project() => Some(&work.upgrade.service),
+            DataWork::Backup(_) | DataWork::Move(_) | DataWork::Upgrade(_) => None,
         }
     }
 
@@ -70,6 +71,32 @@ impl DataOperation {
         }
     }
 
+    /// Returns the details of an upgrade, or `None` for other work.
+    pub fn as_upgrade(&self) -> Option<&UpgradeWork> {
+        match &self.work {
+            DataWork::Upgrade(work) => Some(work),
+            _ => None,
+        }
+    }
+
+    /// Returns the node whose primaries a move or an upgrade reads after the services have stopped.
+    pub fn source(&self) -> Option<&NodeId> {
+        match &self.work {
+            DataWork::Move(work) => Some(&work.source),
+            DataWork::Upgrade(_) => Some(&self.node),
+            DataWork::Backup(_) | DataWork::Restore(_) | DataWork::Promote(_) => None,
+        }
+    }
+
+    /// Returns the revision that its switch makes current.
+    pub fn tied_revision(&self) -> Option<&TiedRevision> {
+        match &self.work {
+            DataWork::Upgrade(work) => Some(&work.revision),
+            DataWork::Promote(work) => work.revision.as_ref(),
+            DataWork::Backup(_) | DataWork::Restore(_) | DataWork::Move(_) => None,
+        }
+    }
+
     /// Returns the details of a promotion, or `None` for other work.
     pub fn as_promotion(&self) -> Option<&PromoteWork> {
         match &self.work {
@@ -87,7 +114,7 @@ impl DataOperation {
         match &self.work {
             DataWork::Promote(work) => work.kind == PromotionKind::Standby,
             DataWork::Move(work) => work.takes_standby,
-            DataWork::Backup(_) | DataWork::Restore(_) => false,
+            DataWork::Backup(_) | DataWork::Restore(_) | DataWork::Upgrade(_) => false,
         }
     }
 
@@ -102,6 +129,7 @@ impl DataOperation {
             DataWork::Restore(restore) => restore.copies.iter().map(|(_, key)| key).collect(),
             DataWork::Promote(promotion) => promotion.copies.iter().collect(),
             DataWork::Move(work) => work.copies.iter().collect(),
+            DataWork::Upgrade(work) => vec![&work.copy],
             DataWork::Backup(_) => Vec::new(),
         }
     }
@@ -135,6 +163,7 @@ pub enum DataWork {
     Restore(RestoreWork),
     Promote(PromoteWork),
     Move(MoveWork),
+    Upgrade(UpgradeWork),
 }
 
 /// The source and the destinations of a restore.
@@ -252,6 +281,9 @@ pub struct PromoteWork {
     /// As in [`RestoreWork::member`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<ServiceName>,
+    /// Set by `rollback --restore-data`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<TiedRevision>,
 }
 
 /// The volume copies that a promotion takes. It is stored as a flag.
@@ -314,7 +346,7 @@ pub struct LostPrimary {
 /// | backup | `waiting`, `capturing`, `uploading`, `verifying`, `succeeded` |
 /// | restore | `waiting`, `filling`, `stopping`, `switched`, `succeeded` |
 /// | promotion | `waiting`, `stopping`, `switched`, `succeeded` |
-/// | move | `waiting`, `filling`, `stopping`, `finishing`, `switched`, `succeeded` |
+/// | move, upgrade | `waiting`, `filling`, `stopping`, `finishing`, `switched`, `succeeded` |
 ///
 /// Each phase can lead to `failed`, but `switched` only while parts are overwritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -328,9 +360,9 @@ pub enum DataPhase {
     Verifying,
     /// New copies are written while the services run.
     Filling,
-    /// The scheduler stops the services. Except in a move, the copies are whole and synced.
+    /// The scheduler stops the services. Except in a move or an upgrade, the copies are whole and synced.
     Stopping,
-    /// The services have stopped, and a move sends their last changes.
+    /// The services have stopped, and a move sends their last changes, or an upgrade loads their data.
     Finishing,
     /// The new copies are the primaries. The services start once their markers say so.
     Switched,

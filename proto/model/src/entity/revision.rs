@@ -42,6 +42,10 @@ pub struct Deployment {
     /// Written by the leader, from [`crate::level::SURVIVAL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promise: Option<Promise>,
+    /// The latest revision that began with data of another major version of PostgreSQL. An earlier one
+    /// may be unable to read that, so no automatic rollback restores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_changed_in: Option<Revision>,
 }
 
 /// A node on which a replica has left anonymous volumes, by its removal or by its placement.

@@ -34,7 +34,7 @@ marks! {
     "kind" = "call": about_endpoint, is_about_endpoint;
     /// A backup is missing, or in the way.
     "kind" = "backup": about_backup, is_about_backup;
-    /// The time that a request names is in a backup that is due after `retry_after`.
+    /// The request needs the end of a backup that runs or is due, and may return after `retry_after`.
     "reason" = "backup_due": until_next_backup, lasts_until_next_backup;
     /// A deletion is in the way.
     "operation" = "delete": during_deletion, is_during_deletion;
@@ -48,6 +48,8 @@ marks! {
     "severity" = "notice": marked_as_notice, is_notice;
     /// Two deployments would write to the same data.
     "confirm" = "share_data": asking_to_share_data, asks_to_share_data;
+    /// A service would stop for a switch to other data.
+    "confirm" = "accept_switch": asking_to_accept_switch, asks_to_accept_switch;
 }
 
 impl Fault {

@@ -37,6 +37,9 @@ pub struct FollowView {
     /// The revision of the follow's last apply, which may have been rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
+    /// The id of the upgrade of data for which the revision of the head waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
 }
 
 impl FollowView {

@@ -243,6 +243,11 @@ pub enum CopyAction {
         from: PathBuf,
         to: PathBuf,
     },
+    /// Creates an empty directory for the root of the containers.
+    Create {
+        directory: PathBuf,
+        owner: IdShift,
+    },
     /// Removes a directory with all in it, if it exists. It never enters another mount.
     Remove(PathBuf),
 }

@@ -16,8 +16,8 @@ use crate::project::input_flags::with_input_flags;
 use crate::project::manifest::{Checked, load_silently, load_valid, report};
 use crate::project::notices::Notices;
 use crate::project::{origin, upload};
-use crate::wait::operations;
 use crate::wait::progress::parse_timeout;
+use crate::wait::{operations, upgrades};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
@@ -89,6 +89,10 @@ with_input_flags! {
         /// target
         #[argh(option, arg_name = "TARGET")]
         restore_from: Option<String>,
+        /// convert the data of a PostgreSQL whose image has a later major version; it stops
+        /// meanwhile
+        #[argh(switch)]
+        upgrade_data: bool,
     }
 }
 
@@ -121,12 +125,14 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         discard_writes: verb.discard_writes,
         restore_from: verb.restore_from.clone(),
         drop_guards: false,
+        upgrade_data: verb.upgrade_data,
+        accept_switch: false,
     };
     let name = &checked.documents.name;
     let to_recreate =
         if verb.force_recreate { Instances::of(&client, name)? } else { Instances::default() };
     let when_missing = WhenMissing::of_flag(verb.no_build);
-    let (mut applied, headline) =
+    let (mut applied, mut headline) =
         send(globals, &client, &checked, request, when_missing, limit, &mut notices)?;
     notices.remember();
 
@@ -135,6 +141,10 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     }
     if verb.detach && !verb.wait && !verb.force_recreate {
         return finish(globals, &client, applied, &headline, None);
+    }
+    if applied.operation.is_some() {
+        upgrades::await_revision(globals, &client, &mut applied)?;
+        headline = format!("Applied revision: {}", applied.revision);
     }
     if let Err(failure) = watch_restores(globals, &client, &mut applied) {
         show_failed_restores(globals, &applied);
@@ -169,6 +179,7 @@ fn preview(
         no_rollback: verb.no_rollback,
         discard_writes: verb.discard_writes,
         force_recreate: verb.force_recreate,
+        upgrade_data: verb.upgrade_data,
     };
     let builds = plan::Builds {
         images: steps.into_iter().map(|step| step.image).collect(),

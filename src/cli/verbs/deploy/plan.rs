@@ -45,6 +45,9 @@ with_input_flags! {
         /// plan for `jaco apply --new-volumes`
         #[argh(switch)]
         new_volumes: bool,
+        /// plan for `jaco apply --upgrade-data`
+        #[argh(switch)]
+        upgrade_data: bool,
     }
 }
 
@@ -62,6 +65,7 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
         documents: upload::project(&client, &checked, volumes)?,
         without_nodes: verb.without_node,
         resolve_image: resolve_image(&verb.resolve_image)?,
+        upgrade_data: verb.upgrade_data,
         ..PlanRequest::default()
     };
     let builds = Builds { images: Vec::new(), when_missing: WhenMissing::Build };

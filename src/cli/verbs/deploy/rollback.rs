@@ -7,6 +7,7 @@ use crate::connect::transfer;
 use crate::output::show;
 use crate::output::{guards, work};
 use crate::wait::progress::{notify_stopped, parse_timeout};
+use crate::wait::upgrades;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RevisionState, RevisionView, RollbackRequest};
@@ -35,6 +36,9 @@ pub(crate) struct Rollback {
     /// replace mounted project files even if a container has changed them
     #[argh(switch)]
     discard_writes: bool,
+    /// across an upgrade of PostgreSQL, also return to its data of that time
+    #[argh(switch)]
+    restore_data: bool,
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
@@ -45,29 +49,42 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Rollback) -> Outcom
 
 fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
-    let body = RollbackRequest {
+    let mut body = RollbackRequest {
         to: verb.to,
+        restore_data: verb.restore_data,
         discard_writes: verb.discard_writes,
         ..RollbackRequest::default()
     };
     if verb.dry_run {
         return preview(globals, client, name, body);
     }
-    let send = |drop_guards| {
-        let body = RollbackRequest { drop_guards, ..body.clone() };
-        client.call(jaco_endpoints::Rollback { name: name.to_owned(), body })
+    let mut applied = loop {
+        match client.call(jaco_endpoints::Rollback { name: name.to_owned(), body: body.clone() }) {
+            Err(failure)
+                if !body.drop_guards && guards::confirm_loss(globals, &failure, false)? =>
+            {
+                body.drop_guards = true;
+            }
+            Err(failure) if !body.accept_switch && upgrades::confirm_switch(globals, &failure)? => {
+                body.accept_switch = true;
+            }
+            outcome => break outcome?,
+        }
     };
-    let applied = match send(false) {
-        Err(failure) if guards::confirm_loss(globals, &failure, false)? => send(true)?,
-        outcome => outcome?,
-    };
-    let restored = applied.restored_revision.unwrap_or_default();
-    let headline =
-        format!("Rolled back to revision: {restored} (now revision {})", applied.revision);
     for warning in &applied.warnings {
         print_warning(globals, warning);
     }
     work::announce(globals, &applied.work);
+    if let Some(operation) = &applied.operation
+        && verb.detach
+    {
+        let headline = upgrades::headline(operation);
+        return finish(globals, client, applied, &headline, None);
+    }
+    upgrades::await_revision(globals, client, &mut applied)?;
+    let restored = applied.restored_revision.unwrap_or_default();
+    let headline =
+        format!("Rolled back to revision: {restored} (now revision {})", applied.revision);
     let is_stopped = applied.state.is_stopped_or_stopping();
     if is_stopped {
         notify_stopped(globals, &applied.deployment);

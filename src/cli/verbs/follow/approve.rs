@@ -34,6 +34,10 @@ pub(super) struct Approve {
     /// target
     #[argh(option, arg_name = "TARGET")]
     restore_from: Option<String>,
+    /// convert the data of a PostgreSQL whose image has a later major version; it stops
+    /// meanwhile
+    #[argh(switch)]
+    upgrade_data: bool,
     /// return as soon as the cluster has accepted the command
     #[argh(switch, short = 'd')]
     detach: bool,
@@ -81,6 +85,7 @@ fn choice(verb: &Approve) -> Result<Option<DataChoice>, Failure> {
         (verb.adopt_volumes, DataChoice::AdoptVolumes),
         (verb.new_volumes, DataChoice::NewVolumes),
         (verb.discard_writes, DataChoice::DiscardWrites),
+        (verb.upgrade_data, DataChoice::UpgradeData),
     ] {
         if is_given {
             choices.push(choice);

@@ -3,10 +3,10 @@
 use crate::connect::client::Client;
 use crate::output::{notice, print};
 use crate::wait::progress::{self, is_target_stopped, wait_for};
-use crate::wait::{self, Pace, Waiter};
+use crate::wait::{self, Pace, Waiter, upgrades};
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::view::{FollowState, FollowView, WaitFor};
-use jaco_endpoints::{GetDeployment, ListFollows};
+use jaco_endpoints::{GetDeployment, GetOperation, ListFollows};
 use jaco_model::{ErrorCode, Fault, Millis};
 
 const PACE: Pace = Pace::every_ms(200);
@@ -61,6 +61,13 @@ impl<'a> Waits<'a> {
         revision_before: Option<u64>,
     ) -> Outcome {
         follows.iter().try_for_each(require_applied)?;
+        if let Some(id) = follows.iter().find_map(|follow| follow.operation) {
+            let time_left = self.time_left();
+            let mut upgrade = self.client.call(GetOperation { id: id.to_string() })?;
+            let revision = upgrades::await_switch(self.globals, self.client, &mut upgrade)?;
+            let restarted = Waits::new(self.globals, self.client, time_left);
+            return restarted.rollout(name, revision, &format!("Applied revision: {revision}"));
+        }
         let newest = follows.iter().filter_map(|follow| follow.revision).max();
         let Some(revision) = newest.max(revision_before) else { return Ok(()) };
         if newest > revision_before {

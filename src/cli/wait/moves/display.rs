@@ -1,11 +1,11 @@
-//! Shows the progress of a move: redrawn in place on a terminal, otherwise in a few lines.
+//! Shows the progress of a move or an upgrade: redrawn in place on a terminal, otherwise in a few lines.
 
 use crate::output::eprint_line;
 use crate::output::screen::{Block, progress_bar};
 use crate::time::format_estimate;
 use crate::wait::operations::{OUTAGE_LINE, Observation};
 use crate::{Format, Globals};
-use jaco_endpoints::view::{MoveProgressView, OperationPhase, OperationView};
+use jaco_endpoints::view::{DataUpgradeView, MoveProgressView, OperationPhase, OperationView};
 use jaco_model::ByteSize;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -15,14 +15,14 @@ const AMOUNT_INTERVALS: (Duration, Duration) = (Duration::from_secs(10), Duratio
 
 /// The place where the progress of one move is shown.
 #[derive(Debug)]
-pub(super) enum Display {
+pub(in crate::wait) enum Display {
     Hidden,
     Terminal(Block),
     Pipe(Pipe),
 }
 
 impl Display {
-    pub(super) fn new(globals: &Globals) -> Display {
+    pub(in crate::wait) fn new(globals: &Globals) -> Display {
         if globals.quiet || globals.output != Format::Table {
             Display::Hidden
         } else if globals.is_live() {
@@ -32,7 +32,7 @@ impl Display {
         }
     }
 
-    pub(super) fn show(&mut self, observation: Observation<'_>) {
+    pub(in crate::wait) fn show(&mut self, observation: Observation<'_>) {
         let report = Report::of(observation);
         match self {
             Display::Hidden => {}
@@ -45,7 +45,7 @@ impl Display {
         }
     }
 
-    pub(super) fn redraw(&self) {
+    pub(in crate::wait) fn redraw(&self) {
         if let Display::Terminal(block) = self {
             block.redraw();
         }
@@ -66,12 +66,13 @@ impl Report {
         let Observation::Operation(operation) = observation else {
             return Report { status: OUTAGE_LINE.to_owned(), ..Report::default() };
         };
-        let moving = operation.moving.as_ref();
+        let of_move = operation.moving.as_ref().and_then(|moving| moving.progress);
+        let of_upgrade = operation.upgrade.as_ref().and_then(|upgrade| upgrade.progress);
         let ways_on = ways_without_new_node(operation).unwrap_or_default();
         Report {
             estimate: estimate(operation),
             status: format!("  {}: {}{ways_on}", operation.group, activity(operation)),
-            progress: moving.and_then(|moving| moving.progress),
+            progress: of_move.or(of_upgrade),
         }
     }
 
@@ -85,7 +86,7 @@ impl Report {
 
 /// The memory of the lines that a pipe has got.
 #[derive(Debug)]
-pub(super) struct Pipe {
+pub(in crate::wait) struct Pipe {
     has_estimate: bool,
     status: String,
     amounts_due_at: Instant,
@@ -148,11 +149,25 @@ fn ways_without_new_node(operation: &OperationView) -> Option<String> {
     Some(format!("\n  {}", lines.join("\n  ")))
 }
 
-pub(super) fn activity(OperationView { node, phase, moving, .. }: &OperationView) -> String {
+pub(super) fn activity(operation: &OperationView) -> String {
+    let OperationView { node, phase, moving, upgrade, .. } = operation;
     if let Some(cause) = moving.as_ref().and_then(|moving| moving.waiting_for.as_ref()) {
         return format!("waiting for {cause}");
     }
+    if let Some(DataUpgradeView { from, to, .. }) = upgrade {
+        match phase {
+            OperationPhase::Filling => return format!("preparing PostgreSQL {to}"),
+            OperationPhase::Finishing => return format!("loading the data into PostgreSQL {to}"),
+            OperationPhase::Switched | OperationPhase::Succeeded => {
+                return format!("upgraded from PostgreSQL {from} to {to}");
+            }
+            _ => {}
+        }
+    }
     match phase {
+        OperationPhase::Switched | OperationPhase::Succeeded if moving.is_none() => {
+            "switched to the other data".to_owned()
+        }
         OperationPhase::Waiting => "preparing".to_owned(),
         OperationPhase::Filling => format!("copying the data to {node}"),
         OperationPhase::Stopping => "stopping the services".to_owned(),

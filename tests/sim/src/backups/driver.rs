@@ -6,15 +6,16 @@
 //! | a backup | `Begin`, `Prepare`, `Reserve`, perhaps `Stop`, `Hold`, `Resume`, `Transfer`, `Done` |
 //! | frequent backups | `Begin` and `Transfer` in turn, `Done` |
 //! | a restore | `Begin`, `Prepare`, `Transfer`, `Done` |
+//! | an upgrade | `Begin`, `Prepare`, `Transfer`, `Load` until the service has stopped, `Done` |
 //! | a promotion | `Begin`, `Done` |
 //! | a move | `Begin` for as long as its [`Transfer`] goes on, `Done` |
 //! | a standby | `Begin` for as long as it is maintained, `Done` |
 //! | any other | `Begin` until the engine is up, `Done` |
 
 use super::checks::check_one_writer;
-use super::frequent;
 use super::holds::{begin_hold, release_hold, request_hold, reserve_hold, take_hold_notice};
 use super::records::backup_of;
+use super::{frequent, upgrades};
 use crate::engine::{Mode, plan_of_copy};
 use crate::event::HostId;
 use crate::moves::{self, Transfer};
@@ -70,6 +71,7 @@ enum Step {
     Resume,
     Transfer,
     Done,
+    Load,
 }
 
 /// The step that follows, and the report that must be in the state before it.
@@ -205,7 +207,7 @@ fn operate(
 ) -> Result<Next, &'static str> {
     let operation = state.data_operations.get(&id);
     let operation = operation
-        .filter(|operation| operation.phase == DataPhase::Waiting || is_performed(operation.phase));
+        .filter(|operation| operation.phase == DataPhase::Waiting || is_performed(operation));
     let operation = operation.ok_or("the cluster has ended the operation")?;
     if world.host(host).engine.mode != Mode::Up {
         return Err("the engine does not answer");
@@ -294,18 +296,38 @@ fn fill(
             (Step::Prepare, Some(DataReport::Phase { operation: id, phase: DataPhase::Filling }))
         }
         (Step::Prepare, DataWork::Restore(restore)) => {
-            let engine = &mut world.host_mut(host).engine;
-            for (_, key) in &restore.copies {
-                let plan = state.volume_copies.get(key).and_then(|copy| plan_of_copy(state, copy));
-                let plan = plan.filter(|plan| !engine.has_volume(&plan.name));
-                let plan = plan.ok_or("the copy cannot be created")?;
-                engine.create_copy(plan);
-            }
+            create_copies(world, host, state, operation)?;
             sites::restore_files(world, host, restore);
             (Step::Transfer, None)
         }
+        (Step::Prepare, DataWork::Upgrade(_)) => {
+            create_copies(world, host, state, operation)?;
+            (Step::Transfer, None)
+        }
+        (Step::Transfer, DataWork::Upgrade(_)) => {
+            (Step::Load, Some(DataReport::Filled { operation: id, anonymous: Vec::new() }))
+        }
+        (_, DataWork::Upgrade(work)) => match upgrades::load(world, host, state, operation, work) {
+            Some(report) => (Step::Done, Some(report)),
+            None => (Step::Load, None),
+        },
         _ => (Step::Done, Some(DataReport::Filled { operation: id, anonymous: Vec::new() })),
     })
+}
+
+fn create_copies(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    operation: &DataOperation,
+) -> Result<(), &'static str> {
+    let engine = &mut world.host_mut(host).engine;
+    for key in operation.incoming() {
+        let plan = state.volume_copies.get(key).and_then(|copy| plan_of_copy(state, copy));
+        let plan = plan.filter(|plan| !engine.has_volume(&plan.name));
+        engine.create_copy(plan.ok_or("the copy cannot be created")?);
+    }
+    Ok(())
 }
 
 /// Makes copies that are or were a standby one whole point.

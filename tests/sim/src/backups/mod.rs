@@ -9,6 +9,7 @@ mod driver;
 mod frequent;
 mod holds;
 pub(crate) mod records;
+mod upgrades;
 
 pub(crate) use checks::{
     check_backups_ended, check_copies_before_start, check_groups_run, check_no_replaced_instance,
@@ -56,6 +57,7 @@ pub(crate) struct Backups {
     pub(crate) backups: BTreeSet<u64>,
     pub(crate) restores: BTreeSet<u64>,
     pub(crate) promotions: BTreeSet<u64>,
+    pub(crate) upgrades: BTreeSet<u64>,
     /// The times of the cluster's schedule whose backups are in the target.
     of_cluster: BTreeSet<WallMs>,
 }
@@ -71,6 +73,7 @@ impl Backups {
             backups: BTreeSet::new(),
             restores: BTreeSet::new(),
             promotions: BTreeSet::new(),
+            upgrades: BTreeSet::new(),
             of_cluster: BTreeSet::new(),
         }
     }
@@ -105,6 +108,7 @@ pub(crate) fn advance_backups(world: &mut World) {
         match done.work {
             DataWork::Restore(_) => scenario.restores.insert(done.id),
             DataWork::Promote(_) => scenario.promotions.insert(done.id),
+            DataWork::Upgrade(_) => scenario.upgrades.insert(done.id),
             _ => scenario.backups.insert(done.id),
         };
     }
@@ -143,6 +147,9 @@ fn change_data(world: &mut World, state: &State) -> Option<Command> {
         && world.random.chance(500)
     {
         return restore_anywhere(world, state, &group);
+    }
+    if world.random.chance(200) {
+        return upgrades::command(world, state);
     }
     let group = world.random.pick(&groups)?;
     if world.random.chance(300)

@@ -44,6 +44,7 @@ pub(crate) fn apply(
         discard_writes: false,
         restores: Vec::new(),
         followed: None,
+        upgrade: None,
         expected_revision,
         origin: Origin::default(),
         privileged: BTreeMap::new(),

@@ -220,6 +220,6 @@ pub(crate) fn milestone_of(operation: &DataOperation) -> Milestone {
         DataWork::Promote(_) => Milestone::CopyPromotion,
         DataWork::Move(work) if work.takes_standby => Milestone::MoveToStandby,
         DataWork::Move(_) => Milestone::MoveElsewhere,
-        DataWork::Restore(_) | DataWork::Backup(_) => Milestone::Restore,
+        DataWork::Restore(_) | DataWork::Upgrade(_) | DataWork::Backup(_) => Milestone::Restore,
     }
 }

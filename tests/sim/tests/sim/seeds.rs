@@ -137,7 +137,9 @@ fn run_backup_shard(shard: u64) -> Vec<Outcome> {
 
 #[test]
 fn backup_seeds_1_to_8_pass() {
-    assert!(run_backup_shard(0).iter().any(|outcome| outcome.promotions > 0));
+    let outcomes = run_backup_shard(0);
+    assert!(outcomes.iter().any(|outcome| outcome.promotions > 0));
+    assert!(outcomes.iter().any(|outcome| outcome.upgrades > 0));
 }
 
 #[test]

@@ -19,6 +19,8 @@
 //! | `separate_volumes` | tells of replicas that do not share a volume as under Compose |
 //! | `unknown_postgres` | warns of a version of PostgreSQL that a standby or backup does not support |
 //! | `first_start` | tells of a changed variable that a database reads only at its first start |
+//! | `major_versions` | finds a PostgreSQL whose image gets another major version than its data has |
+//! | `data_upgrade`, `way_back` | decide what an apply and a rollback do about that |
 //! | `data_owner` | finds the other containers that write to the data |
 //! | `lost_data` | gives up the data of removed nodes |
 
@@ -26,6 +28,7 @@ mod adoption;
 mod append_only;
 mod changes;
 pub(crate) mod data_owner;
+mod data_upgrade;
 mod earlier_copies;
 mod emptied_uploads;
 mod existing_data;
@@ -36,12 +39,14 @@ mod left_data;
 mod left_nodes;
 mod lost_data;
 mod lost_paths;
+mod major_versions;
 mod moved_paths;
 mod project_node;
 mod project_paths;
 mod protection;
 mod separate_volumes;
 mod unknown_postgres;
+mod way_back;
 
 use crate::decision::Findings;
 use crate::facts::{Facts, Undecided};
@@ -173,5 +178,9 @@ pub(crate) fn inspect(
         findings.warn(WarningKind::EmptyStart, new_mounts.warnings(&found));
     }
     findings.warn(WarningKind::DataAdvice, separate_volumes::warnings(state, spec));
+    // An upgrade runs its own server on the data, and the state machine admits no new apply meanwhile.
+    if state.operation_before_revision(&spec.name).is_some() {
+        return Ok(Writers::default());
+    }
     Ok(Writers::find(state, spec, &project.directory, &found)?)
 }

@@ -81,7 +81,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     let mut command = command(request, state, spec, &pins);
     files::check_writes(state, &command, &mut findings);
     findings.stop_if_opposed(options)?;
-    data::list_changes(request, facts, &command, &mut findings)?;
+    command.upgrade = data::list_changes(request, facts, &command, &mut findings)?;
     command.restores = backups::decide_new_groups(request, facts, &command, &mut findings)?;
     findings.warn(WarningKind::DeletedData, data::loss_warnings(state, &given_up));
     findings.warn(WarningKind::DataAdvice, protection_warnings(facts, &command));
@@ -152,5 +152,6 @@ fn command(request: &Request, state: &State, spec: DeploymentSpec, pins: &Pins) 
         discard_writes: options.discard_writes && state.feature_level() >= level::WRITTEN_FILES,
         restores: Vec::new(),
         followed: None,
+        upgrade: None,
     }
 }

@@ -40,9 +40,13 @@ impl Decision {
     }
 }
 
-/// Returns the command of `apply` once the objection to lost writes is settled.
+/// Returns the command of `apply` once the objection to lost writes is settled, and its data is upgraded.
 pub(crate) fn settled(apply: &ApplyDeployment) -> Command {
-    Command::Apply(Box::new(ApplyDeployment { discard_writes: true, ..apply.clone() }))
+    Command::Apply(Box::new(ApplyDeployment {
+        discard_writes: true,
+        upgrade: None,
+        ..apply.clone()
+    }))
 }
 
 /// The faults that stop an apply or a rollback, but not its plan. One with the detail `confirm` is

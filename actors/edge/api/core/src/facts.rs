@@ -11,9 +11,11 @@ use crate::request::Requester;
 use jaco_endpoints::view::Login;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::data::ImageLayout;
-use jaco_model::entity::{GroupKey, ImagePin, NodeStatus};
+use jaco_model::entity::{DataDirectory, DataUpgrade, GroupKey, ImagePin, NodeStatus};
 use jaco_model::spec::{PullPolicy, ServiceSpec};
-use jaco_model::{ContentId, Fault, NodeId, RequestId, ServiceName, WallMs};
+use jaco_model::{ContentId, DeploymentName, Fault, NodeId, RequestId, ServiceName, WallMs};
+use jaco_postgres::Major;
+use jaco_postgres::upgrade::survey::Survey;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -38,6 +40,9 @@ pub struct Facts {
     pub exposed_ports: Answers<ConfigQuery, Result<Option<Vec<u16>>, Fault>>,
     pub layouts: Answers<LayoutQuery, Result<ImageLayout, Fault>>,
     pub backups: Answers<BackupQuery, Result<Listing, Fault>>,
+    /// `None` if the directory has no data of PostgreSQL.
+    pub versions: Answers<VersionQuery, Result<Option<Major>, Fault>>,
+    pub surveys: Answers<SurveyQuery, Result<Survey, Fault>>,
 }
 
 /// The reason why a function has returned no decision.
@@ -61,6 +66,8 @@ pub enum Need {
     Backups(Vec<BackupQuery>),
     /// Like `Backups`, but those after a failed one need no answer.
     BackupsToRestore(Vec<BackupQuery>),
+    Versions(Vec<VersionQuery>),
+    Survey(Box<SurveyQuery>),
 }
 
 /// The content that a revision mounts, and the upload that would replace it.
@@ -153,6 +160,25 @@ pub enum ListPurpose {
     Search,
     /// The list adds detail to a warning.
     Forecast,
+}
+
+/// A directory on a node whose major version of PostgreSQL is wanted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VersionQuery {
+    pub node: NodeId,
+    /// The name of a volume, or the path of a host directory.
+    pub name: String,
+    /// The number of a retired copy, or `None` for the data in use.
+    pub copy: Option<u32>,
+    pub directory: DataDirectory,
+}
+
+/// A running PostgreSQL that is about to be upgraded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SurveyQuery {
+    pub node: NodeId,
+    pub deployment: DeploymentName,
+    pub upgrade: DataUpgrade,
 }
 
 /// The queries of one kind that have been answered.

@@ -31,13 +31,19 @@ pub fn confine(documents: DocumentsRequest) -> DocumentsRequest {
 pub(crate) fn options(approval: &Approval, is_held: bool) -> Options {
     let restore_from = approval.choices.iter().find_map(|choice| match choice {
         DataChoice::RestoreFrom(target) => Some(target.clone()),
-        DataChoice::AdoptVolumes | DataChoice::NewVolumes | DataChoice::DiscardWrites => None,
+        DataChoice::AdoptVolumes
+        | DataChoice::NewVolumes
+        | DataChoice::DiscardWrites
+        | DataChoice::UpgradeData => None,
     });
     Options {
         discard_writes: approval.choices.contains(&DataChoice::DiscardWrites),
         drop_guards: approval.allows(Consent::DropGuards),
         share_data: approval.allows(Consent::ShareData),
         restore_from,
+        upgrade_data: approval.choices.contains(&DataChoice::UpgradeData),
+        // Whoever has approved the upgrade has accepted its downtime.
+        accept_switch: true,
         is_unattended: !is_held,
         resolve_image: ResolveImage::Changed,
         stops_at_objection: !is_held,
@@ -49,7 +55,7 @@ pub fn volume_choice(approval: &Approval) -> Option<VolumeChoice> {
     approval.choices.iter().find_map(|choice| match choice {
         DataChoice::AdoptVolumes => Some(VolumeChoice::Adopt),
         DataChoice::NewVolumes => Some(VolumeChoice::New),
-        DataChoice::DiscardWrites | DataChoice::RestoreFrom(_) => None,
+        DataChoice::DiscardWrites | DataChoice::RestoreFrom(_) | DataChoice::UpgradeData => None,
     })
 }
 

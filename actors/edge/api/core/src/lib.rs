@@ -61,7 +61,7 @@ pub use decide::decide;
 pub use decision::{Decision, GivenUp, Objections};
 pub use facts::{
     Answers, BackupQuery, ConfigQuery, Facts, FilePair, FoundImage, ImageQuery, InventoryQuery,
-    LayoutQuery, ListPurpose, Need, Pull, Undecided,
+    LayoutQuery, ListPurpose, Need, Pull, SurveyQuery, Undecided, VersionQuery,
 };
 pub use history::describe_changes;
 pub use inventory::{

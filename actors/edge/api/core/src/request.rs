@@ -43,6 +43,8 @@ pub struct Options {
     pub drop_guards: bool,
     pub share_data: bool,
     pub restore_from: Option<String>,
+    pub upgrade_data: bool,
+    pub accept_switch: bool,
     /// Makes the first objection a refusal, so that no image is pulled and no target is read for an
     /// apply that cannot happen. A preview goes on, and lists all objections.
     pub stops_at_objection: bool,

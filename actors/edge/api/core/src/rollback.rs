@@ -47,6 +47,7 @@ pub fn decide(
         cause: None,
         discard_writes: request.discard_writes && state.feature_level() >= level::WRITTEN_FILES,
         expected_revision: request.expect_revision.map(Revision),
+        restore_data: None,
     };
     let trial = facts.try_command(&Requester::local(), Command::Rollback(command.clone()));
     let mut decision =
@@ -71,8 +72,15 @@ pub fn decide(
         check_privileges(state, &requester.rights, restored)?;
         findings.warn(WarningKind::LessProtection, forecast::of_revision(facts, &restored.spec)?);
     }
-    data::list_rollback_changes(facts, &decision.command, restored, &mut findings)?;
-    decision.warnings.extend(findings.finish().0);
+    decision.command.restore_data =
+        data::list_rollback_changes(request, facts, &decision.command, restored, &mut findings)?;
+    if decision.command.restore_data.is_some() {
+        // The data was chosen for this revision.
+        decision.command.to = restored.restored_from;
+    }
+    let (warnings, objections) = findings.finish();
+    decision.warnings.extend(warnings);
+    decision.objections.extend(objections.to_vec());
     Ok(decision)
 }
 
@@ -87,7 +95,8 @@ pub fn plan(
 ) -> Result<(Arc<RevisionRecord>, PreviewView), Fault> {
     let state = &*facts.state;
     let deployment = &decision.command.deployment;
-    let command = Command::Rollback(decision.command.clone());
+    // The plan is that of the revision, which begins after the data has returned.
+    let command = Command::Rollback(Rollback { restore_data: None, ..decision.command.clone() });
     let sender = if requester.rights.deploys(deployment) { requester } else { &Requester::local() };
     let (_, reply) = facts.try_command(sender, command.clone())?;
     let Reply::Revised { restored: Some(number), .. } = reply else { return Err(no_revision()) };

@@ -40,9 +40,19 @@ enum Scope {
     Group(Box<DataGroup>),
 }
 
+/// Returns the services that stop for an upgrade of their data, or for the way back, if one has begun.
+fn group_switched_before_revision(before: &State, after: &State) -> Option<DataGroup> {
+    let mut begun =
+        after.open_operations().filter(|open| !before.data_operations.contains_key(&open.id));
+    after.group_affected_by(begun.find(|open| open.tied_revision().is_some())?)
+}
+
 impl Impact {
     /// Returns the impact of commands, of which the first turns `before` into `after`.
     pub fn of(before: Arc<State>, after: State, commands: &[Command]) -> Option<Impact> {
+        if let Some(group) = group_switched_before_revision(&before, &after) {
+            return Some(Impact::of_switch(before, &group));
+        }
         let changes = |names: Vec<DeploymentName>| Scope::Changes(names, commands.to_vec());
         let (disruption, scope) = match commands.first()? {
             Command::Apply(apply) => (Disruption::Apply, changes(vec![apply.spec.name.clone()])),

@@ -82,6 +82,8 @@ async fn apply(
         drop_guards: wanted.drop_guards,
         share_data: wanted.share_data,
         restore_from: wanted.restore_from,
+        upgrade_data: wanted.upgrade_data,
+        accept_switch: wanted.accept_switch,
         stops_at_objection: true,
         is_unattended: false,
     };
@@ -139,6 +141,7 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
         expected_revision: wanted.expect_revision.map(Revision),
         no_rollback: wanted.no_rollback,
         discard_writes: wanted.discard_writes,
+        upgrade_data: wanted.upgrade_data,
         ..Options::default()
     };
     let scenario = Scenario {

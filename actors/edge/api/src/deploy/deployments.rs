@@ -2,6 +2,7 @@
 //!
 //! `apply.rs`, `rollback.rs`, `stop.rs`, `delete.rs` and `wait.rs` have the others.
 
+use crate::data::volume_backups::operations;
 use crate::deploy::apply::{compute, gather};
 use crate::server::cluster_handle::Cluster;
 use crate::server::context::{Api, Handle};
@@ -16,7 +17,7 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{GetDeployment, GetHistory, ListDeployments, Scale};
 use jaco_model::command::{Command, Reply};
-use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
+use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionCommand, RevisionRecord};
 use jaco_model::spec::REPLICAS_MAX;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs};
 use jaco_queries::scale_overrides;
@@ -134,10 +135,24 @@ pub(crate) fn applied(
     mut warnings: Vec<Warning>,
     started: WallMs,
 ) -> ApiResult<AppliedView> {
-    let Reply::Revised { revision, previous, changed, restored } = reply else {
-        return Err(unexpected_reply());
-    };
     let state = api.state()?;
+    let (revision, previous, changed, restored, operation) = match reply {
+        Reply::Revised { revision, previous, changed, restored } => {
+            (revision, previous, changed, restored, None)
+        }
+        // The revision waits for the switch of that operation.
+        Reply::Operation { id } => {
+            let operation = state.data_operations.get(&id).ok_or_else(unexpected_reply)?;
+            let tied = operation.tied_revision().ok_or_else(unexpected_reply)?;
+            let restored = match tied.pending.as_ref().map(|pending| &pending.command) {
+                Some(RevisionCommand::Rollback(rollback)) => rollback.to,
+                Some(RevisionCommand::Apply(_)) | None => None,
+            };
+            let current = Revision(tied.number.0.saturating_sub(1));
+            (current, None, false, restored, Some(operations::view(&state, operation)))
+        }
+        _ => return Err(unexpected_reply()),
+    };
     let status = deployment_state(&state, deployment);
     if changed {
         warnings.extend(jaco_api_core::follows::hold_warning(&state, deployment));
@@ -162,6 +177,7 @@ pub(crate) fn applied(
             .unwrap_or_default(),
         warnings,
         restores: Vec::new(),
+        operation,
         work: Vec::new(),
         duration_seconds: elapsed_ms as f64 / 1_000.0,
     })

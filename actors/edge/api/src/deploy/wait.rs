@@ -329,6 +329,11 @@ impl Watcher {
         if self.query.goal == WaitFor::Stopped {
             return None;
         }
+        // A wait that names no revision has waited for the switch of an upgrade, and so for its revision.
+        if self.query.revision.is_none() && deployment.data_changed_in == Some(deployment.revision)
+        {
+            self.revision = deployment.revision;
+        }
         if deployment.revision != self.revision {
             return self.superseded(state, deployment);
         }

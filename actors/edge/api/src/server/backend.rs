@@ -2,6 +2,7 @@
 
 use futures_util::Stream;
 use jaco_api_core::standbys::sync::SyncReading;
+use jaco_api_core::{SurveyQuery, VersionQuery};
 use jaco_endpoints::ChannelResult;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowRequest, InitView,
@@ -22,6 +23,8 @@ use jaco_model::entity::{
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, Fault, Millis, NodeId, RequestId, WallMs};
+use jaco_postgres::Major;
+use jaco_postgres::upgrade::survey::Survey;
 use jaco_sessions::Work;
 use jaco_state::State;
 use jaco_why::{Listener, ListenerAnswers};
@@ -210,7 +213,13 @@ pub trait Backend: Send + Sync + 'static {
         candidates: Vec<NodeId>,
     ) -> BoxFuture<Result<DataSizes, Fault>>;
 
-    /// Returns `None` unless a move is copying files, and its new node answers within a second.
+    /// Reads the major version of PostgreSQL's data on a node. `None` if there is no such data.
+    fn postgres_version(&self, query: VersionQuery) -> BoxFuture<Result<Option<Major>, Fault>>;
+
+    /// Asks a running PostgreSQL what it has.
+    fn survey_postgres(&self, query: SurveyQuery) -> BoxFuture<Result<Survey, Fault>>;
+
+    /// Returns `None` unless a move or an upgrade is copying, and its node answers within a second.
     fn move_progress(&self, operation: &DataOperation) -> BoxFuture<Option<MoveProgressView>>;
 
     /// Returns `None` unless `node` has the group's standby, and answers within a second.

@@ -273,6 +273,7 @@ mod tests {
             discard_writes: false,
             restores: Vec::new(),
             followed: None,
+            upgrade: None,
             expected_revision: None,
             origin: Default::default(),
             privileged: BTreeMap::new(),

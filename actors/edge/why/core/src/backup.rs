@@ -9,7 +9,7 @@ use jaco_model::entity::{
     DataOperation, DataPhase, DataWork, FrequentBackups, GroupKey, GroupRecord, LastingFault,
 };
 use jaco_model::view::ProblemKind;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_reports::backup_overdue_at;
 use jaco_state::DataGroup;
 
@@ -129,13 +129,25 @@ fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<Broken
         )
     };
     let spared = if record.frequent.is_some() { "scheduled backup" } else { "backup" };
-    let detail = format!("{finding}; no {spared} is forgotten meanwhile");
+    let cause = if is_just_upgraded(cx, key) {
+        ", perhaps because the upgrade of its data has left dead rows and old WAL behind"
+    } else {
+        ""
+    };
+    let detail = format!("{finding}{cause}; no {spared} is forgotten meanwhile");
     let fix = format!(
         "if data was lost, choose a backup with `{}` and restore it; otherwise run `{back_up} \
          --acknowledge`",
         cx.state.command_for_group("backups", key)
     );
     Some(BrokenLink::new(ProblemKind::BackupShrank.as_str(), detail, fix))
+}
+
+/// Ended operations are kept only for a few more, and for some days.
+fn is_just_upgraded(cx: Context<'_>, key: &GroupKey) -> bool {
+    cx.state.data_operations.values().any(|done| {
+        done.group == *key && done.phase == DataPhase::Succeeded && done.as_upgrade().is_some()
+    })
 }
 
 fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
@@ -165,6 +177,17 @@ fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
         format!("{fix}; the frequent backups try again within an hour")
     };
     Some(BrokenLink::new(ProblemKind::BackupMaintenanceFailed.as_str(), detail, fix))
+}
+
+/// Adds the upgrade of data that is being prepared. Its later phases show in the service that is stopped.
+pub(crate) fn upgrade_link(cx: Context<'_>, chain: &mut Chain, name: &DeploymentName) {
+    let open = cx.state.operation_before_revision(name);
+    let Some(operation) = open.filter(|open| open.phase < DataPhase::Stopping) else { return };
+    if let Some(work) = operation.as_upgrade() {
+        let (key, host, to) = (operation.subject(), cx.host(&operation.node), work.upgrade.to);
+        let detail = format!("{host} prepares PostgreSQL {to}, and then {key} stops for the load");
+        chain.add("upgrade", "state", Err(in_progress("upgrading", detail, name)));
+    }
 }
 
 /// Explains the restore, promotion or move that keeps services stopped. The link is never intact.
@@ -200,19 +223,36 @@ fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
         }
         _ => format!("the backup is being copied to {host}"),
     };
-    let source = match &restore.work {
-        DataWork::Promote(promotion) => format!("its copy {}", promotion.number),
-        _ => target.clone(),
+    let detail = match &restore.work {
+        DataWork::Upgrade(work) if restore.phase == DataPhase::Switched => {
+            format!("{key} has new data of PostgreSQL {} on {host}", work.upgrade.to)
+        }
+        DataWork::Upgrade(work) => {
+            format!(
+                "{key} is stopped while {host} loads its data into PostgreSQL {}",
+                work.upgrade.to
+            )
+        }
+        DataWork::Promote(promotion) => {
+            format!("{key} is being restored from its copy {}: {doing}", promotion.number)
+        }
+        _ => format!("{key} is being restored from {target}: {doing}"),
     };
-    let detail = format!("{key} is being restored from {source}: {doing}");
+    let (noun, code) = if restore.as_upgrade().is_some() {
+        ("upgrade", "upgrading")
+    } else {
+        ("restore", "restoring")
+    };
     let cancel = cx.state.cancel_command(restore);
-    let cancel =
-        cancel.map(|command| format!("; `{command}` ends the restore")).unwrap_or_default();
+    let cancel = cancel.map(|command| format!("; `{command}` ends the {noun}")).unwrap_or_default();
     if !cx.state.is_alive(&restore.node) {
-        let fix = format!("bring {host} back{cancel}");
+        let mut fix = format!("bring {host} back{cancel}");
+        if let Some(ways) = cx.state.way_without_upgraded_data(restore) {
+            fix += &format!(", or {ways}");
+        }
         return broken(ErrorCode::NodeLost, format!("{detail}, but {host} is down"), fix);
     }
-    let link = in_progress("restoring", detail, &key.deployment);
+    let link = in_progress(code, detail, &key.deployment);
     Err(BrokenLink { fix: link.fix + &cancel, ..link })
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     for (service, link) in links {
         chain.add(service.name.as_str(), "state", link);
     }
+    backup::upgrade_link(cx, &mut chain, name);
     if let Some(node) = node {
         surroundings::add(cx, &mut chain, node);
     }

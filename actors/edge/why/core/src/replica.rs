@@ -123,6 +123,8 @@ fn lock_step(cx: Context<'_>, chain: &mut Chain, operation: &DataOperation) {
         data_move::STEP
     } else if operation.as_standby_promotion().is_some() {
         standby::PROMOTION_STEP
+    } else if operation.as_upgrade().is_some() {
+        "upgrade"
     } else {
         "restore"
     };

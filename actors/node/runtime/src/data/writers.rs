@@ -4,7 +4,7 @@ use crate::data::host_paths::real_path;
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
 use crate::inspect::{instance, parse_rfc3339_ms};
-use crate::volume_agent::is_agent;
+use crate::volume_agent::is_harmless_agent;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as Status, MountPoint, Volume};
 use bollard::query_parameters::ListContainersOptionsBuilder;
 use futures_util::future::join_all;
@@ -119,7 +119,7 @@ impl Engine {
 
 fn writer(summary: ContainerSummary, cluster_id: &str) -> Option<Writer> {
     let labels = summary.labels.unwrap_or_default();
-    if is_agent(&labels) {
+    if is_harmless_agent(&labels) {
         return None;
     }
     let is_ours = labels.get(Label::ClusterId.key()).is_some_and(|id| id == cluster_id);

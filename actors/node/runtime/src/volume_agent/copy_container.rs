@@ -86,12 +86,7 @@ impl CopyContainer {
         service: &ContainerSpec,
         mounts: &[CopyMount],
     ) -> Result<CopyContainer, EngineFault> {
-        for CopyMount { location, .. } in mounts {
-            // The engine would create it empty.
-            if !is_directory(location) && engine.volume_layout(location).await?.is_none() {
-                return Err(refusal(format!("the volume {location} no longer exists")));
-            }
-        }
+        require_volumes(engine, mounts).await?;
         let base = confined(image, service.security.userns_host);
         let body = unstarted(&base, mounts.iter().map(read_only).collect());
         create(engine, base, body).await
@@ -237,16 +232,7 @@ impl CopyContainer {
         for ClonedFile { source, target } in &self.single_files {
             request.bind(source.clone(), target, false, false);
         }
-        let shift = if service.security.userns_host {
-            IdShift::default()
-        } else {
-            engine.remapped_root().await?
-        };
-        for file in &service.files {
-            let file = FileMount { read_only: true, ..file.clone() };
-            let source = driver.files().unpack(deployment, &file, shift).await?;
-            request.bind(source, &file.target, true, true);
-        }
+        bind_uploads(driver, engine, deployment, service, &mut request).await?;
         let container = create(engine, self.base.clone(), request.body).await?;
         let mut process = engine.attach_run(&container.id, terminal.is_some()).await?;
         engine.request_start(&container.id).await?;
@@ -285,19 +271,57 @@ impl CopyContainer {
             host_config: Some(with_restrictions(host, service)),
             ..self.base.clone()
         };
-        CreateRequest {
-            name: String::new(),
-            platform: None,
-            body,
-            mac_address: None,
-            connect: Vec::new(),
-            warnings: Vec::new(),
-            anonymous_volumes: Vec::new(),
-        }
+        request_for(body)
     }
 }
 
-async fn create(
+pub(super) fn request_for(body: ContainerCreateBody) -> CreateRequest {
+    CreateRequest {
+        name: String::new(),
+        platform: None,
+        body,
+        mac_address: None,
+        connect: Vec::new(),
+        warnings: Vec::new(),
+        anonymous_volumes: Vec::new(),
+    }
+}
+
+/// Fails if a volume is missing. The engine would create it empty.
+pub(super) async fn require_volumes(
+    engine: &Engine,
+    mounts: &[CopyMount],
+) -> Result<(), EngineFault> {
+    for CopyMount { location, .. } in mounts {
+        if !is_directory(location) && engine.volume_layout(location).await?.is_none() {
+            return Err(refusal(format!("the volume {location} no longer exists")));
+        }
+    }
+    Ok(())
+}
+
+/// Adds the uploaded files of a service, read-only.
+pub(super) async fn bind_uploads(
+    driver: &DriverHandle,
+    engine: &Engine,
+    deployment: &DeploymentName,
+    service: &ContainerSpec,
+    request: &mut CreateRequest,
+) -> Result<(), EngineFault> {
+    let shift = if service.security.userns_host {
+        IdShift::default()
+    } else {
+        engine.remapped_root().await?
+    };
+    for file in &service.files {
+        let file = FileMount { read_only: true, ..file.clone() };
+        let source = driver.files().unpack(deployment, &file, shift).await?;
+        request.bind(source, &file.target, true, true);
+    }
+    Ok(())
+}
+
+pub(super) async fn create(
     engine: &Engine,
     base: ContainerCreateBody,
     body: ContainerCreateBody,
@@ -314,7 +338,7 @@ async fn create(
     creation.await.map_err(|error| refusal(error.to_string()))?
 }
 
-fn confined(image: String, has_host_users: bool) -> ContainerCreateBody {
+pub(super) fn confined(image: String, has_host_users: bool) -> ContainerCreateBody {
     let host = HostConfig {
         network_mode: Some("none".to_owned()),
         log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
@@ -341,7 +365,7 @@ fn unstarted(base: &ContainerCreateBody, mounts: Vec<Mount>) -> ContainerCreateB
     body
 }
 
-fn read_only(CopyMount { location, subpath, target }: &CopyMount) -> Mount {
+pub(super) fn read_only(CopyMount { location, subpath, target }: &CopyMount) -> Mount {
     let mut mount =
         Mount { source: Some(location.clone()), read_only: Some(true), ..empty_volume(target) };
     if is_directory(location) {

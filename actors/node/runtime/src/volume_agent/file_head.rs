@@ -32,13 +32,23 @@ impl Engine {
     }
 
     async fn file_head_by_container(&self, path: &str) -> Result<Vec<u8>, EngineFault> {
+        let mount = CopyMount { location: path.to_owned(), subpath: None, target: TARGET.into() };
+        self.reader_of(mount).await?.head_of(TARGET, HEAD_BYTES).await
+    }
+
+    /// Returns a small file at a path below the target of `mount`, or `None` if there is no such file.
+    pub async fn read_text_in(
+        &self,
+        mount: CopyMount,
+        path: &str,
+    ) -> Result<Option<String>, EngineFault> {
+        self.reader_of(mount).await?.read_text(path).await
+    }
+
+    async fn reader_of(&self, mount: CopyMount) -> Result<CopyContainer, EngineFault> {
         let image = image::name().map_err(|error| image::unreadable(&error))?;
         self.import_agent_image(image).await?;
-        let mount = CopyMount { location: path.to_owned(), subpath: None, target: TARGET.into() };
-        let reader =
-            CopyContainer::reader(self, image.to_owned(), &ContainerSpec::default(), &[mount])
-                .await?;
-        reader.head_of(TARGET, HEAD_BYTES).await
+        CopyContainer::reader(self, image.to_owned(), &ContainerSpec::default(), &[mount]).await
     }
 }
 

@@ -16,7 +16,7 @@ const OPERATIONS_MAX: usize = 2;
 pub enum Work {
     /// Cleans up after the previous daemon. Operations wait for it.
     Recover,
-    /// Performs a backup, prepares the switch of a restore or promotion, or overwrites after it.
+    /// Performs a backup or an upgrade, prepares the switch of a restore or promotion, or overwrites after it.
     Operate(u64, GroupKey),
     /// Performs a move to this node, or resumes it. It takes no place from other operations.
     Move(u64, GroupKey),
@@ -64,7 +64,7 @@ pub fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) -> Vec<Wo
                 if is_move_due(state, operation) {
                     next.insert(Work::Move(operation.id, operation.group.clone()));
                 }
-            } else if is_performed(operation.phase) {
+            } else if is_performed(operation) {
                 next.insert(Work::FailInterrupted(operation.id));
             } else if is_urgent(state, operation) || (has_room && may_begin(state, operation)) {
                 busy.push(&operation.group);
@@ -134,10 +134,14 @@ fn operations_of<'a>(state: &'a State, me: &NodeId) -> Vec<&'a DataOperation> {
     operations
 }
 
-/// Returns true for the phases in which a backup or restore needs its node's agent.
-pub fn is_performed(phase: DataPhase) -> bool {
-    use DataPhase::{Capturing, Filling, Uploading, Verifying};
-    matches!(phase, Capturing | Uploading | Verifying | Filling)
+/// Returns true in the phases in which a backup, restore or upgrade needs its node's containers.
+pub fn is_performed(operation: &DataOperation) -> bool {
+    use DataPhase::{Capturing, Filling, Finishing, Stopping, Uploading, Verifying};
+    match operation.phase {
+        Capturing | Uploading | Verifying | Filling => true,
+        Stopping | Finishing => operation.as_upgrade().is_some(),
+        _ => false,
+    }
 }
 
 /// Returns true for work that waits for no other: a promotion moves no data, and the services of an

@@ -179,10 +179,11 @@ async fn check_free(
 }
 
 fn has_mount_point(path: &str, point: &str, purpose: Purpose) -> Fault {
-    if purpose.is_refresh() {
+    if purpose.is_refresh() || purpose == Purpose::Upgrade {
+        let article = if purpose == Purpose::Upgrade { "an" } else { "a" };
         let message = format!("{path} cannot be renamed, because {point} is a mount point");
         let hint = format!(
-            "a {} keeps each copy of a directory beside it; put the data into a directory below \
+            "{article} {} keeps each copy of a directory beside it; put the data into a directory below \
              the mount point, and bind that one",
             purpose.noun()
         );

@@ -66,7 +66,11 @@ pub(crate) async fn images(
     try_join_all(pulls).await.map(drop)
 }
 
-async fn pull(volumes: &Volumes, group: &GroupKey, image: WantedImage) -> Result<(), Fault> {
+pub(crate) async fn pull(
+    volumes: &Volumes,
+    group: &GroupKey,
+    image: WantedImage,
+) -> Result<(), Fault> {
     let reference = image.pin.reference.clone();
     let pulled = volumes.driver()?.pull_ahead(group.deployment.clone(), image).await;
     pulled.map_err(|fault| not_pulled(&reference, &fault))

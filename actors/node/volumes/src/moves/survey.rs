@@ -33,7 +33,7 @@ pub(super) async fn measure(volumes: Volumes, key: GroupKey) -> Result<Survey, F
 }
 
 /// Runs a task that measures directories.
-pub(super) async fn measured(
+pub(crate) async fn measured(
     volumes: &Volumes,
     mounts: Mounts,
     task: Task,

@@ -78,6 +78,8 @@ fn complete(
         request.share_data = true;
     } else if !request.drop_guards && guards::confirm_loss(globals, &failure, checked.is_strict)? {
         request.drop_guards = true;
+    } else if !request.accept_switch && wait::upgrades::confirm_switch(globals, &failure)? {
+        request.accept_switch = true;
     } else if missing_image(&failure).is_some() {
         upload::missing_image(globals, client, request.documents.project.as_mut(), failure)?;
     } else {
@@ -87,7 +89,9 @@ fn complete(
 }
 
 fn headline(request: &ApplyRequest, applied: &AppliedView) -> String {
-    if applied.changed {
+    if let Some(operation) = &applied.operation {
+        wait::upgrades::headline(operation)
+    } else if applied.changed {
         format!("Applied revision: {}", applied.revision)
     } else if !applied.restores.is_empty() {
         "No changes to the revision".to_owned()

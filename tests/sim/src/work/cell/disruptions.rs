@@ -134,6 +134,7 @@ fn rollback() -> Command {
         to: Some(Revision(1)),
         cause: None,
         discard_writes: false,
+        restore_data: None,
         expected_revision: None,
     })
 }

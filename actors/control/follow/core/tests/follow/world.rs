@@ -280,6 +280,7 @@ fn rollback(name: &str, cause: Option<Fault>) -> Command {
         to: None,
         cause,
         discard_writes: false,
+        restore_data: None,
         expected_revision: None,
     })
 }

@@ -186,6 +186,7 @@ fn command(words: &[&str]) -> Command {
             to: None,
             cause: None,
             discard_writes: false,
+            restore_data: None,
             expected_revision: None,
         }),
         ["token", _] => Command::IssueToken(Box::new(NewToken {

@@ -244,5 +244,5 @@ fn image_in<'a>(digest: &'a str, arch: &str) -> &'a str {
 /// The image with the digest `v2+/data/db` has that `VOLUME`.
 fn with_layout(digest: String) -> (String, ImageLayout) {
     let volumes = digest.split('+').skip(1).map(str::to_owned).collect();
-    (digest, ImageLayout { volumes, pgdata: None })
+    (digest, ImageLayout { volumes, ..ImageLayout::default() })
 }

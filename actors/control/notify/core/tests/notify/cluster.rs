@@ -130,6 +130,7 @@ impl Cluster {
             to: None,
             cause: Some(Fault::new(ErrorCode::StartTimeout, "not ready")),
             discard_writes: false,
+            restore_data: None,
             expected_revision: None,
         }));
     }

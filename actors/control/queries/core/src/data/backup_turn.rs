@@ -17,7 +17,7 @@ use jaco_state::{DataGroup, InjectedBug, State, Verdict, assess, is_injected};
 pub fn may_begin_backup(state: &State, backup: &DataOperation) -> bool {
     state.group(&backup.group).is_none_or(|group| {
         let must_wait = is_group_rolling_out(state, &group)
-            || is_starting_after_move(state, &group, backup)
+            || is_starting_after_switch(state, &group, backup)
             || (needs_hold(&group) && state.is_other_replica_returning(&group));
         !must_wait && backup_turn_since(state, &group, backup).is_some()
     })
@@ -48,12 +48,14 @@ pub fn backup_turn_since(
     Some(since)
 }
 
-/// Returns true while the services start after the move that has delayed a backup. A dump or a
+/// Returns true while the services start after a move or an upgrade before a backup. A dump or a
 /// hook would find no container.
-fn is_starting_after_move(state: &State, group: &DataGroup, backup: &DataOperation) -> bool {
+fn is_starting_after_switch(state: &State, group: &DataGroup, backup: &DataOperation) -> bool {
     let mut earlier = state.data_operations.range(..backup.id).map(|(_, earlier)| earlier);
     let previous = earlier.rfind(|earlier| earlier.group == group.key);
-    if previous.is_none_or(|previous| previous.as_move().is_none()) {
+    if previous
+        .is_none_or(|previous| previous.as_move().is_none() && previous.tied_revision().is_none())
+    {
         return false;
     }
     let slots = state.restarting_slots(group);

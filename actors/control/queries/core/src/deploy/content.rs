@@ -27,6 +27,7 @@ pub fn earlier_versions(state: &State, record: &RevisionRecord) -> BTreeSet<Stri
 pub fn live_content(state: &State) -> BTreeSet<&ContentId> {
     let mounted = state.revisions.values().flat_map(|record| record.spec.files());
     mounted
+        .chain(state.pending_applies().flat_map(|apply| apply.spec.files()))
         .map(|file| &file.content)
         .chain(state.images.values().map(|image| &image.content))
         .chain(content_of_every_node(state))

@@ -52,6 +52,10 @@ pub fn without_leader(state: &State, cause: &Fault, suspects: &BTreeSet<NodeId>)
 pub fn describe_work(work: &Work<'_>) -> String {
     let title = work.kind.title();
     match (work.entity, work.container()) {
+        // It follows the rules of a restore, and so has that kind.
+        (WorkEntity::Operation(operation), _) if operation.as_upgrade().is_some() => {
+            format!("upgrade of {}", operation.subject())
+        }
         (WorkEntity::Operation(_), _) => format!("{title} of {}", work.name()),
         (WorkEntity::Run(run), Some(container)) => {
             format!("command {} in {}", run.id, container.replica)

@@ -98,6 +98,10 @@ fn renamed(old: &str, new: &GroupKey, restore: &str, other_target: Option<&str>)
 /// Returns the command that promotes the data which an operation has replaced.
 pub fn undo_command(state: &State, operation: &DataOperation) -> Option<String> {
     let replaced = replaced_set(state, operation)?;
+    if let Some(tied) = operation.tied_revision() {
+        let (name, before) = (&operation.group.deployment, tied.number.0.saturating_sub(1));
+        return Some(format!("jaco rollback {name} --to {before} --restore-data"));
+    }
     let group = state.group_affected_by(operation)?;
     let arguments = arguments_for(&operation.subject());
     let number = replaced.number();

@@ -1,6 +1,6 @@
 //! Judges the start of services on restored or moved data, which no rollout watches.
 
-use jaco_model::entity::{DataOperation, DataPhase, Instance};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, Instance};
 use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
 use jaco_state::{Assessment, DataGroup, State, Verdict, assess, assess_instance};
 
@@ -30,6 +30,33 @@ pub(crate) fn failing_replica<'a>(
         }
         Some((failing_in(state, &group, operation)?, operation))
     })
+}
+
+/// Returns the advice for a service whose restored or promoted data is from before its upgrade.
+pub(crate) fn rollback_after_restore(
+    state: &State,
+    operation: &DataOperation,
+    service: &ServiceName,
+) -> Option<String> {
+    let name = &operation.group.deployment;
+    let number = match &operation.work {
+        DataWork::Restore(restore) => {
+            let contents = &restore.backup.contents;
+            let image = contents.members.get(service).map_or(&contents.image, |own| &own.image);
+            state.revision_before_upgrade(name, service, image)?.0
+        }
+        DataWork::Promote(promotion) if promotion.revision.is_none() => {
+            let changed_in = state.deployments.get(name)?.data_changed_in?;
+            if state.revision(name, changed_in)?.applied_at < promotion.data_as_of {
+                return None;
+            }
+            changed_in.0.saturating_sub(1)
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "this data is from before its change of major version; run `jaco rollback {name} --to {number}`"
+    ))
 }
 
 fn failing_in<'a>(

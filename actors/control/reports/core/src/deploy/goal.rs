@@ -2,7 +2,7 @@
 
 use super::converged::{is_converged, is_service_converged};
 use super::deleted::{deletion_obstacle, is_deleted};
-use crate::data::restored_start::failing_replica;
+use crate::data::restored_start::{failing_replica, rollback_after_restore};
 use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
@@ -31,7 +31,8 @@ impl Goal<'_> {
                 self.started(state).next().is_none() && state.has_stopped(deployment, self.service)
             }
             WaitFor::Active | WaitFor::Running | WaitFor::Healthy
-                if self.stopped(state).is_some() =>
+                if self.stopped(state).is_some()
+                    || state.operation_before_revision(name).is_some() =>
             {
                 false
             }
@@ -107,7 +108,14 @@ impl Goal<'_> {
             if operation.as_move().is_some() {
                 return described(state, &failing, "keeps failing after the move");
             }
-            described(state, &failing, "keeps failing after the restore")
+            if operation.as_upgrade().is_some() {
+                return described(state, &failing, "keeps failing after the upgrade");
+            }
+            let fault = described(state, &failing, "keeps failing after the restore")?;
+            Some(match rollback_after_restore(state, operation, &failing.replica.service) {
+                Some(hint) => fault.with("hint", hint),
+                None => fault,
+            })
         })
     }
 

@@ -139,8 +139,12 @@ fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)>
         (_, DataPhase::Stopping) => {
             (Millis(0), Some((operation.changed_at.after(STOP_LIMIT), not_stopped())))
         }
+        // The service is stopped, and may go on from its standby.
+        (DataWork::Upgrade(_), DataPhase::Finishing) => (Millis(0), None),
         // Its duration depends on the size, and a user who waits for it can cancel it.
-        (DataWork::Restore(_) | DataWork::Promote(_), _) => (NODE_GRACE, None),
+        (DataWork::Restore(_) | DataWork::Promote(_) | DataWork::Upgrade(_), _) => {
+            (NODE_GRACE, None)
+        }
         (DataWork::Backup(_), phase) => {
             let group = state.group(&operation.group)?;
             let limit = group.backup.as_ref()?.timeout;

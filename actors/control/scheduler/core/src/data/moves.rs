@@ -12,7 +12,7 @@ use crate::pass::revisit::{Revisit, SILENCE_CHECK_INTERVAL};
 use crate::pass::snapshot::Snapshot;
 use jaco_model::command::{DataStep, Step};
 use jaco_model::entity::{DataOperation, DataPhase, MoveWork};
-use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, WallMs};
 use jaco_state::{MoveWait, RestoreLock, State, host_of};
 
 /// The time for which a move whose copies are close waits for other work.
@@ -74,11 +74,11 @@ fn waited_in_vain(wait: &MoveWait) -> Fault {
     fault.with("hint", "nothing was stopped; start the move again once that is over")
 }
 
-/// Returns the next step of a move that has begun to stop its services.
+/// Returns the next step of a move or an upgrade that has begun to stop its services on `source`.
 pub(crate) fn step_while_locked(
     state: &State,
     lock: &RestoreLock<'_>,
-    work: &MoveWork,
+    source: &NodeId,
 ) -> Option<DataStep> {
     let operation = lock.operation.id;
     if lock.operation.phase >= DataPhase::Switched {
@@ -86,8 +86,8 @@ pub(crate) fn step_while_locked(
     }
     // Without the report of its stop, a container may still write.
     let mut instances = lock.instances().into_iter();
-    if let Some(lost) = instances.find(|own| own.node == work.source && lock.is_lost(own)) {
-        let host = host_of(state, &work.source);
+    if let Some(lost) = instances.find(|own| own.node == *source && lock.is_lost(own)) {
+        let host = host_of(state, source);
         let message = format!("{host} does not report the stop of {}", lost.id.replica);
         let fault = Fault::new(ErrorCode::NodeLost, message).with_host(host);
         return Some(DataStep::Fail { operation, fault });

@@ -57,9 +57,9 @@ pub(crate) fn reconcile(
         let (lost, alive): (Vec<_>, Vec<_>) =
             lock.instances().into_iter().partition(|instance| lock.is_lost(instance));
         stop_in_order(record, &lock, &alive, decisions, revisit);
-        if let Some(work) = lock.operation.as_move() {
+        if let Some(source) = lock.operation.source() {
             revisit.mark_unsettled();
-            if let Some(change) = moves::step_while_locked(state, &lock, work) {
+            if let Some(change) = moves::step_while_locked(state, &lock, source) {
                 decisions.push(Step::Data { change });
             }
             continue;
@@ -107,6 +107,8 @@ fn canceled_by(lock: &RestoreLock<'_>) -> Fault {
     let key = &lock.group.key;
     let message = if lock.operation.as_move().is_some() {
         format!("{key} moves to another node")
+    } else if lock.operation.as_upgrade().is_some() {
+        format!("the data of {key} is upgraded")
     } else {
         format!("a restore replaces the data of {key}")
     };

@@ -137,7 +137,7 @@ fn step_after_loss(
     let awaits_boot = await_boot_of_primary(state, standby, timers, revisit);
     let due = state.auto_promotion_at(group)?;
     let open = state.open_operation(&group.key);
-    let is_answered = open.is_some_and(|open| open.replaces_data() && open.as_move().is_none());
+    let is_answered = open.is_some_and(|open| open.replaces_data() && open.source().is_none());
     if is_answered || awaits_boot || revisit.wait_until_cluster_time(due) {
         return None;
     }

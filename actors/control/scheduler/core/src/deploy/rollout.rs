@@ -150,6 +150,7 @@ impl<'a> RolloutDraft<'a> {
             to: target,
             cause: self.rollout.reason.clone(),
             discard_writes: false,
+            restore_data: None,
             expected_revision: Some(self.rollout.to),
         });
     }
@@ -325,7 +326,9 @@ fn rollback_target(
             newest.or_else(|| rollout_routes::inherited_from(state, service, rollout))?
         }
     };
-    if revision_jobs::has_open_job(state, state.revision(name, target)?) {
+    // An earlier revision cannot read the data, which may have new writes by now.
+    let target = service.deployment.data_changed_in.map_or(target, |oldest| target.max(oldest));
+    if target >= rollout.to || revision_jobs::has_open_job(state, state.revision(name, target)?) {
         return None;
     }
     Some(target)

@@ -167,6 +167,7 @@ impl Script {
                     to: rest.parse().ok().map(Revision),
                     cause: None,
                     discard_writes: false,
+                    restore_data: None,
                     expected_revision: None,
                 })
             }),

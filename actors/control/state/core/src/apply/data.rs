@@ -8,6 +8,8 @@
 //! | `restores` | the start of a restore, and its progress up to the switch |
 //! | `promotions` | the start of a promotion, and the copies that it may take |
 //! | `moves` | the start of a move, and its progress up to the switch |
+//! | `upgrades` | the start of an upgrade and of the way back from it, and its progress up to the switch |
+//! | `tied_revisions` | the revision that begins with a switch |
 //! | `standbys` | the place of a standby, and the reports of its node |
 //! | `standby_checks` | which groups cannot have a standby |
 //! | `standby_changes` | the fate of a standby when its group or its nodes change |
@@ -62,6 +64,8 @@ mod switch_checks;
 mod sync;
 mod takeovers;
 mod targets;
+pub(super) mod tied_revisions;
+pub(super) mod upgrades;
 pub(super) mod volume;
 pub(super) mod written_file;
 
@@ -175,6 +179,8 @@ fn has_switched(state: &State, operation: &DataOperation) -> Fault {
     let (done, hint) = if operation.as_move().is_some() {
         let host = host_of(state, &operation.node);
         (format!("switched to {host}"), "another move takes the data back")
+    } else if operation.tied_revision().is_some() {
+        ("replaced the data".to_owned(), "`jaco rollback --restore-data` takes it back")
     } else {
         ("replaced the data".to_owned(), "another restore brings other data back")
     };
@@ -222,17 +228,19 @@ fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
     let message = if open.as_move().is_some() {
         format!("a move of {key} to {host} is in progress")
     } else {
-        format!("a {kind} of {key} is in progress on {host}")
+        let article = if open.as_upgrade().is_some() { "an" } else { "a" };
+        format!("{article} {kind} of {key} is in progress on {host}")
     };
     Err(Fault::new(ErrorCode::InUse, message).with("operation", kind).with("hint", hint))
 }
 
-/// Returns the group's backup or move that reads from a node which is down, and fails if it has any
+/// Returns the group's backup, move or upgrade that reads from a node which is down, and fails if it has any
 /// other operation. A restore or promotion is the answer to a lost node, and must not wait for those.
 fn lost_operation(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, Fault> {
     let is_lost = |open: &DataOperation| match &open.work {
         DataWork::Backup(_) => !state.is_alive(&open.node),
         DataWork::Move(work) => open.phase < DataPhase::Switched && !state.is_alive(&work.source),
+        DataWork::Upgrade(_) => open.phase < DataPhase::Switched && !state.is_alive(&open.node),
         DataWork::Restore(_) | DataWork::Promote(_) => false,
     };
     match state.open_operation(key) {
@@ -241,11 +249,11 @@ fn lost_operation(state: &State, key: &GroupKey) -> Result<Option<DataOperation>
     }
 }
 
-/// Like [`lost_operation`], for a promotion. That also answers the loss of a node which a move or a
-/// standby has just made the primary, and on which nothing has started yet.
+/// Like [`lost_operation`], for a promotion. That also answers the loss of a node on which a move, an
+/// upgrade or a standby has just made a new primary, and on which nothing has started yet.
 fn overtaken_operation(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, Fault> {
     let stuck = state.open_operation(key).filter(|open| {
-        (open.as_move().is_some() || open.takes_standby())
+        (open.as_move().is_some() || open.as_upgrade().is_some() || open.takes_standby())
             && open.phase == DataPhase::Switched
             && !state.can_act(&open.node)
     });
@@ -304,6 +312,7 @@ fn store(tx: &mut Tx<'_>, mut operation: DataOperation) {
     if operation.phase == DataPhase::Stopping || operation.phase.has_ended() {
         operation.target_wait = None;
     }
+    tied_revisions::drop_settled(&mut operation);
     events::data_operation(tx, &operation);
     tx.mark_changed(&operation.group.deployment);
     tx.state.put(operation);
@@ -334,6 +343,7 @@ fn end_with(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
     let fault = moves::stay_on_source(tx, operation, fault);
     restores::undo(tx, operation);
     standby_promotions::record_failure(tx, operation, &fault);
+    tied_revisions::on_failure(tx, operation, &fault);
     advance(tx, &DataOperation { fault: Some(fault), ..operation.clone() }, DataPhase::Failed);
 }
 
@@ -343,6 +353,7 @@ fn failure(operation: &DataOperation, message: impl Into<String>) -> Fault {
         DataWork::Backup(_) => ErrorCode::BackupFailed,
         DataWork::Restore(_) | DataWork::Promote(_) => ErrorCode::RestoreFailed,
         DataWork::Move(_) => ErrorCode::MoveFailed,
+        DataWork::Upgrade(_) => ErrorCode::DataUpgradeFailed,
     };
     Fault::new(code, message)
 }

@@ -16,13 +16,14 @@ pub(super) mod stop;
 
 use super::cluster::node::invalid;
 use super::data::volume::{self, release_volumes};
-use super::data::{self, data_placement};
+use super::data::{self, data_placement, tied_revisions, upgrades};
 use super::traffic::shared_networks;
 use super::{Tx, follow, jobs};
 use crate::{Candidate, being_deleted};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{
     AuditType, Deployment, Follow, ImageFollow, ImagePin, RevisionRecord, RevisionStatus,
+    TiedRevision,
 };
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, name};
@@ -31,30 +32,67 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
+    let name = &request.spec.name;
+    let is_asked_for = match &request.followed {
+        Some(followed) => follow::admit(tx, name, followed)?,
+        None => true,
+    };
+    if let Some(open) = tx.state.operation_before_revision(name) {
+        // The same command, run again while its upgrade goes on.
+        let pending = open.tied_revision().and_then(TiedRevision::pending_apply);
+        let is_same =
+            |own: &ApplyDeployment| own.spec == request.spec && own.images == request.images;
+        if request.followed.is_none() && pending.is_some_and(is_same) {
+            return Ok(Reply::Operation { id: open.id });
+        }
+        return Err(tied_revisions::refusal(tx.state, open));
+    }
+    match &request.upgrade {
+        Some(upgrade) => upgrades::start(tx, request, upgrade),
+        None => apply_admitted(tx, request, Admitted { is_asked_for, starts: None }),
+    }
+}
+
+/// What was settled when an apply was admitted, which is before the upgrade of its data.
+#[derive(Clone, Copy)]
+pub(super) struct Admitted<'a> {
+    /// False if a follow has started it by itself.
+    pub(super) is_asked_for: bool,
+    /// The stopped services that it starts; `None` for all.
+    pub(super) starts: Option<&'a BTreeSet<ServiceName>>,
+}
+
+/// Makes the revision of an apply.
+pub(super) fn apply_admitted(
+    tx: &mut Tx<'_>,
+    request: &ApplyDeployment,
+    admitted: Admitted<'_>,
+) -> Result<Reply, Fault> {
     if request.restores.is_empty() && !data::standby_checks::wants_standby(&request.spec) {
-        return revise(tx, request);
+        return revise(tx, request, admitted);
     }
     // The groups to check and to restore exist only once the revision does.
     tx.atomically(|tx| {
-        let reply = revise(tx, request)?;
+        let reply = revise(tx, request, admitted)?;
         data::standby_checks::check_deployment(tx.state, &request.spec.name)?;
         data::start_first(tx, &request.spec.name, &request.restores)?;
         Ok(reply)
     })
 }
 
-fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
+fn revise(
+    tx: &mut Tx<'_>,
+    request: &ApplyDeployment,
+    admitted: Admitted<'_>,
+) -> Result<Reply, Fault> {
+    let Admitted { is_asked_for, starts } = admitted;
     let name = &request.spec.name;
-    let is_asked_for = match &request.followed {
-        Some(followed) => follow::admit(tx, name, followed)?,
-        None => true,
-    };
     let deployment = validate(tx, request)?;
     data::written_file::replace(tx, &request.spec, request.discard_writes)?;
     // Before the no-op check, so that the same files resume a rollout and start stopped services.
     restart::retry(tx, name);
     if request.followed.is_none() {
-        stop::start_services(tx, name, |_| true);
+        stop::start_services(tx, name, |service| starts.is_none_or(|own| own.contains(service)));
     }
     let current = tx.state.current(name).cloned();
     if let (Some(_), Some(current)) = (&deployment, &current)
@@ -202,6 +240,24 @@ fn audit_privileged(tx: &mut Tx<'_>, request: &ApplyDeployment, revision: Revisi
 }
 
 pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, Fault> {
+    let name = &rollback.deployment;
+    if rollback.cause.is_some() {
+        // It is not refused during an upgrade, which fails instead.
+        let data_changed_in = tx.live_deployment(name)?.data_changed_in;
+        if rollback.to < data_changed_in {
+            return Err(schedule::stale(format!("the data of \"{name}\" has another version")));
+        }
+    } else if let Some(open) = tx.state.operation_before_revision(name) {
+        return Err(tied_revisions::refusal(tx.state, open));
+    }
+    match &rollback.restore_data {
+        Some(restored) => tx.atomically(|tx| upgrades::start_way_back(tx, rollback, restored)),
+        None => restore_revision(tx, rollback),
+    }
+}
+
+/// Makes the revision of a rollback.
+pub(super) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, Fault> {
     let name = &rollback.deployment;
     let deployment = tx.live_deployment(name)?;
     expect_revision(name, Some(&deployment), rollback.expected_revision)?;

@@ -166,6 +166,34 @@ pub(super) fn record_applied(tx: &mut Tx<'_>, name: &DeploymentName, followed: &
     record_running(tx, name, &followed.commit, &followed.result, &followed.unfollowed);
 }
 
+/// Ends the check of a commit whose revision waits for an upgrade of data.
+pub(super) fn await_upgrade(tx: &mut Tx<'_>, name: &DeploymentName, followed: &FollowedCommit) {
+    update(tx, name, |follow| {
+        end_check(follow, &followed.commit);
+        follow.refusal = None;
+        follow.approval = None;
+        follow.tried = Some(followed.result.clone());
+    });
+}
+
+/// Fails the follow if it still has the commit whose upgrade has failed. It does not try that again by
+/// itself, because each attempt may stop the database.
+pub(super) fn note_failed_upgrade(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    followed: &FollowedCommit,
+    cause: &Fault,
+) {
+    let cause = cause.message.replace(char::is_control, " ");
+    let message = format!("the upgrade of its data has failed: {cause}");
+    update(tx, name, |follow| {
+        if follow.tried.as_ref() == Some(&followed.result) {
+            follow.refusal =
+                Some(Refusal::Failed(Fault::new(ErrorCode::DataUpgradeFailed, message)));
+        }
+    });
+}
+
 /// Records that the current revision has the files of a commit.
 fn record_running(
     tx: &mut Tx<'_>,

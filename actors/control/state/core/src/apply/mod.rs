@@ -33,7 +33,7 @@ use deploy::{report, resource, restart, scale, schedule, stop};
 use follow::image_follow;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{ClusterMeta, Deployment, Instance, InstanceState, Node};
+use jaco_model::entity::{ClusterMeta, Deployment, Instance, InstanceState, Node, PendingRevision};
 use jaco_model::event::Event;
 use jaco_model::lease::DataLease;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, TokenId, WallMs};
@@ -248,6 +248,21 @@ impl<'a> Tx<'a> {
             self.events.truncate(n_events);
         }
         result
+    }
+
+    /// Returns the context of a pending command, which has its own sender, for a copy of the state.
+    fn on_behalf_of<'b>(&self, pending: &'b PendingRevision, state: &'b mut State) -> Tx<'b> {
+        Tx {
+            state,
+            index: self.index,
+            now: self.now,
+            identity: &pending.identity,
+            os_user: pending.os_user.as_deref(),
+            token: None,
+            rights: pending.rights.clone(),
+            events: Vec::new(),
+            changed: BTreeSet::new(),
+        }
     }
 
     fn mark_changed(&mut self, deployment: &DeploymentName) {

@@ -20,6 +20,7 @@ impl State {
                 format!("the operation of {group} has no node")
             })?;
             self.check_open_move(operation)?;
+            self.check_tied_revision(operation)?;
             let is_promotion = matches!(operation.work, DataWork::Promote(_));
             if operation.phase != DataPhase::Switched && !is_promotion && !operation.takes_standby()
             {
@@ -83,6 +84,19 @@ impl State {
             })?;
         }
         ensure(whole.is_empty(), INTERNAL, || "a standby lacks a copy".to_owned())
+    }
+
+    /// Checks that a revision which needs the data of an operation exists exactly from its switch on.
+    fn check_tied_revision(&self, operation: &DataOperation) -> Result<(), Violation> {
+        let Some(tied) = operation.tied_revision() else { return Ok(()) };
+        let name = &operation.group.deployment;
+        let Some(deployment) = self.deployments.get(name) else { return Ok(()) };
+        let has_switched = operation.phase == DataPhase::Switched;
+        let is_tied = (deployment.revision >= tied.number) == has_switched
+            && tied.pending.is_none() == has_switched;
+        ensure(is_tied, LOCKED, || {
+            format!("revision {} of {name} is apart from its data", tied.number)
+        })
     }
 
     /// Checks that a move has what its phase needs, and that the data stays on its source.

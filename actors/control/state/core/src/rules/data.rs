@@ -23,5 +23,6 @@ pub(crate) mod subgroup;
 pub(crate) mod switch_obstacles;
 pub(crate) mod sync;
 mod takeover;
+mod upgrade;
 pub(crate) mod volume_copy;
 pub(crate) mod written_file;

@@ -112,6 +112,7 @@ impl Choice {
                 to: (self.c.is_multiple_of(2)).then(|| self.revision(state)),
                 cause: (self.b.is_multiple_of(2)).then(|| Fault::new(ErrorCode::Unhealthy, "bad")),
                 discard_writes: false,
+                restore_data: None,
                 expected_revision: (self.b.is_multiple_of(5)).then_some(Revision(2)),
             }),
             5 if self.fits && !self.c.is_multiple_of(4) => self.apply(),

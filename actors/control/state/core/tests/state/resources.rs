@@ -136,6 +136,7 @@ fn a_rollback_restores_an_earlier_version_unless_it_was_revoked() {
                 to,
                 cause: None,
                 discard_writes: false,
+                restore_data: None,
                 expected_revision: None,
             }))
             .unwrap();

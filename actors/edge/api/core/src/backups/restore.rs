@@ -107,7 +107,14 @@ fn image_warning(
         format!("{image} ({image_digest:.19}), and {group} has {:.19}", pin.digest)
     };
     let message = format!("the backup was made by another image: {difference}");
-    let hint = "if this one cannot read those files, apply that image first";
+    let hint = match state.revision_before_upgrade(&group.deployment, &group.service, image) {
+        Some(number) => format!(
+            "that was before an upgrade of its data, so after the restore run `jaco rollback {} \
+             --to {number}`",
+            group.deployment
+        ),
+        None => "if this one cannot read those files, apply that image first".to_owned(),
+    };
     Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }
 

@@ -1,22 +1,25 @@
 //! The list of what an apply, a rollback, a scaling or a restart takes from data or its protection.
 
+use super::major_versions::{self, settled_mounts};
 use super::{
-    append_only, emptied_uploads, former_homes, layouts, left_nodes, lost_paths, protection,
+    append_only, data_upgrade, emptied_uploads, former_homes, layouts, left_nodes, lost_paths,
+    protection, way_back,
 };
 use crate::decision::{Findings, settled};
 use crate::facts::{Facts, Pull, Undecided};
 use crate::images;
 use crate::request::{Request, Requester};
 use crate::warning_kind::WarningKind;
-use jaco_endpoints::view::{ProjectFiles, Warning};
+use jaco_endpoints::view::{ProjectFiles, RollbackRequest, Warning};
 use jaco_model::command::{ApplyDeployment, Command, Rollback};
 use jaco_model::data::path_changes;
-use jaco_model::entity::{ImagePin, RevisionRecord};
+use jaco_model::entity::{DataUpgrade, ImagePin, RestoredData, RevisionRecord};
 use jaco_model::spec::{DeploymentSpec, ServiceMode};
 use jaco_model::{DeploymentName, ServiceName};
 use jaco_reports::renamed_group_warnings;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 /// The revision that an apply or a rollback would make the current one.
 pub(super) struct NextRevision<'a> {
@@ -29,43 +32,55 @@ pub(super) struct NextRevision<'a> {
     command: Command,
 }
 
-/// Lists what `apply` takes from the data of the current revision, or from its protection.
+/// Lists what `apply` takes from the data of the current revision, or from its protection. Returns the
+/// upgrade that it must begin with.
 pub(crate) fn list_changes(
     request: &Request,
     facts: &Facts,
     apply: &ApplyDeployment,
     findings: &mut Findings,
-) -> Result<(), Undecided> {
-    let is_unattended = request.options.is_unattended;
+) -> Result<Option<DataUpgrade>, Undecided> {
+    let options = &request.options;
+    let is_unattended = options.is_unattended;
     let has_flag = request.project.has_new_volumes() || request.project.rebinds();
     let next = NextRevision {
         spec: &apply.spec,
         images: &apply.images,
-        pull: if is_unattended { Pull::Required } else { Pull::Brief },
+        pull: if is_unattended || options.upgrade_data { Pull::Required } else { Pull::Brief },
         project: &request.project,
         // In an approval, the flags answer only the refusal that was shown.
         is_start_meant: has_flag && !is_unattended,
         command: settled(apply),
     };
-    compare_revisions(facts, next, findings)
+    let found = major_versions::compare(facts, &next)?;
+    let (upgrade, handled) = data_upgrade::decide(options, facts, &apply.spec, &found, findings)?;
+    compare_revisions(facts, next, &settled_mounts(&found, &handled), findings)?;
+    Ok(upgrade)
 }
 
-/// Lists the same for a rollback to the revision `restored`.
+/// Lists the same for a rollback to the revision `restored`. Returns the data that it takes back.
 pub(crate) fn list_rollback_changes(
+    request: &RollbackRequest,
     facts: &Facts,
     rollback: &Rollback,
     restored: &RevisionRecord,
     findings: &mut Findings,
-) -> Result<(), Undecided> {
+) -> Result<Option<RestoredData>, Undecided> {
+    let revision = restored.restored_from.unwrap_or(restored.number);
+    let target = way_back::Target { deployment: &rollback.deployment, revision };
+    let needs_versions = request.restore_data || target.is_before_change(&facts.state);
     let next = NextRevision {
         spec: &restored.spec,
         images: &restored.images,
-        pull: Pull::Never,
+        pull: if needs_versions { Pull::Brief } else { Pull::Never },
         project: &ProjectFiles::default(),
         is_start_meant: false,
         command: Command::Rollback(rollback.clone()),
     };
-    compare_revisions(facts, next, findings)
+    let found = major_versions::compare(facts, &next)?;
+    let (data, handled) = way_back::decide(request, facts, target, &found, findings)?;
+    compare_revisions(facts, next, &settled_mounts(&found, &handled), findings)?;
+    Ok(data)
 }
 
 /// Returns the changes to data that follow from these numbers of replicas.
@@ -114,6 +129,7 @@ fn scaled_spec(state: &State, name: &DeploymentName) -> Option<DeploymentSpec> {
 fn compare_revisions(
     facts: &Facts,
     next: NextRevision<'_>,
+    settled_mounts: &[(&ServiceName, &Path)],
     findings: &mut Findings,
 ) -> Result<(), Undecided> {
     let state = &*facts.state;
@@ -122,6 +138,9 @@ fn compare_revisions(
     let Some(current) = state.current(&spec.name) else { return Ok(()) };
     let [before, after] = layouts::read_tables(facts, current, &next, findings)?;
     for change in path_changes(&before, &after) {
+        if settled_mounts.contains(&(&change.service, &change.path)) {
+            continue;
+        }
         let (kind, warning) = lost_paths::describe(state, &spec.name, &change);
         if !next.is_start_meant || kind == WarningKind::DeletedData {
             findings.warn(kind, [warning]);

@@ -21,15 +21,7 @@ pub(super) fn read_tables(
     next: &NextRevision<'_>,
     findings: &mut Findings,
 ) -> Result<[MountTables; 2], Undecided> {
-    let services = services_to_compare(current, next);
-    let old_queries = queries(&services, &current.spec, &current.images, next.pull);
-    let new_queries = queries(&services, next.spec, next.images, next.pull);
-    // One need for all, so that their time limits run side by side.
-    let all = Vec::from_iter(old_queries.values().chain(new_queries.values()).cloned());
-    facts.layouts.get_all(&all, Need::Layouts)?;
-    let mut old = Readings::of(facts, &old_queries);
-    let new = Readings::of(facts, &new_queries);
-
+    let [mut old, new] = read(facts, current, next)?;
     // Without anonymous volumes, the old image can only tell that `PGDATA` has changed.
     old.failures.retain(|name, _| {
         let has_pgdata = new.layouts.get(name).is_some_and(|layout| layout.pgdata.is_some());
@@ -46,11 +38,26 @@ pub(super) fn read_tables(
     Ok([mount_tables(&current.spec, old_layout), mount_tables(next.spec, new_layout)])
 }
 
+/// Returns the answers about the images of the current revision, and about those of the new one.
+pub(super) fn read<'a>(
+    facts: &'a Facts,
+    current: &'a RevisionRecord,
+    next: &NextRevision<'a>,
+) -> Result<[Readings<'a>; 2], Undecided> {
+    let services = services_to_compare(current, next);
+    let old_queries = queries(&services, &current.spec, &current.images, next.pull);
+    let new_queries = queries(&services, next.spec, next.images, next.pull);
+    // One need for all, so that their time limits run side by side.
+    let all = Vec::from_iter(old_queries.values().chain(new_queries.values()).cloned());
+    facts.layouts.get_all(&all, Need::Layouts)?;
+    Ok([Readings::of(facts, &old_queries), Readings::of(facts, &new_queries)])
+}
+
 /// The answers about the images of one revision.
 #[derive(Default)]
-struct Readings<'a> {
-    layouts: BTreeMap<&'a ServiceName, &'a ImageLayout>,
-    failures: BTreeMap<&'a ServiceName, Warning>,
+pub(super) struct Readings<'a> {
+    pub(super) layouts: BTreeMap<&'a ServiceName, &'a ImageLayout>,
+    pub(super) failures: BTreeMap<&'a ServiceName, Warning>,
 }
 
 impl<'a> Readings<'a> {

@@ -201,6 +201,7 @@ impl History {
                 to: None,
                 cause: Some(Fault::new(ErrorCode::Unhealthy, "the rollout has failed")),
                 discard_writes: false,
+                restore_data: None,
                 expected_revision: None,
             }),
         };

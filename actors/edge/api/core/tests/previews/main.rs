@@ -13,6 +13,7 @@ mod kept_data;
 mod outcome;
 mod project_data;
 mod retired_services;
+mod upgrades;
 mod world;
 
 use jaco_api_core::{Options, Scenario, plan};

@@ -8,7 +8,9 @@ use crate::server::cluster_handle::Cluster;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, not_found, rfc3339, unexpected_reply};
-use jaco_endpoints::view::{ForgottenView, GroupRequest, OperationKind, OperationView, Warning};
+use jaco_endpoints::view::{
+    DataUpgradeView, ForgottenView, GroupRequest, OperationKind, OperationView, Warning,
+};
 use jaco_endpoints::{CancelMove, CancelRestore, CancelVolumeBackup, GetOperation};
 use jaco_model::command::{DataChange, Reply};
 use jaco_model::entity::{Backup, DataOperation, DataWork, GroupKey, GroupRecord};
@@ -90,7 +92,7 @@ async fn cancel(
 /// Returns the kind whose request cancels this work.
 fn canceled_as(work: &DataWork) -> OperationKind {
     match work {
-        DataWork::Promote(_) => OperationKind::Restore,
+        DataWork::Promote(_) | DataWork::Upgrade(_) => OperationKind::Restore,
         DataWork::Backup(_) | DataWork::Restore(_) | DataWork::Move(_) => work.into(),
     }
 }
@@ -117,8 +119,8 @@ pub(crate) fn replied(
     Ok(OperationView { warnings, ..view })
 }
 
-/// Like [`view`], and adds what the caller's state lacks of a move: its progress, and its wait for
-/// the move of another deployment.
+/// Like [`view`], and adds what the caller's state lacks: the progress of a move or an upgrade, and a
+/// move's wait for that of another deployment.
 pub(crate) async fn live_view(
     cluster: &Cluster,
     state: &State,
@@ -129,6 +131,9 @@ pub(crate) async fn live_view(
         moving.waiting_for = moves::view::waiting_for(&cluster.states.unfiltered(), operation);
         moving.progress = moves::view::progress(cluster, operation).await;
     }
+    if let Some(upgrade) = &mut view.upgrade {
+        upgrade.progress = moves::view::progress(cluster, operation).await;
+    }
     view
 }
 
@@ -137,7 +142,7 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         DataWork::Backup(None) => (None, Vec::new()),
         DataWork::Backup(Some(backup)) => (Some(backup), warnings_after(state, operation, backup)),
         DataWork::Restore(work) => (Some(&work.backup), Vec::new()),
-        DataWork::Promote(_) | DataWork::Move(_) => (None, Vec::new()),
+        DataWork::Promote(_) | DataWork::Move(_) | DataWork::Upgrade(_) => (None, Vec::new()),
     };
     let forgotten = record_after(state, operation).into_iter().flat_map(|record| &record.forgotten);
     let forgotten =
@@ -154,10 +159,27 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         forgotten: forgotten.collect(),
         target_wait: operation.target_wait.clone(),
         moving: moves::view::details(state, operation),
+        upgrade: operation.as_upgrade().map(|work| DataUpgradeView {
+            from: work.upgrade.from.to_string(),
+            to: work.upgrade.to.to_string(),
+            progress: None,
+        }),
+        revision: revision_of(state, operation),
         error: operation.fault.clone(),
         undo: undo_command(state, operation),
         warnings,
     }
+}
+
+/// Returns the revision that an operation makes or has made. One that fails before its switch makes none.
+fn revision_of(state: &State, operation: &DataOperation) -> Option<u64> {
+    let number = operation.tied_revision()?.number;
+    let name = &operation.group.deployment;
+    let changed_in = state.deployments.get(name).and_then(|own| own.data_changed_in);
+    // A later attempt may have made the revision of that number.
+    let has_switched = changed_in == Some(number)
+        && state.revision(name, number).is_some_and(|own| own.applied_at <= operation.changed_at);
+    (operation.fault.is_none() || has_switched).then_some(number.0)
 }
 
 /// Returns the group's record if the operation has made its last backup.

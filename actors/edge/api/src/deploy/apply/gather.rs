@@ -14,7 +14,7 @@ use jaco_api_core::host_data::{self, HostData};
 use jaco_api_core::{
     Answers, BackupQuery, Compiled, ConfigQuery, Decision, Facts, FilePair, FoundImage, Home,
     ImageQuery, Inventories, InventoryQuery, InventoryRequest, LayoutQuery, ListPurpose, Need,
-    Options, Pull, Rejection, Request, Search, Undecided,
+    Options, Pull, Rejection, Request, Search, Undecided, VersionQuery,
 };
 use jaco_endpoints::view::{DocumentsRequest, ProjectFiles};
 use jaco_images::{Lookup, ResolvedImage, WantedImage};
@@ -22,8 +22,9 @@ use jaco_model::access::Rights;
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_postgres::Major;
 use jaco_queries::cluster_providers;
-use jaco_state::State;
+use jaco_state::{State, host_of};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -262,6 +263,17 @@ impl<'a> Gatherer<'a> {
                     facts.backups.insert(query, answer);
                 }
             }
+            Need::Versions(queries) => {
+                let readings = queries.iter().map(|query| self.postgres_version(query.clone()));
+                let answers = join_all(readings).await;
+                for (query, answer) in queries.into_iter().zip(answers) {
+                    facts.versions.insert(query, answer);
+                }
+            }
+            Need::Survey(query) => {
+                let survey = self.cluster.backend.survey_postgres((*query).clone()).await;
+                facts.surveys.insert(*query, survey);
+            }
         }
     }
 
@@ -319,6 +331,15 @@ impl<'a> Gatherer<'a> {
             reading.await?
         };
         layout.ok_or_else(|| unread("no node has that image yet"))
+    }
+
+    async fn postgres_version(&self, query: VersionQuery) -> Result<Option<Major>, Fault> {
+        let state = self.cluster.states.current();
+        if !state.is_alive(&query.node) {
+            let host = host_of(&state, &query.node);
+            return Err(Fault::new(ErrorCode::NodeUnreachable, format!("{host} is down")));
+        }
+        self.cluster.backend.postgres_version(query).await
     }
 
     async fn list_backups(&self, query: BackupQuery) -> Result<Listing, Fault> {

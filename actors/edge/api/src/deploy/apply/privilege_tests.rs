@@ -121,6 +121,7 @@ async fn every_class_needs_the_right_for_apply_plan_and_rollback() {
             discard_writes: false,
             restores: Vec::new(),
             followed: None,
+            upgrade: None,
         }));
         assert_eq!(world.send(command).await, [refusal("change")]);
         assert_eq!(run(world, &["socket", "rollback"]).await, "", "{keys}");

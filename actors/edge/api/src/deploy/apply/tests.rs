@@ -146,6 +146,7 @@ impl World {
             to,
             cause,
             discard_writes: false,
+            restore_data: None,
             expected_revision: None,
         })
     }

@@ -52,7 +52,12 @@ pub(super) fn paused(deployment: &Deployment, rollout: &Rollout) -> Fault {
         fault = fault.with("code", reason.code);
     }
     let mut next = APPLY_AGAIN.to_owned();
-    if deployment.previous.is_some() && !rollout.is_rollback {
+    if deployment.data_changed_in == Some(*to) {
+        next += &format!(
+            ", which keeps the data; `jaco rollback {} --restore-data` takes that back too",
+            deployment.name
+        );
+    } else if deployment.previous.is_some() && !rollout.is_rollback {
         next += &format!(", or go back with `jaco rollback {}`", deployment.name);
     }
     fault.with("next", next)

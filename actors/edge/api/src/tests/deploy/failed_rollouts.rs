@@ -56,6 +56,7 @@ fn fail_and_roll_back(server: &Server, service: &str) {
         to: Some(Revision(1)),
         cause: Some(crash_of(service)),
         discard_writes: false,
+        restore_data: None,
         expected_revision: None,
     };
     server.daemon.commit(Command::Rollback(rollback)).unwrap();

@@ -46,6 +46,7 @@ async fn the_preview_of_a_rollback_passes_over_a_failed_revision_as_the_rollback
         to: None,
         cause: Some(Fault::new(ErrorCode::Unhealthy, "it has failed")),
         discard_writes: false,
+        restore_data: None,
         expected_revision: None,
     };
     server.daemon.commit(Command::Rollback(automatic)).unwrap();

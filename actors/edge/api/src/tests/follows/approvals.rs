@@ -246,7 +246,7 @@ async fn a_new_image_is_awaited_and_then_judged_by_its_volumes() {
     let set_layout = |layout| server.daemon.layouts.lock().unwrap().insert("app:2".into(), layout);
     set_layout(Err(Fault::new(ErrorCode::Internal, "away")));
     assert_eq!(push(&server, apply(V2)).await.state, FollowState::Retrying);
-    set_layout(Ok(ImageLayout { volumes: ["/data/db".into()].into(), pgdata: None }));
+    set_layout(Ok(ImageLayout { volumes: ["/data/db".into()].into(), ..ImageLayout::default() }));
     assert!(blocked(&server, V2).await.message.contains("without the data of /data/db"));
 }
 

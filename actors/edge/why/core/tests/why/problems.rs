@@ -156,6 +156,7 @@ impl World {
             to: None,
             cause: Some(cause),
             discard_writes: false,
+            restore_data: None,
             expected_revision: None,
         }));
     }

@@ -34,6 +34,7 @@ impl Site {
             deployment: shop(),
             to: None,
             discard_writes: false,
+            restore_data: None,
             expected_revision: None,
             cause: None,
         };

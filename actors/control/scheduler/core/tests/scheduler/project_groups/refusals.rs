@@ -42,6 +42,7 @@ fn no_rollback_joins_data_that_has_been_parted() {
             to: Some(Revision(1)),
             cause,
             discard_writes: false,
+            restore_data: None,
             expected_revision: None,
         })
     };

@@ -96,6 +96,7 @@ fn a_rollback_to_a_standby_that_cannot_be_says_why_and_blocks_no_scale() {
     let rollback = Rollback {
         deployment: shop(),
         to: None,
+        restore_data: None,
         expected_revision: None,
         cause: None,
         discard_writes: false,

@@ -197,7 +197,8 @@ fn next_report(
                 anonymous: Vec::new(),
             })
         }
-        (DataWork::Promote(_), DataPhase::Waiting) => {
+        (DataWork::Upgrade(_), DataPhase::Finishing) => Some(DataReport::Upgraded { operation }),
+        (DataWork::Promote(_) | DataWork::Upgrade(_), DataPhase::Waiting) => {
             Some(DataReport::Filled { operation, anonymous: Vec::new() })
         }
         (DataWork::Move(work), _) => super::moves::next_report(state, open, work),

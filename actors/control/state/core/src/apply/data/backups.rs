@@ -45,6 +45,15 @@ pub(super) fn start_due(
     Ok(())
 }
 
+/// Starts a backup of data that has just replaced that of all earlier ones, if the group has backups.
+pub(super) fn start_after_switch(tx: &mut Tx<'_>, key: &GroupKey) {
+    let Some(group) = tx.state.group(key).filter(|group| group.backup.is_some()) else { return };
+    if let Err(fault) = start(tx, &group) {
+        events::backup_not_started(tx, key, &fault);
+        record_failure(tx, key, fault);
+    }
+}
+
 /// Returns `time` unless the schedule is past it, and without one the time of the next retry.
 fn due_at(state: &State, group: &DataGroup, time: Option<WallMs>) -> Option<WallMs> {
     group.backup.as_ref()?;

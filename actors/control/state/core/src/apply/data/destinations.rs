@@ -4,6 +4,7 @@
 //! |---|---|
 //! | is a volume whose key the group has | that volume |
 //! | has the path of one of the group's parts | that part, preferably of the same service |
+//! | is a directory that an upgrade has mounted one level higher or lower | that directory |
 //! | is anonymous, and its service mounts nothing there | the volume that the image declares |
 //! | any other | nothing; it is refused if the group also has a part without a match |
 //!
@@ -151,6 +152,10 @@ fn match_all(
     if !is_whole_project {
         rules.push(has_same_path);
     }
+    let deployment = state.deployments.get(&group.key.deployment);
+    if deployment.is_some_and(|deployment| deployment.data_changed_in.is_some()) {
+        rules.push(has_path_of_other_version);
+    }
     for is_match in rules {
         let mut unmatched = Vec::new();
         for part in saved {
@@ -203,6 +208,15 @@ fn has_same_service_and_path(saved: &Part, own: &Part) -> bool {
 
 fn has_same_path(saved: &Part, own: &Part) -> bool {
     Path::new(&saved.target) == Path::new(&own.target)
+}
+
+/// From 18 on, PostgreSQL's mount is the directory above that of the earlier versions.
+fn has_path_of_other_version(saved: &Part, own: &Part) -> bool {
+    let [saved_path, own_path] = [saved, own].map(|part| Path::new(&part.target));
+    saved.service == own.service
+        && saved.kind == own.kind
+        && saved.kind == PartKind::Directory
+        && (saved_path.parent() == Some(own_path) || own_path.parent() == Some(saved_path))
 }
 
 /// Removes and returns the part that matches, unless several do.

@@ -192,7 +192,11 @@ fn sync_records(tx: &mut Tx<'_>, groups: &[DataGroup], records: &[GroupRecord]) 
 fn reconcile_group(tx: &mut Tx<'_>, operation: &DataOperation, group: Option<&DataGroup>) {
     let is_deleted = tx.state.live_spec(&operation.group.deployment).is_none();
     if is_deleted && tx.state.feature_level() >= level::CAUSES_OF_ENDS {
-        return abandon(tx, operation, failure(operation, "its deployment is deleted"));
+        return abandon(
+            tx,
+            operation,
+            failure(operation, "its deployment is deleted").during_deletion(),
+        );
     }
     let cause = restores::changed(operation);
     let Some(group) = group else { return abandon(tx, operation, cause) };

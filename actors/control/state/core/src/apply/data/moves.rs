@@ -225,7 +225,10 @@ fn switch_to_copies(
     Ok(())
 }
 
-fn stopped_lock<'a>(state: &'a State, operation: &DataOperation) -> Option<RestoreLock<'a>> {
+pub(super) fn stopped_lock<'a>(
+    state: &'a State,
+    operation: &DataOperation,
+) -> Option<RestoreLock<'a>> {
     let mut locks = state.restore_locks(&operation.group.deployment).into_iter();
     locks.find(|lock| lock.operation.id == operation.id && lock.has_source_stopped())
 }

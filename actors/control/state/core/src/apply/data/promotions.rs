@@ -55,7 +55,7 @@ fn start_for_member(tx: &mut Tx<'_>, new: &NewPromotion, group: &DataGroup) -> R
     Ok(begin_checked(tx, &group.key, set.node, work))
 }
 
-fn check_right(tx: &Tx<'_>, group: &DataGroup) -> Result<(), Fault> {
+pub(super) fn check_right(tx: &Tx<'_>, group: &DataGroup) -> Result<(), Fault> {
     if tx.rights().privileged {
         return Ok(());
     }
@@ -90,6 +90,7 @@ pub(super) fn checked_work(
         fingerprint: None,
         silence: None,
         member: None,
+        revision: None,
     };
     if work.lost.is_some() && state.is_in_sync(&group.key) {
         work.sync_record = state.sync_record(&group.key).map(|record| record.number);
@@ -101,7 +102,7 @@ pub(super) fn checked_work(
 /// Rejects a group that has an operation which the promotion may not end.
 fn check_free(state: &State, group: &DataGroup) -> Result<(), Fault> {
     let reads_primary = |open: &DataOperation| {
-        !open.replaces_data() || (open.as_move().is_some() && open.phase < DataPhase::Switched)
+        !open.replaces_data() || (open.source().is_some() && open.phase < DataPhase::Switched)
     };
     let is_doomed = state.standbys.contains_key(&group.key)
         && state.lost_primary(group).is_some()

@@ -4,7 +4,7 @@
 
 use super::{
     advance, backups, copies, fail, found_copies, moves, restores, standby_promotions, standbys,
-    store, sync, takeovers, targets,
+    store, sync, takeovers, targets, upgrades,
 };
 use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
@@ -75,6 +75,7 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
         DataReport::Phase { operation, .. }
         | DataReport::Settled { operation, .. }
         | DataReport::Overwritten { operation }
+        | DataReport::Upgraded { operation }
         | DataReport::Opened { operation }
         | DataReport::TargetWait { operation, .. }
         | DataReport::BackedUp { operation, .. }
@@ -132,6 +133,11 @@ fn advance_operation(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataRe
         }
         DataReport::Overwritten { .. } if operation.is_overwriting() => {
             restores::overwritten(tx, operation);
+        }
+        DataReport::Upgraded { .. }
+            if operation.as_upgrade().is_some() && reached == DataPhase::Finishing =>
+        {
+            upgrades::on_upgraded(tx, operation);
         }
         DataReport::Failed { fault, .. } if reached < Switched || operation.is_overwriting() => {
             fail(tx, operation, fault.clone())

@@ -3,7 +3,7 @@
 use super::destinations::{self, Destination};
 use super::{
     abandon, advance, audit, begin, copies, fail, find, lost_operation, moves, promotions,
-    standby_promotions, targets,
+    standby_promotions, targets, tied_revisions, upgrades,
 };
 use crate::apply::Tx;
 use crate::apply::deploy::restart::request_replacement;
@@ -178,7 +178,7 @@ pub(super) fn overwritten(tx: &mut Tx<'_>, operation: &DataOperation) {
     advance(tx, operation, DataPhase::Succeeded);
 }
 
-/// Repeats the checks of the start of a restore or promotion.
+/// Repeats the checks of the start of a restore, promotion or upgrade.
 pub(super) fn check_again(state: &State, operation: &DataOperation) -> Result<(), Fault> {
     let group = state.group(&operation.group).filter(|group| still_fits(state, group, operation));
     let group = group.ok_or_else(|| changed(operation))?;
@@ -192,16 +192,21 @@ pub(super) fn check_again(state: &State, operation: &DataOperation) -> Result<()
             let stopped = state.stopped_by_restore(&group, work.member.as_ref(), &operation.node);
             promotions::check_switch(state, &stopped, work, &operation.node)
         }
-        _ => Err(changed(operation)),
+        DataWork::Upgrade(work) => upgrades::check_again(state, &group, work),
+        DataWork::Backup(_) | DataWork::Move(_) => Err(changed(operation)),
     }
 }
 
-/// Returns true if a restore, promotion or move would still replace the same parts of its group.
+/// Returns true if an operation would still replace the same parts of its group.
 pub(super) fn still_fits(state: &State, group: &DataGroup, operation: &DataOperation) -> bool {
+    if !tied_revisions::is_next(state, operation) {
+        return false;
+    }
     match &operation.work {
         DataWork::Restore(restore) => destinations::still_fit(state, group, restore),
         DataWork::Promote(work) => promotions::destinations(state, group, work).is_some(),
         DataWork::Move(work) => moves::destinations(state, group, work).is_some(),
+        DataWork::Upgrade(work) => upgrades::still_fits(state, group, work),
         DataWork::Backup(_) => false,
     }
 }

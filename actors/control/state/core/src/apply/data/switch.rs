@@ -1,4 +1,4 @@
-//! The switch of a restore, promotion or move: one entry that makes its copies the group's data.
+//! The switch of a restore, promotion, move or upgrade: one entry that makes its copies the group's data.
 //!
 //! It ends the instances whose nodes cannot stop them. They are then in no route, and a node that
 //! returns removes their containers as orphans. So no instance of an older data epoch is ever in
@@ -6,7 +6,7 @@
 
 use super::{
     advance, audit, copies, data_constraints, directories, fail, groups, mounted_volumes,
-    moved_paths, moves, restores, standby_changes, takeovers, volume,
+    moved_paths, moves, restores, standby_changes, takeovers, tied_revisions, volume,
 };
 use crate::apply::Tx;
 use crate::apply::deploy::report::end_instance;
@@ -41,7 +41,7 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
             volume::discard(tx, file);
         }
     }
-    replace_data(tx, &before, &lock);
+    tied_revisions::switch(tx, &before, &lock);
     Ok(())
 }
 
@@ -81,8 +81,8 @@ fn lock_ready_to_switch<'a>(
     state: &'a State,
     operation: &DataOperation,
 ) -> Option<RestoreLock<'a>> {
-    // The copies of a move lack the last changes until its node reports them.
-    if operation.phase != DataPhase::Stopping || operation.as_move().is_some() {
+    // The copies of a move or an upgrade are not whole until its node reports that.
+    if operation.phase != DataPhase::Stopping || operation.source().is_some() {
         return None;
     }
     let locks = state.restore_locks(&operation.group.deployment);
@@ -115,7 +115,7 @@ fn decide_jobs(tx: &mut Tx<'_>, before: &State, group: &DataGroup, operation: &D
     let (point, skips_jobs) = match &operation.work {
         DataWork::Restore(restore) => (restore.data_as_of(), restore.skips_jobs),
         DataWork::Promote(promotion) => (promotion.data_as_of, promotion.skips_jobs),
-        DataWork::Move(_) | DataWork::Backup(_) => return,
+        DataWork::Move(_) | DataWork::Upgrade(_) | DataWork::Backup(_) => return,
     };
     let name = &group.key.deployment;
     let repeated = before.repeated_jobs(group, point);
@@ -174,14 +174,14 @@ fn swap_roles(tx: &mut Tx<'_>, group: &DataGroup, operation: &DataOperation, epo
         // The service of a promoted or moved copy may have another name by now.
         let part = match &operation.work {
             DataWork::Promote(_) | DataWork::Move(_) => group.part_of(&copy).map(|(part, _)| part),
-            DataWork::Restore(_) | DataWork::Backup(_) => None,
+            DataWork::Restore(_) | DataWork::Upgrade(_) | DataWork::Backup(_) => None,
         };
         let part = part.unwrap_or_else(|| copy.part.clone());
         for node in left.into_iter().chain([node]) {
             let replaced = CopyKey { node: node.clone(), number: 0, ..copy.key.clone() };
             retire(tx, group, &part, replaced, Some(node) == left);
         }
-        let data_as_of = if operation.as_move().is_some() { tx.now } else { copy.data_as_of };
+        let data_as_of = if operation.source().is_some() { tx.now } else { copy.data_as_of };
         let primary =
             VolumeCopy { group: group.key.clone(), part, epoch, data_as_of, unsaved: None, ..copy };
         copies::set_role(tx, &primary, Role::Primary);
@@ -350,6 +350,7 @@ pub(super) fn complete(tx: &mut Tx<'_>) {
         let is_marked = copies.iter().all(|copy| copy.is_marked || copy.role != Role::Primary);
         if is_marked && !operation.is_overwriting() {
             advance(tx, operation, DataPhase::Succeeded);
+            tied_revisions::on_success(tx, operation);
         }
     }
 }

@@ -26,6 +26,7 @@ pub(super) enum Work {
     /// Neither a cordon nor a written file holds it up.
     StandbyPromotion,
     Move,
+    Upgrade,
 }
 
 pub(super) fn check(
@@ -236,6 +237,7 @@ impl Switch<'_> {
             Work::Restore => "be restored on",
             Work::Promotion | Work::StandbyPromotion => "run on",
             Work::Move => "move to",
+            Work::Upgrade => "be upgraded on",
         };
         let message = format!("{} cannot {verb} {}: {reason}", self.group.key, self.node.name);
         Fault::new(code, message)
@@ -244,7 +246,7 @@ impl Switch<'_> {
     fn unschedulable(&self, reason: &str) -> Fault {
         let hint = match self.work {
             Work::Restore => "choose a node on which its services can run with --node",
-            Work::Promotion | Work::StandbyPromotion => {
+            Work::Promotion | Work::StandbyPromotion | Work::Upgrade => {
                 "the copy stays on its node, so let the services run there"
             }
             Work::Move => "choose a node on which its services can run with --to",
@@ -301,7 +303,7 @@ impl Switch<'_> {
         let (origin, way_out) = match self.work {
             Work::Promotion => ("copy", format!("promote a copy on {host}")),
             Work::StandbyPromotion => ("standby", format!("bring {host} back")),
-            Work::Restore | Work::Move => ("backup", format!("restore on {host}")),
+            Work::Restore | Work::Move | Work::Upgrade => ("backup", format!("restore on {host}")),
         };
         let message = format!("{} cannot leave {host}: the {origin} lacks {name}", self.group.key);
         let hint =

@@ -171,6 +171,7 @@ fn mounted_versions(state: &State, object: &Object) -> BTreeMap<ContentId, u32> 
 /// were placed with, so those with an earlier version are still replaced.
 fn revoke_earlier(tx: &mut Tx<'_>, key: &ObjectKey) -> Result<(), Fault> {
     let object = tx.state.object(key)?.clone();
+    crate::apply::data::tied_revisions::fail_users(tx, |state, spec| state.uses(spec, key));
     for record in tx.state.revisions.clone().values() {
         if tx.state.uses(&record.spec, key) {
             let spec = with_content(&record.spec, key, &object.content);

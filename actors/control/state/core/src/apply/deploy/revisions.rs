@@ -73,6 +73,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         retired,
         former_homes: deployment.as_ref().map(|old| old.former_homes.clone()).unwrap_or_default(),
         promise: deployment.as_ref().and_then(|old| old.promise.clone()),
+        data_changed_in: deployment.as_ref().and_then(|old| old.data_changed_in),
         rolled_back_images: deployment
             .map(|old| old.rolled_back_images.clone())
             .unwrap_or_default(),

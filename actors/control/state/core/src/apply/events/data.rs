@@ -7,11 +7,12 @@ use crate::rules::data::data_operation::kind_of;
 use jaco_model::Fault;
 use jaco_model::catalog::enumerate;
 use jaco_model::entity::{
-    ClusterEvent, DataOperation, DataPhase, DataWork, EventType, ForgottenBackup, GroupKey,
-    OutOfSync, PromoteWork, PromotionCause, PromotionKind, StandbyPhase, StandbyPlace, VolumeCopy,
+    ClusterEvent, DataOperation, DataPhase, DataUpgrade, DataWork, EventType, ForgottenBackup,
+    GroupKey, OutOfSync, PromoteWork, PromotionCause, PromotionKind, StandbyPhase, StandbyPlace,
+    VolumeCopy,
 };
 
-/// Records the end of an operation, and the start of a restore, promotion or move.
+/// Records the end of an operation, and the start of all but a backup.
 pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
     if tx.state.data_operations.get(&new.id).is_some_and(|old| old.phase == new.phase) {
         return;
@@ -61,20 +62,29 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
         (DataPhase::Succeeded, DataWork::Move(work)) => {
             ("moved", format!("{group} moved from {} to {host}", host_of(tx.state, &work.source)))
         }
-        (DataPhase::Failed, work) => {
-            let to = match work {
-                DataWork::Restore(_) => "restore_failed",
-                DataWork::Promote(_) => "promotion_failed",
-                DataWork::Move(_) => "move_failed",
-                DataWork::Backup(_) => "backup_failed",
-            };
-            (to, format!("{kind} of {group} failed"))
+        (DataPhase::Waiting, DataWork::Upgrade(work)) => {
+            let DataUpgrade { from, to, .. } = &work.upgrade;
+            ("upgrading", format!("upgrading {} from PostgreSQL {from} to {to}", new.subject()))
         }
+        (DataPhase::Succeeded, DataWork::Upgrade(work)) => {
+            ("upgraded", format!("{} upgraded to PostgreSQL {}", new.subject(), work.upgrade.to))
+        }
+        (DataPhase::Failed, work) => (failed_state(work), format!("{kind} of {group} failed")),
         _ => return,
     };
     let host = Some(host.as_str().into());
     let event = ClusterEvent { host, ..of_group(tx, group, to, message) };
     record(tx, caused_by(event, new.fault.as_ref()));
+}
+
+fn failed_state(work: &DataWork) -> &'static str {
+    match work {
+        DataWork::Restore(_) => "restore_failed",
+        DataWork::Promote(_) => "promotion_failed",
+        DataWork::Move(_) => "move_failed",
+        DataWork::Upgrade(_) => "upgrade_failed",
+        DataWork::Backup(_) => "backup_failed",
+    }
 }
 
 /// Records the backups that were forgotten after a new one, if any.

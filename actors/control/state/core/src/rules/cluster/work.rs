@@ -137,7 +137,7 @@ pub fn operation_work(operation: &DataOperation) -> Work<'_> {
     Work {
         kind: match operation.work {
             DataWork::Backup(_) => WorkKind::Backup,
-            DataWork::Restore(_) | DataWork::Promote(_) => WorkKind::Restore,
+            DataWork::Restore(_) | DataWork::Promote(_) | DataWork::Upgrade(_) => WorkKind::Restore,
             DataWork::Move(_) => WorkKind::Move,
         },
         deployment: &operation.group.deployment,

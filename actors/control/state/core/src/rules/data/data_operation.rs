@@ -200,12 +200,12 @@ impl<'a> RestoreLock<'a> {
                 || assess_instance(self.state, instance).0 == InstanceState::Lost)
     }
 
-    /// Returns true if no process can be left on the old node of a move, which has reported each stop.
+    /// Returns true if no process can be left on the node that a move or upgrade reads, which has
+    /// reported each stop.
     pub fn has_source_stopped(&self) -> bool {
-        let Some(work) = self.operation.as_move() else { return false };
-        let is_harmless =
-            |instance: &&Instance| instance.node != work.source && self.is_lost(instance);
-        self.state.can_act(&work.source) && self.instances().iter().all(is_harmless)
+        let Some(source) = self.operation.source() else { return false };
+        let is_harmless = |instance: &&Instance| instance.node != *source && self.is_lost(instance);
+        self.state.can_act(source) && self.instances().iter().all(is_harmless)
     }
 
     /// Returns true if the lock ends without a user's action or the return of a node.
@@ -222,6 +222,12 @@ impl<'a> RestoreLock<'a> {
             let message = format!("its data is being moved to {host}{down}");
             let reason = Fault::new(ErrorCode::VolumeWaiting, message);
             return reason.with_host(host).with_locking_move(id);
+        }
+        if let Some(work) = self.operation.as_upgrade() {
+            let to = work.upgrade.to;
+            let message = format!("its data is being upgraded to PostgreSQL {to} on {host}{down}");
+            let reason = Fault::new(ErrorCode::VolumeWaiting, message);
+            return reason.with_host(host).with_locking_restore(id);
         }
         if self.operation.takes_standby() {
             let message = format!("it is being started from its standby on {host}{down}");
@@ -260,13 +266,14 @@ pub(crate) fn restore_of(operation: &DataOperation) -> Option<&RestoreWork> {
     }
 }
 
-/// Returns `backup`, `restore`, `promotion` or `move`.
+/// Returns `backup`, `restore`, `promotion`, `move` or `upgrade`.
 pub(crate) fn kind_of(operation: &DataOperation) -> &'static str {
     match operation.work {
         DataWork::Backup(_) => "backup",
         DataWork::Restore(_) => "restore",
         DataWork::Promote(_) => "promotion",
         DataWork::Move(_) => "move",
+        DataWork::Upgrade(_) => "upgrade",
     }
 }
 

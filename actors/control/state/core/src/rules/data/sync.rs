@@ -144,7 +144,10 @@ impl State {
     }
 }
 
-/// The promotion that answers a loss needs the sync record until its switch.
+/// The promotion that answers a loss needs the sync record until its switch. So does an upgrade, during
+/// whose long preparation the service runs, and whose failure must leave the standby able to take over.
 fn ends_sync(operation: &DataOperation) -> bool {
-    operation.replaces_data() && operation.as_promotion().is_none_or(|work| work.lost.is_none())
+    operation.replaces_data()
+        && operation.as_upgrade().is_none()
+        && operation.as_promotion().is_none_or(|work| work.lost.is_none())
 }

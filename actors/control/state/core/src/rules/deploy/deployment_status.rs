@@ -127,10 +127,14 @@ impl State {
     /// Returns the advice for a paused rollout. It names a rollback only if that would restore a
     /// revision that has not failed.
     pub fn ways_after_paused_rollout(&self, name: &DeploymentName) -> &'static str {
-        if self.revision_before(name).is_some_and(|record| record.failure.is_none()) {
-            "correct the cause and apply again, or run `jaco rollback`"
-        } else {
-            "correct the cause and apply again"
+        let changed_in = self.deployments.get(name).and_then(|own| own.data_changed_in);
+        match self.revision_before(name).filter(|record| record.failure.is_none()) {
+            Some(record) if changed_in.is_some_and(|changed_in| record.number < changed_in) => {
+                "correct the cause and apply again, which keeps the upgraded data; `jaco rollback \
+                 --restore-data` takes it back"
+            }
+            Some(_) => "correct the cause and apply again, or run `jaco rollback`",
+            None => "correct the cause and apply again",
         }
     }
 }
@@ -226,7 +230,10 @@ fn classify(
     let is_updating = outdated || in_progress.iter().any(|rollout| rollout.from.is_some());
     let missing = || services.iter().filter(|service| !service.is_complete);
     if !is_updating && missing().next().is_none() {
-        return (DeploymentStatus::Active, BTreeMap::new());
+        return match upgrade_details(state, deployment) {
+            Some(details) => (DeploymentStatus::Updating, details),
+            None => (DeploymentStatus::Active, BTreeMap::new()),
+        };
     }
     let concerned = services.iter().filter(|service| is_updating || !service.is_complete);
     let replicas: Vec<_> =
@@ -242,6 +249,18 @@ fn classify(
         DeploymentStatus::Degraded
     };
     (status, reason(&replicas).unwrap_or_default())
+}
+
+/// Tells of an upgrade of data that is being prepared, while all services still run.
+fn upgrade_details(state: &State, deployment: &Deployment) -> Option<BTreeMap<String, String>> {
+    let upgrade = &state.operation_before_revision(&deployment.name)?.as_upgrade()?.upgrade;
+    let message = format!("it will stop for the upgrade of its data to PostgreSQL {}", upgrade.to);
+    let pairs = [
+        ("reason", "upgrading".to_owned()),
+        ("message", message),
+        ("service", upgrade.service.to_string()),
+    ];
+    Some(pairs.map(|(key, value)| (key.to_owned(), value)).into())
 }
 
 /// Returns true if the replica is unavailable although it has served, or was lost with its node.

@@ -117,14 +117,19 @@ impl State {
             .find(|image: &&StoredImage| image.references.contains(&reference))
     }
 
-    /// Returns the deployments with a retained revision or an active run that uses the image.
+    /// Returns the deployments with a retained or pending revision, or an active run, that uses the image.
     pub fn image_users(&self, digest: &str) -> BTreeSet<&DeploymentName> {
         let users = self.revisions.values().filter(|record| {
             record.images.values().flat_map(|pin| pin.digests()).any(|pinned| pinned == digest)
         });
         let runs =
             self.active_runs().filter(|run| run.image.digests().any(|pinned| pinned == digest));
-        users.map(|record| &record.spec.name).chain(runs.map(|run| &run.deployment)).collect()
+        let pending = self.pending_applies().filter(|apply| {
+            apply.images.values().flat_map(|pin| pin.digests()).any(|pinned| pinned == digest)
+        });
+        let users =
+            users.map(|record| &record.spec.name).chain(pending.map(|apply| &apply.spec.name));
+        users.chain(runs.map(|run| &run.deployment)).collect()
     }
 
     /// Returns the images stored before `before` that no retained revision uses. A pushed image

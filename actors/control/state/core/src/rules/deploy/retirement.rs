@@ -26,6 +26,9 @@ pub fn why_retired(state: &State, instance: &Instance) -> String {
         if operation.as_move().is_some() {
             return format!("it moves to {} with its data", host_of(state, &operation.node));
         }
+        if operation.as_upgrade().is_some() {
+            return "its data is upgraded".to_owned();
+        }
         return "a restore replaces its data".to_owned();
     }
     if target_hash(state, name, service) != Some(instance.spec_hash.as_str()) {

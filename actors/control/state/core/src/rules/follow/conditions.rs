@@ -95,7 +95,15 @@ impl State {
             pending: may_act && follow.due.is_some() && follow.outage.is_none(),
             stuck: follow.pause.is_none() && (!may_act || is_stuck(follow, now)),
             revision: follow.revision.map(|revision| revision.0),
+            operation: self.followed_upgrade(deployment),
         }
+    }
+
+    /// Returns the id of the upgrade for whose switch a followed commit waits.
+    fn followed_upgrade(&self, name: &DeploymentName) -> Option<u64> {
+        let operation = self.operation_before_revision(name)?;
+        let apply = operation.tied_revision()?.pending_apply()?;
+        apply.followed.is_some().then_some(operation.id)
     }
 
     /// The first condition that applies gives the state.
@@ -116,6 +124,7 @@ impl State {
             return (FollowState::Held, Some(reason));
         }
         let is_own = follow.revision == self.current(name).map(|record| record.number);
+        let is_upgrading = self.followed_upgrade(name).is_some();
         match &follow.refusal {
             Some(Refusal::Failed(fault)) => {
                 let next = format!("push a correction, or try again: jaco follow resume {name}");
@@ -124,7 +133,10 @@ impl State {
             Some(Refusal::Blocked(fault)) => {
                 (FollowState::Blocked, Some(self.with_way_on(follow, fault.clone())))
             }
-            None if follow.due.is_some() || (is_own && self.is_rolling_out(name)) => {
+            None if follow.due.is_some()
+                || is_upgrading
+                || (is_own && self.is_rolling_out(name)) =>
+            {
                 (FollowState::Applying, None)
             }
             None => (FollowState::Current, unfollowed_reason(&follow.unfollowed)),

@@ -37,6 +37,7 @@ impl FollowedImage<'_> {
                 && matches!(status, TagStatus::Waiting | TagStatus::Ready(_)),
             stuck: self.is_stuck(&status, now),
             revision: self.shown_revision(&status).map(|revision| revision.0),
+            operation: None,
         }
     }
 

@@ -151,13 +151,7 @@ fn build(reference: &str, id: &str) -> ImagePin {
 }
 
 fn rollback(to: u64) -> Command {
-    Command::Rollback(Rollback {
-        deployment: "shop".into(),
-        to: Some(Revision(to)),
-        cause: None,
-        discard_writes: false,
-        expected_revision: None,
-    })
+    Command::Rollback(Rollback { to: Some(Revision(to)), ..fixtures::rollback_request("shop") })
 }
 
 /// A cluster with neighbours of `shop`, and a token for it that has the privileged right.

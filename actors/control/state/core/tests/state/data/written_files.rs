@@ -18,8 +18,14 @@ fn apply(harness: &mut Harness, request: ApplyDeployment) -> Result<(), ErrorCod
 
 fn roll_back(harness: &mut Harness, cause: Option<Fault>) -> Result<(), ErrorCode> {
     let deployment = "shop".into();
-    let rollback =
-        Rollback { deployment, to: None, cause, expected_revision: None, discard_writes: false };
+    let rollback = Rollback {
+        deployment,
+        to: None,
+        cause,
+        restore_data: None,
+        expected_revision: None,
+        discard_writes: false,
+    };
     harness.run(Command::Rollback(rollback)).map(drop).map_err(|fault| fault.code)
 }
 
