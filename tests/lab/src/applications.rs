@@ -5,6 +5,7 @@
 
 mod image;
 mod rows;
+mod stock_postgres;
 mod user;
 
 use std::fs;
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 pub use rows::{Findings, Rows};
+pub use stock_postgres::StockPostgres;
 pub use user::User;
 
 use crate::hosts::host::Host;

@@ -68,7 +68,7 @@ pub(super) const RELEASES: Suite = Suite {
 };
 
 /// In the order in which `--all` runs them.
-pub(super) static SUITES: [Suite; 19] = [
+pub(super) static SUITES: [Suite; 20] = [
     DEFAULT,
     EXTENDED,
     Suite {
@@ -149,6 +149,11 @@ pub(super) static SUITES: [Suite; 19] = [
         name: "sites",
         about: "WordPress and Gitea lose their host and are restored; needs micromamba",
         parts: &[Part::Tests(Scope::Targets(&["sites"]))],
+    },
+    Suite {
+        name: "upgrades",
+        about: "new major versions of PostgreSQL, with refusals and faults; needs micromamba",
+        parts: &[Part::Tests(Scope::Targets(&["upgrades"]))],
     },
     Suite {
         name: "kernel",

@@ -67,6 +67,15 @@ impl Caller {
         command.args(args).env("JACO_SOCKET", &self.socket).env_remove("JACO_OUTPUT");
         command
     }
+
+    /// Like [`Caller::command`], in a directory that only the host has.
+    #[must_use]
+    pub fn command_in(&self, directory: &str, args: &[&str]) -> Command {
+        let mut command = self.host.command("env");
+        command.args(["--chdir", directory]).arg(&self.jaco).args(args);
+        command.env("JACO_SOCKET", &self.socket).env_remove("JACO_OUTPUT");
+        command
+    }
 }
 
 impl Node {

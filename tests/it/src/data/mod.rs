@@ -8,3 +8,4 @@ pub(crate) mod prune;
 pub mod sites;
 pub mod standbys;
 pub mod sync;
+pub mod upgrades;

@@ -3,6 +3,7 @@
 mod cp;
 mod database;
 mod deletions;
+mod major_version;
 mod mounted_files;
 mod moves;
 mod oracle;

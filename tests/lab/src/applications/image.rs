@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use super::{read, source};
 use crate::binaries::artifacts::WORKSPACE;
 use crate::lab::Lab;
-use crate::packages::debian::Program;
+use crate::packages::debian::{Program, conda_root};
 use crate::packages::debian_suite::{cache_key, once, unpack_packages};
 use crate::run::run;
 
@@ -19,18 +19,31 @@ const BUILD_SCRIPT: &str = "images/build.sh";
 /// The packages of Debian 12 from which the recipes take their files.
 const PACKAGES: &str = "images/packages.txt";
 
+/// The recipe of each [`StockPostgres`](super::StockPostgres), which has its own list of packages.
+const STOCK_POSTGRES: &str = "stock-postgres";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Image {
     /// The directory below `images`.
     recipe: &'static str,
     tag: &'static str,
+    /// The packages of conda-forge for each installation of PostgreSQL in the image.
+    servers: &'static [&'static str],
 }
 
 impl Image {
-    pub(super) const WORDPRESS: Image = Image { recipe: "wordpress", tag: "wordpress:6" };
-    pub(super) const MARIADB: Image = Image { recipe: "mariadb", tag: "mariadb:10.11" };
-    pub(super) const GITEA: Image = Image { recipe: "gitea", tag: "gitea/gitea:1" };
-    pub(super) const POSTGRES: Image = Image { recipe: "postgres", tag: "postgres:15" };
+    pub(super) const WORDPRESS: Image = Image::new("wordpress", "wordpress:6");
+    pub(super) const MARIADB: Image = Image::new("mariadb", "mariadb:10.11");
+    pub(super) const GITEA: Image = Image::new("gitea", "gitea/gitea:1");
+    pub(super) const POSTGRES: Image = Image::new("postgres", "postgres:15");
+
+    const fn new(recipe: &'static str, tag: &'static str) -> Image {
+        Image { recipe, tag, servers: &[] }
+    }
+
+    pub(super) fn stock_postgres(tag: &'static str, servers: &'static [&'static str]) -> Image {
+        Image { recipe: STOCK_POSTGRES, tag, servers }
+    }
 
     pub(super) fn import(self, lab: &Lab) -> Result<()> {
         let archive = self.archive()?;
@@ -53,11 +66,11 @@ impl Image {
 
     /// Returns all text that decides the content of the image.
     fn inputs(self) -> Result<String> {
-        let mut paths = BTreeSet::from([source(BUILD_SCRIPT), source(PACKAGES)]);
+        let mut paths = BTreeSet::from([source(BUILD_SCRIPT), self.package_list()]);
         for entry in fs::read_dir(source("images").join(self.recipe))? {
             paths.insert(entry?.path());
         }
-        let mut text = self.tag.to_owned();
+        let mut text = format!("{}{}", self.tag, self.servers.concat());
         for path in paths {
             text.push_str(&read(&path)?);
         }
@@ -70,10 +83,26 @@ impl Image {
             let gitea = Program::of_conda_forge("gitea=1", "gitea")?;
             script.env("GITEA", gitea.path());
         }
-        let packages = read(&source(PACKAGES))?;
+        let servers = self.servers.iter().map(|packages| install_server(packages));
+        script.env("SERVERS", servers.collect::<Result<Vec<_>>>()?.join(" "));
+        let packages = read(&self.package_list())?;
         let name = format!("applications-{}", cache_key(&packages));
         let unpacked = unpack_packages(&name, "bookworm", &Vec::from_iter(packages.lines()))?;
         script.arg(source(BUILD_SCRIPT)).args([self.recipe, self.tag]);
         run(script.arg(unpacked).arg(directory))
     }
+
+    fn package_list(self) -> PathBuf {
+        if self.recipe == STOCK_POSTGRES {
+            return source("images").join(self.recipe).join("packages.txt");
+        }
+        source(PACKAGES)
+    }
+}
+
+/// Installs packages such as `postgresql=16 pgvector`, and returns their directory.
+fn install_server(packages: &str) -> Result<String> {
+    let root = conda_root(&packages.replace("postgresql=", "pg").replace(' ', "-"));
+    Program::in_conda_root(&root, packages, "postgres")?;
+    Ok(root.display().to_string())
 }

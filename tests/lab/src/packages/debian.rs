@@ -109,13 +109,14 @@ impl Program {
         }
     }
 
-    /// Like [`Program::of_conda_forge`], in a given [`conda_root`].
+    /// Like [`Program::of_conda_forge`], in a given [`conda_root`]. Spaces separate several packages.
     pub(crate) fn in_conda_root(root: &Path, package: &str, name: &str) -> Result<Program> {
         let path = root.join("bin").join(name);
         ensure!(path.is_file() || has_micromamba(), "{name} needs micromamba in PATH");
         let make = |staging: &Path| {
             let options = "create --yes --quiet --override-channels --channel conda-forge --prefix";
-            run(Command::new("micromamba").args(options.split(' ')).arg(staging).arg(package))
+            let mut micromamba = Command::new("micromamba");
+            run(micromamba.args(options.split(' ')).arg(staging).args(package.split(' ')))
         };
         once(root, &format!("{package} of conda-forge"), || path.is_file(), make)?;
         Ok(Program { path, root: None })

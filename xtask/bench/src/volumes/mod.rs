@@ -9,6 +9,7 @@ mod moves;
 mod restic;
 mod standbys;
 mod testbed;
+mod upgrade;
 
 use std::fs;
 use std::num::{NonZeroU32, NonZeroUsize};
@@ -36,6 +37,7 @@ enum Part {
     Xfs,
     Frequent,
     Move,
+    Upgrade,
     Site(Case),
     Sync(sync::Case),
 }
@@ -44,7 +46,7 @@ enum Part {
 #[derive(Debug)]
 struct Parts(Vec<Part>);
 
-const PARTS: [PartSpec<Part>; 15] = [
+const PARTS: [PartSpec<Part>; 16] = [
     (
         "ext4",
         Part::Ext4,
@@ -76,6 +78,7 @@ const PARTS: [PartSpec<Part>; 15] = [
          new copy. The figures are medians of five moves. Memory is the highest peak resident \
          size of any agent.",
     ),
+    ("upgrade", Part::Upgrade, upgrade::METHOD),
     ("sites-wordpress", Part::Site(Case::Application(WordPress)), sites::METHOD),
     ("sites-gitea-postgres", Part::Site(Case::Application(GiteaWithPostgres)), sites::METHOD),
     ("sites-gitea-sqlite", Part::Site(Case::Application(GiteaWithSqlite)), sites::METHOD),
@@ -97,6 +100,7 @@ const PARTS: [PartSpec<Part>; 15] = [
     note = "Backs up and restores 1 GB beside restic, measures the pause on ext4 and XFS,",
     note = "moves a PostgreSQL beside rsync, and loses hosts with standbys.",
     note = "The part frequent has `backup.every` beside pgBackRest, and needs micromamba.",
+    note = "The part upgrade takes PostgreSQL from 13 to 18, and needs micromamba.",
     note = "The part sites has projects with one standby for all data;",
     note = "it needs micromamba and 20 GB of disk, and CUTS=N sets its power cuts.",
     note = "The part sync has `standby: sync` beside Patroni and pg_receivewal,",
@@ -106,12 +110,12 @@ pub(crate) struct Volumes {
     /// use 10 GB instead of 1 GB; needs 35 GB of disk, and runs only the parts ext4 and xfs
     #[argh(switch)]
     large: bool,
-    /// try the parts frequent, sites and sync with little data and two rounds
+    /// try the parts frequent, upgrade, sites and sync with little data and two rounds
     #[argh(switch)]
     quick: bool,
-    /// run only this part: ext4, xfs, frequent, move, sites or sync; or one of sites-wordpress,
-    /// sites-gitea-postgres, sites-gitea-sqlite, sites-files, sites-apply, sites-mariadb,
-    /// sync-patroni, sync-commits, sync-upgrade, sync-faults and sync-stalls
+    /// run only this part: ext4, xfs, frequent, move, upgrade, sites or sync; or one of
+    /// sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-files, sites-apply,
+    /// sites-mariadb, sync-patroni, sync-commits, sync-upgrade, sync-faults and sync-stalls
     #[argh(option, from_str_fn(part))]
     part: Vec<Parts>,
     /// for the parts of sync: the size of the database
@@ -176,12 +180,15 @@ impl Volumes {
                         }
                         on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
                     }),
-                    Part::Frequent | Part::Move | Part::Site(_) | Part::Sync(_) if self.large => {
+                    Part::Frequent | Part::Move | Part::Upgrade | Part::Site(_) | Part::Sync(_)
+                        if self.large =>
+                    {
                         eprintln!("left out, because --large is only for ext4 and xfs");
                         Ok(())
                     }
                     Part::Frequent => frequent::measure(&jaco, scale, reporter),
                     Part::Move => moves::measure(&jaco, reporter),
+                    Part::Upgrade => upgrade::measure(&jaco, scale, reporter),
                     Part::Site(case) => sites::measure(&jaco, case, scale, reporter),
                     Part::Sync(case) => sync::measure(case, sync_options, reporter),
                 }

@@ -1,0 +1,225 @@
+//! Upgrades that would lose something are refused before the stop. Those that fail later leave the
+//! old version running with all rows.
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::Cluster;
+use jaco_it::data::upgrades::{Shop, TIMEOUT, has_words};
+use jaco_lab::applications::StockPostgres::{Debian15, V13, V18};
+use jaco_lab::{ContainerProcess, SmallDisk, until_true};
+use serde_json::json;
+
+use crate::cases::with_cases;
+use crate::trial::{Phase, Trial, is_cleaned_up, roles};
+
+const UPGRADE: [&str; 2] = ["apply", "--upgrade-data"];
+
+/// Room for the images, and for a few copies of the database.
+const DISK_BYTES: u64 = 1_500_000_000;
+
+/// Enough for Docker to start a container, but not for the database.
+const LITTLE_ROOM_BYTES: u64 = 25_000_000;
+
+/// Something in the old server that the new one would lack, or would not start with.
+struct Obstacle {
+    name: &'static str,
+    create: &'static [&'static str],
+    remove: &'static [&'static str],
+    /// A word of the refusal.
+    word: &'static str,
+}
+
+const OBSTACLES: [Obstacle; 7] = [
+    Obstacle {
+        name: "a closed database",
+        create: &["CREATE DATABASE attic ALLOW_CONNECTIONS false"],
+        remove: &["DROP DATABASE attic"],
+        word: "attic",
+    },
+    Obstacle {
+        name: "a prepared transaction",
+        create: &["BEGIN; CREATE TABLE pending (); PREPARE TRANSACTION 'payment'"],
+        remove: &["ROLLBACK PREPARED 'payment'"],
+        word: "prepared",
+    },
+    Obstacle {
+        name: "a permanent slot",
+        create: &["SELECT pg_create_physical_replication_slot('reports')"],
+        remove: &["SELECT pg_drop_replication_slot('reports')"],
+        word: "slot",
+    },
+    Obstacle {
+        name: "a subscription",
+        create: &["CREATE SUBSCRIPTION prices CONNECTION 'dbname=shop' PUBLICATION prices \
+                   WITH (connect = false, slot_name = NONE)"],
+        remove: &["DROP SUBSCRIPTION prices"],
+        word: "subscription",
+    },
+    Obstacle {
+        name: "a tablespace",
+        create: &[
+            "COPY (SELECT WHERE false) TO PROGRAM 'mkdir /tmp/fast'",
+            "CREATE TABLESPACE fast LOCATION '/tmp/fast'",
+        ],
+        remove: &["DROP TABLESPACE fast"],
+        word: "tablespace",
+    },
+    // conda-forge lacks TimescaleDB, so another extension takes its name.
+    Obstacle {
+        name: "TimescaleDB",
+        create: &[
+            "CREATE EXTENSION pg_trgm",
+            "UPDATE pg_extension SET extname = 'timescaledb' WHERE extname = 'pg_trgm'",
+        ],
+        remove: &["DROP EXTENSION timescaledb"],
+        word: "TimescaleDB",
+    },
+    Obstacle {
+        name: "a removed setting",
+        create: &["ALTER SYSTEM SET vacuum_defer_cleanup_age = 10"],
+        remove: &["ALTER SYSTEM RESET vacuum_defer_cleanup_age"],
+        word: "vacuum_defer_cleanup_age",
+    },
+];
+
+#[test]
+fn an_upgrade_that_cannot_succeed_leaves_all_rows_on_the_old_version() -> Result<()> {
+    with_cases("upgrade-refusals", 1, &[], |cases| {
+        let c = &*cases.cluster;
+        let disk = c.node(0).host().small_engine_disk(DISK_BYTES)?;
+        [V13, Debian15, V18].iter().try_for_each(|image| image.import(c.lab()))?;
+        c.healthy(&[0])?;
+        let shop = &mut Shop::new("shop");
+        shop.db()["command"] = json!(["-c", "max_prepared_transactions=1"]);
+        shop.open(c, V13)?;
+        shop.set_image(V18);
+        for obstacle in &OBSTACLES {
+            cases.run(obstacle.name, shop, |c, shop| obstacle.is_refused(c, shop));
+        }
+        cases.run("a replica", shop, |c, shop| replica(c, shop));
+        cases.run("a removed argument", shop, |c, shop| removed_argument(c, shop));
+        cases.run("a slot that is made during the upgrade", shop, |c, shop| late_slot(c, shop));
+        cases.run("an index that relies on search_path", shop, |c, shop| failing_load(c, shop));
+        cases.run("a cut pipe", shop, |c, shop| cut_pipe(c, shop));
+        cases.run("a cancel", shop, |c, shop| cancel(c, shop));
+        cases.run_alone("Debian's 15", "debian", debians_column_option);
+        cases.run("too little room", shop, |c, shop| little_room(c, shop, &disk));
+        cases.run("the upgrade after all", shop, |c, shop| {
+            shop.sql(c, "DROP TABLE IF EXISTS gate")?;
+            shop.upgrade(c, V18)
+        });
+        Ok(())
+    })
+}
+
+impl Obstacle {
+    fn is_refused(&self, c: &Cluster, shop: &Shop) -> Result<()> {
+        let run_all = |statements: &[&str]| {
+            statements.iter().try_for_each(|statement| shop.sql(c, statement).map(drop))
+        };
+        run_all(self.create)?;
+        let refused = shop.refuses(c, &UPGRADE, &[self.word]);
+        refused.and(run_all(self.remove))?;
+        is_unchanged(c, shop, 13)
+    }
+}
+
+/// The replica is a session of the replication protocol.
+fn replica(c: &Cluster, shop: &Shop) -> Result<()> {
+    let script = "sleep 4591 | psql 'user=postgres replication=true application_name=reports'";
+    let (node, server) = shop.server(c)?;
+    node.host().run_docker(&["exec", "--detach", &server.id, "sh", "-c", script])?;
+    until_true("the replica", TIMEOUT, || {
+        Ok(shop.sql(c, "SELECT count(*) FROM pg_stat_replication")? == "1")
+    })?;
+    let refused = shop.refuses(c, &UPGRADE, &["replica"]);
+    node.host().container_processes("4591").iter().for_each(ContainerProcess::kill);
+    refused?;
+    is_unchanged(c, shop, 13)
+}
+
+fn removed_argument(c: &Cluster, shop: &Shop) -> Result<()> {
+    let mut shop = shop.clone();
+    shop.db()["command"] = json!(["postgres", "-c", "stats_temp_directory=/tmp"]);
+    shop.refuses(c, &UPGRADE, &["stats_temp_directory"])?;
+    is_unchanged(c, &shop, 13)
+}
+
+fn late_slot(c: &Cluster, shop: &mut Shop) -> Result<()> {
+    let trial = Trial::hold(c, shop, Phase::Filling)?;
+    shop.sql(c, "SELECT pg_create_physical_replication_slot('late')")?;
+    trial.release()?;
+    let error = trial.await_failure(c)?;
+    is_unchanged(c, shop, 13)?;
+    shop.sql(c, "SELECT pg_drop_replication_slot('late')")?;
+    has_words(&error, &["slot"])
+}
+
+/// The schema alone loads, because the function is first called for a row.
+fn failing_load(c: &Cluster, shop: &Shop) -> Result<()> {
+    let statements = "
+        CREATE FUNCTION tidy(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT lower($1)';
+        CREATE FUNCTION sort_key(text) RETURNS text IMMUTABLE LANGUAGE plpgsql
+            AS 'BEGIN RETURN tidy($1); END';
+        CREATE INDEX ON orders (sort_key(note))";
+    shop.sql(c, statements)?;
+    let run = shop.apply(c, &["--upgrade-data"])?.exits(1)?;
+    is_unchanged(c, shop, 13)?;
+    shop.sql(c, "DROP FUNCTION sort_key CASCADE")?;
+    has_words(&run.stderr, &["tidy(text) does not exist", "PostgreSQL 13"])
+}
+
+/// `psql` takes the end of its input for the end of the table, and exits with 0.
+fn cut_pipe(c: &Cluster, shop: &mut Shop) -> Result<()> {
+    let trial = Trial::hold(c, shop, Phase::Finishing)?;
+    // `pg_dumpall` passes this option to `pg_dump`.
+    let dumps = trial.host.container_processes("-Fp");
+    dumps.iter().for_each(ContainerProcess::kill);
+    trial.release()?;
+    ensure!(!dumps.is_empty(), "no pg_dump has run");
+    trial.await_failure(c)?;
+    is_unchanged(c, shop, 13)
+}
+
+fn cancel(c: &Cluster, shop: &mut Shop) -> Result<()> {
+    let trial = Trial::hold(c, shop, Phase::Finishing)?;
+    let mut other = shop.clone();
+    other.set_image(V13);
+    other.db()["environment"]["TZ"] = json!("UTC");
+    let other_apply = other.apply(c, &[])?;
+    shop.jaco(c, &["--yes", "volume", "restore", "shop/db", "--cancel"])?.exits(0)?;
+    let ended = trial.await_end(c)?;
+    ensure!(ended["phase"] != "succeeded", "{ended:#}");
+    is_unchanged(c, shop, 13)?;
+    has_words(&other_apply.exits(1).context("another apply")?.stderr, &["upgrade"])
+}
+
+/// Some builds of Debian store a column option that version 18 dumps and then rejects.
+fn debians_column_option(c: &Cluster, shop: &mut Shop) -> Result<()> {
+    shop.open(c, Debian15)?;
+    let query = "SELECT count(*) FROM pg_attribute WHERE attoptions::text LIKE '%pg_attver%'";
+    if shop.sql(c, query)? == "0" {
+        println!("this build of Debian stores no pg_attver");
+        return shop.upgrade(c, V18);
+    }
+    shop.set_image(V18);
+    let run = shop.apply(c, &["--upgrade-data"])?.exits(1)?;
+    is_unchanged(c, shop, 15)?;
+    has_words(&run.stderr, &["pg_attver", "PostgreSQL 15"])
+}
+
+fn little_room(c: &Cluster, shop: &Shop, disk: &SmallDisk) -> Result<()> {
+    disk.fill_but(LITTLE_ROOM_BYTES)?;
+    let refused = shop.refuses(c, &["-o", "json", "apply", "--upgrade-data"], &["no_space"]);
+    disk.free()?;
+    refused?;
+    c.healthy(&[0])?;
+    is_unchanged(c, shop, 13)
+}
+
+fn is_unchanged(c: &Cluster, shop: &Shop, major: u8) -> Result<()> {
+    shop.check(c, major)?;
+    is_cleaned_up(c)?;
+    let roles = roles(c, shop.name)?;
+    ensure!(roles == ["primary"], "the copies are {roles:?}");
+    Ok(())
+}
