@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use super::directions::{self, Direction};
+use super::directions::{Course, Direction, FIRST_YEAR, STORY};
 use super::markdown::{self, Item};
 use super::steps::{self, Action, Step};
 use super::{PAGES, read_course, read_page};
@@ -15,17 +15,18 @@ const OTHER_TESTS: [&str; 2] =
 
 #[test]
 fn a_test_runs_each_block_of_commands() -> Result<()> {
-    let course = read_course()?;
+    let mut pages = read_course(STORY)?.pages;
+    pages.extend(read_course(FIRST_YEAR)?.pages);
     for entry in fs::read_dir(PAGES)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let is_in_course = course.pages.iter().any(|page| page.name == name);
+        let is_in_course = pages.iter().any(|page| page.name == name);
         if is_in_course || !name.ends_with(".md") {
             continue;
         }
         for block in blocks_of_commands(&read_page(&name)?).with_context(|| name.clone())? {
             let named = format!("\"guide/{name}#{block}\"");
             let is_run = OTHER_TESTS.iter().any(|source| source.contains(&named));
-            ensure!(is_run, "no test runs {named}; add the page to {}", directions::FILE);
+            ensure!(is_run, "no test runs {named}; add the page to {STORY}");
         }
     }
     Ok(())
@@ -33,16 +34,20 @@ fn a_test_runs_each_block_of_commands() -> Result<()> {
 
 #[test]
 fn each_direction_finds_its_steps() -> Result<()> {
-    let course = read_course()?;
+    check_directions(&read_course(STORY)?)?;
+    check_directions(&read_course(FIRST_YEAR)?)
+}
+
+fn check_directions(course: &Course) -> Result<()> {
     let mut all_steps = Vec::new();
     for page in &course.pages {
         let steps = steps::of_page(&read_page(&page.name)?).with_context(|| page.name.clone())?;
-        for (place, count) in occurrences(&page.directions, &steps) {
+        for (place, count) in occurrences(course.file, &page.directions, &steps) {
             ensure!(count == 1, "{place} is in {count} steps of {}", page.name);
         }
         all_steps.extend(steps);
     }
-    for (place, count) in occurrences(&course.common, &all_steps) {
+    for (place, count) in occurrences(course.file, &course.common, &all_steps) {
         ensure!(count > 0, "{place} is in no step");
     }
     Ok(())
@@ -76,12 +81,12 @@ fn is_command(step: &Step) -> bool {
 }
 
 /// Returns each quotation with its place, and the number of steps that contain it.
-fn occurrences(directions: &[Direction], steps: &[Step]) -> Vec<(String, usize)> {
+fn occurrences(file: &str, directions: &[Direction], steps: &[Step]) -> Vec<(String, usize)> {
     let mut counts = Vec::new();
     for direction in directions {
         for quotation in &direction.quotations {
             let count = steps.iter().filter(|step| step.source().contains(quotation)).count();
-            counts.push((format!("{}:{}: `{quotation}`", directions::FILE, direction.line), count));
+            counts.push((format!("{file}:{}: `{quotation}`", direction.line), count));
         }
     }
     counts

@@ -7,11 +7,16 @@ use anyhow::{Context, Result, bail};
 use super::markdown::{self, Item};
 use super::steps::{self, Step};
 
-pub(crate) const FILE: &str = "directions.md";
+/// The directions for the story that most pages tell together.
+pub(crate) const STORY: &str = "directions.md";
+/// The directions for the page with a site's first year, which runs alone.
+pub(crate) const FIRST_YEAR: &str = "first-year-directions.md";
 
 /// The pages in the order in which they run, with their directions.
 #[derive(Debug)]
 pub(crate) struct Course {
+    /// The name of the file with the directions.
+    pub(crate) file: &'static str,
     /// The steps before the first page.
     pub(crate) set_up: Vec<Step>,
     /// The directions for the steps of all pages.
@@ -59,8 +64,8 @@ const KINDS: [(&str, Kind); 7] = [
 ];
 
 impl Course {
-    pub(crate) fn parse(text: &str) -> Result<Course> {
-        let mut course = Course { set_up: Vec::new(), common: Vec::new(), pages: Vec::new() };
+    pub(crate) fn parse(file: &'static str, text: &str) -> Result<Course> {
+        let mut course = Course { file, set_up: Vec::new(), common: Vec::new(), pages: Vec::new() };
         for item in markdown::items(text)? {
             match item {
                 Item::Heading { level: 2, text, .. } if text.ends_with(".md") => {
@@ -125,7 +130,7 @@ mod tests {
     fn blocks_belong_to_the_set_up_or_to_the_last_direction() {
         let text = "```sh\nset-up\n```\n## All pages\n### Repeat `$ curl`, `$ jaco ps`\n\
                     ## a.md\n### Before `DOWN`\n```sh\nunplug\n```\n## b.md\n";
-        let course = Course::parse(text).unwrap();
+        let course = Course::parse(STORY, text).unwrap();
         let page =
             steps::of_page("```console\n$ jaco ps\n$ jaco node ls\nnode-3 DOWN\n```").unwrap();
         let before = &course.pages[0].directions[0];
@@ -140,7 +145,7 @@ mod tests {
     #[test]
     fn a_direction_without_an_effect_is_refused() {
         for text in ["### Omit `ls`", "### Skip ls", "### Skip `ls`\n```sh\nls\n```"] {
-            assert!(Course::parse(text).is_err(), "{text}");
+            assert!(Course::parse(STORY, text).is_err(), "{text}");
         }
     }
 }

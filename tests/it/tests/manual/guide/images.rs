@@ -13,6 +13,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use jaco_it::list;
+use jaco_lab::applications::StockPostgres;
 use jaco_lab::{ImageFiles, Lab};
 use serde_json::Value;
 
@@ -25,6 +26,13 @@ pub(crate) fn import(lab: &Lab) -> Result<()> {
         import_one(lab, &directory).with_context(|| directory.display().to_string())?;
     }
     Ok(())
+}
+
+/// Imports nginx, and the two versions of PostgreSQL between which that page upgrades.
+pub(crate) fn import_for_first_year(lab: &Lab) -> Result<()> {
+    import_one(lab, &Path::new(FILES).join("images/nginx"))?;
+    StockPostgres::V13.import(lab)?;
+    StockPostgres::V18.import(lab)
 }
 
 fn import_one(lab: &Lab, directory: &Path) -> Result<()> {

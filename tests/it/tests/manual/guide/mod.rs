@@ -1,7 +1,8 @@
 //! The guide, run as it is written: in one terminal on a user's machine, with bare hosts.
 //!
-//! `directions.md` has the order of the pages, and what the test does besides their commands. All
-//! of these files are read at run time. Three variables help whoever edits them:
+//! `directions.md` has the order of the pages, and what the test does besides their commands.
+//! The page with a site's first year has a smaller lab, and `first-year-directions.md`. All of these
+//! files are read at run time. Three variables help whoever edits them:
 //!
 //! - `GUIDE_KEEP_GOING=1` goes on after a step has failed, so that one run shows all differences.
 //! - `GUIDE_PAGES=PAGE,PAGE` leaves out all other pages.
@@ -18,13 +19,14 @@ mod steps;
 mod terminal;
 
 use std::io::{self, Write};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::Duration;
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::install::site::Site;
-use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions, until_true};
+use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions, Program, until_true};
 
 use self::directions::Course;
 use self::reader::{OnFailure, Reader};
@@ -43,16 +45,35 @@ fn the_guide_runs_as_it_is_written() -> Result<()> {
     let lab = Lab::up(LabOptions::new("guide", HOSTS))?;
     let site = Site::of(&lab)?;
     images::import(&lab)?;
-    let pebble = Pebble::start(site.laptop.host(), &PebbleOptions::default())?;
-    if let Err(error) = follow_the_course(&site, &pebble) {
-        writeln!(io::stdout(), "--- the logs of the daemons\n{}", site.logs())?;
-        return Err(error);
-    }
+    run(&site, directions::STORY)?;
     lab.down()
 }
 
-fn follow_the_course(site: &Site<'_>, pebble: &Pebble) -> Result<()> {
-    let course = read_course()?;
+#[test]
+#[ignore = "needs micromamba"]
+fn a_first_year_runs_as_it_is_written() -> Result<()> {
+    // One host, and the user's machine.
+    let lab = Lab::up(LabOptions::new("first-year", 2))?;
+    let site = Site::of(&lab)?;
+    images::import_for_first_year(&lab)?;
+    let plug_ins = site.servers[0].path("/usr/local/lib/docker/cli-plugins");
+    fs::create_dir_all(&plug_ins)?;
+    symlink(Program::compose()?.path(), plug_ins.join("docker-compose"))?;
+    run(&site, directions::FIRST_YEAR)?;
+    lab.down()
+}
+
+fn run(site: &Site<'_>, directions: &'static str) -> Result<()> {
+    let pebble = Pebble::start(site.laptop.host(), &PebbleOptions::default())?;
+    let outcome = follow_the_course(site, &pebble, directions);
+    if outcome.is_err() {
+        writeln!(io::stdout(), "--- the logs of the daemons\n{}", site.logs())?;
+    }
+    outcome
+}
+
+fn follow_the_course(site: &Site<'_>, pebble: &Pebble, directions: &'static str) -> Result<()> {
+    let course = read_course(directions)?;
     let keeps_going = env::var_os("GUIDE_KEEP_GOING").is_some();
     let on_failure = if keeps_going { OnFailure::KeepGoing } else { OnFailure::Stop };
     let last_page = env::var("GUIDE_STOP_BEFORE").ok();
@@ -103,9 +124,9 @@ fn keep_for_trials(site: &Site<'_>) -> Result<()> {
     until_true("the end of the trials", LIMIT, || Ok(!marker.is_file()))
 }
 
-fn read_course() -> Result<Course> {
-    let text = fs::read_to_string(Path::new(FILES).join(directions::FILE))?;
-    Course::parse(&text).context(directions::FILE)
+fn read_course(file: &'static str) -> Result<Course> {
+    let text = fs::read_to_string(Path::new(FILES).join(file))?;
+    Course::parse(file, &text).context(file)
 }
 
 fn read_page(name: &str) -> Result<String> {

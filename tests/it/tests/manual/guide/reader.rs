@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use jaco_it::{pause, unix_ms};
 
-use super::directions::{self, Course, Direction, Kind, Page};
+use super::directions::{Course, Direction, Kind, Page};
 use super::steps::{self, Action, Step};
 use super::terminal::{Screen, Terminal};
 use super::{excerpt, output};
@@ -40,7 +40,7 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn set_up(&mut self) -> Result<()> {
         let course = self.course;
-        course.set_up.iter().try_for_each(|step| self.take(directions::FILE, step, &[]))
+        course.set_up.iter().try_for_each(|step| self.take(course.file, step, &[]))
     }
 
     pub(crate) fn follow(&mut self, page: &Page, text: &str) -> Result<()> {
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
     fn take_hidden(&mut self, directions: &[&Direction], kind: Kind) -> Result<()> {
         let of_kind = directions.iter().filter(|direction| direction.kind == kind);
         let mut steps = of_kind.flat_map(|direction| &direction.steps);
-        steps.try_for_each(|step| self.take(directions::FILE, step, &[]))
+        steps.try_for_each(|step| self.take(self.course.file, step, &[]))
     }
 
     fn take(&mut self, page: &str, step: &Step, kinds: &[Kind]) -> Result<()> {
