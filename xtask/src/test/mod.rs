@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn all_has_the_plug_and_the_guests() {
         let expected = "default extended slow gitea install entry networks engines s3 api plug \
-                        points recipes moves standby sync sites kernel";
+                        points recipes moves standby sync sites upgrades kernel";
         assert_eq!(suites_of("--all").unwrap(), expected);
         assert_eq!(suites_of("--all word").unwrap(), "default");
     }
