@@ -216,7 +216,7 @@ fn self_upgrading_image(c: &Cluster, shop: &mut Shop) -> Result<()> {
     let run = shop.apply(c, &[])?.exits(0)?;
     shop.check(c, 18)?;
     expect("the copies", &roles(c, shop.name)?.join(" "), "primary")?;
-    has_words(&format!("{}{}", run.stdout, run.stderr), &["warning", "its data is of 13"])
+    has_words(&format!("{}{}", run.stdout, run.stderr), &["notice", "its data is of 13"])
         .context("the notice")
 }
 
@@ -270,6 +270,8 @@ fn follow(c: &Cluster, shop: &mut Shop, git: &GitServer) -> Result<()> {
         .context("an upgrade that fails")?;
     shop.sql(c, "ALTER SYSTEM RESET vacuum_defer_cleanup_age")?;
     shop.check(c, 13)?;
+    shop.refuses(c, &["follow", "resume", shop.name], &["--upgrade-data"])
+        .context("a second attempt needs its own approval")?;
     shop.jaco(c, &approve)?.exits(0)?;
     shop.check(c, 18)
 }
