@@ -97,7 +97,8 @@ fn fill(c: &Cluster, shop: &Shop, megabytes: u64) -> Result<()> {
     let body = "encode(sha512(int8send(id)), 'base64') || repeat('tea ', 30)";
     let ids = format!("generate_series(1, {}) id", megabytes * ROWS_PER_MEGABYTE);
     shop.sql(c, &format!("INSERT INTO articles SELECT id, md5(id::text), {body} FROM {ids}"))?;
-    shop.sql(c, "VACUUM (FREEZE, ANALYZE)")?;
+    // Parallel workers would need more shared memory than a container has.
+    shop.sql(c, "VACUUM (FREEZE, ANALYZE, PARALLEL 0)")?;
     eprintln!("the database has {} MB", shop.sql(c, "SELECT pg_database_size('shop') / 1000000")?);
     Ok(())
 }
