@@ -182,6 +182,11 @@ pub fn start(side: Side, major: Major, data: &str, arguments: &[String]) -> Comm
         Side::New => "archive_mode=off fsync=off full_page_writes=off synchronous_commit=off",
     };
     settings.extend(shared.split_whitespace().chain(own.split_whitespace()).map(str::to_owned));
+    // Even without workers, a parallel build of a vector index asks for `maintenance_work_mem` of shared
+    // memory, and a container has 64 MB.
+    if major >= Major::new(11) {
+        settings.push("max_parallel_maintenance_workers=0".to_owned());
+    }
     let mut command = shell(script, &[data]);
     command.extend_from_slice(arguments);
     command.extend(settings.into_iter().flat_map(|setting| ["-c".to_owned(), setting]));

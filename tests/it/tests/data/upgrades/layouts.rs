@@ -201,6 +201,9 @@ fn pgvector(c: &Cluster, shop: &mut Shop) -> Result<()> {
         CREATE INDEX ON items USING hnsw (place vector_l2_ops)";
     shop.open(c, Pgvector16)?;
     shop.sql(c, statements)?;
+    // With these, the index would be built in more shared memory than a container has.
+    shop.sql(c, "ALTER TABLE items SET (parallel_workers = 2)")?;
+    shop.sql(c, "ALTER SYSTEM SET maintenance_work_mem = '256MB'")?;
     shop.set_image(V18);
     shop.refuses(c, &["apply", "--upgrade-data"], &["extension", "vector"])
         .context("an image without the extension")?;
