@@ -53,7 +53,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply,
     }
 }
 
-/// What was settled when an apply was admitted, which is before the upgrade of its data.
+/// The facts from the admission of an apply, which is before the upgrade of its data.
 #[derive(Clone, Copy)]
 pub(super) struct Admitted<'a> {
     /// False if a follow has started it by itself.
