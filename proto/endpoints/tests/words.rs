@@ -45,7 +45,7 @@ const WORDS: &[(&str, &str)] = &[
         draining drained not_followed leaving suspect cordoned",
     ),
     ("NodeState", "joining ready down"),
-    ("OperationKind", "backup restore promotion move"),
+    ("OperationKind", "backup restore promotion move upgrade"),
     (
         "OperationPhase",
         "waiting capturing uploading verifying filling stopping finishing \
