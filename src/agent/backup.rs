@@ -6,6 +6,7 @@ mod continued;
 mod digest;
 mod dump;
 pub(crate) mod frequent;
+mod holes;
 mod items;
 mod maintenance;
 mod postgres;

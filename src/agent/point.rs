@@ -28,7 +28,7 @@ pub(crate) use postgres_files::is_needed_by_postgres;
 pub(crate) use spool::Directory as ScratchDirectory;
 pub(crate) use tar::list as list_tar;
 pub(crate) use tree::{Tree, open_directory};
-pub(crate) use trust::may_have_stalled_write;
+pub(crate) use trust::{may_have_stalled_write, reports_holes};
 pub(crate) use walk::{names, xattrs};
 
 /// Returns the fault for a file of a volume, which is named as in the backup.

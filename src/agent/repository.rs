@@ -1,6 +1,7 @@
 //! Opens and creates the restic repository of a group, and describes its snapshots.
 
 mod key;
+mod packer;
 
 use crate::backend::Backend;
 use crate::daemon::Daemon;
@@ -18,6 +19,11 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
+
+pub(crate) use packer::{Packer, Written};
+
+/// Each chunk of a file has this size, except its last.
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
 /// About a dozen packs of data are in memory during a backup.
 const DATA_PACK_BYTES: u32 = 4 << 20;
@@ -106,7 +112,7 @@ impl Opened {
     pub(crate) fn tuned(&self, chunker: Chunker) -> Result<Repository<OpenStatus>, Fault> {
         let config = ConfigFile {
             chunker: Some(chunker),
-            chunk_size: Some(1 << 20),
+            chunk_size: Some(CHUNK_BYTES),
             chunk_min_size: Some(512 << 10),
             chunk_max_size: Some(2 << 20),
             datapack_size: Some(DATA_PACK_BYTES),

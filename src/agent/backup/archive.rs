@@ -1,11 +1,12 @@
 //! Runs rustic's archiver, and compares the tree that it has stored with what it was given.
 
 use super::digest::Digest;
+use super::holes::{self, Completed, Holes};
 use super::repair;
 use super::sizes::{self, Sizes};
 use super::source::{Items, Source};
 use crate::point::CapturedFile;
-use crate::repository::Opened;
+use crate::repository::{Opened, Written};
 use jaco_model::{ErrorCode, Fault, Millis};
 use rustic_core::repofile::{Chunker, Node, SnapshotFile, SnapshotId};
 use rustic_core::{
@@ -67,7 +68,11 @@ impl<'a> Archive<'a> {
     /// Stores the items. A file with the same stamp in one of `parents` is not read.
     pub(super) fn add(&mut self, items: Items, parents: &[SnapshotId]) -> Result<Pass, Fault> {
         let source = Source::new(items, self.target.backend.failure.clone());
-        let snapshot = self.archive(&source, parents)?;
+        let mut snapshot = self.archive(&source, parents)?;
+        let holes = source.skipped.take();
+        if !holes.is_empty() {
+            snapshot = self.with_holes(snapshot, &holes)?;
+        }
         let (stored, files, sizes) = self.read(&snapshot)?;
         Ok(Pass { snapshot, files: Arc::new(files), stored, sizes, listed: source.listed() })
     }
@@ -134,14 +139,32 @@ impl<'a> Archive<'a> {
         let snapshot =
             self.indexed.archive(&options, source, SnapshotFile::default(), &["/".into()]);
         let snapshot = self.target.checked(snapshot)?;
-        if let Some(summary) = &snapshot.summary
-            && summary.data_added > 0
-        {
-            self.added += summary.data_added;
-            self.added_packed += summary.data_added_packed;
-            self.indexed = indexed(self.target, FILES)?;
+        if let Some(summary) = &snapshot.summary {
+            self.note(Written { plain: summary.data_added, packed: summary.data_added_packed })?;
         }
         Ok(snapshot)
+    }
+
+    /// Returns a snapshot in memory whose files have the holes that the archiver was not given.
+    fn with_holes(&mut self, snapshot: SnapshotFile, holes: &Holes) -> Result<SnapshotFile, Fault> {
+        let Completed { root, hole_bytes, written } =
+            holes::insert(self.target, &self.indexed, snapshot.tree, holes)?;
+        self.note(written)?;
+        let mut summary = snapshot.summary.clone().unwrap_or_default();
+        summary.total_bytes_processed += hole_bytes;
+        let snapshot = SnapshotFile { tree: root, summary: Some(summary), ..snapshot };
+        self.target.checked(self.indexed.save_snapshots(vec![snapshot.clone()]))?;
+        Ok(SnapshotFile { id: self.target.backend.last_unpublished().into(), ..snapshot })
+    }
+
+    /// Counts new blobs, and reads the index that has them.
+    fn note(&mut self, written: Written) -> Result<(), Fault> {
+        if written.plain > 0 {
+            self.added += written.plain;
+            self.added_packed += written.packed;
+            self.indexed = indexed(self.target, FILES)?;
+        }
+        Ok(())
     }
 
     /// Reads a tree back. A file whose blobs do not add up to its size counts as absent.

@@ -60,7 +60,7 @@ fn settled_item(tree: &Arc<Tree>, entry: CapturedFile) -> Item {
     }
     let item = Item::new(&entry, true, Content::Stored);
     let tree = tree.clone();
-    Item { content: Content::sized(entry.stat.size, move || tree.open_settled(&entry)), ..item }
+    Item { content: Content::file(move || tree.open_settled(&entry)), ..item }
 }
 
 /// Returns a running service's files as they are when they are read.
@@ -83,7 +83,7 @@ pub(super) fn live_item(
     }
     // The open file outlasts a rename or removal before the archiver reads it.
     let Some((file, stat)) = tree.open_file(&entry.path)? else { return Ok(None) };
-    let content = Content::sized(stat.size, move || Ok(Some(file)));
+    let content = Content::file(move || Ok(Some(file)));
     Ok(Some(Item::new(&CapturedFile { stat, ..entry }, false, content)))
 }
 
@@ -98,7 +98,10 @@ fn listed_item(Listed { entry, copy }: &Listed) -> Item {
     let Spooled { path, offset, is_trusted } = (**copy).clone();
     let shown = entry.path.clone();
     let open = move || open_at(&path, offset).map(Some).map_err(|error| unreadable(&shown, error));
-    Item::new(entry, is_trusted, Content::sized(entry.stat.size, open))
+    // Only the members of a tar have an offset, and they have no holes.
+    let content =
+        if offset == 0 { Content::file(open) } else { Content::sized(entry.stat.size, open) };
+    Item::new(entry, is_trusted, content)
 }
 
 fn open_at(path: &Path, offset: u64) -> io::Result<File> {

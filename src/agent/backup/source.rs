@@ -1,12 +1,14 @@
 //! Feeds rustic's archiver, and records the errors that it would only log.
 
 use super::digest::Digest;
+use super::holes::{FileReader, Skipped};
 use crate::auto_conf;
 use crate::backend::{Failure, locked, wrap};
 use crate::point::{CapturedFile, unreadable};
 use jaco_model::{ErrorCode, Fault};
 use rustic_core::repofile::Node;
 use rustic_core::{ReadSource, ReadSourceEntry, ReadSourceOpen, RusticResult};
+use std::fs::File;
 use std::io::{self, Cursor, Read};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -15,7 +17,7 @@ use std::sync::{Arc, Mutex};
 pub(super) type Items = Box<dyn Iterator<Item = Result<Item, Fault>> + Send>;
 
 /// Opens the contents of a file. Returns `None` if the file has changed since it was listed.
-type Open = Box<dyn FnOnce() -> Result<Option<Box<dyn Read + Send>>, Fault> + Send>;
+type Open<R = Box<dyn Read + Send>> = Box<dyn FnOnce() -> Result<Option<R>, Fault> + Send>;
 
 /// An entry for the archiver.
 pub(super) struct Item {
@@ -32,6 +34,8 @@ pub(super) enum Content {
     Later,
     /// They are read unless a parent snapshot has the same stamp.
     Read(Open),
+    /// Likewise, from the start of a file up to the size of the node. Its holes are skipped.
+    File(Open<File>),
 }
 
 impl Item {
@@ -46,22 +50,31 @@ impl Item {
     }
 
     /// Returns `None` for an item that is left for a later pass.
-    fn into_entry(self, failure: &Failure) -> Option<ReadSourceEntry<Unopened>> {
+    fn into_entry(self, failure: &Failure, skipped: &Skipped) -> Option<ReadSourceEntry<Unopened>> {
         let Item { path, node, content } = self;
         let open = match content {
             Content::Later => return None,
             Content::Stored => None,
-            Content::Read(open) => {
-                let open = if auto_conf::may_have_setting(&node) {
-                    cleaning(open, path.clone())
-                } else {
-                    open
-                };
-                Some(Unopened { path: path.clone(), open, failure: failure.clone() })
+            Content::Read(open) => Some(open),
+            Content::File(open) => {
+                Some(without_holes(open, node.meta.size, path.clone(), skipped.clone()))
             }
         };
+        let open = open.map(|mut open| {
+            if auto_conf::may_have_setting(&node) {
+                open = cleaning(open, path.clone());
+            }
+            Unopened { path: path.clone(), open, failure: failure.clone() }
+        });
         Some(ReadSourceEntry { path, node, open })
     }
+}
+
+fn without_holes(open: Open<File>, size: u64, path: PathBuf, skipped: Skipped) -> Open {
+    Box::new(move || {
+        let Some(file) = open()? else { return Ok(None) };
+        Ok(Some(Box::new(FileReader::new(file, size, path, skipped))))
+    })
 }
 
 /// Takes the setting of `sync` out of a `postgresql.auto.conf`, which keeps its size.
@@ -78,6 +91,13 @@ fn cleaning(open: Open, path: PathBuf) -> Open {
 }
 
 impl Content {
+    /// A file that has become shorter than its node is omitted from the tree.
+    pub(super) fn file(
+        open: impl FnOnce() -> Result<Option<File>, Fault> + Send + 'static,
+    ) -> Content {
+        Content::File(Box::new(open))
+    }
+
     /// Reads exactly `size` bytes. A file that has become shorter is omitted from the tree.
     pub(super) fn sized<R: Read + Send + 'static>(
         size: u64,
@@ -100,11 +120,14 @@ pub(super) struct Source {
     items: Mutex<Option<Items>>,
     failure: Failure,
     listed: Arc<Mutex<Digest>>,
+    /// The chunks that the stored files lack.
+    pub(super) skipped: Skipped,
 }
 
 impl Source {
     pub(super) fn new(items: Items, failure: Failure) -> Source {
-        Source { items: Mutex::new(Some(items)), failure, listed: Arc::default() }
+        let items = Mutex::new(Some(items));
+        Source { items, failure, listed: Arc::default(), skipped: Skipped::default() }
     }
 
     /// Returns the digest of the items so far, including those for a later pass.
@@ -133,7 +156,8 @@ impl ReadSource for Source {
             Some(item)
         });
         let failure = self.failure.clone();
-        Box::new(until_failure.filter_map(move |item| item.into_entry(&failure)).map(Ok))
+        let skipped = self.skipped.clone();
+        Box::new(until_failure.filter_map(move |item| item.into_entry(&failure, &skipped)).map(Ok))
     }
 }
 

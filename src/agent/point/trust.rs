@@ -127,6 +127,11 @@ impl Trust {
     }
 }
 
+/// Returns true if the file system of a file is known never to report data as a hole.
+pub(crate) fn reports_holes(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|disk| KNOWN.contains(&(disk.f_type as u32)))
+}
+
 /// Returns true if a direct write that has set the stamp may not have landed yet.
 pub(crate) fn may_have_stalled_write(stat: &Stat) -> bool {
     let has_whole_sectors = stat.size > 0 && stat.size.is_multiple_of(SECTOR_BYTES);

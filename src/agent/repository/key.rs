@@ -68,10 +68,10 @@ fn master_key(parts: Keys) -> MasterKey {
 }
 
 /// Returns the nonce, the ciphertext and the MAC, as restic stores them.
-fn encrypt((aes, mac_k, mac_r): Keys, text: &[u8]) -> Result<Vec<u8>, Fault> {
+pub(super) fn encrypt((aes, mac_k, mac_r): Keys, text: &[u8]) -> Result<Vec<u8>, Fault> {
     let cipher = Aes256CtrPoly1305Aes::new(Key::from_slice(&[aes, mac_k, mac_r].concat()));
     let nonce = random::<16>()?;
-    let sealed = cipher.encrypt(&nonce.into(), text).expect("the text is short");
+    let sealed = cipher.encrypt(&nonce.into(), text).expect("the cipher has no limit");
     Ok([&nonce[..], &sealed].concat())
 }
 

@@ -5,6 +5,7 @@ mod damage;
 mod extract;
 mod foreign;
 mod frequent;
+mod holes;
 mod maintenance;
 mod point;
 mod sync_setting;

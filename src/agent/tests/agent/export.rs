@@ -10,7 +10,11 @@ use jaco_wire::agent::{Answer, BackUpTask, Outcome, Request, Source, Task};
 use std::fs;
 use std::process::Command;
 
-fn export(daemon: &TestDaemon, backup: &str, form: ExportForm) -> Result<Vec<u8>, Fault> {
+pub(crate) fn export(
+    daemon: &TestDaemon,
+    backup: &str,
+    form: ExportForm,
+) -> Result<Vec<u8>, Fault> {
     let task = Task::Export { repository: repository(true), backup: backup.to_owned(), form };
     let mut output = Vec::new();
     daemon.run_with(task, |request, payload| {

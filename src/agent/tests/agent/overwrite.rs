@@ -15,7 +15,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 
 /// Returns the overwrite of `directory` by the volume `data` of a backup.
-fn task(daemon: &TestDaemon, backup: &str, directory: &str, is_trial: bool) -> Task {
+pub(crate) fn task(daemon: &TestDaemon, backup: &str, directory: &str, is_trial: bool) -> Task {
     let place = OverwrittenPlace {
         saved: part("data"),
         directory: daemon.path(directory),

@@ -12,7 +12,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 /// Returns the restore of volumes into `new/<key>`.
-fn task(daemon: &TestDaemon, backup: &str, keys: &[&str]) -> Task {
+pub(crate) fn task(daemon: &TestDaemon, backup: &str, keys: &[&str]) -> Task {
     shifted_task(daemon, backup, keys, IdShifts::default())
 }
 

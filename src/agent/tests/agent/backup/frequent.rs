@@ -16,8 +16,8 @@ const HOUR: u64 = 60;
 const DAY: u64 = 24 * HOUR;
 
 /// All that the daemon has seen of one frequent backup.
-struct Attempt {
-    coverage: Coverage,
+pub(super) struct Attempt {
+    pub(super) coverage: Coverage,
     requests: Vec<StoreRequest>,
     has_paused: bool,
     maintenance_fault: Option<Fault>,
@@ -37,7 +37,7 @@ impl Site {
         BackUpTask { now: at(minute), contents, ..self.task() }
     }
 
-    fn frequent(&self, minute: u64) -> Attempt {
+    pub(super) fn frequent(&self, minute: u64) -> Attempt {
         self.frequent_with(minute, MaintenanceLevel::None)
     }
 

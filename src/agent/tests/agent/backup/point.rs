@@ -16,7 +16,7 @@ use std::sync::Mutex;
 use std::time::UNIX_EPOCH;
 
 /// Describes each file with all that a backup keeps.
-fn described(root: &Path) -> Vec<String> {
+pub(super) fn described(root: &Path) -> Vec<String> {
     let describe = |path: &Path| {
         let meta = path.symlink_metadata().expect("the file exists");
         let mut contents = None;
@@ -247,7 +247,6 @@ fn a_mounted_file_is_a_part_but_a_socket_is_none() {
 #[test]
 fn the_holes_of_a_file_do_not_lengthen_the_pause() {
     let site = Site::new();
-    let broken = Fault::new(ErrorCode::BackupFailed, "enough");
     if rustix::fs::statfs(&site.data).unwrap().f_type != 0xef53 {
         // Other file systems than ext4 have reflinks, or their holes are read.
         return;
@@ -257,10 +256,9 @@ fn the_holes_of_a_file_do_not_lengthen_the_pause() {
         if matches!(request, Request::Pause) {
             File::create(site.data.join("sparse")).unwrap().set_len(1 << 37).unwrap();
         }
-        // Storing the zeros would take minutes.
-        if matches!(request, Request::Captured) { Some(Err(broken.clone())) } else { None }
+        None
     };
-    assert_eq!(site.run_with(task, hook).unwrap_err(), broken);
+    assert_eq!(site.run_with(task, hook).unwrap().0.size, 1 << 37);
 }
 
 #[test]
