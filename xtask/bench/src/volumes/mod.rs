@@ -7,6 +7,7 @@ mod frequent;
 mod ledgers;
 mod moves;
 mod restic;
+mod sparse;
 mod standbys;
 mod testbed;
 mod upgrade;
@@ -35,6 +36,7 @@ use testbed::{Testbed, mount_xfs};
 enum Part {
     Ext4,
     Xfs,
+    Sparse,
     Frequent,
     Move,
     Upgrade,
@@ -46,7 +48,7 @@ enum Part {
 #[derive(Debug)]
 struct Parts(Vec<Part>);
 
-const PARTS: [PartSpec<Part>; 16] = [
+const PARTS: [PartSpec<Part>; 17] = [
     (
         "ext4",
         Part::Ext4,
@@ -65,6 +67,7 @@ const PARTS: [PartSpec<Part>; 16] = [
         "The files of the part `ext4` are on XFS with reflinks, on a loop device. The service \
          changes a quarter of the large files five times a second during one backup.",
     ),
+    ("sparse", Part::Sparse, sparse::METHOD),
     ("frequent", Part::Frequent, frequent::METHOD),
     (
         "move",
@@ -113,7 +116,7 @@ pub(crate) struct Volumes {
     /// try the parts frequent, upgrade, sites and sync with little data and two rounds
     #[argh(switch)]
     quick: bool,
-    /// run only this part: ext4, xfs, frequent, move, upgrade, sites or sync; or one of
+    /// run only this part: ext4, xfs, sparse, frequent, move, upgrade, sites or sync; or one of
     /// sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-files, sites-apply,
     /// sites-mariadb, sync-patroni, sync-commits, sync-upgrade, sync-faults and sync-stalls
     #[argh(option, from_str_fn(part))]
@@ -167,7 +170,7 @@ impl Volumes {
             &PARTS,
             &selected,
             |part, reporter| {
-                let has_own_size = matches!(part, Part::Site(_) | Part::Sync(_));
+                let has_own_size = matches!(part, Part::Sparse | Part::Site(_) | Part::Sync(_));
                 reporter.suite = if has_own_size { "volumes" } else { suite };
                 match part {
                     Part::Ext4 => on_one_host(&jaco, |host| {
@@ -180,11 +183,12 @@ impl Volumes {
                         }
                         on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
                     }),
-                    Part::Frequent | Part::Move | Part::Upgrade | Part::Site(_) | Part::Sync(_)
-                        if self.large =>
-                    {
+                    _ if self.large => {
                         eprintln!("left out, because --large is only for ext4 and xfs");
                         Ok(())
+                    }
+                    Part::Sparse => {
+                        on_one_host(&jaco, |host| sparse::measure(&jaco, host, reporter))
                     }
                     Part::Frequent => frequent::measure(&jaco, scale, reporter),
                     Part::Move => moves::measure(&jaco, reporter),

@@ -29,7 +29,7 @@ done
 const BUSY: &str = "busy";
 
 /// A backup reads a younger file again under the pause.
-const SETTLED: Duration = Duration::from_secs(2);
+pub(super) const SETTLED: Duration = Duration::from_secs(2);
 
 pub(super) struct Testbed {
     pub(super) host: Host,
