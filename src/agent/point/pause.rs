@@ -178,6 +178,6 @@ fn too_long(verb: &str, limit: Millis, bytes: u64) -> Fault {
         mebibytes(bytes)
     );
     let hint = "use `capture: {tar: …}` or `backup.dump`, put the volumes on XFS or btrfs, or \
-                raise `max_pause`";
+                raise `max_pause`; on XFS or btrfs, defragment the files that change";
     Fault::new(ErrorCode::PauseTooLong, message).with("bytes", bytes).with("hint", hint)
 }
