@@ -4,6 +4,7 @@
 //! own and its [`pacing`], so that it cannot starve the probes. Replies arrive in the order of the
 //! requests.
 
+mod buffers;
 mod pieces;
 mod server;
 

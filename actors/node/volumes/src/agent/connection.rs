@@ -46,7 +46,7 @@ impl<S: AsyncRead + Unpin> Connection<S> {
     }
 
     /// Returns the next message, and the length of the payload that must be received after it.
-    pub(super) async fn receive_message<T: DeserializeOwned>(&mut self) -> io::Result<(T, usize)> {
+    pub(crate) async fn receive_message<T: DeserializeOwned>(&mut self) -> io::Result<(T, usize)> {
         let mut start = [0; 8];
         self.0.read_exact(&mut start).await?;
         let lengths = Lengths::decode(start)?;
@@ -58,5 +58,16 @@ impl<S: AsyncRead + Unpin> Connection<S> {
         let mut bytes = vec![0; length];
         self.0.read_exact(&mut bytes).await?;
         Ok(bytes.into())
+    }
+
+    /// Receives a payload into a buffer that the caller has used before.
+    pub(crate) async fn receive_into(
+        &mut self,
+        mut buffer: Vec<u8>,
+        length: usize,
+    ) -> io::Result<Vec<u8>> {
+        buffer.resize(length, 0);
+        self.0.read_exact(&mut buffer).await?;
+        Ok(buffer)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A file can be larger than an item. Each frame begins a new item.
 
+use super::buffers::Buffers;
 use crate::pacing::PIECE;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -29,29 +30,31 @@ pub(super) fn cut(message: &impl Serialize, payload: Bytes) -> Items<Raw> {
 
 /// Returns the message and the payload of each frame.
 pub(super) fn join<T: DeserializeOwned + Send + 'static>(items: Items<Raw>) -> Items<(T, Bytes)> {
-    let next = |mut items: Items<Raw>| async move {
-        let frame = next_frame(&mut items).await?;
-        Ok(frame.map(|frame| (frame, items)))
+    let next = |(mut items, buffers): (Items<Raw>, Buffers)| async move {
+        let frame = next_frame(&mut items, &buffers).await?;
+        Ok(frame.map(|frame| (frame, (items, buffers))))
     };
-    stream::try_unfold(items, next).boxed()
+    stream::try_unfold((items, Buffers::default()), next).boxed()
 }
 
 /// Returns `None` if the items end before a frame begins.
 async fn next_frame<T: DeserializeOwned>(
     items: &mut Items<Raw>,
+    buffers: &Buffers,
 ) -> Result<Option<(T, Bytes)>, Fault> {
-    let Some(Raw(mut frame)) = items.try_next().await? else { return Ok(None) };
-    let start = frame.first_chunk().ok_or_else(|| invalid("it has no lengths"))?;
+    let Some(Raw(first)) = items.try_next().await? else { return Ok(None) };
+    let start = first.first_chunk().ok_or_else(|| invalid("it has no lengths"))?;
     let lengths = Lengths::decode(*start).map_err(invalid)?;
     let payload_start = LENGTHS + lengths.message;
     let end = payload_start + lengths.payload;
-    frame.reserve_exact(end.saturating_sub(frame.len()));
+    let mut frame = buffers.take(end);
+    frame.extend(first);
     while frame.len() < end {
         let Some(Raw(piece)) = items.try_next().await? else { return Err(invalid("it is cut")) };
         frame.extend(piece);
     }
     let message = serde_json::from_slice(&frame[LENGTHS..payload_start]).map_err(invalid)?;
-    Ok(Some((message, Bytes::from(frame).slice(payload_start..end))))
+    Ok(Some((message, buffers.lend(frame).slice(payload_start..end))))
 }
 
 fn invalid(cause: impl Display) -> Fault {

@@ -1,5 +1,6 @@
 //! Passes the requests of a stream to an agent that has the directory mounted.
 
+use super::buffers::Buffers;
 use super::{ServeDirectory, pieces, unavailable};
 use crate::agent::{Agent, Connection, Mounts};
 use crate::pacing;
@@ -57,7 +58,9 @@ pub(super) async fn relay(
     let connections = &Vec::from_iter(connections.into_iter().map(Mutex::new));
     let (sender, pieces) = pacing::channel();
     let calls = pieces::join(pacing::pace(pieces, output, input)).enumerate();
-    let calls = calls.map(|(index, frame)| call(&connections[index % connections.len()], frame));
+    let buffers = &Buffers::default();
+    let calls =
+        calls.map(|(index, frame)| call(&connections[index % connections.len()], buffers, frame));
     let mut replies = calls.buffered(connections.len()).boxed();
     while let Some((reply, payload)) = replies.try_next().await? {
         let mut pieces = pieces::cut(&reply, payload);
@@ -72,13 +75,16 @@ pub(super) async fn relay(
 
 async fn call(
     connection: &Mutex<Connection>,
+    buffers: &Buffers,
     frame: Result<(StoreRequest, Bytes), Fault>,
 ) -> Result<(Reply, Bytes), Fault> {
     let (request, payload) = frame?;
     let mut connection = connection.lock().await;
     connection.send(&request, &payload).await.map_err(lost)?;
     drop(payload);
-    connection.receive().await.map_err(lost)
+    let (reply, length) = connection.receive_message().await.map_err(lost)?;
+    let payload = connection.receive_into(buffers.take(length), length).await.map_err(lost)?;
+    Ok((reply, buffers.lend(payload)))
 }
 
 fn no_directory(host: &str, path: &str) -> Fault {
