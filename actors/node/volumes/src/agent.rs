@@ -162,18 +162,12 @@ impl Agent {
         store: Option<&dyn Store>,
         session: &impl Session,
     ) -> Result<Outcome, Fault> {
-        let room = &Semaphore::new(BYTES_IN_FLIGHT as usize);
-        self.run_with(|socket| async move {
-            let mut open = FuturesUnordered::new();
-            loop {
-                tokio::select! {
-                    accepted = socket.accept() => open.push(serve(accepted?, store, room, session)),
-                    // The first connection tells whether the agent has died.
-                    Some(_) = open.next() => {}
-                }
-            }
-        })
-        .await
+        self.run_with(|socket| serve_all(socket, store, session)).await
+    }
+
+    /// Performs a task that only reads its repository, as [`Agent::run_promptly`] does.
+    pub(crate) async fn read_promptly(self, store: &dyn Store) -> Result<Outcome, Fault> {
+        self.run_promptly(|socket| serve_all(socket, Some(store), &())).await
     }
 
     /// Runs `work` on the further connections until it or the task ends.
@@ -283,6 +277,23 @@ async fn greet(socket: &Socket) -> io::Result<Connection> {
     let mut first = socket.accept().await.map_err(io::Error::other)?;
     first.receive::<Request>().await?;
     Ok(first)
+}
+
+/// Answers the requests of all further connections. It completes only with an error.
+async fn serve_all(
+    socket: Socket,
+    store: Option<&dyn Store>,
+    session: &impl Session,
+) -> Result<Outcome, Fault> {
+    let room = &Semaphore::new(BYTES_IN_FLIGHT as usize);
+    let mut open = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            accepted = socket.accept() => open.push(serve(accepted?, store, room, session)),
+            // The first connection tells whether the agent has died.
+            Some(_) = open.next() => {}
+        }
+    }
 }
 
 /// Answers the requests of one connection until it closes.

@@ -20,10 +20,11 @@ use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{CopyKey, Marker, Part, PartKind, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout};
+use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout, volume_location};
 use jaco_state::State;
 use jaco_wire::agent::{CopyAction, Outcome, Task};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 /// The time after a retirement in which a write counts as one from before it. The clock of the host
 /// may be ahead of the cluster's.
@@ -154,6 +155,27 @@ pub(crate) async fn start_marker(
     IdleAgent::start(volumes, mounts, &Task::Change(Vec::new())).await.map(Some)
 }
 
+/// Like [`start_marker`], for a copy that will retire data on this node. [`mark`] has one agent for
+/// both, which mounts the old volume first.
+pub(crate) async fn start_marker_of_replacement(
+    volumes: &Volumes,
+    engine: &Engine,
+    state: &State,
+    copy: &VolumeCopy,
+) -> Result<Option<IdleAgent>, Fault> {
+    if copy.is_directory() {
+        return start_marker(volumes, engine, copy).await;
+    }
+    let mut mounts = Mounts::default();
+    if let Some(old) = volume_location(state, &copy.key.name, &copy.key.node) {
+        mount_marker(engine, &old, &mut mounts).await?;
+    }
+    if mount_marker(engine, &copy.location(), &mut mounts).await?.is_none() {
+        return Ok(None);
+    }
+    IdleAgent::start(volumes, mounts, &Task::Change(Vec::new())).await.map(Some)
+}
+
 /// Returns the record of a copy that an operation names.
 pub(crate) fn recorded_copy<'a>(state: &'a State, key: &CopyKey) -> Result<&'a VolumeCopy, Fault> {
     let Some(copy) = state.volume_copies.get(key) else {
@@ -198,9 +220,7 @@ pub(crate) async fn marks(
 ) -> Result<Vec<CopyAction>, Fault> {
     let mut actions = Vec::new();
     for copy in copies.iter().filter(|copy| !copy.is_directory()) {
-        let layout = engine.volume_layout(&copy.location()).await.map_err(engine_fault)?;
-        if let Some(VolumeLayout::Below(above)) = layout {
-            let file = mounts.writable(AgentSource::Path(above)).join(Marker::FILE);
+        if let Some(file) = mount_marker(engine, &copy.location(), mounts).await? {
             // A marker that cannot be read is repaired by this one.
             let earlier = engine.volume_marker(&copy.location()).await.ok().flatten();
             let epoch = earlier.map_or(copy.epoch, |earlier| earlier.epoch.max(copy.epoch));
@@ -209,6 +229,17 @@ pub(crate) async fn marks(
         }
     }
     Ok(actions)
+}
+
+/// Returns the path of a volume's marker in the agent, unless the volume has no place for one.
+async fn mount_marker(
+    engine: &Engine,
+    volume: &str,
+    mounts: &mut Mounts,
+) -> Result<Option<PathBuf>, Fault> {
+    let layout = engine.volume_layout(volume).await.map_err(engine_fault)?;
+    let Some(VolumeLayout::Below(above)) = layout else { return Ok(None) };
+    Ok(Some(mounts.writable(AgentSource::Path(above)).join(Marker::FILE)))
 }
 
 async fn rename(

@@ -66,7 +66,7 @@ impl Moves {
         })
     }
 
-    /// A promotion in sync keeps its agents here too.
+    /// A restore and a promotion in sync keep their agents here too.
     pub(crate) fn set_markers(&self, id: u64, markers: Vec<IdleAgent>) {
         self.lock().entry(id).or_default().markers = markers;
     }

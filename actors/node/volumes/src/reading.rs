@@ -66,7 +66,7 @@ impl Volumes {
             }
         }
         let agent = Agent::start(self, Mounts::default(), task(repository)).await?;
-        match agent.run(Some(&*store), &()).await? {
+        match agent.read_promptly(&*store).await? {
             Outcome::Listed(catalog) => Ok(catalog),
             other => Err(unexpected(&other)),
         }
