@@ -36,6 +36,8 @@ struct FileCopy {
     trusted: Option<Stat>,
     is_reflink: bool,
     blocks: Blocks,
+    /// The size of the file without its holes, at the last update.
+    data_bytes: u64,
 }
 
 /// A file that a pass reads.
@@ -120,6 +122,7 @@ impl Spool {
         for Stale { reading, mut copy } in updated {
             let stat = reading.entry.stat;
             amount.all += stat.data_bytes();
+            copy.data_bytes = stat.data_bytes();
             if reading.is_settled && !reading.is_lost.into_inner() {
                 copy.trusted = Some(stat);
             } else {
@@ -168,7 +171,7 @@ impl Spool {
     fn copy_blocks(&self, stale: &mut [Stale<'_>]) -> Result<(), Fault> {
         let mut growth = 0;
         for Stale { reading, copy } in stale.iter().filter(|stale| !stale.copy.is_reflink) {
-            growth += reading.entry.stat.data_bytes().saturating_sub(copy.blocks.size);
+            growth += reading.entry.stat.data_bytes().saturating_sub(copy.data_bytes);
         }
         self.directory.check_room(growth)?;
         let mut segments = Vec::new();

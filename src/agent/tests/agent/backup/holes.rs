@@ -7,6 +7,7 @@ use super::{PAUSE, Site, noise, settle};
 use crate::daemon::repository;
 use crate::trees::{Mount, create_varied, run};
 use crate::{export, overwrite, restore};
+use jaco_model::ErrorCode;
 use jaco_model::catalog::{ExportForm, SavedMount};
 use jaco_model::entity::Backup;
 use jaco_model::spec::Capture;
@@ -196,6 +197,26 @@ fn a_hole_that_is_filled_or_punched_just_before_the_pause_is_stored_as_it_is_the
         None
     };
     site.check_map(&reading_little(|| site.run_with(site.task(), hook)).unwrap().0);
+}
+
+#[test]
+fn the_spool_needs_room_for_a_hole_once_it_is_filled() {
+    let site = Site::new();
+    let file = site.write_sparse("file", 32 * MIB, &[0]);
+    let small = site.volumes.path().join("small");
+    let _small = Mount::at(&small, &["-t", "tmpfs", "-o", "size=8m", "tmpfs"]);
+    let mut task = site.task();
+    task.places[0].work = small;
+    let mut has_paused = false;
+    let hook = |request: &Request, _: &[u8]| {
+        if matches!(request, Request::Pause) {
+            has_paused = true;
+            file.write_all_at(&noise(0, 7_800_000), MIB).unwrap();
+        }
+        None
+    };
+    assert_eq!(site.run_with(task, hook).unwrap_err().code, ErrorCode::NoSpace);
+    assert!(has_paused);
 }
 
 #[test]
