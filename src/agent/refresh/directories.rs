@@ -2,6 +2,7 @@
 
 use super::entries::Slot;
 use super::random;
+use super::stamps::StampCheck;
 use crate::parallel::{in_parallel, processors};
 use crate::point::{
     CapturedFile, Excludes, ScratchDirectory, Stat, Tree, is_hole, may_have_stalled_write,
@@ -237,6 +238,22 @@ impl Files for Directories {
             }
         }
         Ok(())
+    }
+
+    fn changed(&self, entries: &[&Listed]) -> Result<Vec<EntryPath>, Fault> {
+        self.roots.iter().try_for_each(Root::check_in_place)?;
+        let mut check = StampCheck::new(self);
+        let mut changed = Vec::new();
+        for listed in entries {
+            let has_changed = check.has_changed(listed).map_err(|error| {
+                let message = format!("cannot examine {}: {error}", listed.path.shown(&self.names));
+                Fault::new(ErrorCode::StorageFailed, message)
+            })?;
+            if has_changed {
+                changed.push(listed.path.clone());
+            }
+        }
+        Ok(changed)
     }
 
     fn open(&self, path: &EntryPath) -> Result<Option<Box<dyn OpenFile + '_>>, Fault> {

@@ -2,6 +2,7 @@
 
 mod agents;
 mod failures;
+mod pauses;
 pub(crate) mod postgres;
 mod short_points;
 mod standbys;

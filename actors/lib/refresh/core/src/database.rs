@@ -176,6 +176,10 @@ impl Files for Selection<'_> {
         })
     }
 
+    fn changed(&self, entries: &[&Listed]) -> Result<Vec<EntryPath>, Fault> {
+        self.files.changed(entries)
+    }
+
     fn open(&self, path: &EntryPath) -> Result<Option<Box<dyn OpenFile + '_>>, Fault> {
         self.files.open(path)
     }

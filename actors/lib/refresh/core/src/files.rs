@@ -4,6 +4,7 @@
 
 use crate::{Change, EntryPath, Listed, Stamp};
 use jaco_model::Fault;
+use std::collections::BTreeMap;
 
 /// The directories that a sender reads, or their copies.
 pub trait Files: Sync {
@@ -23,6 +24,23 @@ pub trait Files: Sync {
             let is_omitted = listed.path.ancestors().any(|above| is_skipped(&above));
             if is_omitted { Ok(()) } else { visit(listed) }
         })
+    }
+
+    /// Returns the paths of those entries of an earlier listing that are gone, or have another stamp.
+    /// They are given in their order.
+    ///
+    /// A real disk answers this several times faster than it lists them.
+    fn changed(&self, entries: &[&Listed]) -> Result<Vec<EntryPath>, Fault> {
+        let mut stamps = BTreeMap::new();
+        if !entries.is_empty() {
+            self.list(&mut |listed| {
+                stamps.insert(listed.path, listed.stamp);
+                Ok(())
+            })?;
+        }
+        let changed =
+            entries.iter().filter(|listed| stamps.get(&listed.path) != Some(&listed.stamp));
+        Ok(changed.map(|listed| listed.path.clone()).collect())
     }
 
     /// Opens the regular file that is at this path now, if any.

@@ -10,7 +10,7 @@ use jaco_model::Fault;
 use std::collections::BTreeMap;
 
 /// The known state of the copies.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Index {
     pub(crate) key: Key,
     pub(crate) parts: Vec<String>,
@@ -77,6 +77,16 @@ impl Index {
     pub(crate) fn entry(&mut self, path: &EntryPath) -> Result<&mut IndexEntry, Fault> {
         let entry = self.entries.get_mut(path).ok_or_else(malformed)?;
         Ok(entry)
+    }
+
+    /// Adds duplicates of the entries that another index has at these paths.
+    pub(crate) fn copy_from<'a>(
+        &mut self,
+        other: &Index,
+        paths: impl IntoIterator<Item = &'a EntryPath>,
+    ) {
+        let known = paths.into_iter().filter_map(|path| other.entries.get_key_value(path));
+        self.entries.extend(known.map(|(path, entry)| (path.clone(), entry.clone())));
     }
 
     pub(crate) fn set_aside(&mut self, is_aside: impl Fn(&EntryPath) -> bool) -> Aside {

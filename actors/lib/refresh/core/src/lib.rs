@@ -55,7 +55,7 @@ pub use path::EntryPath;
 pub use receiver::{Passed, Receiver};
 pub use sender::{Demand, Sender};
 pub use standby::{
-    Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Need, Pace, Point,
-    QuiescentPoint, Rehearsal, Scope, Seal, SourceSide, StandbySide, Step, Timing,
-    UnlabelledBackup, delay_after,
+    Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Need, Pace, PausedPoint, Point,
+    QuiescentPoint, Rehearsal, Scope, Seal, SourceSide, SpooledPoint, StandbySide, Step, Timing,
+    UnlabelledBackup, VerifiedPoint, delay_after,
 };

@@ -67,6 +67,10 @@ pub struct Listed {
 }
 
 impl Listed {
+    pub(crate) fn is_directory(&self) -> bool {
+        self.kind == Kind::Directory
+    }
+
     /// Returns the stamp for the index, once this settled file has been flushed and read.
     pub(crate) fn stamp_after_reading(&self) -> Stamp {
         if self.may_have_stalled_write { self.stamp.provisional() } else { self.stamp }
@@ -87,14 +91,6 @@ impl Listing {
     /// Lists the files, and stops as soon as they exceed a limit.
     pub fn of(files: &dyn Files) -> Result<Listing, Fault> {
         Listing::collect(|visit| files.list(visit))
-    }
-
-    /// Lists all but the skipped entries and those below them.
-    pub(crate) fn except(
-        files: &dyn Files,
-        skipped: &BTreeSet<EntryPath>,
-    ) -> Result<Listing, Fault> {
-        Listing::collect(|visit| files.list_except(&|path| skipped.contains(path), visit))
     }
 
     pub(crate) fn collect(
@@ -141,6 +137,12 @@ impl Listing {
     pub(crate) fn get(&self, path: &EntryPath) -> Option<&Listed> {
         let position = self.entries.binary_search_by(|listed| listed.path.cmp(path)).ok()?;
         Some(&self.entries[position])
+    }
+
+    /// Returns an entry and all below it.
+    pub(crate) fn within<'a>(&'a self, top: &'a EntryPath) -> impl Iterator<Item = &'a Listed> {
+        let first = self.entries.partition_point(|listed| listed.path < *top);
+        self.entries[first..].iter().take_while(|listed| listed.path.is_within(top))
     }
 }
 

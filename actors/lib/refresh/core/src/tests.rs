@@ -5,6 +5,7 @@ mod crashes;
 mod golden;
 mod greetings;
 mod kept_parts;
+mod paused;
 mod quiescent;
 mod refusals;
 mod stalled_writes;

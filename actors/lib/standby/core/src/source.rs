@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | are unchanged | only advances the standby's time | `plain` |
 //! | stay unchanged while they are read | sends a quiescent recovery point | `quiescent` |
-//! | keep changing | reads them under a pause, if the daemon allows one | `capture` |
+//! | keep changing | reads them under a pause, if the daemon allows one | `capture`, `pause` |
 //! | belong to a PostgreSQL whose WAL is shipped | leaves them to the WAL | `wal_shipper` |
 //! | belong to a PostgreSQL with `sync` | does so too, and at times takes a base backup | `streamed` |
 //! | lie beside such a database, as uploads do | sends them in a recovery point of their own | `plain`, `streamed` |
@@ -30,14 +30,15 @@
 mod capture;
 mod connection;
 mod host;
+mod pause;
 mod plain;
 mod quiescent;
 mod scan;
 mod streamed;
 mod wal_shipper;
 
-pub use capture::{MAKE_ROOM_ON_SOURCE, SHORTEN_PAUSE};
 pub use host::{SourceHost, Spool, poll_once};
+pub use pause::{MAKE_ROOM_ON_SOURCE, SHORTEN_PAUSE};
 pub use wal_shipper::WalShipper;
 
 use connection::Connection;

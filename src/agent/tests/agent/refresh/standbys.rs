@@ -24,7 +24,7 @@ pub(super) fn scan(now: u64) -> ScanOrder {
 }
 
 /// Returns a scan that captures however long the files have been quiescent.
-fn capturing(now: u64, capture: Capture) -> ScanOrder {
+pub(super) fn capturing(now: u64, capture: Capture) -> ScanOrder {
     ScanOrder { is_quiescent_allowed: false, capture: Some(capture), ..scan(now) }
 }
 
@@ -51,7 +51,7 @@ impl Nodes {
         }
     }
 
-    fn start_standby(&self) -> Agents {
+    pub(super) fn start_standby(&self) -> Agents {
         self.start_feeding(|task| task.wal_prohibition = Some(PROHIBITION.to_owned()))
     }
 

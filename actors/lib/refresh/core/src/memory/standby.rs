@@ -1,7 +1,7 @@
 //! The two agents of a standby on disks in memory, with nothing between them.
 
 use super::{Disk, Messages};
-use crate::{Comparison, Scope, SourceSide, StandbySide, Step, Timing};
+use crate::{Comparison, Listing, Scope, SourceSide, StandbySide, Step, Timing};
 use jaco_model::{Fault, WallMs};
 use jaco_wire::agent::{Finding, StandbyState};
 
@@ -82,9 +82,11 @@ impl Standby {
     /// Makes a recovery point as under a pause.
     pub fn hold(&mut self, source: &mut Disk, copy: &mut Disk, now: WallMs) -> Result<(), Fault> {
         self.prepare(copy, now)?;
-        self.source_side.rehearse(source, false)?;
-        self.source_side.read_paused(source, false, &self.pipe)?;
-        self.source_side.send_deferred(source, &self.pipe)?;
+        let mut point = self.source_side.begin_paused(Listing::of(source)?, 0)?;
+        self.source_side.rehearse(&mut point, source, false)?;
+        let spooled = self.source_side.read_paused(point, source, false, &self.pipe)?;
+        let verified = spooled.verify(source)?.expect("nothing else can change the source");
+        self.source_side.send_deferred(verified, source, &self.pipe)?;
         self.source_side.seal(Timing::at(now), None, source, &self.pipe)?;
         self.exchange(copy)
     }

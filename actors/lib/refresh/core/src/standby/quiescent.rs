@@ -5,10 +5,8 @@
 //! intervals share an instant, the data is what a snapshot at that instant would contain. Otherwise
 //! the attempt is discarded.
 //!
-//! Listing a large tree takes longer than most writers stay idle. So the entries that may differ from
-//! the standby, the **active** ones, are listed separately, and must be quiescent only while they are
-//! read. Full listings before and after the attempt cover the **idle** ones. If many changed files
-//! are no longer being written, they form a **backlog**, which is read last.
+//! Only the active entries of a [`WorkingSet`] must be quiescent, and only while they are read. If many
+//! changed files are no longer being written, they form a **backlog**, which is read last.
 //!
 //! | step | it fails if |
 //! |---|---|
@@ -16,10 +14,11 @@
 //! | list the active entries | one is not still |
 //! | flush the files that are due; the instant follows | one has another stamp |
 //! | read them, and list the active entries again | the listing differs |
-//! | list all entries | an idle one has another stamp |
+//! | check the idle entries | one has another stamp |
 //! | read the backlog, and settled files that were too large to read earlier | one has another stamp |
 
-use super::comparison::{differing, is_provisional, is_within_any};
+use super::comparison::is_provisional;
+use super::working_set::WorkingSet;
 use crate::index::Index;
 use crate::listing::Listing;
 use crate::memory::Messages;
@@ -28,7 +27,7 @@ use crate::{EntryPath, Files, Kind, Listed, Pipe, Stamp};
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::PassKind;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// An attempt keeps this many bytes of its messages in memory.
@@ -43,21 +42,12 @@ const BACKLOG_MIN: usize = 32;
 /// The entries of a full listing, divided for attempts at a recovery point.
 #[derive(Debug)]
 pub struct QuiescentPoint {
-    /// The entries that may differ from the standby, and the directories above them.
-    active: BTreeSet<EntryPath>,
-    /// Active files that are checked like idle ones. Otherwise each failed scan would leave more to
-    /// read, and the next one would need a longer quiescence.
+    set: WorkingSet,
+    /// Changed files that are checked like idle ones, and so are not active. Otherwise each failed scan
+    /// would leave more to read, and the next one would need a longer quiescence.
     backlog: BTreeMap<EntryPath, Listed>,
     /// The stamp with which a file was flushed, and whether that was settled.
     flushed: RefCell<BTreeMap<EntryPath, (Stamp, bool)>>,
-    /// The backlog, and the topmost of the entries that are not active.
-    skipped: BTreeSet<EntryPath>,
-    /// The identity of each directory that has a skipped entry.
-    parents: BTreeMap<EntryPath, (u64, u64)>,
-    /// The backlog, and the entries that are neither active nor left to the WAL.
-    idle: Vec<(EntryPath, Stamp)>,
-    is_files_only: bool,
-    pub(super) data_bytes: u64,
 }
 
 /// The result of one attempt at a [`QuiescentPoint`].
@@ -67,60 +57,39 @@ pub enum Attempt {
     Sent,
     /// This active entry was not quiescent. Another attempt may succeed.
     Disturbed(EntryPath),
-    /// This other entry has changed. A new recovery point can begin with the listing.
-    Outdated(EntryPath, Listing),
+    /// This other entry has changed. A further attempt needs a new listing.
+    Outdated(EntryPath),
 }
 
 impl QuiescentPoint {
     /// The recovery point leaves the directories `covered_by_wal` as they are in the copies.
     pub(super) fn new(
         index: &Index,
-        listing: &Listing,
+        listing: Listing,
         covered_by_wal: &[EntryPath],
     ) -> QuiescentPoint {
-        let active = active_paths(index, listing, covered_by_wal);
-        let backlog = backlog(listing, &active);
-        let mut skipped = BTreeSet::new();
-        let mut parents = BTreeMap::new();
-        let mut idle = Vec::new();
-        for listed in &listing.entries {
-            if active.contains(&listed.path) && !backlog.contains_key(&listed.path) {
-                continue;
-            }
-            if !is_within_any(&listed.path, covered_by_wal) {
-                idle.push((listed.path.clone(), listed.stamp));
-            }
-            let parent = listed.path.parent();
-            if parent.as_ref().is_none_or(|parent| active.contains(parent)) {
-                skipped.insert(listed.path.clone());
-                if let Some(parent) = parent.and_then(|parent| listing.get(&parent)) {
-                    parents.insert(parent.path.clone(), parent.identity);
-                }
-            }
-        }
+        let mut set = WorkingSet::new(index, listing, covered_by_wal);
         // A file was flushed before it got its provisional stamp.
-        let flushed = active
+        let flushed = set
+            .active
             .iter()
-            .filter_map(|path| listing.get(path))
+            .filter_map(|path| set.listing.get(path))
             .filter(|listed| is_provisional(index, listed))
             .map(|listed| (listed.path.clone(), (listed.stamp, true)));
         let flushed = RefCell::new(BTreeMap::from_iter(flushed));
-        let is_files_only = !covered_by_wal.is_empty();
-        QuiescentPoint {
-            active,
-            backlog,
-            flushed,
-            skipped,
-            parents,
-            idle,
-            is_files_only,
-            data_bytes: listing.data_bytes,
-        }
+        let backlog = backlog(&set);
+        set.active.retain(|path| !backlog.contains_key(path));
+        QuiescentPoint { set, backlog, flushed }
     }
 
     /// Returns true if the recovery point leaves the directories of a database to its WAL.
     pub fn is_files_only(&self) -> bool {
-        self.is_files_only
+        self.set.is_files_only()
+    }
+
+    /// Returns the bytes of all files, without holes.
+    pub(super) fn data_bytes(&self) -> u64 {
+        self.set.listing.data_bytes
     }
 
     /// Sends the changes. The index gets them only with [`Attempt::Sent`].
@@ -133,21 +102,20 @@ impl QuiescentPoint {
     ) -> Result<Attempt, Fault> {
         for listed in self.backlog.values() {
             if !self.flush(listed, source)? {
-                return Ok(Attempt::Outdated(listed.path.clone(), Listing::of(source)?));
+                return Ok(Attempt::Outdated(listed.path.clone()));
             }
         }
-        let mut first = Listing::except(source, &self.skipped)?;
+        let mut first = self.set.list_active(source)?;
         if let Some(path) = largest(first.entries.iter().filter(|listed| !listed.is_still)) {
             return Ok(Attempt::Disturbed(path));
         }
-        if let Some(path) = self.replaced_parent(&first) {
-            return Ok(Attempt::Outdated(path, Listing::of(source)?));
+        if let Some(path) = self.set.displaced(&first).pop_first() {
+            return Ok(Attempt::Outdated(path));
         }
         first.entries.extend(self.backlog.values().cloned());
         first.entries.sort_by(|one, other| one.path.cmp(&other.path));
-        let mut draft = Index::new(index.key, index.parts.clone());
-        let known = self.active.iter().filter_map(|path| index.entries.get_key_value(path));
-        draft.entries.extend(known.map(|(path, entry)| (path.clone(), entry.clone())));
+        let mut draft = self.set.draft(index);
+        draft.copy_from(index, self.backlog.keys());
         let outgoing = Outgoing::plan(&mut draft, first, source, pipe)?;
         let attempt = match self.read(&outgoing, &mut draft, source, at_instant, pipe) {
             Err(fault) if fault.code == ErrorCode::ForeignWriter => {
@@ -159,10 +127,7 @@ impl QuiescentPoint {
         if matches!(attempt, Attempt::Sent) {
             // The message that this returns has the digest of the draft alone.
             outgoing.end(&mut draft, pipe)?;
-            for path in &self.active {
-                index.entries.remove(path);
-            }
-            index.entries.extend(draft.entries);
+            self.set.commit(index, draft);
         }
         Ok(attempt)
     }
@@ -197,8 +162,8 @@ impl QuiescentPoint {
         if let Some(path) = self.changed_active(&outgoing.listing, source)? {
             return Ok(Attempt::Disturbed(path));
         }
-        if let Some(outdated) = self.check_idle(source)? {
-            return Ok(outdated);
+        if let Some(path) = source.changed(&Vec::from_iter(self.set.idle()))?.pop() {
+            return Ok(Attempt::Outdated(path));
         }
         outgoing.read_deferred(draft, deferred, source, pipe)?;
         // A younger stamp stays untrusted, because its write may still land.
@@ -224,22 +189,13 @@ impl QuiescentPoint {
         Ok(is_flushed)
     }
 
-    fn replaced_parent(&self, active: &Listing) -> Option<EntryPath> {
-        let replaced = self.parents.iter().find(|(path, identity)| {
-            active.get(path).is_none_or(|listed| {
-                listed.identity != **identity || listed.kind != Kind::Directory
-            })
-        });
-        replaced.map(|(path, _)| path.clone())
-    }
-
     /// Lists the active entries again, and returns the largest that differs.
     fn changed_active(
         &self,
         first: &Listing,
         source: &dyn Files,
     ) -> Result<Option<EntryPath>, Fault> {
-        let second = Listing::except(source, &self.skipped)?;
+        let second = self.set.list_active(source)?;
         let changed = first.entries.iter().filter(|listed| {
             !self.backlog.contains_key(&listed.path)
                 && !has_stamp(&second, &listed.path, listed.stamp)
@@ -247,44 +203,11 @@ impl QuiescentPoint {
         let added = second.entries.iter().filter(|listed| first.get(&listed.path).is_none());
         Ok(largest(changed.chain(added)))
     }
-
-    /// Returns [`Attempt::Outdated`] if an idle entry has changed.
-    fn check_idle(&self, source: &dyn Files) -> Result<Option<Attempt>, Fault> {
-        if self.idle.is_empty() {
-            return Ok(None);
-        }
-        let listing = Listing::of(source)?;
-        let changed = self.idle.iter().find(|(path, stamp)| !has_stamp(&listing, path, *stamp));
-        Ok(changed.map(|(path, _)| Attempt::Outdated(path.clone(), listing)))
-    }
 }
 
-fn active_paths(
-    index: &Index,
-    listing: &Listing,
-    covered_by_wal: &[EntryPath],
-) -> BTreeSet<EntryPath> {
-    let in_doubt =
-        listing.entries.iter().filter(|listed| !listed.is_settled || is_provisional(index, listed));
-    let mut paths = BTreeSet::from_iter(differing(index, listing));
-    paths.extend(in_doubt.map(|listed| &listed.path));
-    // A listing finds hard links only among its own entries.
-    let linked = listing.entries.iter().filter(|listed| listed.has_several_names);
-    let changed = linked.clone().filter(|listed| paths.contains(&listed.path));
-    let identities = BTreeSet::from_iter(changed.map(|listed| listed.identity));
-    paths.extend(
-        linked.filter(|listed| identities.contains(&listed.identity)).map(|listed| &listed.path),
-    );
-    let mut active = BTreeSet::new();
-    for path in paths.into_iter().filter(|path| !is_within_any(path, covered_by_wal)) {
-        active.extend(path.ancestors());
-    }
-    active
-}
-
-fn backlog(listing: &Listing, active: &BTreeSet<EntryPath>) -> BTreeMap<EntryPath, Listed> {
+fn backlog(set: &WorkingSet) -> BTreeMap<EntryPath, Listed> {
     let mut backlog = BTreeMap::new();
-    for listed in active.iter().filter_map(|path| listing.get(path)) {
+    for listed in set.active.iter().filter_map(|path| set.listing.get(path)) {
         if listed.kind == Kind::File && listed.is_settled && !listed.has_several_names {
             backlog.insert(listed.path.clone(), listed.clone());
         }

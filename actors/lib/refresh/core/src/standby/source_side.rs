@@ -1,37 +1,25 @@
 //! [`SourceSide`]: reads the primary's files, and sends the standby what it lacks.
 //!
-//! A recovery point is [quiescent](super::quiescent), a [base backup](super::base_backup), or
-//! **paused**: read while the writers are frozen, which makes it crash-consistent. Three steps keep the
-//! pause short:
-//!
-//! 1. [`SourceSide::rehearse`] reads the files beforehand, and finds those that have stopped changing.
-//! 2. [`SourceSide::read_paused`] reads the others in the pause, into a local **spool**, so that the
-//!    pause never waits for the network.
-//! 3. After the pause, the spool is sent. [`SourceSide::send_deferred`] adds the skipped files, and
-//!    fails if the stamp of one has changed.
+//! A recovery point is [quiescent](super::quiescent), [paused](super::paused), or a
+//! [base backup](super::base_backup). All of them share one index, one seal and one abort.
 //!
 //! No call waits for the standby. After each one, pass its messages to [`SourceSide::receive`] while
 //! [`SourceSide::is_waiting`].
-//!
-//! Long because all kinds of recovery points share one index, one seal and one abort.
 
 use super::base_backup::{self, Need, Stage, UnlabelledBackup};
-use super::comparison::{
-    Comparison, compare, differing, digest_of_stamps, is_left_to_wal, is_quiescent,
-};
+use super::comparison::{Comparison, compare, differing, is_left_to_wal, is_quiescent};
 use super::note::{Note, Scope, Seal, Timing};
+use super::paused::{PausedPoint, Rehearsal, SpooledPoint, VerifiedPoint};
 use super::quiescent::{Attempt, QuiescentPoint, Withheld};
 use crate::blocks::Hash;
 use crate::index::{Aside, Index};
 use crate::listing::Listing;
 use crate::message::{Batch, malformed, single, unpack};
 use crate::record::{Decoder, Record};
-use crate::sender::{Deferred, Outgoing};
 use crate::{Database, EntryPath, Files, History, HistoryFiles, Kind, Pipe, Sender};
 use jaco_model::{Fault, WallMs};
 use jaco_wire::agent::{PassKind, WalCutoff};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// After this time both sides read all files again, which finds changes that no stamp has shown.
 const FULL_READING_MS: u64 = 7 * 24 * 3_600_000;
@@ -59,13 +47,8 @@ pub struct SourceSide {
     sealed_digest: Option<Hash>,
     /// A recovery point was aborted, and the standby has not yet sent its whole index again.
     has_aborted: bool,
-    /// The files that can be read after a pause: a [rehearsal](SourceSide::rehearse) has flushed them,
-    /// and any later write changes their stamps.
-    deferrable: Deferred,
     /// The files whose stamps only this side knows to be trusted.
     learnt: BTreeSet<EntryPath>,
-    /// A recovery point of which only the quiescent files are still unread.
-    half_read: Option<Outgoing>,
     /// The last message of a recovery point that has been read.
     end: Option<Vec<u8>>,
     /// That point leaves the directories of a database to its WAL.
@@ -74,26 +57,6 @@ pub struct SourceSide {
     is_database_only: bool,
     /// The entries of a database, while the other files are read.
     aside: Aside,
-}
-
-/// The work that a paused recovery point would have now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rehearsal {
-    /// The size of its spool.
-    pub bytes: u64,
-    /// True if a whole standby has all that was read, and two listings were equal.
-    pub is_equal: bool,
-}
-
-/// A pipe that only counts its bytes.
-#[derive(Default)]
-struct Counter(AtomicU64);
-
-impl Pipe for Counter {
-    fn send(&self, message: Vec<u8>) -> Result<(), Fault> {
-        self.0.fetch_add(message.len() as u64, Ordering::Relaxed);
-        Ok(())
-    }
 }
 
 impl SourceSide {
@@ -113,9 +76,7 @@ impl SourceSide {
             has_foreign_change: false,
             sealed_digest: None,
             has_aborted: false,
-            deferrable: Deferred::new(),
             learnt: BTreeSet::new(),
-            half_read: None,
             end: None,
             is_files_only: false,
             is_database_only: false,
@@ -201,7 +162,6 @@ impl SourceSide {
         let is_full = self.is_full_reading_due(now);
         self.is_full |= is_full;
         self.prepared_at = now;
-        self.deferrable.clear();
         self.ask(Note::Prepare { needs_index: self.sender.index.is_none(), is_full }, pipe)
     }
 
@@ -271,7 +231,7 @@ impl SourceSide {
         let is_files_only = self.may_be_confirmed()
             && !self.has_foreign_change
             && is_left_to_wal(index, &listing, covered_by_wal);
-        Ok(QuiescentPoint::new(index, &listing, if is_files_only { covered_by_wal } else { &[] }))
+        Ok(QuiescentPoint::new(index, listing, if is_files_only { covered_by_wal } else { &[] }))
     }
 
     /// Tries to send the recovery point, and calls `at_instant` at the instant that it would have.
@@ -291,7 +251,7 @@ impl SourceSide {
         if matches!(attempt, Attempt::Sent) {
             withheld.release()?;
             self.end =
-                Some(single(&Record::End { size: point.data_bytes, digest: index.digest() }));
+                Some(single(&Record::End { size: point.data_bytes(), digest: index.digest() }));
             self.is_files_only = point.is_files_only();
         } else if withheld.has_overflowed() {
             self.abort(pipe)?;
@@ -309,79 +269,59 @@ impl SourceSide {
         Ok(())
     }
 
+    /// Returns a recovery point whose pause checks the stamps of at most `n_watched_files` idle files.
+    /// It is void after [`SourceSide::prepare`] or an abort.
+    pub fn begin_paused(
+        &self,
+        listing: Listing,
+        n_watched_files: usize,
+    ) -> Result<PausedPoint, Fault> {
+        Ok(PausedPoint::new(self.index()?, listing, n_watched_files))
+    }
+
     /// Does the work of [`SourceSide::read_paused`] while the writers run, and sends nothing.
     ///
     /// A file that is quiescent and is equal to its copy is not read again, unless a stalled write
-    /// may have left its stamp unchanged. With `defers`, neither are the files that an earlier rehearsal has found
-    /// quiescent.
-    pub fn rehearse(&mut self, source: &dyn Files, defers: bool) -> Result<Rehearsal, Fault> {
-        let listing = Listing::of(source)?;
-        let stamps = digest_of_stamps(&listing);
-        let counter = Counter::default();
-        let mut trial = self.index()?.clone();
-        let outgoing = Outgoing::plan(&mut trial, listing, source, &counter)?;
-        let none = Deferred::new();
-        let deferred = if defers { &self.deferrable } else { &none };
-        outgoing.read(&mut trial, PassKind::Live, deferred, source, &counter)?;
-        self.learn_stamps(&trial, &outgoing.listing)?;
-        outgoing.end(&mut trial, &counter)?;
-        let is_equal = !defers
-            && self.may_be_confirmed()
-            && trial.digest() == self.index()?.digest()
-            && digest_of_stamps(&Listing::of(source)?) == stamps;
-        Ok(Rehearsal { bytes: counter.0.into_inner(), is_equal })
-    }
-
-    /// Keeps the stamps that a rehearsal has made trusted in its duplicate of the index.
-    fn learn_stamps(&mut self, trial: &Index, listing: &Listing) -> Result<(), Fault> {
+    /// may have left its stamp unchanged. With `defers`, neither are the files that an earlier
+    /// rehearsal has found quiescent.
+    pub fn rehearse(
+        &mut self,
+        point: &mut PausedPoint,
+        source: &dyn Files,
+        defers: bool,
+    ) -> Result<Rehearsal, Fault> {
+        let may_be_equal = self.may_be_confirmed();
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
-        for (listed, (path, read)) in listing.entries.iter().zip(&trial.entries) {
-            let stamp = listed.stamp_after_reading();
-            if read.origin.stamp != Some(stamp) {
-                continue;
-            }
-            let equal = index.entries.get_mut(path).filter(|entry| entry.blocks == read.blocks);
-            if equal.is_none() || listed.may_have_stalled_write {
-                self.deferrable.insert(path.clone(), listed.stamp);
-            }
-            if let Some(entry) = equal
-                && entry.origin.stamp.replace(stamp) != Some(stamp)
-            {
-                self.learnt.insert(path.clone());
-            }
-        }
-        Ok(())
+        point.rehearse(index, &mut self.learnt, source, defers, may_be_equal)
     }
 
-    /// Lists and reads the source while its writers are paused, and writes the changes to a spool.
+    /// Writes the changes to a spool, while the writers are paused.
     ///
     /// With `defers`, the files that a rehearsal has found quiescent are left to
     /// [`SourceSide::send_deferred`], which must follow the spool's messages in any case.
     pub fn read_paused(
-        &mut self,
+        &self,
+        point: PausedPoint,
         source: &dyn Files,
         defers: bool,
         spool: &dyn Pipe,
-    ) -> Result<(), Fault> {
-        if !defers {
-            self.deferrable.clear();
-        }
+    ) -> Result<SpooledPoint, Fault> {
         Note::Begin(PassKind::Point).send(spool)?;
-        let index = self.sender.index.as_mut().ok_or_else(malformed)?;
-        let outgoing = Outgoing::plan(index, Listing::of(source)?, source, spool)?;
-        outgoing.read(index, PassKind::Point, &self.deferrable, source, spool)?;
-        self.half_read = Some(outgoing);
-        Ok(())
+        point.read(self.index()?, source, defers, spool)
     }
 
-    /// Sends the rest of a paused recovery point after the pause. The point can then be sealed.
+    /// Sends the rest of a paused recovery point after its spool. The point can then be sealed.
     ///
     /// A deferred file that still has its trusted stamp after the reading is as it was in the pause.
     /// Any other fails the point with `foreign_writer`.
-    pub fn send_deferred(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<(), Fault> {
-        let outgoing = self.half_read.take().ok_or_else(malformed)?;
+    pub fn send_deferred(
+        &mut self,
+        point: VerifiedPoint,
+        source: &dyn Files,
+        pipe: &dyn Pipe,
+    ) -> Result<(), Fault> {
         let index = self.sender.index.as_mut().ok_or_else(malformed)?;
-        outgoing.read_deferred(index, &self.deferrable, source, pipe)?;
+        let size = point.send_rest(index, source, pipe)?;
         let mut batch = Batch::new(|message| pipe.send(message));
         for path in std::mem::take(&mut self.learnt) {
             if let Some(entry) = index.entries.get(&path) {
@@ -389,7 +329,7 @@ impl SourceSide {
             }
         }
         batch.flush()?;
-        self.end = Some(outgoing.end(index, pipe)?);
+        self.end = Some(single(&Record::End { size, digest: index.digest() }));
         Ok(())
     }
 
@@ -403,7 +343,8 @@ impl SourceSide {
     }
 
     /// Returns the positions of the parts in which more than a directory may differ from the standby.
-    pub fn changed_parts(&self, listing: &Listing) -> Result<BTreeSet<usize>, Fault> {
+    pub fn changed_parts(&self, point: &PausedPoint) -> Result<BTreeSet<usize>, Fault> {
+        let listing = point.listing();
         let is_file = |path: &&EntryPath| {
             listing.get(path).is_some_and(|listed| listed.kind != Kind::Directory)
         };
@@ -516,7 +457,6 @@ impl SourceSide {
         // The index has changes that the standby will not get.
         self.sender = Sender::default();
         self.has_aborted = true;
-        self.half_read = None;
         self.end = None;
         self.is_files_only = false;
         self.is_database_only = false;

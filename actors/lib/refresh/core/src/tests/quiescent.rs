@@ -184,8 +184,7 @@ fn a_failed_attempt_names_its_file_and_aborts_only_if_it_was_large() {
             let former = site.copy.contents();
             let mut states = vec![site.after("log", bytes); 4];
             states.push(site.after(name, b"end"));
-            let Ok(Attempt::Disturbed(busy) | Attempt::Outdated(busy, _)) =
-                site.attempt(&states, &[])
+            let Ok(Attempt::Disturbed(busy) | Attempt::Outdated(busy)) = site.attempt(&states, &[])
             else {
                 panic!("the change of {name} was missed");
             };

@@ -2,8 +2,8 @@
 
 use super::standbys::{Group, finish_move, move_to_standby, write};
 use super::{PARTS, path};
-use crate::Timing;
 use crate::memory::{Disk, Standby};
+use crate::{Listing, Timing};
 use jaco_model::WallMs;
 use jaco_wire::agent::{Finding, PassKind};
 
@@ -65,10 +65,12 @@ fn a_provisional_stamp_needs_no_pause_and_its_file_can_be_read_after_one() {
     let mut group = stalling_group();
     group.agents.prepare(&mut group.copy, NOW).unwrap();
     let Standby { source_side, pipe, .. } = &mut group.agents;
-    assert!(source_side.rehearse(&group.source, false).unwrap().is_equal);
-    source_side.read_paused(&group.source, true, pipe).unwrap();
+    let mut point = source_side.begin_paused(Listing::of(&group.source).unwrap(), 0).unwrap();
+    assert!(source_side.rehearse(&mut point, &group.source, false).unwrap().is_equal);
+    let spooled = source_side.read_paused(point, &group.source, true, pipe).unwrap();
     land(&mut group.source);
-    source_side.send_deferred(&group.source, pipe).unwrap();
+    let verified = spooled.verify(&group.source).unwrap().unwrap();
+    source_side.send_deferred(verified, &group.source, pipe).unwrap();
     source_side.seal(Timing::at(NOW), None, &mut group.source, pipe).unwrap();
     group.agents.exchange(&mut group.copy).unwrap();
     assert!(group.is_equal());

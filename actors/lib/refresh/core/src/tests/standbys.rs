@@ -207,31 +207,6 @@ fn wal_covers_no_dropped_slot_and_no_file_of_an_extension() {
 }
 
 #[test]
-fn a_quiescent_file_is_read_after_the_pause_unless_it_has_changed_since() {
-    for is_disturbed in [false, true] {
-        let mut group = Group::new();
-        write(&mut group.source, "one", b"rests");
-        group.source.tick();
-        write(&mut group.source, "two", b"busy");
-        let paused = group.source.contents();
-        group.agents.prepare(&mut group.copy, SECOND).unwrap();
-        let Standby { source_side, pipe, .. } = &mut group.agents;
-        let all = source_side.rehearse(&group.source, false).unwrap();
-        assert!(source_side.rehearse(&group.source, true).unwrap().bytes < all.bytes);
-        source_side.read_paused(&group.source, true, pipe).unwrap();
-        write(&mut group.source, if is_disturbed { "one" } else { "two" }, b"later");
-        let sent = source_side.send_deferred(&group.source, pipe);
-        if is_disturbed {
-            assert_eq!(sent.unwrap_err().code, ErrorCode::ForeignWriter);
-            continue;
-        }
-        source_side.seal(Timing::at(SECOND), None, &mut group.source, pipe).unwrap();
-        group.agents.exchange(&mut group.copy).unwrap();
-        assert!(group.copy.contents() == paused);
-    }
-}
-
-#[test]
 fn after_a_failure_at_any_step_the_time_is_that_of_the_point_in_the_copies() {
     let mut old_points = 0;
     let mut new_points = 0;

@@ -7,7 +7,7 @@
 use super::scan::Meter;
 use super::{Scan, SourceAgent, SourceHost};
 use jaco_model::Fault;
-use jaco_refresh::{Attempt, Database, Effort, EntryPath, QuiescentPoint, Selection};
+use jaco_refresh::{Attempt, Database, Effort, EntryPath, Listing, QuiescentPoint, Selection};
 use jaco_wire::agent::WalCutoff;
 use std::time::Duration;
 
@@ -60,10 +60,10 @@ pub(super) async fn attempt(
         };
         let attempt = side.attempt(&point, &files, &mut at_instant, host.pipe())?;
         host.yield_now().await;
-        let (busy_entry, new_listing) = match attempt {
+        let (busy_entry, is_outdated) = match attempt {
             Attempt::Sent => return Ok(Attempted::Sent { cutoff }),
-            Attempt::Disturbed(path) => (path, None),
-            Attempt::Outdated(path, listing) => (path, Some(listing)),
+            Attempt::Disturbed(path) => (path, false),
+            Attempt::Outdated(path) => (path, true),
         };
         // The first attempt does not count. On a slow disk, its flushes would leave no time for another.
         let now = host.uptime();
@@ -74,9 +74,12 @@ pub(super) async fn attempt(
         if scan.order.is_forced || side.is_unprepared(scan.order.now) || !has_time {
             break busy_entry;
         }
-        match new_listing {
-            Some(listing) => point = side.begin_quiescent(listing, covered)?,
-            None => host.sleep(RETRY).await,
+        if is_outdated {
+            // Two listings of a large tree would take as much memory as the index.
+            drop(point);
+            point = side.begin_quiescent(Listing::of(&files)?, covered)?;
+        } else {
+            host.sleep(RETRY).await;
         }
         if point.is_files_only() != is_file_point {
             break busy_entry;

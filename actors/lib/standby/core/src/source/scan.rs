@@ -33,6 +33,8 @@ pub(super) struct EarlierScans {
     listing_cost: ListingCost,
     pace: Pace,
     has_attempted_point: bool,
+    /// The number of pauses that will still watch all files.
+    pub(super) n_full_pauses_due: u32,
     /// The id of a streamed server's run, and its directories. A new tablespace begins another run.
     pub(super) streamed_layout: Option<(u64, Layout)>,
 }
