@@ -267,6 +267,11 @@ impl Engine {
         Some(EngineEvent::Paused(is_paused))
     }
 
+    /// Returns the interval of a container's health check.
+    pub(crate) fn check_interval(&self, id: &str) -> Option<Micros> {
+        self.containers.get(id)?.check_every
+    }
+
     /// Runs the suspended health checks that are due, and returns their containers.
     pub(crate) fn run_health_checks(&mut self, now: Micros) -> Vec<String> {
         let mut checked = Vec::new();

@@ -25,7 +25,7 @@ use jaco_kit::Clock;
 use jaco_model::Millis;
 use jaco_model::spec::IdShift;
 use jaco_runtime_core::{
-    ContainerFacts, ContainerPlan, EngineFault, Health, Label, Recipients, inherit_search,
+    ContainerFacts, ContainerPlan, EngineFault, Label, Recipients, inherit_search,
 };
 use std::time::Duration;
 
@@ -65,12 +65,6 @@ impl Engine {
             Err(error) if is_not_found(&error) => Ok(None),
             Err(error) => Err(fault("inspect", &error)),
         }
-    }
-
-    /// Returns true from a pause of a container until its health check has decided again.
-    pub async fn awaits_health_check(&self, container: &str) -> Result<bool, EngineFault> {
-        let facts = self.inspect(container).await?;
-        Ok(facts.is_some_and(|facts| facts.running && facts.health == Health::Suspended))
     }
 
     /// Returns the time for which the process of a container has run, or `None` if it has none.

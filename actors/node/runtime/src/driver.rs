@@ -109,6 +109,16 @@ impl DriverHandle {
         DriverHandle { inner: Arc::new(inner), runtime, _watch: watch }
     }
 
+    /// Runs a probe's command in a container.
+    pub(crate) async fn probe(
+        &self,
+        command: ProbeCheck,
+        timeout: Millis,
+        container: &str,
+    ) -> Result<(), String> {
+        self.inner.probe("", command, timeout, container).await
+    }
+
     /// Executes an effect in the background. An operation's result arrives as exactly one input.
     ///
     /// Operations that are not meant for the engine fail.

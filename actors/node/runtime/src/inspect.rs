@@ -107,8 +107,15 @@ fn healthcheck_retries(config: &ContainerConfig) -> Option<u32> {
     u32::try_from(config.healthcheck.as_ref()?.retries?).ok().filter(|retries| *retries > 0)
 }
 
-/// The healthcheck of the manifest or the image, unless the engine runs it every second anyway.
+/// The healthcheck as a probe of every second, unless the engine runs it that often anyway.
 fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
+    let interval = Millis::secs(1);
+    let slow = healthcheck(config).filter(|probe| probe.interval > interval)?;
+    Some(Probe { interval, start_interval: interval, ..slow })
+}
+
+/// The healthcheck of the manifest or the image.
+pub(crate) fn healthcheck(config: &ContainerConfig) -> Option<Probe> {
     let check = config.healthcheck.as_ref()?;
     let or_default = |ns| millis(ns).unwrap_or(Millis::secs(30));
     let (kind, args) = check.test.as_ref()?.split_first()?;
@@ -120,10 +127,7 @@ fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
         _ => return None,
     };
     command.extend_from_slice(args);
-    let interval = Millis::secs(1);
-    if or_default(check.interval) <= interval {
-        return None;
-    }
+    let interval = or_default(check.interval);
     Some(Probe {
         check: ProbeCheck::Exec { command },
         interval,

@@ -5,10 +5,12 @@
 //! has run meanwhile.
 
 mod audit;
+mod healthcheck;
 mod holder;
 mod note;
 
 pub use audit::{Audit, Breach};
+pub use healthcheck::SuspendedHealthcheck;
 pub(crate) use note::Notes;
 
 use crate::driver::{DriverHandle, engine_unavailable};

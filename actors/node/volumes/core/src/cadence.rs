@@ -28,6 +28,10 @@ const CAPTURE_SHARE: u32 = 100;
 const FORCED_SHARE: u32 = 10;
 const FORCED_APART_MIN: Duration = Duration::from_secs(2);
 
+/// A scan of files that keep changing takes up to about this long. One that began later would delay the
+/// capture, whose own scan makes the same attempts first.
+const BUSY_SCAN: Duration = Duration::from_secs(3);
+
 /// The memory of a source about the scans of one group.
 #[derive(Clone, Debug, Default)]
 pub struct Cadence {
@@ -63,6 +67,19 @@ pub struct Circumstances {
     pub is_pause: bool,
 }
 
+/// The reason for the time between two captures of files that keep changing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spacing {
+    /// It is `standby.every`.
+    Given,
+    /// It is the shortest default for this kind of capture.
+    Least,
+    /// It is a multiple of the length of a capture.
+    LongCapture(Duration),
+    /// The last capture has brought the standby no recovery point.
+    WastedCapture,
+}
+
 /// The next action of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextScan {
@@ -80,6 +97,9 @@ impl Cadence {
     pub fn next(&self, around: Circumstances, now: Mono) -> NextScan {
         match self.capture_due_at(around) {
             Some(due) if due <= now => NextScan::Capture { is_forced: self.is_forced },
+            Some(due) if self.behind_since.is_some() && due.since(now) < BUSY_SCAN => {
+                NextScan::Wait(due)
+            }
             _ if self.next_scan <= now => NextScan::Scan,
             Some(due) => NextScan::Wait(due.min(self.next_scan)),
             None => NextScan::Wait(self.next_scan),
@@ -90,7 +110,7 @@ impl Cadence {
         if !around.may_capture {
             return None;
         }
-        let every = self.every(around);
+        let (every, _) = self.every(around);
         let after_last = |apart| self.captured_at.map_or(Mono(0), |last| last.plus(apart));
         let is_urgent =
             if around.is_whole { self.demanded_at.is_some() } else { self.behind_since.is_some() };
@@ -107,11 +127,20 @@ impl Cadence {
         Some(after_last(every).max(self.current_at.unwrap_or(behind_since).plus(every)))
     }
 
-    fn every(&self, around: Circumstances) -> Duration {
+    /// Returns the time between two captures of files that keep changing, and its reason.
+    pub fn every(&self, around: Circumstances) -> (Duration, Spacing) {
+        if let Some(given) = around.every {
+            return (given, Spacing::Given);
+        }
+        // The fate of a capture that is under way is not known yet.
+        let is_wasted = self.is_capture_wasted && !self.is_capturing;
+        let is_cheap = around.is_pause && !is_wasted;
+        let least = if is_cheap { StandbySpec::MIN_EVERY } else { StandbySpec::EVERY }.std();
         let share = self.captured_for.saturating_mul(CAPTURE_SHARE);
-        let is_cheap = around.is_pause && !self.is_capture_wasted;
-        let least = if is_cheap { StandbySpec::MIN_EVERY } else { StandbySpec::EVERY };
-        around.every.unwrap_or_else(|| least.std().max(share))
+        if share > least {
+            return (share, Spacing::LongCapture(self.captured_for));
+        }
+        (least, if is_wasted { Spacing::WastedCapture } else { Spacing::Least })
     }
 
     /// Records a new stream. A scan without a capture must first show what its standby lacks.

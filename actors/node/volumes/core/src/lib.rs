@@ -9,6 +9,7 @@
 //! | `source` | the answers of a move's old node |
 //! | `standby`, `feed_terms`, `unclean_end` | whether a source may feed its standby, and for how long |
 //! | `scans`, `cadence`, `base_backup_cadence` | when that source scans, pauses and takes a base backup |
+//! | `health_checks` | when it runs a healthcheck that its pauses keep Docker from running |
 //! | `point_request` | how often it tries for a last recovery point |
 //! | `sync`, `relay` | when commits wait for the standby, and where a stream of WAL begins |
 //! | `standby_node`, `tracker` | the steps, reports and retries of a standby's node |
@@ -25,6 +26,7 @@ mod feed_terms;
 mod fence;
 mod frequent;
 mod freshness;
+mod health_checks;
 mod mover;
 mod plan;
 mod point_request;
@@ -43,20 +45,21 @@ mod worst_age;
 
 pub use age_record::{AgeDuties, AgeRecord};
 pub use base_backup_cadence::{BaseBackupCadence, WalExtent};
-pub use cadence::{Cadence, Circumstances, NextScan};
+pub use cadence::{Cadence, Circumstances, NextScan, Spacing};
 pub use feed_terms::{FeedTerms, cut_wal_within};
 pub use fence::{Fence, PromotionChecks, should_stream};
 pub use frequent::{
     FrequentAttempt, FrequentTimes, due_maintenance, frequent_groups, group_to_back_up,
 };
 pub use freshness::{AgeNote, Freshness};
+pub use health_checks::{HealthChecks, SuspendedCheck};
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};
 pub use point_request::PointRequest;
 pub use promotion::{damaged_copy, promoted_standby, settle_for_promotion};
 pub use relay::{Beats, OpeningStep, WalEnd, has_wal_of_backup, opening_steps};
 pub use room::{Need, room_after, unfilled_moves};
-pub use scans::{ScanFacts, ScanScheduler, StreamState, StreamedScans, may_spare_server};
+pub use scans::{Brake, ScanFacts, ScanScheduler, StreamState, StreamedScans, may_spare_server};
 pub use source::{Permission, may_list, may_pause, may_send};
 pub use standby::{
     is_check_due, is_checked, is_lent_to_move, is_misjudged, may_feed, must_have_part,

@@ -17,15 +17,16 @@ mod streamed;
 
 pub use streamed::{StreamState, StreamedScans, may_spare_server};
 
-use crate::cadence::{Cadence, Circumstances, NextScan};
+use crate::cadence::{Cadence, Circumstances, NextScan, Spacing};
+use crate::health_checks::{HealthChecks, SuspendedCheck};
 use jaco_kit_core::Mono;
 use jaco_model::entity::DataPhase;
-use jaco_model::spec::Capture;
+use jaco_model::spec::{Capture, StandbySpec};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_queries::last_job_success;
-use jaco_standby::{InjectedBug, is_injected};
 use jaco_state::{DataGroup, State};
 use jaco_wire::agent::{BusyFile, Finding, ScanOrder, ScanReport, WalState};
+use std::time::Duration;
 
 /// The scan that makes the first recovery point for a server's WAL, or shortens that WAL.
 const FORCED: NextScan = NextScan::Capture { is_forced: true };
@@ -41,6 +42,7 @@ pub struct ScanScheduler {
     /// The file whose changes keep the standby old.
     pub held_back_by: Option<BusyFile>,
     pub streamed: StreamedScans,
+    pub health_checks: HealthChecks,
     cadence: Cadence,
     /// The number of the present connection.
     connection: u64,
@@ -51,6 +53,23 @@ pub struct ScanScheduler {
     has_skipped_check: bool,
     /// News of the WAL has come between two scans, which ends the delay.
     is_woken: bool,
+    /// A capture is due, and has to wait.
+    is_capture_blocked: bool,
+    /// The delay that the last scan has asked for.
+    delay: Millis,
+}
+
+/// The reason why a standby is not refreshed more often.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Brake {
+    /// A pause is due, and waits for Docker to run this check.
+    Healthcheck(SuspendedCheck),
+    /// A stop is due, and waits for the dump of a backup.
+    Backup,
+    /// The files are copied only in captures, which are this far apart.
+    Captures(Duration, Spacing),
+    /// Scans cost so much that they are this far apart.
+    Scans(Millis),
 }
 
 #[derive(Debug)]
@@ -69,8 +88,8 @@ pub struct ScanFacts<'a> {
     pub stream: StreamState,
     /// A caller waits for a recovery point with all writes so far, as before a shutdown.
     pub is_requested: bool,
-    /// True if a writer's health check has not run since its last pause. It costs requests to the
-    /// engine, so it is `None` until [`ScanScheduler::next`] needs it.
+    /// True if [`HealthChecks::awaited`] has a check. It costs requests to the engine, so it is `None`
+    /// until [`ScanScheduler::next`] needs it.
     pub awaits_health_check: Option<bool>,
     pub now: Mono,
 }
@@ -83,6 +102,7 @@ impl ScanScheduler {
         *self = ScanScheduler {
             fault: self.fault.take(),
             streamed: std::mem::take(&mut self.streamed),
+            health_checks: std::mem::take(&mut self.health_checks),
             cadence: std::mem::take(&mut self.cadence),
             connection: self.connection + 1,
             last_job: last_job_success(state, group),
@@ -111,14 +131,11 @@ impl ScanScheduler {
             self.last_job = last_job;
             self.cadence.demand_point(now);
         }
-        let around = Circumstances {
-            every: group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std),
-            is_whole: state.whole_standby(&group.key).is_some(),
-            is_pause: matches!(group.capture, Capture::Pause { .. }),
-            may_capture: self.streamed.may_capture(facts),
-        };
+        let around = circumstances(state, group, self.streamed.may_capture(facts));
         let mut next = self.cadence.next(around, now);
-        if matches!(next, NextScan::Capture { .. }) && !self.may_capture(next, facts)? {
+        self.is_capture_blocked =
+            matches!(next, NextScan::Capture { .. }) && !self.may_capture(next, facts)?;
+        if self.is_capture_blocked {
             next = self.cadence.next(Circumstances { may_capture: false, ..around }, now);
         }
         let is_woken = std::mem::take(&mut self.is_woken);
@@ -142,12 +159,10 @@ impl ScanScheduler {
         })
     }
 
-    /// Each pause restarts the timer of Docker's health check, so frequent ones would switch it off.
-    ///
-    /// But no commit reaches the standby until the WAL has its first recovery point. So that pause
-    /// does not wait, unless the one before it has not waited either.
+    /// No commit reaches the standby until the WAL has its first recovery point. So that pause waits for
+    /// no healthcheck, unless the one before it has not waited either.
     fn may_pause(&mut self, kind: NextScan, awaits_health_check: bool) -> bool {
-        if !awaits_health_check || is_injected(InjectedBug::StarvedHealthCheck) {
+        if !awaits_health_check {
             self.has_skipped_check = false;
             return true;
         }
@@ -157,6 +172,23 @@ impl ScanScheduler {
         }
         self.has_skipped_check = true;
         true
+    }
+
+    /// Returns `None` while the standby is refreshed every few seconds.
+    pub fn brake(&self, state: &State, group: &DataGroup) -> Option<Brake> {
+        let is_stop = matches!(group.capture, Capture::Stop { .. });
+        if self.is_capture_blocked {
+            let check = self.health_checks.awaited().cloned().map(Brake::Healthcheck);
+            return if is_stop { Some(Brake::Backup) } else { check };
+        }
+        // With a stop, no scan looks at the files of a running service.
+        if self.held_back_by.is_some() || is_stop {
+            let (every, spacing) = self.cadence.every(circumstances(state, group, true));
+            return Some(Brake::Captures(every, spacing));
+        }
+        // A streamed database needs no scan to stay current.
+        let needs_scans = !self.streamed.is_streamed() || state.is_divisible(group);
+        (needs_scans && self.delay > StandbySpec::MIN_EVERY).then_some(Brake::Scans(self.delay))
     }
 
     /// Returns the order for a result of [`ScanScheduler::next`]. `time` is the cluster's, and
@@ -213,12 +245,14 @@ impl ScanScheduler {
         let kind = if self.streamed.has_only_waited() { NextScan::Scan } else { kind };
         self.streamed.end_scan(now);
         self.cadence.scanned(kind, &report, began, now);
+        self.delay = report.delay;
         // The files that have disturbed a forced point are covered by the WAL from now on.
         let has_begun_wal = kind == FORCED && matches!(report.finding, Finding::Captured { .. });
         self.held_back_by = if has_begun_wal { None } else { report.held_back_by };
         match report.finding {
             Finding::Unchanged | Finding::Quiescent | Finding::Captured { .. } => {
                 self.fault = None;
+                self.is_capture_blocked = false;
                 Ok(())
             }
             Finding::Failed(fault) => Err(self.fault.insert(fault).clone()),
@@ -229,6 +263,15 @@ impl ScanScheduler {
             }
             Finding::CoveredByWal | Finding::Busy | Finding::Filled => Err(no_point()),
         }
+    }
+}
+
+fn circumstances(state: &State, group: &DataGroup, may_capture: bool) -> Circumstances {
+    Circumstances {
+        every: group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std),
+        is_whole: state.whole_standby(&group.key).is_some(),
+        is_pause: matches!(group.capture, Capture::Pause { .. }),
+        may_capture,
     }
 }
 

@@ -93,9 +93,13 @@ impl Volumes {
         let state = self.state();
         let feed = self.standbys.feed(key);
         let scheduler = lock(&feed.scheduler);
-        let held_back = scheduler.held_back_by.as_ref().map(|file| {
-            let is_divisible = state.group(key).is_some_and(|group| state.is_divisible(&group));
-            held_back::by_file(file, &subpath_of(&state, key, &file.part), is_divisible)
+        let held_back = state.group(key).and_then(|group| {
+            let brake = scheduler.brake(&state, &group)?;
+            let busy_file = scheduler
+                .held_back_by
+                .as_ref()
+                .map(|file| held_back::by_file(file, &subpath_of(&state, key, &file.part)));
+            Some(held_back::by_brake(&brake, &group.capture, busy_file))
         });
         let wal_obstacle = scheduler.wal.obstacle.clone();
         FeedStatus { fault: scheduler.fault.clone(), wal_obstacle, held_back }

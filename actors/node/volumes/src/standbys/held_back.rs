@@ -1,50 +1,119 @@
-//! Names the service and the file that keep a standby old, with the remedy.
+//! Names the reason why a standby is old, with a remedy that leaves the data protected.
 
 use jaco_model::entity::GroupKey;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::spec::{Capture, StandbySpec};
+use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_state::State;
+use jaco_volumes_core::{Brake, Spacing, SuspendedCheck};
 use jaco_wire::agent::BusyFile;
 use std::path::Path;
 
-/// `standby.exclude` is never advised, because a busy file is often the journal of a database.
-const SEPARATE: &str = "`x-jaco: {data: separate}` takes that service out of the project's standby";
-
-/// `subpath` is the directory of the part that its service mounts. Only a group that
-/// `is_divisible` has other data, whose standby the remedy would help.
-pub(super) fn by_file(file: &BusyFile, subpath: &Path, is_divisible: bool) -> String {
+/// `subpath` is the directory of the part that its service mounts.
+pub(super) fn by_file(file: &BusyFile, subpath: &Path) -> String {
     let BusyFile { part, path } = file;
     let service = &part.service;
     // The service chooses the name, which may have control characters.
-    let cause = match Path::new(path).strip_prefix(subpath) {
+    match Path::new(path).strip_prefix(subpath) {
         Ok(inner) => {
             format!("{:?} of {service} keeps changing", Path::new(&part.target).join(inner))
         }
         Err(_) => format!("{path:?} in a volume of {service} keeps changing"),
-    };
-    if is_divisible { format!("{cause}; {SEPARATE}") } else { cause }
+    }
 }
 
-/// Returns the remedy for a fault that names the service whose data is beyond a limit.
+/// `busy_file` is a result of [`by_file`]. Excluding that file is never advised, because it is often the
+/// journal of a database.
+pub(super) fn by_brake(brake: &Brake, capture: &Capture, busy_file: Option<String>) -> String {
+    let noun = match capture {
+        Capture::Pause { .. } | Capture::Postgres => "pause",
+        Capture::Stop { .. } => "stop",
+        Capture::Live | Capture::Tar { .. } => "copy",
+    };
+    let reason = match brake {
+        Brake::Healthcheck(check) => by_healthcheck(check),
+        Brake::Backup => "the next stop waits for a backup".to_owned(),
+        Brake::Captures(every, spacing) => by_captures(noun, Millis::from(*every), *spacing),
+        Brake::Scans(delay) => format!(
+            "its files are so many or so large that they are scanned only every {}; \
+             `standby.exclude` can leave out caches that the service builds again",
+            whole_seconds(*delay)
+        ),
+    };
+    match busy_file {
+        Some(file) => format!("{file}, and {reason}"),
+        None => reason,
+    }
+}
+
+fn by_healthcheck(check: &SuspendedCheck) -> String {
+    let cause = if check.is_ready { "has failed" } else { "has yet to pass" };
+    format!(
+        "the next pause waits for the healthcheck of {}, which {cause} and runs every {}; a \
+         shorter `healthcheck.interval` shortens this wait",
+        check.service,
+        Millis::from(check.interval)
+    )
+}
+
+fn by_captures(noun: &str, every: Millis, spacing: Spacing) -> String {
+    let interval = format!("it gets one {noun} every {}", whole_seconds(every));
+    let cause = match spacing {
+        Spacing::Given => ", as `standby.every` says".to_owned(),
+        Spacing::Least => String::new(),
+        Spacing::LongCapture(length) => format!(", because one takes {}", Millis::from(length)),
+        Spacing::WastedCapture => ", because the last one has not reached the standby".to_owned(),
+    };
+    if every <= StandbySpec::MIN_EVERY {
+        return format!("{interval}{cause}");
+    }
+    format!("{interval}{cause}; a shorter `standby.every` keeps the standby younger")
+}
+
+fn whole_seconds(time: Millis) -> Millis {
+    Millis::secs(time.0.div_ceil(1000))
+}
+
+/// Returns the remedy for a fault that names the service whose data is beyond a limit. Only a group that
+/// has other data has one.
 pub(super) fn by_limit(state: &State, key: &GroupKey, fault: &Fault) -> Option<String> {
     if fault.code != ErrorCode::LimitExceeded {
         return None;
     }
-    state.is_divisible(&state.group(key)?).then(|| SEPARATE.to_owned())
+    let remedy = "`x-jaco: {data: separate}` takes that service out of the project's standby";
+    state.is_divisible(&state.group(key)?).then(|| remedy.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use jaco_model::entity::{Part, PartKind};
+    use std::time::Duration;
+
+    const PAUSE: Capture = Capture::Pause { max_pause: Capture::MAX_PAUSE };
 
     #[test]
-    fn a_file_has_its_path_in_the_container_and_only_a_divisible_group_gets_advice() {
+    fn a_file_has_its_path_in_the_container() {
         let kind = PartKind::Volume("data".to_owned());
         let part = Part { kind, service: "web".into(), target: "/srv".to_owned(), replica: 0 };
         let file = BusyFile { part, path: "site/a\n.log".to_owned() };
-        let cause = r#""/srv/a\n.log" of web keeps changing"#;
-        assert_eq!(by_file(&file, Path::new("site"), false), cause);
-        assert_eq!(by_file(&file, Path::new("site"), true), format!("{cause}; {SEPARATE}"));
-        assert!(by_file(&file, Path::new("other"), true).starts_with("\"site/a"));
+        assert_eq!(by_file(&file, Path::new("site")), r#""/srv/a\n.log" of web keeps changing"#);
+        assert!(by_file(&file, Path::new("other")).starts_with("\"site/a"));
+    }
+
+    #[test]
+    fn only_an_interval_that_can_be_shorter_gets_advice() {
+        let shown = |millis, spacing| {
+            let brake = Brake::Captures(Duration::from_millis(millis), spacing);
+            by_brake(&brake, &PAUSE, Some("x keeps changing".to_owned()))
+        };
+        assert_eq!(
+            shown(10_000, Spacing::Least),
+            "x keeps changing, and it gets one pause every 10s"
+        );
+        assert_eq!(
+            shown(44_100, Spacing::LongCapture(Duration::from_millis(882))),
+            "x keeps changing, and it gets one pause every 45s, because one takes 882ms; a shorter \
+             `standby.every` keeps the standby younger"
+        );
     }
 }

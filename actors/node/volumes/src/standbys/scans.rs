@@ -16,7 +16,7 @@ use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_runtime::{AgentWeight, CommandOutput};
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{NextScan, ScanFacts, ScanScheduler, StreamState};
+use jaco_volumes_core::{NextScan, ScanFacts, ScanScheduler, StreamState, SuspendedCheck};
 use jaco_wire::agent::{Answer, BackupEnd, BaseBackupWal, Request, ScanOrder, ScanReport, Source};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -97,14 +97,32 @@ impl<'a> Scans<'a> {
         Ok(self.scheduler().begin(kind, &facts, time, must_stop_writers))
     }
 
+    /// Runs the suspended healthchecks that are due. Returns true if a pause must wait for Docker's.
     async fn awaits_health_check(&self) -> Result<bool, Fault> {
         let engine = self.volumes.engine().await?;
+        let mut checks = Vec::new();
+        let mut suspended = Vec::new();
         for writer in capture::writers(self.volumes, &self.group, &self.parts) {
-            if engine.awaits_health_check(&writer.id.to_string()).await.map_err(engine_fault)? {
-                return Ok(true);
-            }
+            let found = engine.suspended_healthcheck(&writer.id.to_string()).await;
+            let Some(check) = found.map_err(engine_fault)? else { continue };
+            let is_ready = SuspendedCheck::is_run_ready(&writer, check.started_at);
+            suspended.push(SuspendedCheck {
+                container: check.container.clone(),
+                service: writer.service,
+                interval: check.interval().std(),
+                is_ready,
+            });
+            checks.push(check);
         }
-        Ok(false)
+        let due = self.scheduler().health_checks.observe(suspended, now());
+        for check in checks.into_iter().filter(|check| due.contains(&check.container)) {
+            // The pause of a backup would fail the check.
+            let _turn = self.volumes.hold_locks.lock(&self.group.key).await;
+            let began = now();
+            let has_passed = self.volumes.driver()?.passes(&check).await;
+            self.scheduler().health_checks.ran(check.container, began, has_passed);
+        }
+        Ok(self.scheduler().health_checks.awaited().is_some())
     }
 
     /// Asks the engine, because without a leader the state shows no start.

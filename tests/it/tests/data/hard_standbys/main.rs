@@ -6,6 +6,7 @@
 mod bad_days;
 mod cut;
 mod daemon;
+mod healthchecks;
 mod kept_copies;
 mod majority;
 mod project_members;

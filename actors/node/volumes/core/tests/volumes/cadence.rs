@@ -76,6 +76,14 @@ fn a_busy_group_is_captured_after_every() {
 }
 
 #[test]
+fn no_scan_begins_that_would_delay_a_capture() {
+    let mut source = Source::finding(Finding::Busy);
+    source.end_scan(NextScan::Scan, Finding::Busy);
+    assert_eq!(source.cadence.next(WHOLE, Mono(57_000)), NextScan::Scan);
+    assert_eq!(source.cadence.next(WHOLE, Mono(58_000)), NextScan::Wait(Mono(60_000)));
+}
+
+#[test]
 fn a_long_pause_lengthens_the_default() {
     let captured = Some(Finding::Captured { held: Millis::secs(3) });
     let mut source = Source { captured, ..Source::finding(Finding::Busy) };

@@ -12,8 +12,12 @@ use std::sync::Arc;
 const ID: u64 = 7;
 const MANUAL: StandbySpec = StandbySpec::new(Failover::Manual);
 
-/// Returns the terms of `db` after this change of `db` and `web`.
 fn terms_after(change: fn(&mut ServiceSpec, &mut ServiceSpec)) -> FeedTerms {
+    FeedTerms::of(&state_after(change), ID).expect("the group wants a standby")
+}
+
+/// Returns a state in which `db` has a whole standby, after this change of `db` and `web`.
+pub(crate) fn state_after(change: fn(&mut ServiceSpec, &mut ServiceSpec)) -> State {
     let mut web = fixtures::service("web", &[]);
     let mut database = fixtures::service("db", &[]);
     database.container.mounts.push(fixtures::data::mount("data"));
@@ -42,7 +46,7 @@ fn terms_after(change: fn(&mut ServiceSpec, &mut ServiceSpec)) -> FeedTerms {
     };
     let standby = Standby { place: Some(place), ..Standby::absent(group("db"), WallMs(0)) };
     state.standbys.insert(group("db"), Arc::new(standby));
-    FeedTerms::of(&state, ID).expect("the group wants a standby")
+    state
 }
 
 #[test]

@@ -2,10 +2,12 @@
 
 mod age_record;
 mod base_backup_cadence;
+mod brakes;
 mod cadence;
 mod feed_terms;
 mod frequent;
 mod freshness;
+mod health_checks;
 mod mover;
 mod plan;
 mod room;

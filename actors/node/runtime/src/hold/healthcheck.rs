@@ -1,0 +1,53 @@
+//! Finds a healthcheck that a pause has suspended, and runs it in the engine's place.
+
+use crate::driver::DriverHandle;
+use crate::engine::Engine;
+use crate::error::{fault, is_not_found};
+use crate::inspect::{container_facts, healthcheck};
+use jaco_model::spec::Probe;
+use jaco_model::{Millis, WallMs};
+use jaco_runtime_core::{EngineFault, Health};
+
+/// The healthcheck of a running container, from a pause until the engine has decided again.
+#[derive(Clone, Debug)]
+pub struct SuspendedHealthcheck {
+    /// The engine's id of the container.
+    pub container: String,
+    pub started_at: Option<WallMs>,
+    probe: Probe,
+}
+
+impl SuspendedHealthcheck {
+    pub fn interval(&self) -> Millis {
+        self.probe.interval
+    }
+}
+
+impl Engine {
+    /// Returns `None` unless the container exists, and has such a check.
+    pub async fn suspended_healthcheck(
+        &self,
+        container: &str,
+    ) -> Result<Option<SuspendedHealthcheck>, EngineFault> {
+        let response = match self.inspect_container(container).await {
+            Ok(response) => response,
+            Err(error) if is_not_found(&error) => return Ok(None),
+            Err(error) => return Err(fault("inspect", &error)),
+        };
+        let Some(probe) = response.config.as_ref().and_then(healthcheck) else { return Ok(None) };
+        let facts = container_facts(response);
+        if !facts.running || facts.health != Health::Suspended {
+            return Ok(None);
+        }
+        let started_at = facts.started_at_ms.map(WallMs);
+        Ok(Some(SuspendedHealthcheck { container: facts.id, started_at, probe }))
+    }
+}
+
+impl DriverHandle {
+    /// Runs the check once, and returns true if it passes. The engine does not learn the result.
+    pub async fn passes(&self, check: &SuspendedHealthcheck) -> bool {
+        let Probe { check: command, timeout, .. } = check.probe.clone();
+        self.probe(command, timeout, &check.container).await.is_ok()
+    }
+}
