@@ -10,8 +10,8 @@
 //! | needs a point after a job | 10 s after the last capture |
 //! | needs a point for its WAL | ten times the last capture's length after it, from 2 to 10 s |
 //!
-//! The default of `every` is 100 times the last capture. It is at least 10 s for a pause, and at least
-//! a minute for other captures and after one whose point has not arrived.
+//! The default of `every` is 30 times the last pause, and at least 10 s. For other captures, and after
+//! one whose point has not arrived, it is 100 times the last one, and at least a minute.
 //!
 //! Such a wasted capture is followed by `every`, except that the WAL gets one early retry. The cadence
 //! outlasts the streams to a standby, so one that keeps failing causes no further pauses.
@@ -21,8 +21,12 @@ use jaco_model::spec::StandbySpec;
 use jaco_wire::agent::{Finding, ScanReport};
 use std::time::Duration;
 
-/// Without a given `every`, captures take at most 1 % of the time.
-const CAPTURE_SHARE: u32 = 100;
+/// Without a given `every`, pauses take at most 3 % of the time. A third of a second, much of which
+/// Docker needs by itself, then costs no more data than the shortest pause (ADR 0110).
+const PAUSE_SHARE: u32 = 30;
+
+/// Captures that cost the services more, or that achieve nothing, take at most 1 %.
+const COSTLY_SHARE: u32 = 100;
 
 /// WAL protects nothing until it has its point, so that capture may take a larger part.
 const FORCED_SHARE: u32 = 10;
@@ -134,9 +138,12 @@ impl Cadence {
         }
         // The fate of a capture that is under way is not known yet.
         let is_wasted = self.is_capture_wasted && !self.is_capturing;
-        let is_cheap = around.is_pause && !is_wasted;
-        let least = if is_cheap { StandbySpec::MIN_EVERY } else { StandbySpec::EVERY }.std();
-        let share = self.captured_for.saturating_mul(CAPTURE_SHARE);
+        let (least, multiple) = if around.is_pause && !is_wasted {
+            (StandbySpec::MIN_EVERY.std(), PAUSE_SHARE)
+        } else {
+            (StandbySpec::EVERY.std(), COSTLY_SHARE)
+        };
+        let share = self.captured_for.saturating_mul(multiple);
         if share > least {
             return (share, Spacing::LongCapture(self.captured_for));
         }

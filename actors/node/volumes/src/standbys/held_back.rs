@@ -111,8 +111,8 @@ mod tests {
             "x keeps changing, and it gets one pause every 10s"
         );
         assert_eq!(
-            shown(44_100, Spacing::LongCapture(Duration::from_millis(882))),
-            "x keeps changing, and it gets one pause every 45s, because one takes 882ms; a shorter \
+            shown(26_460, Spacing::LongCapture(Duration::from_millis(882))),
+            "x keeps changing, and it gets one pause every 27s, because one takes 882ms; a shorter \
              `standby.every` keeps the standby younger"
         );
     }

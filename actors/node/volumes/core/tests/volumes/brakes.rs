@@ -65,7 +65,7 @@ fn each_cause_of_a_longer_interval_is_named_while_it_lasts() {
     assert_eq!(source.scan(failed, soon), captures(60, Spacing::WastedCapture));
     let held = Millis::secs(2);
     let brake = source.scan(Finding::Captured { held }, soon);
-    assert_eq!(brake, captures(200, Spacing::LongCapture(held.std())));
+    assert_eq!(brake, captures(60, Spacing::LongCapture(held.std())));
 
     source.scan(Finding::Busy, soon);
     let interval = Duration::from_secs(300);

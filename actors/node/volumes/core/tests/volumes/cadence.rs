@@ -145,12 +145,12 @@ fn shipped_wal_needs_a_capture_only_when_it_forces_one() {
 }
 
 #[test]
-fn pauses_come_as_often_as_they_cost_one_part_in_a_hundred() {
+fn pauses_come_as_often_as_they_cost_one_part_in_thirty() {
     let around = Circumstances { is_pause: true, ..WHOLE };
     let failed = Finding::Failed(Fault::new(ErrorCode::PauseTooLong, "too long"));
     let cases = [
-        (Finding::Captured { held: Millis(50) }, [10, 20, 30]),
-        (Finding::Captured { held: Millis(300) }, [10, 40, 70]),
+        (Finding::Captured { held: Millis(300) }, [10, 20, 30]),
+        (Finding::Captured { held: Millis(1_000) }, [10, 40, 70]),
         (failed, [10, 70, 130]),
     ];
     for (captured, expected) in cases {
