@@ -36,7 +36,7 @@ pub struct StandbyView {
     /// The time since `log_as_of`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_age_ms: Option<u64>,
-    /// The service and the file whose changes keep it old, with the remedy.
+    /// The reason why it is not refreshed more often, with the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_back: Option<String>,
     /// From 0 to 100, while it is `filling` and its node responds.

@@ -67,7 +67,7 @@ pub struct StandbyReading {
     pub wal_obstacle: Option<String>,
     /// The later time of the WAL, if a promotion would use all of it.
     pub wal_as_of: Option<WallMs>,
-    /// The service and the file whose changes keep it old, with the remedy.
+    /// The reason why it is not refreshed more often, with the remedy.
     pub held_back: Option<String>,
     /// The pass that runs while it is filled.
     pub progress: Option<MoveProgressView>,

@@ -33,7 +33,7 @@ pub struct StandbyStatus {
     /// The later time of the WAL, if a promotion would use all of it.
     #[serde(rename = "log_as_of", default, skip_serializing_if = "Option::is_none")]
     pub wal_as_of: Option<WallMs>,
-    /// The service and the file whose changes keep it old, with the remedy.
+    /// The reason why it is not refreshed more often, with the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_back: Option<String>,
     /// The pass that runs while the copies are filled.
