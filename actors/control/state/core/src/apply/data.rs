@@ -237,11 +237,9 @@ fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
 /// Returns the group's backup, move or upgrade that reads from a node which is down, and fails if it has any
 /// other operation. A restore or promotion is the answer to a lost node, and must not wait for those.
 fn lost_operation(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, Fault> {
-    let is_lost = |open: &DataOperation| match &open.work {
-        DataWork::Backup(_) => !state.is_alive(&open.node),
-        DataWork::Move(work) => open.phase < DataPhase::Switched && !state.is_alive(&work.source),
-        DataWork::Upgrade(_) => open.phase < DataPhase::Switched && !state.is_alive(&open.node),
-        DataWork::Restore(_) | DataWork::Promote(_) => false,
+    let is_lost = |open: &DataOperation| match open.source() {
+        Some(source) => open.phase < DataPhase::Switched && !state.is_alive(source),
+        None => matches!(open.work, DataWork::Backup(_)) && !state.is_alive(&open.node),
     };
     match state.open_operation(key) {
         Some(open) if is_lost(open) => Ok(Some(open.clone())),
@@ -253,7 +251,7 @@ fn lost_operation(state: &State, key: &GroupKey) -> Result<Option<DataOperation>
 /// upgrade or a standby has just made a new primary, and on which nothing has started yet.
 fn overtaken_operation(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, Fault> {
     let stuck = state.open_operation(key).filter(|open| {
-        (open.as_move().is_some() || open.as_upgrade().is_some() || open.takes_standby())
+        (open.source().is_some() || open.takes_standby())
             && open.phase == DataPhase::Switched
             && !state.can_act(&open.node)
     });
