@@ -11,7 +11,8 @@
 //! | needs a point for its WAL | ten times the last capture's length after it, from 2 to 10 s |
 //!
 //! The default of `every` is 30 times the last pause, and at least 10 s. For other captures, and after
-//! one whose point has not arrived, it is 100 times the last one, and at least a minute.
+//! one whose point has not arrived, it is 100 times the last one, and at least a minute. It is also at
+//! least twice the **preparation**: the time from the start of that capture's scan until the capture.
 //!
 //! Such a wasted capture is followed by `every`, except that the WAL gets one early retry. The cadence
 //! outlasts the streams to a standby, so one that keeps failing causes no further pauses.
@@ -27,6 +28,9 @@ const PAUSE_SHARE: u32 = 30;
 
 /// Captures that cost the services more, or that achieve nothing, take at most 1 %.
 const COSTLY_SHARE: u32 = 100;
+
+/// A preparation lists all files, so a large tree would otherwise keep a core busy.
+const PREPARATION_SHARE: u32 = 2;
 
 /// WAL protects nothing until it has its point, so that capture may take a larger part.
 const FORCED_SHARE: u32 = 10;
@@ -47,6 +51,7 @@ pub struct Cadence {
     /// The end of the last capture, whether or not its point has arrived.
     captured_at: Option<Mono>,
     captured_for: Duration,
+    prepared_for: Duration,
     /// The standby has not had the point of that capture.
     is_capture_wasted: bool,
     /// The scans since the last captured point that have ended with a wasted capture.
@@ -80,6 +85,8 @@ pub enum Spacing {
     Least,
     /// It is a multiple of the length of a capture.
     LongCapture(Duration),
+    /// It is a multiple of the time that a scan takes before its capture.
+    LongPreparation,
     /// The last capture has brought the standby no recovery point.
     WastedCapture,
 }
@@ -101,9 +108,7 @@ impl Cadence {
     pub fn next(&self, around: Circumstances, now: Mono) -> NextScan {
         match self.capture_due_at(around) {
             Some(due) if due <= now => NextScan::Capture { is_forced: self.is_forced },
-            Some(due) if self.behind_since.is_some() && due.since(now) < BUSY_SCAN => {
-                NextScan::Wait(due)
-            }
+            Some(due) if self.is_behind() && due.since(now) < BUSY_SCAN => NextScan::Wait(due),
             _ if self.next_scan <= now => NextScan::Scan,
             Some(due) => NextScan::Wait(due.min(self.next_scan)),
             None => NextScan::Wait(self.next_scan),
@@ -144,10 +149,28 @@ impl Cadence {
             (StandbySpec::EVERY.std(), COSTLY_SHARE)
         };
         let share = self.captured_for.saturating_mul(multiple);
+        let rest = self.prepared_for.saturating_mul(PREPARATION_SHARE);
+        if rest > share.max(least) {
+            return (rest, Spacing::LongPreparation);
+        }
         if share > least {
             return (share, Spacing::LongCapture(self.captured_for));
         }
         (least, if is_wasted { Spacing::WastedCapture } else { Spacing::Least })
+    }
+
+    /// Returns the time that the last scan with a capture has taken before that.
+    pub fn preparation(&self) -> Duration {
+        self.prepared_for
+    }
+
+    pub fn prepared(&mut self, length: Duration) {
+        self.prepared_for = length;
+    }
+
+    /// Returns true if the last scan has left the standby without a change.
+    pub fn is_behind(&self) -> bool {
+        self.behind_since.is_some()
     }
 
     /// Records a new stream. A scan without a capture must first show what its standby lacks.

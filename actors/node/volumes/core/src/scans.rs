@@ -66,8 +66,8 @@ pub enum Brake {
     Healthcheck(SuspendedCheck),
     /// A stop is due, and waits for the dump of a backup.
     Backup,
-    /// The files are copied only in captures, which are this far apart.
-    Captures(Duration, Spacing),
+    /// The files are copied only in captures. The scan of the next one begins `every` after the last.
+    Captures { every: Duration, spacing: Spacing, preparation: Duration },
     /// Scans cost so much that they are this far apart.
     Scans(Millis),
 }
@@ -176,15 +176,20 @@ impl ScanScheduler {
 
     /// Returns `None` while the standby is refreshed every few seconds.
     pub fn brake(&self, state: &State, group: &DataGroup) -> Option<Brake> {
-        let is_stop = matches!(group.capture, Capture::Stop { .. });
         if self.is_capture_blocked {
+            let is_stop = matches!(group.capture, Capture::Stop { .. });
             let check = self.health_checks.awaited().cloned().map(Brake::Healthcheck);
             return if is_stop { Some(Brake::Backup) } else { check };
         }
-        // With a stop, no scan looks at the files of a running service.
-        if self.held_back_by.is_some() || is_stop {
+        // A streamed database that is behind waits for a base backup, and not for a capture.
+        let is_behind = self.cadence.is_behind() && !self.streamed.is_streamed();
+        if self.held_back_by.is_some() || is_behind {
             let (every, spacing) = self.cadence.every(circumstances(state, group, true));
-            return Some(Brake::Captures(every, spacing));
+            return Some(Brake::Captures {
+                every,
+                spacing,
+                preparation: self.cadence.preparation(),
+            });
         }
         // A streamed database needs no scan to stay current.
         let needs_scans = !self.streamed.is_streamed() || state.is_divisible(group);
@@ -217,6 +222,9 @@ impl ScanScheduler {
         let began =
             self.running.as_mut().map_or(now, |scan| *scan.capture_began.get_or_insert(now));
         self.cadence.capturing(now.since(began), now);
+        if let Some(scan) = &self.running {
+            self.cadence.prepared(began.since(scan.began));
+        }
     }
 
     /// Records the exact length of a pause that has ended.

@@ -7,6 +7,7 @@ use jaco_state::State;
 use jaco_volumes_core::{Brake, Spacing, SuspendedCheck};
 use jaco_wire::agent::BusyFile;
 use std::path::Path;
+use std::time::Duration;
 
 /// `subpath` is the directory of the part that its service mounts.
 pub(super) fn by_file(file: &BusyFile, subpath: &Path) -> String {
@@ -32,7 +33,9 @@ pub(super) fn by_brake(brake: &Brake, capture: &Capture, busy_file: Option<Strin
     let reason = match brake {
         Brake::Healthcheck(check) => by_healthcheck(check),
         Brake::Backup => "the next stop waits for a backup".to_owned(),
-        Brake::Captures(every, spacing) => by_captures(noun, Millis::from(*every), *spacing),
+        Brake::Captures { every, spacing, preparation } => {
+            by_captures(noun, *every, *spacing, *preparation)
+        }
         Brake::Scans(delay) => format!(
             "its files are so many or so large that they are scanned only every {}; \
              `standby.exclude` can leave out caches that the service builds again",
@@ -55,15 +58,19 @@ fn by_healthcheck(check: &SuspendedCheck) -> String {
     )
 }
 
-fn by_captures(noun: &str, every: Millis, spacing: Spacing) -> String {
-    let interval = format!("it gets one {noun} every {}", whole_seconds(every));
+fn by_captures(noun: &str, every: Duration, spacing: Spacing, preparation: Duration) -> String {
+    let period = whole_seconds(Millis::from(every + preparation));
+    let interval = format!("it gets one {noun} about every {period}");
     let cause = match spacing {
-        Spacing::Given => ", as `standby.every` says".to_owned(),
+        Spacing::Given => format!(", because `standby.every` is {}", Millis::from(every)),
         Spacing::Least => String::new(),
         Spacing::LongCapture(length) => format!(", because one takes {}", Millis::from(length)),
+        Spacing::LongPreparation => {
+            format!(", because finding the changes takes {}", whole_seconds(preparation.into()))
+        }
         Spacing::WastedCapture => ", because the last one has not reached the standby".to_owned(),
     };
-    if every <= StandbySpec::MIN_EVERY {
+    if every <= StandbySpec::MIN_EVERY.std() {
         return format!("{interval}{cause}");
     }
     format!("{interval}{cause}; a shorter `standby.every` keeps the standby younger")
@@ -87,7 +94,6 @@ pub(super) fn by_limit(state: &State, key: &GroupKey, fault: &Fault) -> Option<S
 mod tests {
     use super::*;
     use jaco_model::entity::{Part, PartKind};
-    use std::time::Duration;
 
     const PAUSE: Capture = Capture::Pause { max_pause: Capture::MAX_PAUSE };
 
@@ -103,16 +109,17 @@ mod tests {
     #[test]
     fn only_an_interval_that_can_be_shorter_gets_advice() {
         let shown = |millis, spacing| {
-            let brake = Brake::Captures(Duration::from_millis(millis), spacing);
+            let every = Duration::from_millis(millis);
+            let brake = Brake::Captures { every, spacing, preparation: Duration::from_secs(2) };
             by_brake(&brake, &PAUSE, Some("x keeps changing".to_owned()))
         };
         assert_eq!(
             shown(10_000, Spacing::Least),
-            "x keeps changing, and it gets one pause every 10s"
+            "x keeps changing, and it gets one pause about every 12s"
         );
         assert_eq!(
             shown(26_460, Spacing::LongCapture(Duration::from_millis(882))),
-            "x keeps changing, and it gets one pause every 27s, because one takes 882ms; a shorter \
+            "x keeps changing, and it gets one pause about every 29s, because one takes 882ms; a shorter \
              `standby.every` keeps the standby younger"
         );
     }

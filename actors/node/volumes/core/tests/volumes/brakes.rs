@@ -49,7 +49,11 @@ impl Source {
 }
 
 fn captures(seconds: u64, spacing: Spacing) -> Option<Brake> {
-    Some(Brake::Captures(Duration::from_secs(seconds), spacing))
+    Some(Brake::Captures {
+        every: Duration::from_secs(seconds),
+        spacing,
+        preparation: Duration::ZERO,
+    })
 }
 
 #[test]

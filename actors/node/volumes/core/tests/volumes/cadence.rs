@@ -2,7 +2,7 @@
 
 use jaco_kit_core::Mono;
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_volumes_core::{Cadence, Circumstances, NextScan};
+use jaco_volumes_core::{Cadence, Circumstances, NextScan, Spacing};
 use jaco_wire::agent::{Finding, ScanReport};
 use std::time::Duration;
 
@@ -88,6 +88,19 @@ fn a_long_pause_lengthens_the_default() {
     let captured = Some(Finding::Captured { held: Millis::secs(3) });
     let mut source = Source { captured, ..Source::finding(Finding::Busy) };
     assert_eq!(source.captures_until(660), [60, 360, 660]);
+}
+
+#[test]
+fn a_long_preparation_lengthens_only_the_default() {
+    let mut cadence = Cadence::default();
+    cadence.prepared(Duration::from_secs(12));
+    let pause = Circumstances { is_pause: true, ..WHOLE };
+    assert_eq!(cadence.every(pause), (Duration::from_secs(24), Spacing::LongPreparation));
+    let every = Duration::from_secs(10);
+    assert_eq!(
+        cadence.every(Circumstances { every: Some(every), ..pause }),
+        (every, Spacing::Given)
+    );
 }
 
 #[test]
