@@ -17,11 +17,12 @@ pub use rows::{Findings, Rows};
 pub use stock_postgres::StockPostgres;
 pub use user::User;
 
+use crate::hosts::engine_release::EngineRelease;
 use crate::hosts::host::Host;
 use crate::lab::Lab;
 use image::Image;
 
-/// An application with its database. Gitea needs `micromamba`.
+/// An application with its database. Gitea, MySQL and MongoDB need `micromamba`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Application {
     /// With MariaDB, and a named volume for each.
@@ -30,6 +31,15 @@ pub enum Application {
     GiteaWithPostgres,
     /// All data is in the project's directory `./gitea`.
     GiteaWithSqlite,
+    /// With MySQL and its binary log.
+    MediaWiki,
+    /// A small server without data in front of MongoDB.
+    MongoDb,
+    /// A small server with PostgreSQL and Redis. It shares a volume with a worker, which has 30,000
+    /// files and a growing log.
+    LikeNextcloud,
+    /// The same services, with a growing file of 100 MB and healthchecks every 5 minutes.
+    LikeImmich,
 }
 
 impl Application {
@@ -39,6 +49,10 @@ impl Application {
             Application::WordPress => "wordpress",
             Application::GiteaWithPostgres => "gitea-postgres",
             Application::GiteaWithSqlite => "gitea-sqlite",
+            Application::MediaWiki => "mediawiki",
+            Application::MongoDb => "mongodb",
+            Application::LikeNextcloud => "nextcloud",
+            Application::LikeImmich => "immich",
         }
     }
 
@@ -47,35 +61,65 @@ impl Application {
         read(&source(&format!("compose/{}.yaml", self.name())))
     }
 
-    /// Returns the services, which all have data. The first one answers the user.
+    /// Returns the services with data. The first one has the script that installs the application.
     #[must_use]
     pub fn services(self) -> &'static [&'static str] {
         match self {
             Application::WordPress => &["wordpress", "db"],
             Application::GiteaWithPostgres => &["server", "db"],
             Application::GiteaWithSqlite => &["server"],
+            Application::MediaWiki => &["mediawiki", "db"],
+            Application::MongoDb => &["db"],
+            Application::LikeNextcloud | Application::LikeImmich => {
+                &["server", "worker", "db", "redis"]
+            }
         }
+    }
+
+    /// Returns the release of Docker Engine that its hosts need.
+    #[must_use]
+    pub fn engine(self) -> EngineRelease {
+        // Before release 25, which has `start_interval`, the first healthcheck would take 5 minutes.
+        if self == Application::LikeImmich { EngineRelease::V28 } else { EngineRelease::Installed }
+    }
+
+    #[must_use]
+    pub fn has_postgres(self) -> bool {
+        self.images().contains(&Image::POSTGRES)
+    }
+
+    #[must_use]
+    pub fn is_gitea(self) -> bool {
+        self.images().contains(&Image::GITEA)
     }
 
     /// Imports the images on every host. The first use builds them.
     pub fn import(self, lab: &Lab) -> Result<()> {
-        let images: &[Image] = match self {
+        self.images().iter().try_for_each(|image| image.import(lab))
+    }
+
+    fn images(self) -> &'static [Image] {
+        match self {
             Application::WordPress => &[Image::WORDPRESS, Image::MARIADB],
             Application::GiteaWithPostgres => &[Image::GITEA, Image::POSTGRES],
             Application::GiteaWithSqlite => &[Image::GITEA],
-        };
-        images.iter().try_for_each(|image| image.import(lab))
+            Application::MediaWiki => &[Image::MEDIAWIKI, Image::MYSQL],
+            Application::MongoDb => &[Image::UPLOADS, Image::MONGO],
+            Application::LikeNextcloud | Application::LikeImmich => {
+                &[Image::UPLOADS, Image::POSTGRES, Image::REDIS]
+            }
+        }
     }
 
     /// Returns true if the write with this number creates a repository, as the user's script has it.
     #[must_use]
     pub fn creates_repository(self, number: u64) -> bool {
-        self != Application::WordPress && number.is_multiple_of(10)
+        self.is_gitea() && number.is_multiple_of(10)
     }
 }
 
-/// Lets the programs of a service's container check its data: `mariadb-check`, `pg_amcheck`, SQLite's
-/// `integrity_check`, `git fsck`, or the digests of WordPress's own files.
+/// Lets the programs of a service's container check its data, such as `pg_amcheck`, `git fsck` or
+/// MongoDB's `validate`. The image's `check.sh` has them.
 pub fn check_data(host: &Host, container: &str) -> Result<()> {
     host.exec_between_pauses(container, &["/lab/check.sh"]).map(drop)
 }

@@ -147,7 +147,7 @@ pub(super) static SUITES: [Suite; 20] = [
     },
     Suite {
         name: "sites",
-        about: "WordPress and Gitea lose their host and are restored; needs micromamba",
+        about: "real applications lose their host and are restored; needs micromamba",
         parts: &[Part::Tests(Scope::Targets(&["sites"]))],
     },
     Suite {

@@ -76,8 +76,18 @@ pub fn with_engines(
     engines: &[EngineRelease],
     test: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
+    with_engines_of(&jaco_binary()?, name, engines, test)
+}
+
+/// Like [`with_engines`], with the given `jaco` binary.
+pub(crate) fn with_engines_of(
+    jaco: &Path,
+    name: &str,
+    engines: &[EngineRelease],
+    test: impl FnOnce(&mut Cluster) -> Result<()>,
+) -> Result<()> {
     let lab = LabOptions::new(name, engines.len().try_into()?).with_engines(engines);
-    run_on(&jaco_binary()?, lab, engines.len(), test)
+    run_on(jaco, lab, engines.len(), test)
 }
 
 fn run_on<T>(

@@ -11,12 +11,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use jaco_lab::applications::{Application, Findings, User, check_data};
 use jaco_lab::ledger::{Commit, Writer};
-use jaco_lab::until_every;
+use jaco_lab::{EngineRelease, until_every};
 use serde_json::{Value, json};
 
 pub use project::{Keys, Loss, Project, container_of};
 
-use crate::cluster::builder::{Cluster, with_cluster_of};
+use crate::cluster::builder::{Cluster, with_engines_of};
 use crate::run::Run;
 use crate::traffic::entry;
 
@@ -67,7 +67,7 @@ impl Website {
             compose: application.compose()?,
             members: application.services(),
             keys,
-            has_wal: application == Application::GiteaWithPostgres,
+            has_wal: application.has_postgres(),
         };
         let user = User::new(application, c.lab().add_outsider()?, entry::address(c.lab()));
         Ok(Website { project, user, application, kept: Vec::new() })
@@ -190,7 +190,17 @@ pub fn with_three_nodes(
     name: &str,
     test: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
-    with_cluster_of(binary, name, 3, NODES.len(), |c| {
+    with_three_engines(binary, name, EngineRelease::Installed, test)
+}
+
+/// Like [`with_three_nodes`], with this release of Docker Engine on each.
+pub fn with_three_engines(
+    binary: &Path,
+    name: &str,
+    engine: EngineRelease,
+    test: impl FnOnce(&mut Cluster) -> Result<()>,
+) -> Result<()> {
+    with_engines_of(binary, name, &NODES.map(|_| engine), |c| {
         test(c).with_context(|| describe(c, DEPLOYMENT))
     })
 }

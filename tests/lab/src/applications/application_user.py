@@ -1,10 +1,11 @@
-"""`application_user.py wordpress|gitea HOST:PORT PASSWORD VERB` is the user `ann` of a site.
+"""`application_user.py PRODUCT HOST:PORT PASSWORD VERB` is the user `ann` of a site.
 
+PRODUCT is `wordpress`, `gitea`, `mediawiki`, or `pictures` or `notes` for the image `uploads`.
 Each write has a number, from which its kind and its content follow. The verbs are:
 
 - `ping` succeeds if the application answers and reaches its database.
 - `prepare` creates what the writes need.
-- `write` writes once a second until its input is closed, and prints as `ledger_writer.py` does.
+- `write` writes at a steady rate until its input is closed, and prints as `ledger_writer.py` does.
 - `list` prints the number of each write that has a row, and after it what is wrong with its files.
 - `create NUMBER` creates that repository again, and pushes to it. `delete NUMBER` deletes it.
 - `open-issues` is like `write` with issues of Gitea, which have no files. `issues` lists them.
@@ -82,13 +83,17 @@ def picture(number: int) -> bytes:
     return content
 
 
-def upload(path: str, field: str, number: int) -> None:
-    head = (
+def upload(path: str, field: str, number: int, **fields: str) -> bytes:
+    head = "".join(
+        f'--boundary\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n'
+        for name, value in fields.items()
+    )
+    head += (
         f'--boundary\r\nContent-Disposition: form-data; name="{field}"; filename="{number}.png"\r\n'
         "Content-Type: image/png\r\n\r\n"
     )
     body = head.encode() + picture(number) + b"\r\n--boundary--\r\n"
-    request("POST", path, body, "multipart/form-data; boundary=boundary")
+    return request("POST", path, body, "multipart/form-data; boundary=boundary")
 
 
 def check_upload(number: int, url: str, *thumbnails: str) -> None:
@@ -102,6 +107,7 @@ def check_upload(number: int, url: str, *thumbnails: str) -> None:
 class WordPress:
     """Each write is an upload to the media library."""
 
+    INTERVAL_S = 1.0
     PING = "/wp-admin/install.php"
     MEDIA = "/?rest_route=/wp/v2/media"
 
@@ -123,9 +129,82 @@ class WordPress:
                 yield number, partial(check_upload, number, row["source_url"], *thumbnails)
 
 
+class MediaWiki:
+    """Each write is an anonymous upload through the API."""
+
+    INTERVAL_S = 3.0
+    PING = "/ping.php"
+    API = "/api.php?format=json"
+
+    def prepare(self) -> None:
+        # The first request fills the cache of the messages, which takes longer than an upload.
+        get(f"{self.API}&action=query&meta=siteinfo")
+
+    def write(self, number: int) -> None:
+        path = f"{self.API}&action=upload&ignorewarnings=1&filename={number}.png"
+        answer = upload(path, "file", number, token="+\\")
+        # The status is 200 even after an error.
+        if b'"result":"Success"' not in answer:
+            raise Refused(f"{path}: {answer[:300]!r}")
+
+    def rows(self) -> Iterator[Row]:
+        start = ""
+        while True:
+            page = get(f"{self.API}&action=query&list=allimages&ailimit=500{start}")
+            for row in page["query"]["allimages"]:
+                number = int(row["name"].removesuffix(".png"))
+                yield number, partial(check_upload, number, row["url"])
+            if "continue" not in page:
+                return
+            start = f"&aicontinue={page['continue']['aicontinue']}"
+
+
+class Pictures:
+    """Each write is an upload to `uploads.py`, whose worker then makes a preview."""
+
+    INTERVAL_S = 1.0
+    PING = "/ping"
+
+    def prepare(self) -> None:
+        get("/uploads")
+
+    def write(self, number: int) -> None:
+        request("PUT", f"/uploads/{number}", picture(number), "image/png")
+
+    def rows(self) -> Iterator[Row]:
+        for number, has_preview in get("/uploads"):
+            previews = [f"/previews/{number}"] if has_preview else []
+            yield number, partial(check_upload, number, f"/uploads/{number}", *previews)
+
+
+class Notes:
+    """Each write is a document of 1 kB, which `uploads.py` keeps in MongoDB."""
+
+    INTERVAL_S = 1 / 7
+    PING = "/ping"
+
+    def prepare(self) -> None:
+        get("/uploads")
+
+    def write(self, number: int) -> None:
+        request("PUT", f"/uploads/{number}", self.note(number), "text/plain")
+
+    def rows(self) -> Iterator[Row]:
+        for number, _ in get("/uploads"):
+            yield number, partial(self.check_note, number)
+
+    def check_note(self, number: int) -> None:
+        if request("GET", f"/uploads/{number}") != self.note(number):
+            raise Refused(f"the note {number} has other content")
+
+    def note(self, number: int) -> bytes:
+        return random.Random(number).randbytes(500).hex().encode()
+
+
 class Gitea:
     """Of ten writes, one creates a repository, five attach a file, and four push a branch."""
 
+    INTERVAL_S = 1.0
     PING = "/api/healthz"
     REPOSITORIES = "/api/v1/repos/ann"
     ATTACHMENTS = f"{REPOSITORIES}/work/issues/1/assets"
@@ -212,12 +291,15 @@ class Gitea:
         return output
 
 
-def write_each_second(write: Callable[[int], None]) -> None:
+Site = WordPress | MediaWiki | Pictures | Notes | Gitea
+
+
+def write_steadily(write: Callable[[int], None], interval_s: float) -> None:
     started = due = time.monotonic()
     # The writes of an earlier user have lower numbers.
     number = int(time.time() * 10) * 10 + 1
     while not select.select([sys.stdin], [], [], max(0, due - time.monotonic()))[0]:
-        due = time.monotonic() + 1
+        due = time.monotonic() + interval_s
         try:
             write(number)
         except (OSError, http.client.HTTPException, Refused):
@@ -228,7 +310,7 @@ def write_each_second(write: Callable[[int], None]) -> None:
         number += 1
 
 
-def list_rows(site: WordPress | Gitea) -> None:
+def list_rows(site: Site) -> None:
     for number, check in site.rows():
         try:
             check()
@@ -238,15 +320,22 @@ def list_rows(site: WordPress | Gitea) -> None:
 
 
 def main(directory: str) -> None:
-    site = WordPress() if PRODUCT == "wordpress" else Gitea(directory)
+    products: dict[str, Callable[[], Site]] = {
+        "wordpress": WordPress,
+        "gitea": partial(Gitea, directory),
+        "mediawiki": MediaWiki,
+        "pictures": Pictures,
+        "notes": Notes,
+    }
+    site = products[PRODUCT]()
     if VERB == "ping":
         request("GET", site.PING)
     elif VERB == "prepare":
         site.prepare()
     elif VERB == "write":
-        write_each_second(site.write)
+        write_steadily(site.write, site.INTERVAL_S)
     elif VERB == "open-issues" and isinstance(site, Gitea):
-        write_each_second(site.open_issue)
+        write_steadily(site.open_issue, site.INTERVAL_S)
     elif VERB == "issues" and isinstance(site, Gitea):
         print(*site.issues())
     elif VERB == "list":

@@ -16,6 +16,9 @@ use crate::run::run;
 
 const BUILD_SCRIPT: &str = "images/build.sh";
 
+/// The settings of each image with Apache.
+const APACHE_SETTINGS: &str = "images/apache.conf";
+
 /// The packages of Debian 12 from which the recipes take their files.
 const PACKAGES: &str = "images/packages.txt";
 
@@ -36,6 +39,11 @@ impl Image {
     pub(super) const MARIADB: Image = Image::new("mariadb", "mariadb:10.11");
     pub(super) const GITEA: Image = Image::new("gitea", "gitea/gitea:1");
     pub(super) const POSTGRES: Image = Image::new("postgres", "postgres:15");
+    pub(super) const MEDIAWIKI: Image = Image::new("mediawiki", "mediawiki:1.39");
+    pub(super) const MYSQL: Image = Image::new("mysql", "mysql:9");
+    pub(super) const MONGO: Image = Image::new("mongo", "mongo:8");
+    pub(super) const REDIS: Image = Image::new("redis", "redis:7");
+    pub(super) const UPLOADS: Image = Image::new("uploads", "uploads:1");
 
     const fn new(recipe: &'static str, tag: &'static str) -> Image {
         Image { recipe, tag, servers: &[] }
@@ -66,7 +74,8 @@ impl Image {
 
     /// Returns all text that decides the content of the image.
     fn inputs(self) -> Result<String> {
-        let mut paths = BTreeSet::from([source(BUILD_SCRIPT), self.package_list()]);
+        let mut paths =
+            BTreeSet::from([source(BUILD_SCRIPT), source(APACHE_SETTINGS), self.package_list()]);
         for entry in fs::read_dir(source("images").join(self.recipe))? {
             paths.insert(entry?.path());
         }
@@ -79,9 +88,9 @@ impl Image {
 
     fn build(self, directory: &Path) -> Result<()> {
         let mut script = Command::new("bash");
-        if self == Image::GITEA {
-            let gitea = Program::of_conda_forge("gitea=1", "gitea")?;
-            script.env("GITEA", gitea.path());
+        if let Some((packages, program)) = self.conda_program() {
+            Program::of_conda_forge(packages, program)?;
+            script.env("CONDA", conda_root(program));
         }
         let servers = self.servers.iter().map(|packages| install_server(packages));
         script.env("SERVERS", servers.collect::<Result<Vec<_>>>()?.join(" "));
@@ -90,6 +99,16 @@ impl Image {
         let unpacked = unpack_packages(&name, "bookworm", &Vec::from_iter(packages.lines()))?;
         script.arg(source(BUILD_SCRIPT)).args([self.recipe, self.tag]);
         run(script.arg(unpacked).arg(directory))
+    }
+
+    /// Returns the packages of conda-forge that the recipe needs, and their main program.
+    fn conda_program(self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Image::GITEA => Some(("gitea=1", "gitea")),
+            Image::MYSQL => Some(("mysql-server=9 mysql-client=9", "mysqld")),
+            Image::MONGO => Some(("mongodb=8", "mongod")),
+            _ => None,
+        }
     }
 
     fn package_list(self) -> PathBuf {

@@ -53,7 +53,8 @@ impl User {
         run(&mut self.command("prepare"))
     }
 
-    /// Starts to upload or push once a second. Dropping the writer waits for its last write.
+    /// Starts to write: to MediaWiki every 3 seconds, to MongoDB 7 times a second, and to the others
+    /// once a second. Dropping the writer waits for its last write.
     pub fn write(&self) -> Result<Writer> {
         Writer::start(self.command("write"))
     }
@@ -87,6 +88,9 @@ impl User {
         let (product, port) = match self.application {
             Application::WordPress => ("wordpress", 8080),
             Application::GiteaWithPostgres | Application::GiteaWithSqlite => ("gitea", 3000),
+            Application::MediaWiki => ("mediawiki", 8080),
+            Application::MongoDb => ("notes", 8080),
+            Application::LikeNextcloud | Application::LikeImmich => ("pictures", 8080),
         };
         let server = SocketAddr::new(self.address, port).to_string();
         let mut python = self.host.command(PYTHON);

@@ -2,6 +2,7 @@
 
 use std::env::{self, VarError};
 use std::fs;
+use std::iter;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -10,11 +11,11 @@ use jaco_lab::until_every;
 use serde_json::{Value, json};
 
 use super::{DEPLOYMENT, NODES, POLL_INTERVAL, TIMEOUT, jaco};
-use crate::Cluster;
 use crate::json_checks::list;
 use crate::pause::{now, pause, unix_ms};
 use crate::random::Random;
 use crate::run::Run;
+use crate::{Cluster, Node};
 
 /// The checkout, which only the first node has.
 const DIRECTORY: &str = "/srv/site";
@@ -84,8 +85,17 @@ impl Project {
 
     /// Like [`Project::apply_plain`], with each member tied to a node of its own.
     pub fn apply_apart(&self, c: &Cluster) -> Result<()> {
+        self.apply_on(c, c.nodes())
+    }
+
+    /// Like [`Project::apply_plain`], with all members tied to the first node.
+    pub fn apply_together(&self, c: &Cluster) -> Result<()> {
+        self.apply_on(c, iter::repeat(c.node(0)))
+    }
+
+    fn apply_on<'a>(&self, c: &Cluster, nodes: impl IntoIterator<Item = &'a Node>) -> Result<()> {
         let mut overlay = json!({});
-        for (member, node) in self.members.iter().zip(c.nodes()) {
+        for (member, node) in self.members.iter().zip(nodes) {
             let constraints = json!([format!("node.hostname == {}", node.name())]);
             overlay["services"][*member]["deploy"]["placement"]["constraints"] = constraints;
         }
@@ -103,7 +113,11 @@ impl Project {
 
     /// Waits until each group has a standby that could take over, with all writes before this call.
     pub fn await_standbys(&self, c: &Cluster) -> Result<()> {
-        let called_at = now();
+        self.await_standbys_since(c, now())
+    }
+
+    /// Like [`Project::await_standbys`], with all writes before `since`.
+    pub fn await_standbys_since(&self, c: &Cluster, since: SystemTime) -> Result<()> {
         let is_ready = |standby: &Value| {
             standby["state"] == "current"
                 && (standby["failover"] == "manual" || standby["auto_off"].is_null())
@@ -112,7 +126,7 @@ impl Project {
             let Ok((standbys, time)) = self.standbys(c) else { return Ok(None) };
             let has_wal = standbys.iter().any(|standby| standby["follows_log"] == true);
             let are_ready = standbys.iter().all(is_ready) && has_wal == self.has_wal;
-            Ok((are_ready && time >= called_at).then_some(()))
+            Ok((are_ready && time >= since).then_some(()))
         })
         .with_context(|| format!("{:#?}", self.standbys(c)))
     }
@@ -122,6 +136,16 @@ impl Project {
         // The age is missing if the standby's node answers late.
         until_every("the age of the standbys", TIMEOUT, POLL_INTERVAL, || {
             Ok(self.standbys(c).ok().map(|(_, time)| time))
+        })
+        .with_context(|| format!("{:#?}", self.standbys(c)))
+    }
+
+    /// Returns the age of the oldest standby.
+    pub fn standby_age(&self, c: &Cluster) -> Result<Duration> {
+        until_every("the age of the standbys", TIMEOUT, POLL_INTERVAL, || {
+            let Ok((standbys, _)) = self.standbys(c) else { return Ok(None) };
+            let ages_ms = standbys.iter().filter_map(|standby| standby["age_ms"].as_u64());
+            Ok(ages_ms.max().map(Duration::from_millis))
         })
         .with_context(|| format!("{:#?}", self.standbys(c)))
     }

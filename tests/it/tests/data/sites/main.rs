@@ -1,4 +1,4 @@
-//! WordPress and Gitea with one line for the project: lost hosts, backups and an upgrade.
+//! Real applications with one line for the project: lost hosts, backups and an upgrade.
 
 #![expect(clippy::print_stdout, reason = "the tests report what each loss has cost")]
 

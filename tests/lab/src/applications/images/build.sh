@@ -22,6 +22,39 @@ programs() {
         done
 }
 
+# Copies programs of the installation of conda-forge in CONDA to /usr/local, with their libraries.
+conda_programs() {
+    mkdir -p usr/local/{bin,lib}
+    for name in "$@"; do
+        strip -o "usr/local/bin/$name" "$CONDA/bin/$name"
+        ldd "$CONDA/bin/$name" | grep -oP "$CONDA/\S+(?= \()" | xargs cp -L -t usr/local/lib
+    done
+    strip --strip-debug usr/local/lib/libstdc++.so.*
+    programs 'lib/*/lib'{dl,m,pthread,resolv,rt}'.so.*'
+}
+
+# Copies Python with its clients of PostgreSQL and MongoDB.
+python_with_clients() {
+    files usr/bin/python3 usr/lib/python3.11 usr/lib/python3/dist-packages
+    programs usr/bin/python3.11 'usr/lib/python3.11/lib-dynload/*.so' 'usr/lib/python3/dist-packages/*/*.so'
+}
+
+# `apache_with_php EXTENSION…` copies Apache with mod_php, and the command line of PHP.
+apache_with_php() {
+    user www-data 33 /var/www
+    programs usr/sbin/apache2 usr/bin/php8.2 usr/lib/apache2/modules/{libphp8.2,mod_{mpm_prefork,authz_core,dir,mime}}.so
+    files etc/mime.types usr/share/zoneinfo/{UTC,Etc}
+    mkdir -p etc/php/8.2/{apache2,cli}
+    for extension in "$@"; do
+        programs "usr/lib/php/*/$extension.so"
+        echo "extension=$extension" >>etc/php/8.2/cli/php.ini
+    done
+    programs 'usr/lib/php/*/opcache.so'
+    printf '%s\n' zend_extension=opcache display_errors=off log_errors=on >>etc/php/8.2/cli/php.ini
+    cp etc/php/8.2/{cli,apache2}/php.ini
+    cp "$RECIPE/../apache.conf" lab
+}
+
 # `user NAME ID HOME` adds a user and its group.
 user() {
     echo "$1:x:$2:$2::$3:/bin/sh" >>etc/passwd

@@ -1,9 +1,9 @@
-# Gitea with all its files in /data, and without sshd. GITEA is the path of its binary.
+# Gitea with all its files in /data, and without sshd.
 # shellcheck shell=bash
 user git 1000 /data/git
 programs usr/bin/{git,sqlite3} usr/lib/git-core/git 'lib/*/lib'{dl,pthread,resolv}'.so.*'
 files usr/{bin,lib/git-core}/git-{receive,upload}-pack usr/share/git-core/templates
-install -D "$GITEA" usr/local/bin/gitea
+install -D "$CONDA/bin/gitea" usr/local/bin/gitea
 mkdir data
 
 # shellcheck disable=SC2034 # build.sh reads it.
