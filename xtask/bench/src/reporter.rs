@@ -62,6 +62,11 @@ impl Reporter {
         Ok(())
     }
 
+    /// Returns the value of a figure that this run has recorded.
+    pub(crate) fn value_of(&self, name: &str) -> Option<f64> {
+        self.figures.iter().find(|figure| figure.name == name).map(|figure| figure.value)
+    }
+
     /// Writes the current figures to docs/internals/measurements.md if `--write` was given.
     pub(crate) fn finish_section(&self, part: Option<&str>, method: &str) -> Result<()> {
         self.write_section(part, args_for_part(std::env::args().skip(1), part), method)

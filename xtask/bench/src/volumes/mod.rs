@@ -28,6 +28,7 @@ use crate::measure::ms;
 use crate::{DistBuild, Figure, Goal, PartSpec, Reporter, given_or_release, on_lab, parse_part};
 use restic::Restic;
 use standbys::Scale;
+use standbys::sites::freshness::{self, Site};
 use standbys::sites::{self, Case};
 use standbys::sync::{self, commits, losses, stalls, waits};
 use testbed::{Testbed, mount_xfs};
@@ -48,7 +49,7 @@ enum Part {
 #[derive(Debug)]
 struct Parts(Vec<Part>);
 
-const PARTS: [PartSpec<Part>; 17] = [
+const PARTS: [PartSpec<Part>; 23] = [
     (
         "ext4",
         Part::Ext4,
@@ -85,6 +86,20 @@ const PARTS: [PartSpec<Part>; 17] = [
     ("sites-wordpress", Part::Site(Case::Application(WordPress)), sites::METHOD),
     ("sites-gitea-postgres", Part::Site(Case::Application(GiteaWithPostgres)), sites::METHOD),
     ("sites-gitea-sqlite", Part::Site(Case::Application(GiteaWithSqlite)), sites::METHOD),
+    ("sites-mediawiki", Part::Site(Case::Freshness(Site::MediaWiki)), freshness::MEDIAWIKI_METHOD),
+    ("sites-mongodb", Part::Site(Case::Freshness(Site::MongoDb)), freshness::MONGODB_METHOD),
+    ("sites-nextcloud", Part::Site(Case::Freshness(Site::Nextcloud)), freshness::NEXTCLOUD_METHOD),
+    (
+        "sites-nextcloud-large",
+        Part::Site(Case::Freshness(Site::LargeNextcloud)),
+        freshness::NEXTCLOUD_METHOD,
+    ),
+    (
+        "sites-immich-unchecked",
+        Part::Site(Case::Freshness(Site::UncheckedImmich)),
+        freshness::IMMICH_METHOD,
+    ),
+    ("sites-immich", Part::Site(Case::Freshness(Site::Immich)), freshness::IMMICH_METHOD),
     ("sites-files", Part::Site(Case::ManyFiles), sites::files::METHOD),
     ("sites-apply", Part::Site(Case::Apply), sites::databases::APPLY_METHOD),
     ("sites-mariadb", Part::Site(Case::LargeMariaDb), sites::databases::MARIADB_METHOD),
@@ -106,6 +121,8 @@ const PARTS: [PartSpec<Part>; 17] = [
     note = "The part upgrade takes PostgreSQL from 13 to 18, and needs micromamba.",
     note = "The part sites has projects with one standby for all data;",
     note = "it needs micromamba and 20 GB of disk, and CUTS=N sets its power cuts.",
+    note = "Its parts for MediaWiki, MongoDB, Nextcloud and Immich cut no power;",
+    note = "they sample the age of the standby and the pauses for 90 seconds.",
     note = "The part sync has `standby: sync` beside Patroni and pg_receivewal,",
     note = "and the waits of its commits; sync-stalls alone takes an hour."
 )]
@@ -117,8 +134,10 @@ pub(crate) struct Volumes {
     #[argh(switch)]
     quick: bool,
     /// run only this part: ext4, xfs, sparse, frequent, move, upgrade, sites or sync; or one of
-    /// sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-files, sites-apply,
-    /// sites-mariadb, sync-patroni, sync-commits, sync-upgrade, sync-faults and sync-stalls
+    /// sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-mediawiki, sites-mongodb,
+    /// sites-nextcloud, sites-nextcloud-large, sites-immich-unchecked, sites-immich, sites-files,
+    /// sites-apply, sites-mariadb, sync-patroni, sync-commits, sync-upgrade, sync-faults and
+    /// sync-stalls
     #[argh(option, from_str_fn(part))]
     part: Vec<Parts>,
     /// for the parts of sync: the size of the database

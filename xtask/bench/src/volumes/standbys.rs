@@ -19,6 +19,12 @@ pub(super) struct Scale {
     saturation: Duration,
     /// The number of files in the part `sites-files`.
     files: u32,
+    /// The length of the load under which the freshness of a standby is sampled.
+    steady_load: Duration,
+    /// The number of files in the part `sites-nextcloud`.
+    nextcloud_files: u32,
+    /// The size of the growing file in the part `sites-immich`.
+    immich_megabytes: u32,
     stalls: u32,
     /// The age of the repository in the part `frequent`.
     pub(super) earlier_hours: u64,
@@ -32,6 +38,9 @@ impl Scale {
         updates: Duration::from_secs(300),
         saturation: Duration::from_secs(6),
         files: 50_000,
+        steady_load: Duration::from_secs(90),
+        nextcloud_files: 30_000,
+        immich_megabytes: 100,
         stalls: 60,
         earlier_hours: 7 * 24,
     };
@@ -43,6 +52,9 @@ impl Scale {
         updates: Duration::from_secs(30),
         saturation: Duration::from_secs(1),
         files: 1000,
+        steady_load: Duration::from_secs(15),
+        nextcloud_files: 1000,
+        immich_megabytes: 5,
         stalls: 2,
         earlier_hours: 1,
     };

@@ -2,15 +2,16 @@
 
 pub(in crate::volumes) mod databases;
 pub(in crate::volumes) mod files;
+pub(in crate::volumes) mod freshness;
 
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jaco_it::Cluster;
-use jaco_it::data::sites::{self, AFTER, Keys, Project, Website, standby_keys, with_three_nodes};
+use jaco_it::data::sites::{self, AFTER, Keys, Project, Website, standby_keys, with_three_engines};
 use jaco_lab::applications::Application;
-use jaco_lab::ensure_tools;
+use jaco_lab::{EngineRelease, ensure_tools};
 use serde_json::{Value, json};
 
 use super::{Scale, highest_of, median_of};
@@ -29,6 +30,7 @@ pub(in crate::volumes) const METHOD: &str = "Three hosts run the application's u
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::volumes) enum Case {
     Application(Application),
+    Freshness(freshness::Site),
     ManyFiles,
     Apply,
     LargeMariaDb,
@@ -42,7 +44,13 @@ pub(in crate::volumes) fn measure(
 ) -> Result<()> {
     let cuts = sites::cuts(scale.rounds)?;
     ensure_tools()?;
-    with_three_nodes(binary, "bench-sites", |c| match case {
+    let engine = match case {
+        Case::Freshness(site) => site.application().engine(),
+        Case::Application(application) => application.engine(),
+        Case::ManyFiles | Case::Apply | Case::LargeMariaDb => EngineRelease::Installed,
+    };
+    with_three_engines(binary, "bench-sites", engine, |c| match case {
+        Case::Freshness(site) => freshness::measure(c, site, scale, reporter),
         Case::Application(application) => lose_application(c, application, cuts, reporter),
         Case::ManyFiles => files::lose_many(c, scale, cuts, reporter),
         Case::Apply => databases::lose_during_apply(c, cuts, reporter),
@@ -73,7 +81,7 @@ fn lose_application(
     let mut figures = Figures { subject: name, reporter };
     figures.count("power cuts", lost_times.len(), Goal::None)?;
     figures.count("rows without their file", without_file, Goal::AtMost(0.0))?;
-    if application != Application::WordPress {
+    if application.is_gitea() {
         figures.count("half created repositories", half_created, Goal::None)?;
     }
     figures.times("lost time", &lost_times, Goal::AtMost(3.0), Goal::AtMost(10.0))?;
