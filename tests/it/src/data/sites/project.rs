@@ -3,7 +3,7 @@
 use std::env::{self, VarError};
 use std::fs;
 use std::iter;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 use jaco_lab::ledger::Commit;
@@ -19,6 +19,9 @@ use crate::{Cluster, Node};
 
 /// The checkout, which only the first node has.
 const DIRECTORY: &str = "/srv/site";
+
+/// Timeout for the first copy of a volume, which may have hundreds of thousands of files.
+const FIRST_COPY_TIMEOUT: Duration = Duration::from_secs(1200);
 
 /// The place of `standby` and `backup` in the compose file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,16 +116,20 @@ impl Project {
 
     /// Waits until each group has a standby that could take over, with all writes before this call.
     pub fn await_standbys(&self, c: &Cluster) -> Result<()> {
-        self.await_standbys_since(c, now())
+        self.await_ready(c, now(), TIMEOUT)
     }
 
-    /// Like [`Project::await_standbys`], with all writes before `since`.
-    pub fn await_standbys_since(&self, c: &Cluster, since: SystemTime) -> Result<()> {
+    /// Waits until each group has a standby that could take over, at any age.
+    pub fn await_first_copies(&self, c: &Cluster) -> Result<()> {
+        self.await_ready(c, UNIX_EPOCH, FIRST_COPY_TIMEOUT)
+    }
+
+    fn await_ready(&self, c: &Cluster, since: SystemTime, timeout: Duration) -> Result<()> {
         let is_ready = |standby: &Value| {
             standby["state"] == "current"
                 && (standby["failover"] == "manual" || standby["auto_off"].is_null())
         };
-        until_every("the standbys", TIMEOUT, POLL_INTERVAL, || {
+        until_every("the standbys", timeout, POLL_INTERVAL, || {
             let Ok((standbys, time)) = self.standbys(c) else { return Ok(None) };
             let has_wal = standbys.iter().any(|standby| standby["follows_log"] == true);
             let are_ready = standbys.iter().all(is_ready) && has_wal == self.has_wal;

@@ -156,7 +156,7 @@ fn open(c: &Cluster, site: Site, scale: Scale) -> Result<Website> {
     }
     website.project.apply(c, &standby_keys())?;
     // A standby that lags is what this measures, so any age will do.
-    website.project.await_standbys_since(c, UNIX_EPOCH)?;
+    website.project.await_first_copies(c)?;
     Ok(website)
 }
 
