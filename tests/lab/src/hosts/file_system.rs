@@ -145,7 +145,9 @@ fn shared_directories(host: &HostLayout) -> Result<Vec<PathBuf>> {
 /// Removes what a loss of power would: the mounts below `directories`, the files in memory, and the
 /// boot id.
 pub(crate) fn reset(host: &HostLayout, directories: &[PathBuf]) -> Result<()> {
-    let script = format!("{UNMOUNT_BELOW}{NEW_BOOT_ID}find /dev/shm -mindepth 1 -delete");
+    // A host with another release of the engine has no `find`.
+    let empty_shm = "rm -rf /dev/shm/* /dev/shm/.[!.]* /dev/shm/..?*";
+    let script = format!("{UNMOUNT_BELOW}{NEW_BOOT_ID}{empty_shm}");
     run(enter(host, "sh").args(["-ec", &script, "sh"]).args(directories))?;
     empty_own_run(host)
 }
