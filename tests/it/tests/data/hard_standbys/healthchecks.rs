@@ -20,9 +20,9 @@ with open('/data/log', 'wb', buffering=0) as log:
 /// It leaves a line for each run outside the volume.
 const CHECK: &str = "
 import os, sys
-with open('/tmp/runs', 'a') as runs:
+with open('/dev/shm/runs', 'a') as runs:
     runs.write('run\\n')
-sys.exit(os.path.exists('/tmp/sick'))
+sys.exit(os.path.exists('/dev/shm/sick'))
 ";
 
 #[test]
@@ -31,19 +31,16 @@ fn a_slow_healthcheck_delays_no_pause_and_still_finds_a_failure() -> Result<()> 
         // The image is used only for its Python.
         Database::Sqlite.import(c.lab())?;
         let project = apply(c, "1h")?;
-        for _ in 0..3 {
-            project.await_standbys(c).context("a refresh within the interval")?;
-        }
-        let runs = python(c, "print(open('/tmp/runs').read(), end='')")?;
-        ensure!(runs.lines().count() == 2, "one run is for the start, and one for pauses: {runs}");
+        await_two_refreshes(c, &project)?;
+        let n_runs = count_runs(c)?;
+        ensure!(n_runs >= 2, "the check has run only for the start");
+        await_two_refreshes(c, &project)?;
+        ensure!(count_runs(c)? == n_runs, "the check has run again within its interval");
 
-        let project = apply(c, "30s")?;
-        for _ in 0..2 {
-            project.await_standbys(c)?;
-        }
-        python(c, "open('/tmp/sick', 'w')")?;
+        await_two_refreshes(c, &apply(c, "30s")?)?;
+        python(c, "open('/dev/shm/sick', 'w')")?;
         await_status(c, "the next pause waits for the healthcheck of app, which has failed")?;
-        await_status(c, "degraded")
+        await_status(c, "DEGRADED")
     })
 }
 
@@ -57,6 +54,16 @@ fn apply(c: &Cluster, interval: &str) -> Result<Project> {
     let project = Project { compose, members: &["app"], keys: Keys::Project, has_wal: false };
     project.apply(c, &json!({ "standby": { "every": "10s" } }))?;
     Ok(project)
+}
+
+/// The first of them suspends Docker's check, if no earlier pause has.
+fn await_two_refreshes(c: &Cluster, project: &Project) -> Result<()> {
+    project.await_standbys(c)?;
+    project.await_standbys(c).context("a refresh within the check's interval")
+}
+
+fn count_runs(c: &Cluster) -> Result<usize> {
+    Ok(python(c, "print(open('/dev/shm/runs').read(), end='')")?.lines().count())
 }
 
 fn python(c: &Cluster, script: &str) -> Result<String> {
