@@ -117,6 +117,20 @@ pub(crate) fn signal(process: &Process, signal: Signal) {
     if let Some(pid) = Pid::from_raw(process.pid) {
         let _already_gone = kill_process(pid, signal);
     }
+    if signal == Signal::KILL {
+        thaw(process);
+    }
+}
+
+/// With cgroup v1, a process of a paused container dies only once its group is thawed.
+fn thaw(process: &Process) {
+    let groups = fs::read_to_string(format!("/proc/{}/cgroup", process.pid)).unwrap_or_default();
+    let group = groups.lines().find_map(|line| Some(line.split_once(":freezer:")?.1));
+    let Some(group) = group else { return };
+    let state = format!("/sys/fs/cgroup/freezer{group}/freezer.state");
+    if fs::read_to_string(&state).is_ok_and(|state| state.trim() != "THAWED") {
+        let _already_gone = fs::write(state, "THAWED");
+    }
 }
 
 #[cfg(test)]

@@ -198,3 +198,12 @@ fn hosts_have_their_own_directories_and_daemons_are_unprivileged() {
     assert_eq!(as_daemon("ip link add own type bridge && docker ps --quiet | wc -l"), "1\n");
     lab.down().unwrap();
 }
+
+#[test]
+fn a_paused_container_dies_with_the_power_of_its_host() {
+    let (lab, id) = lab_with_container("paused", "exit");
+    let host = &lab.hosts()[0];
+    host.run_docker(&["pause", &id]).unwrap();
+    host.power_off().unwrap();
+    lab.down().unwrap();
+}
