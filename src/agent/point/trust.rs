@@ -74,7 +74,7 @@ impl Trust {
     /// Tests the file system in the directory `work`, if that is on it too.
     pub(super) fn of(root: &File, work: Option<&Path>) -> io::Result<Trust> {
         let device = root.metadata()?.dev();
-        let is_known = KNOWN.contains(&(rustix::fs::fstatfs(root)?.f_type as u32));
+        let is_known = is_on_known_file_system(root)?;
         let sees_writes = if let Some(work) = work
             && fs::metadata(work)?.dev() == device
         {
@@ -129,7 +129,11 @@ impl Trust {
 
 /// Returns true if the file system of a file is known never to report data as a hole.
 pub(crate) fn reports_holes(file: &File) -> bool {
-    rustix::fs::fstatfs(file).is_ok_and(|disk| KNOWN.contains(&(disk.f_type as u32)))
+    is_on_known_file_system(file).unwrap_or(false)
+}
+
+fn is_on_known_file_system(file: &File) -> io::Result<bool> {
+    Ok(KNOWN.contains(&(rustix::fs::fstatfs(file)?.f_type as u32)))
 }
 
 /// Returns true if a direct write that has set the stamp may not have landed yet.

@@ -21,7 +21,8 @@ pub struct SuspendedCheck {
     pub container: String,
     pub service: ServiceName,
     pub interval: Duration,
-    /// False until the present run of the container is ready. Only Docker's result can make it so.
+    /// False until the present run of the container is ready. The daemon's own run of the check
+    /// cannot make it so.
     pub is_ready: bool,
 }
 
