@@ -15,7 +15,7 @@ use crate::kept_logs::{LogStore, keep_container_log};
 use crate::observe::runs::{note_restart, restarts_file};
 use crate::watch::Deliver;
 use bollard::errors::Error as ClientError;
-use bollard::models::{EndpointSettings, NetworkConnectRequest};
+use bollard::models::{ContainerInspectResponse, EndpointSettings, NetworkConnectRequest};
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
     StopContainerOptionsBuilder,
@@ -57,14 +57,8 @@ impl Engine {
     /// Returns the engine's status of a container, such as `running` or `exited`, by id or name.
     /// Returns `None` if the container does not exist.
     pub async fn container_state(&self, container: &str) -> Result<Option<String>, EngineFault> {
-        match self.inspect_container(container).await {
-            Ok(found) => {
-                let status = found.state.and_then(|state| state.status);
-                Ok(status.map(|status| status.to_string()))
-            }
-            Err(error) if is_not_found(&error) => Ok(None),
-            Err(error) => Err(fault("inspect", &error)),
-        }
+        let found = self.find_container(container).await?;
+        Ok(found.and_then(|found| found.state?.status).map(|status| status.to_string()))
     }
 
     /// Returns the time for which the process of a container has run, or `None` if it has none.
@@ -82,8 +76,16 @@ impl Engine {
         &self,
         container: &str,
     ) -> Result<Option<ContainerFacts>, EngineFault> {
+        Ok(self.find_container(container).await?.map(container_facts))
+    }
+
+    /// Like [`Engine::inspect`], with all that the engine tells.
+    pub(crate) async fn find_container(
+        &self,
+        container: &str,
+    ) -> Result<Option<ContainerInspectResponse>, EngineFault> {
         match self.inspect_container(container).await {
-            Ok(response) => Ok(Some(container_facts(response))),
+            Ok(response) => Ok(Some(response)),
             Err(error) if is_not_found(&error) => Ok(None),
             Err(error) => Err(fault("inspect", &error)),
         }

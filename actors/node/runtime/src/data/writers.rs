@@ -2,7 +2,7 @@
 
 use crate::data::host_paths::real_path;
 use crate::engine::Engine;
-use crate::error::{fault, is_not_found};
+use crate::error::fault;
 use crate::inspect::{instance, parse_rfc3339_ms};
 use crate::volume_agent::is_harmless_agent;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as Status, MountPoint, Volume};
@@ -103,11 +103,7 @@ impl Engine {
     }
 
     async fn add_times(&self, writer: &mut Writer) -> Result<(), EngineFault> {
-        let found = match self.inspect_container(&writer.id).await {
-            Ok(found) => found,
-            Err(error) if is_not_found(&error) => return Ok(()),
-            Err(error) => return Err(fault("inspect", &error)),
-        };
+        let Some(found) = self.find_container(&writer.id).await? else { return Ok(()) };
         let time = |text: Option<String>| parse_rfc3339_ms(&text?).map(WallMs);
         let state = found.state.unwrap_or_default();
         writer.created_at = time(found.created).unwrap_or_default();

@@ -2,7 +2,6 @@
 
 use crate::driver::DriverHandle;
 use crate::engine::Engine;
-use crate::error::{fault, is_not_found};
 use crate::inspect::{container_facts, healthcheck};
 use jaco_model::spec::Probe;
 use jaco_model::{Millis, WallMs};
@@ -29,11 +28,7 @@ impl Engine {
         &self,
         container: &str,
     ) -> Result<Option<SuspendedHealthcheck>, EngineFault> {
-        let response = match self.inspect_container(container).await {
-            Ok(response) => response,
-            Err(error) if is_not_found(&error) => return Ok(None),
-            Err(error) => return Err(fault("inspect", &error)),
-        };
+        let Some(response) = self.find_container(container).await? else { return Ok(None) };
         let Some(probe) = response.config.as_ref().and_then(healthcheck) else { return Ok(None) };
         let facts = container_facts(response);
         if !facts.running || facts.health != Health::Suspended {

@@ -2,7 +2,7 @@
 
 use crate::create::CreateRequest;
 use crate::engine::Engine;
-use crate::error::{fault, is_not_found};
+use crate::error::fault;
 use jaco_model::spec::Logging;
 use jaco_runtime_core::EngineFault;
 
@@ -15,11 +15,8 @@ impl Engine {
 
     /// Returns `None` if the container does not exist.
     pub async fn log_driver_of(&self, container: &str) -> Result<Option<String>, EngineFault> {
-        match self.inspect_container(container).await {
-            Ok(found) => Ok(found.host_config.and_then(|host| host.log_config?.typ)),
-            Err(error) if is_not_found(&error) => Ok(None),
-            Err(error) => Err(fault("inspect", &error)),
-        }
+        let found = self.find_container(container).await?;
+        Ok(found.and_then(|found| found.host_config?.log_config?.typ))
     }
 
     /// Leaves the options to the engine too, because most drivers reject `max-size`. With `json-file`
