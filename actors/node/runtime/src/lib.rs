@@ -47,7 +47,7 @@ pub use driver::{DriverHandle, EngineConfig, Observer, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;
-pub use hold::{Audit, Breach, Hold, SuspendedHealthcheck};
+pub use hold::{Audit, Breach, ExecPermit, Hold, SuspendedHealthcheck};
 pub use image::{
     Archive, ArchiveReader, ImageSources, ImageUser, Lookup, PullProgress, PullTable,
     ResolvedImage, WantedImage, check_archive, check_layers, pin_of,

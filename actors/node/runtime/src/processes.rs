@@ -181,6 +181,10 @@ fn cgroups_of(pid: Pid) -> Option<String> {
     fs::read_to_string(format!("/proc/{}/cgroup", pid.as_raw_nonzero())).ok()
 }
 
+pub(crate) fn parent_of(pid: Pid) -> Option<Pid> {
+    parent_and_session(pid).map(|(parent, _)| parent)
+}
+
 fn parent_and_session(pid: Pid) -> Option<(Pid, Pid)> {
     let fields = stat_fields(pid)?;
     let field = |at| Pid::from_raw(fields.split_ascii_whitespace().nth(at)?.parse().ok()?);

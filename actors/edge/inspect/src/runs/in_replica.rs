@@ -94,6 +94,8 @@ async fn prepare(driver: &DriverHandle, container: &str, run: &Run) -> Result<St
     let command = run.options.command.clone().unwrap_or_default();
     let user = run.options.user.clone();
     engine.until_unlocked(container).await;
+    // The engine does not even prepare a command in a paused container.
+    let _permit = driver.between_pauses(container).await;
     let spec = ProcessSpec { command, user, ..ProcessSpec::default() };
     engine.create_exec(container, spec).await.map_err(|fault| {
         let message = format!("cannot start the command in the replica: {}", fault.reason);

@@ -1,6 +1,7 @@
 //! One hold, from its reservation until its containers run again.
 
 use super::audit::Audit;
+use super::frozen_exec::without_deadlock;
 use super::note::Note;
 use super::{Link, broken};
 use crate::engine::Engine;
@@ -91,18 +92,26 @@ impl Holder {
             HoldNotice::Reserved(members) => members,
             other => return Err(interruption(other)),
         };
-        let cluster_id = self.link.holds.cluster_id.clone();
+        let holds = self.link.holds.clone();
+        let cluster_id = holds.cluster_id.clone();
+        let mut closed_gates = Vec::new();
         let checks = async {
             // A pause would wait for a copy, and use up its time.
             join_all(members.iter().map(|member| self.engine.until_unlocked(member))).await;
             let audit =
                 Audit::begin(&self.engine, cluster_id, self.kind, &members, &self.sources).await?;
-            Ok((audit, runs_to_hold(&self.engine, &members, self.kind).await?))
+            let runs = runs_to_hold(&self.engine, &members, self.kind).await?;
+            if self.kind == HoldKind::Pause {
+                closed_gates = join_all(runs.keys().map(|id| holds.exec_gates.close(id))).await;
+            }
+            Ok((audit, runs))
         };
-        tokio::select! {
+        let prepared = tokio::select! {
             checked = checks => checked,
             notice = self.link.next() => Err(interruption(notice)),
-        }
+        };
+        self.link.closed_gates = closed_gates;
+        prepared
     }
 
     fn write_note(&self, runs: HeldRuns) -> Result<Note, Fault> {
@@ -164,8 +173,9 @@ impl Holder {
     /// Fails unless each container was still paused, and now runs.
     async fn unpause(&self, note: &Note) -> Result<(), Fault> {
         let docker = self.engine.query_client();
-        let requests =
-            note.runs.keys().map(|id| self.engine.cutting_copies(id, docker.unpause_container(id)));
+        let requests = note.runs.keys().map(|id| {
+            without_deadlock(id, self.engine.cutting_copies(id, docker.unpause_container(id)))
+        });
         let unpaused: Result<(), _> = join_all(requests).await.into_iter().collect();
         unpaused.map_err(|error| broken(&error_message(&error)))
     }

@@ -5,11 +5,14 @@
 //! has run meanwhile.
 
 mod audit;
+mod exec_gate;
+mod frozen_exec;
 mod healthcheck;
 mod holder;
 mod note;
 
 pub use audit::{Audit, Breach};
+pub use exec_gate::ExecPermit;
 pub use healthcheck::SuspendedHealthcheck;
 pub(crate) use note::Notes;
 
@@ -18,18 +21,17 @@ use crate::engine::Engine;
 use crate::lease_watchdog::Watchdog;
 use crate::process::{NotStarted, Process, ProcessSpec};
 use crate::watch::Deliver;
+use exec_gate::{ClosedGate, ExecGates};
 use holder::Holder;
 use jaco_kit::{Clock, task};
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime_core::{HeldRuns, HoldKind, HoldNotice, HoldRequest, Input};
-use note::CHECK_EVERY;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::sleep;
 
 /// The notices before the end of a hold: `Reserved`, `Stopped` and `Broken`, each at most once.
 /// `Ended`, which a restarted core repeats, takes no place: it closes the channel.
@@ -87,28 +89,22 @@ impl DriverHandle {
         }
     }
 
-    /// Starts a command in a container, after the end of a hold that has paused it. A pause of the user
-    /// has no deadline, so it is an error, as in Docker.
+    /// Waits for the end of a hold that has paused a container, given by the engine's id. The caller
+    /// keeps the permit until its command has started. A pause of the user has no deadline, so it is
+    /// not awaited, and the command fails as in Docker.
+    pub async fn between_pauses(&self, container: &str) -> ExecPermit {
+        self.holds().exec_gates.enter(container).await
+    }
+
+    /// Like [`Engine::start_process`], [between pauses](DriverHandle::between_pauses).
     pub async fn start_after_pause(
         &self,
         engine: &Engine,
         container: &str,
         spec: ProcessSpec,
     ) -> Result<Process, NotStarted> {
-        let notes = self.holds().watchdog.notes();
-        let is_held = || notes.all().iter().any(|note| note.runs.contains_key(container));
-        let mut is_retry = false;
-        loop {
-            let started = engine.start_process(container, spec.clone()).await;
-            // A hold may end between the refusal and the look at its note, so there is always one retry.
-            if !started.as_ref().is_err_and(NotStarted::is_paused) || (is_retry && !is_held()) {
-                return started;
-            }
-            while is_held() {
-                sleep(CHECK_EVERY).await;
-            }
-            is_retry = true;
-        }
+        let _permit = self.between_pauses(container).await;
+        engine.start_process(container, spec).await
     }
 }
 
@@ -119,6 +115,7 @@ pub(crate) struct Holds {
     deliver: Deliver,
     next_id: AtomicU64,
     open: Mutex<BTreeMap<u64, Open>>,
+    exec_gates: ExecGates,
 }
 
 /// A hold in progress.
@@ -134,13 +131,22 @@ impl Holds {
     pub(crate) fn start(cluster_id: String, watchdog: Watchdog, deliver: Deliver) -> Arc<Holds> {
         // Notes are named by their id, so ids must differ from those of earlier daemons.
         let next_id = AtomicU64::new(Clock::wall_nanos());
-        let holds =
-            Arc::new(Holds { cluster_id, watchdog, deliver, next_id, open: Mutex::default() });
+        let holds = Arc::new(Holds {
+            cluster_id,
+            watchdog,
+            deliver,
+            next_id,
+            open: Mutex::default(),
+            exec_gates: ExecGates::default(),
+        });
         for note in holds.watchdog.notes().all() {
             tracing::warn!("resuming containers that the previous daemon held for a backup");
             let mut link = holds.link(note.id);
             if note.is_stop {
                 link.record_stop(note.runs.clone());
+            } else {
+                let closed = note.runs.keys().filter_map(|id| holds.exec_gates.try_close(id));
+                link.closed_gates.extend(closed);
             }
             tokio::spawn(task::operation(async move { link.finish(&note).await }));
         }
@@ -174,7 +180,7 @@ impl Holds {
     fn link(self: &Arc<Holds>, id: u64) -> Link {
         let (sender, notices) = mpsc::channel(NOTICES_MAX);
         self.open().insert(id, Open { notices: Some(sender), stopped: HeldRuns::new() });
-        Link { holds: self.clone(), id, notices }
+        Link { holds: self.clone(), id, notices, closed_gates: Vec::new() }
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<u64, Open>> {
@@ -187,6 +193,8 @@ struct Link {
     holds: Arc<Holds>,
     id: u64,
     notices: mpsc::Receiver<HoldNotice>,
+    /// Those of the containers that the hold pauses.
+    closed_gates: Vec<ClosedGate>,
 }
 
 impl Link {

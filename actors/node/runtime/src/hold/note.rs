@@ -3,6 +3,7 @@
 //! A note exists from before the pause or stop until the containers run again. It is not synced: it
 //! must outlast the daemon, and a reboot ends every pause.
 
+use super::frozen_exec::without_deadlock;
 use crate::engine::Engine;
 use crate::lease_watchdog::Watchdog;
 use futures_util::StreamExt as _;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use std::{fs, io};
 use tokio::time::sleep;
 
-pub(super) const CHECK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 const RETRY_EVERY: Duration = Duration::from_millis(500);
 /// Milliseconds after the deadline in which a container that stops late is still started.
 const START_WITHIN_MS: u64 = 600_000;
@@ -99,7 +100,11 @@ impl Watchdog {
     /// Returns true if nothing was left to do. A failure is tried again at the next call.
     async fn resume_containers(&self, note: &Note) -> bool {
         let Ok(engine) = Engine::connect(self.docker_host()).await else { return false };
-        let resumed = note.runs.keys().map(|id| self.resume_container(&engine, note, id));
+        // An unpause of a dead daemon may be pending, and then an inspection gets no answer either.
+        let resumed = note
+            .runs
+            .keys()
+            .map(|id| without_deadlock(id, self.resume_container(&engine, note, id)));
         join_all(resumed).await.into_iter().all(|is_done| is_done)
     }
 

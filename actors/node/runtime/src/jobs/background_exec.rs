@@ -16,6 +16,7 @@ use crate::process::pid_of;
 use crate::processes;
 use bollard::models::ExecInspectResponse;
 use futures_util::future::{BoxFuture, join_all};
+use jaco_kit::task;
 use jaco_model::InstanceId;
 use record::{Entry, Record};
 use rustix::process::Pid;
@@ -68,7 +69,16 @@ impl<'a> BackgroundExec<'a> {
             logs,
             log: log.clone(),
         };
-        recorder.spawn()
+        let permit = self.driver.between_pauses(self.container).await;
+        recorder.spawn()?;
+        let record = recorder.record;
+        tokio::spawn(task::isolated("command-start", async move {
+            while record.pid().is_none() && record.has_recorder() {
+                sleep(POLL_EVERY).await;
+            }
+            drop(permit);
+        }));
+        Ok(())
     }
 
     /// Waits for the end of the command, whichever daemon has started it. Once `stop` completes or

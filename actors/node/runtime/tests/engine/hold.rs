@@ -1,11 +1,13 @@
 //! Holds and the output of commands against a real engine. The test answers for the core.
 
 use crate::harness::{Harness, IMAGE, probe_plan, texts};
+use futures_util::future::join_all;
 use jaco_fixtures as fixtures;
 use jaco_kit::Clock;
 use jaco_model::entity::Instance;
 use jaco_model::spec::{Mount, MountKind};
 use jaco_model::{ErrorCode, Fault};
+use jaco_runtime::process::ProcessSpec;
 use jaco_runtime::{DriverHandle, Hold, HoldKind, Watchdog};
 use jaco_runtime_core::{Effect, HoldNotice, HoldRequest, Input, PlannedMount};
 use jaco_state::State;
@@ -13,6 +15,8 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 const LONG: Duration = Duration::from_secs(60);
+const PAUSES: u64 = 20;
+const PARALLEL_COMMANDS: usize = 4;
 
 fn instance() -> Instance {
     let steps =
@@ -143,4 +147,36 @@ async fn a_hold_always_ends_and_tells_whether_it_was_broken() {
     let fault = hold(&mut harness, &id, LONG).await.unwrap_err();
     assert_eq!((fault.code, fault.detail("by")), (ErrorCode::ForeignWriter, Some("other")));
     assert!(!harness.inspect(&id).await.unwrap().paused);
+}
+
+/// The commands are like healthchecks, which know nothing of holds.
+#[tokio::test]
+async fn a_pause_that_meets_the_start_of_a_command_ends() {
+    let mut harness = Harness::up("rtexec").await;
+    let id = harness.start(probe_plan("shop-web-0.g1", &["worker"])).await;
+    let engine = harness.engine();
+    let commands = join_all((0..PARALLEL_COMMANDS).map(async |_| {
+        loop {
+            let spec = ProcessSpec { command: texts(&["/probe", "--help"]), ..Default::default() };
+            if let Ok(process) = engine.start_process(&id, spec).await {
+                process.discard_output().await;
+            }
+        }
+    }));
+    let pauses = async {
+        for round in 0..PAUSES {
+            // Each pause meets the starts in another step.
+            sleep(Duration::from_millis(round * 3)).await;
+            // An engine that is this busy handles its own events late, and may then be wrong about
+            // what is paused. That voids a hold, which must end all the same.
+            if let Ok(held) = hold(&mut harness, &id, LONG).await {
+                let _void = timeout(LONG, held.release()).await.expect("the end of the pause");
+            }
+            until_state(&harness, &id, "running").await;
+        }
+    };
+    tokio::select! {
+        () = pauses => {}
+        _ = commands => {}
+    }
 }

@@ -19,12 +19,18 @@ const POLL: Duration = Duration::from_millis(2);
 
 pub(crate) fn a_killed_agent_ends_the_pause(node: &Node, shop: &Shop) -> Result<()> {
     let max_pause = format!("{MAX_PAUSE_MS}ms");
-    shop.apply(node, json!({ "max_pause": max_pause, "backup": { "to": "offsite" } }))?;
+    let program = ["/probe", "job", "1", "0"];
+    let cron =
+        json!([{ "name": "tidy", "schedule": "@yearly", "command": program, "in": "replica" }]);
+    let backup = json!({ "to": "offsite" });
+    shop.apply(node, json!({ "max_pause": max_pause, "backup": backup, "cron": cron }))?;
+    let exec = &[["exec", "shop/web"].as_slice(), &program].concat()[..];
+    let scheduled = ["cron", "run", "--wait", "shop/web/tidy"].as_slice();
     // An agent that stays frozen is found only by the deadline.
-    for signal in ["KILL", "STOP"] {
+    for (signal, command) in [("KILL", exec), ("STOP", exec), ("STOP", scheduled)] {
         let frozen = FrozenBackup::new(node, shop)?;
         send(node, signal, frozen.agent)?;
-        node.ok(&["exec", "shop/web", "true"]).context("a command that meets the pause")?;
+        node.jaco(command)?.exits(0).context("a command that meets the pause")?;
         frozen.pause_ends_in_time(node)?;
         _ = send(node, "CONT", frozen.agent);
         frozen.leaves_nothing(node)?;
