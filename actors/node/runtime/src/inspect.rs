@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// The engine's default for the `retries` of a healthcheck.
 const DEFAULT_RETRIES: u32 = 3;
+/// The default for `start_interval` of engines that know it.
+const DEFAULT_START_INTERVAL: Millis = Millis::secs(5);
 
 pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFacts {
     let slow_healthcheck = response.config.as_ref().and_then(slow_healthcheck);
@@ -107,11 +109,9 @@ fn healthcheck_retries(config: &ContainerConfig) -> Option<u32> {
     u32::try_from(config.healthcheck.as_ref()?.retries?).ok().filter(|retries| *retries > 0)
 }
 
-/// The healthcheck as a probe of every second, unless the engine runs it that often anyway.
+/// The healthcheck, unless the engine runs it each second.
 fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
-    let interval = Millis::secs(1);
-    let slow = healthcheck(config).filter(|probe| probe.interval > interval)?;
-    Some(Probe { interval, start_interval: interval, ..slow })
+    healthcheck(config).filter(|probe| probe.interval > Millis::secs(1))
 }
 
 /// The healthcheck of the manifest or the image.
@@ -128,14 +128,19 @@ pub(crate) fn healthcheck(config: &ContainerConfig) -> Option<Probe> {
     };
     command.extend_from_slice(args);
     let interval = or_default(check.interval);
+    let start_period = millis(check.start_period);
+    let start_interval = match start_period {
+        Some(_) => millis(check.start_interval).unwrap_or(DEFAULT_START_INTERVAL),
+        None => interval,
+    };
     Some(Probe {
         check: ProbeCheck::Exec { command },
         interval,
-        start_interval: interval,
+        start_interval,
         timeout: or_default(check.timeout),
         failure_threshold: 1,
         success_threshold: 1,
-        start_period: millis(check.start_period).unwrap_or_default(),
+        start_period: start_period.unwrap_or_default(),
     })
 }
 

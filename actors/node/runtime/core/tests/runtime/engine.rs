@@ -1,8 +1,8 @@
 //! An in-memory fake of the engine, with containers, networks and volumes.
 
 use crate::fixture::{CLUSTER, START};
-use jaco_model::InstanceId;
-use jaco_model::spec::{MountKind, ServiceSpec};
+use jaco_model::spec::{MountKind, Probe, ProbeCheck, ServiceSpec};
+use jaco_model::{InstanceId, Millis};
 use jaco_runtime_core::{
     ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, Health, Label,
     NetworkPlan, Observation, ObservedNetwork, ObservedVolume, PlannedMount, Writer,
@@ -130,7 +130,10 @@ impl FakeEngine {
         if service.name.as_str() == "slow" {
             // Its image has a HEALTHCHECK with a long start period.
             container.has_check = true;
-            container.facts.healthcheck_limit = jaco_model::Millis::secs(100);
+            container.facts.healthcheck_limit = Millis::secs(100);
+        }
+        if service.name.as_str() == "worker" && container.has_check {
+            container.facts.slow_healthcheck = Some(rare_healthcheck());
         }
         let is_kept = |planned: &&PlannedMount| {
             plan.keeps_anonymous_volumes && planned.mount.kind == MountKind::Anonymous
@@ -307,5 +310,18 @@ impl FakeEngine {
         for id in ids {
             self.end(&id, 0);
         }
+    }
+}
+
+/// As in the images of Immich.
+fn rare_healthcheck() -> Probe {
+    Probe {
+        check: ProbeCheck::Exec { command: vec!["check".to_owned()] },
+        interval: Millis::secs(300),
+        start_interval: Millis::secs(5),
+        timeout: Millis::secs(30),
+        failure_threshold: 1,
+        success_threshold: 1,
+        start_period: Millis::secs(300),
     }
 }

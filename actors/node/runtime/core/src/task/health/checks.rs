@@ -12,6 +12,9 @@ use std::time::Duration;
 const DOCKER_INTERVAL: Millis = Millis::secs(30);
 const DOCKER_RETRIES: u32 = 3;
 
+/// The time between the early runs of a healthcheck, once its container listens.
+const EARLY_INTERVAL: Millis = Millis::secs(1);
+
 /// Time for which a paused container with checks stays in service. Its connections queue meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
@@ -43,6 +46,9 @@ pub(in crate::task) struct Checks {
 enum EarlyCheck {
     #[default]
     None,
+    /// At the engine's pace, because a hold has reset the engine's timer.
+    Substitute(Box<ProbeState>),
+    /// Each second, because the container listens.
     Running(Box<ProbeState>),
     /// The healthcheck has passed, although the engine has not reported that yet.
     Passed,
@@ -87,14 +93,14 @@ pub(in crate::task) enum HealthStatus {
 impl EarlyCheck {
     fn probe(&self) -> Option<&ProbeState> {
         match self {
-            EarlyCheck::Running(probe) => Some(probe),
+            EarlyCheck::Substitute(probe) | EarlyCheck::Running(probe) => Some(probe),
             EarlyCheck::None | EarlyCheck::Passed => None,
         }
     }
 
     fn probe_mut(&mut self) -> Option<&mut ProbeState> {
         match self {
-            EarlyCheck::Running(probe) => Some(probe),
+            EarlyCheck::Substitute(probe) | EarlyCheck::Running(probe) => Some(probe),
             EarlyCheck::None | EarlyCheck::Passed => None,
         }
     }
@@ -135,11 +141,27 @@ impl Checks {
     /// checks.
     pub(super) fn begin_early_check(&mut self, now: Mono) {
         if self.awaits_engine()
+            && matches!(self.early, EarlyCheck::None | EarlyCheck::Substitute(_))
+            && let Some(healthcheck) = self.slow_healthcheck.clone()
+        {
+            let frequent =
+                Probe { interval: EARLY_INTERVAL, start_interval: EARLY_INTERVAL, ..healthcheck };
+            let probe = ProbeState::new(frequent, Purpose::Readiness, now, None);
+            self.early = EarlyCheck::Running(Box::new(probe));
+        }
+    }
+
+    /// Runs a healthcheck that has yet to pass in the engine's place. After a pause, the engine drops
+    /// `start_interval` and waits a whole `interval`, anew after each further pause. A container
+    /// without a port would get ready minutes late, or never.
+    fn begin_substitute_check(&mut self, now: Mono) {
+        if self.awaits_engine()
             && matches!(self.early, EarlyCheck::None)
             && let Some(healthcheck) = self.slow_healthcheck.clone()
         {
-            let probe = ProbeState::new(healthcheck, Purpose::Readiness, now, None);
-            self.early = EarlyCheck::Running(Box::new(probe));
+            let first_at = now.plus(healthcheck.start_interval.std());
+            let probe = ProbeState::new(healthcheck, Purpose::Readiness, first_at, None);
+            self.early = EarlyCheck::Substitute(Box::new(probe));
         }
     }
 
@@ -238,6 +260,7 @@ impl Checks {
         if self.hold == Hold::Held {
             self.hold = Hold::Released;
             self.released_at = Some(now);
+            self.begin_substitute_check(now);
         }
     }
 
