@@ -149,6 +149,12 @@ groups:
         annotations:
           summary: The newest commit or image of {{ $labels.subject }} is not being deployed.
           command: jaco why {{ $labels.deployment }}
+      - alert: JacoOomKilled
+        expr: cluster:jaco_alarm:max{code="oom_killed"}
+        labels: {severity: warning}
+        annotations:
+          summary: A process of {{ $labels.subject }} was killed for lack of memory within the last hour.
+          command: jaco events {{ $labels.subject }}
       - alert: JacoImageOutdated
         expr: cluster:jaco_alarm:max{code="image_outdated"}
         labels: {severity: warning}

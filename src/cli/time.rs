@@ -39,6 +39,52 @@ pub(crate) fn parse_time_flag(
     })
 }
 
+/// Refuses `--since` and `--until` in the wrong order.
+pub(crate) fn check_range(since: Option<u64>, until: Option<u64>) -> Result<(), Failure> {
+    match (since.map(WallMs), until.map(WallMs)) {
+        (Some(since), Some(until)) if since > until => {
+            Err(Failure::usage(format!("--since ({since}) is later than --until ({until})")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A fixed offset from UTC.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Zone {
+    offset_ms: i64,
+}
+
+impl Zone {
+    /// Returns the zone of a time such as `2026-01-31T12:00+01:00`, if it has an offset.
+    pub(crate) fn named_in(text: &str) -> Option<Zone> {
+        let sign = text.rfind(['+', '-']).filter(|sign| *sign >= "2026-01-31".len())?;
+        let offset_ms = parse_date(&text[..sign])?.checked_signed_diff(parse_date(text)?)?;
+        Some(Zone { offset_ms })
+    }
+
+    /// Rewrites an RFC 3339 timestamp for this zone, in whole seconds.
+    pub(crate) fn format(self, timestamp: &str) -> String {
+        let local = parse(timestamp).and_then(|time| time.checked_add_signed(self.offset_ms));
+        let Some(local) = local else { return timestamp.to_owned() };
+        WallMs(local).to_string().replace('Z', &self.suffix())
+    }
+
+    /// Returns the length of the timestamps that [`Zone::format`] writes.
+    pub(crate) fn width(self) -> usize {
+        "2026-01-31T12:00:00".len() + self.suffix().len()
+    }
+
+    fn suffix(self) -> String {
+        if self.offset_ms == 0 {
+            return "Z".to_owned();
+        }
+        let sign = if self.offset_ms < 0 { '-' } else { '+' };
+        let offset = self.offset_ms.unsigned_abs();
+        format!("{sign}{:02}:{:02}", offset / HOUR, offset % HOUR / MINUTE)
+    }
+}
+
 /// Parses RFC 3339, in which the clock or its last parts may be missing. The default zone is UTC.
 /// The zone may also be written as by psql, by PostgreSQL's log or by git: `+01`, ` UTC`, ` +0100`.
 fn parse_date(text: &str) -> Option<u64> {
@@ -153,6 +199,23 @@ mod tests {
         for text in ["30", "20260131", "1769860800000", "2026-13-01", "2026-01-31T", "2026-01-3ü"]
         {
             assert_eq!(at(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_time_is_written_in_the_zone_of_another() {
+        for (other, written) in [
+            ("2026-01-31T03:00+01:00", Some("2026-02-01T00:30:00+01:00")),
+            ("2026-01-31 03:00:05 -0330", Some("2026-01-31T20:00:00-03:30")),
+            ("2026-01-31+09", Some("2026-02-01T08:30:00+09:00")),
+            ("2026-01-31T03:00+00:00", Some("2026-01-31T23:30:00Z")),
+            ("2026-01-31T03:00", None),
+            ("5m", None),
+        ] {
+            let zone = Zone::named_in(other);
+            let time = zone.map(|zone| zone.format("2026-01-31T23:30:00Z"));
+            assert_eq!(time.as_deref(), written, "{other}");
+            assert_eq!(zone.map(Zone::width), written.map(str::len));
         }
     }
 

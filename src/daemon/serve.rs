@@ -5,6 +5,7 @@ mod data_leases;
 mod lifecycle;
 mod recovery;
 mod requests;
+mod restarts;
 mod shutdown;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use jaco_api::Membership;
 use jaco_kit::{Branch, Clock, Supervisor, task};
 use jaco_membership::{AddressFaults, AddressWatcher, Cluster, Exit, Host};
 use jaco_membership_core::Life;
+use jaco_model::WallMs;
 use jaco_raft::{Disk, HostDisk, Space};
 use jaco_reports::shown_settings;
 use jaco_runtime::DriverHandle;
@@ -129,6 +131,8 @@ struct Daemon {
     sockets: Arc<SocketStore>,
     /// The server behind `dashboard.domain`, while it runs.
     dashboard: Option<ServerHandle>,
+    /// The time at which raft has stopped for a full disk.
+    disk_full_since: Option<WallMs>,
 }
 
 async fn serve(
@@ -178,6 +182,7 @@ async fn serve(
         life: Life::Uninitialized,
         host_lock: None,
         dashboard: None,
+        disk_full_since: None,
         settings,
         sockets: Arc::new(SocketStore::new(http, systemd, network)),
     };
@@ -195,6 +200,7 @@ async fn serve(
     let end = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
     sd_notify::stopping();
     daemon.stop_serving(end, &handle).await;
+    daemon.note_end(end);
     watchdog.abort();
     if let Some(metrics_server) = metrics_server {
         metrics_server.stop(false).await;
@@ -317,6 +323,7 @@ impl Daemon {
                         return End::Exit(code);
                     }
                     tracing::error!("the disk is full: nothing is written until space is free");
+                    self.disk_full_since = Some(self.wall_time());
                     fatal = Box::pin(async move {
                         while is_full(&dir) {
                             tokio::time::sleep(DISK_CHECK_INTERVAL).await;

@@ -1,5 +1,6 @@
 //! The query and the reply of `GET /v1/events`.
 
+use crate::view::ProblemCode;
 use jaco_model::entity::{ClusterEvent, EventType};
 use jaco_model::{Fault, open_enum};
 use schemars::JsonSchema;
@@ -12,11 +13,14 @@ use std::ops::Not;
 pub struct EventsQuery {
     /// A deployment, `deployment/service`, replica or instance. It may have been deleted.
     pub target: Option<String>,
-    /// Comma-separated types: `replica`, `rollout`, `deployment`, `node` and `certificate`.
+    /// Comma-separated types: `replica`, `rollout`, `deployment`, `node`, `certificate`, `run` and
+    /// `alert`.
     #[serde(rename = "type")]
     pub kinds: Option<String>,
     /// The start among the events so far, in milliseconds since the Unix epoch.
     pub since: Option<u64>,
+    /// The last time, in milliseconds since the Unix epoch. Its whole second is included.
+    pub until: Option<u64>,
     /// Start after this id of an event, or after this `position` of a page.
     pub after: Option<String>,
     /// Stream a page for new events, and an empty one every two seconds.
@@ -24,14 +28,14 @@ pub struct EventsQuery {
     pub follow: bool,
 }
 
-/// Consecutive events, oldest first.
+/// Consecutive events, in the order in which they were recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventPage {
     pub events: Vec<EventView>,
     /// The `after` that continues this page on any node. It also advances past other events than
     /// the selected ones.
     pub position: String,
-    /// `resync_required` if events before this page are no longer kept.
+    /// `resync_required` if some of the selected events may no longer be kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<Fault>,
     /// `quorum_lost` or `no_leader` if this node may lack the newest events.
@@ -44,7 +48,8 @@ pub struct EventPage {
 pub struct EventView {
     /// The same on every node.
     pub id: String,
-    /// RFC 3339.
+    /// RFC 3339. It can be earlier than that of the event before: an alert has the time at which its
+    /// problem began or ended.
     pub ts: String,
     #[serde(rename = "type")]
     pub kind: EventKind,
@@ -68,6 +73,12 @@ pub struct EventView {
     /// The code of the error that caused the change, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
+    /// For an alert, its kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alert: Option<ProblemCode>,
+    /// For an alert, the id that its beginning and its end share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<String>,
     pub message: String,
 }
 
@@ -86,6 +97,8 @@ impl From<&ClusterEvent> for EventView {
             from: event.from.clone(),
             to: event.to.clone(),
             code: event.code.map(|code| code.to_string()),
+            alert: event.alert.map(ProblemCode::from),
+            incident: event.incident.clone(),
             message: event.message.clone(),
         }
     }
@@ -100,6 +113,7 @@ open_enum! {
         Node = "node",
         Certificate = "certificate",
         Run = "run",
+        Alert = "alert",
     }
 }
 
@@ -112,6 +126,7 @@ impl From<EventType> for EventKind {
             EventType::Node => EventKind::Node,
             EventType::Certificate => EventKind::Certificate,
             EventType::Run => EventKind::Run,
+            EventType::Alert => EventKind::Alert,
         }
     }
 }

@@ -30,7 +30,7 @@ const WORDS: &[(&str, &str)] = &[
         deleted",
     ),
     ("EntryState", "ready pending down"),
-    ("EventKind", "replica rollout deployment node certificate run"),
+    ("EventKind", "replica rollout deployment node certificate run alert"),
     ("Exemption", "scheduled failed_in_rollback skipped_by_rollback skipped_by_restore"),
     ("FailoverMode", "manual auto sync"),
     ("FollowState", "current applying retrying failed blocked held paused"),
@@ -58,7 +58,7 @@ const WORDS: &[(&str, &str)] = &[
         "ProblemCode",
         "no_leader entry_down node_lost recovery_late node_unfit path_broken engine_down \
          service_down \
-         route_failing restore_failed rollout_failed disk_full clock_skew entry_degraded \
+         route_failing restore_failed rollout_failed disk_full oom_killed clock_skew entry_degraded \
          certificate_expiring job_failed job_overdue follow_stuck standby_stale \
          standby_not_in_sync protection_lost data_unprotected data_diverged \
          backup_failed backup_overdue backup_shrank backup_maintenance_failed image_outdated \

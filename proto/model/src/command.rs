@@ -33,7 +33,7 @@ pub use image_follow::{TagChange, TagStep};
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
 pub use rekey::{KeyChangeOutcome, KeyChangeStep, NewKeys, RevocationProgress, RevocationStep};
-pub use report::{InstanceReport, VolumeReport};
+pub use report::{DaemonEnd, DaemonRestart, InstanceReport, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 pub use run::{ExecReport, NewRun, RunChange, RunStep};
 pub use standby::{FoundCopy, StandbyReport, StandbyStep, SyncReport};
@@ -313,6 +313,8 @@ pub enum Command {
     },
     /// Replaces the routes that fail in a node's proxy.
     ReportRoutes { node: NodeId, failing: FailingRoutes },
+    /// Reports that a node's daemon has started again.
+    ReportRestart { node: NodeId, restart: DaemonRestart },
     /// Reports the progress of a run in a replica.
     ReportExec { node: NodeId, run: RunId, report: ExecReport },
     /// Reports a node's own status and facts.
@@ -467,6 +469,9 @@ impl Command {
             }
             Command::ReportRoutes { node: id, .. } => {
                 node("report_routes", id).since(level::FAILING_ROUTES, "recording a failing route")
+            }
+            Command::ReportRestart { node: id, .. } => {
+                node("report_restart", id).since(level::RESTART_EVENTS, "the event of a restart")
             }
             Command::ReportExec { node: id, .. } => {
                 node("report_exec", id).since(level::JOBS, "a run")

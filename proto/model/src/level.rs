@@ -375,6 +375,15 @@ pub const FREQUENT_BACKUPS: u32 = 9;
 /// Each node can open a backup for `cp --at` and `run --at`.
 pub const BACKUP_SESSIONS: u32 = 9;
 
+/// Alerts are events, and the leader keeps incidents also without a channel.
+pub const ALERT_EVENTS: u32 = 9;
+
+/// Enables [`crate::view::ProblemKind::OomKilled`].
+pub const MEMORY_ALERTS: u32 = 9;
+
+/// Enables [`crate::command::DaemonRestart`].
+pub const RESTART_EVENTS: u32 = 9;
+
 /// Upgrades of PostgreSQL's data, and rollbacks with data.
 pub const DATA_UPGRADES: u32 = 9;
 

@@ -3,11 +3,11 @@
 use crate::connect::client::Client;
 use crate::connect::log_stream;
 use crate::output::show_item;
-use crate::time::parse_time_flag;
+use crate::time::{check_range, parse_time_flag};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::LogLine;
 use jaco_endpoints::{LogHistory, LogsRequest};
-use jaco_model::{ErrorCode, WallMs};
+use jaco_model::ErrorCode;
 use regex_lite::Regex;
 
 /// The flags as they were typed. Each of them also reads the logs of removed containers.
@@ -30,14 +30,7 @@ impl LogFlags<'_> {
         };
         let since = parse_time_flag("--since", self.since, now)?;
         let until = parse_time_flag("--until", self.until, now)?;
-        if let (Some(since), Some(until)) = (since, until)
-            && since > until
-        {
-            let since = WallMs(since);
-            let until = WallMs(until);
-            let message = format!("--since ({since}) is later than --until ({until})");
-            return Err(Failure::usage(message));
-        }
+        check_range(since, until)?;
         let has_flag = [self.since, self.until, self.tail, self.grep].iter().any(Option::is_some);
         let history = has_flag.then(LogHistory::default);
         let grep = self.grep.map(str::to_owned);

@@ -100,7 +100,8 @@ impl Daemon {
 
     /// Takes the host lock and starts the member.
     fn start(&mut self, storage: Storage) -> Result<(), boot::Error> {
-        if self.host_lock.is_none() {
+        let is_first_start = self.host_lock.is_none();
+        if is_first_start {
             self.host_lock = Some(HostLock::acquire()?);
         }
         let options = StartOptions {
@@ -121,6 +122,9 @@ impl Daemon {
         let member = started?;
         if self.host.opens_ports && member.peer_server.is_none() {
             self.ensure_cluster_ca(&member);
+        }
+        if is_first_start {
+            self.note_start(&member);
         }
         self.life = Life::Member(member);
         Ok(())

@@ -6,6 +6,7 @@ use jaco_config::Settings;
 use jaco_kit::write_atomic;
 use jaco_membership_core::messages::PeerRecord;
 use jaco_membership_core::{Fence, KeptAddress};
+use jaco_model::command::DaemonEnd;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::net::IpAddr;
@@ -23,6 +24,9 @@ const KEPT: &str = "listen.json";
 
 /// Caches the cluster's settings, which the node needs before it has replayed its log.
 const SETTINGS: &str = "settings.json";
+
+/// Tells the next daemon how this one has ended.
+const DAEMON_END: &str = "daemon-end.json";
 
 /// The renamed marker of the cluster that this node last belonged to.
 const LEFT: &str = "left";
@@ -60,6 +64,15 @@ impl NodeDir {
 
     pub fn store_settings(&self, settings: &Settings) {
         self.write_json(SETTINGS, settings);
+    }
+
+    /// Returns `None` before the first start of a member.
+    pub fn daemon_end(&self) -> Option<DaemonEnd> {
+        self.read_json(DAEMON_END)
+    }
+
+    pub fn store_daemon_end(&self, end: DaemonEnd) {
+        self.write_json(DAEMON_END, &end);
     }
 
     pub fn peers(&self) -> Vec<PeerRecord> {
@@ -166,8 +179,8 @@ impl NodeDir {
         // The marker goes first, so that the node is not a member even after a crash here. It is
         // renamed because `uninstall --purge` needs the cluster id to find leftover volumes.
         allow_missing(fs::rename(node.join("id"), node.join(LEFT)))?;
-        for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED, ADDRESS, KEPT, SETTINGS, NEXT]
-        {
+        let records = [PEERS, FENCED, ADDRESS, KEPT, SETTINGS, NEXT, DAEMON_END];
+        for name in ["node.crt", "node.key", "ca.crt"].into_iter().chain(records) {
             allow_missing(fs::remove_file(node.join(name)))?;
         }
         for entry in fs::read_dir(data_dir)?.flatten() {

@@ -126,6 +126,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::RestoreFailed => "Restore failed",
         ProblemKind::RolloutFailed => "Rollout failed",
         ProblemKind::DiskFull => "Disk nearly full",
+        ProblemKind::OomKilled => "Out of memory",
         ProblemKind::ClockSkew => "Clock skew",
         ProblemKind::EntryDegraded => "Entry degraded",
         ProblemKind::CertificateExpiring => "Certificate expiring",

@@ -1,12 +1,14 @@
-// The changes in the cluster as they happen, newest first.
+// The changes in the cluster, newest first: as they happen, or within a range of time.
 
-/** @import { EventPage, EventView, OverviewView } from "jaco-api" */
+/** @import { EventPage, EventView, Fault, OverviewView } from "jaco-api" */
+/** @import { Child } from "./dom.js" */
 /** @import { Resource } from "./live.js" */
-import { filter, matches, to } from "./address.js";
+import { filter, filtered, matches, to } from "./address.js";
 import { lines, withQuery } from "./api.js";
 import { h } from "./dom.js";
-import { clock, shell } from "./format.js";
-import { keep, redraw, sustain } from "./live.js";
+import { clock, sentence, shell, words } from "./format.js";
+import { drawNow, keep, redraw, sustain } from "./live.js";
+import { flagsOf } from "./log-selection.js";
 import {
   ago,
   badge,
@@ -21,29 +23,41 @@ import {
 } from "./parts.js";
 import { anyOf, choice, paged, search, table } from "./table.js";
 
-const KEPT_EVENTS = 2000;
+/** As many as the cluster keeps. */
+const KEPT_EVENTS = 6000;
 const LATEST_EVENTS = 6;
 const HOUR_MS = 3_600_000;
-const TYPES = ["replica", "rollout", "deployment", "node", "certificate", "run"];
+const DEFAULT_SPAN_MS = 14 * 24 * HOUR_MS;
+const TYPES = ["alert", "replica", "rollout", "deployment", "node", "certificate", "run"];
+
+/** @typedef {{ since: number | undefined, until: number | undefined }} Range Unix milliseconds. */
 
 /**
  * Follows events. After an interruption it continues where it was.
- * @param {{ target?: string, type?: string }} selection
- * @param {number} spanMs The age of the oldest event to ask for.
+ * @param {{ target?: string, type?: string } & Partial<Range>} selection
+ * @param {number} spanMs The length of a range without `since`.
  */
 function follow(selection, spanMs) {
   return keep(withQuery(`events ${spanMs}`, selection), (owner) => {
-    /** @type {Resource<EventView[]>} */
+    /** @type {Resource<EventView[]> & { gap?: Fault | null | undefined }} */
     const feed = {};
     let after = "";
     sustain(feed, owner, async (signal) => {
-      const start = after && feed.data ? { after } : { since: Date.now() - spanMs };
+      const end = Math.min(selection.until ?? Infinity, Date.now());
+      const since = selection.since ?? Math.max(0, end - spanMs);
+      const start = after && feed.data ? { after, since: selection.since } : { since };
       const path = withQuery("/v1/events", { ...selection, ...start, follow: true });
       for await (const item of lines(path, signal)) {
-        const { events, position } = /** @type {EventPage} */ (item);
+        const { events, position, gap } = /** @type {EventPage} */ (item);
         after = position;
+        feed.gap = gap ?? feed.gap;
         if (events.length === 0 && feed.data && !feed.fault) continue;
-        feed.data = [...events.reverse(), ...(feed.data ?? [])].slice(0, KEPT_EVENTS);
+        // The daemon applies `since` only to the first page.
+        const selected = events.filter((it) => Date.parse(it.ts) + 999 >= (selection.since ?? 0));
+        const all = [...selected.reverse(), ...(feed.data ?? [])];
+        // An alert is recorded some time after its problem began.
+        all.sort((a, b) => Date.parse(b.ts) - Date.parse(a.ts));
+        feed.data = all.slice(0, KEPT_EVENTS);
         feed.fault = undefined;
         redraw();
       }
@@ -74,6 +88,7 @@ export function latestEvents() {
           { key: it.id },
           subject(it),
           it.type === "rollout" && note("rollout"),
+          it.alert && note(words(it.alert)),
           badge(it.to),
           ago(it.ts),
         ),
@@ -94,35 +109,86 @@ export function targets({ deployments }) {
   ]);
 }
 
+/** @returns {Range} */
+function rangeInAddress() {
+  /** @param {string} name */
+  const time = (name) => (/^\d{1,14}$/.test(filter(name)) ? Number(filter(name)) : undefined);
+  return { since: time("since"), until: time("until") };
+}
+
+/**
+ * Formats a time for a field of the type `datetime-local`.
+ * @param {number | undefined} ms
+ */
+function fieldValue(ms) {
+  if (ms === undefined) return "";
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
+  return local.toISOString().replace(/\..*/, "");
+}
+
+/** @param {Range} range */
+function rangeForm({ since, until }) {
+  /** @type {(name: string, label: string, ms: number | undefined) => Child} */
+  const field = (name, label, ms) => {
+    const input = h("input", { name, type: "datetime-local", step: 1, initial: fieldValue(ms) });
+    return h("label", {}, label, input);
+  };
+  return h(
+    "form",
+    { id: "selection", "aria-label": "Range of time", onsubmit: submitRange },
+    field("since", "From", since),
+    field("until", "To", until),
+    h("button", { type: "submit" }, "Show"),
+    note(`Times are in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}`),
+  );
+}
+
+/** @param {Event} event */
+function submitRange(event) {
+  event.preventDefault();
+  const entered = new FormData(/** @type {HTMLFormElement} */ (event.target));
+  /** @param {string} name */
+  const time = (name) => Date.parse(String(entered.get(name))) || "";
+  history.pushState({}, "", filtered({ since: time("since"), until: time("until") }));
+  drawNow();
+}
+
+/** @param {EventView[]} events */
+function eventList(events) {
+  const { rows, pager } = paged(
+    events.filter((it) => matches(it.replica, it.deployment, it.host, it.to, it.message)),
+  );
+  if (rows.length === 0) return empty(events.length > 0 ? "No event matches" : "No events");
+  const list = table(rows, (it) => it.id, {
+    Time: (it) => h("time", { datetime: it.ts, title: it.ts }, clock(it.ts)),
+    Subject: subject,
+    Type: (it) => it.type,
+    State: (it) => badge(it.to),
+    Node: (it) => it.host,
+    Message: (it) => it.message !== it.to && prose(it.message),
+  });
+  return [list, pager];
+}
+
 /** @param {OverviewView} overview */
 export function eventsView(overview) {
   const [target, type] = [filter("target"), filter("type")];
-  const body = loaded(follow({ target, type }, 7 * 24 * HOUR_MS), (events) => {
-    const { rows, pager } = paged(
-      events.filter((it) => matches(it.replica, it.deployment, it.host, it.to, it.message)),
-    );
-    if (rows.length === 0) return empty(events.length > 0 ? "No event matches" : "No events");
-    const list = table(rows, (it) => it.id, {
-      Time: (it) => h("time", { datetime: it.ts }, clock(it.ts)),
-      Subject: subject,
-      Type: (it) => it.type,
-      State: (it) => badge(it.to),
-      Node: (it) => it.host,
-      Message: (it) => it.message !== it.to && prose(it.message),
-    });
-    return [list, pager];
-  });
+  const range = rangeInAddress();
+  const feed = follow({ target, type, ...range }, DEFAULT_SPAN_MS);
+  const gap = feed.gap && h("p.outdated", {}, "Incomplete: ", sentence(feed.gap.message));
   const filters = [
     search("Filter"),
     choice("target", "Deployment or service", anyOf("All deployments", targets(overview))),
     choice("type", "Type", anyOf("All types", TYPES)),
   ];
-  const following = type ? shell`jaco events -f --type ${type}` : "jaco events -f";
+  const rangeFlags = flagsOf({ ...range, grep: undefined });
+  const selectors = [type && shell`--type ${type}`, shell`${target}`].filter(Boolean);
   return [
     heading("Events", { actions: filters }),
-    h("div.panel", {}, body),
+    h("div.panel", {}, rangeForm(range), gap, loaded(feed, eventList)),
     commands({
-      "Follow them": `${following} ${shell`${target}`}`.trim(),
+      "List them": rangeFlags.length > 0 && ["jaco events", ...rangeFlags, ...selectors].join(" "),
+      "Follow them": ["jaco events -f", ...selectors].join(" "),
       "See who changed what": "jaco audit",
     }),
   ];

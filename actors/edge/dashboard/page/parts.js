@@ -11,11 +11,11 @@ import { keep, redraw } from "./live.js";
 
 /** The states of all kinds of subjects by tone. Each tone has a colour and a shape. */
 const STATES = Object.entries({
-  ok: "running active ready issued renewed",
+  ok: "running active ready issued renewed resolved",
   busy: "pulling starting updating draining stopping deleting renewing joining staging in_progress moving",
   waiting: "pending waiting",
   warn: "degraded paused rolled_back unknown missed cordoned move_failed upgrade_failed",
-  bad: "failed lost down expired",
+  bad: "failed lost down expired firing oom_killed disk_full",
   done: "completed succeeded applied moved",
 });
 

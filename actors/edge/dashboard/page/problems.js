@@ -32,6 +32,7 @@ const OUTAGES = [
 /** @param {Problem} problem */
 export function titleOf({ kind }) {
   if (kind === "engine_down") return "Docker down";
+  if (kind === "oom_killed") return "Out of memory";
   const text = kind === "disk_full" ? "disk nearly full" : words(kind);
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

@@ -66,3 +66,26 @@ pub struct VolumeReport {
     /// False if the volume was removed.
     pub present: bool,
 }
+
+/// The end of a node's daemon and the start of the next one, by the node's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DaemonRestart {
+    pub end: DaemonEnd,
+    pub started_at: WallMs,
+}
+
+/// The way in which a daemon has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DaemonEnd {
+    /// It has crashed, was killed, or has lost its host, at an unknown time.
+    Unclean,
+    Stopped {
+        at: WallMs,
+    },
+    /// It could not write the Raft log, and has ended once there was space again.
+    DiskFull {
+        since: WallMs,
+        until: WallMs,
+    },
+}

@@ -1,5 +1,6 @@
 //! The events that `jaco events` shows: changes of the cluster, each with its cause.
 
+use crate::view::ProblemKind;
 use crate::{
     DeploymentName, ErrorCode, InstanceId, NodeName, ReplicaId, RunId, ServiceName, WallMs,
 };
@@ -7,11 +8,12 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// One change of a replica, rollout, deployment, node or certificate.
+/// One change of a replica, rollout, deployment, node, certificate, run or alert.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterEvent {
     pub id: EventId,
-    /// Cluster time of the change.
+    /// Cluster time of the change. Some changes are recorded later, such as the beginning of an
+    /// alert, so the times are not in the order of the ids.
     pub ts: WallMs,
     #[serde(rename = "type")]
     pub kind: EventType,
@@ -38,11 +40,20 @@ pub struct ClusterEvent {
     /// The error that caused the change, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<ErrorCode>,
+    /// For an alert, its kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alert: Option<ProblemKind>,
+    /// For an alert, the id of its incident.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<String>,
     /// One line without control characters.
     pub message: String,
 }
 
 impl ClusterEvent {
+    /// The `to` of an alert's beginning.
+    pub const FIRING: &str = "firing";
+
     /// Returns the run in an event of that type. Below level 8, only the message names it.
     pub fn run_id(&self) -> &str {
         match &self.run {
@@ -112,16 +123,19 @@ pub enum EventType {
     Node,
     Certificate,
     Run,
+    /// From [`crate::level::ALERT_EVENTS`] on.
+    Alert,
 }
 
 impl EventType {
-    pub const ALL: [EventType; 6] = [
+    pub const ALL: [EventType; 7] = [
         EventType::Replica,
         EventType::Rollout,
         EventType::Deployment,
         EventType::Node,
         EventType::Certificate,
         EventType::Run,
+        EventType::Alert,
     ];
 
     /// Returns the serialised name.
@@ -133,6 +147,7 @@ impl EventType {
             EventType::Node => "node",
             EventType::Certificate => "certificate",
             EventType::Run => "run",
+            EventType::Alert => "alert",
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Replicas (stable slots) and instances (one container generation in a slot).
 
 use super::{RoutePorts, Volatility, WritableMount};
+use crate::exit::is_for_memory;
 use crate::lease::DataLease;
 use crate::spec::{DeploymentSpec, ServiceSpec};
 use crate::{
@@ -160,6 +161,10 @@ impl ImagePin {
     }
 }
 
+/// The longest time from a reported kill for lack of memory to an exit that it stands for. A node
+/// reports one kill a minute, and a process may fail a minute after the kill of its child.
+const EXIT_FOLLOWS_KILL: crate::Millis = crate::Millis::secs(120);
+
 /// The status of an instance, as reported by its node. Only transitions are reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceStatus {
@@ -245,6 +250,21 @@ impl InstanceStatus {
         self.history.push(step);
         let n_surplus = self.history.len().saturating_sub(InstanceStatus::HISTORY_KEPT);
         self.history.drain(..n_surplus);
+    }
+
+    /// Returns the time of the last kill for lack of memory. Of a kill while the daemon was away,
+    /// only the error of the exit tells.
+    pub fn last_memory_kill(&self) -> Option<WallMs> {
+        let is_kill = |step: &&Transition| {
+            step.from.has_process()
+                && !step.to.has_process()
+                && step.fault.as_ref().is_some_and(|fault| is_for_memory(&fault.details))
+        };
+        let exit = self.history.iter().rfind(is_kill).map(|step| step.ts);
+        match self.memory_killed_at {
+            Some(reported) if exit <= Some(reported.after(EXIT_FOLLOWS_KILL)) => Some(reported),
+            _ => exit,
+        }
     }
 
     /// Returns true if the instance is `lost` or was in its recorded history.

@@ -49,6 +49,8 @@ pub enum ProblemKind {
     RestoreFailed,
     RolloutFailed,
     DiskFull,
+    /// A process of a service was killed for lack of memory within the last hour.
+    OomKilled,
     /// The clock of a node is far from cluster time.
     ClockSkew,
     /// Visitors cannot reach a node of the entry, or one of its addresses.
@@ -96,6 +98,7 @@ impl ProblemKind {
             ProblemKind::RestoreFailed => "restore_failed",
             ProblemKind::RolloutFailed => "rollout_failed",
             ProblemKind::DiskFull => "disk_full",
+            ProblemKind::OomKilled => "oom_killed",
             ProblemKind::ClockSkew => "clock_skew",
             ProblemKind::EntryDegraded => "entry_degraded",
             ProblemKind::CertificateExpiring => "certificate_expiring",

@@ -147,7 +147,6 @@ pub(super) const FLAGS: &[(&str, &str, FlagAnswer)] = {
         ("logs", "--details", Advice("`jaco logs -o json` prints all fields of each line")),
         ("logs", "--index", Advice("name the replica, as in `jaco logs shop-web-0`")),
         ("events", "--json", Switch("output=json")),
-        ("events", "--until", Advice("select the events by their time from `jaco events -o json`")),
         ("stats", "-a|--all", Advice("only running replicas are measured; `jaco ps -a` lists the others")),
         ("ps|status|events|stats|get deployments|get jobs|get routes|cron ls|node ls|secret ls|volume ls", "-A|--all-namespaces", Needless),
         ("exec|debug", "-n|--namespace", Advice(NAMESPACE)),

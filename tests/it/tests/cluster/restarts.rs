@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Container, IMAGE, Node, pause, seldom_checked, with_node};
+use jaco_it::{Container, IMAGE, Node, list, pause, seldom_checked, with_node};
 use jaco_lab::until_true;
 use serde_json::{Value, json};
 
@@ -42,7 +42,7 @@ fn a_daemon_that_comes_back_touches_nothing() -> Result<()> {
     with_node("daemon", |c| {
         let before = settled(c)?;
         let times = started(c, &before)?;
-        for kill in [false, true, true] {
+        for (n_earlier, kill) in [false, true, true].into_iter().enumerate() {
             let index = c.raft_index()?;
             if kill {
                 c.daemon().kill()?
@@ -54,9 +54,14 @@ fn a_daemon_that_comes_back_touches_nothing() -> Result<()> {
             c.daemon().start_again()?;
             c.wait_until_ready()?;
             c.ok(&["wait", "shop", "--timeout", "20s"])?;
-            // The leader of a new term writes one empty entry.
+            until_true("the event of the start", TIMEOUT, || {
+                let events = c.ok(&["events"])?;
+                let starts = list(&events)?.iter().filter(|event| event["to"] == "daemon_started");
+                Ok(starts.count() == n_earlier + 1)
+            })?;
+            // The leader of a new term writes one empty entry, and the daemon reports its restart.
             let entries = c.raft_index()? - index;
-            ensure!(entries <= 1, "{entries} entries after a restart");
+            ensure!(entries <= 2, "{entries} entries after a restart");
         }
         idle_index(c)?;
         ensure!(c.containers("shop")? == before, "containers changed");

@@ -3,6 +3,7 @@
 mod alerts;
 mod dashboard;
 mod dashboard_domain;
+mod events;
 mod followed_logs;
 mod kept_logs;
 mod logs_and_stats;

@@ -178,7 +178,7 @@ impl NotifyCore {
             return None;
         }
         let mut changes = self.term.promises.take_changes(now, state);
-        if self.channels.is_empty() {
+        if self.channels.is_empty() && state.feature_level() < level::ALERT_EVENTS {
             return if changes.is_empty() { None } else { Some(self.proposal(changes)) };
         }
         let settled = self.started(now.mono).plus(STARTUP / self.speed);

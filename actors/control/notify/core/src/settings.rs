@@ -51,6 +51,8 @@ impl Delays {
             ProblemKind::NodeLost | ProblemKind::RolloutFailed | ProblemKind::FollowStuck => {
                 (5, 10)
             }
+            // A kill does not pass by itself, and its container may soon be replaced.
+            ProblemKind::OomKilled => (0, 10),
             // The defect itself has lasted before the state lists it.
             ProblemKind::NodeUnfit | ProblemKind::ClockSkew => (10, 10),
             // These are listed only after a wait of their own.

@@ -95,7 +95,7 @@ pub struct State {
     pub requests: OrdMap<RequestId, Arc<RequestRecord>>,
     /// The audit log by sequence number, oldest first.
     pub audit: OrdMap<u64, Arc<AuditLine>>,
-    /// The latest [`State::EVENTS_KEPT`] events, oldest first. Empty below feature level 6.
+    /// The latest [`State::EVENTS_KEPT`] events and some older ones. Empty below feature level 6.
     pub events: OrdMap<EventId, Arc<ClusterEvent>>,
     /// The runs that have not ended, and the history of the others.
     pub runs: OrdMap<RunId, Arc<Run>>,
@@ -165,7 +165,7 @@ pub struct State {
 }
 
 impl State {
-    /// The number of events that the cluster keeps.
+    /// The number of the latest events, which the cluster keeps without exception.
     pub const EVENTS_KEPT: usize = 4_000;
 
     /// Returns the timestamp of the latest command, a lower bound for the next one. Zero before

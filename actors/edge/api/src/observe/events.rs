@@ -1,7 +1,7 @@
 //! `GET /v1/events`: filters and follows the cluster's events.
 //!
 //! Every node has the same events, so a client can continue on any node after the `position` of its
-//! last page. A position that is no longer among the events means a gap.
+//! last page. A position before the latest [`State::EVENTS_KEPT`] events means a gap.
 
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
@@ -64,6 +64,7 @@ struct Reader {
     /// Empty selects all.
     kinds: Vec<EventType>,
     since: Option<WallMs>,
+    until: Option<WallMs>,
     after: Option<EventId>,
 }
 
@@ -74,7 +75,16 @@ impl Reader {
         let kinds =
             query.kinds.iter().flat_map(|list| list.split(',')).filter(|kind| !kind.is_empty());
         let kinds = kinds.map(parse_type).collect::<Result<_, _>>()?;
-        Ok(Reader { rights, target: query.target, kinds, since: query.since.map(WallMs), after })
+        let since = query.since.map(WallMs);
+        // Events show whole seconds, and a range must include the one whose time it names.
+        let until = query.until.map(|until| WallMs((until - until % 1_000).saturating_add(999)));
+        if let (Some(since), Some(until)) = (since, until)
+            && since > until
+        {
+            let message = format!("since ({since}) is later than until ({until})");
+            return Err(Fault::new(ErrorCode::Usage, message));
+        }
+        Ok(Reader { rights, target: query.target, kinds, since, until, after })
     }
 
     /// Rejects a target or a position that the cluster has never had.
@@ -102,11 +112,12 @@ impl Reader {
     fn read(&mut self, state: &State, stale: Option<Fault>) -> EventPage {
         let gap = self.gap(state);
         let after = self.after.unwrap_or_default();
-        // Later pages are not filtered by time, because the caller's clock may be ahead.
+        // Later pages are not filtered by `since`, because the caller's clock may be ahead.
         let since = self.since.take().unwrap_or_default();
+        let times = since..=self.until.unwrap_or(WallMs(u64::MAX));
         let later =
             state.events.range((Excluded(after), Unbounded)).map(|(_, event)| event.as_ref());
-        let events = later.filter(|event| event.ts >= since && self.concerns(event));
+        let events = later.filter(|event| times.contains(&event.ts) && self.concerns(event));
         let events =
             events.filter(|event| self.kinds.is_empty() || self.kinds.contains(&event.kind));
         let events = events.map(|event| EventView::from(&state.shown_event(&self.rights, event)));
@@ -137,26 +148,43 @@ impl Reader {
         self.rights.reads(deployment) && self.target.as_deref().is_none_or(is_target)
     }
 
-    /// Returns the warning if events that the next page should start with are no longer kept.
+    /// Returns the warning if the next page may lack events that are no longer kept.
     fn gap(&self, state: &State) -> Option<Fault> {
-        let (_, oldest) = state.events.get_min()?;
-        let is_full = state.events.len() >= State::EVENTS_KEPT;
-        let cut = |start: String| {
-            let kept = State::EVENTS_KEPT;
-            format!("events between {start} and {} are missing: only {kept} are kept", oldest.ts)
-        };
-        let message = match (self.after, self.since) {
-            (Some(after), _) if state.events.contains_key(&after) => return None,
-            (_, Some(since)) if since > oldest.ts => return None,
-            (Some(after), _) if after > oldest.id => {
+        let (oldest, _) = state.events.get_min()?;
+        let complete_from = state.events.keys().nth_back(State::EVENTS_KEPT - 1);
+        let message = match (self.after, complete_from) {
+            (None, None) => return None,
+            (None, Some(&first)) => thinned_out(state, first, self.since?)?,
+            (Some(after), Some(&first)) if after < first => {
+                thinned_out(state, first, self.since.unwrap_or_default())?
+            }
+            (Some(after), _) if after < *oldest || state.events.contains_key(&after) => {
+                return None;
+            }
+            (Some(after), _) => {
                 format!("events may be missing: {after} is not in this history of the cluster")
             }
-            (Some(after), _) if is_full => cut(format!("event {after}")),
-            (_, Some(since)) if is_full => cut(since.to_string()),
-            _ => return None,
         };
         Some(Fault::new(ErrorCode::ResyncRequired, message))
     }
+}
+
+/// Says which events from `since` on may have been dropped. None was from `complete_from` on.
+fn thinned_out(state: &State, complete_from: EventId, since: WallMs) -> Option<String> {
+    let times = || state.events.range(..=complete_from).map(|(_, event)| event.ts);
+    let (earliest, latest) = (times().min()?, times().max()?);
+    if since > latest {
+        return None;
+    }
+    let mut message = format!(
+        "events before {latest} may be missing: the cluster keeps its last {}, and only the rarer \
+         of earlier ones",
+        State::EVENTS_KEPT
+    );
+    if since < earliest {
+        message += &format!("; it has none from before {earliest}");
+    }
+    Some(message)
 }
 
 /// Returns the id of the last event, or the position before the first.

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { totalmem } from "node:os";
 import * as charts from "./charts.js";
+import { findAlert } from "./events.js";
 import * as guards from "./guards.js";
 import { searchKeptLog } from "./logs.js";
 import { DESKTOP, eventually, PHONE, Tab } from "./tab.js";
@@ -208,6 +209,7 @@ export async function holdsStillForANewLine() {
 export const followAgain = () => tab.page.locator("#follow").click();
 
 export const findsKeptLines = () => searchKeptLog(tab);
+export const findsAnAlert = () => findAlert(tab);
 
 /**
  * @param {string} words

@@ -8,6 +8,7 @@ mod ending;
 mod forecast;
 mod images;
 mod lost_host;
+mod memory;
 mod routes;
 mod unprotected;
 mod volumes;

@@ -166,8 +166,7 @@ fn runs(cx: Context<'_>, chain: &mut Chain, instance: &Instance, verdict: &Verdi
     if is_crash_looping(instance, cx.observed.now) {
         chain.add_overriding("restarts", "state", Err(crash_loop_link(instance)));
     } else if let Some(kill) = cx.state.memory_kill_in(instance) {
-        let age = instance.status.memory_killed_at.map(|time| time.0.abs_diff(cx.observed.now.0));
-        let link = if age <= Some(KILL_MATTERS_FOR.0) {
+        let link = if has_recent_memory_kill(instance, cx.observed.now) {
             let remedy = kill.detail("hint").unwrap_or_default();
             broken("memory_kill", kill.message.as_str(), remedy)
         } else {
@@ -175,6 +174,12 @@ fn runs(cx: Context<'_>, chain: &mut Chain, instance: &Instance, verdict: &Verdi
         };
         chain.add("memory_kill", "state", link);
     }
+}
+
+/// The time of the kill comes from the node's clock, which may be ahead.
+pub(crate) fn has_recent_memory_kill(instance: &Instance, now: WallMs) -> bool {
+    let last = instance.status.last_memory_kill();
+    last.is_some_and(|time| time.0.abs_diff(now.0) <= KILL_MATTERS_FOR.0)
 }
 
 fn crash_loop_link(instance: &Instance) -> BrokenLink {

@@ -47,6 +47,7 @@ fn the_page_shows_a_changing_cluster_to_its_user_alone() -> Result<()> {
         browser.call("drawsTheLastHour", json!([]))?;
         browser.call("everyViewIsAccessible", json!([]))?;
         browser.call("worksByKeyboard", json!([]))?;
+        browser.call("findsAnAlert", json!([]))?;
         browser.call("keepsFilters", json!([]))?;
         use_a_token(c, browser)?;
         refuse_others(c, browser, &address)?;

@@ -249,6 +249,17 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoFollowStuck",alertstate="firing",severity="warning",code="follow_stuck",subject="shop",deployment="shop"}', value: 1}
+  - name: JacoOomKilled
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="oom_killed",subject="shop/db",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="oom_killed",subject="shop/db",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoOomKilled",alertstate="firing",severity="warning",code="oom_killed",subject="shop/db",deployment="shop"}', value: 1}
   - name: JacoImageOutdated
     interval: 1m
     input_series:

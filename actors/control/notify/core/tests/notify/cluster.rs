@@ -97,6 +97,7 @@ impl Cluster {
             ["deploy"] => self.deploy(),
             ["apply", replicas] => self.apply_web(replicas.parse().unwrap()),
             ["rollout", "fails"] => self.roll_back(),
+            ["events"] => return self.list_alert_events(),
             ["web", state] => self.report_web(state),
             ["remove", name] => _ = self.state.nodes.remove(name),
             ["level", level] => self.meta().feature_level = level.parse().unwrap(),
@@ -147,6 +148,14 @@ impl Cluster {
         let mut report = fixtures::instance_report("shop-web-0.g1".parse().unwrap(), state, at);
         report.fault = exit.map(|exit| exit.fault(ErrorCode::ContainerExited, "process"));
         self.apply(Command::Report { node: "n0".into(), instances: vec![report], volumes: vec![] });
+    }
+
+    fn list_alert_events(&mut self) {
+        for event in self.state.events.values().filter(|event| event.alert.is_some()) {
+            let second = (event.ts.0 - START) / 1_000;
+            let message = event.message.split(": its daemon does not answer").next().unwrap();
+            writeln!(self.log, "event of {second}s: {message}").unwrap();
+        }
     }
 
     fn meta(&mut self) -> &mut jaco_model::entity::ClusterMeta {

@@ -3,11 +3,16 @@
 //! The functions that take a new version of an entity compare it with the stored one, so they are
 //! called before it is stored. Events are no part of the state hash, and their texts may change.
 
+mod alert;
 mod audited;
+mod daemon;
 mod data;
 mod replica;
+mod retention;
 
+pub(super) use alert::{alert_began, alert_ended};
 pub(super) use audited::audited;
+pub(super) use daemon::daemon_restarted;
 pub(super) use data::{
     backup_not_started, backups_forgotten, copy_diverged, copy_kept, data_operation,
     standby_entered, standby_given_up, sync_entered, sync_left,
@@ -15,7 +20,6 @@ pub(super) use data::{
 pub(super) use replica::{instance, instance_ended, unclean_stop, waiting};
 
 use super::Tx;
-use crate::State;
 use jaco_model::entity::{ClusterEvent, EventId, EventType, Node, Rollout, RolloutState, Run};
 use jaco_model::{DeploymentName, Fault, NodeId, level};
 
@@ -166,6 +170,8 @@ fn event(tx: &Tx<'_>, kind: EventType, to: &str, message: String) -> ClusterEven
         from: None,
         to: to.to_owned(),
         code: None,
+        alert: None,
+        incident: None,
         message,
     }
 }
@@ -176,7 +182,7 @@ fn caused_by(event: ClusterEvent, cause: Option<&Fault>) -> ClusterEvent {
     ClusterEvent { code: Some(cause.code), message, ..event }
 }
 
-/// Stores an event, and drops the oldest one if there are too many.
+/// Stores an event, and drops older ones if there are too many.
 fn record(tx: &mut Tx<'_>, event: ClusterEvent) {
     if tx.state.feature_level() < level::EVENTS {
         return;
@@ -186,9 +192,7 @@ fn record(tx: &mut Tx<'_>, event: ClusterEvent) {
     let mark = if kept.len() < event.message.len() { "…" } else { "" };
     let message = kept.replace(char::is_control, " ") + mark;
     tx.state.put(ClusterEvent { message, ..event });
-    if tx.state.events.len() > State::EVENTS_KEPT
-        && let Some(oldest) = tx.state.events.get_min().map(|(id, _)| *id)
-    {
-        tx.state.take::<ClusterEvent>(&oldest);
+    for id in retention::surplus(tx.state, tx.now) {
+        tx.state.take::<ClusterEvent>(&id);
     }
 }

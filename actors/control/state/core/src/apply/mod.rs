@@ -119,6 +119,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::ReportFollow { report } => follow::report(tx, report),
         Command::ChangeFollowedTag { change } => Ok(image_follow::change(tx, change)),
         Command::ReportRoutes { node, failing } => failing_routes::report(tx, node, failing),
+        Command::ReportRestart { node, restart } => node::report_restart(tx, node, restart),
         Command::ReportExec { node, run, report } => runs::report_exec(tx, node, run, report),
         Command::RecordSession { kind, deployment, instance } => {
             Ok(session::record(tx, *kind, deployment, instance))

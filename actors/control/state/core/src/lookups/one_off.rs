@@ -1,4 +1,5 @@
-//! Hides the errors of one-off runs from callers who could not have started them.
+//! Hides the errors of one-off runs from callers who could not have started them, and the causes of
+//! alerts from callers who may not read all deployments.
 //!
 //! The engine's errors quote the program, user and directory that a person has typed.
 
@@ -16,6 +17,13 @@ impl State {
     /// Returns an event as a caller with `rights` may see it.
     pub fn shown_event(&self, rights: &Rights, event: &ClusterEvent) -> ClusterEvent {
         let mut shown = event.clone();
+        // The leader has worded the problem from the whole state, so it may name anything.
+        if let Some(kind) = event.alert
+            && event.to == ClusterEvent::FIRING
+            && !rights.reads_all()
+        {
+            shown.message = format!("{} began", kind.as_str());
+        }
         let is_deployer = event.deployment.as_ref().is_some_and(|name| rights.deploys(name));
         let may_quote_engine =
             matches!(event.code, Some(ErrorCode::DockerError | ErrorCode::RunMissed));

@@ -1,6 +1,6 @@
 //! Decides whether a problem that is no longer listed is over, and words its end.
 
-use super::{cluster_backup, images, lost_host, routes, volumes};
+use super::{cluster_backup, images, lost_host, memory, routes, volumes};
 use crate::endpoint::is_down;
 use crate::follow;
 use crate::rollout::failed_revision;
@@ -59,7 +59,10 @@ pub fn ended_at(state: &State, problem: &Problem) -> Option<WallMs> {
         return node.liveness_since;
     }
     if volumes::KINDS.contains(&problem.kind)
-        || matches!(problem.kind, ProblemKind::ImageOutdated | ProblemKind::RouteFailing)
+        || matches!(
+            problem.kind,
+            ProblemKind::ImageOutdated | ProblemKind::RouteFailing | ProblemKind::OomKilled
+        )
     {
         return None;
     }
@@ -153,6 +156,9 @@ fn of_service(state: &State, deployment: &Deployment, problem: &Problem) -> Opti
     };
     if deployment.stopped.contains(&spec.name) {
         return Some("was stopped");
+    }
+    if problem.kind == ProblemKind::OomKilled {
+        return Some(memory::outcome(state, &(name.clone(), spec.name.clone())));
     }
     let deployment_name = name.clone();
     let service = spec.name.clone();

@@ -66,6 +66,7 @@ impl Search<'_> {
         for service in services.filter(|service| !deployment.stopped.contains(&service.name)) {
             if state.wanted_replicas(deployment, service) != Some(0) {
                 self.service(deployment, service);
+                self.memory_kills(name, &service.name);
             }
         }
         self.closed_routes(deployment, &record.spec);

@@ -80,6 +80,7 @@ pub(in crate::apply) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Faul
         | Command::Restore(_)
         | Command::ReportBackups { .. }
         | Command::ReportRoutes { .. }
+        | Command::ReportRestart { .. }
         | Command::ReportClusterBackup { .. }
         | Command::JoinNode(_)
         | Command::RejoinNode { .. }

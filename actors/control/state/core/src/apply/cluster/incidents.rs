@@ -1,9 +1,9 @@
 //! `ChangeIncidents`: opens and ends incidents, and records the delivery of their alerts.
 
-use crate::apply::Tx;
+use crate::apply::{Tx, events};
 use jaco_model::command::{IncidentChange, Reply};
 use jaco_model::entity::{Deployment, Incident, Promise};
-use jaco_model::{DeploymentName, level};
+use jaco_model::{DeploymentName, WallMs, level};
 
 pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> Reply {
     for (position, change) in changes.iter().enumerate() {
@@ -19,17 +19,17 @@ pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> R
                     if tx.state.feature_level() >= level::INCIDENT_CAUSES {
                         incident.causes.clone_from(causes);
                     }
+                    events::alert_began(tx, &incident);
                     tx.state.put(incident);
                 }
             }
-            IncidentChange::End { id, at, summary } => {
-                let at = tx.now.min(*at);
-                update(tx, id, &|incident| {
-                    _ = incident.end.get_or_insert((at.max(incident.since), summary.clone()))
-                });
-            }
+            IncidentChange::End { id, at, summary } => end(tx, id, *at, summary),
             IncidentChange::Record { id, channel, phase } => {
-                update(tx, id, &|incident| incident.record_delivery(channel, *phase));
+                if let Some(incident) = tx.state.incidents.get(id) {
+                    let mut incident = Incident::clone(incident);
+                    incident.record_delivery(channel, *phase);
+                    tx.state.put(incident);
+                }
             }
             IncidentChange::SetPromise { deployment, promise } => {
                 set_promise(tx, deployment, promise.clone());
@@ -42,6 +42,16 @@ pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> R
         }
     }
     Reply::Done
+}
+
+fn end(tx: &mut Tx<'_>, id: &str, at: WallMs, summary: &str) {
+    let Some(incident) = tx.state.incidents.get(id).cloned() else { return };
+    if incident.end.is_some() {
+        return;
+    }
+    let at = at.min(tx.now).max(incident.since);
+    events::alert_ended(tx, &incident, at, summary);
+    tx.state.put(Incident { end: Some((at, summary.to_owned())), ..Incident::clone(&incident) });
 }
 
 fn set_promise(tx: &mut Tx<'_>, name: &DeploymentName, mut promise: Option<Promise>) {
@@ -61,13 +71,5 @@ pub(in crate::apply) fn acknowledge_rollback(tx: &mut Tx<'_>, name: &DeploymentN
         && tx.state.unacknowledged_rollback(deployment).is_some()
     {
         tx.state.put(Deployment { updated_at: tx.now, ..Deployment::clone(deployment) });
-    }
-}
-
-fn update(tx: &mut Tx<'_>, id: &str, change: &dyn Fn(&mut Incident)) {
-    if let Some(mut incident) = tx.state.incidents.get(id).map(|incident| Incident::clone(incident))
-    {
-        change(&mut incident);
-        tx.state.put(incident);
     }
 }

@@ -1,10 +1,10 @@
-//! Reports about a node: its own status, facts and audit events, and the defects and broken paths
-//! that the leader has found.
+//! Reports about a node: its own status, facts, restarts and audit events, and the defects and broken
+//! paths that the leader has found.
 
 use super::membership;
 use crate::apply::Tx;
 use crate::apply::traffic::address;
-use jaco_model::command::{NodeEvent, Reply};
+use jaco_model::command::{DaemonRestart, NodeEvent, Reply};
 use jaco_model::entity::{BrokenPath, Defect, Defects, NodeFacts, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
@@ -35,6 +35,16 @@ pub(in crate::apply) fn report_node(
     if tx.state.put(node) {
         tx.events.push(Event::NodeChanged(id.clone()));
     }
+    Ok(Reply::Done)
+}
+
+pub(in crate::apply) fn report_restart(
+    tx: &mut Tx<'_>,
+    id: &NodeId,
+    restart: &DaemonRestart,
+) -> Result<Reply, Fault> {
+    let Some(node) = tx.state.nodes.get(id).cloned() else { return Err(unknown_node(id)) };
+    crate::apply::events::daemon_restarted(tx, &node.name, restart);
     Ok(Reply::Done)
 }
 

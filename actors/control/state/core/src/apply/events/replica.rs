@@ -6,12 +6,14 @@ use crate::rules::deploy::retirement::{node_problem, why_retired};
 use crate::{State, host_of};
 use jaco_model::Fault;
 use jaco_model::entity::{ClusterEvent, Desired, EventType, Instance, InstanceState, Replica};
+use jaco_model::exit::MemoryLimit;
 
 /// Records the placement, the retirement or a new status of an instance.
 pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
     if new.run.is_some() {
         return;
     }
+    memory_kill(tx, new);
     let state = &*tx.state;
     let status = &new.status;
     let Some(old) = state.instances.get(&new.id) else {
@@ -41,12 +43,25 @@ pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
         caused_by(about(tx, new, from, to, message), status.fault.as_ref())
     } else if new.in_place > old.in_place {
         about(tx, new, from, "restarting", format!("restart requested by {}", tx.identity))
-    } else if status.memory_killed_at != old.status.memory_killed_at
-        && let Some(kill) = state.memory_kill_in(new)
-    {
-        about(tx, new, from, to, format!("{to}: {}", kill.message))
     } else {
         return;
+    };
+    record(tx, event);
+}
+
+/// Records a new kill for lack of memory, whether or not the container has survived it.
+fn memory_kill(tx: &mut Tx<'_>, new: &Instance) {
+    let Some(old) = tx.state.instances.get(&new.id) else { return };
+    let Some(at) = new.status.last_memory_kill() else { return };
+    // The time goes back when an exit leaves the bounded history.
+    if Some(at) <= old.status.last_memory_kill() {
+        return;
+    }
+    let Some(limit) = tx.state.spec_of(new).map(MemoryLimit::of) else { return };
+    let message = format!("a process was killed for lack of memory ({limit})");
+    let event = ClusterEvent {
+        ts: at.min(tx.now),
+        ..about(tx, new, Some(old.status.state), "oom_killed", message)
     };
     record(tx, event);
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 impl State {
     /// Describes the last kill for lack of memory in the instance's container.
     pub fn memory_kill_in(&self, instance: &Instance) -> Option<Fault> {
-        let time = instance.status.memory_killed_at?;
+        let time = instance.status.last_memory_kill()?;
         Some(MemoryLimit::of(self.spec_of(instance)?).kill_at(time))
     }
 }

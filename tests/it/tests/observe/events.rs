@@ -1,0 +1,93 @@
+//! A night on a single host without an alert channel, and what `jaco events` says of it afterwards.
+
+use std::fs;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::{IMAGE, Node, list, with_cluster};
+use jaco_lab::{SmallDisk, until, until_true};
+use serde_json::{Value, json};
+
+/// A daemon raises no alert in its first 30 seconds.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+#[test]
+fn the_events_of_a_night_have_their_times() -> Result<()> {
+    with_cluster("night", 1, 0, |c| {
+        let node = c.node_mut(0);
+        node.daemon().kill()?;
+        fs::remove_dir_all(node.daemon_dir())?;
+        let disk = node.host().small_disk(64 << 20)?;
+        node.daemon().start_again()?;
+        node.init("night")?;
+
+        let web = json!({
+            "image": IMAGE, "pull_policy": "never", "mem_limit": "48m", "memswap_limit": "48m",
+        });
+        let deploy =
+            timed(|| node.deploy("shop", json!({ "services": { "web": web } })).map(drop))?;
+        let kill = timed(|| exhaust_memory(node))?;
+        until("the alert", TIMEOUT, || find(node, &["--type=alert"], "firing"))?;
+        let full = timed(|| fill(node, &disk))?;
+        let restart = timed(|| {
+            disk.free()?;
+            until("the end of the daemon", TIMEOUT, || node.daemon().exit_code())?;
+            node.daemon().start_again()?;
+            node.wait_until_ready()?;
+            until("the restart", TIMEOUT, || find(node, &[], "daemon_started")).map(drop)
+        })?;
+
+        for (range, to, words) in [
+            (&deploy, "applied", "revision 1 applied"),
+            (&kill, "oom_killed", "killed for lack of memory (its limit is 48 MiB)"),
+            (&kill, "firing", "oom_killed began: in shop-web-0"),
+            (&full, "disk_full", "could store nothing"),
+            (&restart, "daemon_started", "its disk has space again"),
+        ] {
+            let all = node.jaco(&["events"])?.exits(0)?.stdout;
+            let event = find(node, &[&range[0], &range[1]], to)?;
+            let event = event.with_context(|| format!("no {to} in {range:?}:\n{all}"))?;
+            let time = event["ts"].as_str().context("no time")?;
+            let is_shown = |line: &str| line.starts_with(time) && line.contains(words);
+            ensure!(all.lines().any(is_shown), "{event}:\n{all}");
+        }
+        ensure!(find(node, &[&kill[1]], "daemon_started")?.is_none(), "--until is ignored");
+        Ok(())
+    })
+}
+
+/// Runs a step, and returns the flags that select its time.
+fn timed(step: impl FnOnce() -> Result<()>) -> Result<[String; 2]> {
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).map(|time| time.as_secs());
+    let since = now()?;
+    step()?;
+    Ok([format!("--since={since}"), format!("--until={}", now()?)])
+}
+
+fn find(node: &Node, flags: &[&str], to: &str) -> Result<Option<Value>> {
+    let events = node.ok(&[&["events"], flags].concat())?;
+    Ok(list(&events)?.iter().find(|event| event["to"] == to).cloned())
+}
+
+/// The probe reads a file whole before it sends it, and `/dev/zero` has no end.
+fn exhaust_memory(node: &Node) -> Result<()> {
+    // An engine that cannot enforce the limit drops it, and the host's memory would be next.
+    let inspected = node.engine().inspect(&node.container("shop", "web")?.id)?;
+    ensure!(inspected["HostConfig"]["Memory"] == 48 << 20, "this host enforces no memory limit");
+    let url = "http://127.0.0.1:8080/file?path=/dev/zero";
+    node.jaco(&["exec", "shop-web-0", "/probe", "client", "get", url])?;
+    let is_back = |row: &Value| row["state"] == "running" && row["restart_count"] == 1;
+    node.replica_until("shop-web-0", TIMEOUT, is_back).map(drop)
+}
+
+/// Writes until the Raft log has used up the room in its file.
+fn fill(node: &Node, disk: &SmallDisk) -> Result<()> {
+    disk.fill()?;
+    let mut n_writes = 0;
+    until_true("the failure of the Raft log", TIMEOUT, || {
+        n_writes += 1;
+        let label = format!("filler{n_writes}={}", "x".repeat(60));
+        node.jaco(&["--request-timeout", "1s", "node", "label", node.name(), &label])?;
+        Ok(node.log_tail().contains("the disk is full"))
+    })
+}
