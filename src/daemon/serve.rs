@@ -200,7 +200,6 @@ async fn serve(
     let end = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
     sd_notify::stopping();
     daemon.stop_serving(end, &handle).await;
-    daemon.note_end(end);
     watchdog.abort();
     if let Some(metrics_server) = metrics_server {
         metrics_server.stop(false).await;

@@ -121,6 +121,7 @@ impl Daemon {
         if let Some(dns) = dns {
             dns.stop().await;
         }
+        self.note_end(end);
     }
 
     /// Announces the stop and transfers leadership. Does nothing unless the exit code is 0.

@@ -1,7 +1,7 @@
 //! A night on a single host without an alert channel, and what `jaco events` says of it afterwards.
 
 use std::fs;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{IMAGE, Node, list, with_cluster};
@@ -58,7 +58,7 @@ fn the_events_of_a_night_have_their_times() -> Result<()> {
 
 /// Runs a step, and returns the flags that select its time.
 fn timed(step: impl FnOnce() -> Result<()>) -> Result<[String; 2]> {
-    let now = || SystemTime::now().duration_since(UNIX_EPOCH).map(|time| time.as_secs());
+    let now = || UNIX_EPOCH.elapsed().map(|time| time.as_secs());
     let since = now()?;
     step()?;
     Ok([format!("--since={since}"), format!("--until={}", now()?)])
@@ -86,7 +86,7 @@ fn fill(node: &Node, disk: &SmallDisk) -> Result<()> {
     let mut n_writes = 0;
     until_true("the failure of the Raft log", TIMEOUT, || {
         n_writes += 1;
-        let label = format!("filler{n_writes}={}", "x".repeat(60));
+        let label = format!("filler={n_writes:060}");
         node.jaco(&["--request-timeout", "1s", "node", "label", node.name(), &label])?;
         Ok(node.log_tail().contains("the disk is full"))
     })
