@@ -12,6 +12,9 @@ pub struct RouteChange {
     pub path: String,
     /// The guards after the change, or those of a removed route.
     pub guards: Vec<String>,
+    /// The route shows its maintenance page now, and will not afterwards.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_maintenance: bool,
 }
 
 open_enum! {

@@ -27,6 +27,9 @@ pub struct RouteRow {
     /// The options that can block a request, such as `basic_auth`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guards: Vec<String>,
+    /// Visitors get the maintenance page.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_maintenance: bool,
     /// Replicas that are receiving requests.
     pub ready_replicas: usize,
     /// Replicas that should be receiving requests.

@@ -33,6 +33,15 @@ pub struct RouteSpec {
     pub options: RouteOptions,
 }
 
+impl RouteSpec {
+    /// Returns true if visitors get the maintenance page. A 403 without a service is no maintenance:
+    /// routes from labels block a path with it.
+    pub fn is_in_maintenance(&self) -> bool {
+        let page = self.options.maintenance.as_ref();
+        page.is_some_and(|page| self.target.is_some() || page.status != 403)
+    }
+}
+
 /// Returns a warning if the routes of one host leave a path of its wildcard unserved. A host with
 /// routes of its own uses none of the wildcard's.
 pub fn hidden_wildcard(own: &[&RouteSpec], wildcard: &[&RouteSpec]) -> Option<String> {

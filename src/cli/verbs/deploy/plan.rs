@@ -241,14 +241,20 @@ fn without_backup(groups: &[Vec<String>]) -> String {
     format!("Data without a backup: {names} (see x-jaco.backup)\n")
 }
 
-fn route_line(RouteChange { action, domain, path, guards }: &RouteChange) -> String {
+fn route_line(change: &RouteChange) -> String {
+    let RouteChange { action, domain, path, guards, ends_maintenance } = change;
     let sign = match action {
         RouteAction::Add => '+',
         RouteAction::Remove => '-',
         RouteAction::Change | RouteAction::Other(_) => '~',
     };
-    let guards = if guards.is_empty() { "no access rule".to_owned() } else { guards.join(", ") };
-    format!("{sign} {domain}{path}  {guards}")
+    let outcome = match (ends_maintenance, guards.is_empty()) {
+        (true, true) => "maintenance ends, and it is open to all visitors".to_owned(),
+        (true, false) => format!("maintenance ends; {}", guards.join(", ")),
+        (false, true) => "no access rule".to_owned(),
+        (false, false) => guards.join(", "),
+    };
+    format!("{sign} {domain}{path}  {outcome}")
 }
 
 fn next_times(row: &ScheduleView) -> String {

@@ -85,6 +85,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     if !view.routes.is_empty() || globals.width().is_none() {
         text += &format!("\nRoutes:\n{}", routes(globals, &view.routes));
     }
+    text += &paragraphs(globals, &maintenance(&view.routes));
     if !view.certs.is_empty() {
         text += &format!("\nCerts:\n{}", certs(globals, &view.certs));
     }
@@ -163,6 +164,14 @@ fn routes(globals: &Globals, rows: &[RouteRow]) -> String {
         .column("READY", |route| format!("{}/{}", route.ready_replicas, route.total_replicas))
         .spare(&["PORT", "DEPLOYMENT"])
         .fit(globals.width())
+}
+
+fn maintenance(routes: &[RouteRow]) -> String {
+    let line = |RouteRow { domain, path, deployment, .. }: &RouteRow| {
+        format!("{deployment}: visitors of {domain}{path} get the maintenance page\n")
+    };
+    let lines: String = routes.iter().filter(|route| route.in_maintenance).map(line).collect();
+    if lines.is_empty() { lines } else { format!("\nMaintenance:\n{lines}") }
 }
 
 /// Formats the warnings about defects, ports and a rekey, and those of a node without a leader.

@@ -67,6 +67,7 @@ pub use traffic::entry_plan::{
     EntryPlan, awaits_entry_reports, entry_returns_at, non_voter_of_two, plan_entry,
 };
 pub use traffic::freed_ports::freed_ports;
+pub use traffic::maintenance::{maintenance_notice, maintenance_warnings};
 pub use traffic::preference::{Preference, preference_of};
 pub use traffic::reachability::{ReachProbe, reach_proof};
 pub use traffic::route::route_of_path;

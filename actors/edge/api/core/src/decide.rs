@@ -106,6 +106,7 @@ fn compare_routes(
         findings.objections.extend(jaco_queries::check_guards_kept(&guard_warnings).err());
     }
     findings.warn(WarningKind::Routes, guard_warnings);
+    findings.warn(WarningKind::Routes, jaco_queries::maintenance_notice(&current.spec, spec));
     let is_visible = |name: &DeploymentName| request.requester.rights.reads(name);
     findings
         .warn(WarningKind::Routes, closed_routes(state, &current.spec, Some(spec), &is_visible));

@@ -101,6 +101,7 @@ fn row(state: &State, spec: &DeploymentSpec, route: &RouteSpec) -> RouteRow {
         tls: tls(&route.tls).to_owned(),
         strip_path: route.options.strip_path,
         guards: route.options.guards().map(str::to_owned).collect(),
+        in_maintenance: route.is_in_maintenance(),
         ready_replicas: ready,
         total_replicas: total,
     }

@@ -4,7 +4,7 @@
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::replica::{broken_by, in_progress, is_failing, stopped};
-use crate::{backup, failing_route, follow, job, route, route_port, surroundings};
+use crate::{backup, failing_route, follow, job, maintenance, route, route_port, surroundings};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
@@ -54,6 +54,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     }
     failing_route::links(cx.state, &mut chain, name, |_| true);
     route_port::links(cx.state, &mut chain, name, &record.spec.routes);
+    let caveat = maintenance::links(&mut chain, &record.spec.routes);
     for service in record.spec.services.values() {
         job::schedule_links(cx, &mut chain, name, service);
     }
@@ -69,7 +70,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     } else {
         "are running or have completed"
     };
-    chain.end(format!("{status}, {running} of {wanted} replicas {done}"))
+    chain.end(format!("{status}, {running} of {wanted} replicas {done}{caveat}"))
 }
 
 /// Orders the broken links, the most telling one first. The last is that of a service which has lost

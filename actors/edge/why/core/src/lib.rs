@@ -36,6 +36,7 @@ mod failing_route;
 mod follow;
 mod ingress;
 mod job;
+mod maintenance;
 mod name;
 mod name_target;
 mod node;

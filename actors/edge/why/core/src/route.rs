@@ -8,6 +8,7 @@ use crate::checks::Context;
 use crate::failing_route;
 use crate::fixes::fix_for;
 use crate::ingress::{dns_link, listener_links};
+use crate::maintenance;
 use crate::problems::services_down;
 use crate::replica::stopped;
 use crate::route_port;
@@ -43,6 +44,7 @@ pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
     if let Some(auth) = &route.options.forward_auth {
         auth_links(cx, &mut chain, spec, auth);
     }
+    let of_maintenance = maintenance::links(&mut chain, std::slice::from_ref(route));
     match &route.target {
         Some(target) => {
             let service = (&spec.name, &target.service);
@@ -67,7 +69,7 @@ pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
         .target
         .as_ref()
         .and_then(|target| warn_of_outages(cx, &mut chain, &spec.name, &target.service));
-    chain.end(format!("served by {to}{}", caveat.unwrap_or_default()))
+    chain.end(format!("served by {to}{}{of_maintenance}", caveat.unwrap_or_default()))
 }
 
 /// Warns of the deployment's other services that are down, and returns the end of the summary.

@@ -1,6 +1,7 @@
 //! Describes how a new spec changes routes, and warns where it opens or closes one.
 
 use super::lost_guards::{has_same_address, lost_guards};
+use super::maintenance::ends_maintenance;
 use jaco_model::entity::NodeStatus;
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
@@ -28,6 +29,7 @@ pub fn route_changes(before: Option<&DeploymentSpec>, after: &DeploymentSpec) ->
         domain: route.domain.clone(),
         path: route.path.clone(),
         guards: route.options.guards().map(str::to_owned).collect(),
+        ends_maintenance: ends_maintenance(before, route),
     };
     let mut changes = Vec::new();
     for new in &after.routes {

@@ -3,7 +3,7 @@
 use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};
 use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
-use jaco_queries::{closed_routes, guard_warnings};
+use jaco_queries::{closed_routes, guard_warnings, maintenance_warnings};
 use jaco_state::State;
 use jaco_views::{Exemption, Warning};
 
@@ -24,6 +24,7 @@ pub fn rollback_warnings(
     let mut warnings = Vec::new();
     if let Some(undone) = undone {
         warnings.extend(guard_warnings(state, &undone.spec, &current.spec));
+        warnings.extend(maintenance_warnings(&undone.spec, &current.spec));
         warnings.extend(closed_routes(state, &undone.spec, Some(&current.spec), is_visible));
     }
     if state.feature_level() < level::JOBS {

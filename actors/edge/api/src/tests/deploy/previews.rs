@@ -99,3 +99,29 @@ async fn a_plan_honours_the_expected_revision_and_no_rollback() {
         server.call(Apply { body: ApplyRequest { no_rollback: true, ..apply("") } }).await;
     assert_eq!([planned.unwrap().plan.to_revision, applied.unwrap().revision], [2, 2]);
 }
+
+#[actix_web::test]
+async fn each_change_that_switches_the_maintenance_page_unasked_says_so() {
+    let messages = |warnings: &[Fault]| {
+        let own = warnings.iter().filter(|warning| warning.detail("reason") == Some("maintenance"));
+        Vec::from_iter(own.map(|warning| warning.message.clone()))
+    };
+    let server = shop(", maintenance: true").await;
+    let kept = server.call(Plan { body: plan(", maintenance: {status: 403}") }).await.unwrap().plan;
+    assert!(!kept.routes[0].ends_maintenance && messages(&kept.warnings).is_empty());
+    assert!(server.call(Plan { body: plan("") }).await.unwrap().plan.routes[0].ends_maintenance);
+
+    let applied = server.call(Apply { body: apply("") }).await.unwrap();
+    assert_eq!(messages(&applied.warnings), ["the apply ends the maintenance of shop.example.com"]);
+    assert!(applied.warnings.iter().any(Fault::is_notice));
+
+    for expected in [
+        "the rollback turns the maintenance page of shop.example.com on again",
+        "the rollback ends the maintenance of shop.example.com",
+    ] {
+        let previewed = preview_rollback(&server, None).await.unwrap().preview.plan;
+        assert_eq!(messages(&previewed.warnings), [expected]);
+        let rollback = Rollback { name: "shop".into(), body: Default::default() };
+        assert_eq!(messages(&server.call(rollback).await.unwrap().warnings), [expected]);
+    }
+}

@@ -5,8 +5,10 @@ use jaco_model::entity::{
     AccountFailure, AcmeAccount, AcmeDirectoryState, AcmeOrder, CaClockSkew, CaKind, Certificate,
     CertificateFailure, Deployment, IssuedCertificate, OrderState, RevisionRecord,
 };
-use jaco_model::spec::{Challenge, RouteSpec, RouteTarget, SecretText, TlsMode, UpstreamProtocol};
-use jaco_model::{DeploymentName, ServiceName, WallMs};
+use jaco_model::spec::{
+    Challenge, Maintenance, RouteSpec, RouteTarget, SecretText, TlsMode, UpstreamProtocol,
+};
+use jaco_model::{DeploymentName, Millis, ServiceName, WallMs};
 use jaco_queries::serving_wildcard;
 use jaco_state::{State, Wildcards, routes_of_host};
 use jaco_why::{IngressFacts, Resolved};
@@ -198,6 +200,11 @@ impl World {
         if let ["off", "asks", deployment, service] = options {
             let auth = jaco_fixtures::forward_auth(deployment, service);
             route.options.forward_auth = Some(Box::new(auth));
+        }
+        if let ["off", "maintenance", allow @ ..] = options {
+            let allow = allow.iter().map(|network| network.parse().unwrap()).collect();
+            let page = Maintenance { status: 503, retry_after: Millis::secs(5), body: None, allow };
+            route.options.maintenance = Some(page);
         }
         let Deployment { name, revision, .. } = self.state.deployments[&deployment].as_ref();
         let key = (name.clone(), *revision);
