@@ -155,6 +155,13 @@ groups:
         annotations:
           summary: A process of {{ $labels.subject }} was killed for lack of memory within the last hour.
           command: jaco events {{ $labels.subject }}
+      - alert: JacoHeartbeatFailing
+        expr: cluster:jaco_alarm:max{code="heartbeat_failing"}
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster cannot call the URL of its heartbeat.
+          command: jaco doctor
       - alert: JacoImageOutdated
         expr: cluster:jaco_alarm:max{code="image_outdated"}
         labels: {severity: warning}

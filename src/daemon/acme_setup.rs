@@ -50,7 +50,14 @@ impl AcmeSetup {
                     driver.binding = Some(jaco_acme::AccountBinding { key_id, key: Some(key) });
                 }
                 (_, Ok(SecretValue::Root(pem))) => driver.stored_roots = Some(pem),
-                (_, Ok(SecretValue::Channel(_) | SecretValue::Provider(..))) => {}
+                (
+                    _,
+                    Ok(
+                        SecretValue::Channel(_)
+                        | SecretValue::Heartbeat(_)
+                        | SecretValue::Provider(..),
+                    ),
+                ) => {}
             }
         }
         setup

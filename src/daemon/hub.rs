@@ -195,6 +195,7 @@ impl Inner {
             | Io::BorrowState(_)
             | Io::LookUpTag { .. }
             | Io::Notify { .. }
+            | Io::CallHeartbeat { .. }
             | Io::Survey { .. }
             | Io::NotifyRemoved(_) => {}
         }
@@ -431,6 +432,7 @@ impl Hub {
             Io::BorrowState(peer) => self.borrow_state(&peer),
             Io::LookUpTag { op, lookup } => self.look_up_tag(op, lookup),
             Io::Notify { op, channel, alert } => self.send_alert(op, channel, *alert),
+            Io::CallHeartbeat { op } => self.call_heartbeat(op),
             Io::Survey { op } => self.survey(op),
             Io::NotifyRemoved(node) => self.notify_removed(node),
             other => self.inner.borrow_mut().io(other),

@@ -74,6 +74,7 @@ pub(crate) fn check(key: &str, text: &SettingText, clock: Clock) -> Result<&'sta
     let acme = jaco_acme::Config::new(clock);
     let outcome = match value {
         SecretValue::Channel(channel) => jaco_notify::check_files(&channel),
+        SecretValue::Heartbeat(endpoint) => jaco_notify::check_heartbeat(&endpoint),
         SecretValue::Provider(provider, secret) => {
             let publisher = Publisher::new(&provider, secret.as_ref(), &acme.publisher_context());
             publisher.map(drop).map_err(|error| error.to_string())
@@ -108,6 +109,8 @@ mod tests {
             ("notify.a", "{type: slack, url_file: f}"),
             ("notify.a", "{type: slack, url: http://localhost, headers_file: f}"),
             ("notify.a", "{type: slack, url: https://localhost, ca_file: f}"),
+            ("heartbeat", "{url_file: f}"),
+            ("heartbeat", "{url: http://localhost, headers_file: f}"),
             ("acme_dns.a", "{type: rfc2136, server: localhost, key_name: a, key_file: f}"),
             ("acme_dns.a", "{type: route53, credentials_file: f}"),
             ("acme_eab", "{key_id: hush, hmac_key_file: f}"),
@@ -128,8 +131,13 @@ mod tests {
             let content = ContentId::new(key);
             opened.0.insert(key.to_owned(), (content.clone(), Err("lost".to_owned())));
             let type_name = "webhook".to_owned();
-            let record =
-                SecretSetting { key: key.into(), type_name, content, updated_at: WallMs(0) };
+            let record = SecretSetting {
+                key: key.into(),
+                type_name,
+                content,
+                updated_at: WallMs(0),
+                failure: None,
+            };
             state.secret_settings.insert(key.to_owned(), Arc::new(record));
         }
         let text = "notify: {ops: {type: slack, url_file: /absent}}";

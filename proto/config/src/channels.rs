@@ -1,4 +1,4 @@
-//! Parses the alert channels under `notify` in jacod.yaml.
+//! Parses the alert channels under `notify` in jacod.yaml, and the cluster's heartbeat.
 //!
 //! The URL of a webhook is a secret, so no error quotes it. The files that a channel names are read
 //! when it sends.
@@ -25,6 +25,12 @@ pub enum Channel {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hook {
     pub format: HookFormat,
+    pub endpoint: Endpoint,
+}
+
+/// The URL of a hook or of the heartbeat, with all that a request to it needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
     pub url: HookUrl,
     /// A file with one `Name: value` header a line.
     pub headers_file: Option<NamedFile>,
@@ -97,6 +103,7 @@ impl Channel {
     }
 }
 
+const ENDPOINT_KEYS: &[&str] = &["url", "url_file", "headers_file", "ca_file"];
 const HOOK_KEYS: &[&str] = &["type", "url", "url_file", "headers_file", "ca_file"];
 const EMAIL_KEYS: &[&str] =
     &["type", "server", "tls", "user", "password_file", "ca_file", "from", "to"];
@@ -131,13 +138,7 @@ pub(crate) fn channel_with(node: &Node, files: Files<'_>) -> Result<Channel, Inv
         let types = KEYS_BY_TYPE.map(|(kind, _)| kind).join(", ");
         return Err(invalid(node, "type", &format!("expected one of {types}")));
     };
-    if let Some(unknown) = node.entries().iter().find(|entry| !keys.contains(&&*entry.key)) {
-        // A URL that lacks `url:` before it becomes a key.
-        let key = if is_name(&unknown.key) { &unknown.key } else { "this" };
-        let hint = closest(key, keys.iter().copied());
-        let hint = hint.map(|key| format!(" (did you mean \"{key}\"?)")).unwrap_or_default();
-        return Err((unknown.key_at, format!("{key} is not a key of type {kind}{hint}")));
-    }
+    check_keys(node, keys, &format!("type {kind}"))?;
     match *kind {
         "email" => email(node, files).map(Channel::Email),
         "slack" => hook(node, files, HookFormat::Slack),
@@ -147,6 +148,26 @@ pub(crate) fn channel_with(node: &Node, files: Files<'_>) -> Result<Channel, Inv
     }
 }
 
+/// Parses the value of `heartbeat`.
+pub(crate) fn heartbeat(node: &Node, files: Files<'_>) -> Result<Endpoint, Invalid> {
+    if !matches!(node.value, Value::Map(_)) {
+        return Err((node.at, "expected a URL, or a map such as {url_file: FILE}".to_owned()));
+    }
+    check_keys(node, ENDPOINT_KEYS, "the heartbeat")?;
+    endpoint(node, files)
+}
+
+fn check_keys(node: &Node, keys: &[&'static str], owner: &str) -> Result<(), Invalid> {
+    let Some(unknown) = node.entries().iter().find(|entry| !keys.contains(&&*entry.key)) else {
+        return Ok(());
+    };
+    // A URL that lacks `url:` before it becomes a key.
+    let key = if is_name(&unknown.key) { &unknown.key } else { "this" };
+    let hint = closest(key, keys.iter().copied());
+    let hint = hint.map(|key| format!(" (did you mean \"{key}\"?)")).unwrap_or_default();
+    Err((unknown.key_at, format!("{key} is not a key of {owner}{hint}")))
+}
+
 /// Returns true if `text` can name a channel, and so is not a misplaced URL.
 pub(crate) fn is_name(text: &str) -> bool {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
@@ -154,6 +175,10 @@ pub(crate) fn is_name(text: &str) -> bool {
 }
 
 fn hook(node: &Node, files: Files<'_>, format: HookFormat) -> Result<Channel, Invalid> {
+    Ok(Channel::Hook(Hook { format, endpoint: endpoint(node, files)? }))
+}
+
+fn endpoint(node: &Node, files: Files<'_>) -> Result<Endpoint, Invalid> {
     let url = match (text(node, "url")?, file(node, files, "url_file")?) {
         (Some(url), None) if authority(url).is_some_and(|authority| authority.contains('@')) => {
             let message = "has a user name; put an Authorization header in headers_file instead";
@@ -166,7 +191,7 @@ fn hook(node: &Node, files: Files<'_>, format: HookFormat) -> Result<Channel, In
     };
     let headers_file = file(node, files, "headers_file")?;
     let ca_file = file(node, files, "ca_file")?;
-    Ok(Channel::Hook(Hook { format, url, headers_file, ca_file }))
+    Ok(Endpoint { url, headers_file, ca_file })
 }
 
 /// Returns the part between the scheme and the path, if `url` is an HTTP URL.
@@ -299,7 +324,10 @@ mod tests {
         assert_eq!(shown.value, "ops=slack,phone=ntfy");
         assert!(!format!("{loaded:?}").contains("hush"));
         let Channel::Hook(hook) = &loaded.config.notify["ops"] else { panic!() };
-        assert_eq!(hook.url, HookUrl::Inline(SecretText::new("https://example.com/T0/hush")));
+        assert_eq!(
+            hook.endpoint.url,
+            HookUrl::Inline(SecretText::new("https://example.com/T0/hush"))
+        );
     }
 
     #[test]

@@ -83,11 +83,14 @@ fn not_settable(path: &str) -> Fault {
         refusal(&format!("each is set by its name, as in '{path}.NAME={{type: …}}'"))
     } else if path.starts_with("acme_eab.") {
         refusal("the binding is set whole, as in 'acme_eab={key_id: ID, hmac_key_file: FILE}'")
+    } else if path.starts_with("heartbeat.") {
+        refusal("the heartbeat is set whole, as in 'heartbeat=URL'")
     } else if keys::find(path).is_some() {
         refusal("per-node setting; set it in jacod.yaml")
     } else {
         let plain = CLUSTER_KEYS.iter().map(|(key, _)| *key).chain(ClusterBackup::KEYS);
-        let secret = [SecretKey::Binding, SecretKey::Root].map(SecretKey::section);
+        let secret =
+            [SecretKey::Heartbeat, SecretKey::Binding, SecretKey::Root].map(SecretKey::section);
         refusal("unknown key").suggesting(path, plain.chain(secret))
     }
 }
@@ -131,6 +134,8 @@ impl Loaded {
             };
             settings.insert(key.path.to_owned(), view);
         }
+        // Only the cluster can have a heartbeat.
+        settings.insert(SecretKey::Heartbeat.to_string(), SettingView::live("", "default"));
         SettingsView { settings, warnings: Vec::new() }
     }
 

@@ -22,7 +22,9 @@ mod secret_settings;
 mod settings_file;
 mod sources;
 
-pub use channels::{Channel, Channels, Email, Hook, HookFormat, HookUrl, Mailbox, SmtpTls};
+pub use channels::{
+    Channel, Channels, Email, Endpoint, Hook, HookFormat, HookUrl, Mailbox, SmtpTls,
+};
 pub use cluster_settings::{Settings, check_setting};
 pub use config::{
     AccountBinding, Admission, Api, Backup, Config, Dashboard, Dns, Entry, Ingress, Isolation,

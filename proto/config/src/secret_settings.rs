@@ -2,7 +2,7 @@
 //!
 //! Errors quote neither a URL nor a path, because users put secrets in both places.
 
-use crate::channels::{self, Channel, is_name};
+use crate::channels::{self, Channel, Endpoint, is_name};
 use crate::cluster_settings::invalid;
 use crate::dns_providers;
 use crate::named_file::Files;
@@ -33,6 +33,7 @@ const FILE_KEYS: [&str; 8] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SecretValue {
     Channel(Channel),
+    Heartbeat(Endpoint),
     /// A provider, and the content of its file.
     Provider(DnsProvider, Option<SecretText>),
     Binding {
@@ -66,6 +67,9 @@ impl SecretValue {
             SecretKey::Channel(_) => channels::channel_with(&node()?, Files::Stored(&text.files))
                 .map(SecretValue::Channel)
                 .map_err(|(_, message)| message),
+            SecretKey::Heartbeat => channels::heartbeat(&node()?, Files::Stored(&text.files))
+                .map(SecretValue::Heartbeat)
+                .map_err(|(_, message)| message),
             SecretKey::Provider(_) => provider(&node()?, text),
             SecretKey::Binding => binding(&node()?, text),
             SecretKey::Root => Ok(SecretValue::Root(text.value.clone())),
@@ -77,6 +81,7 @@ impl SecretValue {
     pub const fn type_name(&self) -> &'static str {
         match self {
             SecretValue::Channel(channel) => channel.kind(),
+            SecretValue::Heartbeat(_) => "url",
             SecretValue::Provider(provider, _) => provider.method.type_name(),
             SecretValue::Binding { .. } => SecretValue::BINDING_TYPE,
             SecretValue::Root(_) => SecretValue::ROOT_TYPE,
@@ -89,8 +94,11 @@ impl SecretValue {
 /// # Errors
 /// `validation_failed` with the key.
 pub fn pack_setting(key: &str, value: &str, read: ReadFile<'_>) -> Result<SettingText, Fault> {
+    let as_written = Node { value: quoted(value), at: Position::default() };
     let node = match parse_key(key)? {
-        SecretKey::Root => Node { value: quoted(value), at: Position::default() },
+        SecretKey::Root => as_written,
+        // In YAML, some characters of a URL would have a meaning.
+        SecretKey::Heartbeat if !value.trim_start().starts_with('{') => as_written,
         _ => parse_yaml(key, value)?,
     };
     pack(key, node, read)
@@ -101,6 +109,10 @@ pub(crate) fn pack(key: &str, mut node: Node, read: ReadFile<'_>) -> Result<Sett
         let unreadable = |error| invalid(key, "format", &format!("cannot read {subject}: {error}"));
         read(path).and_then(as_text).map_err(unreadable)
     };
+    if parse_key(key)? == SecretKey::Heartbeat && node.text().is_some() {
+        let url = std::mem::replace(&mut node.value, Value::Null);
+        node.set(&["url"], url);
+    }
     let mut files = BTreeMap::new();
     let value = if parse_key(key)? == SecretKey::Root {
         let path = node.text().ok_or_else(|| invalid(key, "format", "expected a path"))?;
@@ -147,7 +159,7 @@ pub(crate) fn parse_key(key: &str) -> Result<SecretKey<'_>, Fault> {
         SecretKey::Channel(name) => is_name(name),
         // A provider is often named after its zone.
         SecretKey::Provider(name) => is_name(&name.replace('.', "-")),
-        SecretKey::Binding | SecretKey::Root => true,
+        SecretKey::Heartbeat | SecretKey::Binding | SecretKey::Root => true,
     };
     if is_valid {
         return Ok(parsed);

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// Every open enum with its words. Scripts depend on them, so a word may be added but not changed.
 const WORDS: &[(&str, &str)] = &[
     ("AdviceResult", "fine to_do not_checked notice"),
-    ("AdviceTopic", "voters alerts data_backups cluster_backup standbys entry logs"),
+    ("AdviceTopic", "voters alerts data_backups cluster_backup standbys entry logs heartbeat"),
     ("CaEnvironment", "prod staging custom unknown"),
     ("CaptureMethod", "pause stop live tar postgres dump"),
     ("CertificateState", "pending staging renewing active failed expired"),
@@ -59,7 +59,7 @@ const WORDS: &[(&str, &str)] = &[
         "no_leader entry_down node_lost recovery_late node_unfit path_broken engine_down \
          service_down \
          route_failing restore_failed rollout_failed disk_full oom_killed clock_skew entry_degraded \
-         certificate_expiring job_failed job_overdue follow_stuck standby_stale \
+         heartbeat_failing certificate_expiring job_failed job_overdue follow_stuck standby_stale \
          standby_not_in_sync protection_lost data_unprotected data_diverged \
          backup_failed backup_overdue backup_shrank backup_maintenance_failed image_outdated \
          service_degraded",

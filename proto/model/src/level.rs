@@ -372,6 +372,9 @@ pub const PATIENT_MOVES: u32 = 9;
 /// Enables [`crate::spec::BackupSpec::every`], its report, and [`crate::entity::Replay`].
 pub const FREQUENT_BACKUPS: u32 = 9;
 
+/// Enables [`SecretKey::Heartbeat`], the record of its failure, and the alert `heartbeat_failing`.
+pub const HEARTBEAT: u32 = 9;
+
 /// Each node can open a backup for `cp --at` and `run --at`.
 pub const BACKUP_SESSIONS: u32 = 9;
 
@@ -454,6 +457,7 @@ pub fn needed_by_setting(key: &str) -> Option<Feature> {
         return Some(Feature { level: LOG_SETTINGS, name: "a setting for logs" });
     }
     let name = match SecretKey::parse(key)? {
+        SecretKey::Heartbeat => return Some(Feature { level: HEARTBEAT, name: "a heartbeat" }),
         SecretKey::Channel(_) => "an alert channel for the cluster",
         SecretKey::Provider(_) => "a DNS provider for the cluster",
         SecretKey::Binding => "acme_eab for the cluster",

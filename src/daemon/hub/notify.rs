@@ -1,10 +1,10 @@
-//! Connects the alert channels of this node and of the cluster to the notify core, the API and the
-//! peers.
+//! Connects the alert channels of this node and of the cluster, and the heartbeat, to the notify
+//! core, the API and the peers.
 
 use super::{Hub, StatusChannels};
 use futures_util::future::join_all;
 use jaco_api::{BoxFuture, ChannelDigests, ChannelResult};
-use jaco_config::{Channel, SecretValue};
+use jaco_config::{Channel, Endpoint, SecretValue};
 use jaco_endpoints::ChannelKind;
 use jaco_kit::task;
 use jaco_kit_core::OpId;
@@ -16,7 +16,7 @@ use jaco_queries::cluster_channels;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The longest wait for a channel that has just been set. It is below the timeout of a peer's call.
+/// The longest wait for a setting that has just been set. It is below the timeout of a peer's call.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A channel that applies on this node.
@@ -64,6 +64,17 @@ impl Hub {
             core.send(Input::Sent { op, result });
         }));
     }
+
+    /// Makes one call in a task, and passes its result to the core.
+    pub(super) fn call_heartbeat(&self, op: OpId) {
+        let inner = self.inner.borrow();
+        let status = inner.channels.clone();
+        let core = inner.shells.notify.clone();
+        task::spawn_local(task::operation(async move {
+            let result = jaco_notify::call_heartbeat(status.heartbeat_endpoint().await).await;
+            core.send(Input::HeartbeatCalled { op, result });
+        }));
+    }
 }
 
 impl StatusChannels {
@@ -89,9 +100,7 @@ impl StatusChannels {
 
     /// Returns the channels of the cluster, and those of this node's file that have other names.
     async fn alert_channels(&self) -> BTreeMap<String, AlertChannel> {
-        let mut updates = self.secret_settings.subscribe();
-        let is_current = updates.wait_for(|opened| opened.is_for(&self.state.borrow()));
-        drop(tokio::time::timeout(OPEN_TIMEOUT, is_current).await);
+        self.await_opened_settings().await;
         let mut channels = BTreeMap::new();
         for (name, channel) in self.notify.borrow().clone() {
             channels
@@ -99,14 +108,31 @@ impl StatusChannels {
         }
         let state = self.state.borrow().clone();
         for (name, record) in cluster_channels(&state) {
-            let channel = updates.borrow().value_of(record).and_then(|value| match value {
-                SecretValue::Channel(channel) => Ok(channel),
-                _ => Err(format!("{} is not a channel", record.key)),
-            });
+            let channel =
+                self.secret_settings.borrow().value_of(record).and_then(|value| match value {
+                    SecretValue::Channel(channel) => Ok(channel),
+                    _ => Err(format!("{} is not a channel", record.key)),
+                });
             let kind = record.type_name.as_str().into();
             channels.insert(name.to_owned(), AlertChannel { kind, channel });
         }
         channels
+    }
+
+    async fn heartbeat_endpoint(&self) -> Result<Endpoint, String> {
+        self.await_opened_settings().await;
+        let state = self.state.borrow().clone();
+        let record = state.heartbeat().ok_or("the heartbeat was removed")?;
+        match self.secret_settings.borrow().value_of(record)? {
+            SecretValue::Heartbeat(endpoint) => Ok(endpoint),
+            _ => Err(format!("{} is not a URL", record.key)),
+        }
+    }
+
+    async fn await_opened_settings(&self) {
+        let mut updates = self.secret_settings.subscribe();
+        let is_current = updates.wait_for(|opened| opened.is_for(&self.state.borrow()));
+        drop(tokio::time::timeout(OPEN_TIMEOUT, is_current).await);
     }
 
     fn origin(&self) -> Origin {

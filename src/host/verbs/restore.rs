@@ -172,6 +172,8 @@ fn restored(report: &Report, name: &str, is_paused: bool) -> String {
                      this is a drill, run, with the new URL if a target has moved";
     let entry = "The entry is not set, so that this cluster takes no traffic from the old one. Unless \
                  this is a drill, run, once the hosts have joined";
+    let heartbeat = "The heartbeat is not set, so that this cluster cannot hide the death of the old \
+                     one. Unless this is a drill, run";
     let resume = if is_paused { "Nothing runs until: jaco cluster resume\n" } else { "" };
     let follows = "Any follows of branches and tags are paused, because these may be ahead of the \
                    data. Once the data is back, run `jaco follow resume --all`.\n";
@@ -192,6 +194,7 @@ fn restored(report: &Report, name: &str, is_paused: bool) -> String {
         ),
         list(take_over, &report.take_over),
         list(entry, &report.entry_command),
+        list(heartbeat, report.heartbeat_removed.then_some("jaco cluster set heartbeat=URL")),
         format!("Start the daemon: systemctl start jaco\n{resume}"),
     ]
     .concat()

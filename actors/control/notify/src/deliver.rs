@@ -1,10 +1,10 @@
 //! Delivers a message through a channel of any kind. All that blocks runs on another thread.
 
-use crate::hook::Post;
+use crate::hook::Call;
 use crate::message::{Message, Origin, line};
 use crate::secret_files::{read_optional, read_passwords, read_url};
 use crate::smtp;
-use jaco_config::{Channel, Email, Hook, Mailbox};
+use jaco_config::{Channel, Email, Endpoint, Hook, Mailbox};
 use jaco_kit::task;
 use jaco_model::WallMs;
 use std::time::Duration;
@@ -29,12 +29,12 @@ pub async fn send(
     let attempt = async {
         match channel? {
             Channel::Hook(hook) => {
-                task::blocking(move || Post::prepare(&hook, &message)).await?.send().await
+                task::blocking(move || Call::post(&hook, &message)).await?.send().await.map(drop)
             }
             Channel::Email(email) => smtp::send(email, message).await,
         }
     };
-    let result = contain(attempt).await.map_err(|error| line(&error, ERROR_MAX));
+    let result = contain(attempt).await;
     match &result {
         Ok(()) => tracing::info!(channel = name, title, "alert sent"),
         Err(error) => tracing::warn!(channel = name, title, error, "cannot send an alert"),
@@ -44,10 +44,13 @@ pub async fn send(
     result
 }
 
-/// Turns a delivery that hangs or panics into one that has failed, which the core repeats.
-async fn contain(delivery: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+/// Turns a delivery that hangs or panics into one that has failed, which the core repeats, and
+/// its error into one bounded line.
+pub(crate) async fn contain(
+    delivery: impl Future<Output = Result<(), String>>,
+) -> Result<(), String> {
     match timeout(TIMEOUT, task::attempt(delivery)).await {
-        Ok(Ok(result)) => result,
+        Ok(Ok(result)) => result.map_err(|error| line(&error, ERROR_MAX)),
         Ok(Err(panicked)) => Err(panicked.to_string()),
         Err(_) => Err(format!("not delivered within {}s", TIMEOUT.as_secs())),
     }
@@ -60,7 +63,7 @@ async fn contain(delivery: impl Future<Output = Result<(), String>>) -> Result<(
 pub fn check_files(channel: &Channel) -> Result<(), String> {
     match channel {
         Channel::Hook(hook) => {
-            Post::prepare(hook, &Message::test(Origin::default(), WallMs(0))).map(drop)
+            Call::post(hook, &Message::test(Origin::default(), WallMs(0))).map(drop)
         }
         Channel::Email(email) => smtp::check_files(email),
     }
@@ -73,7 +76,7 @@ pub fn check_files(channel: &Channel) -> Result<(), String> {
 /// Fails if a file cannot be read.
 pub fn fingerprint(channel: &Channel) -> Result<String, String> {
     let parts = match channel {
-        Channel::Hook(Hook { url, headers_file, ca_file, .. }) => [
+        Channel::Hook(Hook { endpoint: Endpoint { url, headers_file, ca_file }, .. }) => [
             read_url(url)?,
             read_optional(headers_file.as_ref())?,
             read_optional(ca_file.as_ref())?,

@@ -1,4 +1,4 @@
-//! Sends alerts to webhooks and by e-mail.
+//! Sends alerts to webhooks and by e-mail, and calls the URL of the heartbeat.
 //!
 //! `jaco_notify_core` decides which alerts are due. Here [`Message`] words one, `forms` and `mail`
 //! encode it without I/O, and [`send`] delivers it. Nothing runs or is kept between two sends.
@@ -7,6 +7,7 @@
 
 mod deliver;
 mod forms;
+mod heartbeat;
 mod hook;
 mod mail;
 mod message;
@@ -16,4 +17,5 @@ mod smtp;
 mod tests;
 
 pub use deliver::{check_files, fingerprint, send};
+pub use heartbeat::{call_heartbeat, check_heartbeat};
 pub use message::{Message, Origin};

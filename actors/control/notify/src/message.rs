@@ -129,6 +129,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::OomKilled => "Out of memory",
         ProblemKind::ClockSkew => "Clock skew",
         ProblemKind::EntryDegraded => "Entry degraded",
+        ProblemKind::HeartbeatFailing => "Heartbeat failing",
         ProblemKind::CertificateExpiring => "Certificate expiring",
         ProblemKind::JobFailed => "Job failed",
         ProblemKind::JobOverdue => "Job overdue",

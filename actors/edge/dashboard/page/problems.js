@@ -46,7 +46,7 @@ export function worstTone(problems) {
 /** @param {Problem} problem */
 function addressOf({ kind, subject, deployment }) {
   if (kind === "certificate_expiring") return to.routes(subject);
-  if (kind === "entry_down") return "#/nodes";
+  if (kind === "entry_down" || kind === "heartbeat_failing") return "#/nodes";
   if (!deployment) return to.node(subject);
   if (kind === "rollout_failed") return to.history(deployment);
   if (kind.startsWith("job_")) return to.jobs(deployment);

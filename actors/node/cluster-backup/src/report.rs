@@ -44,6 +44,9 @@ pub struct Report {
     /// After a restore, the command that sets the entry again, if the backup has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry_command: Option<String>,
+    /// After a restore, true if the backup has a heartbeat, which the restored cluster lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub heartbeat_removed: bool,
     /// After an extraction, the shell commands that bring the projects into a cluster.
     pub steps: Vec<String>,
 }
@@ -97,6 +100,7 @@ impl Report {
             channels_and_providers: outward.map(|(_, setting)| setting.key.clone()).collect(),
             take_over: take_over_commands(&head.state),
             entry_command: EntrySettings::command_for(&head.cluster.settings),
+            heartbeat_removed: head.state.heartbeat().is_some(),
             ..Report::of(head)
         }
     }

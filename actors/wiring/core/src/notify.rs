@@ -19,6 +19,7 @@ impl EffectRouter {
             Effect::Send { op, channel, alert } => {
                 vec![Step::Io(Io::Notify { op, channel, alert })]
             }
+            Effect::CallHeartbeat { op } => vec![Step::Io(Io::CallHeartbeat { op })],
             Effect::Survey { op } => vec![Step::Io(Io::Survey { op })],
         }
     }

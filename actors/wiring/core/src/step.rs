@@ -77,6 +77,10 @@ pub enum Io {
         channel: String,
         alert: Box<jaco_notify_core::Alert>,
     },
+    /// Call the URL of the setting `heartbeat`, then reply to the notify core.
+    CallHeartbeat {
+        op: OpId,
+    },
     /// Judge on another thread which deployments would survive a host, then reply to the notify core.
     Survey {
         op: OpId,

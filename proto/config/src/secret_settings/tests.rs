@@ -25,7 +25,7 @@ fn a_setting_has_the_content_of_its_files_and_not_their_paths() {
     let value = SecretValue::parse("notify.ops", &text).unwrap();
     assert!(!format!("{text:?} {value:?}").contains("hush"));
     let SecretValue::Channel(Channel::Hook(hook)) = value else { panic!("{value:?}") };
-    let HookUrl::File(url) = hook.url else { panic!("an inline URL") };
+    let HookUrl::File(url) = hook.endpoint.url else { panic!("an inline URL") };
     assert_eq!(url.read().unwrap(), read("url").unwrap());
 }
 
@@ -70,6 +70,14 @@ fn a_refusal_names_the_key_and_no_secret() {
         ("notify.a", "{type: slack, url_file: large}", "notify.a: the value and its files have"),
         ("notify.a.url", "https://hush", "notify: a name has"),
         ("notify.https://hush", "{}", "notify: a name has"),
+        ("heartbeat", "", "heartbeat: url: expected an https or http URL"),
+        ("heartbeat", "hc-ping.com/hush", "heartbeat: url: expected an https or http URL"),
+        ("heartbeat", "ftp://a/hush", "heartbeat: url: expected an https or http URL"),
+        ("heartbeat", "https://a/hush hush", "heartbeat: url: expected an https or http URL"),
+        ("heartbeat", "https://me:hush@a/", "heartbeat: url: has a user name"),
+        ("heartbeat", "{https://hush}", "heartbeat: this is not a key of the heartbeat"),
+        ("heartbeat", "{type: slack, url: http://hush}", "heartbeat: type is not a key of"),
+        ("heartbeat", "{url_file: hush}", "heartbeat: cannot read url_file: "),
         ("acme_dns.shop/a", "{}", "acme_dns: a name has"),
         ("acme_dns.a", "{type: exec, command: [/hush]}", "acme_dns.a: type exec runs"),
         ("acme_dns.a", "{type: webhook, url: http://hush}", "acme_dns.a: url: expected an https"),
@@ -86,7 +94,8 @@ fn a_refusal_names_the_key_and_no_secret() {
 
 #[test]
 fn a_secret_is_refused_as_a_plain_setting() {
-    for key in ["notify.a", "notify", "acme_dns.a", "acme_eab", "acme_eab.key_id", "acme_ca_root"] {
+    let of_acme = ["acme_dns.a", "acme_eab", "acme_eab.key_id", "acme_ca_root"];
+    for key in of_acme.into_iter().chain(["notify.a", "notify", "heartbeat", "heartbeat.url"]) {
         let fault = check_setting(key, Some("hush")).unwrap_err();
         assert_eq!(fault.detail("field"), Some(key));
         assert!(!format!("{fault:?}").contains("hush") && !fault.message.contains("per-node"));
@@ -151,4 +160,20 @@ fn an_error_in_a_file_has_its_position() {
         assert!(fault.message.starts_with(start), "{fault}");
     }
     assert!(file("acme_ca_root: ''\nacme_eab: {key_id: ''}\nnotify:").unwrap().secrets.is_empty());
+}
+
+#[test]
+fn the_url_of_a_heartbeat_is_kept_whole_in_each_form() {
+    let url = "https://kuma.example.com/api/push/a1?status=up&msg=OK,{x}&ping=";
+    let text = pack_setting("heartbeat", url, &read).unwrap();
+    let Ok(SecretValue::Heartbeat(endpoint)) = SecretValue::parse("heartbeat", &text) else {
+        panic!("not a heartbeat");
+    };
+    assert_eq!(endpoint.url, HookUrl::Inline(SecretText::new(url)));
+    let extracted = unpack_setting("heartbeat", &text).unwrap();
+    for saved in [format!("heartbeat: '{url}'").as_str(), extracted.value.reveal()] {
+        assert_eq!(file(saved).unwrap().secrets["heartbeat"], text);
+    }
+    let from_file = pack_setting("heartbeat", "{url_file: url}", &read).unwrap();
+    assert_eq!(from_file.files["url_file"].reveal(), "https://example.com/hush\n");
 }

@@ -35,6 +35,7 @@ open_enum! {
         Standbys = "standbys",
         Entry = "entry",
         Logs = "logs",
+        Heartbeat = "heartbeat",
     }
 }
 

@@ -211,7 +211,7 @@ pub struct RaisedView {
 pub struct ChangeSettingsRequest {
     /// New values by key.
     pub set: BTreeMap<String, String>,
-    /// New values of `notify.NAME`, `acme_dns.NAME`, `acme_eab` and `acme_ca_root`, by key.
+    /// New values of `notify.NAME`, `heartbeat`, `acme_dns.NAME`, `acme_eab` and `acme_ca_root`, by key.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, SettingText>,
     /// Keys that revert to each node's own configuration.

@@ -2,7 +2,7 @@
 
 use crate::entity::{IncidentCause, IncidentPhase, Promise};
 use crate::view::Problem;
-use crate::{DeploymentName, WallMs};
+use crate::{ContentId, DeploymentName, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// One item of [`super::Command::ChangeIncidents`]. A repeated or outdated one has no effect.
@@ -21,6 +21,9 @@ pub enum IncidentChange {
     End { id: String, at: WallMs, summary: String },
     /// Records that a channel has accepted an alert.
     Record { id: String, channel: String, phase: IncidentPhase },
+    /// Records that the calls of the heartbeat with this value fail, or succeed again. There is no
+    /// heartbeat below [`crate::level::HEARTBEAT`].
+    RecordHeartbeat { content: ContentId, failure: Option<String> },
     /// Removes an incident that has ended.
     Remove { id: String },
     /// Replaces the promise of a deployment. No leader proposes it below [`crate::level::SURVIVAL`].

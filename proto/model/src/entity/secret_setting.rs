@@ -7,16 +7,20 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The record of an alert channel, a DNS provider, the account binding or the root of the ACME CA.
+/// The record of an alert channel, the heartbeat, a DNS provider, the account binding or the root of
+/// the ACME CA.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretSetting {
     /// The text of a [`SecretKey`].
     pub key: String,
-    /// The `type` of a channel or provider, or else `binding` or `certificate`.
+    /// The `type` of a channel or provider, or else `url`, `binding` or `certificate`.
     pub type_name: String,
     /// A [`SettingText`], as JSON.
     pub content: ContentId,
     pub updated_at: WallMs,
+    /// Only for the heartbeat: the reason why the last call with this value has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 impl SecretSetting {
@@ -36,6 +40,8 @@ impl SecretSetting {
 pub enum SecretKey<'a> {
     /// `notify.NAME`.
     Channel(&'a str),
+    /// `heartbeat`.
+    Heartbeat,
     /// `acme_dns.NAME`.
     Provider(&'a str),
     /// `acme_eab`.
@@ -50,6 +56,7 @@ impl<'a> SecretKey<'a> {
         match key.split_once('.') {
             Some(("notify", name)) => Some(SecretKey::Channel(name)),
             Some(("acme_dns", name)) => Some(SecretKey::Provider(name)),
+            None if key == "heartbeat" => Some(SecretKey::Heartbeat),
             None if key == "acme_eab" => Some(SecretKey::Binding),
             None if key == "acme_ca_root" => Some(SecretKey::Root),
             _ => None,
@@ -60,6 +67,7 @@ impl<'a> SecretKey<'a> {
     pub const fn section(self) -> &'static str {
         match self {
             SecretKey::Channel(_) => "notify",
+            SecretKey::Heartbeat => "heartbeat",
             SecretKey::Provider(_) => "acme_dns",
             SecretKey::Binding => "acme_eab",
             SecretKey::Root => "acme_ca_root",
@@ -72,7 +80,7 @@ impl fmt::Display for SecretKey<'_> {
         f.write_str(self.section())?;
         match self {
             SecretKey::Channel(name) | SecretKey::Provider(name) => write!(f, ".{name}"),
-            SecretKey::Binding | SecretKey::Root => Ok(()),
+            SecretKey::Heartbeat | SecretKey::Binding | SecretKey::Root => Ok(()),
         }
     }
 }

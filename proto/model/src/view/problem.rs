@@ -55,6 +55,8 @@ pub enum ProblemKind {
     ClockSkew,
     /// Visitors cannot reach a node of the entry, or one of its addresses.
     EntryDegraded,
+    /// The last call of the heartbeat's URL has failed.
+    HeartbeatFailing,
     CertificateExpiring,
     JobFailed,
     JobOverdue,
@@ -101,6 +103,7 @@ impl ProblemKind {
             ProblemKind::OomKilled => "oom_killed",
             ProblemKind::ClockSkew => "clock_skew",
             ProblemKind::EntryDegraded => "entry_degraded",
+            ProblemKind::HeartbeatFailing => "heartbeat_failing",
             ProblemKind::CertificateExpiring => "certificate_expiring",
             ProblemKind::JobFailed => "job_failed",
             ProblemKind::JobOverdue => "job_overdue",

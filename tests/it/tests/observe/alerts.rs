@@ -1,6 +1,7 @@
 //! Alerts of three real daemons, received by real SMTP servers and a webhook (`alerts/receivers.py`).
 
 mod cluster_settings;
+mod heartbeat;
 mod lost_host;
 
 use std::fs;
@@ -175,6 +176,7 @@ impl Receivers {
         fs::write(directory.join("password"), "hush-password\n")?;
         fs::write(directory.join("headers"), "Authorization: Bearer hush-token\n")?;
         fs::write(directory.join("inbox.jsonl"), "")?;
+        fs::write(directory.join("heartbeats"), "")?;
         let mut python = host.command("/usr/bin/python3");
         python.env("PYTHONPATH", receiver_packages()?);
         python.args(["-B", "-c", include_str!("alerts/receivers.py"), &address]).arg(&directory);

@@ -71,6 +71,7 @@ impl World {
             Io::LookUpTag { op, .. } => follows::send_digest(self, incarnation, op),
             Io::Netmesh(effect) => mesh_effect(self, incarnation, effect),
             Io::Applied(_)
+            | Io::CallHeartbeat { .. }
             | Io::PublishTagChecks(_)
             | Io::PublishSuspects(_)
             | Io::PublishHealth(_)

@@ -2,6 +2,7 @@
 
 use crate::channel::{AlertKey, Channel};
 use crate::consequences::{Consequences, is_folded};
+use crate::heartbeat::{Heartbeat, Outcome};
 use crate::leaderless::Leaderless;
 use crate::promises::Promises;
 use crate::settings::{GIVE_UP, PROPOSAL_RETRY, STARTUP};
@@ -31,6 +32,7 @@ pub struct NotifyCore {
     leader: Leader,
     term: Term,
     leaderless: Leaderless,
+    heartbeat: Heartbeat,
     deadline: Option<Mono>,
 }
 
@@ -40,6 +42,8 @@ struct Term {
     tracker: Tracker,
     consequences: Consequences,
     promises: Promises,
+    /// If its proposal fails, the next call brings another.
+    heartbeat_outcome: Option<Outcome>,
     /// A command of this term was applied, so the state has the deliveries of all earlier leaders.
     is_current: bool,
     proposal: Option<OpId>,
@@ -61,6 +65,7 @@ impl NotifyCore {
             leader: Leader::Unknown,
             term: Term::default(),
             leaderless: Leaderless::default(),
+            heartbeat: Heartbeat::default(),
             deadline: None,
         }
     }
@@ -107,6 +112,11 @@ impl NotifyCore {
                 }
             }
             Input::Surveyed { op, survey } => self.term.promises.finish(op, survey),
+            Input::HeartbeatCalled { op, result } => {
+                if let Some(outcome) = self.heartbeat.finish(op, result) {
+                    self.term.heartbeat_outcome = Some(outcome);
+                }
+            }
             Input::Sent { op, result } => {
                 for channel in &mut self.channels {
                     let Some((id, phase)) = channel.finish(now, op, result.is_ok()) else {
@@ -165,7 +175,18 @@ impl NotifyCore {
         }
         let request = self.term.promises.request(now.mono, state, &mut self.ops);
         self.wake_at(self.term.promises.deadline());
-        request.into_iter().chain(self.propose(now, state)).collect()
+        let call = self.call_heartbeat(now.mono, state);
+        request.into_iter().chain(call).chain(self.propose(now, state)).collect()
+    }
+
+    /// A leader that is stalled accepts no changes, which the monitor should notice too.
+    fn call_heartbeat(&mut self, now: Mono, state: &State) -> Option<Effect> {
+        if self.leaderless.stall.is_some() {
+            return None;
+        }
+        let call = self.heartbeat.call(now, state, &mut self.ops);
+        self.wake_at(self.heartbeat.deadline());
+        call
     }
 
     /// Proposes the changes that are due, unless a proposal is in flight.
@@ -178,6 +199,8 @@ impl NotifyCore {
             return None;
         }
         let mut changes = self.term.promises.take_changes(now, state);
+        let outcome = self.term.heartbeat_outcome.take();
+        changes.extend(outcome.and_then(|outcome| outcome.into_change(state)));
         if self.channels.is_empty() && state.feature_level() < level::ALERT_EVENTS {
             return if changes.is_empty() { None } else { Some(self.proposal(changes)) };
         }

@@ -15,6 +15,8 @@ pub enum Effect {
     Propose { op: OpId, changes: Vec<IncidentChange> },
     /// Make one attempt to deliver the alert, then reply with [`crate::Input::Sent`].
     Send { op: OpId, channel: String, alert: Box<Alert> },
+    /// Call the URL of the heartbeat once, then reply with [`crate::Input::HeartbeatCalled`].
+    CallHeartbeat { op: OpId },
     /// Run [`jaco_scheduler::survey`] on another thread, then reply with [`crate::Input::Surveyed`].
     Survey { op: OpId },
 }

@@ -27,6 +27,11 @@ pub enum Input {
         op: OpId,
         result: Result<(), String>,
     },
+    /// The result of [`crate::Effect::CallHeartbeat`].
+    HeartbeatCalled {
+        op: OpId,
+        result: Result<(), String>,
+    },
     /// The result of [`crate::Effect::Survey`].
     Surveyed {
         op: OpId,
@@ -67,7 +72,10 @@ impl Queued for Input {
             Input::StateChanged(_) => Policy::State,
             Input::LeaderChanged(_) => Policy::Change("leader"),
             Input::Stalled(_) => Policy::Change("stall"),
-            Input::Proposed { .. } | Input::Sent { .. } | Input::Surveyed { .. } => Policy::Keep,
+            Input::Proposed { .. }
+            | Input::Sent { .. }
+            | Input::HeartbeatCalled { .. }
+            | Input::Surveyed { .. } => Policy::Keep,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Decides when an incident begins and ends, and which alerts are due.
+//! Decides when an incident begins and ends, and which alerts and heartbeats are due.
 //!
 //! The problems themselves are found by `problems.rs` of `jaco_why`.
 //!
@@ -17,6 +17,7 @@ mod settings;
 mod channel;
 mod consequences;
 mod core;
+mod heartbeat;
 mod leaderless;
 mod promises;
 mod tracker;

@@ -33,6 +33,9 @@ pub(crate) const ATTEMPTS_IN_TURN: u32 = 3;
 /// Undelivered alerts are given up this long after the end of their incident.
 pub(crate) const GIVE_UP: Duration = Duration::from_hours(24);
 
+/// The time between the beginnings of two calls of the heartbeat's URL.
+pub(crate) const HEARTBEAT_EVERY: Duration = Duration::from_mins(1);
+
 /// The delay after a failed proposal.
 pub(crate) const PROPOSAL_RETRY: Duration = Duration::from_secs(1);
 /// The most incidents that one command opens or ends.
@@ -75,6 +78,8 @@ impl Delays {
             | ProblemKind::ImageOutdated
             | ProblemKind::BackupShrank
             | ProblemKind::BackupMaintenanceFailed => (20, 10),
+            // Three calls in a row have failed.
+            ProblemKind::HeartbeatFailing => (150, 10),
             ProblemKind::NoLeader
             | ProblemKind::DiskFull
             | ProblemKind::CertificateExpiring

@@ -1,4 +1,5 @@
-//! Decides what a cluster lacks for production: voters, alert channels, backups, standbys and an entry.
+//! Decides what a cluster lacks for production: voters, alert channels, backups, standbys, an entry and
+//! a heartbeat.
 //!
 //! A topic is fine only if the facts prove it. Facts that the caller may not read, or that a node
 //! has not sent, make it "not checked". Tested by the scripts in `testdata/advice`.
@@ -7,6 +8,7 @@ mod alerts;
 mod cluster_backup;
 mod data_backups;
 mod entry;
+mod heartbeat;
 mod logs;
 mod standbys;
 mod sync;
@@ -63,13 +65,14 @@ pub fn advise(state: &State, observed: &Observed) -> Vec<Advice> {
     advice.extend(sync::advise(state, &observed.sync));
     advice.push(entry::advise(state, observed.now));
     advice.extend(logs::advise(state, &observed.log_drivers));
+    advice.push(heartbeat::advise(state));
     if observed.lacks_leader {
         return advice.into_iter().map(without_leader).collect();
     }
     advice
 }
 
-/// Withdraws a good finding about failover, which takes a leader and a current state.
+/// Withdraws a good finding that takes a leader and a current state.
 fn without_leader(advice: Advice) -> Advice {
     if !matches!(advice.result, AdviceResult::Fine | AdviceResult::Notice) {
         return advice;
@@ -78,6 +81,7 @@ fn without_leader(advice: Advice) -> Advice {
         AdviceTopic::Voters => "the cluster can afford to lose a voter",
         AdviceTopic::Standbys => "a standby could take over",
         AdviceTopic::Entry => "visitors are led to a working node",
+        AdviceTopic::Heartbeat => "a heartbeat is sent",
         _ => return advice,
     };
     let message = format!("Without a leader, this node cannot tell whether {question}.");

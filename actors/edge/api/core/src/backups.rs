@@ -35,6 +35,7 @@ use jaco_state::{DataGroup, State, host_of};
 pub use listing::Listing;
 pub use listings::{Listings, earlier_keys, replica_of, selection_of};
 pub use restore::{check_access, image_warnings, in_start_order, omissions};
+pub(crate) use targets::node_of_target;
 pub use targets::{find_target, read_only_warning, same_node_warning};
 pub(crate) use targets::{left_repositories, target_warnings};
 

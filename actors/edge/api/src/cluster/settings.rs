@@ -81,7 +81,13 @@ async fn store_secrets(
     for (key, type_name, bytes) in checked {
         let content = api.content.add(bytes).await?;
         api.content.replicate(&content).await?;
-        records.push(SecretSetting { key, type_name, content, updated_at: api.now() });
+        records.push(SecretSetting {
+            key,
+            type_name,
+            content,
+            updated_at: api.now(),
+            failure: None,
+        });
     }
     Ok(records)
 }

@@ -6,6 +6,7 @@ mod causes;
 mod cluster_backup;
 mod ending;
 mod forecast;
+mod heartbeat;
 mod images;
 mod lost_host;
 mod memory;
@@ -66,6 +67,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
         search.failed_forecasts();
         search.failing_routes();
         search.cluster_backup();
+        search.heartbeat();
         search.automatic_certificates();
         search.custom_certificates();
     }

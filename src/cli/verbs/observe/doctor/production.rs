@@ -57,6 +57,12 @@ impl Production {
         format!("{}\n\n{}", text.trim_end(), fit(self.verdict(checks), width))
     }
 
+    /// The voters get a note only if there is one node.
+    fn is_single_host(&self) -> bool {
+        let mut of_voters = self.advice.iter().filter(|one| one.topic == AdviceTopic::Voters);
+        of_voters.any(|finding| finding.result == AdviceResult::Notice)
+    }
+
     fn verdict(&self, checks: &[Check]) -> &'static str {
         let has_work = self.advice.iter().any(|finding| finding.result == AdviceResult::ToDo);
         if checks.iter().any(Check::has_failed) {
@@ -69,6 +75,8 @@ impl Production {
             "The voters, alerts and backups are set up, but the warnings above need attention."
         } else if checks.iter().any(|check| check.result == Grade::NotChecked) {
             "The voters, alerts and backups are set up, but not every check was made."
+        } else if self.is_single_host() {
+            "This is as ready for production as a single host can be. The notes say what that leaves open."
         } else if self.advice.iter().any(|finding| finding.result == AdviceResult::Notice) {
             "The voters, alerts and backups are set up. Decide whether you accept the gaps in the notes."
         } else {
@@ -149,6 +157,9 @@ This cluster is not ready for
         let (is_ready, line) = last_line(vec![Advice::notice(AdviceTopic::Entry, "None.")], &[]);
         assert!(is_ready && line.ends_with("the gaps in the notes."), "{line}");
 
+        let (is_ready, line) = last_line(vec![Advice::notice(AdviceTopic::Voters, "One.")], &[]);
+        assert!(is_ready && line.contains("as a single host can be"), "{line}");
+
         let (is_ready, line) = last_line(vec![fine()], &[Check::warn("disk", "low", "free")]);
         assert!(is_ready && line.ends_with("the warnings above need attention."), "{line}");
 
@@ -165,7 +176,7 @@ This cluster is not ready for
     #[test]
     fn one_cause_for_all_topics_is_printed_once() {
         let production = Production::new(unchecked("the daemon is too old"), &[]);
-        assert_eq!(production.advice.len(), 7);
+        assert_eq!(production.advice.len(), 8);
         assert_eq!(production.text(&[], None).matches("Not checked: ").count(), 1);
     }
 }

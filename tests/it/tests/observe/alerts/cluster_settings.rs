@@ -220,13 +220,23 @@ fn a_backup_has_the_settings(c: &mut Cluster, zone: &NameServer) -> Result<()> {
     zone.await_nodes("restored.shop.test", c, &[0])
 }
 
-fn path_on(node: &Node, name: &str) -> String {
+pub(super) fn path_on(node: &Node, name: &str) -> String {
     node.host().data_dir().join(name).display().to_string()
 }
 
-fn no_reply_has(node: &Node, marker: &str) -> Result<()> {
+/// Runs `jaco` with the engine and the data of the node's daemon, which `doctor` checks.
+pub(super) fn run_as_host(node: &Node, args: &[&str]) -> Result<Run> {
+    let mut command = node.command(args);
+    command.env("JACO_DOCKER_HOST", node.host().docker_host());
+    Run::of(command.env("JACO_DATA_DIR", node.daemon_dir()))
+}
+
+pub(super) fn no_reply_has(node: &Node, marker: &str) -> Result<()> {
     for command in ["cluster get", "cluster status", "audit", "events", "status", "doctor"] {
-        let run = node.json(&Vec::from_iter(command.split(' ')))?;
+        let run = run_as_host(
+            node,
+            &Vec::from_iter(["-o", "json"].into_iter().chain(command.split(' '))),
+        )?;
         ensure!(!run.stdout.is_empty(), "{run:?}");
         ensure!(!run.stdout.contains(marker) && !run.stderr.contains(marker), "{run:?}");
     }
@@ -234,7 +244,7 @@ fn no_reply_has(node: &Node, marker: &str) -> Result<()> {
 }
 
 /// Searches the daemon's log and all of its data. The `key` in raft's files proves the search.
-fn no_file_has(node: &Node, marker: &str, key: &str) -> Result<()> {
+pub(super) fn no_file_has(node: &Node, marker: &str, key: &str) -> Result<()> {
     let files_with = |text: &str| {
         let mut grep = Command::new("grep");
         grep.args(["-rlF", "-e", text]).arg(node.daemon_dir()).arg(node.process().log());

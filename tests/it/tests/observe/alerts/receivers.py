@@ -1,7 +1,8 @@
-"""Receivers of alerts: three SMTP servers and a webhook with and without TLS.
+"""Receivers of alerts: three SMTP servers, and a webhook and a monitor with and without TLS.
 
 Usage: receivers.py ADDRESS DIRECTORY. The directory holds `tls.crt` and `tls.key`. Each message
-that is accepted becomes a line of JSON in `inbox.jsonl`.
+that is accepted becomes a line of JSON in `inbox.jsonl`, and each heartbeat a line with its
+sender in `heartbeats`.
 """
 
 import email
@@ -53,6 +54,17 @@ def authenticate(
 
 class Webhook(BaseHTTPRequestHandler):
     """Accepts `/hush-good`. Other paths get a redirect to it or an error that quotes them."""
+
+    def do_GET(self) -> None:
+        """Answers as Uptime Kuma does, which has one push monitor."""
+        if self.path == "/api/push/hush-good?status=up&msg=OK&ping=":
+            with LOCK, (DIRECTORY / "heartbeats").open("a") as heartbeats:
+                heartbeats.write(self.client_address[0] + "\n")
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b'{"ok":true}')
+        else:
+            self.send_error(404, explain=f"Cannot GET {self.path}")
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["content-length"])).decode()

@@ -260,6 +260,17 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoOomKilled",alertstate="firing",severity="warning",code="oom_killed",subject="shop/db",deployment="shop"}', value: 1}
+  - name: JacoHeartbeatFailing
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="heartbeat_failing",subject="cluster",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="heartbeat_failing",subject="cluster",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoHeartbeatFailing",alertstate="firing",severity="warning",code="heartbeat_failing",subject="cluster"}', value: 1}
   - name: JacoImageOutdated
     interval: 1m
     input_series:

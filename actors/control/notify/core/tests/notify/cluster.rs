@@ -24,7 +24,7 @@ pub(crate) struct Cluster {
     inputs: VecDeque<(usize, Input)>,
     now: Mono,
     term: u64,
-    /// Channels, and subjects on any channel, whose alerts are rejected.
+    /// Channels, subjects on any channel, and heartbeats whose messages are rejected.
     rejected: BTreeSet<String>,
     /// Proposals fail, as those of a leader that is about to be replaced.
     is_cut: bool,
@@ -94,6 +94,7 @@ impl Cluster {
                 let set = [(key.to_owned(), value.concat())].into();
                 self.apply(Command::ChangeSettings { set, remove: [].into() });
             }
+            ["heartbeat", url] => self.set_heartbeat(url),
             ["deploy"] => self.deploy(),
             ["apply", replicas] => self.apply_web(replicas.parse().unwrap()),
             ["rollout", "fails"] => self.roll_back(),
@@ -106,6 +107,24 @@ impl Cluster {
         }
         self.tell_all(&Input::StateChanged(Arc::new(self.state.clone())));
         self.settle();
+    }
+
+    /// The word `none` removes it.
+    fn set_heartbeat(&mut self, url: &str) {
+        let key = "heartbeat".to_owned();
+        if url == "none" {
+            return self.apply(Command::ChangeSettings { set: [].into(), remove: [key].into() });
+        }
+        let secrets = vec![fixtures::secret_setting(&key, url)];
+        self.apply(Command::ChangeSecretSettings { set: [].into(), remove: [].into(), secrets });
+    }
+
+    fn receive_heartbeat(&mut self, core: usize) -> Result<(), String> {
+        let url = self.state.heartbeat().unwrap().content.as_str();
+        let is_rejected = self.rejected.contains(url);
+        let outcome = if is_rejected { " in vain" } else { "" };
+        writeln!(self.log, "{}s n{core} calls {url}{outcome}", self.now.0 / 1_000).unwrap();
+        if is_rejected { Err("rejected".to_owned()) } else { Ok(()) }
     }
 
     /// Places the only replica of `shop/web` on `n0`.
@@ -231,6 +250,9 @@ impl Cluster {
                 }
                 Effect::Send { op, channel, alert } => {
                     Input::Sent { op, result: self.receive(core, channel, *alert) }
+                }
+                Effect::CallHeartbeat { op } => {
+                    Input::HeartbeatCalled { op, result: self.receive_heartbeat(core) }
                 }
                 Effect::Survey { op } => {
                     Input::Surveyed { op, survey: Arc::new(self.survey.clone()) }

@@ -24,3 +24,18 @@ fn alerts_are_as_written() {
         })
     });
 }
+
+#[test]
+fn only_a_change_in_the_outcome_of_the_heartbeat_is_written() {
+    let mut cluster = Cluster::new();
+    for line in ["level 9", "leader n0", "heartbeat a", "wait 60"] {
+        cluster.run(line);
+    }
+    let before = cluster.written;
+    cluster.run("wait 3600");
+    assert_eq!((cluster.log.lines().count(), cluster.written), (62, before));
+    for line in ["reject a", "wait 120", "accept a", "wait 3600"] {
+        cluster.run(line);
+    }
+    assert_eq!(cluster.written, before + 2);
+}

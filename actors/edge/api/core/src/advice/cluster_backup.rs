@@ -1,8 +1,9 @@
 //! Judges whether the cluster's own state has a backup.
 
 use super::{NEW_TARGET, with_level_step, with_target_step, writable_target};
+use crate::backups::node_of_target;
 use jaco_endpoints::view::AdviceTopic::ClusterBackup;
-use jaco_endpoints::view::{Advice, BackupRow};
+use jaco_endpoints::view::{Advice, AdviceResult, BackupRow};
 use jaco_model::entity::{ClusterMeta, NodeStatus};
 use jaco_model::{WallMs, level};
 use jaco_state::State;
@@ -15,6 +16,32 @@ pub(super) fn advise(state: &State, schedules: &[BackupRow], now: WallMs) -> Adv
         let message = "This token may not see the backups of the cluster itself.";
         return Advice::not_checked(ClusterBackup, message);
     }
+    if state.nodes.len() == 1 {
+        return of_single_node(state, schedules, now);
+    }
+    of_schedules(state, schedules, now)
+}
+
+/// No other node has the state, so only a backup that leaves the host counts.
+fn of_single_node(state: &State, schedules: &[BackupRow], now: WallMs) -> Advice {
+    let is_remote = |target: &str| node_of_target(state, target).is_none();
+    if let Some(row) = schedules.iter().find(|row| row.cluster_wide)
+        && state.backup_settings().is_some_and(|settings| is_remote(settings.target))
+    {
+        return of_schedules(state, std::slice::from_ref(row), now);
+    }
+    let advice = of_schedules(state, schedules, now);
+    if advice.result != AdviceResult::Fine {
+        return advice;
+    }
+    let message = "The cluster is backed up on a schedule, but it is not known whether those \
+                   backups leave its only host.";
+    let instruction = "Give the cluster a schedule with a target on an SFTP server or in S3";
+    let command = "jaco cluster set backup.schedule=@daily backup.to=TARGET";
+    Advice::not_checked(ClusterBackup, message).step(instruction, [command])
+}
+
+fn of_schedules(state: &State, schedules: &[BackupRow], now: WallMs) -> Advice {
     let running = Vec::from_iter(
         schedules.iter().filter(|row| row.cluster_wide || !is_down(state, &row.host)),
     );

@@ -10,7 +10,7 @@ use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::Command;
 use jaco_model::entity::{
     BackupTarget, ClusterMeta, EntryHost, EntryReport, Failures, GroupRecord, InstanceState, Node,
-    NodeStatus, PathTraffic, Standby, StandbyPhase, StandbyPlace, Volume,
+    NodeStatus, PathTraffic, SecretSetting, Standby, StandbyPhase, StandbyPlace, Volume,
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
@@ -36,6 +36,26 @@ fn voters_that_do_not_reach_each_other_count_as_one() {
     assert!(of_three.starts_with("to_do"), "{of_three}");
     let of_five = play_block(&["voters b c d e", "cut b c", "cut b d", "advise voters"]);
     assert!(of_five.contains("if 1 of its 5 voters"), "{of_five}");
+}
+
+#[test]
+fn a_single_node_can_have_nothing_left_to_do() {
+    let mut world =
+        World { state: cluster(), observed: Observed::default(), rights: Rights::local() };
+    for line in [
+        "channels a ops",
+        "heartbeat",
+        "target nas sftp://backup@nas/jaco",
+        "set backup.schedule @daily",
+        "set backup.to nas",
+        "schedule cluster 0",
+    ] {
+        world.change(&Vec::from_iter(line.split(' ')));
+    }
+    let mut open = advise(&world.state, &world.observed);
+    open.retain(|advice| advice.result.as_str() != "fine");
+    let open = Vec::from_iter(open.iter().map(|one| (one.topic.as_str(), one.result.as_str())));
+    assert_eq!(open, [("voters", "notice")]);
 }
 
 #[test]
@@ -156,6 +176,13 @@ impl World {
             ["set", key, value] => {
                 self.cluster().settings.insert((*key).to_owned(), (*value).to_owned());
             }
+            ["heartbeat", failure @ ..] => {
+                let failure = (!failure.is_empty()).then(|| failure.join(" "));
+                let setting =
+                    SecretSetting { failure, ..fixtures::secret_setting("heartbeat", "a") };
+                self.state.secret_settings.insert(setting.key.clone(), Arc::new(setting));
+            }
+            ["level", level] => self.cluster().feature_level = level.parse().expect("a level"),
             ["log-driver", host, driver] => self.change_log_driver(host, driver),
             ["entry", address, hosts @ ..] => self.set_entry(address, hosts),
             ["standby", host, phase] => self.place_standby(host, phase),

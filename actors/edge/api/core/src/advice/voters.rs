@@ -11,10 +11,13 @@ use std::collections::BTreeSet;
 
 /// The fewest voters of which a majority is left after the loss of one.
 const VOTERS_MIN: usize = 3;
+const ADD_COMMAND: &str = "jaco node add ssh://USER@HOST";
 
 pub(super) fn advise(state: &State, suspects: &BTreeSet<NodeId>) -> Advice {
-    if state.nodes.len() < VOTERS_MIN {
-        return too_few_nodes(state.nodes.len());
+    match state.nodes.len() {
+        1 => return single_node(),
+        2 => return two_nodes(),
+        _ => {}
     }
     let voters = state.nodes.values().filter(|node| node.voter).count();
     if voters < VOTERS_MIN {
@@ -48,19 +51,20 @@ pub(super) fn advise(state: &State, suspects: &BTreeSet<NodeId>) -> Advice {
     }
 }
 
-fn too_few_nodes(nodes: usize) -> Advice {
-    let (message, instruction) = if nodes == 1 {
-        (
-            "The cluster has a single node, so everything stops when that node fails.",
-            "Add two more nodes, because three keep working when one of them fails",
-        )
-    } else {
-        (
-            "The cluster has two nodes, which is too few for a majority when one of them fails.",
-            "Add a third node, because three keep working when one of them fails",
-        )
-    };
-    Advice::to_do(Voters, message).step(instruction, ["jaco node add ssh://USER@HOST"])
+/// One host is a choice, and no fault.
+fn single_node() -> Advice {
+    let message = "The cluster has a single node, so nothing takes over. If it fails, everything \
+                   stops until it is back or restored elsewhere, and a lost disk costs all that \
+                   was written since the last backup.";
+    let instruction = "If that is too much, add two more nodes";
+    Advice::notice(Voters, message).step(instruction, [ADD_COMMAND])
+}
+
+fn two_nodes() -> Advice {
+    let message =
+        "The cluster has two nodes, which is too few for a majority when one of them fails.";
+    let instruction = "Add a third node, because three keep working when one of them fails";
+    Advice::to_do(Voters, message).step(instruction, [ADD_COMMAND])
 }
 
 fn too_few_voters(voters: usize, nodes: usize) -> Advice {

@@ -1,6 +1,6 @@
 //! Decides whether a problem that is no longer listed is over, and words its end.
 
-use super::{cluster_backup, images, lost_host, memory, routes, volumes};
+use super::{cluster_backup, heartbeat, images, lost_host, memory, routes, volumes};
 use crate::endpoint::is_down;
 use crate::follow;
 use crate::rollout::failed_revision;
@@ -22,6 +22,7 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
         (ProblemKind::NoLeader, _) => "has a leader again",
         (ProblemKind::RecoveryLate, _) => "no longer delays a deployment beyond the forecast",
         (ProblemKind::EntryDown, _) => of_entry(state, subject)?,
+        (ProblemKind::HeartbeatFailing, _) => heartbeat::outcome(state)?,
         (ProblemKind::CertificateExpiring, _) => of_certificate(state, subject)?,
         _ if cluster_backup::is_about(problem) => cluster_backup::outcome(state)?,
         // These include the backups on a node's own schedule.

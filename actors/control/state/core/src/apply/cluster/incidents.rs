@@ -34,6 +34,9 @@ pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> R
             IncidentChange::SetPromise { deployment, promise } => {
                 set_promise(tx, deployment, promise.clone());
             }
+            IncidentChange::RecordHeartbeat { content, failure } => {
+                super::secret_settings::record_heartbeat(tx, content, failure.clone());
+            }
             IncidentChange::Remove { id } => {
                 if tx.state.incidents.get(id).is_some_and(|incident| incident.end.is_some()) {
                     tx.state.take::<Incident>(id);

@@ -40,6 +40,7 @@ pub(in crate::apply) fn rescue(tx: &mut Tx<'_>, rescue: &Rescue) -> Result<Reply
 pub(in crate::apply) fn restore(tx: &mut Tx<'_>, restore: &Restore) -> Result<Reply, Fault> {
     begin_lineage(tx, restore.recovery.clone())?;
     entry::remove_settings(tx)?;
+    super::secret_settings::remove_heartbeat(tx);
     let meta = ClusterMeta { paused: restore.paused, ..tx.cluster()? };
     tx.state.put_cluster(meta.clone());
     // Only the newest level records all data of the nodes that are removed next.

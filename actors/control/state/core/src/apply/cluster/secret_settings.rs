@@ -3,8 +3,8 @@
 use super::node::invalid;
 use crate::State;
 use crate::apply::Tx;
-use jaco_model::Fault;
 use jaco_model::entity::{AcmeDirectoryState, Certificate, SecretKey, SecretSetting};
+use jaco_model::{ContentId, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The classes of failed orders that another CA, root, binding or provider can mend. The others
@@ -58,6 +58,22 @@ pub(in crate::apply) fn change(
         }
     }
     has_changed
+}
+
+/// Ignores the outcome of a call with a value that has been replaced since.
+pub(super) fn record_heartbeat(tx: &mut Tx<'_>, content: &ContentId, failure: Option<String>) {
+    if let Some(setting) = tx.state.heartbeat().cloned()
+        && setting.content == *content
+    {
+        tx.state.put(SecretSetting { failure, ..setting });
+    }
+}
+
+/// A restored cluster may be a drill, whose calls would hide the death of the original.
+pub(super) fn remove_heartbeat(tx: &mut Tx<'_>) {
+    if let Some(setting) = tx.state.heartbeat().cloned() {
+        tx.state.take::<SecretSetting>(&setting.key);
+    }
 }
 
 /// Ends the back-off of accounts and orders, which would hide a corrected setting for hours.

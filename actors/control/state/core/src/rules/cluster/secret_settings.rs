@@ -1,6 +1,7 @@
-//! The cluster's settings for ACME.
+//! The cluster's settings for ACME, and its heartbeat.
 
 use crate::State;
+use jaco_model::entity::{SecretKey, SecretSetting};
 use jaco_model::level;
 use std::collections::BTreeMap;
 
@@ -12,6 +13,11 @@ use std::collections::BTreeMap;
 pub struct AcmeSettings(BTreeMap<String, String>);
 
 impl State {
+    /// Returns the record of the URL that the leader calls each minute.
+    pub fn heartbeat(&self) -> Option<&SecretSetting> {
+        self.secret_settings.get(SecretKey::Heartbeat.section()).map(AsRef::as_ref)
+    }
+
     /// Returns the default below the level from which these settings apply without a restart.
     pub fn acme_settings(&self) -> AcmeSettings {
         if self.feature_level() < level::SECRET_SETTINGS {

@@ -2,7 +2,7 @@
 
 use crate::fixture::Harness;
 use jaco_fixtures::{START, data};
-use jaco_model::command::{Command, DataChange};
+use jaco_model::command::{Command, DataChange, IncidentChange};
 use jaco_model::entity::{NodeFacts, NodeStatus, SecretSetting};
 use jaco_model::{ContentId, ErrorCode, WallMs, level};
 use jaco_queries::{due_cluster_backup, live_content};
@@ -44,6 +44,7 @@ fn change(line: &str) -> Command {
         type_name: "webhook".to_owned(),
         content: ContentId::new(content),
         updated_at: WallMs(0),
+        failure: None,
     }));
     if secrets.is_empty() {
         Command::ChangeSettings { set, remove }
@@ -173,4 +174,35 @@ proptest! {
         let latest = time / HOUR * HOUR;
         prop_assert_eq!(due_at(harness, time), (latest > newest).then_some(latest));
     }
+}
+
+#[test]
+fn the_failure_of_a_heartbeat_belongs_to_its_value() {
+    let mut harness = cluster(level::NEWEST);
+    let fail = |content: &str| {
+        let (content, failure) = (ContentId::new(content), Some("404".to_owned()));
+        Command::ChangeIncidents {
+            changes: vec![IncidentChange::RecordHeartbeat { content, failure }],
+        }
+    };
+    for (command, is_failing) in [
+        (change("heartbeat:a"), false),
+        (fail("a"), true),
+        (change("heartbeat:a"), true),
+        (change("heartbeat:b"), false),
+        (fail("a"), false),
+    ] {
+        harness.run(command).unwrap();
+        assert_eq!(harness.state.heartbeat().unwrap().failure.is_some(), is_failing);
+    }
+}
+
+#[test]
+fn a_restore_keeps_the_channels_and_drops_the_heartbeat() {
+    let mut harness = cluster(level::NEWEST);
+    harness.run(change("heartbeat:a notify.ops:a")).unwrap();
+    let Command::Restore(mut restore) = crate::traffic::entry::restore() else { unreachable!() };
+    restore.content = [ContentId::new("a")].into();
+    harness.run(Command::Restore(restore)).unwrap();
+    assert_eq!(Vec::from_iter(harness.state.secret_settings.keys()), ["notify.ops"]);
 }
