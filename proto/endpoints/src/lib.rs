@@ -15,6 +15,7 @@ mod endpoint;
 mod events;
 pub mod follow_agent;
 pub mod frame;
+mod log_context;
 mod logs;
 mod notify;
 mod query;
@@ -33,6 +34,7 @@ pub use changes::{ChangeKind, ChangesQuery, FieldChange};
 pub use copy::{CopyRequest, CopySource, CopyTarget, PathKind, names_directory, no_such_directory};
 pub use endpoint::{Endpoint, Visit};
 pub use events::{EventKind, EventPage, EventView, EventsQuery};
+pub use log_context::{ContextWindow, LineContext};
 pub use logs::{
     HistoryLine, HistoryPosition, LogCursor, LogEvent, LogHistory, LogPosition, LogPositions,
     LogsRequest,

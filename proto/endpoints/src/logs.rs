@@ -1,5 +1,6 @@
 //! The request and the events of a log stream that a client can resume on any node.
 
+use crate::LineContext;
 use crate::view::LogLine;
 use jaco_model::Fault;
 use schemars::JsonSchema;
@@ -27,6 +28,10 @@ pub struct LogsRequest {
     /// Send only those of the selected lines that match this regular expression.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grep: Option<String>,
+    /// With `grep`, also send these lines around each match, from the same log. The stream may then
+    /// have further lines, so the client must apply the pattern too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub context: Option<LineContext>,
     /// Also read the kept logs of removed containers, from all nodes; `{}` in a new request. The
     /// targets may then be gone, and `tail` counts across the logs of a series.
     #[serde(skip_serializing_if = "Option::is_none")]

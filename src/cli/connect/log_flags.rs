@@ -1,12 +1,13 @@
 //! The flags with which `logs` and `job logs` select lines, and the printing of those lines.
 
 use crate::connect::client::Client;
+use crate::connect::log_search::{LogSearch, requested_context};
 use crate::connect::log_stream;
 use crate::output::show_item;
 use crate::time::{check_range, parse_time_flag};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::LogLine;
-use jaco_endpoints::{LogHistory, LogsRequest};
+use jaco_endpoints::{LineContext, LogHistory, LogsRequest};
 use jaco_model::ErrorCode;
 use regex_lite::Regex;
 
@@ -16,6 +17,9 @@ pub(crate) struct LogFlags<'a> {
     pub(crate) until: Option<&'a str>,
     pub(crate) tail: Option<&'a str>,
     pub(crate) grep: Option<&'a str>,
+    pub(crate) after_context: Option<&'a str>,
+    pub(crate) before_context: Option<&'a str>,
+    pub(crate) around: Option<&'a str>,
 }
 
 impl LogFlags<'_> {
@@ -34,7 +38,29 @@ impl LogFlags<'_> {
         let has_flag = [self.since, self.until, self.tail, self.grep].iter().any(Option::is_some);
         let history = has_flag.then(LogHistory::default);
         let grep = self.grep.map(str::to_owned);
-        Ok(LogsRequest { since, until, tail, grep, history, ..LogsRequest::default() })
+        let context = self.context()?;
+        Ok(LogsRequest { since, until, tail, grep, context, history, ..LogsRequest::default() })
+    }
+
+    /// As with grep, `-A` and `-B` win over `-C`.
+    fn context(&self) -> Result<Option<LineContext>, Failure> {
+        let parse = |flag: &str, given: Option<&str>| {
+            let Some(number) = given else { return Ok(None) };
+            if self.grep.is_none() {
+                let message =
+                    format!("{flag} shows lines around a match, so it needs --grep PATTERN");
+                return Err(Failure::usage(message));
+            }
+            let refusal = |_| Failure::usage(format!("{flag}: {number} is not a number of lines"));
+            number.parse::<u64>().map(Some).map_err(refusal)
+        };
+        let around = parse("-C", self.around)?;
+        let before = parse("-B", self.before_context)?.or(around);
+        let after = parse("-A", self.after_context)?.or(around);
+        if before.is_none() && after.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(LineContext { before: before.unwrap_or(0), after: after.unwrap_or(0) }))
     }
 }
 
@@ -42,15 +68,27 @@ impl LogFlags<'_> {
 pub(crate) fn print(
     globals: &Globals,
     client: &Client,
-    request: LogsRequest,
+    mut request: LogsRequest,
     text: impl Fn(&LogLine) -> String,
 ) -> Outcome {
     // A daemon before 0.8 sends every line, as does one that has refused the pattern.
     let grep = parse_grep(request.grep.as_deref())?;
-    let read = log_stream::read(globals, client, request, |line| {
-        if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) {
+    let mut search =
+        grep.clone().zip(request.context).map(|(grep, context)| LogSearch::new(grep, context));
+    request.context = request.context.map(requested_context);
+    let mut group = 1;
+    let read = log_stream::read(globals, client, request, |log, line| match &mut search {
+        Some(search) => {
+            for found in search.push(log, line) {
+                let separator = if found.group == group { "" } else { "--\n" };
+                group = found.group;
+                show_item(globals, &found, || format!("{separator}{}", text(&found.line)));
+            }
+        }
+        None if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) => {
             show_item(globals, &line, || text(&line));
         }
+        None => {}
     });
     client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
 }

@@ -11,24 +11,24 @@ use jaco_endpoints::{
 };
 use jaco_model::ErrorCode;
 
-/// Passes each line to `show`, and reports on standard error what cannot be read.
+/// Passes each line to `show`, with a name for its log, and reports on standard error what cannot be read.
 pub async fn read(
     globals: &Globals,
     client: &Client,
     mut request: LogsRequest,
-    show: impl Fn(LogLine),
+    mut show: impl FnMut(&str, LogLine),
 ) -> Outcome {
     let opened = client.lines(StreamLogs { body: request.clone() }).await;
     let mut events = match or_without_refused(client, &mut request, opened).await {
         Err(failure) if is_unknown_endpoint(&failure) => {
-            return read_once(client, request, &show).await;
+            return read_once(client, request, &mut show).await;
         }
         opened => opened?,
     };
     let connection = Reconnector::new(globals, client, "logs");
     let mut stream = Stream { connection, request, has_failed: false };
     loop {
-        let cause = match stream.consume(events, &show).await {
+        let cause = match stream.consume(events, &mut show).await {
             Ok(()) => return finish(stream.has_failed),
             Err(cause) if stream.request.follow => cause,
             Err(failure) => return Err(failure),
@@ -40,20 +40,27 @@ pub async fn read(
 }
 
 /// Repeats a request without what the daemon has refused: a pattern beyond its limits, or the fields
-/// that are unknown before 0.8. The lines are then not filtered by `grep`.
+/// that are unknown before 0.9 or 0.8. The lines are then not filtered by `grep`.
 async fn or_without_refused<'a>(
     client: &'a Client,
     request: &mut LogsRequest,
-    opened: Result<Lines<'a, LogEvent>, Failure>,
+    mut opened: Result<Lines<'a, LogEvent>, Failure>,
 ) -> Result<Lines<'a, LogEvent>, Failure> {
+    let is_too_old = |failure: &Failure| failure.is(ErrorCode::VersionSkew);
+    if opened.as_ref().is_err_and(is_too_old) && request.context.is_some() {
+        // Unlike none, an empty pattern still makes this a search, which reads more logs.
+        request.grep = Some(String::new());
+        request.context = None;
+        opened = client.lines(StreamLogs { body: request.clone() }).await;
+    }
     let is_invalid = opened.as_ref().is_err_and(|failure| failure.is(ErrorCode::ValidationFailed));
     if is_invalid && request.grep.is_some() {
         // If another field was at fault, the same error returns.
         request.grep = None;
+        request.context = None;
         return client.lines(StreamLogs { body: request.clone() }).await;
     }
-    let is_too_old = opened.as_ref().is_err_and(|failure| failure.is(ErrorCode::VersionSkew));
-    if !is_too_old || request.history.is_none() {
+    if !opened.as_ref().is_err_and(is_too_old) || request.history.is_none() {
         return opened;
     }
     request.history = None;
@@ -83,18 +90,19 @@ impl<'a> Stream<'a> {
     async fn consume(
         &mut self,
         mut events: Lines<'a, LogEvent>,
-        show: impl Fn(LogLine),
+        mut show: impl FnMut(&str, LogLine),
     ) -> Outcome {
         loop {
             match self.connection.next(&mut events).await? {
                 LogEvent::Line { line, instance, cursor } => {
+                    show(&instance, line);
                     let positions = self.request.resume.get_or_insert_default();
                     positions.insert(instance, LogPosition::After(cursor));
-                    show(line);
                 }
-                LogEvent::HistoryLine(HistoryLine { line, series, position, .. }) => {
+                LogEvent::HistoryLine(HistoryLine { line, instance, series, position }) => {
+                    // A deployment that is deleted and applied again repeats its instances.
+                    show(&format!("{instance} {}", position.placed_at), line);
                     self.request.history.get_or_insert_default().positions.insert(series, position);
-                    show(line);
                 }
                 LogEvent::HistoryEnd {} => {
                     self.request.history =
@@ -120,7 +128,11 @@ impl<'a> Stream<'a> {
 }
 
 /// Reads from a daemon before 0.6, which takes one target and cannot resume.
-async fn read_once(client: &Client, request: LogsRequest, show: impl Fn(LogLine)) -> Outcome {
+async fn read_once(
+    client: &Client,
+    request: LogsRequest,
+    mut show: impl FnMut(&str, LogLine),
+) -> Outcome {
     let LogsRequest { targets, follow, since, until, tail, previous, history, .. } = request;
     let [target] = targets.try_into().map_err(|_| too_old(client, "take several targets"))?;
     let query = LogsQuery { target, follow, since, until, tail, previous };
@@ -134,7 +146,7 @@ async fn read_once(client: &Client, request: LogsRequest, show: impl Fn(LogLine)
     let mut has_failed = false;
     while let Some(item) = items.next().await? {
         match item {
-            LogItem::Log(line) => show(line),
+            LogItem::Log(line) => show(&line.replica.clone(), line),
             LogItem::Failed(body) => {
                 has_failed = true;
                 eprint_line(&format!("Error: {}", body.error));

@@ -5,6 +5,7 @@ pub(crate) mod access;
 pub(crate) mod client;
 pub(crate) mod contexts;
 pub(crate) mod log_flags;
+pub(crate) mod log_search;
 pub(crate) mod log_stream;
 pub(crate) mod reconnect;
 pub(crate) mod server;

@@ -199,7 +199,7 @@ impl OwnershipFile {
 async fn follow_logs(globals: &Globals, client: &Client, name: &str) -> Outcome {
     let targets = vec![name.to_owned()];
     let request = LogsRequest { targets, follow: true, tail: Some(20), ..Default::default() };
-    let show = |line: LogLine| print(&format!("[{}] {}\n", line.replica, line.line));
+    let show = |_: &str, line: LogLine| print(&format!("[{}] {}\n", line.replica, line.line));
     log_stream::read(globals, client, request, show).await
 }
 

@@ -2,6 +2,7 @@
 
 mod continuity;
 mod cursor;
+mod filter;
 mod history;
 mod kept;
 mod nodes;
@@ -21,8 +22,8 @@ use jaco_model::{ErrorCode, Fault, ReplicaId, WallMs};
 use jaco_peers::rpc::{Empty, Items, Method, StreamCall};
 use jaco_runtime::format_time as rfc3339;
 use jaco_runtime::{
-    DriverHandle, Engine, GapCause, KeptItem, KeptLog, KeptStream, LogError, LogQuery, LogSource,
-    LogStream, Span,
+    DriverHandle, Engine, GapCause, KeptLog, LogError, LogItem, LogQuery, LogSource, LogStream,
+    Span,
 };
 use serde::{Deserialize, Serialize};
 use std::future::ready;
@@ -45,14 +46,19 @@ impl Selection {
     }
 }
 
-/// A line as its node sends it.
+/// An item of a log as its node sends it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogEntry {
-    #[serde(flatten)]
-    line: LogLine,
-    /// This is the first line that the node still has, and there may have been earlier ones.
-    #[serde(default, skip_serializing_if = "Not::not")]
-    is_cut: bool,
+#[serde(untagged)]
+pub enum LogEntry {
+    Line {
+        #[serde(flatten)]
+        line: LogLine,
+        /// This is the first line that the node still has, and there may have been earlier ones.
+        #[serde(default, skip_serializing_if = "Not::not")]
+        is_cut: bool,
+    },
+    /// Only for a request that takes gaps.
+    Missing(MissingLines),
 }
 
 /// The lines of one read.
@@ -71,6 +77,9 @@ pub struct ReadLogs {
     ended_run: Option<EndedRun>,
     #[serde(default, skip_serializing_if = "Not::not")]
     reads_kept: bool,
+    /// The caller knows [`LogEntry::Missing`], as those from 0.9 on do.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    takes_gaps: bool,
 }
 
 /// Asks for the last ended run. Its bound replaces that of the request, which is an estimate for
@@ -112,24 +121,31 @@ impl ReadLogs {
         let instance = instance.clone();
         let host = host.to_owned();
         let reads_kept = selection.reads_kept;
-        ReadLogs { instance, host, follow, since, until, tail, ended_run, reads_kept }
+        ReadLogs {
+            instance,
+            host,
+            follow,
+            since,
+            until,
+            tail,
+            ended_run,
+            reads_kept,
+            takes_gaps: true,
+        }
     }
 
     /// Reads the lines on this node.
     pub fn serve(self, driver: DriverHandle) -> LogEntries {
         let opened = async move {
             let opened = self.open(&driver).await?;
-            let replica = self.instance.id.replica.clone();
-            Ok(match opened {
-                Opened::Engine { lines, rotated_before_ns } => {
-                    entries(lines, rotated_before_ns.is_some(), replica, self.host)
-                }
+            let (items, is_cut) = match opened {
+                Opened::Engine { lines, rotated_before_ns } => (lines, rotated_before_ns.is_some()),
                 Opened::Kept(log) => {
-                    let items = driver.log_store().read(&log, &self.query(), None);
-                    kept_entries(items, replica, self.host)
+                    (driver.log_store().read(&log, &self.query(), None).map(Ok).boxed(), false)
                 }
-                Opened::LastLines { lines, is_cut } => entries(lines, is_cut, replica, self.host),
-            })
+                Opened::LastLines { lines, is_cut } => (lines, is_cut),
+            };
+            Ok(entries(items, is_cut, self.takes_gaps, self.instance.id.replica, self.host))
         };
         opened.try_flatten_stream().boxed()
     }
@@ -212,41 +228,53 @@ impl ReadLogs {
             return None;
         }
         let mut lines = engine.logs(container, LogQuery::default()).await.ok()?;
-        let last_ns = lines.next().await?.ok()?.ts_ns;
+        let last_ns = match lines.next().await?.ok()? {
+            LogItem::Line(line) => line.ts_ns,
+            LogItem::Gap(gap) => gap.span.last_ns,
+        };
         let rotated = Span { last_ns, ..Span::between(Some(self.instance.created_at), None) };
         rotated.overlaps(Span::between(query.since, query.until)).then_some(rotated.last_ns)
     }
 }
 
-fn entries(lines: LogStream, mut is_cut: bool, replica: ReplicaId, host: String) -> LogEntries {
-    let entries = lines.map(move |line| {
-        let line = view(line.map_err(|error| fault(&error))?, &replica, &host);
-        Ok(LogEntry { line, is_cut: std::mem::take(&mut is_cut) })
-    });
-    entries.boxed()
-}
-
-/// Gives a follower the rest of a removed container. A gap at the start marks the first line, and
-/// any other is an error after the last.
-fn kept_entries(items: KeptStream, replica: ReplicaId, host: String) -> LogEntries {
-    let mut is_cut = false;
+/// Converts the items of a read. Lines that were dropped from the start mark the first line. A loss
+/// that the caller cannot read past, or cannot be told in its place, is an error after the last.
+fn entries(
+    items: LogStream,
+    mut is_cut: bool,
+    takes_gaps: bool,
+    replica: ReplicaId,
+    host: String,
+) -> LogEntries {
+    let mut is_at_start = true;
     let mut loss = None;
     let mut entry = move |item| match item {
-        Some(KeptItem::Line(line)) => {
+        Some(Ok(LogItem::Line(line))) => {
+            is_at_start = false;
             let line = view(line, &replica, &host);
-            Some(Ok(LogEntry { line, is_cut: std::mem::take(&mut is_cut) }))
+            Some(Ok(LogEntry::Line { line, is_cut: std::mem::take(&mut is_cut) }))
         }
-        Some(KeptItem::Gap(gap)) => {
-            if gap.cause == GapCause::Rotated || gap.cause.is_retention() {
+        Some(Ok(LogItem::Gap(gap))) => {
+            let is_dropped = gap.cause == GapCause::Rotated || gap.cause.is_retention();
+            if is_dropped && is_at_start {
                 is_cut = true;
+            } else if takes_gaps && (is_dropped || gap.cause == GapCause::Damaged) {
+                return Some(Ok(LogEntry::Missing(MissingLines::of(&gap))));
             } else {
                 loss = Some(Fault::new(ErrorCode::NotFound, kept::explain(&gap.cause)));
             }
             None
         }
+        Some(Err(error)) => Some(Err(fault(&error))),
         None => loss.take().map(Err),
     };
     items.map(Some).chain(stream::iter([None])).filter_map(move |item| ready(entry(item))).boxed()
+}
+
+/// Words the error for a log that is given up.
+fn failure(replica: &ReplicaId, fault: Fault) -> Fault {
+    let subject = if fault.has_early_end() { "logs" } else { "no logs" };
+    Fault { message: format!("{subject} of {replica}: {}", fault.message), ..fault }
 }
 
 fn view(line: jaco_runtime::LogLine, replica: &ReplicaId, host: &str) -> LogLine {
@@ -269,6 +297,7 @@ fn fault(error: &LogError) -> Fault {
         LogError::NotKept => fault(ErrorCode::NotFound).before_kept_log(),
         LogError::Unreadable { .. } => fault(ErrorCode::Unsupported),
         LogError::Engine { .. } => fault(ErrorCode::DockerError),
+        LogError::EndsEarly(_) => fault(ErrorCode::DockerError).with_early_end(),
         LogError::Stalled => fault(ErrorCode::DockerError).with_stalled_log(),
     }
 }
@@ -299,8 +328,9 @@ mod tests {
         let old = r#"{"ts":"t","replica":"r","host":"h","stream":"stdout","line":"l"}"#;
         let entry = LogEntry::decode(old.into()).unwrap();
         assert_eq!(entry.clone().encode(), old.as_bytes());
-        let marked = LogEntry { is_cut: true, ..entry.clone() };
-        assert_eq!(LogLine::decode(marked.encode()).unwrap(), entry.line);
+        let LogEntry::Line { line, .. } = entry else { panic!("{entry:?}") };
+        let marked = LogEntry::Line { line: line.clone(), is_cut: true };
+        assert_eq!(LogLine::decode(marked.encode()).unwrap(), line);
     }
 
     #[test]
@@ -316,12 +346,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_follower_gets_the_lines_after_a_damaged_file_and_then_the_reason() {
-        let gap = jaco_runtime::Gap { span: Span::at(1), cause: GapCause::Damaged };
-        let line = jaco_runtime::LogLine { ts_ns: 2, stream: LogSource::Stdout, line: "a".into() };
-        let items = stream::iter([KeptItem::Gap(gap), KeptItem::Line(line)]).boxed();
-        let entries: Vec<_> = kept_entries(items, "r".into(), "h".into()).collect().await;
-        assert!(matches!(&entries[..], [Ok(_), Err(fault)] if fault.message.contains("damaged")));
+    async fn damage_is_sent_in_its_place_and_to_an_older_node_after_the_last_line() {
+        let read = |takes_gaps| {
+            let gap = jaco_runtime::Gap { span: Span::at(1), cause: GapCause::Damaged };
+            let line =
+                jaco_runtime::LogLine { ts_ns: 2, stream: LogSource::Stdout, line: "a".into() };
+            let items = stream::iter([LogItem::Gap(gap), LogItem::Line(line)]).map(Ok).boxed();
+            let sent = entries(items, false, takes_gaps, "r".into(), "h".into());
+            let received = |entry: LogEntry| LogEntry::decode(entry.encode()).unwrap();
+            sent.map(move |entry| entry.map(received)).collect::<Vec<_>>()
+        };
+        assert!(matches!(
+            read(true).await[..],
+            [Ok(LogEntry::Missing(_)), Ok(LogEntry::Line { .. })]
+        ));
+        let older = read(false).await;
+        assert!(matches!(&older[..], [Ok(_), Err(fault)] if fault.message.contains("damaged")));
     }
 
     pub(super) fn instance() -> Instance {

@@ -62,14 +62,12 @@ pub use jobs::command_output::CommandOutput;
 pub use jobs::commands::CommandGuard;
 pub use jobs::debug_container::DebugContainer;
 pub use jobs::terminal::TerminalSize;
-pub use kept_logs::{
-    KeptItem, KeptStream, LineFilter, LogStore, claim_logs, format_time, remove_logs,
-};
+pub use kept_logs::{KeptStream, LineFilter, LogStore, claim_logs, format_time, remove_logs};
 pub use lease_watchdog::Watchdog;
 pub use locks::CopyLock;
 pub use named_processes::NamedProcess;
 pub use observe::load_sampler::{HostCounters, LoadSampler};
-pub use observe::logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
+pub use observe::logs::{LogError, LogItem, LogLine, LogQuery, LogSource, LogStream};
 pub use observe::shortages::scarce_memory;
 pub use observe::usage::{Cgroup, Counters};
 pub use processes::{has_process, terminate};

@@ -22,6 +22,8 @@ marks! {
     "interrupted" = "true": interrupted, is_interrupted;
     /// A read of a log has waited for the engine in vain.
     "reason" = "stalled": with_stalled_log, has_stalled_log;
+    /// A log has further lines, which cannot be read.
+    "reason" = "ends_early": with_early_end, has_early_end;
     /// A read ends before the kept lines of a removed container.
     "reason" = "not_kept": before_kept_log, is_before_kept_log;
 }

@@ -62,6 +62,15 @@ struct Logs {
     /// show only lines that match this regular expression
     #[argh(option, arg_name = "PATTERN")]
     grep: Option<String>,
+    /// with --grep, also show this many lines after each match
+    #[argh(option, short = 'A', arg_name = "N")]
+    after_context: Option<String>,
+    /// with --grep, also show this many lines before each match
+    #[argh(option, short = 'B', arg_name = "N")]
+    before_context: Option<String>,
+    /// with --grep, also show this many lines before and after each match
+    #[argh(option, short = 'C', arg_name = "N")]
+    around: Option<String>,
     /// show the timestamp of each line
     #[argh(switch, short = 't')]
     timestamps: bool,
@@ -223,6 +232,9 @@ fn log_request(verb: &Logs, run: &str) -> Result<LogsRequest, Failure> {
         until: verb.until.as_deref(),
         tail: verb.tail.as_deref(),
         grep: verb.grep.as_deref(),
+        after_context: verb.after_context.as_deref(),
+        before_context: verb.before_context.as_deref(),
+        around: verb.around.as_deref(),
     };
     Ok(LogsRequest { targets: vec![run.to_owned()], ..flags.request(now())? })
 }

@@ -32,6 +32,15 @@ pub(crate) struct Logs {
     /// show only lines that match this regular expression
     #[argh(option, arg_name = "PATTERN")]
     grep: Option<String>,
+    /// with --grep, also show this many lines after each match
+    #[argh(option, short = 'A', arg_name = "N")]
+    after_context: Option<String>,
+    /// with --grep, also show this many lines before each match
+    #[argh(option, short = 'B', arg_name = "N")]
+    before_context: Option<String>,
+    /// with --grep, also show this many lines before and after each match
+    #[argh(option, short = 'C', arg_name = "N")]
+    around: Option<String>,
     /// show the timestamp of each line
     #[argh(switch, short = 't')]
     timestamps: bool,
@@ -64,6 +73,9 @@ fn request(verb: &Logs, now: u64) -> Result<LogsRequest, Failure> {
         until: verb.until.as_deref(),
         tail: verb.tail.as_deref(),
         grep: verb.grep.as_deref(),
+        after_context: verb.after_context.as_deref(),
+        before_context: verb.before_context.as_deref(),
+        around: verb.around.as_deref(),
     };
     Ok(LogsRequest { follow: verb.follow, previous: verb.previous, ..flags.request(now)? })
 }
@@ -117,6 +129,19 @@ mod tests {
             assert!(has_history(&args), "{args:?}");
         }
         assert!(!has_history(&["-f", "-t"]) && !has_history(&["--previous"]));
+    }
+
+    #[test]
+    fn a_context_is_a_number_of_lines_around_a_pattern() {
+        let context = |args: &[&str]| {
+            let context = request(&parse(args), 0).map(|request| request.context).ok()?;
+            Some(context.map(|context| (context.before, context.after)))
+        };
+        assert_eq!(context(&["--grep", "a"]), Some(None));
+        assert_eq!(context(&["--grep", "a", "-B", "0"]), Some(Some((0, 0))));
+        assert_eq!(context(&["--grep", "a", "-A", "1", "-C", "2"]), Some(Some((2, 1))));
+        assert_eq!(context(&["--grep", "a", "-A", "-1"]), None);
+        assert_eq!(context(&["-C", "2"]), None);
     }
 
     #[test]

@@ -96,6 +96,9 @@ async fn open(
     if request.resume.is_some() && !request.follow {
         return Err(invalid_field("resume", "conflict", "resume needs follow").into());
     }
+    if request.context.is_some() && request.grep.is_none() {
+        return Err(invalid_field("context", "conflict", "context needs grep").into());
+    }
     let filter = request.grep.as_deref().map(LineFilter::new).transpose();
     let filter =
         filter.map_err(|reason| invalid_field("grep", "format", format!("grep: {reason}")))?;
@@ -126,8 +129,10 @@ async fn open(
     {
         has_container?;
     }
+    // The context of a followed match may lie across a reconnect, which only the client spans.
+    let grep = if request.context.is_some() { None } else { filter.map(Grep::new) };
     let events = merge::merge(api, request, roster, history, is_current);
-    let Some(mut grep) = filter.map(Grep::new) else { return Ok(events) };
+    let Some(mut grep) = grep else { return Ok(events) };
     Ok(events.filter_map(move |event| ready(grep.pass(event))).boxed_local())
 }
 

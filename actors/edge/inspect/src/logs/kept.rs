@@ -147,7 +147,7 @@ pub(super) fn explain(cause: &GapCause) -> String {
         }
         GapCause::DiskShort => "the node's disk was short of space".into(),
         GapCause::Lost { reason } => format!("they could not be saved: {reason}"),
-        GapCause::Damaged => "a kept file is damaged".into(),
+        GapCause::Damaged => "the log is damaged there, as after a full disk or a crash".into(),
         GapCause::Unreadable { driver } => {
             format!("they went to log driver {driver:?}, which cannot be read back")
         }

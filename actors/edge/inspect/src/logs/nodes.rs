@@ -14,7 +14,7 @@ pub trait LogNodes: Send + Sync {
     /// Lists kept logs. A node before 0.8 fails with `version_skew`.
     fn list(&self, node: &NodeId, request: ListKeptLogs) -> Items<Vec<ListedLog>>;
 
-    /// Reads or counts lines. Those of a node before 0.8 are not filtered by `grep`.
+    /// Reads or counts lines. An older node leaves out the filters that it does not know.
     fn search(&self, node: &NodeId, request: SearchLog) -> Items<Found>;
 }
 
@@ -39,7 +39,7 @@ impl LogNodes for Rpc {
             if let Some(Err(Fault { code: ErrorCode::VersionSkew, .. })) = first
                 && let Some(read) = request.plain_read()
             {
-                return request.answer_from(rpc.stream(&node, read), None);
+                return request.answer_from(rpc.stream(&node, read));
             }
             stream::iter(first).chain(found).boxed()
         };
@@ -71,7 +71,7 @@ mod tests {
         let instance = crate::logs::tests::instance();
         let mut handlers = Handlers::default();
         handlers.stream((), |(), _, read: ReadLogs, _| {
-            let entry = LogEntry { line: LogLine::default(), is_cut: false };
+            let entry = LogEntry::Line { line: LogLine::default(), is_cut: false };
             stream::repeat(Ok(entry)).take(read.tail.unwrap() as usize).boxed()
         });
         let rpc = Rpc::new(NodeId::to_string);

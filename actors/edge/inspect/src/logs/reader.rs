@@ -8,22 +8,23 @@
 //! | `Start` | the whole log |
 //! | `After` | growing tails until one has the cursor, then a followed tail twice as long |
 
+mod read;
 #[cfg(test)]
 mod tests;
 
 use super::continuity::Continuity;
 use super::cursor::{Skip, Verdict, advance, is_anchor};
-use super::{LogEntries, LogEntry, Selection, rfc3339};
-use futures_util::StreamExt;
+use super::{LogEntries, LogEntry, MissingLines, Selection, failure, rfc3339};
 use jaco_endpoints::view::LogLine;
 use jaco_endpoints::{LogCursor, LogEvent, LogPosition};
 use jaco_kit::Clock;
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault, WallMs};
+use read::{Read, Run};
 use std::fmt;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The tails in which a cursor is sought. Most readers are only a few lines behind.
 const TAILS: [Option<u64>; 5] = [Some(64), Some(512), Some(4_096), Some(32_768), None];
@@ -88,6 +89,10 @@ pub struct LogReader {
     has_gap: bool,
     /// The line that the last read ended at. It is in its place if it comes next again.
     doubted: Option<LogLine>,
+    /// The start of the last gap that the node has named, which the next read may name again.
+    named_gap: Option<String>,
+    /// The position at which the log has ended early, and may do so again.
+    early_end: Option<LogPosition>,
 }
 
 /// The ways in which a read ends without an error.
@@ -121,6 +126,8 @@ impl LogReader {
             failures: 0,
             has_gap: false,
             doubted: None,
+            named_gap: None,
+            early_end: None,
         }
     }
 
@@ -193,7 +200,17 @@ impl LogReader {
     async fn send_lines(&mut self, mut read: Read, mut skip: Skip) -> Result<Ended, Fault> {
         let mut continuity = read.opened.as_ref().map(|_| Continuity::new(now()));
         let mut expected = self.doubted.take();
-        while let Some(LogEntry { line, is_cut }) = read.next().await? {
+        let start = self.cursor().map(|cursor| cursor.ts.clone());
+        while let Some(entry) = read.next().await? {
+            let (line, is_cut) = match entry {
+                LogEntry::Line { line, is_cut } => (line, is_cut),
+                LogEntry::Missing(missing) => {
+                    if missing.to.is_none() || missing.to > start {
+                        self.report_missing(missing).await;
+                    }
+                    continue;
+                }
+            };
             let verdict = skip.judge(&line);
             let is_new = verdict == Verdict::New;
             let is_doubted =
@@ -233,7 +250,16 @@ impl LogReader {
             self.open(subject, if wanted == 0 { Selection::tail(Some(1)) } else { selection })?;
         let mut first = None;
         let mut position = LogPosition::Start;
-        while let Some(LogEntry { line, .. }) = read.next().await? {
+        while let Some(entry) = read.next().await? {
+            let line = match entry {
+                LogEntry::Line { line, .. } => line,
+                LogEntry::Missing(missing) => {
+                    if wanted > 0 {
+                        self.report_missing(missing).await;
+                    }
+                    continue;
+                }
+            };
             first.get_or_insert_with(|| line.ts.clone());
             count += 1;
             match wanted {
@@ -269,7 +295,8 @@ impl LogReader {
             let mut seen = 0;
             let mut has_other_time = false;
             next = None;
-            while let Some(LogEntry { line, .. }) = read.next().await? {
+            while let Some(entry) = read.next().await? {
+                let LogEntry::Line { line, .. } = entry else { continue };
                 seen += 1;
                 has_other_time |= line.ts != cursor.ts;
                 // A tail may start among the lines that the cursor counts.
@@ -343,9 +370,12 @@ impl LogReader {
             // The node creates a missing container again, unless the instance is gone.
             return (subject.is_gone || subject.is_last).then_some(subject.is_gone);
         }
-        if subject.is_last || fault.code == ErrorCode::Unsupported {
-            let message = format!("no logs of {}: {}", subject.instance.id.replica, fault.message);
-            self.send(LogEvent::Failed(self.about(Fault { message, ..fault }))).await;
+        // An engine may also fail one read when it rotates the log.
+        let is_stuck = fault.has_early_end()
+            && self.early_end.replace(self.position.clone()).as_ref() == Some(&self.position);
+        if subject.is_last || is_stuck || fault.code == ErrorCode::Unsupported {
+            let failure = failure(&subject.instance.id.replica, fault);
+            self.send(LogEvent::Failed(self.about(failure))).await;
             return Some(false);
         }
         // One failure is not worth a warning, unless it has taken long.
@@ -370,6 +400,12 @@ impl LogReader {
             let placed = self.subject.borrow().instance.created_at.to_string();
             let from = self.cursor().map_or(&placed, |cursor| &cursor.ts);
             self.send(LogEvent::Gap(self.gap(reason, Some(from), to))).await;
+        }
+    }
+
+    async fn report_missing(&mut self, MissingLines { from, to, reason, .. }: MissingLines) {
+        if std::mem::replace(&mut self.named_gap, from.clone()) != from {
+            self.send(LogEvent::Gap(self.gap(&reason, from.as_deref(), to.as_deref()))).await;
         }
     }
 
@@ -420,53 +456,6 @@ pub(super) fn describe_gap(
     let fault = Fault::new(ErrorCode::NotFound, format!("{claim}{span}: {reason}"));
     let times = [("from", from), ("to", to)].into_iter().filter_map(|(key, at)| Some((key, at?)));
     times.fold(fault, |fault, (key, at)| fault.with(key, at))
-}
-
-/// One read of a log. A connection to a dead host or a frozen engine stays open, so a silent read is
-/// checked against the state.
-struct Read {
-    entries: LogEntries,
-    subject: watch::Receiver<LogSubject>,
-    /// The run that a followed read began in.
-    opened: Option<Run>,
-    /// The read was given up, because its run is over.
-    is_outdated: bool,
-}
-
-impl Read {
-    async fn next(&mut self) -> Result<Option<LogEntry>, Fault> {
-        loop {
-            if let Ok(entry) = timeout(RETRY_EVERY, self.entries.next()).await {
-                return entry.transpose();
-            }
-            let subject = self.subject.borrow();
-            subject.reach.check(&subject.host)?;
-            if subject.reach == Reach::LacksEngine {
-                let message = format!("{}: the Docker Engine does not answer", subject.host);
-                return Err(Fault::new(ErrorCode::DockerError, message));
-            }
-            if self.opened.as_ref().is_some_and(|run| *run != Run::of(&subject)) {
-                self.is_outdated = true;
-                return Ok(None);
-            }
-        }
-    }
-}
-
-/// The part of a subject whose change ends a followed read.
-#[derive(PartialEq, Eq)]
-struct Run {
-    restarts: u32,
-    is_over: bool,
-}
-
-impl Run {
-    fn of(subject: &LogSubject) -> Run {
-        Run {
-            restarts: subject.instance.status.restarts,
-            is_over: subject.is_gone || subject.is_last,
-        }
-    }
 }
 
 fn timestamp(at: WallMs) -> String {

@@ -1,13 +1,15 @@
 //! Reads or counts the selected lines of one log on its node, whether the engine has it or it is kept.
 
+use super::filter::filter_lines;
 use super::kept::{LogKey, explain};
 use super::{LogEntries, LogEntry, Opened, ReadLogs, Selection, entries, rfc3339, view};
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use jaco_endpoints::LineContext;
 use jaco_endpoints::view::LogLine;
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_peers::rpc::{Empty, Items, Method, StreamCall};
-use jaco_runtime::{DriverHandle, Gap, GapCause, KeptItem, KeptLog, LineFilter, LogQuery, Span};
+use jaco_runtime::{DriverHandle, Gap, GapCause, KeptLog, LineFilter, LogItem, LogQuery, Span};
 use serde::{Deserialize, Serialize};
 use std::future::ready;
 use std::sync::Arc;
@@ -22,7 +24,7 @@ pub struct SearchLog {
     pub selection: LineSelection,
     /// Only the container's last run that has ended.
     pub is_ended_run: bool,
-    /// The answer is one [`Found::Count`], on which `grep` has no effect.
+    /// The answer is one [`Found::Count`], on which no pattern has an effect.
     pub is_count: bool,
 }
 
@@ -33,6 +35,10 @@ pub struct LineSelection {
     pub until: Option<WallMs>,
     pub tail: Option<u64>,
     pub grep: Option<String>,
+    /// A pattern with context, in the place of `grep`. A node before 0.9 ignores it and sends all
+    /// lines, whereas it would apply `grep` and leave out the context.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grep_with_context: Option<(String, LineContext)>,
 }
 
 /// An item of the answer to [`SearchLog`].
@@ -67,25 +73,34 @@ impl SearchLog {
     }
 
     async fn open(self, driver: DriverHandle) -> Result<Items<Found>, Fault> {
-        let filter = self.selection.grep.as_deref().map(LineFilter::new).transpose();
+        let (pattern, context) = match &self.selection.grep_with_context {
+            Some((pattern, context)) => (Some(pattern.as_str()), *context),
+            None => (self.selection.grep.as_deref(), LineContext::default()),
+        };
+        let filter = pattern.map(LineFilter::new).transpose();
         let filter = filter.map_err(|reason| Fault::new(ErrorCode::ValidationFailed, reason))?;
         let opened = match self.plain_read() {
             Some(read) => read.open(&driver).await?,
             None => Opened::Kept(self.key.find(&driver).await.ok_or_else(no_longer_kept)?),
         };
-        let replica = self.key.instance.replica.clone();
-        let host = self.host.clone();
-        Ok(match opened {
-            Opened::Kept(log) => self.read_kept(&driver, &log, filter).await,
-            Opened::LastLines { lines, is_cut } => {
-                self.answer_from(entries(lines, is_cut, replica, host), filter)
+        let answer = |lines, is_cut| {
+            let replica = self.key.instance.replica.clone();
+            self.answer_from(entries(lines, is_cut, true, replica, self.host.clone()))
+        };
+        let found = match opened {
+            // The search in whole blocks is much faster, but finds only the matches.
+            Opened::Kept(log) if context == LineContext::default() => {
+                return Ok(self.read_kept(&driver, &log, filter).await);
             }
+            Opened::Kept(log) => self.read_kept(&driver, &log, None).await,
+            Opened::LastLines { lines, is_cut } => answer(lines, is_cut),
             Opened::Engine { lines, rotated_before_ns } => {
                 let gap = rotated_before_ns.map(|first_ns| Ok(self.rotation(first_ns)));
-                let found = self.answer_from(entries(lines, false, replica, host), filter);
-                stream::iter(gap).chain(found).boxed()
+                stream::iter(gap).chain(answer(lines, false)).boxed()
             }
-        })
+        };
+        let Some(filter) = filter else { return Ok(found) };
+        Ok(filter_lines(found, filter, context))
     }
 
     /// Returns the request for the same lines that nodes of every version understand.
@@ -112,54 +127,49 @@ impl SearchLog {
             return stream::iter([Ok(Found::Count(count))]).boxed();
         }
         let found = driver.log_store().read(log, &query, filter).map(move |item| match item {
-            KeptItem::Line(line) => Found::Line(view(line, &self.key.instance.replica, &self.host)),
-            KeptItem::Gap(gap) => missing(&gap),
+            LogItem::Line(line) => Found::Line(view(line, &self.key.instance.replica, &self.host)),
+            LogItem::Gap(gap) => Found::Missing(MissingLines::of(&gap)),
         });
         found.map(Ok).boxed()
     }
 
-    /// Counts or filters the lines of a plain read.
-    pub(super) fn answer_from(
-        &self,
-        lines: LogEntries,
-        filter: Option<LineFilter>,
-    ) -> Items<Found> {
+    /// Counts or converts the lines of a plain read.
+    pub(super) fn answer_from(&self, entries: LogEntries) -> Items<Found> {
         if self.is_count {
+            let lines = entries.try_filter(|entry| ready(matches!(entry, LogEntry::Line { .. })));
             let count = lines.try_fold(0, |count, _| ready(Ok(count + 1)));
             return count.map_ok(Found::Count).into_stream().boxed();
         }
-        let found = lines.map_ok(move |LogEntry { line, is_cut }| {
-            let gap = is_cut.then(|| {
-                let reason = "its node has only the last lines".to_owned();
-                Found::Missing(MissingLines {
-                    from: None,
-                    to: Some(line.ts.clone()),
-                    reason,
-                    is_dropped: false,
-                })
-            });
-            let is_match = filter.as_ref().is_none_or(|filter| filter.is_match(&line.line));
-            let line = is_match.then_some(Found::Line(line));
-            stream::iter(gap.into_iter().chain(line).map(Ok::<Found, Fault>))
+        let found = entries.map_ok(|entry| {
+            let (missing, line) = match entry {
+                LogEntry::Line { line, is_cut } => {
+                    (is_cut.then(|| MissingLines::before(&line)), Some(line))
+                }
+                LogEntry::Missing(missing) => (Some(missing), None),
+            };
+            let found = missing.map(Found::Missing).into_iter().chain(line.map(Found::Line));
+            stream::iter(found.map(Ok::<Found, Fault>))
         });
         found.try_flatten().boxed()
     }
 
     fn rotation(&self, last_ns: u64) -> Found {
         let span = Span { last_ns, ..Span::between(Some(self.key.placed_at), None) };
-        missing(&Gap { span, cause: GapCause::Rotated })
+        Found::Missing(MissingLines::of(&Gap { span, cause: GapCause::Rotated }))
     }
 }
 
-fn missing(Gap { span, cause }: &Gap) -> Found {
-    let from = Some(rfc3339(span.first_ns));
-    let to = Some(rfc3339(span.last_ns));
-    Found::Missing(MissingLines {
-        from,
-        to,
-        reason: explain(cause),
-        is_dropped: cause.is_retention(),
-    })
+impl MissingLines {
+    pub(super) fn of(Gap { span, cause }: &Gap) -> MissingLines {
+        let from = Some(rfc3339(span.first_ns));
+        let to = if span.last_ns == u64::MAX { None } else { Some(rfc3339(span.last_ns)) };
+        MissingLines { from, to, reason: explain(cause), is_dropped: cause.is_retention() }
+    }
+
+    fn before(first: &LogLine) -> MissingLines {
+        let reason = "its node has only the last lines".to_owned();
+        MissingLines { from: None, to: Some(first.ts.clone()), reason, is_dropped: false }
+    }
 }
 
 fn no_longer_kept() -> Fault {

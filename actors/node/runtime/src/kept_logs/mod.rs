@@ -24,6 +24,6 @@ mod tests;
 pub use filter::LineFilter;
 pub use owner::{claim_logs, remove_logs};
 pub use part::format_time;
-pub use read::{KeptItem, KeptStream};
+pub use read::KeptStream;
 pub(crate) use save::keep_container_log;
 pub use store::LogStore;

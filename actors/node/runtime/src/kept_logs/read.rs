@@ -3,7 +3,7 @@
 
 use super::part::{PartReader, StoredLine};
 use super::{LineFilter, LogStore};
-use crate::observe::logs::{LogLine, LogQuery};
+use crate::observe::logs::{LogItem, LogQuery};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use jaco_kit::task;
 use jaco_runtime_core::kept_logs::{Gap, GapCause, KeptLog, Part, Span};
@@ -15,14 +15,7 @@ use std::{io, iter};
 const BATCH_BYTES: usize = 64 << 10;
 
 /// The lines of a kept log in the order of the engine, with its gaps.
-pub type KeptStream = BoxStream<'static, KeptItem>;
-
-/// An item of a [`KeptStream`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeptItem {
-    Line(LogLine),
-    Gap(Gap),
-}
+pub type KeptStream = BoxStream<'static, LogItem>;
 
 pub(super) fn stream(selection: Selection, filter: Option<LineFilter>) -> KeptStream {
     let next_batch = |mut reader: Reader| {
@@ -139,16 +132,16 @@ impl Reader {
     }
 
     /// Reads one part at most, so that a search ends soon after its consumer.
-    fn next_batch(&mut self) -> Option<Vec<KeptItem>> {
+    fn next_batch(&mut self) -> Option<Vec<LogItem>> {
         let next = self.parts.front().copied();
         let next_ns = next.map_or(u64::MAX, |part| part.span.first_ns);
         let passed = self.gaps.extract_if(.., |gap| gap.span.last_ns <= next_ns);
-        let mut batch: Vec<KeptItem> = passed.map(KeptItem::Gap).collect();
+        let mut batch: Vec<LogItem> = passed.map(LogItem::Gap).collect();
         let Some(part) = next else {
             return if batch.is_empty() { None } else { Some(batch) };
         };
         if let Err(cause) = self.read_part(&part, &mut batch) {
-            batch.push(KeptItem::Gap(Gap { span: part.span, cause }));
+            batch.push(LogItem::Gap(Gap { span: part.span, cause }));
         }
         if self.frames.is_none() {
             self.parts.pop_front();
@@ -157,7 +150,7 @@ impl Reader {
         Some(batch)
     }
 
-    fn read_part(&mut self, part: &Part, batch: &mut Vec<KeptItem>) -> Result<(), GapCause> {
+    fn read_part(&mut self, part: &Part, batch: &mut Vec<LogItem>) -> Result<(), GapCause> {
         let mut frames = match self.frames.take() {
             Some(frames) => frames,
             None => self.selection.open(part)?,
@@ -167,9 +160,9 @@ impl Reader {
         while frames.next_frame(&mut text) {
             let mut rest = text.as_slice();
             while let Some(line) = self.next_line(part, &mut rest) {
-                batch_bytes += size_of::<KeptItem>() + line.text().len();
+                batch_bytes += size_of::<LogItem>() + line.text().len();
                 match line.decode() {
-                    Some(line) => batch.push(KeptItem::Line(line)),
+                    Some(line) => batch.push(LogItem::Line(line)),
                     None => frames.is_damaged = true,
                 }
             }

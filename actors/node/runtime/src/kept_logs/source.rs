@@ -2,9 +2,9 @@
 //!
 //! An open file or stream outlives the container, so a slow copy need not delay the removal.
 
-use super::pack::RawRecord;
 use crate::engine::Engine;
-use crate::observe::logs::{LogError, LogQuery, LogStream};
+use crate::observe::json_log::{LogFiles, encode_record};
+use crate::observe::logs::{LogError, LogItem, LogQuery, LogStream};
 use bollard::models::ContainerInspectResponse;
 use futures_util::TryStreamExt as _;
 use jaco_kit::task;
@@ -26,8 +26,7 @@ pub(super) struct Source {
 }
 
 pub(super) enum Lines {
-    /// The files of `json-file`, oldest first.
-    Files(Vec<File>),
+    Files(LogFiles),
     Stream(LogStream),
 }
 
@@ -38,10 +37,8 @@ impl Source {
         container: &str,
         found: &ContainerInspectResponse,
     ) -> Result<Source, GapCause> {
-        if let Some((path, max_files)) = json_files(found)
-            && let Ok(source) = task::blocking(move || Source::open_files(&path, max_files)).await
-        {
-            return Ok(source);
+        if let Some(files) = LogFiles::of(found).await {
+            return Ok(Source::of_files(files));
         }
         match engine.logs(container, LogQuery::default()).await {
             Ok(lines) => {
@@ -54,18 +51,8 @@ impl Source {
         }
     }
 
-    pub(super) fn open_files(path: &str, max_files: usize) -> io::Result<Source> {
-        let mut files = vec![File::open(path)?];
-        for number in 1..max_files {
-            match File::open(format!("{path}.{number}")) {
-                Ok(file) => files.push(file),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-                Err(error) => return Err(error),
-            }
-        }
-        files.reverse();
-        let is_rotated = max_files > 1 && files.len() == max_files;
-        Ok(Source { lines: Lines::Files(files), is_rotated })
+    pub(super) fn of_files(files: LogFiles) -> Source {
+        Source { is_rotated: files.is_rotated(), lines: Lines::Files(files) }
     }
 }
 
@@ -90,26 +77,12 @@ impl Lines {
     }
 }
 
-/// Returns the path and the greatest number of a container's files, if they are plain JSON.
-fn json_files(found: &ContainerInspectResponse) -> Option<(String, usize)> {
-    let logging = found.host_config.as_ref()?.log_config.as_ref()?;
-    let option = |name: &str| logging.config.as_ref()?.get(name);
-    let is_compressed = option("compress").is_some_and(|value| value != "false");
-    if logging.typ.as_deref() != Some("json-file") || is_compressed {
-        return None;
-    }
-    let max_files = option("max-file").and_then(|count| count.parse().ok());
-    Some((found.log_path.clone()?, max_files.unwrap_or(1)))
-}
-
-fn copy_files(files: Vec<File>, mut raw: File, room_bytes: u64) -> io::Result<bool> {
-    let sizes = files.iter().map(|file| Ok(file.metadata()?.len()));
-    let sizes = sizes.collect::<io::Result<Vec<u64>>>()?;
-    let mut excess = sizes.iter().sum::<u64>().saturating_sub(room_bytes);
+fn copy_files(log: LogFiles, mut raw: File, room_bytes: u64) -> io::Result<bool> {
+    let mut excess = log.files.iter().map(|file| file.size).sum::<u64>().saturating_sub(room_bytes);
     let is_cut = excess > 0;
-    for (file, size) in files.into_iter().zip(sizes) {
-        let mut file = BufReader::new(file);
-        let skipped = excess.min(size);
+    for opened in log.files {
+        let mut file = BufReader::new(opened.file.as_ref());
+        let skipped = excess.min(opened.size);
         excess -= skipped;
         if skipped > 0 {
             file.seek(SeekFrom::Start(skipped - 1))?;
@@ -127,8 +100,12 @@ async fn copy_stream(
     raw: &mut BufWriter<tokio::fs::File>,
     mut room_bytes: u64,
 ) -> io::Result<()> {
-    while let Some(line) = lines.try_next().await.map_err(io::Error::other)? {
-        let record = RawRecord::encode(line)?;
+    while let Some(item) = lines.try_next().await.map_err(io::Error::other)? {
+        let record = match item {
+            LogItem::Line(line) => encode_record(line)?,
+            // Packing takes half a record as a gap.
+            LogItem::Gap(_) => b"{\n".to_vec(),
+        };
         let left = room_bytes.checked_sub(record.len() as u64);
         room_bytes = left.ok_or_else(|| io::Error::other("the log was too large for its node"))?;
         raw.write_all(&record).await?;

@@ -5,8 +5,9 @@ mod saving;
 
 use super::save::save;
 use super::source::Source;
-use super::{KeptItem, LineFilter, LogStore, format_time};
-use crate::observe::logs::LogQuery;
+use super::{LineFilter, LogStore, format_time};
+use crate::observe::json_log::LogFiles;
+use crate::observe::logs::{LogItem, LogQuery};
 use futures_util::StreamExt as _;
 use jaco_model::WallMs;
 use jaco_runtime_core::kept_logs::{GapCause, KeptLog};
@@ -45,7 +46,7 @@ impl Node {
         for (suffix, text) in ["", ".1", ".2"].iter().zip(files.iter().rev()) {
             fs::write(format!("{path}{suffix}"), text).unwrap();
         }
-        Source::open_files(&path, 3).unwrap()
+        Source::of_files(LogFiles::open(&path, 3).unwrap())
     }
 
     fn restart(&mut self) {
@@ -67,8 +68,8 @@ impl Node {
             let mut items = self.store.read(&log, query, filter.clone());
             while let Some(item) = items.next().await {
                 match item {
-                    KeptItem::Line(line) => texts.push(line.line),
-                    KeptItem::Gap(gap) => causes.push(gap.cause),
+                    LogItem::Line(line) => texts.push(line.line),
+                    LogItem::Gap(gap) => causes.push(gap.cause),
                 }
             }
         }

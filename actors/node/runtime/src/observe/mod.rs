@@ -1,6 +1,9 @@
 //! The logs of containers, and their use of resources.
 
+pub(crate) mod json_log;
 pub(crate) mod load_sampler;
+mod log_api;
+mod log_assembler;
 mod log_driver;
 pub(crate) mod logs;
 pub(crate) mod meters;

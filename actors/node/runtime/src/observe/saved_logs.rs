@@ -5,10 +5,11 @@
 
 use crate::engine::Engine;
 use crate::jobs::run_log::{self, RunLog, Stored, shortened};
-use crate::observe::logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
+use crate::observe::logs::{LogError, LogItem, LogLine, LogQuery, LogSource, LogStream};
 use futures_util::stream::{self, StreamExt as _};
 use jaco_kit::task;
 use jaco_model::InstanceId;
+use jaco_runtime_core::kept_logs::{Gap, GapCause, Span};
 use std::collections::BTreeSet;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -23,6 +24,9 @@ const CONTAINERS: usize = 200;
 /// A slow log driver must not hold up a rollout.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const RUN_READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Stands between two lines for damage. No line has the time zero.
+const DAMAGE: Stored = (0, true, String::new());
 
 /// The content of an instance's file, as a JSON array or string.
 enum Saved {
@@ -54,9 +58,15 @@ impl SavedLogs {
                 Err(_) => return None,
             };
             let mut log = RunLog::default();
-            while let Some(Ok(LogLine { ts_ns, stream, line })) = lines.next().await {
-                let line = if is_run { line } else { shortened(line, LINE_BYTES) };
-                log.push((ts_ns, stream == LogSource::Stderr, line));
+            while let Some(item) = lines.next().await {
+                match item {
+                    Ok(LogItem::Line(LogLine { ts_ns, stream, line })) => {
+                        let line = if is_run { line } else { shortened(line, LINE_BYTES) };
+                        log.push((ts_ns, stream == LogSource::Stderr, line));
+                    }
+                    Ok(LogItem::Gap(_)) | Err(LogError::EndsEarly(_)) => log.push(DAMAGE),
+                    Err(_) => break,
+                }
             }
             Some(Saved::Lines(log.stored()))
         };
@@ -118,6 +128,7 @@ impl SavedLogs {
         let span = query.since.map_or(0, |at| at.0)..=query.until.map_or(u64::MAX, |at| at.0);
         let is_marked = lines.first().is_some_and(|(ts_ns, ..)| *ts_ns == 0);
         lines.drain(..usize::from(is_marked));
+        let mut gaps = take_gaps(&mut lines);
         let is_cut = (is_marked || !is_run && lines.len() as u64 >= LINES)
             && lines.first().is_some_and(|(ts_ns, ..)| *span.start() <= ts_ns / 1_000_000);
         lines.retain(|(ts_ns, ..)| span.contains(&(ts_ns / 1_000_000)));
@@ -126,19 +137,38 @@ impl SavedLogs {
             return Some((failing(LogError::NotKept), false));
         }
         let skipped = query.tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
-        let lines = stream::iter(lines).skip(skipped).map(|(ts_ns, is_stderr, line)| {
-            Ok(LogLine {
-                ts_ns,
-                stream: if is_stderr { LogSource::Stderr } else { LogSource::Stdout },
-                line,
-            })
-        });
-        Some((Box::pin(lines), is_cut))
+        let mut selected = Span::between(query.since, query.until);
+        if let Some((ts_ns, ..)) = lines[..skipped].last() {
+            selected.first_ns = ts_ns + 1;
+        }
+        gaps.retain(|gap| gap.span.overlaps(selected));
+        let mut items = Vec::new();
+        for (ts_ns, is_stderr, line) in lines.drain(skipped..) {
+            items.extend(gaps.extract_if(.., |gap| gap.span.last_ns <= ts_ns).map(LogItem::Gap));
+            let stream = if is_stderr { LogSource::Stderr } else { LogSource::Stdout };
+            items.push(LogItem::Line(LogLine { ts_ns, stream, line }));
+        }
+        items.extend(gaps.into_iter().map(LogItem::Gap));
+        Some((Box::pin(stream::iter(items).map(Ok)), is_cut))
     }
 }
 
+/// Removes the marks of damage, and returns the times between their neighbours.
+fn take_gaps(lines: &mut Vec<Stored>) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    for (index, (first_ns, ..)) in lines.iter().enumerate() {
+        if lines.get(index + 1) == Some(&DAMAGE) {
+            let last_ns = lines.get(index + 2).map_or(u64::MAX, |(ts_ns, ..)| *ts_ns);
+            let span = Span::at(*first_ns).union(Span::at(last_ns));
+            gaps.push(Gap { span, cause: GapCause::Damaged });
+        }
+    }
+    lines.retain(|line| *line != DAMAGE);
+    gaps
+}
+
 fn failing(error: LogError) -> LogStream {
-    Box::pin(stream::iter([Err::<LogLine, _>(error)]))
+    Box::pin(stream::iter([Err::<LogItem, _>(error)]))
 }
 
 fn remove_files(directory: &Path, is_unwanted: impl Fn(&InstanceId) -> bool) {
@@ -180,7 +210,7 @@ mod tests {
     use super::*;
     use jaco_model::WallMs;
 
-    async fn first(saved: &Saved, until: u64) -> Option<Result<LogLine, LogError>> {
+    async fn first(saved: &Saved, until: u64) -> Option<Result<LogItem, LogError>> {
         let directory = tempfile::tempdir().unwrap();
         write(directory.path(), "a.g1", saved).unwrap();
         let query = LogQuery { until: Some(WallMs(until)), ..LogQuery::default() };
@@ -197,6 +227,25 @@ mod tests {
         assert!(matches!(first(&lines(LINES), 5).await, Some(Ok(_))));
         let mute = Saved::Unreadable { driver: "none".into() };
         assert!(matches!(first(&mute, 5).await, Some(Err(LogError::Unreadable { .. }))));
+    }
+
+    #[tokio::test]
+    async fn damage_keeps_its_place_among_the_last_lines() {
+        let directory = tempfile::tempdir().unwrap();
+        let line = |ts_ns| (ts_ns, false, String::new());
+        let saved = Saved::Lines(vec![line(1), DAMAGE, line(4), line(5), DAMAGE]);
+        write(directory.path(), "a.g1", &saved).unwrap();
+        let logs = SavedLogs(directory.path().to_owned());
+        let all = [(1, 1), (1, 4), (4, 4), (5, 5), (5, u64::MAX)];
+        for (tail, wanted) in [(None, &all[..]), (Some(1), &all[3..])] {
+            let (items, _) =
+                logs.read("a.g1", &LogQuery { tail, ..LogQuery::default() }).await.unwrap();
+            let times = items.map(|item| match item.unwrap() {
+                LogItem::Line(line) => (line.ts_ns, line.ts_ns),
+                LogItem::Gap(gap) => (gap.span.first_ns, gap.span.last_ns),
+            });
+            assert_eq!(times.collect::<Vec<_>>().await, wanted);
+        }
     }
 
     #[tokio::test]

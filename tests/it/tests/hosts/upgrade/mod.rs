@@ -211,8 +211,8 @@ impl Trial {
     fn logs_and_new_content_cross_nodes(&self, c: &Cluster) -> Result<()> {
         for node in c.nodes() {
             // With a tail, a new client asks for the kept logs, which an old node lacks.
-            for args in [&["logs", "shop"][..], &["logs", "shop", "--tail", "3"]] {
-                let logs = node.json(args)?.exits(0)?.stdout;
+            for flags in [&[][..], &["--tail", "3"], &["--grep", ".", "-C", "1"]] {
+                let logs = node.json(&[&["logs", "shop"], flags].concat())?.exits(0)?.stdout;
                 for (_, container, _) in &self.containers {
                     let field = format!("\"{}\"", container.replica);
                     ensure!(logs.contains(&field), "{} reads no {field}: {logs}", node.name());

@@ -3,5 +3,6 @@
 mod drivers;
 mod faults;
 mod following;
+mod full_disk;
 mod history;
 mod shop;

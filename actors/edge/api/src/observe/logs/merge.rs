@@ -143,11 +143,13 @@ impl Merge {
     }
 
     fn start_history(&mut self, sources: Sources) {
+        let LogsRequest { grep, context, .. } = &self.request;
         let selection = LineSelection {
             since: self.request.since.map(WallMs),
             until: self.request.until.map(WallMs),
             tail: self.request.tail,
-            grep: self.request.grep.clone(),
+            grep: if context.is_some() { None } else { grep.clone() },
+            grep_with_context: grep.clone().zip(*context),
         };
         let api = self.api.clone();
         let reach = move |node: &NodeId| {

@@ -5,8 +5,8 @@ use crate::tests::jobs::run_logs::{logs, place_replica, read};
 use crate::tests::jobs::runs::{finish, shop};
 use crate::tests::jobs::schedules::{SHOP, run};
 use jaco_endpoints::{
-    DeleteDeployment, DeleteQuery, Endpoint, LogEvent, LogHistory, LogPosition, LogsRequest,
-    StreamLogs,
+    DeleteDeployment, DeleteQuery, Endpoint, LineContext, LogEvent, LogHistory, LogPosition,
+    LogsRequest, StreamLogs,
 };
 use jaco_inspect::{KeptRun, ListedLog, LogKey};
 use jaco_model::entity::{InstanceState, Trigger};
@@ -99,6 +99,16 @@ async fn a_pattern_is_checked_and_filters_the_lines_of_a_node_that_cannot() {
     let grep = |pattern: &str| LogsRequest { grep: Some(pattern.into()), ..history("shop") };
     assert_eq!(texts(&server, grep("^o")).await, ["old"]);
     assert_eq!(server.refusal(StreamLogs { body: grep("(") }).await, ErrorCode::ValidationFailed);
+}
+
+#[actix_web::test]
+async fn a_context_needs_a_pattern_and_leaves_the_lines_of_an_older_node_to_the_client() {
+    let server = keeping(vec![kept("shop/web", PRESENT, "old")]).await;
+    let body =
+        LogsRequest { context: Some(LineContext { before: 0, after: 1 }), ..history("shop") };
+    let search = LogsRequest { grep: Some("^o".into()), ..body.clone() };
+    assert_eq!(texts(&server, search).await, ["old", PRESENT]);
+    assert_eq!(server.refusal(StreamLogs { body }).await, ErrorCode::ValidationFailed);
 }
 
 #[actix_web::test]

@@ -2,7 +2,7 @@
 
 use super::{HistoryReader, Role, Source};
 use crate::logs::cursor::{Skip, Verdict, advance};
-use crate::logs::{Found, MissingLines};
+use crate::logs::{Found, MissingLines, failure};
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::view::LogLine;
 use jaco_endpoints::{HistoryLine, HistoryPosition, LogEvent};
@@ -133,8 +133,7 @@ impl<'a> Series<'a> {
 
     async fn report_failure(&mut self, source: &Source, fault: Fault) {
         if source.role != Role::Earlier && !fault.is_before_kept_log() {
-            let message = format!("no logs of {}: {}", source.key.instance.replica, fault.message);
-            let failure = source.about(Fault { message, ..fault });
+            let failure = source.about(failure(&source.key.instance.replica, fault));
             return self.reader.send(LogEvent::Failed(failure)).await;
         }
         let from = match &self.position {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::LogQuery;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use jaco_runtime::LogError;
 use proptest::prelude::*;
 use std::cell::RefCell;
@@ -19,6 +19,10 @@ struct Log {
     breaks_after: Option<usize>,
     /// The next followed read repeats that many lines at its end.
     repeats: usize,
+    /// The number of the line before which the log is damaged.
+    damaged: Option<usize>,
+    /// The node cannot read past the damage.
+    ends_early: bool,
 }
 
 impl Log {
@@ -33,9 +37,17 @@ impl Log {
         let skipped = tail.map_or(0, |tail| self.lines.len().saturating_sub(tail as usize));
         let mut is_cut = tail.is_none() && self.rotated > 0;
         let entry = |line: &LogLine| {
-            Ok(LogEntry { line: line.clone(), is_cut: std::mem::take(&mut is_cut) })
+            Ok(LogEntry::Line { line: line.clone(), is_cut: std::mem::take(&mut is_cut) })
         };
         let mut entries = Vec::from_iter(self.lines[skipped.max(self.rotated)..].iter().map(entry));
+        if let Some(next) = self.damaged.filter(|next| *next > skipped) {
+            let [from, to] = [next - 1, next].map(|at| Some(self.lines.get(at)?.ts.clone()));
+            let missing = MissingLines { from, to, reason: "damaged".into(), is_dropped: false };
+            entries.insert(next - skipped, Ok(LogEntry::Missing(missing)));
+            if self.ends_early {
+                entries[next - skipped] = Err(crate::logs::fault(&LogError::EndsEarly("x".into())));
+            }
+        }
         if follow {
             let first = entries.len().saturating_sub(std::mem::take(&mut self.repeats));
             entries.extend_from_within(first..);
@@ -101,7 +113,9 @@ impl Follower {
                     self.gaps.insert(self.numbers.len());
                     self.warnings.push(fault.message);
                 }
-                LogEvent::Interrupted(fault) => self.warnings.push(fault.message),
+                LogEvent::Interrupted(fault) | LogEvent::Failed(fault) => {
+                    self.warnings.push(fault.message)
+                }
                 LogEvent::Resumed(message) => self.warnings.push(message),
                 other => panic!("{other:?}"),
             }
@@ -286,6 +300,34 @@ fn a_selection_before_the_kept_lines_is_a_gap_unless_it_is_before_the_instance()
         assert!(follower.read());
         assert_eq!(follower.gaps.len(), gaps);
     }
+}
+
+#[test]
+fn damage_is_named_once_and_only_if_it_follows_the_position() {
+    let mut follower = Follower::new(LogPosition::Start, LogQuery::default());
+    follower.write(1, 1);
+    follower.log.borrow_mut().damaged = Some(1);
+    follower.read();
+    follower.read();
+    follower.write(1, 2);
+    follower.read();
+    follower.reader.named_gap = None;
+    follower.read();
+    assert_eq!(follower.numbers, [0, 1]);
+    let warning = format!("may be missing after {}: damaged", timestamp(WallMs(1_000)));
+    assert!(matches!(&follower.warnings[..], [only] if only.ends_with(&warning)));
+}
+
+#[test]
+fn a_log_that_ends_early_twice_at_one_place_is_given_up() {
+    let mut follower = Follower::new(LogPosition::Start, LogQuery::default());
+    follower.write(1, 1);
+    follower.write(1, 2);
+    follower.log.borrow_mut().damaged = Some(1);
+    follower.log.borrow_mut().ends_early = true;
+    assert_eq!([(); 2].map(|()| follower.read()), [false, true]);
+    assert_eq!(follower.numbers, [0]);
+    assert_eq!(follower.warnings, ["logs of shop-web-0: the log ends early: x"]);
 }
 
 fn failing(error: LogError) -> OpenLog {

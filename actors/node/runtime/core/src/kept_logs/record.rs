@@ -6,6 +6,9 @@ use jaco_state::{State, StatePosition};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+/// The number of damaged places that a record names singly.
+const DAMAGED_MAX: usize = 16;
+
 /// The log of one removed container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptLog {
@@ -27,7 +30,7 @@ pub struct KeptLog {
     pub is_packed: bool,
     /// In the order of their lines.
     pub parts: Vec<Part>,
-    /// At most one for each cause.
+    /// At most one for each cause but damage.
     pub gaps: Vec<Gap>,
 }
 
@@ -71,7 +74,7 @@ pub enum GapCause {
     DiskShort,
     /// The lines could not be saved.
     Lost { reason: String },
-    /// A file was cut, overwritten or removed.
+    /// A file was cut, overwritten or removed, or the engine has written half a record.
     Damaged,
     /// The container's log driver cannot be read back.
     Unreadable { driver: String },
@@ -132,9 +135,11 @@ impl KeptLog {
         parts.chain(self.gaps.iter().map(|gap| gap.span)).fold(self.life, Span::union)
     }
 
-    /// Adds a gap, or widens the one with the same cause.
+    /// Adds a gap, or widens the last one with the same cause. Damaged places stay apart, up to a
+    /// limit, because the lines between them are there.
     pub fn add_gap(&mut self, span: Span, cause: GapCause) {
-        match self.gaps.iter_mut().find(|gap| gap.cause == cause) {
+        let limit = if cause == GapCause::Damaged { DAMAGED_MAX } else { 1 };
+        match self.gaps.iter_mut().filter(|gap| gap.cause == cause).nth(limit - 1) {
             Some(gap) => gap.span = gap.span.union(span),
             None => self.gaps.push(Gap { span, cause }),
         }

@@ -28,7 +28,10 @@ async fn zeros_in_the_engines_file_cost_no_line() {
 async fn a_half_written_record_costs_only_itself() {
     let half = r#"{"log":"cut {\"log\":\""#;
     let node = Node::with(&[records(0..3) + half + &records(3..6) + half, records(6..9)]).await;
-    assert_eq!(node.read_all().await, (texts(0..9), vec![GapCause::Damaged]));
+    assert_eq!(node.read_all().await, (texts(0..9), vec![GapCause::Damaged; 2]));
+    let log = node.first_log().await;
+    let times_ns = Vec::from_iter(log.gaps.iter().map(|gap| (gap.span.first_ns, gap.span.last_ns)));
+    assert_eq!(times_ns, [(2_000_000, 3_000_000), (5_000_000, 6_000_000)]);
 }
 
 /// As in moby/moby#35799.
@@ -106,7 +109,8 @@ async fn a_hanging_copy_frees_the_removal_and_its_repetition_keeps_each_line_onc
 async fn a_broken_stream_keeps_its_first_lines() {
     let node = Node::new();
     let line = LogLine { ts_ns: 5, stream: LogSource::Stdout, line: "a\nb".into() };
-    let lines = Lines::Stream(stream::iter([Ok(line), Err(LogError::Stalled)]).boxed());
+    let lines =
+        Lines::Stream(stream::iter([Ok(LogItem::Line(line)), Err(LogError::Stalled)]).boxed());
     save(&node.store, log(1), Ok(Source { lines, is_rotated: false })).await;
     let causes = vec![GapCause::lost(LogError::Stalled)];
     assert_eq!(node.read_all().await, (vec!["a".into(), "b".into()], causes));
