@@ -9,8 +9,9 @@ use jaco_inspect::{
     CheckListeners, CollectFacts, ListKeptLogs, MeasureUsage, ReadLogs, RecallUsage, SearchLog,
     TakeInventory, VolumeNames,
 };
+use jaco_kit::Clock;
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
-use jaco_model::{Fault, InstanceId, NodeId};
+use jaco_model::{Fault, InstanceId, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::DriverHandle;
 use jaco_views::LastPolls;
@@ -61,8 +62,9 @@ pub(crate) fn table(
         Ok(LastPolls { branches: driver.polls(), tags: tags.borrow().clone() })
     });
     handlers.call((), |(), _, call: MeasureUsage| call.serve());
-    handlers.call(channels.usage.clone(), |usage, _, RecallUsage(request)| async move {
-        Ok(usage.excerpt(&request))
+    handlers.call(channels.clone(), |own, _, RecallUsage(request)| {
+        let state = own.state.borrow().clone();
+        own.usage.excerpt(state, WallMs(Clock::new().wall().0), request)
     });
     handlers.call(entry, |settings, _, call: DescribeEntryHost| call.serve(settings));
     handlers.call((), |(), _, call: FindStranger| call.serve());

@@ -147,7 +147,7 @@ async fn serve(
     let mut signals = Signals::new()?;
     let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
     let (peer_requests, peer_inbox) = HubHandle::new();
-    let channels = StatusChannels::default();
+    let channels = StatusChannels::below(&config.data_dir);
     crate::traces::start(&config, &channels);
     channels.notify.send_replace(config.notify.clone());
     let engine = Arc::new(OnceLock::new());

@@ -1,11 +1,14 @@
 //! Reads the counters of the host, of its containers and of the ingress at each step, for the
 //! dashboard's charts. It asks neither the engine nor the main thread.
 
+mod files;
+
+pub(crate) use files::SharedUsage;
+
 use crate::hub::StatusChannels;
 use jaco_ingress::RouteStats;
 use jaco_inspect_core::{
-    ContainerReading, CpuTicks, Excerpt, ExcerptRequest, Reading, Requests, RouteKey, ServiceKey,
-    Space, UsageRing,
+    ContainerReading, CpuTicks, Reading, Requests, RouteKey, ServiceKey, Space, pause_ms,
 };
 use jaco_kit::Clock;
 use jaco_model::entity::Instance;
@@ -13,28 +16,13 @@ use jaco_model::{DeploymentName, WallMs};
 use jaco_runtime::{Cgroup, HostCounters};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-
-/// This node's samples, which the sampler and the handler of the call share.
-#[derive(Clone, Default)]
-pub(crate) struct SharedUsage(Arc<Mutex<UsageRing>>);
-
-impl SharedUsage {
-    pub(crate) fn excerpt(&self, request: &ExcerptRequest) -> Excerpt {
-        self.ring().excerpt(Clock::since_boot(), request)
-    }
-
-    fn ring(&self) -> MutexGuard<'_, UsageRing> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Takes samples for as long as the daemon runs.
 pub(crate) async fn sample(channels: StatusChannels, clock: Clock) {
-    let usage = channels.usage.clone();
-    let mut sampler = Sampler { channels, clock, cgroups: BTreeMap::new() };
+    let mut sampler = Sampler { channels, clock, cgroups: BTreeMap::new(), has_failed: false };
     loop {
+        tokio::time::sleep(Duration::from_millis(pause_ms(WallMs(clock.wall().0)))).await;
         let sampled = tokio::task::spawn_blocking(move || {
             sampler.take_sample();
             sampler
@@ -45,8 +33,6 @@ pub(crate) async fn sample(channels: StatusChannels, clock: Clock) {
             // The daemon is ending.
             Err(_) => return,
         };
-        let pause_ms = usage.ring().pause_ms(Clock::since_boot());
-        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
     }
 }
 
@@ -56,10 +42,13 @@ struct Sampler {
     clock: Clock,
     /// By container. They are kept, because finding one reads a file of every process.
     cgroups: BTreeMap<String, Cgroup>,
+    /// True if the previous sample could not be written.
+    has_failed: bool,
 }
 
 impl Sampler {
     fn take_sample(&mut self) {
+        let now = WallMs(self.clock.wall().0);
         // The state is incomplete until this daemon is a member, so that is read first.
         let me = self.channels.me();
         let state = self.channels.state.borrow().clone();
@@ -79,12 +68,15 @@ impl Sampler {
             containers,
             lacks_routes: routes.is_none(),
             routes: routes.unwrap_or_default(),
+            applied_at: applied_at(&state),
         };
-        let mut ring = self.channels.usage.ring();
-        ring.record(reading);
-        if me.is_some() {
-            ring.retain_deployments(|name| exists(&state, name));
+        let written = self.channels.usage.record(&state, now, reading);
+        match (&written, self.has_failed) {
+            (Err(error), false) => tracing::warn!(%error, "keeping the samples of use in memory"),
+            (Ok(()), true) => tracing::info!("the samples of use are written again"),
+            _ => {}
         }
+        self.has_failed = written.is_err();
     }
 
     fn read_containers(&mut self, instances: Vec<&Instance>) -> BTreeMap<String, ContainerReading> {
@@ -115,8 +107,11 @@ impl Sampler {
     }
 }
 
-fn exists(state: &State, name: &DeploymentName) -> bool {
-    state.deployments.contains_key(name) || state.dashboard().is_some_and(|spec| spec.name == *name)
+/// The dashboard's own route has no revisions.
+fn applied_at(state: &State) -> BTreeMap<DeploymentName, WallMs> {
+    let current = |name: &DeploymentName| Some((name.clone(), state.current(name)?.applied_at));
+    let dashboard = state.dashboard().map(|spec| (spec.name.clone(), WallMs(0)));
+    state.deployments.keys().filter_map(current).chain(dashboard).collect()
 }
 
 fn read_container(
@@ -150,9 +145,8 @@ fn route_reading(route: RouteStats) -> (RouteKey, Requests) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_endpoints::UsageKind;
     use jaco_ingress::{Durations, RequestCounts};
-    use jaco_inspect_core::{LATENCY_BOUNDS_MICROS, STEP_MS, Window, merge};
+    use jaco_inspect_core::LATENCY_BOUNDS_MICROS;
 
     #[test]
     fn the_buckets_are_those_of_the_ingress() {
@@ -181,22 +175,5 @@ mod tests {
         assert_eq!((key.path.as_str(), key.deployment.as_str()), ("/api", "shop"));
         assert_eq!((counts.client_errors, counts.server_errors), (3, 4));
         assert_eq!(counts.durations[..3], [10, 6, 0]);
-    }
-
-    #[test]
-    fn a_daemon_without_a_cluster_measures_its_host() {
-        let channels = StatusChannels::default();
-        let usage = channels.usage.clone();
-        Sampler { channels, clock: Clock::new(), cgroups: BTreeMap::new() }.take_sample();
-        let request = ExcerptRequest {
-            of: UsageKind::Nodes,
-            minutes: 60,
-            deployments: BTreeSet::new(),
-            domains: None,
-        };
-        let excerpt = usage.ring().excerpt(Clock::since_boot() + 2 * STEP_MS, &request);
-        let view = merge(Window::ending(WallMs(STEP_MS), 60), &[("a".to_owned(), excerpt)].into());
-        let used = view.nodes[0].memory_bytes.iter().flatten().next().copied();
-        assert!(used > Some(0) && used < view.nodes[0].memory_total_bytes, "{view:?}");
     }
 }

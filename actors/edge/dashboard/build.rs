@@ -3,13 +3,12 @@
 use std::error::Error;
 use std::hash::{DefaultHasher, Hasher};
 use std::path::Path;
-use std::{env, fs};
+use std::{env, fs, io};
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=page");
     let mut rows = Vec::new();
-    for entry in fs::read_dir("page")? {
-        let name = entry?.file_name().to_string_lossy().into_owned();
+    for name in names_below(Path::new("page"))? {
         let Some(media_type) = media_type(&name) else { continue };
         let mut hasher = DefaultHasher::new();
         hasher.write(&fs::read(Path::new("page").join(&name))?);
@@ -26,11 +25,26 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join("files.rs"), table)?)
 }
 
+/// Returns the paths of all files, relative to `directory`.
+fn names_below(directory: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with('.') {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            names.extend(names_below(&entry.path())?.iter().map(|inner| format!("{name}/{inner}")));
+        } else {
+            names.push(name);
+        }
+    }
+    Ok(names)
+}
+
 /// Returns `None` for a file that is no part of the page, such as an editor's backup.
 fn media_type(name: &str) -> Option<&'static str> {
-    if name.starts_with('.') {
-        return None;
-    }
     let (_, extension) = name.rsplit_once('.')?;
     match extension {
         "html" => Some("text/html; charset=utf-8"),

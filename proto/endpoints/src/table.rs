@@ -161,7 +161,7 @@ endpoints! {
     StreamLogs { body: LogsRequest } -> Lines<LogEvent> = post("/v1/logs/stream", Read), on Visible;
     /// Measures the resource use of the running replicas.
     GetStats { query: StatsQuery } -> Json<StatsView> = get("/v1/stats", Read), on Visible;
-    /// Shows the last hour of the nodes, of the services or of the routes.
+    /// Shows the use of the nodes, of the services or of the routes, for up to 14 days.
     GetUsage { query: UsageQuery } -> Json<UsageView> = get("/v1/usage", Read), on Visible;
     /// Explains why the actual state differs from the desired one.
     Why { query: WhyQuestion } -> Json<WhyView> = get("/v1/why", Read), on Visible;

@@ -1,4 +1,4 @@
-//! The request and the reply for the last hour of use.
+//! The request and the reply for the use over time.
 
 use jaco_model::Fault;
 use schemars::JsonSchema;
@@ -10,8 +10,13 @@ use serde::{Deserialize, Serialize};
 pub struct UsageQuery {
     #[serde(default)]
     pub of: UsageKind,
-    /// The length of the series, from 1 to 60; defaults to 60.
+    /// The length of the series, from 1 to 20160 (14 days); defaults to 60.
     pub minutes: Option<u32>,
+    /// Instead of `minutes`: the start in milliseconds since the Unix epoch. The series begin at
+    /// most 14 days ago.
+    pub since: Option<u64>,
+    /// The end in milliseconds since the Unix epoch; defaults to now.
+    pub until: Option<u64>,
     /// Only what this node has measured.
     pub node: Option<String>,
     /// Only the services or routes of this deployment.
@@ -31,11 +36,14 @@ pub enum UsageKind {
 }
 
 /// Series over the same points in time, oldest first. A value that is not known is `null`.
+///
+/// A point has the highest value of its step. That of a service or route is the sum of the highest
+/// on each node. Latencies are those of all requests in the step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UsageView {
-    /// The time of the last point. RFC 3339.
+    /// The end of the last point, which may not have come yet. RFC 3339.
     pub end: String,
-    /// The time between two points.
+    /// The time that a point covers, from 15 s to an hour.
     pub step_seconds: u64,
     /// The number of nodes that were asked.
     pub asked_nodes: usize,

@@ -375,6 +375,9 @@ pub const FREQUENT_BACKUPS: u32 = 9;
 /// Enables [`SecretKey::Heartbeat`], the record of its failure, and the alert `heartbeat_failing`.
 pub const HEARTBEAT: u32 = 9;
 
+/// Enables [`crate::entity::Deployment::first_applied_at`].
+pub const FIRST_APPLY: u32 = 9;
+
 /// Each node can open a backup for `cp --at` and `run --at`.
 pub const BACKUP_SESSIONS: u32 = 9;
 

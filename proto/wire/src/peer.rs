@@ -142,7 +142,7 @@ numbers! {
         ListSessions = 29,
         /// Check that the peer listens on published ports and on those of the ingress.
         CheckListeners = 30,
-        /// Get the samples that the peer keeps of its last hour.
+        /// Get the samples that the peer keeps of its use.
         RecallUsage = 31,
         /// List and measure the parts of a data group, or the room for them.
         SurveyData = 32,

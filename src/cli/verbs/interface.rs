@@ -150,6 +150,7 @@ fn list_commands(list: &mut List) {
         let (replica, instance, host, usage) = fill.make();
         vec![jaco_endpoints::ReplicaStats { replica, instance, host, usage }]
     });
+    list.printed("stats --since", Fill::make::<Vec<super::observe::stats::past::Row>>);
     list.printed("audit", Fill::make::<Vec<audit::Row>>);
     list.read("cluster init", Fill::make::<InitView>);
     list.read("cluster init", Fill::make::<super::cluster::TlsAccess>);

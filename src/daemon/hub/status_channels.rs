@@ -23,6 +23,7 @@ use jaco_volumes::Volumes;
 use jaco_wiring::HealthStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -55,7 +56,7 @@ pub(crate) struct StatusChannels {
     /// This node's access to registries. It is set before any member starts.
     pub(crate) images: watch::Sender<Option<Arc<Images>>>,
     pub(crate) tag_checks: watch::Sender<TagChecks>,
-    /// The samples of this node's last hour.
+    /// The samples of this node's use.
     pub(crate) usage: SharedUsage,
     pub(crate) surveys: Arc<Surveys>,
     /// The peer transport, once it has started.
@@ -77,6 +78,10 @@ pub(crate) struct StatusChannels {
 }
 
 impl StatusChannels {
+    pub(crate) fn below(data_dir: &Path) -> StatusChannels {
+        StatusChannels { usage: SharedUsage::below(data_dir), ..StatusChannels::default() }
+    }
+
     /// Returns this node's id if it is a member.
     pub(crate) fn me(&self) -> Option<NodeId> {
         match &*self.membership.borrow() {

@@ -292,6 +292,7 @@ impl Daemon {
         if let Err(error) = NodeDir::delete_membership(&config.data_dir)
             .and(jaco_content::wipe(&config.data_dir, config.run_dir()))
             .and(jaco_runtime::remove_logs(&config.data_dir.join(boot::ENGINE_FILES)))
+            .and(self.channels.usage.remove().await)
         {
             tracing::error!(%error, "cannot remove the old data of this node");
         }

@@ -12,6 +12,7 @@
 )]
 
 mod bare;
+mod charts;
 mod cluster;
 mod compare;
 mod images;
@@ -51,6 +52,7 @@ struct Bench {
 #[argh(subcommand)]
 enum Suite {
     SingleNode(single_node::SingleNode),
+    Charts(charts::Charts),
     Cluster(cluster::Cluster),
     Compare(compare::Compare),
     Images(images::Images),
@@ -65,6 +67,7 @@ impl Suite {
     fn jaco(&self) -> Option<&Path> {
         match self {
             Suite::SingleNode(suite) => suite.jaco.as_deref(),
+            Suite::Charts(suite) => suite.jaco.as_deref(),
             Suite::Cluster(suite) => suite.jaco.as_deref(),
             Suite::Compare(suite) => suite.jaco.as_deref(),
             Suite::Images(suite) => suite.jaco.as_deref(),
@@ -88,6 +91,7 @@ fn run(Bench { write, suite }: Bench) -> Result<ExitCode> {
     let recorded = if write { Some(DistBuild::of(suite.jaco().context(advice)?)?) } else { None };
     match suite {
         Suite::SingleNode(suite) => suite.run(recorded),
+        Suite::Charts(suite) => suite.run(recorded),
         Suite::Cluster(suite) => suite.run(recorded),
         Suite::Compare(suite) => suite.run(recorded),
         Suite::Images(suite) => suite.run(recorded),

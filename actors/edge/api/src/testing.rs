@@ -21,7 +21,7 @@ use jaco_endpoints::view::{
 use jaco_fixtures as fixtures;
 use jaco_images::{Images, Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogNodes, MeasureUsage, Usages};
-use jaco_inspect_core::{Excerpt, ExcerptRequest, UsageRing};
+use jaco_inspect_core::{Excerpt, ExcerptRequest, UsageStore};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
 use jaco_model::catalog::{Catalog, ExportForm, Notes, WalHistory};
@@ -75,7 +75,7 @@ pub(crate) struct TestDaemon {
     pub(crate) unreadable_snapshots: Mutex<Vec<String>>,
     /// The failure of each list of a repository.
     pub(crate) repository_faults: Mutex<BTreeMap<String, Fault>>,
-    pub(crate) rings: Mutex<BTreeMap<NodeId, UsageRing>>,
+    pub(crate) rings: Mutex<BTreeMap<NodeId, UsageStore<Vec<u8>>>>,
     pub(crate) logs: Arc<TestLogs>,
     pub(crate) disks: Mutex<Disks>,
     /// The number of consistent reads.
@@ -100,9 +100,6 @@ pub(crate) struct Disks {
 }
 
 impl TestDaemon {
-    /// The time at which the rings are read.
-    const RING_TIME_MS: u64 = 45_000;
-
     pub(crate) fn uninitialized() -> Arc<TestDaemon> {
         let membership = watch::Sender::new(Membership::Uninitialized);
         Arc::new(TestDaemon {
@@ -517,7 +514,8 @@ impl Backend for TestDaemon {
         request: ExcerptRequest,
     ) -> BoxFuture<Result<Excerpt, Fault>> {
         let rings = self.rings.lock().unwrap();
-        let excerpt = rings.get(node).map(|ring| ring.excerpt(Self::RING_TIME_MS, &request));
+        let now = WallMs(jaco_kit::Clock::new().wall().0);
+        let excerpt = rings.get(node).map(|ring| ring.excerpt(now, &request));
         Box::pin(ready(excerpt.ok_or_else(|| Fault::new(ErrorCode::VersionSkew, "unknown method"))))
     }
 

@@ -21,6 +21,16 @@ export function filter(name) {
 }
 
 /**
+ * Returns a filter that is a time: Unix milliseconds, or a date and time in the browser's zone.
+ * @param {string} name
+ */
+export function time(name) {
+  const text = filter(name);
+  const ms = new Date(/^\d+$/.test(text) ? Number(text) : text).getTime();
+  return Number.isNaN(ms) ? undefined : Math.max(ms, 0);
+}
+
+/**
  * Returns the current address with other filters, on the first page unless they name one.
  * @param {Record<string, string | number>} changes
  */

@@ -24,7 +24,7 @@ import {
 import { problems } from "./problems.js";
 import { replicaTable } from "./replicas.js";
 import { groupArgument, standbys } from "./standbys.js";
-import { readUsage, routeCharts, serviceCharts } from "./usage.js";
+import { readPeriod, routeCharts, serviceCharts } from "./usage.js";
 
 /**
  * @param {OverviewView} overview
@@ -50,7 +50,7 @@ export function deploymentView(overview, name) {
     problems(own, overview),
     h("div", { class: addressList && "board" }, serviceList, addressList),
     follows(deployment.follows),
-    serviceCharts("Use in the last hour", { deployment: name }, filter("service")),
+    serviceCharts("Use", { deployment: name }, filter("service")),
     requests(name),
     replicaTable({ deployment: name }, overview),
     standbys(status.standbys),
@@ -91,10 +91,9 @@ function addresses(name, overview) {
  * @param {string} deployment
  */
 function requests(deployment) {
-  const usage = readUsage({ of: "routes", deployment });
+  const usage = readPeriod({ of: "routes", deployment });
   return (
-    Boolean(usage.data?.routes.length) &&
-    routeCharts("Requests in the last hour", usage, () => true)
+    Boolean(usage.data?.routes.length) && routeCharts("Requests", usage, () => true, deployment)
   );
 }
 

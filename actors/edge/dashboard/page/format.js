@@ -61,6 +61,16 @@ export function hourAndMinute(ms) {
   return MINUTES.format(ms);
 }
 
+/** @param {number} ms */
+export function day(ms) {
+  return DATE.format(ms);
+}
+
+/** @param {number} ms */
+export function dayAndMinute(ms) {
+  return `${day(ms)} ${hourAndMinute(ms)}`;
+}
+
 /**
  * Turns a message of the daemon into a sentence.
  * @param {string} message

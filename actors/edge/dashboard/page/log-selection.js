@@ -1,6 +1,6 @@
 // The form that selects a time and a text in all logs that the nodes have, also the kept ones.
 
-import { filter, filtered } from "./address.js";
+import { filter, filtered, time } from "./address.js";
 import { h } from "./dom.js";
 import { shell } from "./format.js";
 import { drawNow } from "./live.js";
@@ -15,15 +15,10 @@ const FIELDS = [
 ];
 
 /**
- * Returns the selection in the address. Its times are those of the browser's zone.
+ * Returns the selection in the address.
  * @returns {Selection}
  */
 export function selection() {
-  /** @param {string} name */
-  const time = (name) => {
-    const ms = Date.parse(filter(name));
-    return Number.isNaN(ms) ? undefined : Math.max(ms, 0);
-  };
   const text = filter("text");
   const grep = text ? `(?i)${literally(text)}` : undefined;
   return { since: time("since"), until: time("until"), grep };
@@ -31,11 +26,22 @@ export function selection() {
 
 /** A search reads files on every node, so it starts only when the form is sent. */
 export function selectionForm() {
-  const fields = FIELDS.map(([name, label, type]) =>
-    h("label", {}, label, h("input", { name, type, initial: filter(name) })),
-  );
+  const fields = FIELDS.map(([name, label, type]) => {
+    const initial = type === "text" ? filter(name) : localMinute(time(name));
+    return h("label", {}, label, h("input", { name, type, initial }));
+  });
   const form = { id: "selection", "aria-label": "Earlier lines", onsubmit: submit };
   return h("form", form, fields, h("button", { type: "submit" }, "Show"));
+}
+
+/**
+ * Formats a time as the value of a field.
+ * @param {number | undefined} ms
+ */
+function localMinute(ms) {
+  if (ms === undefined) return "";
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
+  return local.toJSON()?.slice(0, "2026-01-31T12:00".length) ?? "";
 }
 
 /** @param {Event} event */
@@ -53,10 +59,10 @@ function submit(event) {
  */
 export function flagsOf({ since, until, grep }) {
   /** @param {number} ms */
-  const time = (ms) => new Date(ms).toISOString().replace(".000", "");
+  const utc = (ms) => new Date(ms).toISOString().replace(".000", "");
   const flags = [];
-  if (since !== undefined) flags.push(shell`--since ${time(since)}`);
-  if (until !== undefined) flags.push(shell`--until ${time(until)}`);
+  if (since !== undefined) flags.push(shell`--since ${utc(since)}`);
+  if (until !== undefined) flags.push(shell`--until ${utc(until)}`);
   if (grep !== undefined) flags.push(shell`--grep ${grep}`);
   return flags;
 }

@@ -3,7 +3,7 @@
 /** @import { OverviewView } from "jaco-api" */
 /** @import { Tree } from "./dom.js" */
 /** @import { Line, Log } from "./log-stream.js" */
-import { filter, to } from "./address.js";
+import { filter, filtered } from "./address.js";
 import { announce, h } from "./dom.js";
 import { targets } from "./events.js";
 import { clock, count, shell } from "./format.js";
@@ -90,8 +90,8 @@ export function logsView(overview) {
 /** @param {OverviewView} overview */
 function chooser({ deployments }) {
   const rows = deployments.map(({ status: { name }, services }) => {
-    const links = services.map((it) => link(to.logs(`${name}/${it.name}`), it.name));
-    return h("li", { key: name }, h("strong", {}, link(to.logs(name), name)), links);
+    const links = services.map((it) => link(filtered({ target: `${name}/${it.name}` }), it.name));
+    return h("li", { key: name }, h("strong", {}, link(filtered({ target: name }), name)), links);
   });
   return h("div.panel", {}, rows.length > 0 ? h("ul.chooser", {}, rows) : empty("No deployments"));
 }

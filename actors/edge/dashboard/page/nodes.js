@@ -35,7 +35,7 @@ function readNodes(overview) {
 /** @param {OverviewView} overview */
 export function nodesView(overview) {
   const names = overview.nodes.map((it) => it.name);
-  const usage = readUsage({ of: "nodes" });
+  const usage = readUsage({ of: "nodes", minutes: 1 });
   const gauges = (/** @type {NodeView} */ node) => nodeGauges(usage, node.hostname, "bytes");
   const list = loaded(readNodes(overview), ({ nodes }) =>
     table(nodes, (it) => it.hostname, {
@@ -56,7 +56,7 @@ export function nodesView(overview) {
     problems(overview.problems.filter((it) => !it.deployment && names.includes(it.subject))),
     h("div.panel", {}, list),
     entrySection(overview),
-    nodesCharts(usage),
+    nodesCharts(),
     commands({
       "Quorum and leader": "jaco cluster status",
       "Add a node": "jaco node add ssh://HOST",
@@ -90,7 +90,7 @@ export function nodeView(overview, name) {
     top,
     problems(overview.problems.filter((it) => !it.deployment && it.subject === name)),
     movesOf(overview, name),
-    nodeCharts(readUsage({ of: "nodes", node: name })),
+    nodeCharts(name),
     h("div.board", {}, diagnosis({ node: name }, overview), section("Details", details)),
     serviceCharts("Use by service", { node: name }),
     replicaTable({ node: name }, overview),

@@ -3,6 +3,7 @@
 /** @import { CertificateView, OverviewView, RouteRow, RouteUsage, UsageView } from "jaco-api" */
 /** @import { Resource } from "./live.js" */
 import { matches, to } from "./address.js";
+import { LATENCY, PERCENT } from "./charts/scales.js";
 import { h } from "./dom.js";
 import { shell } from "./format.js";
 import { read } from "./live.js";
@@ -21,9 +22,8 @@ import {
   section,
 } from "./parts.js";
 import { problems } from "./problems.js";
-import { LATENCY, PERCENT } from "./scales.js";
 import { search, table } from "./table.js";
-import { LINES_MAX, readUsage, routeCharts } from "./usage.js";
+import { LINES_MAX, readPeriod, readUsage, routeCharts } from "./usage.js";
 
 /** The owner of the dashboard's own route, which is no deployment. */
 const BUILT_IN = "jaco";
@@ -63,7 +63,7 @@ export function routesView(overview) {
       list,
       rows.length > 0 && note(`Figures of the last ${RECENT_MINUTES} minutes`),
     ),
-    rows.length > 0 && (recent.data || recent.fault) && lastHour(rows, recent.data),
+    rows.length > 0 && (recent.data || recent.fault) && busiestCharts(rows, recent.data),
     section("Certificates", loaded(certificates, certificateTable)),
     commands({
       "Trace a request": shell`jaco why route ${routed}`,
@@ -73,17 +73,17 @@ export function routesView(overview) {
 }
 
 /**
- * Draws the routes with the most recent requests. The hour of all routes could be megabytes.
+ * Draws the routes with the most recent requests. The charts of all routes could be megabytes.
  * @param {RouteRow[]} rows
  * @param {UsageView | undefined} recent
  */
-function lastHour(rows, recent) {
+function busiestCharts(rows, recent) {
   const requests = new Map(rows.map((row) => [row, usageOf(row, recent)?.summary.requests ?? 0]));
   const ranked = [...requests].sort(([, a], [, b]) => b - a).map(([row]) => row);
   const drawn = ranked.slice(0, LINES_MAX);
   const domain = [...new Set(drawn.map((row) => row.domain))].sort().join(",");
-  const usage = readUsage({ of: "routes", domain }, { key: "hour of routes" });
-  const title = rows.length > LINES_MAX ? `Last hour of the ${LINES_MAX} busiest` : "Last hour";
+  const usage = readPeriod({ of: "routes", domain }, "busiest routes");
+  const title = rows.length > LINES_MAX ? `Requests to the ${LINES_MAX} busiest` : "Requests";
   return routeCharts(title, usage, (route) => drawn.some((row) => isSame(row, route)));
 }
 
@@ -98,8 +98,9 @@ export function routeView(overview, address) {
   const missing = () =>
     empty("No such route", "It has been removed, or your token does not cover it.");
   if (!route) return [top, h("div.panel", {}, loaded(routes, missing))];
-  const usage = readUsage({ of: "routes", domain: route.domain });
+  const usage = readPeriod({ of: "routes", domain: route.domain });
   const figures = figuresOf(route, usage.fault ? undefined : usage.data);
+  const owner = route.deployment === BUILT_IN ? undefined : route.deployment;
   const url = urlOf(route, certificates.data ?? []);
   const details = facts({
     Address: outsideLink(url, address),
@@ -109,12 +110,12 @@ export function routeView(overview, address) {
   });
   return [
     top,
-    routeCharts("Last hour", usage, (measured) => isSame(route, measured)),
+    routeCharts("Requests", usage, (measured) => isSame(route, measured), owner),
     h(
       "div.halves",
       {},
       section("Details", details),
-      figures && section("The hour in total", facts(figures)),
+      figures && section("The period in total", facts(figures)),
     ),
     commands({ "Trace a request": shell`jaco why route ${address}` }),
   ];
@@ -135,7 +136,7 @@ function routeTable(rows, certificates, recent) {
     Errors: (it) => figuresOf(it, recent)?.Errors,
     Latency: (it) => figuresOf(it, recent)?.Latency,
     Charts: (it) =>
-      h("a", { href: to.route(it), "aria-label": `Last hour of ${addressOf(it)}` }, "Last hour"),
+      h("a", { href: to.route(it), "aria-label": `Charts of ${addressOf(it)}` }, "Charts"),
   });
 }
 

@@ -1,18 +1,20 @@
-// The last hour of nodes, services and routes, as sections of charts.
+// The past use of nodes, services and routes, as sections of charts.
 
 /** @import { NodeUsage, RouteUsage, ServiceUsage, UsageView } from "jaco-api" */
-/** @import { Chart, Line } from "./chart.js" */
+/** @import { Chart, Line } from "./charts/chart.js" */
 /** @import { Child } from "./dom.js" */
 /** @import { Resource } from "./live.js" */
-/** @import { Values } from "./scales.js" */
+/** @import { Values } from "./charts/scales.js" */
 import { to } from "./address.js";
 import { withQuery } from "./api.js";
-import { axisOf, chart } from "./chart.js";
+import { axisOf, chart } from "./charts/chart.js";
+import { markLegend } from "./charts/marks.js";
+import { inPeriod, moment, period, periodChoice } from "./charts/period.js";
+import { BYTES, LATENCY, PERCENT, peak, RATE } from "./charts/scales.js";
 import { h } from "./dom.js";
-import { bytes, count, sentence } from "./format.js";
+import { bytes, count, duration, sentence } from "./format.js";
 import { read } from "./live.js";
 import { empty, gauge, loaded, prose, section } from "./parts.js";
-import { BYTES, LATENCY, PERCENT, peak, RATE } from "./scales.js";
 
 /**
  * @typedef {object} Selection
@@ -20,7 +22,13 @@ import { BYTES, LATENCY, PERCENT, peak, RATE } from "./scales.js";
  * @property {string} [node]
  * @property {string} [deployment]
  * @property {string} [domain]
- * @property {number} [minutes]
+ * @property {number | undefined} [minutes]
+ * @property {number | undefined} [until]
+ */
+
+/**
+ * The node, deployment or service that some charts are about.
+ * @typedef {{ node?: string, deployment?: string | undefined, service?: string | undefined }} Owner
  */
 
 /** The daemons take a sample this often. */
@@ -35,6 +43,17 @@ export const LINES_MAX = 6;
 export function readUsage(selection, pace) {
   const path = withQuery("/v1/usage", selection);
   return /** @type {Resource<UsageView>} */ (read(path, { everyMs: STEP_MS, ...pace }));
+}
+
+/**
+ * Reads the period that the address names.
+ * @param {Selection} selection
+ * @param {string} [name] Keeps the earlier reply on display when `selection` changes.
+ */
+export function readPeriod(selection, name = JSON.stringify(selection)) {
+  const shown = period();
+  const everyMs = shown.minutes || shown.until ? 4 * STEP_MS : STEP_MS;
+  return readUsage({ ...selection, ...shown }, { everyMs, key: withQuery(name, shown) });
 }
 
 /**
@@ -60,11 +79,8 @@ export function nodeGauges({ data, fault }, name, form) {
   };
 }
 
-/**
- * Compares nodes by shares, since their sizes differ.
- * @param {Resource<UsageView>} usage
- */
-export function nodesCharts(usage) {
+/** Compares nodes by shares, since their sizes differ. */
+export function nodesCharts() {
   /** @type {(values: Values, total?: number | null) => Values} */
   const shares = (values, total) =>
     values.map((value) => (value === null || !total ? null : (100 * value) / total));
@@ -74,7 +90,7 @@ export function nodesCharts(usage) {
     ["Memory", "in use", (node) => shares(node.memory_bytes, node.memory_total_bytes)],
     ["Disk", "with Docker's data", (node) => shares(node.disk_bytes, node.disk_total_bytes)],
   ];
-  return charts("Last hour", usage, "node", ({ nodes }) => {
+  return charts("Use", readPeriod({ of: "nodes" }), "node", {}, ({ nodes }) => {
     const shown = busiest(
       nodes,
       kinds.map(([, , values]) => values),
@@ -87,24 +103,31 @@ export function nodesCharts(usage) {
   });
 }
 
-/** @param {Resource<UsageView>} usage The view of one node. */
-export function nodeCharts(usage) {
-  return charts("Last hour", usage, "node", ({ nodes: [node] }) => {
-    if (!node) return { list: [], total: 0 };
-    const used = (/** @type {Values} */ values) => [{ name: "in use", values, colour: 0 }];
-    /** @type {(title: string, values: Values, total?: number | null) => Chart} */
-    const space = (title, values, total) => {
-      const detail = total ? `of ${bytes(total)}` : "not measured";
-      return { title, detail, unit: BYTES, top: total ?? 0, lines: used(values) };
-    };
-    const cpu = { title: "CPU", detail: "of all cores", unit: PERCENT, top: 100 };
-    const list = [
-      { ...cpu, lines: used(node.cpu_percent) },
-      space("Memory", node.memory_bytes, node.memory_total_bytes),
-      space("Disk", node.disk_bytes, node.disk_total_bytes),
-    ];
-    return { list, total: 1 };
-  });
+/** @param {string} name */
+export function nodeCharts(name) {
+  const owner = { node: name };
+  return charts(
+    "Use",
+    readPeriod({ of: "nodes", ...owner }),
+    "node",
+    owner,
+    ({ nodes: [node] }) => {
+      if (!node) return { list: [], total: 0 };
+      const used = (/** @type {Values} */ values) => [{ name: "in use", values, colour: 0 }];
+      /** @type {(title: string, values: Values, total?: number | null) => Chart} */
+      const space = (title, values, total) => {
+        const detail = total ? `of ${bytes(total)}` : "not measured";
+        return { title, detail, unit: BYTES, top: total ?? 0, lines: used(values) };
+      };
+      const cpu = { title: "CPU", detail: "of all cores", unit: PERCENT, top: 100 };
+      const list = [
+        { ...cpu, lines: used(node.cpu_percent) },
+        space("Memory", node.memory_bytes, node.memory_total_bytes),
+        space("Disk", node.disk_bytes, node.disk_total_bytes),
+      ];
+      return { list, total: 1 };
+    },
+  );
 }
 
 /**
@@ -120,7 +143,8 @@ export function serviceCharts(title, owner, only) {
   });
   const cpu = (/** @type {ServiceUsage} */ usage) => usage.cpu_percent;
   const memory = (/** @type {ServiceUsage} */ usage) => usage.memory_bytes;
-  return charts(title, readUsage({ of: "services", ...owner }), "service", (view) => {
+  const usage = readPeriod({ of: "services", ...owner });
+  return charts(title, usage, "service", { ...owner, service: only }, (view) => {
     const services = view.services.filter((usage) => !only || usage.service === only);
     const shown = busiest(services, [cpu, memory]);
     const list = [
@@ -146,8 +170,9 @@ export function serviceCharts(title, owner, only) {
  * @param {string} title
  * @param {Resource<UsageView>} usage
  * @param {(route: RouteUsage) => boolean} isShown
+ * @param {string} [deployment] The owner of all those routes.
  */
-export function routeCharts(title, usage, isShown) {
+export function routeCharts(title, usage, isShown, deployment) {
   /** @type {[Omit<Chart, "lines">, (route: RouteUsage) => Values][]} */
   const kinds = [
     [{ title: "Requests", detail: "per second", unit: RATE }, (route) => route.requests_per_second],
@@ -159,7 +184,7 @@ export function routeCharts(title, usage, isShown) {
   ];
   /** @param {RouteUsage} route */
   const label = (route) => ({ name: route.domain + route.path, href: to.route(route) });
-  return charts(title, usage, "route", (view) => {
+  return charts(title, usage, "route", { deployment }, (view) => {
     const routes = view.routes.filter(isShown);
     const [first, second] = routes;
     if (first && !second) return { list: routeDetails(first), total: 1 };
@@ -222,30 +247,35 @@ export function busiest(subjects, measures) {
  * @returns {Line[]}
  */
 function linesOf(subjects, label, values) {
-  return subjects.map((subject, colour) => ({
-    ...label(subject),
-    values: values(subject),
-    colour,
-  }));
+  return subjects.map((subject, colour) => {
+    const { name, href } = label(subject);
+    return { name, href: inPeriod(href), values: values(subject), colour };
+  });
 }
 
 /**
  * @param {string} title
  * @param {Resource<UsageView>} usage
  * @param {"node" | "service" | "route"} noun
+ * @param {Owner} owner
  * @param {(view: UsageView) => { list: Chart[], total: number }} describe `total` counts all subjects.
  */
-function charts(title, usage, noun, describe) {
+function charts(title, usage, noun, owner, describe) {
   if (usage.fault?.code === "version_skew") {
-    return section(title, empty("No figures", "The daemon is too old to keep them. Upgrade it."));
+    const advice = "The daemon is too old to keep them. Upgrade it.";
+    return section(title, empty("No figures", advice), periodChoice());
   }
   const body = loaded(usage, (view) => {
     const { list, total } = describe(view);
     if (total === 0) return [missingNodes(view), nothing(view, noun)];
-    const axis = axisOf(view, noun !== "node");
+    const axis = axisOf(view, noun !== "node", owner);
+    const target = [owner.deployment, owner.service].filter(Boolean).join("/");
     const remarks = [
       total > LINES_MAX && `The busiest ${LINES_MAX} of ${count(total, noun)} are drawn.`,
       axis.partial.includes(true) && "In the shaded time, the share of some nodes is missing.",
+      axis.stepMs > STEP_MS && `A point is the peak of ${duration(axis.stepMs)}.`,
+      axis.stepMs > STEP_MS && noun === "route" && "Latencies are of all its requests.",
+      "Click a moment for its events and logs.",
     ].filter(Boolean);
     return [
       missingNodes(view),
@@ -254,10 +284,11 @@ function charts(title, usage, noun, describe) {
         {},
         list.map((description) => chart(axis, description)),
       ),
-      remarks.length > 0 && h("p.remarks", {}, remarks.join(" ")),
+      moment(axis, target),
+      h("p.remarks", {}, markLegend(axis.marks), remarks.join(" ")),
     ];
   });
-  return section(title, body);
+  return section(title, body, periodChoice());
 }
 
 /** @param {UsageView} view */
@@ -276,5 +307,6 @@ function nothing({ reporting_nodes, errors }, noun) {
     return empty(noun === "route" ? "No requests were measured" : "No containers were measured");
   }
   if (errors.length > 0) return null;
+  if (period().until) return empty("No figures of that time");
   return empty("No figures yet", "The first ones appear about 30 seconds after a daemon starts.");
 }

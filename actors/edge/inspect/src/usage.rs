@@ -1,4 +1,4 @@
-//! Asks a node for the samples of its last hour.
+//! Asks a node for the samples of its use.
 
 use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_peers::rpc::{Call, Method};

@@ -46,6 +46,10 @@ pub struct Deployment {
     /// may be unable to read that, so no automatic rollback restores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_changed_in: Option<Revision>,
+    /// The time of the first revision, set when the history drops that, from
+    /// [`crate::level::FIRST_APPLY`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_applied_at: Option<WallMs>,
 }
 
 /// A node on which a replica has left anonymous volumes, by its removal or by its placement.

@@ -1,5 +1,7 @@
 //! `jaco stats`: the resources that replicas use.
 
+pub(crate) mod past;
+
 use crate::connect::client::Client;
 use crate::connect::reconnect::{too_old, warn};
 use crate::connect::transfer::is_unknown_endpoint;
@@ -25,6 +27,13 @@ pub(crate) struct Stats {
     /// the same as --once
     #[argh(switch)]
     no_stream: bool,
+    /// show the past of services and nodes, up to 14 days: an age such as 12h, a date or time (UTC
+    /// by default), or Unix seconds
+    #[argh(option, arg_name = "TIME")]
+    since: Option<String>,
+    /// end that past at this time, written as for --since; without --since, show the hour before it
+    #[argh(option, arg_name = "TIME")]
+    until: Option<String>,
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Stats) -> Outcome {
@@ -32,6 +41,9 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Stats) -> Outcome {
     let mut targets = targets.collect::<Result<Vec<_>, _>>()?;
     if targets.is_empty() {
         targets.extend(project::filter(globals, client, None)?);
+    }
+    if verb.since.is_some() || verb.until.is_some() {
+        return past::run(globals, client, &targets, verb.since.as_deref(), verb.until.as_deref());
     }
     let query = StatsQuery { target: (!targets.is_empty()).then(|| targets.join(",")) };
     if verb.once || verb.no_stream || !globals.redraws() {

@@ -407,6 +407,7 @@ impl Entity for Token {
 impl Entity for Deployment {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.updated_at);
+        self.first_applied_at.iter_mut().for_each(&mut *visit);
         self.retired.values_mut().for_each(|service| visit(&mut service.removed_at));
         if let Some(Promise::Broken { since, .. }) = &mut self.promise {
             visit(since);

@@ -180,6 +180,15 @@ impl State {
         self.revision(deployment, revision)
     }
 
+    /// Returns the time of a deployment's earliest known revision. Those of a deleted deployment of
+    /// the same name were before it.
+    pub fn first_applied_at(&self, name: &DeploymentName) -> Option<WallMs> {
+        self.deployments.get(name)?.first_applied_at.or_else(|| {
+            let (_, oldest) = self.revisions.range((name.clone(), Revision(0))..).next()?;
+            Some(oldest.applied_at)
+        })
+    }
+
     /// Returns a revision if it is still retained.
     pub fn revision(
         &self,

@@ -1,4 +1,4 @@
-//! `GET /v1/usage`: the last hour of nodes, services or routes, gathered from all nodes.
+//! `GET /v1/usage`: the past use of nodes, services or routes, gathered from all nodes.
 
 use crate::cluster::nodes::find_node;
 use crate::server::context::{Api, Handle};
@@ -7,23 +7,25 @@ use crate::server::response::ApiResult;
 use crate::server::target::find_deployment;
 use futures_util::future::join_all;
 use jaco_endpoints::{GetUsage, UsageKind, UsageQuery, UsageView, invalid_field};
-use jaco_inspect_core::{ExcerptRequest, MINUTES_MAX, ROUTES_MAX, SERVICES_MAX, Window, merge};
+use jaco_inspect_core::{ExcerptRequest, MINUTES_MAX, Window, merge};
 use jaco_model::entity::Node;
-use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
 use jaco_state::State;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+const DEFAULT_MINUTES: u32 = 60;
 
 impl Handle for GetUsage {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<UsageView> {
         let state = api.state()?;
-        let request = excerpt_request(&state, &self.query)?;
+        let window = window(api.now(), &self.query)?;
+        let request = excerpt_request(&state, &self.query, window)?;
         let nodes: Vec<&Node> = match &self.query.node {
             Some(name) => vec![find_node(&state, name)?],
             None => state.nodes.values().map(AsRef::as_ref).collect(),
         };
         let peers = api.backend.peer_reachability();
-        let window = Window::ending(api.now(), request.minutes);
         let calls = nodes.iter().map(|node| {
             let is_silent = peers.is_silent(&node.id);
             let call = (!is_silent).then(|| api.backend.recall_usage(&node.id, request.clone()));
@@ -38,33 +40,65 @@ impl Handle for GetUsage {
                     if excerpt.is_over_limit {
                         errors.push(over_limit(&host, request.of));
                     }
+                    if excerpt.is_too_short_for(window) {
+                        errors.push(only_an_hour(&host));
+                    }
                     excerpts.insert(host, excerpt);
                 }
                 Err(fault) => errors.push(missing(&host, &fault)),
             }
         }
-        Ok(UsageView { asked_nodes: nodes.len(), errors, ..merge(window, &excerpts) })
+        Ok(UsageView { asked_nodes: nodes.len(), errors, ..merge(window, excerpts) })
     }
 }
 
-fn excerpt_request(state: &State, query: &UsageQuery) -> Result<ExcerptRequest, Fault> {
-    let minutes = query.minutes.unwrap_or(MINUTES_MAX);
-    if !(1..=MINUTES_MAX).contains(&minutes) {
-        let message = format!("minutes is {minutes}, but must be from 1 to {MINUTES_MAX}");
-        return Err(invalid_field("minutes", "range", message));
+fn window(now: WallMs, query: &UsageQuery) -> Result<Window, Fault> {
+    let until = query.until.map_or(now, WallMs).min(now);
+    let earliest = Window::earliest(now);
+    if until <= earliest {
+        let message =
+            format!("until is {until}, but the figures reach back 14 days, to {earliest}");
+        return Err(invalid_field("until", "range", message));
     }
-    let deployments = match &query.deployment {
-        Some(name) => BTreeSet::from([find_deployment(state, name)?]),
-        None => visible_deployments(state),
-    };
-    let domains = query.domain.as_ref().map(|list| list.split(',').map(str::to_owned).collect());
-    Ok(ExcerptRequest { of: query.of, minutes, deployments, domains })
+    match (query.since.map(WallMs), query.minutes) {
+        (Some(_), Some(_)) => {
+            Err(invalid_field("minutes", "conflict", "give either since or minutes".to_owned()))
+        }
+        (Some(since), None) if since >= until => {
+            let message = format!("since is {since}, but must be before {until}");
+            Err(invalid_field("since", "range", message))
+        }
+        (Some(since), None) => Ok(Window::between(now, since, until)),
+        (None, Some(minutes)) if !(1..=MINUTES_MAX).contains(&minutes) => {
+            let message = format!("minutes is {minutes}, but must be from 1 to {MINUTES_MAX}");
+            Err(invalid_field("minutes", "range", message))
+        }
+        (None, minutes) => Ok(Window::before(now, until, minutes.unwrap_or(DEFAULT_MINUTES))),
+    }
 }
 
-/// The state is the caller's view, so the result has only what the caller may read.
-fn visible_deployments(state: &State) -> BTreeSet<DeploymentName> {
-    let dashboard = state.dashboard().map(|spec| &spec.name);
-    state.deployments.keys().chain(dashboard).cloned().collect()
+fn excerpt_request(
+    state: &State,
+    query: &UsageQuery,
+    window: Window,
+) -> Result<ExcerptRequest, Fault> {
+    let mut deployments = visible_deployments(state);
+    if let Some(name) = &query.deployment {
+        let selected = find_deployment(state, name)?;
+        deployments.retain(|name, _| *name == selected);
+    }
+    let mut request = ExcerptRequest::new(query.of, window, deployments);
+    request.domains =
+        query.domain.as_ref().map(|list| list.split(',').map(str::to_owned).collect());
+    Ok(request)
+}
+
+/// Returns each deployment with the time of its first revision. The state is the caller's view, so
+/// the result has only what the caller may read.
+fn visible_deployments(state: &State) -> BTreeMap<DeploymentName, WallMs> {
+    let first = |name: &DeploymentName| Some((name.clone(), state.first_applied_at(name)?));
+    let dashboard = state.dashboard().map(|spec| (spec.name.clone(), WallMs(0)));
+    state.deployments.keys().filter_map(first).chain(dashboard).collect()
 }
 
 fn unreachable_node() -> Fault {
@@ -79,11 +113,13 @@ fn missing(host: &str, fault: &Fault) -> Fault {
     Fault::new(fault.code, format!("no figures from {host}: {reason}")).with_host(host)
 }
 
+fn only_an_hour(host: &str) -> Fault {
+    let message = format!("{host} keeps only the last hour: its daemon is too old; upgrade it");
+    Fault::new(ErrorCode::VersionSkew, message).with_host(host)
+}
+
 fn over_limit(host: &str, kind: UsageKind) -> Fault {
-    let (limit, subjects) = match kind {
-        UsageKind::Routes => (ROUTES_MAX, "routes"),
-        UsageKind::Nodes | UsageKind::Services => (SERVICES_MAX, "services"),
-    };
-    let message = format!("{host} keeps the figures of {limit} {subjects}, and has had more");
+    let subjects = if kind == UsageKind::Routes { "routes" } else { "services" };
+    let message = format!("{host} has had too many {subjects}, so the figures of some are missing");
     Fault::new(ErrorCode::Unsupported, message).with_host(host)
 }

@@ -314,7 +314,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Measures what containers on `node` use.
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>>;
 
-    /// Returns some of the samples that `node` keeps of its last hour.
+    /// Returns some of the samples that `node` keeps of its use.
     fn recall_usage(
         &self,
         node: &NodeId,

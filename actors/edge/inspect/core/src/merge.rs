@@ -1,73 +1,36 @@
 //! Puts the excerpts of several nodes on one axis of time, and adds them up.
 
-use crate::sample::{HostSample, ServiceSample};
-use crate::series::Series;
-use crate::settings::steps_in;
-use crate::{Excerpt, Requests, RouteKey, STEP_MS, ServiceKey, Space};
+use crate::sample::{HostSample, RouteSample, ServiceSample};
+use crate::{Excerpt, Requests, RouteKey, ServiceKey, Space, Window};
 use jaco_endpoints::{NodeUsage, RouteSummary, RouteUsage, ServiceUsage, UsageView};
-use jaco_model::WallMs;
 use std::collections::BTreeMap;
 
-/// The time that a node may need to take a sample that is due.
-const SAMPLING_MS: u64 = 2_000;
-
-/// The points of a view. Each has the one sample of each node that was due during its step.
-///
-/// The last point lies so far back that all nodes have taken its sample. Otherwise every sum would
-/// fall at its end.
-#[derive(Clone, Copy, Debug)]
-pub struct Window {
-    end: WallMs,
-    /// The time from `end` until the nodes were asked.
-    lag_ms: u64,
-    points: usize,
-}
-
-impl Window {
-    /// Returns the window of the last minutes, for excerpts that are requested at `now`.
-    pub fn ending(now: WallMs, minutes: u32) -> Window {
-        let end = now.0.saturating_sub(SAMPLING_MS) / STEP_MS * STEP_MS;
-        Window { end: WallMs(end), lag_ms: now.0 - end, points: steps_in(minutes) as usize }
-    }
-
-    /// Returns the samples that lie in the window, each with its point and its step.
-    fn place<Sample: Copy>(
-        self,
-        excerpt: &Excerpt,
-        series: &Series<Sample>,
-    ) -> Vec<(usize, u32, Sample)> {
-        let place = |(step, sample): (u32, Sample)| {
-            let age_ms = excerpt.age_ms.checked_sub(u64::from(step) * STEP_MS)?;
-            let steps_back = usize::try_from(age_ms.checked_sub(self.lag_ms)? / STEP_MS).ok()?;
-            Some((self.points.checked_sub(steps_back + 1)?, step, sample))
-        };
-        series.iter().filter_map(place).collect()
-    }
-}
-
 /// Merges the excerpts of the nodes that have answered, by their names.
-pub fn merge(window: Window, excerpts: &BTreeMap<String, Excerpt>) -> UsageView {
-    let mut reporting_nodes = vec![0; window.points];
-    for excerpt in excerpts.values() {
-        for (point, ..) in window.place(excerpt, &excerpt.intervals) {
-            reporting_nodes[point] += 1;
-        }
+///
+/// A point of a service or route is the sum of each node's peak.
+pub fn merge(window: Window, excerpts: BTreeMap<String, Excerpt>) -> UsageView {
+    let placed = excerpts.into_iter().map(|(name, excerpt)| (name, excerpt.on_points(window)));
+    let excerpts: BTreeMap<String, Excerpt> = placed.collect();
+    let points = window.points as usize;
+    let mut reporting_nodes = vec![0; points];
+    for (point, _) in excerpts.values().flat_map(|excerpt| excerpt.intervals.iter()) {
+        reporting_nodes[point as usize] += 1;
     }
     UsageView {
         end: window.end.to_string(),
-        step_seconds: STEP_MS / 1_000,
-        nodes: excerpts.iter().filter_map(|(name, excerpt)| node(window, name, excerpt)).collect(),
-        services: services(window, excerpts),
-        routes: routes(window, excerpts, &reporting_nodes),
+        step_seconds: window.step_ms / 1_000,
+        nodes: excerpts.iter().filter_map(|(name, excerpt)| node(points, name, excerpt)).collect(),
+        services: services(points, &excerpts),
+        routes: routes(&excerpts, &reporting_nodes),
         reporting_nodes,
         ..UsageView::default()
     }
 }
 
-fn node(window: Window, name: &str, excerpt: &Excerpt) -> Option<NodeUsage> {
-    let mut samples: Vec<Option<HostSample>> = vec![None; window.points];
-    for (point, _, sample) in window.place(excerpt, &excerpt.host) {
-        samples[point] = Some(sample);
+fn node(points: usize, name: &str, excerpt: &Excerpt) -> Option<NodeUsage> {
+    let mut samples: Vec<Option<HostSample>> = vec![None; points];
+    for (point, sample) in excerpt.host.iter() {
+        samples[point as usize] = Some(sample);
     }
     let known = || samples.iter().flatten();
     known().next()?;
@@ -82,13 +45,13 @@ fn node(window: Window, name: &str, excerpt: &Excerpt) -> Option<NodeUsage> {
     })
 }
 
-fn services(window: Window, excerpts: &BTreeMap<String, Excerpt>) -> Vec<ServiceUsage> {
+fn services(points: usize, excerpts: &BTreeMap<String, Excerpt>) -> Vec<ServiceUsage> {
     let mut sums: BTreeMap<&ServiceKey, Vec<Option<ServiceSample>>> = BTreeMap::new();
     for excerpt in excerpts.values() {
         for (key, series) in &excerpt.services {
-            for (point, _, sample) in window.place(excerpt, series) {
-                let points = sums.entry(key).or_insert_with(|| vec![None; window.points]);
-                points[point].get_or_insert(ServiceSample::ZERO).add(sample);
+            for (point, sample) in series.iter() {
+                let sum = sums.entry(key).or_insert_with(|| vec![None; points]);
+                sum[point as usize].get_or_insert(ServiceSample::ZERO).add(sample);
             }
         }
     }
@@ -111,33 +74,28 @@ struct RouteSum {
 }
 
 impl RouteSum {
-    /// A late sample covers more than one step, so each node's rate has its own divisor.
-    fn add(&mut self, requests: &Requests<u32>, interval_ms: u32) {
-        let seconds = f64::from(interval_ms.max(1)) / 1e3;
-        self.requests.add(requests);
-        self.per_second += requests.step_count() as f64 / seconds;
-        self.client_errors_per_second += f64::from(requests.client_errors) / seconds;
-        self.server_errors_per_second += f64::from(requests.server_errors) / seconds;
+    fn add(&mut self, sample: &RouteSample) {
+        let [requests, client_errors, server_errors] =
+            sample.peaks.unwrap_or_default().map(|peak| f64::from(peak) / 1e3);
+        self.requests.add(sample);
+        self.per_second += requests;
+        self.client_errors_per_second += client_errors;
+        self.server_errors_per_second += server_errors;
     }
 }
 
-fn routes(
-    window: Window,
-    excerpts: &BTreeMap<String, Excerpt>,
-    reporting_nodes: &[u32],
-) -> Vec<RouteUsage> {
+fn routes(excerpts: &BTreeMap<String, Excerpt>, reporting_nodes: &[u32]) -> Vec<RouteUsage> {
     // A node that reports has no sample of a route without requests.
     let idle =
         Vec::from_iter(reporting_nodes.iter().map(|nodes| (*nodes > 0).then(RouteSum::default)));
     let mut sums: BTreeMap<&RouteKey, (Requests, Vec<Option<RouteSum>>)> = BTreeMap::new();
     for excerpt in excerpts.values() {
         for (key, series) in &excerpt.routes {
-            for (point, step, requests) in window.place(excerpt, series) {
-                let Some(interval_ms) = excerpt.intervals.at(step) else { continue };
+            for (point, requests) in series.iter() {
                 let (total, points) =
                     sums.entry(key).or_insert_with(|| (Requests::default(), idle.clone()));
                 total.add(&requests);
-                points[point].get_or_insert_default().add(&requests, interval_ms);
+                points[point as usize].get_or_insert_default().add(&requests);
             }
         }
     }

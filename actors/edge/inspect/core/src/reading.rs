@@ -1,7 +1,7 @@
 //! The counters of a node at one moment.
 
 use crate::Requests;
-use jaco_model::{DeploymentName, ServiceName};
+use jaco_model::{DeploymentName, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -19,6 +19,8 @@ pub struct Reading {
     pub routes: BTreeMap<RouteKey, Requests>,
     /// True if the proxy could not be asked. It may be older than the daemon, and have high counts.
     pub lacks_routes: bool,
+    /// The time of each deployment's current revision. Other deployments get no samples.
+    pub applied_at: BTreeMap<DeploymentName, WallMs>,
 }
 
 /// The time that all cores of a host have spent since it booted.

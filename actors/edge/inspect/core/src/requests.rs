@@ -1,25 +1,20 @@
 //! Counts of requests, with a histogram of their durations.
 
 use crate::LATENCY_BOUNDS_MICROS;
-use serde::{Deserialize, Serialize};
+use crate::sample::RouteSample;
 
 /// The last bucket has no upper bound.
-const BUCKETS: usize = LATENCY_BOUNDS_MICROS.len() + 1;
+pub(crate) const BUCKETS: usize = LATENCY_BOUNDS_MICROS.len() + 1;
 
-/// The requests to a route: all so far as `u64`, or those of one step as `u32`.
-///
-/// The short names keep an excerpt within the size of a reply.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Requests<Count = u64> {
+/// The requests to a route.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Requests {
     /// Responses with a status from 400 to 499.
-    #[serde(rename = "c")]
-    pub client_errors: Count,
+    pub client_errors: u64,
     /// Responses with a status of 500 or above.
-    #[serde(rename = "s")]
-    pub server_errors: Count,
+    pub server_errors: u64,
     /// All requests, by the buckets of [`LATENCY_BOUNDS_MICROS`].
-    #[serde(rename = "d")]
-    pub durations: [Count; BUCKETS],
+    pub durations: [u64; BUCKETS],
 }
 
 impl Requests {
@@ -28,20 +23,21 @@ impl Requests {
     }
 
     /// Returns the requests since `earlier`. Counters that have fallen have begun again at zero.
-    pub(crate) fn since(&self, earlier: &Requests) -> Requests<u32> {
+    pub(crate) fn since(&self, earlier: &Requests) -> RouteSample {
         let has_fallen =
             self.durations.iter().zip(&earlier.durations).any(|(now, then)| now < then);
         let base = if has_fallen { Requests::default() } else { *earlier };
         let growth =
             |now: u64, then: u64| u32::try_from(now.saturating_sub(then)).unwrap_or(u32::MAX);
-        Requests {
+        RouteSample {
             client_errors: growth(self.client_errors, base.client_errors),
             server_errors: growth(self.server_errors, base.server_errors),
             durations: std::array::from_fn(|at| growth(self.durations[at], base.durations[at])),
+            peaks: None,
         }
     }
 
-    pub(crate) fn add(&mut self, step: &Requests<u32>) {
+    pub(crate) fn add(&mut self, step: &RouteSample) {
         self.client_errors += u64::from(step.client_errors);
         self.server_errors += u64::from(step.server_errors);
         for (sum, count) in self.durations.iter_mut().zip(step.durations) {
@@ -66,11 +62,5 @@ impl Requests {
             lower = upper;
         }
         None
-    }
-}
-
-impl Requests<u32> {
-    pub(crate) fn step_count(&self) -> u64 {
-        self.durations.iter().copied().map(u64::from).sum()
     }
 }

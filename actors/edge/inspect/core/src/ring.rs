@@ -1,114 +1,178 @@
-//! [`UsageRing`]: the samples that one node keeps.
+//! [`Ring`]: records in a file of a fixed size, in which a new block replaces the oldest.
+//!
+//! The order of the blocks is that in which they were written, not that of their times. So a clock
+//! that jumps neither stops the recording nor erases anything.
 
-use crate::sample::{self, HostSample, ServiceSample, narrow};
-use crate::series::{NamedSeries, Series};
-use crate::settings::{SPARE_STEPS, steps_in};
-use crate::{
-    Excerpt, ExcerptRequest, MINUTES_MAX, ROUTES_MAX, Reading, Requests, RouteKey, SERVICES_MAX,
-    STEP_MS, ServiceKey,
-};
-use jaco_endpoints::UsageKind;
-use jaco_model::DeploymentName;
+use crate::block::{BLOCK_BYTES, Block, Subjects};
+use crate::record::Record;
+use std::collections::VecDeque;
+use std::io;
+use std::ops::RangeInclusive;
 
-/// The last hour of one node. Steps are numbered from the first reading.
-#[derive(Debug, Default)]
-pub struct UsageRing {
-    /// The time of step 0.
-    origin_ms: u64,
-    latest: Option<Reading>,
-    intervals: Series<u32>,
-    host: Series<HostSample>,
-    services: NamedSeries<ServiceKey, ServiceSample, SERVICES_MAX>,
-    routes: NamedSeries<RouteKey, Requests<u32>, ROUTES_MAX>,
+/// The number of full blocks that wait in memory while the file cannot be written.
+const UNWRITTEN_MAX: usize = 7;
+
+/// The file of one [`Tier`](crate::Tier).
+pub trait RingFile {
+    /// Gives the file its whole size. Returns true if it lacked that, and may have lost its content.
+    fn allocate(&mut self, bytes: u64) -> io::Result<bool>;
+
+    /// Fills the whole buffer, or fails.
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+
+    fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 }
 
-impl UsageRing {
-    /// Adds the samples of a reading, and drops those that are too old. A second reading in the same
-    /// step is ignored.
-    pub fn record(&mut self, reading: Reading) {
-        match &self.latest {
-            Some(latest) if self.step_at(reading.at_ms) <= self.step_at(latest.at_ms) => return,
-            Some(_) => {}
-            None => self.origin_ms = reading.at_ms,
+/// A file in memory, which grows as it is written.
+impl RingFile for Vec<u8> {
+    fn allocate(&mut self, _: u64) -> io::Result<bool> {
+        Ok(self.is_empty())
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let stored = self.get(offset as usize..).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let (known, zeros) = buffer.split_at_mut(stored.len().min(buffer.len()));
+        known.copy_from_slice(&stored[..known.len()]);
+        zeros.fill(0);
+        Ok(())
+    }
+
+    fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let (start, end) = (offset as usize, offset as usize + bytes.len());
+        self.resize(self.len().max(end), 0);
+        self[start..end].copy_from_slice(bytes);
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Ring<File> {
+    pub(crate) file: File,
+    /// The start of all checksums.
+    seed: u32,
+    /// For each place in the file, the times of its block's records.
+    spans: Vec<Option<RangeInclusive<u64>>>,
+    /// Full blocks that the file lacks, oldest first.
+    unwritten: VecDeque<Block>,
+    current: Block,
+    /// The number of bytes of `current` that the file has.
+    written: usize,
+}
+
+impl<File: RingFile> Ring<File> {
+    /// Continues the newest block, so that restarts use up no room. A block that cannot be read
+    /// counts as empty.
+    pub(crate) fn open(file: File, file_bytes: u64, seed: u32) -> Ring<File> {
+        let spans = vec![None; file_bytes as usize / BLOCK_BYTES];
+        let current = Block::new(seed, 0);
+        let mut ring = Ring { file, seed, spans, unwritten: VecDeque::new(), current, written: 0 };
+        let mut buffer = vec![0; BLOCK_BYTES];
+        for place in 0..ring.spans.len() {
+            let Some(block) = ring.load(place, &mut buffer) else { continue };
+            ring.spans[place] = span_of(block.ends_ms());
+            if block.sequence >= ring.current.sequence {
+                ring.written = block.bytes.len();
+                ring.current = block;
+            }
         }
-        self.drop_before(self.first_step(reading.at_ms, MINUTES_MAX));
-        let step = self.step_at(reading.at_ms);
-        self.host.push(step, sample::of_host(self.latest.as_ref(), &reading));
-        if let Some(earlier) = &self.latest {
-            self.intervals.push(step, narrow(reading.at_ms - earlier.at_ms));
-            self.services.push(step, sample::of_services(earlier, &reading));
-            self.routes.push(step, sample::of_routes(earlier, &reading));
+        ring
+    }
+
+    /// Returns the time of the record that was appended last.
+    pub(crate) fn last_end_ms(&self) -> Option<u64> {
+        self.current.ends_ms().last()
+    }
+
+    /// Adds a record in memory. One that no block can hold loses some of its series.
+    pub(crate) fn append(&mut self, mut record: Record) {
+        while !self.current.append(&record) {
+            if self.current.is_empty() {
+                record.truncate(record.services.len() / 2, record.routes.len() / 2);
+            } else {
+                self.begin_block();
+            }
         }
-        self.latest = Some(reading);
+        let place = self.place_of(&self.current);
+        let known = self.spans[place].iter().flat_map(|span| [*span.start(), *span.end()]);
+        self.spans[place] = span_of(known.chain([record.end_ms]));
     }
 
-    /// Returns the time until the next step begins.
-    pub fn pause_ms(&self, now_ms: u64) -> u64 {
-        STEP_MS - now_ms.saturating_sub(self.origin_ms) % STEP_MS
+    /// Writes what the file lacks. After a failure, that stays readable, and the next call tries again.
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
+        if self.file.allocate(offset_of(self.spans.len()))? {
+            self.written = 0;
+        }
+        while let Some(block) = self.unwritten.front() {
+            let offset = offset_of(self.place_of(block));
+            self.file.write_at(offset, &block.bytes)?;
+            self.unwritten.pop_front();
+        }
+        if self.written < self.current.bytes.len() {
+            let offset = offset_of(self.place_of(&self.current)) + self.written as u64;
+            self.file.write_at(offset, &self.current.bytes[self.written..])?;
+            self.written = self.current.bytes.len();
+        }
+        Ok(())
     }
 
-    /// Drops the samples of deleted deployments, so that a new one of the same name starts empty.
-    pub fn retain_deployments(&mut self, exists: impl Fn(&DeploymentName) -> bool) {
-        self.services.retain(|key| exists(&key.deployment));
-        self.routes.retain(|key| exists(&key.deployment));
-    }
-
-    pub fn excerpt(&self, now_ms: u64, request: &ExcerptRequest) -> Excerpt {
-        let first = self.first_step(now_ms, request.minutes);
-        let mut excerpt = Excerpt {
-            age_ms: now_ms.saturating_sub(self.origin_ms),
-            intervals: self.intervals.since(first),
-            ..Excerpt::default()
+    /// Visits the records that end within `times`, about in the order in which they were appended.
+    pub(crate) fn read(
+        &self,
+        times: &RangeInclusive<u64>,
+        subjects: &mut Subjects,
+        mut visit: impl FnMut(&Record<usize>, &Subjects),
+    ) {
+        let mut visit_selected = |record: &Record<usize>, subjects: &Subjects| {
+            if times.contains(&record.end_ms) {
+                visit(record, subjects);
+            }
         };
-        let has_deployment = |name: &DeploymentName| request.deployments.contains(name);
-        let has_domain =
-            |domain: &str| request.domains.as_ref().is_none_or(|domains| domains.contains(domain));
-        match request.of {
-            UsageKind::Nodes => excerpt.host = self.host.since(first),
-            UsageKind::Services => {
-                excerpt.services =
-                    self.services.select(first, |key| has_deployment(&key.deployment));
-                excerpt.is_over_limit = self.services.has_refused_since(first);
+        let overlaps =
+            |span: &RangeInclusive<u64>| span.start() <= times.end() && times.start() <= span.end();
+        let mut buffer = vec![0; BLOCK_BYTES];
+        let oldest = self.place_of(&self.current) + 1;
+        for place in (oldest..self.spans.len()).chain(0..oldest) {
+            if !self.spans[place].as_ref().is_some_and(overlaps) {
+                continue;
             }
-            UsageKind::Routes => {
-                let is_selected =
-                    |key: &RouteKey| has_deployment(&key.deployment) && has_domain(&key.domain);
-                excerpt.routes = self.routes.select(first, is_selected);
-                excerpt.is_over_limit = self.routes.has_refused_since(first);
+            let mut in_memory = self.unwritten.iter().chain([&self.current]);
+            if let Some(block) = in_memory.find(|block| self.place_of(block) == place) {
+                block.read(subjects, &mut visit_selected);
+            } else if let Some(block) = self.load(place, &mut buffer) {
+                block.read(subjects, &mut visit_selected);
             }
         }
-        excerpt
     }
 
-    fn drop_before(&mut self, first: u32) {
-        self.intervals.drop_before(first);
-        self.host.drop_before(first);
-        self.services.drop_before(first);
-        self.routes.drop_before(first);
+    fn begin_block(&mut self) {
+        let next = Block::new(self.seed, self.current.sequence.wrapping_add(1));
+        let place = self.place_of(&next);
+        self.spans[place] = None;
+        let full = std::mem::replace(&mut self.current, next);
+        if std::mem::take(&mut self.written) < full.bytes.len() {
+            self.unwritten.push_back(full);
+        }
+        // The first block has the time at which the disk filled up, which says the most.
+        if self.unwritten.len() > UNWRITTEN_MAX {
+            self.unwritten.remove(1);
+        }
     }
 
-    /// Returns the oldest step that a view of the last minutes can show.
-    fn first_step(&self, now_ms: u64, minutes: u32) -> u32 {
-        self.step_at(now_ms).saturating_sub(steps_in(minutes) + SPARE_STEPS)
+    fn load(&self, place: usize, buffer: &mut [u8]) -> Option<Block> {
+        self.file.read_at(offset_of(place), buffer).ok()?;
+        Block::parse(self.seed, buffer).filter(|block| self.place_of(block) == place)
     }
 
-    fn step_at(&self, time_ms: u64) -> u32 {
-        narrow(time_ms.saturating_sub(self.origin_ms) / STEP_MS)
+    fn place_of(&self, block: &Block) -> usize {
+        (block.sequence % self.spans.len() as u64) as usize
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn offset_of(place: usize) -> u64 {
+    (place * BLOCK_BYTES) as u64
+}
 
-    #[test]
-    fn a_full_hour_at_the_limits_takes_less_than_7_mb() {
-        // The capacity of a queue doubles.
-        let capacity = ((steps_in(MINUTES_MAX) + SPARE_STEPS + 1) as usize).next_power_of_two();
-        let step_bytes = size_of::<(u32, u32)>()
-            + size_of::<(u32, HostSample)>()
-            + SERVICES_MAX * size_of::<(u32, ServiceSample)>()
-            + ROUTES_MAX * size_of::<(u32, Requests<u32>)>();
-        assert!(capacity * step_bytes < 7_000_000, "{capacity} steps of {step_bytes} bytes");
-    }
+fn span_of(times_ms: impl Iterator<Item = u64>) -> Option<RangeInclusive<u64>> {
+    let spans = times_ms.map(|time_ms| time_ms..=time_ms);
+    spans.reduce(|all, one| *all.start().min(one.start())..=*all.end().max(one.end()))
 }

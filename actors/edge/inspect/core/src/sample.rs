@@ -1,11 +1,25 @@
 //! The use during one step, as the difference between two readings.
 
-use crate::{ContainerReading, CpuTicks, Reading, Requests, RouteKey, ServiceKey, Space};
+use crate::requests::BUCKETS;
+use crate::{ContainerReading, CpuTicks, Reading, RouteKey, ServiceKey, Space};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// A figure of one step, of any length.
+pub(crate) trait Sample: Copy {
+    /// Makes this the sample of both times. Levels keep their peak, and counts add up.
+    fn absorb(&mut self, other: Self);
+}
+
+/// The milliseconds that samples cover.
+impl Sample for u32 {
+    fn absorb(&mut self, other: u32) {
+        *self = self.saturating_add(other);
+    }
+}
+
 /// The use of a whole host.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HostSample {
     /// Thousandths of all cores.
     pub(crate) cpu_permille: Option<u16>,
@@ -13,10 +27,21 @@ pub(crate) struct HostSample {
     pub(crate) disk: Option<Space>,
 }
 
+impl Sample for HostSample {
+    fn absorb(&mut self, other: HostSample) {
+        let fuller = |own: Option<Space>, other: Option<Space>| {
+            own.into_iter().chain(other).max_by_key(|space| space.used)
+        };
+        self.cpu_permille = self.cpu_permille.max(other.cpu_permille);
+        self.memory = fuller(self.memory, other.memory);
+        self.disk = fuller(self.disk, other.disk);
+    }
+}
+
 /// The use of a service's containers. A sum is unknown if one of its terms is.
 ///
 /// The short names keep an excerpt within the size of a reply.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ServiceSample {
     /// Ten-thousandths of one core.
     #[serde(rename = "c")]
@@ -32,6 +57,52 @@ impl ServiceSample {
         let sum = |own: Option<u32>, other: Option<u32>| Some(own?.saturating_add(other?));
         self.cpu = sum(self.cpu, other.cpu);
         self.memory_kib = sum(self.memory_kib, other.memory_kib);
+    }
+}
+
+impl Sample for ServiceSample {
+    fn absorb(&mut self, other: ServiceSample) {
+        self.cpu = self.cpu.max(other.cpu);
+        self.memory_kib = self.memory_kib.max(other.memory_kib);
+    }
+}
+
+/// The [`Requests`](crate::Requests) of one step.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RouteSample {
+    #[serde(rename = "c")]
+    pub(crate) client_errors: u32,
+    #[serde(rename = "s")]
+    pub(crate) server_errors: u32,
+    #[serde(rename = "d")]
+    pub(crate) durations: [u32; BUCKETS],
+    /// The highest rates of requests, of client errors and of server errors, in 1,000 seconds.
+    #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) peaks: Option<[u32; 3]>,
+}
+
+impl RouteSample {
+    fn count(&self) -> u64 {
+        self.durations.iter().copied().map(u64::from).sum()
+    }
+
+    /// Gives a single sample its rates. A late one covers more than one step.
+    pub(crate) fn derive_peaks(&mut self, interval_ms: u32) {
+        let counts = [self.count(), self.client_errors.into(), self.server_errors.into()];
+        let rate = |count: u64| (count as f64 * 1e6 / f64::from(interval_ms.max(1))).round() as u32;
+        self.peaks.get_or_insert(counts.map(rate));
+    }
+}
+
+impl Sample for RouteSample {
+    fn absorb(&mut self, other: RouteSample) {
+        self.client_errors.absorb(other.client_errors);
+        self.server_errors.absorb(other.server_errors);
+        for (sum, count) in self.durations.iter_mut().zip(other.durations) {
+            sum.absorb(count);
+        }
+        let both = self.peaks.zip(other.peaks);
+        self.peaks = both.map(|(own, other)| std::array::from_fn(|at| own[at].max(other[at])));
     }
 }
 
@@ -81,7 +152,7 @@ fn cpu_time(
 }
 
 /// Returns the routes that have had requests.
-pub(crate) fn of_routes(earlier: &Reading, now: &Reading) -> BTreeMap<RouteKey, Requests<u32>> {
+pub(crate) fn of_routes(earlier: &Reading, now: &Reading) -> BTreeMap<RouteKey, RouteSample> {
     if earlier.lacks_routes {
         return BTreeMap::new();
     }
@@ -91,8 +162,9 @@ pub(crate) fn of_routes(earlier: &Reading, now: &Reading) -> BTreeMap<RouteKey, 
     let mut routes = BTreeMap::new();
     for (key, counts) in &now.routes {
         let base = by_address.get(&(&key.domain, &key.path)).copied().unwrap_or_default();
-        let requests = counts.since(&base);
-        if requests.step_count() > 0 {
+        let mut requests = counts.since(&base);
+        if requests.count() > 0 {
+            requests.derive_peaks(narrow(now.at_ms.saturating_sub(earlier.at_ms)));
             routes.insert(key.clone(), requests);
         }
     }

@@ -1,6 +1,7 @@
 //! The dashboard in Chromium, through `jaco ui`. This file changes the cluster, and
 //! `actors/edge/dashboard/tools/browser/checks.js` looks at the page, which stays open throughout.
 
+mod past;
 mod picture;
 mod stacks;
 

@@ -7,6 +7,7 @@ mod compatibility;
 mod data;
 mod events;
 mod feature_level;
+mod first_apply;
 mod fixture;
 mod follows;
 mod golden;

@@ -1,23 +1,33 @@
-//! The last hour of use, and the addresses of a deployment.
+//! The use over time, and the addresses of a deployment.
 
 use crate::tests::Server;
 use jaco_endpoints::view::{ApplyRequest, DocumentsRequest};
 use jaco_endpoints::{Apply, GetUsage, ListAddresses, UsageKind, UsageQuery, UsageView};
 use jaco_fixtures as fixtures;
 use jaco_inspect_core::{
-    ContainerReading, Reading, Requests, RouteKey, STEP_MS, ServiceKey, Space, UsageRing,
+    ContainerReading, Reading, Requests, RouteKey, STEP_MS, ServiceKey, Space, UsageStore,
 };
 use jaco_model::command::Command;
 use jaco_model::entity::InstanceState;
-use jaco_model::{ErrorCode, WallMs};
+use jaco_model::{ClusterId, ErrorCode, WallMs};
 
-/// Returns two readings of a service and a route of each deployment.
-pub(crate) fn ring(deployments: &[&str]) -> UsageRing {
-    let mut ring = UsageRing::default();
+fn now_ms() -> u64 {
+    jaco_kit::Clock::new().wall().0
+}
+
+/// Returns two recent readings of a service and a route of each deployment.
+pub(crate) fn ring(deployments: &[&str]) -> UsageStore<Vec<u8>> {
+    ring_of_revision(deployments, WallMs(u64::MAX))
+}
+
+fn ring_of_revision(deployments: &[&str], applied_at: WallMs) -> UsageStore<Vec<u8>> {
+    let mut ring = UsageStore::open(&ClusterId::new("test"), |_| Vec::new());
+    let start_ms = now_ms() - 4 * STEP_MS;
     for step in [0, 1] {
         let memory = Some(Space { used: 1, total: 2 });
         let mut reading = Reading { at_ms: step * STEP_MS, memory, ..Reading::default() };
         for name in deployments.iter().copied() {
+            reading.applied_at.insert(name.into(), applied_at);
             let service = ServiceKey { deployment: name.into(), service: "web".into() };
             let container =
                 ContainerReading { service, age_ms: None, cpu_ns: 0, memory_bytes: 1_024 };
@@ -26,7 +36,7 @@ pub(crate) fn ring(deployments: &[&str]) -> UsageRing {
             let route = RouteKey { domain, path: String::new(), deployment: name.into() };
             reading.routes.insert(route, Requests { durations: [step; 13], ..Requests::default() });
         }
-        ring.record(reading);
+        ring.record(WallMs(start_ms + step * STEP_MS), reading).unwrap();
     }
     ring
 }
@@ -69,6 +79,29 @@ async fn a_caller_sees_only_existing_deployments_that_it_may_read() {
 }
 
 #[actix_web::test]
+async fn a_deployment_does_not_inherit_the_samples_of_its_name() {
+    let server = cluster(&[]).await;
+    let first = server.daemon.state().first_applied_at(&"shop".into()).unwrap();
+    for (applied_at, expected) in [(first, 1), (WallMs(first.0 - 1), 0)] {
+        let ring = ring_of_revision(&["shop"], applied_at);
+        server.daemon.rings.lock().unwrap().insert("a".into(), ring);
+        let view = usage(&server.with_token("deploy:shop"), query(UsageKind::Services)).await;
+        assert_eq!(view.services.len(), expected);
+    }
+}
+
+#[actix_web::test]
+async fn a_range_selects_the_points_and_begins_at_most_14_days_ago() {
+    let server = cluster(&["a"]).await;
+    let all = UsageQuery { since: Some(0), until: Some(u64::MAX), ..query(UsageKind::Services) };
+    let view = usage(&server, all.clone()).await;
+    assert_eq!((view.step_seconds, view.services.len()), (3_600, 2));
+    assert!((336..=337).contains(&view.reporting_nodes.len()));
+    let earlier = UsageQuery { since: None, until: Some(now_ms() - 600_000), ..all };
+    assert_eq!(usage(&server, earlier).await.services, []);
+}
+
+#[actix_web::test]
 async fn the_filters_select_a_node_a_deployment_and_domains() {
     let server = cluster(&["a", "b"]).await;
     let requests = async |query| {
@@ -102,7 +135,10 @@ async fn a_bad_query_is_refused() {
     let all = UsageQuery::default;
     for (query, code) in [
         (UsageQuery { minutes: Some(0), ..all() }, ErrorCode::ValidationFailed),
-        (UsageQuery { minutes: Some(61), ..all() }, ErrorCode::ValidationFailed),
+        (UsageQuery { minutes: Some(20_161), ..all() }, ErrorCode::ValidationFailed),
+        (UsageQuery { since: Some(1), minutes: Some(1), ..all() }, ErrorCode::ValidationFailed),
+        (UsageQuery { since: Some(u64::MAX), ..all() }, ErrorCode::ValidationFailed),
+        (UsageQuery { until: Some(1), ..all() }, ErrorCode::ValidationFailed),
         (UsageQuery { node: Some("c".into()), ..all() }, ErrorCode::NotFound),
         (UsageQuery { deployment: Some("gone".into()), ..all() }, ErrorCode::DeploymentNotFound),
     ] {

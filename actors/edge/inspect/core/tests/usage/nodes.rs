@@ -1,15 +1,15 @@
 //! The use of hosts, and the axis of time.
 
-use super::{NOW, Node, minute, view};
+use super::{NOW, Node, minute};
 use jaco_endpoints::UsageKind::Nodes;
-use jaco_inspect_core::{CpuTicks, Reading, STEP_MS, Space, UsageRing};
+use jaco_inspect_core::{CpuTicks, Reading, STEP_MS, Space, pause_ms};
 use jaco_model::WallMs;
 
 fn cpu(busy: u64, total: u64) -> Reading {
     Reading { cpu: Some(CpuTicks { busy, total }), ..Reading::default() }
 }
 
-fn memory(used: u64) -> Reading {
+pub(crate) fn memory(used: u64) -> Reading {
     Reading { memory: Some(Space { used, total: 1_000 }), ..Reading::default() }
 }
 
@@ -48,7 +48,7 @@ fn a_pause_of_the_daemon_is_a_gap() {
 #[test]
 fn late_and_repeated_readings_keep_one_sample_in_each_point() {
     let mut node = Node::with([memory(1)]);
-    for (at_ms, used) in [(29_000, 2), (30_000, 3), (30_001, 9), (45_000, 4)] {
+    for (at_ms, used) in [(28_000, 2), (30_000, 3), (30_001, 9), (45_000, 4)] {
         node.read_at(at_ms, memory(used));
     }
     assert_eq!(minute(Nodes, &[&node]).nodes[0].memory_bytes, [1, 2, 3, 4].map(Some));
@@ -57,34 +57,20 @@ fn late_and_repeated_readings_keep_one_sample_in_each_point() {
 #[test]
 fn nodes_with_any_clock_and_any_phase_fill_the_last_point() {
     for since_reading_ms in (0..STEP_MS).step_by(500) {
-        let mut other = Node::default();
+        let mut other = Node::new();
         for step in 0..9 {
-            other.read_at(987_654_321 + step * STEP_MS, memory(step));
+            other.read_at(987_660_000 + step * STEP_MS, memory(step));
         }
-        other.now_ms = 987_654_321 + 8 * STEP_MS + since_reading_ms;
+        other.now_ms = 987_660_000 + 8 * STEP_MS + since_reading_ms;
         let view = minute(Nodes, &[&Node::with((0..9).map(memory)), &other]);
         assert_eq!(view.reporting_nodes, [2; 4], "{since_reading_ms}");
-        let newest = if since_reading_ms < 5_000 { 7 } else { 8 };
+        let newest = if since_reading_ms < 4_000 { 7 } else { 8 };
         assert_eq!(view.nodes[1].memory_bytes[3], Some(newest), "{since_reading_ms}");
     }
 }
 
 #[test]
-fn the_last_hour_is_kept_and_no_more() {
-    let mut node = Node::with((0..1_000).map(memory));
-    let hour = view(Nodes, 60, &[&node]).nodes.remove(0).memory_bytes;
-    assert_eq!(hour, Vec::from_iter((760..1_000).map(Some)));
-    // A request at an earlier time would find older samples if the ring still had them.
-    node.now_ms = 750 * STEP_MS;
-    assert_eq!(view(Nodes, 60, &[&node]).nodes, []);
-}
-
-#[test]
-fn the_pace_does_not_drift() {
-    let mut ring = UsageRing::default();
-    ring.record(Reading { at_ms: 700, ..Reading::default() });
-    assert_eq!(
-        [700, 730, 15_699, 15_900].map(|now| ring.pause_ms(now)),
-        [15_000, 14_970, 1, 14_800]
-    );
+fn the_pace_does_not_drift_and_an_early_timer_takes_no_second_sample() {
+    let pauses = [15_000, 15_030, 28_999, 29_999].map(|now| pause_ms(WallMs(now)));
+    assert_eq!(pauses, [15_000, 14_970, 1_001, 15_001]);
 }

@@ -10,7 +10,7 @@ const FAST: usize = 1;
 const SLOW: usize = 9;
 const ENDLESS: usize = 12;
 
-fn key(deployment: &str, path: &str) -> RouteKey {
+pub(crate) fn key(deployment: &str, path: &str) -> RouteKey {
     RouteKey {
         domain: "shop.test".to_owned(),
         path: path.to_owned(),
@@ -28,7 +28,7 @@ fn reading(deployment: &str, requests: Requests) -> Reading {
     Reading { routes: [(key(deployment, ""), requests)].into(), ..Reading::default() }
 }
 
-fn fast(count: u64) -> Reading {
+pub(crate) fn fast(count: u64) -> Reading {
     reading("shop", requests(FAST, count))
 }
 
@@ -118,6 +118,21 @@ fn an_hour_of_the_most_routes_fits_into_a_frame_between_peers() {
         Reading { routes: routes.collect(), ..Reading::default() }
     });
     let excerpt = Node::with(readings).excerpt(Routes, 60);
+    assert!(excerpt.is_over_limit);
+    assert!(serde_json::to_vec(&excerpt).unwrap().len() < 8_000_000);
+}
+
+#[test]
+fn a_longer_view_of_the_most_routes_fits_too() {
+    let mut node = Node::new();
+    for minute in 0..=360 {
+        let count = minute * 9_999_999;
+        let requests =
+            Requests { client_errors: count, server_errors: count, durations: [count; 13] };
+        let routes = (0..120).map(|number| (key("shop", &format!("/{number}")), requests));
+        node.read_at(minute * 60_000, Reading { routes: routes.collect(), ..Reading::default() });
+    }
+    let excerpt = node.excerpt(Routes, 360);
     assert!(excerpt.is_over_limit);
     assert!(serde_json::to_vec(&excerpt).unwrap().len() < 8_000_000);
 }

@@ -1,13 +1,15 @@
 //! The use of services.
 
-use super::{Node, minute};
+use super::{Node, deployments, minute};
 use jaco_endpoints::UsageKind::Services;
-use jaco_inspect_core::{ContainerReading, Reading, SERVICES_MAX, STEP_MS, ServiceKey};
+use jaco_inspect_core::{
+    ContainerReading, ExcerptRequest, Reading, SERVICES_MAX, STEP_MS, ServiceKey, Window, merge,
+};
 
 const MIB: u64 = 1 << 20;
 
 /// Returns a container of `shop` that has run for a day.
-fn container(service: &str, cpu_seconds: u64) -> ContainerReading {
+pub(crate) fn container(service: &str, cpu_seconds: u64) -> ContainerReading {
     ContainerReading {
         service: ServiceKey { deployment: "shop".into(), service: service.into() },
         age_ms: Some(86_400_000),
@@ -17,7 +19,7 @@ fn container(service: &str, cpu_seconds: u64) -> ContainerReading {
 }
 
 /// Returns a reading of containers, whose ids are their positions.
-fn reading(containers: impl IntoIterator<Item = ContainerReading>) -> Reading {
+pub(crate) fn reading(containers: impl IntoIterator<Item = ContainerReading>) -> Reading {
     let with_ids = containers.into_iter().enumerate().map(|(id, one)| (id.to_string(), one));
     Reading { containers: with_ids.collect(), ..Reading::default() }
 }
@@ -86,18 +88,26 @@ fn the_line_of_a_service_ends_with_its_last_container_and_keeps_its_name() {
 }
 
 #[test]
-fn a_deleted_deployment_leaves_nothing_to_one_of_the_same_name() {
-    let mut node = Node::with([web(0), web(3)]);
-    node.ring.retain_deployments(|name| name.as_str() != "shop");
-    assert_eq!(minute(Services, &[&node]).services, []);
+fn a_line_goes_on_through_deploys_and_begins_anew_after_a_deletion() {
+    let revision =
+        |applied_at_ms, seconds| Reading { applied_at: deployments(applied_at_ms), ..web(seconds) };
+    let node = Node::with([revision(1, 0), revision(1, 15), revision(2, 18), revision(3, 24)]);
+    let cpu = |minutes, first_applied_ms| {
+        let window = Window::ending(node.now(), minutes);
+        let request = ExcerptRequest::new(Services, window, deployments(first_applied_ms));
+        let mut view = merge(window, [("a".to_owned(), node.answer(&request))].into());
+        Vec::from_iter(view.services.remove(0).cpu_percent.into_iter().flatten())
+    };
+    assert_eq!((cpu(1, 1), cpu(1, 2)), (vec![100.0, 20.0, 40.0], vec![20.0, 40.0]));
+    assert_eq!((cpu(20_160, 1), cpu(20_160, 2)), (vec![100.0], vec![40.0]));
 }
 
 #[test]
-fn a_service_beyond_the_limit_is_reported_and_gets_the_room_of_one_that_has_expired() {
-    let many = || reading((0..SERVICES_MAX).map(|number| container(&format!("s{number}"), 0)));
-    let mut node = Node::with([many(), many()]);
+fn a_service_beyond_the_limit_is_reported() {
+    let many = |count| reading((0..count).map(|number| container(&format!("s{number}"), 0)));
+    let mut node = Node::with([many(SERVICES_MAX), many(SERVICES_MAX)]);
     assert!(!node.excerpt(Services, 1).is_over_limit);
-    node.read_at(2 * STEP_MS, web(0));
+    node.read_at(2 * STEP_MS, many(SERVICES_MAX + 1));
     assert!(node.excerpt(Services, 1).is_over_limit);
     assert_eq!(minute(Services, &[&node]).services.len(), SERVICES_MAX);
     node.read_at(250 * STEP_MS, web(0));

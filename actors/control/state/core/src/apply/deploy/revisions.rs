@@ -74,6 +74,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         former_homes: deployment.as_ref().map(|old| old.former_homes.clone()).unwrap_or_default(),
         promise: deployment.as_ref().and_then(|old| old.promise.clone()),
         data_changed_in: deployment.as_ref().and_then(|old| old.data_changed_in),
+        first_applied_at: deployment.as_ref().and_then(|old| old.first_applied_at),
         rolled_back_images: deployment
             .map(|old| old.rolled_back_images.clone())
             .unwrap_or_default(),
@@ -212,6 +213,10 @@ pub(in crate::apply) fn prune_history(state: &mut State, name: &DeploymentName) 
     needed.insert(deployment.revision);
     needed.extend(deployment.previous);
     needed.extend(state.active_runs_of(name).map(|run| run.revision));
+    if deployment.first_applied_at.is_none() && state.feature_level() >= level::FIRST_APPLY {
+        let first_applied_at = state.first_applied_at(name);
+        state.put(Deployment { first_applied_at, ..Deployment::clone(deployment) });
+    }
     for number in numbers.into_iter().take(n_surplus).filter(|number| !needed.contains(number)) {
         state.take::<RevisionRecord>(&(name.clone(), number));
     }

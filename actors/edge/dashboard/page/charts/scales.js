@@ -1,6 +1,6 @@
 // The arithmetic of charts: units, the marks of the axes, and the outline of a line.
 
-import { bytes } from "./format.js";
+import { bytes, day, hourAndMinute } from "../format.js";
 
 /** @typedef {(number | null)[]} Values One for each point in time; `null` is a gap. */
 
@@ -19,6 +19,10 @@ const SPANS = /** @type {const} */ ([
   [15, 5],
   [30, 10],
   [60, 15],
+  [360, 120],
+  [1440, 360],
+  [10_080, 2880],
+  [20_160, 5760],
 ]);
 
 /** @type {Unit} */
@@ -70,22 +74,28 @@ export function topOf(highest, { least, isBinary }) {
  * @param {number} measuredMs
  */
 export function spanOf(measuredMs) {
-  const [span, every] = SPANS.find(([span]) => span * MINUTE_MS >= measuredMs) ?? SPANS[4];
+  const [span, every] = SPANS.find(([span]) => span * MINUTE_MS >= measuredMs) ?? SPANS[8];
   return { spanMs: span * MINUTE_MS, everyMs: every * MINUTE_MS };
 }
 
 /**
- * Returns the round times between two moments, except those whose label would leave the chart.
+ * Returns the round local times between two moments, except those whose label would leave the chart.
  * @param {number} startMs
  * @param {number} endMs
  * @param {number} everyMs
  */
-export function timeMarks(startMs, endMs, everyMs) {
+export function timeTicks(startMs, endMs, everyMs) {
   const margin = (endMs - startMs) * 0.05;
-  const marks = [];
-  const first = Math.ceil((startMs + margin) / everyMs) * everyMs;
-  for (let time = first; time <= endMs - margin; time += everyMs) marks.push(time);
-  return marks;
+  const ticks = [];
+  for (let round = Math.floor(startMs / everyMs) - 1; round <= endMs / everyMs + 1; round++) {
+    // The time at which a local clock shows what UTC does at this one, also after summer time ends.
+    const date = new Date(new Date(round * everyMs).toISOString().slice(0, -1));
+    const ms = date.getTime();
+    const isMidnight = date.getHours() === 0 && date.getMinutes() === 0;
+    const label = isMidnight ? day(ms) : hourAndMinute(ms);
+    if (ms >= startMs + margin && ms <= endMs - margin) ticks.push({ ms, label });
+  }
+  return ticks;
 }
 
 /**

@@ -1,12 +1,16 @@
 // Draws series over time. The browser stretches a chart to its box, so nothing here measures one.
 
 /** @import { UsageView } from "jaco-api" */
+/** @import { Mark } from "./marks.js" */
 /** @import { Unit, Values } from "./scales.js" */
-import { h } from "./dom.js";
-import { clock, hourAndMinute } from "./format.js";
-import { keep, redraw } from "./live.js";
-import { link } from "./parts.js";
-import { outline, peak, runs, spanOf, timeMarks, topOf } from "./scales.js";
+import { setFilter, time } from "../address.js";
+import { h } from "../dom.js";
+import { clock, dayAndMinute, hourAndMinute } from "../format.js";
+import { keep, redraw } from "../live.js";
+import { link } from "../parts.js";
+import { readMarks } from "./marks.js";
+import { period } from "./period.js";
+import { outline, peak, runs, spanOf, timeTicks, topOf } from "./scales.js";
 
 /** @typedef {{ name: string, values: Values, colour: string | number, href?: string }} Line */
 
@@ -19,45 +23,75 @@ import { outline, peak, runs, spanOf, timeMarks, topOf } from "./scales.js";
  * The points that some charts show, and the one under the pointer, which they share.
  * @typedef {object} Axis
  * @property {number} points
- * @property {(index: number) => number} timeOf
- * @property {number[]} marks
+ * @property {number} stepMs
+ * @property {(index: number) => number} timeOf The end of a point.
+ * @property {{ ms: number, label: string }[]} ticks
+ * @property {Mark[]} marks
  * @property {boolean[]} partial True for a point that lacks the share of some nodes.
- * @property {number | undefined} chosen
+ * @property {number | undefined} chosen The point under the pointer, or else the pinned one.
  * @property {(index: number | undefined) => void} choose
+ * @property {number | undefined} pinned The point that a click has put into the address.
+ * @property {(index: number) => void} pin
  */
 
 /**
- * Returns the axis for a view. It is shorter than an hour while the daemons are young.
+ * Returns the axis for a view. That of the last hour is shorter while the cluster is young.
  * @param {UsageView} view
  * @param {boolean} hasSums
+ * @param {Parameters<typeof readMarks>[1]} owner
  * @returns {Axis}
  */
-export function axisOf({ end, step_seconds, reporting_nodes, asked_nodes }, hasSums) {
+export function axisOf({ end, step_seconds, reporting_nodes, asked_nodes }, hasSums, owner) {
   const endMs = Date.parse(end);
   const stepMs = step_seconds * 1000;
-  const first = reporting_nodes.findIndex((nodes) => nodes > 0);
+  const { minutes, until } = period();
+  const first = minutes || until ? 0 : reporting_nodes.findIndex((nodes) => nodes > 0);
   const measured = first < 0 ? 0 : reporting_nodes.length - first;
   const { spanMs, everyMs } = spanOf(measured * stepMs);
   const points = Math.min(reporting_nodes.length, spanMs / stepMs);
   const timeOf = (/** @type {number} */ index) => endMs - (points - 1 - index) * stepMs;
+  const nearestTime = (/** @type {number} */ index) =>
+    timeOf(Math.max(0, Math.min(points - 1, index)));
+  /** @param {number} ms */
+  const pointAt = (ms) => {
+    const index = Math.ceil((ms - timeOf(0)) / stepMs);
+    return index >= 0 && index < points ? index : undefined;
+  };
   // A time, so that the choice stays on its values when newer ones arrive.
   const cursor = keep("cursor", () => ({ ms: Number.NaN }));
-  const index = Math.round((cursor.ms - timeOf(0)) / stepMs);
+  const pinned = pointAt(time("at") ?? Number.NaN);
+  const startMs = timeOf(-1);
+  // The last point of the present may end before the latest deploy.
+  const isShown = (/** @type {Mark} */ mark) =>
+    mark.endMs > startMs && (!until || mark.startMs <= endMs);
   return {
     points,
+    stepMs,
     timeOf,
-    marks: timeMarks(timeOf(0), endMs, everyMs),
+    ticks: timeTicks(timeOf(0), endMs, everyMs),
+    marks: readMarks(startMs, owner).filter(isShown),
     partial: reporting_nodes
       .slice(-points)
       .map((nodes) => hasSums && nodes > 0 && nodes < asked_nodes),
-    chosen: index >= 0 && index < points ? index : undefined,
+    chosen: pointAt(cursor.ms) ?? pinned,
     choose(index) {
-      const ms =
-        index === undefined ? Number.NaN : timeOf(Math.max(0, Math.min(points - 1, index)));
+      const ms = index === undefined ? Number.NaN : nearestTime(index);
       if (!Object.is(ms, cursor.ms)) redraw();
       cursor.ms = ms;
     },
+    pinned,
+    pin: (index) => setFilter("at", String(nearestTime(index)), "replaceState"),
   };
+}
+
+/**
+ * Names a point: a single sample by its time, and a longer step by its start and end.
+ * @param {Axis} axis
+ * @param {number} index
+ */
+function nameOf({ stepMs, timeOf }, index) {
+  if (stepMs < 60_000) return clock(timeOf(index));
+  return `${dayAndMinute(timeOf(index - 1))}–${hourAndMinute(timeOf(index))}`;
 }
 
 /**
@@ -69,7 +103,7 @@ export function chart(axis, { title, detail, unit, lines: whole, top: fixedTop }
   const lines = whole.map((line) => ({ ...line, values: line.values.slice(-axis.points) }));
   const top = fixedTop || topOf(peak(lines.map((line) => peak(line.values))), unit);
   const index = axis.chosen ?? axis.points - 1;
-  const time = clock(axis.timeOf(index));
+  const when = nameOf(axis, index);
   const textOf = (/** @type {Line} */ { values }) => {
     const value = values[index];
     return typeof value === "number" ? unit.format(value) : undefined;
@@ -78,11 +112,11 @@ export function chart(axis, { title, detail, unit, lines: whole, top: fixedTop }
   const slider = {
     role: "slider",
     tabindex: 0,
-    "aria-label": `${title}, ${detail}. The arrow keys move through time.`,
+    "aria-label": `${title}, ${detail}. The arrow keys move through time, and Enter chooses a moment.`,
     "aria-valuemin": 0,
     "aria-valuemax": axis.points - 1,
     "aria-valuenow": index,
-    "aria-valuetext": `${time}: ${spoken}`,
+    "aria-valuetext": `${when}: ${spoken}`,
   };
   const entries = lines.map((line) =>
     h(
@@ -101,7 +135,7 @@ export function chart(axis, { title, detail, unit, lines: whole, top: fixedTop }
       {},
       h("strong", {}, title),
       h("span.note", {}, detail),
-      h("time", { "data-chosen": axis.chosen !== undefined }, time),
+      h("time", { "data-chosen": axis.chosen !== undefined }, when),
     ),
     h("div.plot", { ...slider, ...controls(axis, index) }, plot(axis, lines, top, unit)),
     h("ul.readout", {}, entries),
@@ -117,7 +151,7 @@ export function chart(axis, { title, detail, unit, lines: whole, top: fixedTop }
 function highest(axis, values, unit) {
   const value = peak(values);
   if (value === 0) return null;
-  return `, highest ${unit.format(value)} at ${clock(axis.timeOf(values.indexOf(value)))}`;
+  return `, highest ${unit.format(value)} at ${nameOf(axis, values.indexOf(value))}`;
 }
 
 /**
@@ -125,12 +159,13 @@ function highest(axis, values, unit) {
  * @param {Axis} axis
  * @param {number} index The point on display.
  */
-function controls({ points, choose }, index) {
-  /** @param {PointerEvent} event */
-  const point = ({ clientX, currentTarget }) => {
+function controls({ points, choose, pin }, index) {
+  /** @param {MouseEvent} event */
+  const pointUnder = ({ clientX, currentTarget }) => {
     const { left, width } = /** @type {Element} */ (currentTarget).getBoundingClientRect();
-    choose(Math.round(((clientX - left) / width) * (points - 1)));
+    return Math.round(((clientX - left) / width) * (points - 1));
   };
+  const point = (/** @type {PointerEvent} */ event) => choose(pointUnder(event));
   /** @type {Record<string, number | undefined>} */
   const targets = {
     ArrowLeft: index - 1,
@@ -142,12 +177,14 @@ function controls({ points, choose }, index) {
   return {
     onpointerdown: point,
     onpointermove: point,
+    onclick: (/** @type {MouseEvent} */ event) => pin(pointUnder(event)),
     // A finger covers the chart, so its choice stays after it is lifted.
     onpointerleave: (/** @type {PointerEvent} */ { pointerType }) => {
       if (pointerType !== "touch") choose(undefined);
     },
     onblur: () => choose(undefined),
     onkeydown: (/** @type {KeyboardEvent} */ event) => {
+      if (event.key === "Enter") pin(index);
       if (!(event.key in targets) || event.altKey || event.ctrlKey || event.metaKey) return;
       event.preventDefault();
       choose(targets[event.key]);
@@ -161,8 +198,10 @@ function controls({ points, choose }, index) {
  * @param {number} top
  * @param {Unit} unit
  */
-function plot({ points, timeOf, marks, partial, chosen }, lines, top, unit) {
+function plot({ points, timeOf, ticks, marks, partial, chosen, pinned }, lines, top, unit) {
   const last = points - 1;
+  const shareAt = (/** @type {number} */ ms) =>
+    Math.max(0, Math.min(1, (ms - timeOf(0)) / (timeOf(last) - timeOf(0))));
   const levels = [1, 0.5, 0].map((share) => {
     const y = percent(1 - share);
     const label = share === 0 ? "0" : unit.format(top * share).replace(/\.0 /, " ");
@@ -171,10 +210,9 @@ function plot({ points, timeOf, marks, partial, chosen }, lines, top, unit) {
       h("text.level", { x: -8, y, dy: "0.33em" }, label),
     ];
   });
-  const times = marks.map((time) => {
-    const x = percent((time - timeOf(0)) / (timeOf(last) - timeOf(0)));
-    return h("text.time", { key: time, x, y: "100%", dy: "1.4em" }, hourAndMinute(time));
-  });
+  const times = ticks.map(({ ms, label }) =>
+    h("text.time", { key: ms, x: percent(shareAt(ms)), y: "100%", dy: "1.4em" }, label),
+  );
   const shades = runs(partial).map(([from, to]) => {
     const x = Math.max(0, from - 0.5);
     return h("rect.partial", { x, width: Math.min(last, to + 0.5) - x, height: 100 });
@@ -191,9 +229,35 @@ function plot({ points, timeOf, marks, partial, chosen }, lines, top, unit) {
     h("svg", box, shades),
     levels,
     times,
+    marks.map((mark) => drawMark(mark, shareAt(mark.startMs), shareAt(mark.endMs))),
     h("svg", box, paths),
+    pinned !== undefined && vertical("line.pinned", percent(pinned / last)),
     chosen !== undefined && cursor(percent(chosen / last), lines, chosen, top),
   );
+}
+
+/**
+ * A deploy is a line with a dot at its top. An alert is a bar above the chart for as long as it fires.
+ * @param {Mark} mark
+ * @param {number} start A share of the width.
+ * @param {number} end
+ */
+function drawMark({ kind, event }, start, end) {
+  const [x1, x2, y] = [percent(start), percent(end), kind === "alert" ? -10 : -4];
+  return h(
+    "svg",
+    { key: event.id, "data-mark": kind },
+    kind === "deploy" && vertical("line.deploy", x1),
+    h("line.head", { x1, x2, y1: y, y2: y }),
+  );
+}
+
+/**
+ * @param {string} selector
+ * @param {string} x
+ */
+function vertical(selector, x) {
+  return h(selector, { x1: x, x2: x, y1: 0, y2: "100%" });
 }
 
 /**
@@ -213,7 +277,7 @@ function cursor(x, lines, index, top) {
       "data-line": colour,
     });
   });
-  return [h("line.cursor", { x1: x, x2: x, y1: 0, y2: "100%" }), dots];
+  return [vertical("line.cursor", x), dots];
 }
 
 /** @param {number} share */
