@@ -23,7 +23,8 @@ use jaco_endpoints::view::{
 };
 use jaco_images::{Images, Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{
-    Inventory, InventoryRequest, LogNodes, MeasureUsage, RecallUsage, TakeInventory, Usages,
+    DiskReport, Inventory, InventoryRequest, LogNodes, MeasureDisk, MeasureUsage, RecallUsage,
+    TakeInventory, Usages,
 };
 use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_kit::{Branch, Clock, Supervisor, task};
@@ -377,6 +378,10 @@ impl Backend for DaemonBackend {
         input: ByteStream,
     ) -> ByteStream {
         jaco_sessions::open_copy(&self.channels.rpc, copy, work, input)
+    }
+
+    fn measure_disk(&self, node: &NodeId) -> BoxFuture<Result<DiskReport, Fault>> {
+        Box::pin(self.channels.rpc.call_unnamed(node, MeasureDisk {}))
     }
 
     fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>> {

@@ -4,7 +4,7 @@ use crate::acme_setup::AcmeSetup;
 use crate::config::Config;
 use crate::host_lock::HostLocked;
 use crate::hub::{Cores, Hub, HubParts, Mailboxes, StatusChannels, start_encoder};
-use crate::network_setup::{NetworkSetup, entry_settings};
+use crate::network_setup::NetworkSetup;
 use crate::peer_server::{self, PeerServer, PeerServerDeps};
 use crate::socket_store::SocketStore;
 use jaco_api::Membership;
@@ -117,9 +117,8 @@ pub(crate) fn start(
     let disk = Persister::spawn(store, mailboxes.raft.sender())?;
     let engine = start_engine(options, &cluster, &mailboxes.runtime);
 
-    let entry = entry_settings(config);
     let table =
-        super::calls::table(options.requests, &node, &engine, options.content, channels, entry);
+        super::calls::table(options.requests, &node, &engine, options.content, channels, config);
     let handlers = Arc::new(table);
     channels.rpc.set_own(node.clone(), handlers.clone());
 

@@ -1,19 +1,22 @@
 //! The table of all calls and streams that this node serves, to its peers and to itself.
 
+use crate::boot::ENGINE_FILES;
+use crate::config::Config;
 use crate::content::Content;
 use crate::hub::{
     DescribeEntryHost, DigestChannels, FindStranger, Hub, HubHandle, LendState, ReachContainers,
     ReadFollowPolls, StatusChannels,
 };
+use crate::network_setup::entry_settings;
 use jaco_inspect::{
-    CheckListeners, CollectFacts, ListKeptLogs, MeasureUsage, ReadLogs, RecallUsage, SearchLog,
-    TakeInventory, VolumeNames,
+    CheckListeners, CollectFacts, DiskMeter, ListKeptLogs, MeasureDisk, MeasureUsage,
+    OwnDirectories, ReadLogs, RecallUsage, SearchLog, TakeInventory, VolumeNames,
 };
 use jaco_kit::Clock;
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, InstanceId, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
-use jaco_runtime::DriverHandle;
+use jaco_runtime::{DriverHandle, LogStore};
 use jaco_views::LastPolls;
 use std::sync::Arc;
 
@@ -23,7 +26,7 @@ pub(crate) fn table(
     engine: &DriverHandle,
     content: &Content,
     channels: &StatusChannels,
-    entry: jaco_entry_core::Settings,
+    config: &Config,
 ) -> Handlers {
     let mut table = Table { handlers: Handlers::default(), hub };
     table.on_hub(async |hub, from, Ping(beat)| Ok(Ping(hub.handle_probe(from, beat))));
@@ -48,15 +51,7 @@ pub(crate) fn table(
     table.on_hub(async |hub, _, DescribeLog {}| hub.describe_log().await);
 
     let mut handlers = table.handlers;
-    let host = (engine.clone(), channels.state.subscribe(), me.clone());
-    handlers.call(host, |(driver, states, me), _, call: TakeInventory| async move {
-        let engine = driver.connected_engine().await;
-        let state = states.borrow().clone();
-        call.serve(engine, VolumeNames { state: &state, node: &me }).await
-    });
-    handlers.stream(engine.clone(), |driver, _, call: ReadLogs, _| call.serve(driver));
-    handlers.stream(engine.clone(), |driver, _, call: ListKeptLogs, _| call.serve(driver));
-    handlers.stream(engine.clone(), |driver, _, call: SearchLog, _| call.serve(driver));
+    add_engine_queries(&mut handlers, me, engine, channels, config);
     let polls = (channels.follows.clone(), channels.tag_checks.subscribe());
     handlers.call(polls, |(driver, tags), _, ReadFollowPolls| async move {
         Ok(LastPolls { branches: driver.polls(), tags: tags.borrow().clone() })
@@ -66,6 +61,7 @@ pub(crate) fn table(
         let state = own.state.borrow().clone();
         own.usage.excerpt(state, WallMs(Clock::new().wall().0), request)
     });
+    let entry = entry_settings(config);
     handlers.call(entry, |settings, _, call: DescribeEntryHost| call.serve(settings));
     handlers.call((), |(), _, call: FindStranger| call.serve());
     handlers.call(channels.clone(), |own, _, call: DigestChannels| call.serve(own));
@@ -92,6 +88,36 @@ pub(crate) fn table(
     content.images.register(&mut handlers);
     content.volumes.register(&mut handlers);
     handlers
+}
+
+/// Adds the queries that the engine and the disks answer.
+fn add_engine_queries(
+    handlers: &mut Handlers,
+    me: &NodeId,
+    engine: &DriverHandle,
+    channels: &StatusChannels,
+    config: &Config,
+) {
+    let host = (engine.clone(), channels.state.subscribe(), me.clone());
+    handlers.call(host, |(driver, states, me), _, call: TakeInventory| async move {
+        let engine = driver.connected_engine().await;
+        let state = states.borrow().clone();
+        call.serve(engine, VolumeNames { state: &state, node: &me }).await
+    });
+    handlers.stream(engine.clone(), |driver, _, call: ReadLogs, _| call.serve(driver));
+    handlers.stream(engine.clone(), |driver, _, call: ListKeptLogs, _| call.serve(driver));
+    handlers.stream(engine.clone(), |driver, _, call: SearchLog, _| call.serve(driver));
+    let directories = OwnDirectories {
+        data: config.data_dir.clone(),
+        kept_logs: config.data_dir.join(ENGINE_FILES).join(LogStore::DIRECTORY),
+        cluster_backups: jaco_cluster_backup::backup_directory(config),
+    };
+    let meter = Arc::new(DiskMeter::new(me.clone(), directories));
+    let disks = (meter, engine.clone(), channels.state.subscribe());
+    handlers.call(disks, |(meter, driver, states), _, MeasureDisk {}| async move {
+        let state = states.borrow().clone();
+        Ok(meter.measure(&state, driver.engine().as_ref()).await)
+    });
 }
 
 struct Table<'h> {

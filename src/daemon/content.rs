@@ -173,6 +173,16 @@ impl jaco_runtime::Content for Content {
         })
     }
 
+    fn remove_garbage(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let (stored, loaded) =
+                tokio::join!(self.store.collect_garbage(), self.images.prune_engine());
+            if let Err(fault) = stored.map_err(Fault::from).and(loaded) {
+                tracing::debug!(%fault, "cannot remove all unused files and images");
+            }
+        })
+    }
+
     fn report_writes(&self) -> BoxFuture<'_, ()> {
         // A node without a leader must still get rid of its containers.
         Box::pin(async {

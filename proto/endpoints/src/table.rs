@@ -238,6 +238,8 @@ endpoints! {
 
     /// Lists the nodes.
     ListNodes {} -> Json<NodesView> = get("/v1/nodes", Read), on Visible;
+    /// Measures what takes the space of a node's disks, for up to 12 seconds.
+    GetDisk { path: name } -> Json<DiskView> = get("/v1/nodes/{name}/disk", Read), on Visible;
     /// Connects from the responding node to the API port and the peer port of a node.
     CheckPorts { path: name } -> Json<Vec<PortCheckView>> = get("/v1/nodes/{name}/ports", Admin);
     /// Creates a join token for one node.

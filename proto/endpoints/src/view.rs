@@ -18,6 +18,7 @@ mod cluster;
 mod data_move;
 mod deploy;
 mod deployment;
+mod disk;
 mod entry;
 mod follow;
 mod frequent_backups;
@@ -62,6 +63,7 @@ pub use deployment::{
     DeploymentState, DeploymentSummary, DeploymentView, DiffFile, DiffView, PlacementPolicy,
     RevisionState, RevisionView, ServiceMode, ServiceSummary,
 };
+pub use disk::{DiskItem, DiskItemKind, DiskView, FileSystemView, FreeCommand};
 pub use entry::{EntryPortsView, EntryState, EntryView, PlannedEntry};
 pub use follow::{ApproveRequest, BranchView, FollowRequest};
 pub use frequent_backups::{BackupRangeView, FrequentBackupsView};

@@ -29,6 +29,11 @@ const WORDS: &[(&str, &str)] = &[
         "pending active updating degraded paused stopping stopped deleting \
         deleted",
     ),
+    (
+        "DiskItemKind",
+        "volume directory copy standby work_files container log image kept_logs backups store \
+        docker",
+    ),
     ("EntryState", "ready pending down"),
     ("EventKind", "replica rollout deployment node certificate run alert"),
     ("Exemption", "scheduled failed_in_rollback skipped_by_rollback skipped_by_restore"),

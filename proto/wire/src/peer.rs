@@ -172,6 +172,8 @@ numbers! {
         SearchLog = 51,
         /// Read the version of PostgreSQL's data on the peer, or ask its server what it has.
         SurveyPostgres = 52,
+        /// Measure what takes the space of the peer's disks.
+        MeasureDisk = 60,
     }
 }
 

@@ -126,6 +126,7 @@ fn next(
             Some("SUBJECT") => {
                 found = names(Names::Targets);
                 found.extend(super::observe::why::KINDS.map(str::to_owned));
+                found.insert(super::observe::why::DISK.to_owned());
             }
             Some("SERVICE") if TAKE_DEPLOYMENT.contains(&command.name) => {
                 found = names(Names::Services);

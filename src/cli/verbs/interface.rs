@@ -123,6 +123,7 @@ fn list_commands(list: &mut List) {
     list.printed("wait", Fill::make::<wait::WaitReport>);
     list.read("status", Fill::make::<StatusView>);
     list.read("why", Fill::make::<WhyView>);
+    list.read("why disk", Fill::make::<DiskView>);
     list.read("ps", Fill::make::<Vec<ReplicaRow>>);
     list.read("get deployments", Fill::make::<Vec<DeploymentSummary>>);
     list.read("get deployment", Fill::make::<DeploymentView>);

@@ -19,6 +19,7 @@ impl Hub {
         let inner = self.inner.borrow();
         FactSources {
             state: self.state(),
+            data_dir: inner.data_dir.clone(),
             suspects: inner.channels.suspects.borrow().clone(),
             firewall: inner.member.firewall_status().cloned(),
             netmesh: inner.drivers.netmesh.clone(),

@@ -10,6 +10,7 @@ use crate::server::backend::{
     Backend, BoxFuture, ByteStream, DataSizes, Membership, PeerReachability, StandbyReading,
 };
 use crate::server::cluster_handle::{Cluster, NodeConfig};
+use jaco_api_core::disk::{DiskReport, Measurement, Occupant};
 use jaco_api_core::standbys::sync::SyncReading;
 use jaco_content::Store;
 use jaco_endpoints::view::{
@@ -486,6 +487,24 @@ impl Backend for TestDaemon {
         input: ByteStream,
     ) -> ByteStream {
         input
+    }
+
+    /// Node `b` is too old to measure. Any other has the kept logs of two deployments.
+    fn measure_disk(&self, node: &NodeId) -> BoxFuture<Result<DiskReport, Fault>> {
+        let logs = |name: &str| Measurement {
+            occupant: Occupant::KeptLogs { deployment: name.into() },
+            mount_point: Some("/".to_owned()),
+            bytes: 1,
+            files: 1,
+            gap: None,
+        };
+        let report = DiskReport {
+            file_systems: [("/".to_owned(), Default::default())].into(),
+            measurements: vec![logs("shop"), logs("shop-canary")],
+            gaps: Vec::new(),
+        };
+        let too_old = Fault::new(ErrorCode::VersionSkew, "unknown method");
+        Box::pin(ready(if node.as_str() == "b" { Err(too_old) } else { Ok(report) }))
     }
 
     fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>> {

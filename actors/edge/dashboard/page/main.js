@@ -8,6 +8,7 @@ import { path } from "./address.js";
 import { faultOf, post, session, storeProof } from "./api.js";
 import { followCluster } from "./cluster.js";
 import { deploymentView } from "./deployment.js";
+import { diskView } from "./disk/view.js";
 import { announce, h, patch } from "./dom.js";
 import { eventsView } from "./events.js";
 import { clock } from "./format.js";
@@ -33,6 +34,7 @@ const VIEWS = [
   [/^\/replicas\/([^/]+)$/, "replica", "Overview", replicaView],
   [/^\/nodes$/, "nodes", "Nodes", nodesView],
   [/^\/nodes\/([^/]+)$/, "node", "Nodes", nodeView],
+  [/^\/nodes\/([^/]+)\/disk$/, "disk", "Nodes", diskView],
   [/^\/routes$/, "routes", "Routes", routesView],
   [/^\/routes\/([^/]+)$/, "route", "Routes", routeView],
   [/^\/jobs$/, "jobs", "Jobs", jobsView],

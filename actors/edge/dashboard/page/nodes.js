@@ -71,7 +71,11 @@ export function nodesView(overview) {
 export function nodeView(overview, name) {
   const all = readNodes(overview);
   const node = all.data?.nodes.find((it) => it.hostname === name);
-  const top = heading(name, { above: link("#/nodes", "Nodes"), beside: node && states(node) });
+  const top = heading(name, {
+    above: link("#/nodes", "Nodes"),
+    beside: node && states(node),
+    actions: node && link(to.disk(name), "What fills the disk?"),
+  });
   const missing = () => empty("No such node", "It may have been removed.");
   if (!node) return [top, h("div.panel", {}, loaded(all, missing))];
   const details = facts({

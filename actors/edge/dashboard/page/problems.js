@@ -47,6 +47,7 @@ export function worstTone(problems) {
 function addressOf({ kind, subject, deployment }) {
   if (kind === "certificate_expiring") return to.routes(subject);
   if (kind === "entry_down" || kind === "heartbeat_failing") return "#/nodes";
+  if (kind === "disk_full") return to.disk(subject);
   if (!deployment) return to.node(subject);
   if (kind === "rollout_failed") return to.history(deployment);
   if (kind.startsWith("job_")) return to.jobs(deployment);

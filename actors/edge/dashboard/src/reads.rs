@@ -22,6 +22,7 @@ const READS: &[Route] = &[
     api::ListRuns::ROUTE,
     api::ListSchedules::ROUTE,
     api::ListNodes::ROUTE,
+    api::GetDisk::ROUTE,
     api::ListRoutes::ROUTE,
     api::ListCertificates::ROUTE,
 ];

@@ -5,7 +5,7 @@ use crate::proxy_view;
 use jaco_dns_core::Explanation as DnsExplanation;
 use jaco_firewall_core::Ruleset;
 use jaco_ingress_core::{ListenError, ListenKey, ListenKind};
-use jaco_kit::{ChildStatus, error_chain};
+use jaco_kit::{ChildStatus, error_chain, task};
 use jaco_model::{Fault, NodeId};
 use jaco_netmesh_core::{Installed, MeshView, PublicKey, Route};
 use jaco_runtime::DriverHandle;
@@ -15,12 +15,14 @@ use jaco_why::{
     IngressFacts, MeshStatus, PeerFacts, TableFacts, UpstreamResolver,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// This node's drivers and status. A driver is `None` if it has not started.
 #[derive(Debug)]
 pub struct FactSources {
     pub state: Arc<State>,
+    pub data_dir: PathBuf,
     pub suspects: BTreeSet<NodeId>,
     /// The result of the last write of the firewall, if there was one.
     pub firewall: Option<Result<(), Fault>>,
@@ -57,6 +59,8 @@ impl FactSources {
         let failing =
             stopped.filter_map(|child| Some((child.name.to_owned(), child.failure?))).collect();
         let scarce_memory = jaco_runtime::scarce_memory().await;
+        let data_dir = self.data_dir;
+        let content_room = task::blocking(move || jaco_content::room(&data_dir)).await;
         Facts {
             index,
             suspects,
@@ -69,6 +73,7 @@ impl FactSources {
             proxy: self.proxy.as_ref().map(|proxy| proxy_view(proxy).to_string()),
             failing,
             scarce_memory,
+            content_room,
         }
     }
 }

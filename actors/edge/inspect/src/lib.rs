@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod disk;
 mod facts;
 mod inventory;
 mod listeners;
@@ -16,8 +17,10 @@ mod usage;
 mod volume_names;
 mod why;
 
+pub use disk::{DiskMeter, MeasureDisk, OwnDirectories};
 pub use facts::FactSources;
 pub use inventory::TakeInventory;
+pub use jaco_api_core::disk::DiskReport;
 pub use jaco_api_core::{Inventory, InventoryRequest};
 pub use jaco_runtime::{KeptRun, LineFilter, LogQuery};
 pub use listeners::{CheckListeners, ListenerSources, check_listeners, responsive_nodes};

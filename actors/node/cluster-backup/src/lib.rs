@@ -27,7 +27,7 @@ pub use extract::extract;
 pub use remote::Download;
 pub use report::{Report, WaitingData};
 pub use restore::{RestoreOptions, restore};
-pub use schedule::check_schedule;
+pub use schedule::{backup_directory, check_schedule};
 pub use take::{Backups, Member, Parts, Source};
 pub use unpack::check;
 

@@ -212,11 +212,7 @@ impl Backups {
     }
 
     fn directory(&self) -> Result<PathBuf, Fault> {
-        let config = &self.host.config;
-        let configured = config.backup.dir.as_path();
-        let is_configured = !configured.as_os_str().is_empty();
-        let directory =
-            config.data_dir.join(if is_configured { configured } else { Path::new("backups") });
+        let directory = backup_directory(&self.host.config);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         created.map_err(failed_at(&directory))?;
         Ok(directory)
@@ -323,6 +319,13 @@ async fn read(path: &Path) -> Result<Parts, Fault> {
     });
     let path = path.to_owned();
     Ok(parts.map_err(move |error| failed_at(&path)(error)).boxed())
+}
+
+/// Returns the directory of the scheduled backups.
+pub fn backup_directory(config: &jaco_config::Config) -> PathBuf {
+    let configured = config.backup.dir.as_path();
+    let is_configured = !configured.as_os_str().is_empty();
+    config.data_dir.join(if is_configured { configured } else { Path::new("backups") })
 }
 
 /// Keeps `newest`, and as many of the latest complete backups as make `keep` such files.

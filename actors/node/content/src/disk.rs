@@ -328,8 +328,7 @@ impl Disk {
 /// Refuses to take the space that the raft log on the same disk may need. Secrets and other small
 /// content always pass.
 pub fn check_space(directory: &Path, bytes: u64) -> Result<()> {
-    let disk = directory.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
-    match disk.map(|space| space.f_bavail * space.f_frsize) {
+    match free_bytes(directory) {
         Some(free) if bytes >= SMALL && free < bytes.saturating_add(RESERVE) => {
             let directory = directory.display();
             let free = free >> 20;
@@ -338,6 +337,16 @@ pub fn check_space(directory: &Path, bytes: u64) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Returns the size of the largest content that [`check_space`] accepts, apart from small one.
+pub fn room(directory: &Path) -> Option<u64> {
+    free_bytes(directory).map(|free| free.saturating_sub(RESERVE))
+}
+
+fn free_bytes(directory: &Path) -> Option<u64> {
+    let disk = directory.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
+    Some(disk.f_bavail * disk.f_frsize)
 }
 
 fn header_of(path: &Path) -> Option<[u8; HEADER]> {

@@ -43,7 +43,10 @@ impl From<Error> for Fault {
                 let fault = Fault::new(ErrorCode::StorageFailed, error.to_string());
                 return fault.with_path(path.display()).with("hint", hint);
             }
-            Error::Io(error) if error.kind() == io::ErrorKind::StorageFull => ErrorCode::StorageLow,
+            Error::Io(error) if error.kind() == io::ErrorKind::StorageFull => {
+                let hint = "`jaco why disk NODE` shows what fills the disk of a node";
+                return Fault::new(ErrorCode::StorageLow, error.to_string()).with("hint", hint);
+            }
             Error::Io(_) | Error::NoKey => ErrorCode::StorageFailed,
             Error::Missing(_) => ErrorCode::NotFound,
             Error::Damaged(_) => ErrorCode::StorageCorrupt,

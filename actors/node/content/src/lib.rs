@@ -31,7 +31,7 @@ mod uploads;
 mod writes;
 
 pub use archive::unpack_as_caller;
-pub use disk::{Inventory, check_space};
+pub use disk::{Inventory, check_space, room};
 pub use error::Error;
 pub use local::Local;
 pub use mounts::wipe;

@@ -47,6 +47,11 @@ pub(crate) fn garbage_age(disk_percent: u64) -> Duration {
     Duration::from_secs(if disk_percent >= DISK_HIGH { 3_600 } else { 7 * 86_400 })
 }
 
+/// The time for which content stays after its release, so that a transfer of it can end.
+pub(crate) fn release_delay(disk_percent: u64) -> Duration {
+    Duration::from_secs(if disk_percent >= DISK_HIGH { 30 } else { 3_600 })
+}
+
 /// Returns the pause after a pass of upkeep, which a change of its inputs ends early.
 pub(crate) fn pause(has_succeeded: bool) -> Duration {
     Duration::from_secs(if has_succeeded { 600 } else { 5 })

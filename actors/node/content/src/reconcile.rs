@@ -90,11 +90,20 @@ impl Store {
 
     async fn clean(&self) -> Result<()> {
         self.remove_foreign_files().await?;
+        self.collect_garbage().await?;
+        let _collecting = self.collecting.lock().await;
+        self.on_disk(Disk::reseal).await
+    }
+
+    /// Removes the content that nothing has used for long enough.
+    pub async fn collect_garbage(&self) -> Result<()> {
+        // Until a member has caught up, its state may lack the users of some content.
+        if self.cluster.me().is_none() {
+            return Ok(());
+        }
+        let _collecting = self.collecting.lock().await;
         let live = live_content(&self.state()).into_iter().cloned().collect();
-        self.on_disk(move |disk| {
-            disk.collect_garbage(&live, policy::garbage_age(disk.usage()))?;
-            disk.reseal()
-        })
-        .await
+        self.on_disk(move |disk| disk.collect_garbage(&live, policy::garbage_age(disk.usage())))
+            .await
     }
 }

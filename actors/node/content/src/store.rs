@@ -4,7 +4,7 @@ use crate::claims::Claims;
 use crate::disk::Disk;
 use crate::error::{Result, blocking};
 use crate::keyring::Opened;
-use crate::policy::garbage_age;
+use crate::policy::{garbage_age, release_delay};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
 use jaco_model::command::Command;
@@ -44,6 +44,8 @@ pub struct Store {
     pub(crate) downloading: Mutex<()>,
     /// Held while unpacked files appear or disappear, but not while a tree is filled or emptied.
     pub(crate) unpacking: Mutex<()>,
+    /// Held while garbage is collected.
+    pub(crate) collecting: Mutex<()>,
     /// The unpacked files that are being made or removed. Taken before `unpacking`.
     pub(crate) claims: Claims,
 }
@@ -60,6 +62,7 @@ impl Store {
             updating_keyring: Mutex::default(),
             downloading: Mutex::default(),
             unpacking: Mutex::default(),
+            collecting: Mutex::default(),
             claims: Claims::default(),
         }
     }
@@ -107,7 +110,8 @@ impl Store {
     /// Shortens the time for which this node keeps content that the state does not refer to.
     pub async fn release(&self, id: ContentId) -> Result<()> {
         self.on_disk(move |disk| {
-            disk.backdate(&id, garbage_age(disk.usage()).saturating_sub(garbage_age(100)));
+            let usage = disk.usage();
+            disk.backdate(&id, garbage_age(usage).saturating_sub(release_delay(usage)));
             Ok(())
         })
         .await

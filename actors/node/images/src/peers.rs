@@ -77,7 +77,12 @@ impl Images {
         policy::peers(&self.state(), self.cluster.me().as_ref())
     }
 
-    async fn prune_engine(&self) -> Result<(), Fault> {
+    /// Removes the images that came from other nodes, and that no kept revision uses.
+    pub async fn prune_engine(&self) -> Result<(), Fault> {
+        // Before a member has caught up, its state may lack revisions.
+        if self.cluster.me().is_none() {
+            return Ok(());
+        }
         let engine = self.engine().await?;
         engine.prune_loaded(|digest| !self.state().image_users(digest).is_empty()).await;
         Ok(())

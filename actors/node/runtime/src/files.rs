@@ -29,6 +29,9 @@ pub trait Content: std::fmt::Debug + Send + Sync {
 
     /// Records the files that containers have written to. A failure is retried in the background.
     fn report_writes(&self) -> BoxFuture<'_, ()>;
+
+    /// Removes the stored files and images that nothing needs, because the disk is short of space.
+    fn remove_garbage(&self) -> BoxFuture<'_, ()>;
 }
 
 /// Per-container files, and shared files from the content store.

@@ -11,6 +11,7 @@ mod confinement;
 mod container;
 mod create;
 mod data;
+mod disk;
 mod driver;
 mod early_stop;
 mod engine;
@@ -43,6 +44,10 @@ pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use data::host_paths::{PathContent, path_content, path_type};
 pub use data::left_volumes::LeftVolume;
 pub use data::mount_table::MountTable;
+pub use disk::{
+    ContainerFiles, EngineFiles, FileSystem, ImageFiles, LayerFiles, PathSize, VolumeFiles,
+    measure_paths, subdirectories,
+};
 pub use driver::{DriverHandle, EngineConfig, Observer, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;

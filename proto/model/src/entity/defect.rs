@@ -89,7 +89,10 @@ impl Defect {
         let is_full = cause.contains("no space") || cause.contains(Defect::DISK_FULL);
         match self {
             Defect::DiskFailing if is_full => {
-                format!("free space on the disk of `data_dir` on {host}; it then returns by itself")
+                format!(
+                    "free space on the disk of `data_dir` on {host}, and it returns by itself; \
+                     `jaco why disk {host}` shows what fills it"
+                )
             }
             Defect::LogStalled if cause == Defect::OVERLOADED => format!(
                 "find the load with `top` on {host}, and reduce it; suspect the disk only if this \
@@ -105,7 +108,7 @@ impl Defect {
             ),
             Defect::StartsFailing if is_full => {
                 format!(
-                    "free space on Docker's disk on {host}; `du -xhd2 /var/lib/docker` shows the usage"
+                    "free space on Docker's disk on {host}; `jaco why disk {host}` shows what fills it"
                 )
             }
             Defect::StartsFailing if cause.contains("tables") => format!(

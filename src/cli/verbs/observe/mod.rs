@@ -12,3 +12,4 @@ pub(crate) mod status;
 pub(crate) mod survival;
 pub(crate) mod ui;
 pub(crate) mod why;
+mod why_disk;

@@ -9,13 +9,15 @@ use jaco_endpoints::view::{WhyQuestion, WhyStep, WhyView};
 
 /// Keywords that select the kind of subject.
 pub(crate) const KINDS: [&str; 6] = ["cert", "name", "node", "path", "replica", "route"];
+/// Another keyword. Without a node, it is still the name of a deployment.
+pub(crate) const DISK: &str = "disk";
 
 /// find out why something does not work
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "why")]
 pub(crate) struct Why {
-    /// a deployment, service, replica, node or domain; or one of `node NODE`, `route
-    /// DOMAIN[/PATH]`, `cert DOMAIN`, `name NAME` and `path FROM TO`
+    /// a deployment, service, replica, node or domain; or one of `node NODE`, `disk NODE`,
+    /// `route DOMAIN[/PATH]`, `cert DOMAIN`, `name NAME` and `path FROM TO`
     #[argh(positional, arg_name = "SUBJECT")]
     words: Vec<String>,
     /// the replica that resolves the name or opens the connection
@@ -24,6 +26,11 @@ pub(crate) struct Why {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Why) -> Outcome {
+    if let ([keyword, node], None) = (verb.words.as_slice(), &verb.from)
+        && keyword == DISK
+    {
+        return super::why_disk::run(globals, client, node);
+    }
     let question = match (verb.words.as_slice(), &verb.from) {
         ([], None) => {
             WhyQuestion { subject: Some(project::deployment(globals, None)?), ..Default::default() }
@@ -31,12 +38,15 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Why) -> Outcome {
         (words, from) => question(words, from.as_deref())?,
     };
     // A node or domain wins over a service of its name, and only the daemon knows those.
-    let mut view = match client.call(jaco_endpoints::Why { query: question.clone() }) {
-        Err(failure) if project::is_unknown(&failure) => {
-            client.call(jaco_endpoints::Why { query: with_services(globals, client, question)? })?
-        }
-        view => view?,
+    let view = match client.call(jaco_endpoints::Why { query: question.clone() }) {
+        Err(failure) if project::is_unknown(&failure) => with_services(globals, client, question)
+            .and_then(|query| client.call(jaco_endpoints::Why { query })),
+        view => view,
     };
+    if verb.words == [DISK] && view.as_ref().is_err_and(project::is_unknown) {
+        return Err(Failure::usage("why disk needs a NODE; `jaco node list` shows them"));
+    }
+    let mut view = view?;
     client.block_on(failed_revision::add_log_tail(client, &mut view.failure));
     show(globals, &view, || text(globals, &view) + &failed_revision::text(globals, &view.failure));
     Ok(())
@@ -81,8 +91,8 @@ fn question(words: &[String], from: Option<&str>) -> Result<WhyQuestion, Failure
         ([subject], None) if !KINDS.contains(subject) => question.subject = some(subject),
         _ => {
             return Err(Failure::usage(
-                "expected REPLICA, DEPLOYMENT, DOMAIN, node HOST, name NAME --from REPLICA, path \
-                 FROM TO[:PORT], route DOMAIN[/PATH], or cert DOMAIN",
+                "expected REPLICA, DEPLOYMENT, DOMAIN, node HOST, disk HOST, name NAME --from \
+                 REPLICA, path FROM TO[:PORT], route DOMAIN[/PATH], or cert DOMAIN",
             ));
         }
     }

@@ -4,6 +4,7 @@ mod alerts;
 mod dashboard;
 mod dashboard_domain;
 mod events;
+mod disk;
 mod followed_logs;
 mod kept_logs;
 mod logs_and_stats;

@@ -3,6 +3,7 @@
 
 mod advice;
 pub(crate) mod dashboard;
+mod disk;
 mod events;
 pub(crate) mod logs;
 pub(crate) mod metrics;

@@ -1,6 +1,7 @@
 //! The [`Backend`] trait: the API's interface to the rest of the daemon.
 
 use futures_util::Stream;
+use jaco_api_core::disk::DiskReport;
 use jaco_api_core::standbys::sync::SyncReading;
 use jaco_api_core::{SurveyQuery, VersionQuery};
 use jaco_endpoints::ChannelResult;
@@ -307,6 +308,9 @@ pub trait Backend: Send + Sync + 'static {
         work: Work,
         input: ByteStream,
     ) -> ByteStream;
+
+    /// Has `node` measure what takes the space of its disks.
+    fn measure_disk(&self, node: &NodeId) -> BoxFuture<Result<DiskReport, Fault>>;
 
     /// Lists the sessions in the containers of `node`, or none if it cannot answer.
     fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>>;

@@ -65,6 +65,8 @@ pub struct Facts {
     pub failing: BTreeMap<String, String>,
     /// Bytes of memory that the host has left, if it is short of them.
     pub scarce_memory: Option<u64>,
+    /// The size of the largest image or project file that the node would store.
+    pub content_room: Option<u64>,
 }
 
 /// The firewall status of a node.

@@ -11,7 +11,7 @@ use crate::surroundings::memory_link;
 use jaco_model::entity::{BackupSchedule, Defect, Node};
 use jaco_model::prose::list;
 use jaco_model::timetable::Timetable;
-use jaco_model::{ErrorCode, Millis, NodeId};
+use jaco_model::{ByteSize, ErrorCode, Millis, NodeId};
 use jaco_views::{SubjectKind, WhyView};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +20,8 @@ pub(crate) const BACKUP_GRACE: Millis = Millis::secs(2 * 3_600);
 const MONTH: Millis = Millis::secs(31 * 86_400);
 
 const PROXY_FAILING: &str = "proxy_failing";
+/// Many images are this large.
+const CONTENT_ROOM_LOW: u64 = 1_000_000_000;
 
 /// Queries only the node itself. The empty `host` requests the ingress listeners without a route.
 pub(crate) fn requests(id: &NodeId) -> BTreeMap<NodeId, FactsRequest> {
@@ -49,6 +51,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     chain.warn_if(node.unfitness().is_some() || node.paths.is_avoided || node.lacks_engine());
     if let Some(link) = disk_link(node) {
         chain.add("disk", "state", link);
+    }
+    if let Some(link) = content_room_link(cx, node) {
+        chain.add("uploads", &host, link);
     }
     if let Some(link) = memory_link(cx, node) {
         chain.add("memory", &host, link);
@@ -134,12 +139,25 @@ fn schedulable_link(node: &Node) -> Link {
 pub(crate) fn disk_link(node: &Node) -> Option<Link> {
     node.has_condition(Node::DISK_PRESSURE).then(|| {
         let detail = format!("Docker's disk on {} is nearly full", node.name);
-        let fix = format!(
-            "free space on {}; `du -xhd2 /var/lib/docker` there shows the usage",
-            node.name
-        );
-        broken(Node::DISK_PRESSURE, detail, fix)
+        broken(Node::DISK_PRESSURE, detail, disk_fix(node))
     })
+}
+
+/// Returns a broken link if the node refuses images for lack of space, or soon will. On a small
+/// disk that happens long before it is nearly full.
+fn content_room_link(cx: Context<'_>, node: &Node) -> Option<Link> {
+    let room = cx.facts(&node.id)?.content_room.filter(|room| *room < CONTENT_ROOM_LOW)?;
+    let refused = match room {
+        0 => "builds, pushed images and large project files".to_owned(),
+        _ => format!("builds and pushed images of more than {}", ByteSize(room)),
+    };
+    let detail =
+        format!("{} refuses {refused}, because 1 GiB of its disk must stay free", node.name);
+    Some(Err(BrokenLink::new(ErrorCode::StorageLow, detail, disk_fix(node)).into_warning()))
+}
+
+pub(crate) fn disk_fix(node: &Node) -> String {
+    format!("`jaco why disk {}` shows what fills the disk, and how to free it", node.name)
 }
 
 /// Returns a broken link if the node's proxy keeps failing.

@@ -191,14 +191,15 @@ impl Search<'_> {
         if let Some(link) = entry::reach_link(cx.state, node) {
             add(ProblemKind::EntryDegraded, conclude("", link));
         }
-        if let Some(link) = node::disk_link(node) {
-            add(ProblemKind::DiskFull, conclude("", link));
-        }
         if let Some(link @ Err(_)) = node::backup_link(cx, node) {
             let has_failed = node.backups.as_ref().is_some_and(|backups| backups.failure.is_some());
             let kind =
                 if has_failed { ProblemKind::BackupFailed } else { ProblemKind::BackupOverdue };
             add(kind, conclude("", link));
+        }
+        if let Some(link) = node::disk_link(node) {
+            let question = format!("disk {host}");
+            self.add(ProblemKind::DiskFull, (host, None), &question, conclude("", link));
         }
     }
 

@@ -6,7 +6,7 @@
 use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use crate::endpoint::is_down;
-use crate::node::{defect_link, disk_link, faulty_conditions, step_of};
+use crate::node::{defect_link, disk_fix, disk_link, faulty_conditions, step_of};
 use jaco_model::NodeId;
 use jaco_model::entity::Node;
 use jaco_model::prose::list;
@@ -41,7 +41,7 @@ fn full_mounts(cx: Context<'_>, node: &Node) -> Option<Link> {
         return None;
     }
     let detail = format!("the disk of its {} on {} is full", list(mounts), node.name);
-    let fix = format!("free space or inodes on that disk of {}", node.name);
+    let fix = disk_fix(node);
     Some(broken("disk_full", detail, fix))
 }
 

@@ -59,6 +59,15 @@ impl Condition {
 const DISK_LOW: (u64, u64) = (10, 10 << 30);
 const DISK_RECOVERED: (u64, u64) = (15, 15 << 30);
 
+/// Returns the free space of a disk, in percent of that at which disk pressure begins.
+pub fn disk_headroom(used: u64, available: u64) -> u64 {
+    available.saturating_mul(100) / least_free(used, available, DISK_LOW).max(1)
+}
+
+fn least_free(used: u64, available: u64, (percent, bytes): (u64, u64)) -> u64 {
+    (used.saturating_add(available) / 100 * percent).min(bytes)
+}
+
 /// Initial and maximum back-off after a failed observation or report.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
@@ -148,9 +157,8 @@ impl NodeMonitor {
 
     pub(crate) fn disk_sampled(&mut self, used: u64, available: u64) {
         let was_low = self.conditions.contains(&Condition::DiskPressure);
-        let (percent, bytes) = if was_low { DISK_RECOVERED } else { DISK_LOW };
-        let least = (used.saturating_add(available) / 100 * percent).min(bytes);
-        self.set_condition(Condition::DiskPressure, available < least);
+        let limit = if was_low { DISK_RECOVERED } else { DISK_LOW };
+        self.set_condition(Condition::DiskPressure, available < least_free(used, available, limit));
     }
 
     /// The engine's version, or an empty string while it is down.

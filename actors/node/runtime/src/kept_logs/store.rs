@@ -36,7 +36,8 @@ struct Entry {
 }
 
 impl LogStore {
-    pub(crate) const DIRECTORY: &str = "kept-logs";
+    /// The name of their directory, in that of the driver.
+    pub const DIRECTORY: &str = "kept-logs";
 
     pub(crate) fn new(root: PathBuf) -> LogStore {
         LogStore(Arc::new(Shared { root, ..Shared::default() }))

@@ -4,6 +4,7 @@ use super::LogStore;
 use super::save::now;
 use crate::driver::DriverHandle;
 use crate::observe::saved_logs::SavedLogs;
+use jaco_kit::Clock;
 use jaco_model::WallMs;
 use jaco_runtime_core::LogSettings;
 use jaco_runtime_core::kept_logs::{Change, KeptLog, disk_shortfall, is_time_to_pack, retain};
@@ -11,6 +12,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
+/// The least time between two attempts to make room, each of which lists the whole content store.
+const MAKE_ROOM_EVERY_MS: u64 = 30_000;
+const GARBAGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl DriverHandle {
     /// Runs for as long as the states that the store follows.
@@ -20,6 +24,7 @@ impl DriverHandle {
         // The first removal should not wait for the records.
         store.records().await;
         let mut erasures = store.state().log_erasures.clone();
+        let mut make_room_at_ms = 0;
         loop {
             let erased = states.wait_for(|state| state.log_erasures != erasures);
             let is_due = match timeout(SWEEP_EVERY, erased).await {
@@ -32,10 +37,22 @@ impl DriverHandle {
             // An early state of a starting daemon may lack the settings.
             if is_due && store.state().cluster.is_some() {
                 pack_due(store, now()).await;
-                let shortfall_bytes = shortfall(store).await;
+                let mut shortfall_bytes = 0;
+                if Clock::since_boot() >= make_room_at_ms && shortfall(store).await > 0 {
+                    shortfall_bytes = self.shortfall_without_garbage().await;
+                    make_room_at_ms = Clock::since_boot() + MAKE_ROOM_EVERY_MS;
+                }
                 trim(store, LogSettings::of(&store.state()), shortfall_bytes, now()).await;
             }
         }
+    }
+
+    /// Logs exist nowhere else, so all that can be fetched again goes before them.
+    async fn shortfall_without_garbage(&self) -> u64 {
+        if let Some(content) = &self.config().content {
+            let _ = timeout(GARBAGE_TIMEOUT, content.remove_garbage()).await;
+        }
+        shortfall(self.log_store()).await
     }
 }
 

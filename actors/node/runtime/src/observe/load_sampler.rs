@@ -7,7 +7,7 @@ use futures_util::stream::{self, StreamExt as _};
 use jaco_kit::Clock;
 use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::{DeploymentName, ServiceName};
-use jaco_runtime_core::{Input, Label};
+use jaco_runtime_core::Label;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -103,14 +103,6 @@ impl HostCounters {
 }
 
 impl Engine {
-    /// Measures the file system of the engine's data; `None` when it cannot be seen from here.
-    pub async fn sample_disk(&self) -> Option<Input> {
-        let root = self.query_client().info().await.ok()?.docker_root_dir?;
-        let disk = tokio::task::spawn_blocking(|| rustix::fs::statvfs(root)).await.ok()?.ok()?;
-        let used = disk.f_blocks.saturating_sub(disk.f_bfree) * disk.f_frsize;
-        Some(Input::DiskSampled { used, available: disk.f_bavail * disk.f_frsize })
-    }
-
     async fn readings(&self, cluster_id: &str) -> Option<BTreeMap<String, Reading>> {
         let filters = cluster_filter(cluster_id);
         let options = ListContainersOptionsBuilder::new().filters(&filters).build();

@@ -102,7 +102,7 @@ pub(super) const COMMANDS: &[Habit] = &[
     ("system", Advice("see `jaco cluster status`, `jaco events` and `jaco image prune`")),
     ("system events", Runs("events")),
     ("system info", Names("cluster status")),
-    ("system df", Advice("`jaco image ls` and `jaco volume ls` list what is stored; `jaco doctor` checks the disk")),
+    ("system df", Advice("`jaco why disk NODE` shows what fills a node's disk")),
     ("system prune", Advice("`jaco image prune` removes unused images, and `jaco volume rm VOLUME` a volume")),
 
     ("image|images list", Runs("image ls")),

@@ -115,7 +115,7 @@ fn engine(node: &NodeView) -> Check {
 fn remedy(condition: &NodeCondition) -> &'static str {
     match condition {
         NodeCondition::DiskPressure => {
-            "free space on Docker's disk; `du -xhd2 /var/lib/docker` shows the usage"
+            "free space on Docker's disk; `jaco why disk NODE` shows what fills it"
         }
         NodeCondition::IptablesFailed => {
             "run `jaco install` there again; the daemon's log has the error"

@@ -28,17 +28,23 @@ pub enum PathOwner {
     Former,
 }
 
+/// Returns the name and the path of each `dir://` target on a node.
+pub fn directory_targets(state: &State, node: &NodeId) -> Vec<(String, String)> {
+    let prefix = format!("dir://{}/", host_of(state, node));
+    let targets = state.backup_targets.values().filter_map(|target| {
+        let rest = target.url.strip_prefix(&prefix)?;
+        Some((target.name.clone(), format!("/{}", rest.trim_end_matches('/'))))
+    });
+    targets.collect()
+}
+
 /// Returns the paths on a node that belong to targets, or to other deployments than the group's.
 pub fn foreign_paths(state: &State, group: &GroupKey, node: &NodeId) -> Vec<ForeignPath> {
     let command = state.command_for_group("restore", group);
     let foreign = |path, owner| ForeignPath { path, owner, restore_command: command.clone() };
     let mut paths = Vec::new();
-    let prefix = format!("dir://{}/", host_of(state, node));
-    for target in state.backup_targets.values() {
-        if let Some(rest) = target.url.strip_prefix(&prefix) {
-            let owner = PathOwner::Target(target.name.clone());
-            paths.push(foreign(format!("/{}", rest.trim_end_matches('/')), owner));
-        }
+    for (name, path) in directory_targets(state, node) {
+        paths.push(foreign(path, PathOwner::Target(name)));
     }
     let others = state.deployments.keys().filter(|name| **name != group.deployment);
     let groups = others.flat_map(|name| state.groups_of(name));

@@ -152,6 +152,9 @@ fn apply_override(facts: &mut Facts, words: &[&str]) {
             });
         }
         ["full", path] => facts.container.as_mut().unwrap().full_mounts.push((*path).to_owned()),
+        ["room", megabytes] => {
+            facts.content_room = Some(megabytes.parse::<u64>().unwrap() * 1_000_000)
+        }
         ["memory", mib] => facts.scarce_memory = Some(mib.parse::<u64>().unwrap() << 20),
         ["no", "responder"] => facts.names.is_there = false,
         ["deaf"] => facts.names.listening.clear(),

@@ -18,6 +18,8 @@ const DROPPED_MAX: usize = 1_000;
 const DROPPED_FOR: Millis = Millis::secs(90 * 86_400);
 /// The free space that logs leave, as (percent, bytes). Disk pressure begins a little below it.
 const DISK_RESERVE: (u64, u64) = (12, 12 << 30);
+/// A shortage of space leaves this much. It would not help the disk, and may explain the shortage.
+const SPARED_BYTES: u64 = 10_000_000;
 /// Packing waits for this pause in the removals, but no longer than the second time.
 const PACK_AFTER: (Millis, Millis) = (Millis::secs(10), Millis::secs(120));
 
@@ -67,7 +69,8 @@ pub fn retain(
     plan.shrink_to(settings.max_bytes, &GapCause::OverSize);
     plan.least_bytes = 0;
     let used_bytes: u64 = logs.iter().map(|log| disk_bytes(log)).sum();
-    plan.shrink_to(used_bytes.saturating_sub(shortfall_bytes), &GapCause::DiskShort);
+    let room_bytes = used_bytes.saturating_sub(shortfall_bytes).max(SPARED_BYTES);
+    plan.shrink_to(room_bytes, &GapCause::DiskShort);
     plan.merge_dropped(|log| log.removed_at.after(settings.max_age).after(DROPPED_FOR) <= now);
     plan.changes()
 }

@@ -58,6 +58,7 @@ pub(super) const CASES: &[Case] = &[
     ("ListFollows", List, "", "", ""),
     ("ListSchedules", List, "", "", ""),
     ("ListNodes", List, "", "", ""),
+    ("GetDisk", List, "a", "", ""),
     ("ListVolumes", List, "", "", ""),
     ("ListNetworks", List, "", "", ""),
     ("ListClusterNetworks", List, "", "", ""),

@@ -71,7 +71,7 @@ proptest! {
     ) {
         let settings = LogSettings { max_age: Millis(age), max_bytes };
         let after = retained(&logs, settings, shortfall, 30);
-        prop_assert!(total(&after) <= max_bytes.min(total(&logs).saturating_sub(shortfall)));
+        prop_assert!(total(&after) <= max_bytes.min(total(&logs).saturating_sub(shortfall).max(SPARED_BYTES)));
         prop_assert!(after.iter().all(|log| is_dropped(log) || log.removed_at.0 + age > 30));
         prop_assert_eq!(retain(&Vec::from_iter(&after), settings, 0, WallMs(30)), []);
         for service in 0..SERVICES {
@@ -115,9 +115,17 @@ fn many_small_logs_are_bounded_and_leave_other_services_alone() {
 #[test]
 fn logs_go_before_the_disk_is_under_pressure() {
     let shortfall = disk_shortfall(89 << 30, 11 << 30);
-    let after = retained(&[log(0, 0, &[9])], LogSettings::default(), shortfall, 0);
+    let after = retained(&[log(0, 0, &[SPARED_BYTES])], LogSettings::default(), shortfall, 0);
     assert_eq!(after[0].gaps[0].cause, GapCause::DiskShort);
     assert_eq!(disk_shortfall(980 << 30, 20 << 30), 0);
+}
+
+#[test]
+fn a_shortage_takes_what_it_needs_but_spares_the_newest_megabytes() {
+    let logs = Vec::from_iter((0..30).map(|number| log(number, 0, &[1_000_000])));
+    let kept = |shortfall| parts(&retained(&logs, LogSettings::default(), shortfall, 30));
+    assert_eq!(kept(5_000_000), parts(&logs[5..]));
+    assert_eq!(kept(u64::MAX), parts(&logs[21..]));
 }
 
 #[test]
@@ -131,7 +139,8 @@ fn the_records_of_dropped_logs_are_bounded_in_number_and_age() {
 #[test]
 fn the_gap_of_a_run_does_not_pass_to_other_readers() {
     let run = KeptLog { run: Some(KeptRun::unknown("shop-s0.run1".into())), ..log(0, 0, &[9]) };
-    assert_eq!(retained(&[run, log(1, 0, &[9])], LogSettings::default(), u64::MAX, 1).len(), 2);
+    let settings = LogSettings { max_bytes: 0, ..LogSettings::default() };
+    assert_eq!(retained(&[run, log(1, 0, &[9])], settings, 0, 1).len(), 2);
 }
 
 #[test]
