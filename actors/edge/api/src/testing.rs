@@ -533,7 +533,7 @@ impl Backend for TestDaemon {
         request: ExcerptRequest,
     ) -> BoxFuture<Result<Excerpt, Fault>> {
         let rings = self.rings.lock().unwrap();
-        let now = WallMs(jaco_kit::Clock::new().wall().0);
+        let now = WallMs(Clock::new().wall().0);
         let excerpt = rings.get(node).map(|ring| ring.excerpt(now, &request));
         Box::pin(ready(excerpt.ok_or_else(|| Fault::new(ErrorCode::VersionSkew, "unknown method"))))
     }

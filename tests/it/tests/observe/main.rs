@@ -3,8 +3,8 @@
 mod alerts;
 mod dashboard;
 mod dashboard_domain;
-mod events;
 mod disk;
+mod events;
 mod followed_logs;
 mod kept_logs;
 mod logs_and_stats;
