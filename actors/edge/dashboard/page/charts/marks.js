@@ -25,7 +25,7 @@ const DAY_MS = 86_400_000;
 export function readMarks(sinceMs, { deployment, node }) {
   // The day before has the start of most alerts that fire at that time. Whole days keep the path.
   const since = (Math.floor(sinceMs / DAY_MS) - 1) * DAY_MS;
-  const path = withQuery("/v1/events", { type: "deployment", since });
+  const path = withQuery("/v1/events", { type: "deployment,alert", since });
   const { data } = /** @type {Resource<EventPage>} */ (read(path, { everyMs: 30_000 }));
   /** @param {EventView} event */
   const concerns = (event) =>
