@@ -53,8 +53,7 @@ impl World {
             Io::Forward { op, to, data } => forward(self, incarnation, op, &to, data),
             Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
             Io::Probe { op, to, heartbeat } => {
-                let process = self.process_mut(host);
-                let sent = process.map(|process| process.outgoing_heartbeat(now, *heartbeat));
+                let sent = self.process_mut(host).map(|it| it.outgoing_heartbeat(now, *heartbeat));
                 self.call(incarnation, op, &to, Call::Probe(sent.unwrap_or_default()));
             }
             Io::NotifyRemoved(node) => send_removal_notice(self, host, node),
