@@ -14,8 +14,8 @@ const GB: u64 = 1_000_000_000;
 fn shop() -> State {
     let mut state = cluster();
     let mut spec = fixtures::deployment("shop", &[fixtures::service("db", &[])]);
-    spec.volumes.insert("data".into(), fixtures::volume("shop", "data"));
-    let mut external = fixtures::volume("shop", "legacy");
+    spec.volumes.insert("data".into(), fixtures::data::volume("shop", "data"));
+    let mut external = fixtures::data::volume("shop", "legacy");
     "legacy".clone_into(&mut external.name);
     spec.volumes.insert("legacy".into(), external);
     commit(&mut state, fixtures::apply(spec));
@@ -27,7 +27,7 @@ fn shop() -> State {
     state.instances.insert(instance.id.clone(), Arc::new(instance));
     let node = NodeId::new("a");
     for key in ["data", "old"] {
-        let name = fixtures::volume("shop", key).name;
+        let name = fixtures::data::volume("shop", key).name;
         let volume = Volume {
             name: name.clone(),
             node: node.clone(),
@@ -42,7 +42,7 @@ fn shop() -> State {
         state.volumes.insert((name, node.clone()), Arc::new(volume));
     }
     for (number, role) in [(1, Role::Retired), (2, Role::Diverged), (3, Role::Standby)] {
-        let copy = fixtures::directory_copy(&node, "/srv/my db", number, role);
+        let copy = fixtures::data::directory_copy(&node, "/srv/my db", number, role);
         state.volume_copies.insert(copy.key.clone(), Arc::new(copy));
     }
     state
