@@ -309,6 +309,16 @@ impl Checks {
         self.health == Health::Starting && !has_passed_early
     }
 
+    /// Returns true if Docker's healthcheck counts as passing only because it did before a hold.
+    pub(super) fn is_unconfirmed_since_hold(&self) -> bool {
+        self.hold == Hold::Released && self.health == Health::Healthy
+    }
+
+    /// Returns the interval of Docker's healthcheck, or a second for a shorter one.
+    pub(super) fn healthcheck_interval(&self) -> Duration {
+        self.slow_healthcheck.as_ref().map_or(EARLY_INTERVAL, |check| check.interval).std()
+    }
+
     pub(in crate::task) fn is_docker_unhealthy(&self) -> bool {
         self.health == Health::Unhealthy
     }

@@ -1,4 +1,5 @@
-//! Schedules the inspections that find a healthcheck which fails before it has ever passed.
+//! Schedules the inspections that find a failing healthcheck of which no event tells: one that has
+//! never passed, or not since a hold.
 
 use super::checks::Checks;
 use jaco_kit_core::{Mono, OpId};
@@ -33,6 +34,16 @@ impl Inspections {
         }
         let delay = now.since(since).max(FIRST_INSPECTION_AFTER);
         now >= *self.next_at.get_or_insert(now.plus(delay))
+    }
+
+    /// Like [`Inspections::is_due`], for a process that was ready. A pause leaves the container
+    /// `unhealthy` in the engine, which therefore sends no event when its check does fail.
+    pub(super) fn is_due_after_hold(&mut self, checks: &Checks, now: Mono) -> bool {
+        if self.op.is_some() || !checks.is_unconfirmed_since_hold() {
+            self.next_at = None;
+            return false;
+        }
+        now >= *self.next_at.get_or_insert(now.plus(checks.healthcheck_interval()))
     }
 
     pub(super) fn sent(&mut self, op: OpId) {

@@ -38,6 +38,7 @@ pub(super) struct HealthMonitor {
     ports: PortWatch,
     routes: PortTrials,
     inspections: Inspections,
+    after_hold: Inspections,
     /// The open ports that are reported. They outlast the process.
     listening: Vec<u16>,
     last_passed_at: Option<WallMs>,
@@ -61,6 +62,7 @@ impl HealthMonitor {
         let found = if was_healthy.is_some() { self.routes.found().cloned() } else { None };
         self.routes = PortTrials::start(now, found);
         self.inspections = Inspections::default();
+        self.after_hold = Inspections::default();
     }
 
     /// Starts the probes and the polls of the ports that are due.
@@ -77,6 +79,9 @@ impl HealthMonitor {
         self.checks.run_probes(cx.now.mono, pace, target, cx.ops);
         if self.checks.needs_ports() {
             self.ports.poll(cx.now.mono, target, cx.ops);
+        }
+        if self.after_hold.is_due_after_hold(&self.checks, cx.now.mono) {
+            self.after_hold.sent(cx.ops.inspect(assignment.id(), id));
         }
         // The wait for the ports of siblings is long, and the user learns its reason from a trial.
         let is_late = self.checks.verdict() == HealthStatus::Unchecked
@@ -132,6 +137,16 @@ impl HealthMonitor {
             && let Some(facts) = facts
         {
             self.checks.update_docker_results(facts);
+        }
+    }
+
+    /// Records the result of an inspection after a hold, unless an event has overtaken it.
+    pub(super) fn inspected_after_hold(&mut self, op: OpId, facts: Option<&ContainerFacts>) {
+        if self.after_hold.complete(op)
+            && self.checks.is_unconfirmed_since_hold()
+            && let Some(facts) = facts
+        {
+            self.checks.update_docker_health(facts);
         }
     }
 
@@ -220,10 +235,16 @@ impl HealthMonitor {
         let poll = if self.checks.needs_ports() { self.ports.deadline() } else { None };
         let is_healthy = self.checks.verdict() == HealthStatus::Healthy;
         let inspection = if is_healthy { None } else { self.inspections.deadline() };
-        [self.checks.deadline(), poll, inspection, self.routes.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.checks.deadline(),
+            poll,
+            inspection,
+            self.after_hold.deadline(),
+            self.routes.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     pub(super) fn checks(&self) -> &Checks {

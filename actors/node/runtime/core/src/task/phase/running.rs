@@ -127,6 +127,7 @@ impl Running {
         attempts: &mut Attempts,
         health: &mut HealthMonitor,
     ) {
+        health.inspected_after_hold(op, facts);
         match self {
             Running::Verifying { .. } => health.inspected_at_start(op, facts),
             Running::Degraded { detail, .. } if *detail == Some(op) => {
