@@ -13,13 +13,12 @@ use std::time::Duration;
 pub(super) fn by_file(file: &BusyFile, subpath: &Path) -> String {
     let BusyFile { part, path } = file;
     let service = &part.service;
-    // The service chooses the name, which may have control characters.
-    match Path::new(path).strip_prefix(subpath) {
-        Ok(inner) => {
-            format!("{:?} of {service} keeps changing", Path::new(&part.target).join(inner))
-        }
-        Err(_) => format!("{path:?} in a volume of {service} keeps changing"),
-    }
+    let shown = match Path::new(path).strip_prefix(subpath) {
+        Ok(inner) => Path::new(&part.target).join(inner),
+        Err(_) => path.into(),
+    };
+    // The name may have control characters, and another service that shares the volume may write it.
+    format!("{shown:?} in a volume of {service} keeps changing")
 }
 
 /// `busy_file` is a result of [`by_file`]. Excluding that file is never advised, because it is often the
@@ -62,7 +61,11 @@ fn by_captures(noun: &str, every: Duration, spacing: Spacing, preparation: Durat
     let period = whole_seconds(Millis::from(every + preparation));
     let interval = format!("it gets one {noun} about every {period}");
     let cause = match spacing {
-        Spacing::Given => format!(", because `standby.every` is {}", Millis::from(every)),
+        Spacing::Given => format!(
+            ", because `standby.every` is {} and finding the changes takes {}",
+            Millis::from(every),
+            whole_seconds(preparation.into())
+        ),
         Spacing::Least => String::new(),
         Spacing::LongCapture(length) => format!(", because one takes {}", Millis::from(length)),
         Spacing::LongPreparation => {
@@ -102,7 +105,10 @@ mod tests {
         let kind = PartKind::Volume("data".to_owned());
         let part = Part { kind, service: "web".into(), target: "/srv".to_owned(), replica: 0 };
         let file = BusyFile { part, path: "site/a\n.log".to_owned() };
-        assert_eq!(by_file(&file, Path::new("site")), r#""/srv/a\n.log" of web keeps changing"#);
+        assert_eq!(
+            by_file(&file, Path::new("site")),
+            r#""/srv/a\n.log" in a volume of web keeps changing"#
+        );
         assert!(by_file(&file, Path::new("other")).starts_with("\"site/a"));
     }
 
