@@ -189,7 +189,7 @@ impl Adviser<'_> {
             // A new container would run the job again.
             None
         } else if self.is_stuck {
-            let cost = format!("kills it, and {cost} and its log; JACO then starts a new one");
+            let cost = format!("{cost}, and its log; it is killed, and JACO starts a new one");
             losing(format!("docker rm --force {id}"), &cost)
         } else {
             let cost = format!("{cost}; `jaco cp` saves those that you need");
