@@ -76,7 +76,12 @@ export async function drawsAFortnight() {
     assert.deepEqual(await heads("x1"), ["40.30%", "69.55%"]);
     assert.deepEqual(await heads("x2"), ["40.30%", "73.13%"]);
   });
-  assert.deepEqual(await chart.locator(".time").allTextContents(), ["3 Jan", "7 Jan", "11 Jan", "15 Jan"]);
+  assert.deepEqual(await chart.locator(".time").allTextContents(), [
+    "3 Jan",
+    "7 Jan",
+    "11 Jan",
+    "15 Jan",
+  ]);
   const { width } = (await chart.getByRole("slider").boundingBox()) ?? assert.fail();
   await chart.getByRole("slider").click({ position: { x: (width * 233) / 335, y: 20 } });
   await tab.shows(".moment", "11 Jan 07:30 to 14:30");

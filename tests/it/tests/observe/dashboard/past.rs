@@ -33,7 +33,7 @@ fn a_peak_outlasts_a_full_disk_a_restart_and_a_deploy() -> Result<()> {
         c.node_mut(0).daemon().kill()?;
         disk.free()?;
         c.node_mut(0).daemon().start_again()?;
-        c.ready()?;
+        c.healthy(&[0])?;
         c.node(0).redeploy(&stack, shop("2"))?;
         for since in ["1h", "14d"] {
             ensure!(highest_memory(c.node(0), since)? > Some(LEAK_BYTES as f64), "none in {since}");
