@@ -214,6 +214,7 @@ impl Timer {
 }
 
 fn opening(now: Now, state: &State, problem: Problem, since: WallMs) -> IncidentChange {
+    let since = jaco_why::killed_at(state, &problem).unwrap_or(since);
     let mut causes = if state.feature_level() >= level::INCIDENT_CAUSES {
         jaco_why::incident_causes(state, &problem, WallMs(now.wall.0))
     } else {

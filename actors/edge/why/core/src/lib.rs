@@ -61,7 +61,7 @@ pub use listener::{BindFailure, ClosedSocket, Listener, ListenerAnswers, Listene
 pub use ports::{PortCheck, PortProblem, PortReport};
 pub use problems::{
     Cause, backup_problems, cause_of, diverged_copies, ended_at, ending, forecast, incident_causes,
-    lost_host_behind, no_leader, problems, stalled, superseding,
+    killed_at, lost_host_behind, no_leader, problems, stalled, superseding,
 };
 
 use chain::{BrokenLink, Chain};

@@ -19,6 +19,7 @@ pub use causes::{incident_causes, superseding};
 pub use ending::{ended_at, ending};
 pub use forecast::forecast;
 pub use lost_host::lost_host_behind;
+pub use memory::killed_at;
 pub use workload::{Cause, cause_of};
 
 use crate::chain::{Chain, Link};

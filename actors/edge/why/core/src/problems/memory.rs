@@ -3,8 +3,8 @@
 
 use super::Search;
 use crate::replica::has_recent_memory_kill;
-use jaco_model::view::ProblemKind;
-use jaco_model::{DeploymentName, ServiceName, level};
+use jaco_model::view::{Problem, ProblemKind};
+use jaco_model::{DeploymentName, ServiceName, WallMs, level};
 use jaco_state::State;
 use jaco_views::WhyView;
 
@@ -28,6 +28,16 @@ impl Search<'_> {
         let subject = format!("{name}/{service}");
         self.add(ProblemKind::OomKilled, (&subject, Some(name)), replica.as_str(), view);
     }
+}
+
+/// Returns the time of the kill for an `oom_killed`. A leader that has just started sees it later.
+pub fn killed_at(state: &State, problem: &Problem) -> Option<WallMs> {
+    if problem.kind != ProblemKind::OomKilled {
+        return None;
+    }
+    let (deployment, service) = problem.subject.split_once('/')?;
+    let instances = state.instances_of_service(&(deployment.into(), service.into()));
+    instances.filter_map(|instance| instance.status.last_memory_kill()).max()
 }
 
 /// Words the end of the problem for a service that still has replicas.
