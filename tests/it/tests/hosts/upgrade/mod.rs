@@ -211,8 +211,14 @@ impl Trial {
     fn logs_and_new_content_cross_nodes(&self, c: &Cluster) -> Result<()> {
         for node in c.nodes() {
             // With a tail, a new client asks for the kept logs, which an old node lacks.
-            for flags in [&[][..], &["--tail", "3"], &["--grep", ".", "-C", "1"]] {
-                let logs = node.json(&[&["logs", "shop"], flags].concat())?.exits(0)?.stdout;
+            let own = node.json(&["logs", "shop"])?;
+            let tail = node.json(&["logs", "shop", "--tail", "3"])?;
+            // Only the new client has this flag, which must not depend on the nodes.
+            let mut with_context = node.host().command(jaco_binary()?);
+            with_context.env("JACO_SOCKET", node.socket());
+            with_context.args(["-o", "json", "logs", "shop", "--grep", ".", "-C", "1"]);
+            for read in [own, tail, Run::of(&mut with_context)?] {
+                let logs = read.exits(0)?.stdout;
                 for (_, container, _) in &self.containers {
                     let field = format!("\"{}\"", container.replica);
                     ensure!(logs.contains(&field), "{} reads no {field}: {logs}", node.name());
