@@ -19,6 +19,8 @@ use std::pin::Pin;
 
 /// The start of an error that the engine sends in the place of a line.
 const ERROR_START: &str = "Error grabbing logs: ";
+/// Stands for the time of a last line that the engine cannot find.
+const UNREACHABLE_NS: u64 = u64::MAX;
 
 type Lines = BoxStream<'static, Result<LogLine, LogError>>;
 
@@ -26,9 +28,15 @@ impl Engine {
     pub(super) async fn api_logs(
         &self,
         container: &str,
-        query: LogQuery,
+        mut query: LogQuery,
     ) -> Result<LogStream, LogError> {
         let last_ns = self.last_line_ns(container, &query).await?;
+        if last_ns == Some(UNREACHABLE_NS) {
+            // A follower would skip to the end in silence.
+            query.follow = false;
+        }
+        // A followed read may also end at `until`, or before the last lines of an ending container.
+        let last_ns = if query.follow { None } else { last_ns };
         let lines = match query.tail {
             None | Some(0) => self.pieces(container, query, last_ns).await?,
             // The engine would take the tail first, and apply the bound to what is left.
@@ -54,13 +62,13 @@ impl Engine {
         container: &str,
         query: &LogQuery,
     ) -> Result<Option<u64>, LogError> {
-        if query.follow || query.tail == Some(0) {
+        if query.tail == Some(0) {
             return Ok(None);
         }
         let mut last_ns = self.first_line_ns(container, Some(1)).await?;
         if last_ns.is_none() && self.first_line_ns(container, None).await?.is_some() {
             // Either the first line has just been written, or the engine cannot find the log's end.
-            last_ns = Some(self.first_line_ns(container, Some(1)).await?.unwrap_or(u64::MAX));
+            last_ns = Some(self.first_line_ns(container, Some(1)).await?.unwrap_or(UNREACHABLE_NS));
         }
         let since_ns = Span::between(query.since, None).first_ns;
         Ok(last_ns.filter(|last_ns| *last_ns >= since_ns))

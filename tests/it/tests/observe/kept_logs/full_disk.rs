@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 
 use super::shop::{TIMEOUT, check_free_disk, is_whole, numbered, series};
 
-const DISK_BYTES: u64 = 400 << 20;
+/// A smaller ext4 has blocks below the size of a page, and then refuses most records as a whole.
+const DISK_BYTES: u64 = 600 << 20;
+const BLOCK_BYTES: u64 = 4096;
 /// The series before the disk is full, meanwhile, and afterwards.
 const BEFORE: u32 = 101;
 const MEANWHILE: u32 = 102;
@@ -96,7 +98,7 @@ impl<'a> Log<'a> {
             disk.fill()?;
             until_true("a full block", TIMEOUT, || {
                 self.node.post(self.port, &format!("/log?n={MEANWHILE}"))?;
-                Ok(fs::metadata(&self.path)?.len() % 1024 == 0)
+                Ok(fs::metadata(&self.path)?.len() % BLOCK_BYTES == 0)
             })?;
             let is_torn = !self.ends_with_a_record(&fs::read(&self.path)?);
             disk.free()?;
