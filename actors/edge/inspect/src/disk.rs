@@ -159,7 +159,7 @@ fn add_up(places: Vec<Place>, sizes: Vec<Option<PathSize>>) -> DiskReport {
             }
             LayerFiles::Bytes(bytes) => {
                 total.bytes = bytes;
-                total.mount_point = layer_store.as_ref().map(|it| it.mount_point.clone());
+                total.mount_point = layer_store.as_ref().map(|store| store.mount_point.clone());
                 stated_bytes += bytes;
             }
             LayerFiles::Unknown => total.gap = Some("Docker has not described it".to_owned()),
@@ -207,7 +207,7 @@ mod tests {
         ];
         let report =
             add_up(places, vec![size(1, Some("late")), size(2, None), None, size(100, None)]);
-        let found = report.measurements.iter().map(|it| (it.bytes, it.gap.is_some()));
+        let found = report.measurements.iter().map(|total| (total.bytes, total.gap.is_some()));
         assert_eq!(Vec::from_iter(found), [(3, true), (30, false), (0, true), (70, false)]);
     }
 }

@@ -27,8 +27,8 @@ fn the_culprits_of_a_full_disk_are_named_and_freed() -> Result<()> {
         node.deploy("blog", compose())?;
         fill_shop(node)?;
         let view = lists_the_culprits(node)?;
-        let small = list(&view["file_systems"])?.iter().find(|it| it["mount_point"] != "/");
-        let unexplained = small.and_then(|it| it["unexplained_bytes"].as_u64());
+        let small = list(&view["file_systems"])?.iter().find(|disk| disk["mount_point"] != "/");
+        let unexplained = small.and_then(|disk| disk["unexplained_bytes"].as_u64());
         ensure!(unexplained.is_some_and(|bytes| bytes < MB), "{view:#}");
         // The layer of its base would stay, so it does not count.
         node.host().build_image("built:1", "unused:1", "blob", &noise(2)?)?;
@@ -218,8 +218,11 @@ fn lists_the_culprits(node: &Node) -> Result<Value> {
     has_size(&view, "log", "shop-web-0.g1", 20)?;
     ensure!(item(&view, "image", "unused:1")?["bytes"].as_u64() >= Some(5 * MB), "{view:#}");
     ensure!(view["not_measured"] == json!([]), "{view:#}");
-    let commands = Vec::from_iter(items(&view).filter_map(|it| it["free"]["command"].as_str()));
-    ensure!(!commands.iter().any(|it| it.contains(IMAGE) || it.contains("volume")), "{view:#}");
+    let commands = Vec::from_iter(items(&view).filter_map(|item| item["free"]["command"].as_str()));
+    ensure!(
+        !commands.iter().any(|command| command.contains(IMAGE) || command.contains("volume")),
+        "{view:#}"
+    );
     Ok(view)
 }
 

@@ -52,8 +52,8 @@ impl World {
             Io::ReplyToRead { call_id, result } => answer_read(self, host, call_id, result),
             Io::Forward { op, to, data } => forward(self, incarnation, op, &to, data),
             Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
-            Io::Probe { op, to, heartbeat } => {
-                let sent = self.process_mut(host).map(|it| it.outgoing_heartbeat(now, *heartbeat));
+            Io::Probe { op, to, heartbeat: beat } => {
+                let sent = self.process_mut(host).map(|own| own.outgoing_heartbeat(now, *beat));
                 self.call(incarnation, op, &to, Call::Probe(sent.unwrap_or_default()));
             }
             Io::NotifyRemoved(node) => send_removal_notice(self, host, node),

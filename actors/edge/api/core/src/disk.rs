@@ -64,8 +64,9 @@ pub fn describe(state: &State, node: &Node, rights: &Rights, report: DiskReport)
 fn is_stuck(file_systems: &BTreeMap<String, FileSystemUse>, measurements: &[Measurement]) -> bool {
     let own = measurements
         .iter()
-        .filter(|it| matches!(it.occupant, Occupant::Store { .. } | Occupant::Engine { .. }));
-    own.filter_map(|it| file_systems.get(it.mount_point.as_ref()?)).any(FileSystemUse::is_full)
+        .filter(|found| matches!(found.occupant, Occupant::Store { .. } | Occupant::Engine { .. }));
+    own.filter_map(|found| file_systems.get(found.mount_point.as_ref()?))
+        .any(FileSystemUse::is_full)
 }
 
 fn file_system(

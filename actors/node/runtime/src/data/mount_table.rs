@@ -38,7 +38,10 @@ impl MountTable {
                 root: unescape(fields.next()?),
                 point: unescape(fields.next()?),
                 upper_directory: fields.last().and_then(|options| {
-                    options.split(',').find_map(|it| it.strip_prefix("upperdir=")).map(unescape)
+                    options
+                        .split(',')
+                        .find_map(|option| option.strip_prefix("upperdir="))
+                        .map(unescape)
                 }),
             })
         };

@@ -260,7 +260,7 @@ impl Engine {
             files.push(ImageFiles {
                 id: text(&image["Id"]).to_owned(),
                 names: image_names(image),
-                has_container: containers.iter().any(|it| it["ImageID"] == image["Id"]),
+                has_container: containers.iter().any(|user| user["ImageID"] == image["Id"]),
                 layers,
             });
         }
@@ -350,7 +350,7 @@ mod tests {
         ];
         let containers = [json!({ "Mounts": [{ "Name": "mounted" }] })];
         let files = volume_files(&listed, &containers, "/docker", "c1");
-        let found = files.iter().map(|it| (it.deployment.is_some(), it.is_abandoned));
+        let found = files.iter().map(|volume| (volume.deployment.is_some(), volume.is_abandoned));
         assert_eq!(
             Vec::from_iter(found),
             [(true, false), (false, false), (false, false), (false, true)]

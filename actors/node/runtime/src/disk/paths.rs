@@ -126,7 +126,8 @@ async fn walk(roots: Vec<Root>, deadline_ms: u64) -> Vec<Tally> {
 pub async fn subdirectories(path: &str) -> Vec<String> {
     let list = |path: &Path| {
         let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
-        let directories = entries.filter(|entry| entry.file_type().is_ok_and(|it| !it.is_file()));
+        let directories =
+            entries.filter(|entry| entry.file_type().is_ok_and(|kind| !kind.is_file()));
         Vec::from_iter(directories.filter_map(|entry| entry.file_name().into_string().ok()))
     };
     look_up(path, list).await.unwrap_or_default()

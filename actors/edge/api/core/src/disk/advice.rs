@@ -247,7 +247,7 @@ impl Adviser<'_> {
         pins.extend(self.state.active_runs().map(|run| (&run.deployment, &run.image)));
         let (deployment, pin) = pins
             .into_iter()
-            .find(|(_, pin)| pin.digests().any(|pinned| digests.iter().any(|it| it == pinned)))?;
+            .find(|(_, pin)| pin.digests().any(|pinned| digests.contains(pinned)))?;
         Some((deployment, pin.reference.as_str()))
     }
 
