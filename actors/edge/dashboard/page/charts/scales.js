@@ -10,6 +10,7 @@ import { bytes, day, hourAndMinute } from "../format.js";
  */
 
 const MINUTE_MS = 60_000;
+const DAY_MS = 86_400_000;
 const NUMBER = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
 
 /** The lengths of the axis of time, each with the distance of its marks, in minutes. */
@@ -87,13 +88,16 @@ export function spanOf(measuredMs) {
 export function timeTicks(startMs, endMs, everyMs) {
   const margin = (endMs - startMs) * 0.05;
   const ticks = [];
-  for (let round = Math.floor(startMs / everyMs) - 1; round <= endMs / everyMs + 1; round++) {
-    // The time at which a local clock shows what UTC does at this one, also after summer time ends.
-    const date = new Date(new Date(round * everyMs).toISOString().slice(0, -1));
-    const ms = date.getTime();
-    const isMidnight = date.getHours() === 0 && date.getMinutes() === 0;
-    const label = isMidnight ? day(ms) : hourAndMinute(ms);
-    if (ms >= startMs + margin && ms <= endMs - margin) ticks.push({ ms, label });
+  // Each zone differs from UTC by quarters of an hour, and the difference may change within a chart.
+  const stepMs = Math.min(everyMs, 15 * MINUTE_MS);
+  for (
+    let ms = Math.ceil((startMs + margin) / stepMs) * stepMs;
+    ms <= endMs - margin;
+    ms += stepMs
+  ) {
+    const localMs = ms - new Date(ms).getTimezoneOffset() * MINUTE_MS;
+    if (localMs % everyMs !== 0) continue;
+    ticks.push({ ms, label: localMs % DAY_MS === 0 ? day(ms) : hourAndMinute(ms) });
   }
   return ticks;
 }
