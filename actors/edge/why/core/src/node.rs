@@ -83,7 +83,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     if let Some(link) = backup_link(cx, node) {
         chain.add("backups", "state", link.map_err(BrokenLink::into_warning));
     }
-    cx.children_links(&mut chain, |_| true);
+    // Raft stops when it cannot write, and would hide that cause with its remedy.
+    let has_bad_disk = node.has_defect(Defect::DiskFailing);
+    cx.children_links(&mut chain, |child| !(has_bad_disk && child == "raft"));
     chain.end(format!("{host} is healthy"))
 }
 
