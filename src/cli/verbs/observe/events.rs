@@ -23,7 +23,7 @@ pub(crate) struct Events {
     #[argh(switch, short = 'f')]
     follow: bool,
     /// show only events since this time: an age such as 5m, a date or time (UTC by default), or
-    /// Unix seconds (default: an hour before --until, or before now)
+    /// Unix seconds; with --until, the default counts from there (default: 1h)
     #[argh(option, arg_name = "TIME")]
     since: Option<String>,
     /// show only events up to this time, written as for --since

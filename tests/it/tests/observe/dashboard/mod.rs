@@ -45,10 +45,10 @@ fn the_page_shows_a_changing_cluster_to_its_user_alone() -> Result<()> {
         let entry = c.lab().spare_address(0).to_string();
         c.node(0).ok(&["cluster", "set", &format!("entry.address={entry}")])?;
         browser.call("showsEntry", json!([entry]))?;
+        browser.call("findsAnAlert", json!([]))?;
         browser.call("drawsTheLastHour", json!([]))?;
         browser.call("everyViewIsAccessible", json!([]))?;
         browser.call("worksByKeyboard", json!([]))?;
-        browser.call("findsAnAlert", json!([]))?;
         browser.call("keepsFilters", json!([]))?;
         use_a_token(c, browser)?;
         refuse_others(c, browser, &address)?;
