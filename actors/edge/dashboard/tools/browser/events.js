@@ -11,7 +11,7 @@ export async function findAlert(tab) {
   const times = () => tab.attributes("tbody time", "datetime");
   await tab.show("#/events?type=alert&target=mail/relay", "events");
   await tab.shows("tbody", "service_down began");
-  const began = (await times()).at(-1);
+  const began = (await times()).at(-1) ?? "";
 
   // The alert was recorded 20 seconds later, after other events.
   const since = Date.parse(began);
