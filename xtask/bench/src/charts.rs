@@ -57,8 +57,14 @@ impl Charts {
 }
 
 fn measure(node: &mut Node, reporter: &mut Reporter) -> Result<()> {
-    let services = (0..SERVICES).map(|number| (service_name(number), json!({ "image": IMAGE })));
-    node.deploy(DEPLOYMENT, json!({ "services": Map::from_iter(services) }))?;
+    // A network has at most 61 addresses on a node.
+    let service = |number: u64| {
+        let network = if number < SERVICES / 2 { "front" } else { "back" };
+        (service_name(number), json!({ "image": IMAGE, "networks": [network] }))
+    };
+    let services = Map::from_iter((0..SERVICES).map(service));
+    let networks = json!({ "front": {}, "back": {} });
+    node.deploy(DEPLOYMENT, json!({ "services": services, "networks": networks }))?;
     let without_samples = rss_mb(restart_with(node, |_| Ok([Vec::new(), Vec::new()]))?)?;
     let pid = restart_with(node, fourteen_days)?;
     reset_peak(pid)?;
