@@ -96,8 +96,8 @@ fn restart_with(
     files: impl FnOnce(&ClusterId) -> Result<[Vec<u8>; 2]>,
 ) -> Result<u32> {
     await_sample(node, unix_ms())?;
-    let marker = node.marker()?;
-    let cluster = ClusterId::new(marker["cluster_id"].as_str().context("no cluster id")?);
+    let view = node.view()?;
+    let cluster = ClusterId::new(view["cluster_id"].as_str().context("no cluster id")?);
     node.daemon().kill()?;
     for (tier, bytes) in [Tier::FINE, Tier::COARSE].into_iter().zip(files(&cluster)?) {
         fs::write(node.daemon_dir().join("usage").join(tier.file_name), bytes)?;
