@@ -221,7 +221,8 @@ fn debug_brings_tools(c: &Cluster, team: &Team) -> Result<()> {
 
 /// The command ends while all buffers are full. The engine keeps its last output for only 2 s.
 fn a_stalled_reader_gets_the_end(c: &Cluster, team: &Team) -> Result<()> {
-    let line = "jaco debug --image tools:1 db sh -c 'timeout -s INT 2 dd if=/dev/zero bs=4096 2>/n; cat /n >&2' \
+    // Without `--foreground`, a second signal to the process group can cut the report of `dd` short.
+    let line = "jaco debug --image tools:1 db sh -c 'timeout --foreground -s INT 2 dd if=/dev/zero bs=4096 2>/n; cat /n >&2' \
         | { dd bs=1 count=1 status=none; sleep 6; cat; } | wc -c";
     let run = team.run(c, Way::Node(0), line)?;
     ensure!(run.stderr.contains(&format!("\n{} bytes", run.stdout.trim())), "{run:?}");
