@@ -34,7 +34,7 @@ const POLL_EVERY: Duration = Duration::from_millis(25);
 const CHECK_END_EVERY: Duration = Duration::from_millis(100);
 
 /// A command and its surroundings.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ProcessSpec {
     pub command: Vec<String>,
     pub user: Option<String>,
@@ -55,6 +55,17 @@ pub enum NotStarted {
     Refused(String),
     /// The engine has failed, so the command may have started after all.
     Engine(EngineFault),
+}
+
+impl NotStarted {
+    /// Returns true if the engine or the container runtime has found the container paused.
+    pub(crate) fn is_paused(&self) -> bool {
+        match self {
+            NotStarted::Engine(fault) => fault.reason.contains("is paused"),
+            NotStarted::Refused(reason) => reason.contains("paused container"),
+            NotStarted::Missing | NotStarted::NotExecutable => false,
+        }
+    }
 }
 
 impl From<EngineFault> for NotStarted {

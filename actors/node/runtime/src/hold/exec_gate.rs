@@ -5,9 +5,15 @@
 //! pause has it alone. The lock is fair, so frequent commands cannot starve a pause. A command that
 //! has started holds nothing, and is frozen with the other processes.
 
+use crate::process::NotStarted;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
+use tokio::time::sleep;
+
+const RETRIES: u32 = 10;
+const RETRY_EVERY: Duration = Duration::from_millis(100);
 
 /// The lock of each container that is paused or starts a command, by the engine's id.
 #[derive(Debug, Default)]
@@ -50,11 +56,40 @@ impl ExecGates {
     }
 }
 
+/// Repeats a start that the engine refuses because of a pause, for a second. A busy engine handles
+/// the event of a short pause after the unpause, and takes the container for paused until it has
+/// handled the next event.
+pub(super) async fn retry_while_paused<T, Start>(start: impl Fn() -> Start) -> Result<T, NotStarted>
+where
+    Start: Future<Output = Result<T, NotStarted>>,
+{
+    for _ in 0..RETRIES {
+        match start().await {
+            Err(refusal) if refusal.is_paused() => sleep(RETRY_EVERY).await,
+            outcome => return outcome,
+        }
+    }
+    start().await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use futures_util::FutureExt;
     use std::pin::pin;
+    use tokio::time::Instant;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_start_outlasts_the_late_event_of_a_pause_but_not_a_pause_of_the_user() {
+        let paused = || NotStarted::Refused("cannot exec in a paused container".to_owned());
+        let start_with_pause_of = async |pause: Duration| {
+            let ends_at = Instant::now() + pause;
+            let start = async || if Instant::now() < ends_at { Err(paused()) } else { Ok(()) };
+            retry_while_paused(start).await
+        };
+        assert_eq!(start_with_pause_of(Duration::from_millis(300)).await, Ok(()));
+        assert_eq!(start_with_pause_of(Duration::from_secs(2)).await, Err(paused()));
+    }
 
     #[tokio::test]
     async fn a_pause_waits_for_earlier_starts_and_later_ones_wait_for_it() {

@@ -21,7 +21,7 @@ use crate::engine::Engine;
 use crate::lease_watchdog::Watchdog;
 use crate::process::{NotStarted, Process, ProcessSpec};
 use crate::watch::Deliver;
-use exec_gate::{ClosedGate, ExecGates};
+use exec_gate::{ClosedGate, ExecGates, retry_while_paused};
 use holder::Holder;
 use jaco_kit::{Clock, task};
 use jaco_model::entity::Instance;
@@ -103,8 +103,11 @@ impl DriverHandle {
         container: &str,
         spec: ProcessSpec,
     ) -> Result<Process, NotStarted> {
-        let _permit = self.between_pauses(container).await;
-        engine.start_process(container, spec).await
+        retry_while_paused(async || {
+            let _permit = self.between_pauses(container).await;
+            engine.start_process(container, spec.clone()).await
+        })
+        .await
     }
 }
 

@@ -100,11 +100,14 @@ impl Watchdog {
     /// Returns true if nothing was left to do. A failure is tried again at the next call.
     async fn resume_containers(&self, note: &Note) -> bool {
         let Ok(engine) = Engine::connect(self.docker_host()).await else { return false };
-        // An unpause of a dead daemon may be pending, and then an inspection gets no answer either.
-        let resumed = note
-            .runs
-            .keys()
-            .map(|id| without_deadlock(id, self.resume_container(&engine, note, id)));
+        let resumed = note.runs.keys().map(async |id| {
+            let resume = self.resume_container(&engine, note, id);
+            if note.is_stop {
+                return resume.await;
+            }
+            // An unpause of a dead daemon may be pending. Then an inspection gets no answer either.
+            without_deadlock(id, resume).await
+        });
         join_all(resumed).await.into_iter().all(|is_done| is_done)
     }
 

@@ -140,9 +140,8 @@ impl Checks {
     /// while PostgreSQL and MySQL initialise, a temporary server on a unix socket passes the usual
     /// checks.
     pub(super) fn begin_early_check(&mut self, now: Mono) {
-        if self.awaits_engine()
+        if let Some(healthcheck) = self.pending_healthcheck()
             && matches!(self.early, EarlyCheck::None | EarlyCheck::Substitute(_))
-            && let Some(healthcheck) = self.slow_healthcheck.clone()
         {
             let frequent =
                 Probe { interval: EARLY_INTERVAL, start_interval: EARLY_INTERVAL, ..healthcheck };
@@ -155,14 +154,18 @@ impl Checks {
     /// `start_interval` and waits a whole `interval`, anew after each further pause. A container
     /// without a port would get ready minutes late, or never.
     fn begin_substitute_check(&mut self, now: Mono) {
-        if self.awaits_engine()
+        if let Some(healthcheck) = self.pending_healthcheck()
             && matches!(self.early, EarlyCheck::None)
-            && let Some(healthcheck) = self.slow_healthcheck.clone()
         {
             let first_at = now.plus(healthcheck.start_interval.std());
             let probe = ProbeState::new(healthcheck, Purpose::Readiness, first_at, None);
             self.early = EarlyCheck::Substitute(Box::new(probe));
         }
+    }
+
+    /// Returns the slow healthcheck, if it has no result yet.
+    fn pending_healthcheck(&self) -> Option<Probe> {
+        if self.awaits_engine() { self.slow_healthcheck.clone() } else { None }
     }
 
     /// Starts every probe that is due.
