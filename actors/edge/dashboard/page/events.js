@@ -3,10 +3,10 @@
 /** @import { EventPage, EventView, Fault, OverviewView } from "jaco-api" */
 /** @import { Child } from "./dom.js" */
 /** @import { Resource } from "./live.js" */
-import { filter, filtered, matches, to } from "./address.js";
+import { filter, filtered, matches, time, to } from "./address.js";
 import { lines, withQuery } from "./api.js";
 import { h } from "./dom.js";
-import { clock, sentence, shell, words } from "./format.js";
+import { clock, localSecond, sentence, shell, words } from "./format.js";
 import { drawNow, keep, redraw, sustain } from "./live.js";
 import { flagsOf } from "./log-selection.js";
 import {
@@ -109,28 +109,11 @@ export function targets({ deployments }) {
   ]);
 }
 
-/** @returns {Range} */
-function rangeInAddress() {
-  /** @param {string} name */
-  const time = (name) => (/^\d{1,14}$/.test(filter(name)) ? Number(filter(name)) : undefined);
-  return { since: time("since"), until: time("until") };
-}
-
-/**
- * Formats a time for a field of the type `datetime-local`.
- * @param {number | undefined} ms
- */
-function fieldValue(ms) {
-  if (ms === undefined) return "";
-  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
-  return local.toISOString().replace(/\..*/, "");
-}
-
 /** @param {Range} range */
 function rangeForm({ since, until }) {
   /** @type {(name: string, label: string, ms: number | undefined) => Child} */
   const field = (name, label, ms) => {
-    const input = h("input", { name, type: "datetime-local", step: 1, initial: fieldValue(ms) });
+    const input = h("input", { name, type: "datetime-local", step: 1, initial: localSecond(ms) });
     return h("label", {}, label, input);
   };
   return h(
@@ -148,8 +131,8 @@ function submitRange(event) {
   event.preventDefault();
   const entered = new FormData(/** @type {HTMLFormElement} */ (event.target));
   /** @param {string} name */
-  const time = (name) => Date.parse(String(entered.get(name))) || "";
-  history.pushState({}, "", filtered({ since: time("since"), until: time("until") }));
+  const ms = (name) => Date.parse(String(entered.get(name))) || "";
+  history.pushState({}, "", filtered({ since: ms("since"), until: ms("until") }));
   drawNow();
 }
 
@@ -173,7 +156,7 @@ function eventList(events) {
 /** @param {OverviewView} overview */
 export function eventsView(overview) {
   const [target, type] = [filter("target"), filter("type")];
-  const range = rangeInAddress();
+  const range = { since: time("since"), until: time("until") };
   const feed = follow({ target, type, ...range }, DEFAULT_SPAN_MS);
   const gap = feed.gap && h("p.outdated", {}, "Incomplete: ", sentence(feed.gap.message));
   const filters = [

@@ -103,3 +103,13 @@ export function shell(parts, ...values) {
   });
   return String.raw(parts, ...quoted).trim();
 }
+
+/**
+ * Formats a time as the value of a field of the type `datetime-local`.
+ * @param {number | undefined} ms
+ */
+export function localSecond(ms) {
+  if (ms === undefined) return "";
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
+  return local.toJSON()?.slice(0, "2026-01-31T12:00:00".length) ?? "";
+}

@@ -2,7 +2,7 @@
 
 import { filter, filtered, time } from "./address.js";
 import { h } from "./dom.js";
-import { shell } from "./format.js";
+import { localSecond, shell } from "./format.js";
 import { drawNow } from "./live.js";
 
 /** @typedef {{ since: number | undefined, until: number | undefined, grep: string | undefined }} Selection */
@@ -34,14 +34,9 @@ export function selectionForm() {
   return h("form", form, fields, h("button", { type: "submit" }, "Show"));
 }
 
-/**
- * Formats a time as the value of a field.
- * @param {number | undefined} ms
- */
+/** @param {number | undefined} ms */
 function localMinute(ms) {
-  if (ms === undefined) return "";
-  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
-  return local.toJSON()?.slice(0, "2026-01-31T12:00".length) ?? "";
+  return localSecond(ms).slice(0, "2026-01-31T12:00".length);
 }
 
 /** @param {Event} event */

@@ -99,6 +99,10 @@ function receive(log, place, event) {
     place.history = { positions: {}, ended: true };
   } else if ("positions" in event) {
     place.resume = { ...place.resume, ...event.positions };
+  } else if ("gap" in event) {
+    // A gap that has ended stands between its lines. One that goes on is news.
+    const { from, to } = event.gap.details ?? {};
+    add(log, from && to ? Date.parse(from) : Date.now(), "jaco", "notice", event.gap.message);
   } else {
     for (const notice of Object.values(event)) {
       add(log, Date.now(), "jaco", "notice", typeof notice === "string" ? notice : notice.message);
