@@ -9,13 +9,13 @@ pub use report::{
     Container, DiskReport, FileSystemUse, Image, Measurement, Occupant, known_directories,
 };
 
-use advice::Adviser;
+use advice::{Adviser, Room};
 use jaco_endpoints::view::{DiskItem, DiskView, FileSystemView};
 use jaco_model::access::Rights;
 use jaco_model::entity::Node;
 use jaco_state::State;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// With less room, the Raft log takes no entry and Docker may create no container.
 const FULL_BELOW_BYTES: u64 = 16 << 20;
@@ -24,10 +24,12 @@ const INODES_LOW_PERCENT: u64 = 10;
 /// Describes the report for a caller with `rights`, whose view of the cluster is `state`.
 pub fn describe(state: &State, node: &Node, rights: &Rights, report: DiskReport) -> DiskView {
     let DiskReport { file_systems, measurements, gaps } = report;
-    let adviser = Adviser { state, node, is_stuck: is_stuck(&file_systems, &measurements) };
+    let full_disks = full_disks(&file_systems, &measurements);
     let mut not_measured = gaps;
     let mut items = BTreeMap::<String, Vec<DiskItem>>::new();
     for Measurement { occupant, mount_point, bytes, files, gap } in measurements {
+        let room = room_for_new_container(&full_disks, mount_point.as_ref(), bytes);
+        let adviser = Adviser { state, node, room };
         let mut item = DiskItem { bytes, incomplete: gap, ..adviser.item(&occupant) };
         let is_own = |name: &String| rights.reads(&name.as_str().into());
         if !rights.reads_all() && !item.deployment.as_ref().is_some_and(is_own) {
@@ -60,13 +62,30 @@ pub fn describe(state: &State, node: &Node, rights: &Rights, report: DiskReport)
     }
 }
 
-/// Returns true if the disk of the daemon or of Docker is full.
-fn is_stuck(file_systems: &BTreeMap<String, FileSystemUse>, measurements: &[Measurement]) -> bool {
+/// Returns the mount points of those disks of the daemon and of Docker that are full.
+fn full_disks(
+    file_systems: &BTreeMap<String, FileSystemUse>,
+    measurements: &[Measurement],
+) -> BTreeSet<String> {
     let own = measurements
         .iter()
         .filter(|found| matches!(found.occupant, Occupant::Store { .. } | Occupant::Engine { .. }));
-    own.filter_map(|found| file_systems.get(found.mount_point.as_ref()?))
-        .any(FileSystemUse::is_full)
+    let mount_points = own.filter_map(|found| found.mount_point.clone());
+    mount_points.filter(|path| file_systems.get(path).is_some_and(FileSystemUse::is_full)).collect()
+}
+
+fn room_for_new_container(
+    full_disks: &BTreeSet<String>,
+    mount_point: Option<&String>,
+    bytes: u64,
+) -> Room {
+    if full_disks.is_empty() {
+        Room::Enough
+    } else if bytes >= FULL_BELOW_BYTES && full_disks.iter().all(|full| Some(full) == mount_point) {
+        Room::OnlyWithoutItem
+    } else {
+        Room::None
+    }
 }
 
 fn file_system(

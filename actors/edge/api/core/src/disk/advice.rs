@@ -9,6 +9,7 @@ use jaco_kit_core::shell_quote;
 use jaco_model::entity::{Instance, Node, Role, Slot, Volume, VolumeCopy};
 use jaco_model::{DeploymentName, WallMs};
 use jaco_state::State;
+use std::collections::BTreeMap;
 
 const WORK_VOLUME_PREFIX: &str = "jaco-work-";
 /// The repository of images from other nodes. Each tag is a digest, with `-` for its `:`.
@@ -25,8 +26,16 @@ const SHRINK: &str =
 pub(super) struct Adviser<'a> {
     pub(super) state: &'a State,
     pub(super) node: &'a Node,
-    /// True if there is no room for the entry in the Raft log or the container of a restart.
-    pub(super) is_stuck: bool,
+    pub(super) room: Room,
+}
+
+/// The node's room for a new container, and for its entry in the Raft log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Room {
+    Enough,
+    OnlyWithoutItem,
+    /// A container that was removed could not be replaced.
+    None,
 }
 
 impl Adviser<'_> {
@@ -185,10 +194,10 @@ impl Adviser<'_> {
             return item;
         };
         let Instance { id, deployment, .. } = instance.as_ref();
-        let free = if self.state.run_of(instance).is_some() {
-            // A new container would run the job again.
+        // A new container would run a job again.
+        let free = if self.state.run_of(instance).is_some() || self.room == Room::None {
             None
-        } else if self.is_stuck {
+        } else if self.room == Room::OnlyWithoutItem {
             let cost = format!("{cost}, and its log; it is killed, and JACO starts a new one");
             losing(format!("docker rm --force {id}"), &cost)
         } else {
@@ -202,16 +211,13 @@ impl Adviser<'_> {
         let short_id: String =
             image.id.trim_start_matches("sha256:").chars().take(SHORT_ID).collect();
         let tags = Vec::from_iter(image.names.iter().filter(|name| !name.contains('@')));
-        if let Some((deployment, reference)) = self.user_of(image) {
-            let detail = format!(
-                "{deployment} runs it or keeps it for a rollback; a lower `history` keeps fewer"
-            );
-            return item(
-                Kind::Image,
-                &format!("{reference} ({short_id})"),
-                Some(deployment),
-                detail,
-            );
+        let users = self.users_of(image);
+        if let Some((first, reference)) = users.first_key_value() {
+            let names = Vec::from_iter(users.keys().map(|name| name.as_str())).join(", ");
+            let detail =
+                format!("in use or kept for a rollback by {names}; a lower `history` keeps fewer");
+            let owner = if users.len() == 1 { Some(*first) } else { None };
+            return item(Kind::Image, &format!("{reference} ({short_id})"), owner, detail);
         }
         let name = tags.first().copied().unwrap_or(&short_id);
         if OWN_IMAGES.contains(&jaco_model::name::repository(name)) {
@@ -230,8 +236,8 @@ impl Adviser<'_> {
         }
     }
 
-    /// Returns a deployment that has pinned the image, and the reference in its files.
-    fn user_of(&self, image: &Image) -> Option<(&DeploymentName, &str)> {
+    /// Returns the deployments that have pinned the image, each with a reference in its files.
+    fn users_of(&self, image: &Image) -> BTreeMap<&DeploymentName, &str> {
         let digests = image.names.iter().filter_map(|name| match name.split_once('@') {
             Some((_, digest)) => Some(digest.to_owned()),
             None => name.strip_prefix(LOADED_PREFIX).map(|tag| tag.replace('-', ":")),
@@ -245,10 +251,8 @@ impl Adviser<'_> {
             pins.extend(apply.images.values().map(|pin| (&apply.spec.name, pin)));
         }
         pins.extend(self.state.active_runs().map(|run| (&run.deployment, &run.image)));
-        let (deployment, pin) = pins
-            .into_iter()
-            .find(|(_, pin)| pin.digests().any(|pinned| digests.contains(pinned)))?;
-        Some((deployment, pin.reference.as_str()))
+        pins.retain(|(_, pin)| pin.digests().any(|pinned| digests.contains(pinned)));
+        pins.into_iter().map(|(deployment, pin)| (deployment, pin.reference.as_str())).collect()
     }
 
     fn store(&self, name: &str, path: &str) -> DiskItem {

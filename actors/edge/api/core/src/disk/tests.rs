@@ -137,6 +137,35 @@ fn on_a_full_disk_a_container_is_removed_without_the_cluster() {
 }
 
 #[test]
+fn no_container_is_removed_that_could_not_be_replaced() {
+    let commands = |change: fn(&mut Measurement)| {
+        let daemon = Occupant::Store { name: "raft".into(), path: "/jaco/raft".into() };
+        let mut report = report(vec![daemon, Occupant::Layer(container("c1", false))], 0);
+        let roomy = FileSystemUse { available_bytes: GB, ..FileSystemUse::default() };
+        report.file_systems.insert("/docker".to_owned(), roomy);
+        change(&mut report.measurements[1]);
+        let file_systems = view(&shop(), &Rights::local(), report).file_systems;
+        file_systems.iter().flat_map(|disk| &disk.items).filter(|item| item.free.is_some()).count()
+    };
+    assert_eq!(commands(|_| {}), 1);
+    assert_eq!(commands(|layer| layer.mount_point = Some("/docker".to_owned())), 0);
+    assert_eq!(commands(|layer| layer.bytes = 1_000_000), 0);
+}
+
+#[test]
+fn an_image_of_several_deployments_names_them_all() {
+    let mut state = shop();
+    commit(
+        &mut state,
+        fixtures::apply(fixtures::deployment("blog", &[fixtures::service("db", &[])])),
+    );
+    let pinned = state.revisions.values().next().unwrap().images.values().next().unwrap();
+    let report = report(vec![image(&pinned.digest, &[], true)], GB);
+    let item = view(&state, &Rights::local(), report).file_systems.remove(0).items.remove(0);
+    assert!(item.detail.contains("by blog, shop;") && item.deployment.is_none(), "{item:?}");
+}
+
+#[test]
 fn the_largest_is_first_and_a_token_sees_only_its_deployments() {
     let logs = |name: &str| Occupant::KeptLogs { deployment: name.into() };
     let occupants = vec![volume("jaco_shop_data", false), logs("blog"), logs("shop"), logs("wiki")];
