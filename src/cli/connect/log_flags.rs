@@ -1,7 +1,7 @@
 //! The flags with which `logs` and `job logs` select lines, and the printing of those lines.
 
 use crate::connect::client::Client;
-use crate::connect::log_search::{LogSearch, requested_context};
+use crate::connect::log_search::{FoundLine, LogSearch, requested_context};
 use crate::connect::log_stream;
 use crate::output::show_item;
 use crate::time::{check_range, parse_time_flag};
@@ -73,24 +73,26 @@ pub(crate) fn print(
 ) -> Outcome {
     // A daemon before 0.8 sends every line, as does one that has refused the pattern.
     let grep = parse_grep(request.grep.as_deref())?;
+    let with_context = grep.clone().zip(request.context);
     let mut search =
-        grep.clone().zip(request.context).map(|(grep, context)| LogSearch::new(grep, context));
+        with_context.map(|(grep, context)| LogSearch::new(grep, context, request.follow));
     request.context = request.context.map(requested_context);
     let mut group = 1;
+    let mut show_found = |found: FoundLine| {
+        let separator = if found.group == group { "" } else { "--\n" };
+        group = found.group;
+        show_item(globals, &found, || format!("{separator}{}", text(&found.line)));
+    };
     let read = log_stream::read(globals, client, request, |log, line| match &mut search {
-        Some(search) => {
-            for found in search.push(log, line) {
-                let separator = if found.group == group { "" } else { "--\n" };
-                group = found.group;
-                show_item(globals, &found, || format!("{separator}{}", text(&found.line)));
-            }
-        }
+        Some(search) => search.push(log, line).into_iter().for_each(&mut show_found),
         None if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) => {
             show_item(globals, &line, || text(&line));
         }
         None => {}
     });
-    client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+    let outcome = client.until_interrupted(read);
+    search.into_iter().flat_map(LogSearch::finish).for_each(show_found);
+    outcome.unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
 }
 
 fn parse_grep(pattern: Option<&str>) -> Result<Option<Regex>, Failure> {

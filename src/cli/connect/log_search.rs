@@ -19,14 +19,25 @@ pub(crate) struct FoundLine {
     pub(crate) group: u64,
 }
 
+/// More lines than this are shown even if their group goes on.
+const HELD_LINES_MAX: usize = 1_000;
+
 /// The search of one command.
 pub(crate) struct LogSearch {
     pattern: Regex,
     context: LineContext,
-    windows: BTreeMap<String, ContextWindow>,
-    /// The log of the last found line, and the number of its lines that were dropped until then.
+    /// A follower shows each line at once, even if that puts another log's line inside a group.
+    is_following: bool,
+    logs: BTreeMap<String, Log>,
+    /// The log of the last shown line, and the number of its lines that were dropped until then.
     last: Option<(String, u64)>,
     group: u64,
+}
+
+struct Log {
+    window: ContextWindow,
+    /// The found lines that wait for the rest of their group, and whether each is a match.
+    held: Vec<(LogLine, bool)>,
 }
 
 /// Returns the context to ask the nodes for. The line that is then dropped before a match shows
@@ -36,26 +47,46 @@ pub(crate) fn requested_context(context: LineContext) -> LineContext {
 }
 
 impl LogSearch {
-    pub(crate) fn new(pattern: Regex, context: LineContext) -> LogSearch {
-        LogSearch { pattern, context, windows: BTreeMap::new(), last: None, group: 0 }
+    pub(crate) fn new(pattern: Regex, context: LineContext, is_following: bool) -> LogSearch {
+        LogSearch { pattern, context, is_following, logs: BTreeMap::new(), last: None, group: 0 }
     }
 
-    /// Takes the next line of `log`, and returns the lines to show now.
-    pub(crate) fn push(&mut self, log: &str, line: LogLine) -> Vec<FoundLine> {
-        let window = self.windows.entry(log.to_owned());
-        let window = window.or_insert_with(|| ContextWindow::new(self.context, usize::MAX));
+    /// Takes the next line of the log `name`, and returns the lines to show now.
+    pub(crate) fn push(&mut self, name: &str, line: LogLine) -> Vec<FoundLine> {
+        let log = self.logs.entry(name.to_owned()).or_insert_with(|| Log {
+            window: ContextWindow::new(self.context, usize::MAX),
+            held: Vec::new(),
+        });
         let is_match = self.pattern.is_match(&line.line);
-        let lines = window.push(line, is_match);
-        let Some(newest) = lines.len().checked_sub(1) else { return Vec::new() };
-        let place = Some((log.to_owned(), window.dropped()));
+        log.held.extend(log.window.push(line, is_match).into_iter().map(|line| (line, false)));
+        if is_match && let Some((_, newest_is_match)) = log.held.last_mut() {
+            *newest_is_match = true;
+        }
+        let after_match = log.held.iter().rev().position(|(_, is_match)| *is_match);
+        let lacks_lines = after_match.is_some_and(|count| count < self.context.after as usize);
+        if lacks_lines && !self.is_following && log.held.len() < HELD_LINES_MAX {
+            return Vec::new();
+        }
+        self.release(name)
+    }
+
+    /// Returns the groups whose logs have ended within them.
+    pub(crate) fn finish(mut self) -> Vec<FoundLine> {
+        let names = Vec::from_iter(self.logs.keys().cloned());
+        names.iter().flat_map(|name| self.release(name)).collect()
+    }
+
+    fn release(&mut self, name: &str) -> Vec<FoundLine> {
+        let Some(log) = self.logs.get_mut(name).filter(|log| !log.held.is_empty()) else {
+            return Vec::new();
+        };
+        let place = Some((name.to_owned(), log.window.dropped()));
         if place != self.last {
             self.last = place;
             self.group += 1;
         }
         let group = self.group;
-        let found =
-            |(index, line)| FoundLine { line, is_match: is_match && index == newest, group };
-        lines.into_iter().enumerate().map(found).collect()
+        log.held.drain(..).map(|(line, is_match)| FoundLine { line, is_match, group }).collect()
     }
 }
 
@@ -69,10 +100,12 @@ mod tests {
 
     /// Searches for `x`, and returns the group and text of each line. A text begins with its log.
     fn search(lines: Vec<LogLine>, context: LineContext) -> Vec<(u64, String)> {
-        let mut search = LogSearch::new(Regex::new("x").unwrap(), context);
-        let found = lines.into_iter().flat_map(|line| search.push(&line.line[..1], line.clone()));
+        let mut search = LogSearch::new(Regex::new("x").unwrap(), context, false);
+        let push = |line: LogLine| search.push(&line.line[..1], line.clone());
+        let found = Vec::from_iter(lines.into_iter().flat_map(push));
+        let all = found.into_iter().chain(search.finish());
         let checked =
-            found.inspect(|found| assert_eq!(found.is_match, found.line.line.contains('x')));
+            all.inspect(|found| assert_eq!(found.is_match, found.line.line.contains('x')));
         checked.map(|found| (found.group, found.line.line)).collect()
     }
 
@@ -115,10 +148,10 @@ mod tests {
     }
 
     #[test]
-    fn a_group_has_the_lines_of_one_log() {
+    fn a_group_has_the_lines_of_one_log_and_stays_together() {
         let lines = ["a1", "b1", "a2x", "b2", "b3x", "a3", "a4", "b4"].map(line);
         let found = search(lines.into(), LineContext { before: 1, after: 1 });
-        let wanted = [(1, "a1"), (1, "a2x"), (2, "b2"), (2, "b3x"), (3, "a3"), (4, "b4")];
+        let wanted = [(1, "a1"), (1, "a2x"), (1, "a3"), (2, "b2"), (2, "b3x"), (2, "b4")];
         assert_eq!(found, wanted.map(|(group, text)| (group, text.to_owned())));
     }
 }
