@@ -1,20 +1,22 @@
 //! `jaco stats --since`: the use of nodes and services over time, one row for each figure.
 
-use super::size;
+use super::{measure, size};
 use crate::connect::client::Client;
 use crate::connect::reconnect::too_old;
 use crate::connect::transfer::is_unknown_endpoint;
 use crate::output::{Table, eprint_line, notice, show};
-use crate::time::{now, parse_time_flag};
+use crate::time::{Zone, now, parse_time_flag};
 use crate::{Failure, Globals, Outcome};
-use jaco_endpoints::{GetUsage, UsageKind, UsageQuery, UsageView};
-use jaco_model::WallMs;
+use jaco_endpoints::{GetUsage, StatsQuery, UsageKind, UsageQuery, UsageView};
+use jaco_model::{ErrorCode, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 const GAP: char = '·';
 const TREND_WIDTH: usize = 16;
+const TARGETS: &str =
+    "the past is that of a deployment or a service; without a target, it includes the nodes";
 
 /// One figure of a node or service.
 #[derive(Debug, Serialize, Deserialize)]
@@ -23,7 +25,6 @@ pub(crate) struct Row {
     subject: String,
     /// `cpu` in percent, or `memory` or `disk` in bytes.
     figure: String,
-    lowest: f64,
     highest: f64,
     /// The start of the first step with the highest value.
     highest_at: String,
@@ -50,18 +51,37 @@ pub(super) fn run(
     let mut rows = Vec::new();
     let mut errors = BTreeSet::new();
     for (query, service) in queries(&range, targets) {
-        let mut view = match client.call(GetUsage { query }) {
-            Err(failure) if is_unknown_endpoint(&failure) => Err(too_old(client, "show the past")),
-            reply => reply,
-        }?;
-        view.services.retain(|usage| service.is_none_or(|name| usage.service == name));
+        let view = usage(client, query, service)?;
         rows.extend(rows_of(&view));
         errors.extend(view.errors.iter().map(ToString::to_string));
     }
-    notice(globals, &rows.first().map_or("No figures in that time.".to_owned(), explain_trend));
-    show(globals, &rows, || table(&rows, globals.width()));
+    let zone = since.into_iter().chain(until).find_map(Zone::named_in).unwrap_or_default();
+    let explanation = rows.first().map(|row| explain_trend(row, zone));
+    notice(globals, explanation.as_deref().unwrap_or("No figures in that time."));
+    show(globals, &rows, || table(&rows, zone, globals.width()));
     errors.iter().for_each(|error| eprint_line(&format!("Error: {error}")));
     if errors.is_empty() { Ok(()) } else { Err(Failure::Silent(1)) }
+}
+
+/// Returns the reply to a query, with only `service` if that is set.
+fn usage(client: &Client, query: UsageQuery, service: Option<&str>) -> Result<UsageView, Failure> {
+    let deployment = query.deployment.clone();
+    let mut view = client.call(GetUsage { query }).map_err(|failure| match failure.fault() {
+        _ if is_unknown_endpoint(&failure) => too_old(client, "show the past"),
+        Some(fault) if fault.code == ErrorCode::DeploymentNotFound => {
+            fault.clone().with("hint", TARGETS).into()
+        }
+        _ => failure,
+    })?;
+    if let Some((deployment, service)) = deployment.zip(service) {
+        view.services.retain(|usage| usage.service == service);
+        if view.services.is_empty() {
+            // A removed service still has its past. This refuses one that has neither that nor exists.
+            let target = Some(format!("{deployment}/{service}"));
+            client.block_on(measure(client, &StatsQuery { target }))?;
+        }
+    }
+    Ok(view)
 }
 
 /// Returns the queries for the targets, each with the one service to show of its reply.
@@ -109,7 +129,6 @@ fn row(view: &UsageView, subject: &str, figure: &str, values: Vec<Option<f64>>) 
     Some(Row {
         subject: subject.to_owned(),
         figure: figure.to_owned(),
-        lowest: values.iter().flatten().copied().fold(highest, f64::min),
         highest,
         highest_at: start_of(values.iter().position(|value| *value == Some(highest))?),
         start: start_of(0),
@@ -118,22 +137,22 @@ fn row(view: &UsageView, subject: &str, figure: &str, values: Vec<Option<f64>>) 
     })
 }
 
-fn explain_trend(row: &Row) -> String {
-    format!("TREND begins at {}. A bar is the peak of its time, and {GAP} a gap.", row.start)
+fn explain_trend(row: &Row, zone: Zone) -> String {
+    let start = zone.format(&row.start);
+    format!("TREND begins at {start}. A bar is the highest sample of its time, and {GAP} a gap.")
 }
 
-fn table(rows: &[Row], width: Option<usize>) -> String {
+fn table(rows: &[Row], zone: Zone, width: Option<usize>) -> String {
     let text = |row: &Row, value: f64| {
         if row.figure == "cpu" { format!("{value:.1}%") } else { size(value as u64) }
     };
     Table::of(rows)
         .column("SUBJECT", |row| &row.subject)
         .column("FIGURE", |row| &row.figure)
-        .column("LOWEST", |row| text(row, row.lowest))
         .column("HIGHEST", |row| text(row, row.highest))
-        .column("HIGHEST_AT", |row| &row.highest_at)
+        .column("HIGHEST_AT", |row| zone.format(&row.highest_at))
         .column("TREND", trend)
-        .spare(&["LOWEST", "TREND"])
+        .spare(&["TREND"])
         .whole("SUBJECT")
         .fit(width)
 }
@@ -173,11 +192,11 @@ mod tests {
             ..UsageView::default()
         };
         assert_eq!(
-            table(&rows_of(&view), Some(80)),
+            table(&rows_of(&view), Zone::named_in("2026-01-31+01").unwrap(), Some(80)),
             "\
-SUBJECT   FIGURE  LOWEST  HIGHEST  HIGHEST_AT            TREND
-shop/web  cpu     0.0%    0.0%     2026-01-31T01:20:00Z  ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁
-shop/web  memory  25M     500M     2026-01-31T02:55:00Z  ▂▂▃▄▅▅▆▇▇█··▁▁▁▁
+SUBJECT   FIGURE  HIGHEST  HIGHEST_AT                 TREND
+shop/web  cpu     0.0%     2026-01-31T02:20:00+01:00  ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁
+shop/web  memory  500M     2026-01-31T03:55:00+01:00  ▂▂▃▄▅▅▆▇▇█··▁▁▁▁
 "
         );
     }

@@ -38,6 +38,9 @@ fn a_peak_outlasts_a_full_disk_a_restart_and_a_deploy() -> Result<()> {
         for since in ["1h", "14d"] {
             ensure!(highest_memory(c.node(0), since)? > Some(LEAK_BYTES as f64), "none in {since}");
         }
+        ensure!(
+            c.node(0).fails(1, &["stats", "shop/wbe", "--since=1h"])?["code"] == "unknown_service"
+        );
         c.join(1, 0)?;
         look_at_the_page(c.node(0))?;
         remove_second_node(c)?;
