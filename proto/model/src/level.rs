@@ -387,6 +387,9 @@ pub const ALERT_EVENTS: u32 = 9;
 /// Enables [`crate::view::ProblemKind::OomKilled`].
 pub const MEMORY_ALERTS: u32 = 9;
 
+/// The summary of a revision names the beginning and the end of a maintenance.
+pub const MAINTENANCE_EVENTS: u32 = 9;
+
 /// Enables [`crate::command::DaemonRestart`].
 pub const RESTART_EVENTS: u32 = 9;
 

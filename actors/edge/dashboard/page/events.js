@@ -68,10 +68,10 @@ function follow(selection, spanMs) {
 }
 
 /** @param {EventView} event */
-function subject({ type, replica, deployment, service, host, domain }) {
+function subject({ type, replica, instance, deployment, service, host, domain }) {
   if (type === "run" && deployment)
     return link(to.jobs(deployment), `${deployment}/${service ?? ""}`);
-  if (replica) return link(to.replica(replica), replica);
+  if (replica) return link(to.replica(replica), instance ?? replica);
   if (domain) return link(to.routes(domain), domain);
   if (!deployment) return host && link(to.node(host), host);
   return link(to.deployment(deployment), service ? `${deployment}/${service}` : deployment);
@@ -89,6 +89,7 @@ export function latestEvents() {
           subject(it),
           it.type === "rollout" && note("rollout"),
           it.alert && note(words(it.alert)),
+          it.to === "cleared" && note(words(it.from ?? "")),
           badge(it.to),
           ago(it.ts),
         ),
@@ -147,7 +148,7 @@ function eventList(events) {
     Subject: subject,
     Type: (it) => it.type,
     State: (it) => badge(it.to),
-    Node: (it) => it.host,
+    Node: (it) => it.deployment && it.host,
     Message: (it) => it.message !== it.to && prose(it.message),
   });
   return [list, pager];

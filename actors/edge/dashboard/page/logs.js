@@ -73,13 +73,7 @@ export function logsView(overview) {
   const whole = previous ? shell`jaco logs -p ${target}` : shell`jaco logs -f ${target}`;
   return [
     heading("Logs", { actions: [which, when] }),
-    h(
-      "div.panel",
-      {},
-      selectionForm(),
-      toolbar(reader, found, all.length),
-      loaded(reader.log, pane),
-    ),
+    h("div.panel", {}, selectionForm(), toolbar(reader, found, all), loaded(reader.log, pane)),
     commands({
       "The whole log": [whole, ...flagsOf(selected)].join(" "),
       "Only matching lines": shell`jaco logs --grep ${needle ? `(?i)${literally(needle)}` : "PATTERN"} ${target}`,
@@ -113,13 +107,14 @@ function tailOf({ deployments }, target) {
 /**
  * @param {Reader} reader
  * @param {Line[]} found
- * @param {number} total
+ * @param {Line[]} all
  */
-function toolbar(reader, found, total) {
+function toolbar(reader, found, all) {
   const { log, held, current } = reader;
   const position = current ? found.indexOf(current) + 1 : 0;
   const matching = `${position ? `${position} of ` : ""}${count(found.length, "matching line")}`;
-  const size = `${total === KEPT_LINES ? "last " : ""}${count(total, "line")}`;
+  const total = all.filter((line) => line.stream !== "notice").length;
+  const size = `${all.length === KEPT_LINES ? "last " : ""}${count(total, "line")}`;
   const unseen = held ? log.received - held.received : 0;
   const onkeydown = (/** @type {KeyboardEvent} */ event) => {
     if (event.key === "Enter") jump(reader, found, event.shiftKey ? 1 : -1);

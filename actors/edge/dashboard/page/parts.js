@@ -14,8 +14,8 @@ const STATES = Object.entries({
   ok: "running active ready issued renewed resolved",
   busy: "pulling starting updating draining stopping deleting renewing joining staging in_progress moving",
   waiting: "pending waiting",
-  warn: "degraded paused rolled_back unknown missed cordoned move_failed upgrade_failed",
-  bad: "failed lost down expired firing oom_killed disk_full",
+  warn: "degraded paused rolled_back unknown missed cordoned move_failed upgrade_failed disk_pressure",
+  bad: "failed lost down expired firing oom_killed disk_full daemon_failed",
   done: "completed succeeded applied moved",
 });
 

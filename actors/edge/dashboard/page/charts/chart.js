@@ -247,6 +247,7 @@ function drawMark({ kind, event }, start, end) {
   return h(
     "svg",
     { key: event.id, "data-mark": kind },
+    h("title", {}, event.message),
     kind === "deploy" && vertical("line.deploy", x1),
     h("line.head", { x1, x2, y1: y, y2: y }),
   );

@@ -2,13 +2,15 @@
 
 use crate::feature_level::raise_level;
 use crate::fixture::{Harness, START, add, apply_command, node, place, report, schedule, service};
+use jaco_fixtures as fixtures;
 use jaco_model::command::{
     Command, DaemonEnd, DaemonRestart, IncidentChange, InstanceReport, Step,
 };
 use jaco_model::entity::{InstanceState, NodeFacts, NodeStatus};
 use jaco_model::exit::{Exit, MemoryKill, MemoryLimit, unclean_stop};
+use jaco_model::spec::Maintenance;
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use jaco_state::State;
 
 fn with_shop(level: u32) -> Harness {
@@ -31,6 +33,20 @@ fn events_are_in_the_snapshot_but_not_in_the_hash() {
     assert_eq!(State::from_sections(&sections).unwrap().events, state.events);
     sections.retain(|section| section.name != "events");
     assert_eq!(State::from_sections(&sections).unwrap().hash(), state.hash());
+}
+
+#[test]
+fn an_apply_says_that_it_begins_or_ends_a_maintenance() {
+    let mut harness = with_shop(level::MAINTENANCE_EVENTS);
+    let page = Maintenance { status: 503, retry_after: Millis(0), body: None, allow: Vec::new() };
+    for (maintenance, words) in [(Some(page), "begin maintenance"), (None, "end maintenance")] {
+        let mut spec = fixtures::deployment("shop", &[service("web", 1)]);
+        spec.routes = fixtures::routes_to_ports("web", &[80]);
+        spec.routes[0].options.maintenance = maintenance;
+        harness.run(fixtures::apply(spec)).unwrap();
+        let applied = harness.state.events.values().rfind(|event| event.to == "applied");
+        assert!(applied.unwrap().message.ends_with(words), "{applied:?}");
+    }
 }
 
 #[test]
@@ -212,6 +228,7 @@ fn a_restart_has_its_events_once_and_with_their_own_times() {
         }
     }
     assert_eq!(times_of(&harness, "daemon_stopped"), [10]);
+    assert_eq!(times_of(&harness, "daemon_failed"), [30]);
     assert_eq!(times_of(&harness, "disk_full"), [40]);
     assert_eq!(times_of(&harness, "daemon_started"), [20, 30, 60]);
 }

@@ -9,7 +9,7 @@ use crate::{Counter, ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
 };
-use jaco_model::spec::{DeploymentSpec, ServiceMode};
+use jaco_model::spec::{DeploymentSpec, RouteSpec, ServiceMode};
 use jaco_model::{DeploymentName, Revision, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -261,10 +261,24 @@ fn summary(
         names("change", both().filter(is_replaced).collect()),
         names(adjust, both().filter(is_adjusted).collect()),
         names("remove", old.keys().filter(|name| !new.contains_key(*name)).collect()),
+        maintenance_change(feature_level, &current.spec, &content.spec),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() {
         return "no service changed".to_owned();
     }
     parts.join("; ")
+}
+
+fn maintenance_change(
+    feature_level: u32,
+    old: &DeploymentSpec,
+    new: &DeploymentSpec,
+) -> Option<String> {
+    let has_maintenance =
+        |spec: &DeploymentSpec| spec.routes.iter().any(RouteSpec::is_in_maintenance);
+    if feature_level < level::MAINTENANCE_EVENTS || has_maintenance(old) == has_maintenance(new) {
+        return None;
+    }
+    Some(if has_maintenance(new) { "begin maintenance" } else { "end maintenance" }.to_owned())
 }

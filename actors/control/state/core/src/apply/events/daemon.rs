@@ -6,6 +6,9 @@ use jaco_model::command::{DaemonEnd, DaemonRestart};
 use jaco_model::entity::{ClusterEvent, EventType};
 use jaco_model::{Millis, NodeName, WallMs};
 
+const UNCLEAN_END: &str = "daemon had crashed, was killed, or had lost its power; \
+                           `journalctl -u jaco` on the node has its last lines";
+
 pub(in crate::apply) fn daemon_restarted(
     tx: &mut Tx<'_>,
     host: &NodeName,
@@ -13,7 +16,9 @@ pub(in crate::apply) fn daemon_restarted(
 ) {
     let message = match restart.end {
         DaemonEnd::Unclean => {
-            "daemon started; the last one had crashed, was killed, or had lost its power"
+            // Nothing has recorded the time of that end.
+            record_once(tx, host, restart.started_at, "daemon_failed", UNCLEAN_END);
+            "daemon started"
         }
         DaemonEnd::Stopped { at } => {
             record_once(tx, host, at, "daemon_stopped", "daemon stopped");
