@@ -85,6 +85,7 @@ impl NetworkSetup<'_> {
             ingress_ports: public.map(SocketAddr::port).collect(),
             host_ports: isolation.host_ports.iter().copied().collect(),
             block_metadata: isolation.block_metadata,
+            may_write_headers: !jaco_kit::is_in_user_namespace(),
             ..jaco_firewall_core::Options::default()
         };
         let Config { listen_addr, cluster_addr, api, wg_port, .. } = self.config;

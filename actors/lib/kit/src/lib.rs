@@ -23,6 +23,7 @@ mod short_path;
 mod supervisor;
 pub mod task;
 mod tls;
+mod user_namespace;
 
 pub use atomic_write::{remove_unfinished_writes, write_atomic, write_atomic_with};
 pub use child::{Branch, ChildStatus};
@@ -40,3 +41,4 @@ pub use supervisor::Supervisor;
 pub use tls::{
     ClientCertPolicy, PolicyVerifier, ServerCertPolicy, crypto_provider, unverified_tls,
 };
+pub use user_namespace::is_in_user_namespace;

@@ -19,6 +19,10 @@ const QUEUE_BYTES: usize = 8 << 20;
 /// Messages above this size need a larger send buffer.
 const LARGE_SEND: usize = 64 << 10;
 
+/// In a user namespace, a transaction is limited to twice `net.core.wmem_max`.
+const SEND_LARGE: &str =
+    "send so many rules; if this host is a container, raise net.core.wmem_max on its machine";
+
 /// Timeout for responses. The kernel normally responds immediately.
 const RESPONSE_TIMEOUT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
@@ -70,7 +74,9 @@ impl Socket {
         // Both options only improve error messages, so failures are ignored.
         let _explained = socket.set_ext_ack(true);
         let _short = socket.set_cap_ack(true);
+        // Only the machine's own root may exceed `net.core.rmem_max`, not that of a user namespace.
         sockopt::set_socket_recv_buffer_size_force(&socket, QUEUE_BYTES)
+            .or_else(|_| sockopt::set_socket_recv_buffer_size(&socket, QUEUE_BYTES))
             .map_err(|error| failed("enlarge the receive buffer")(error.into()))?;
         let port = address.port_number();
         Ok(Socket { socket, port, sequence: 0, buffer: vec![0; RECEIVE_BYTES] })
@@ -245,10 +251,14 @@ impl Socket {
     }
 
     fn send(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        let failed =
-            |source: rustix::io::Errno| Error::Socket { what: "send", source: source.into() };
+        let failed = |source: rustix::io::Errno| {
+            let what = if source == rustix::io::Errno::MSGSIZE { SEND_LARGE } else { "send" };
+            Error::Socket { what, source: source.into() }
+        };
         if bytes.len() > LARGE_SEND {
-            sockopt::set_socket_send_buffer_size_force(&self.socket, bytes.len() * 2)
+            let size = bytes.len() * 2;
+            sockopt::set_socket_send_buffer_size_force(&self.socket, size)
+                .or_else(|_| sockopt::set_socket_send_buffer_size(&self.socket, size))
                 .map_err(failed)?;
         }
         let sent = rustix::io::retry_on_intr(|| send(&self.socket, bytes, SendFlags::empty()));

@@ -1,7 +1,7 @@
 //! Builds the chains and rules of the nftables table from a [`Policy`].
 //!
 //! An accept verdict ends only our own chain, so it never overrides a drop in another table. The
-//! rules depend only on the pool, the mesh range, the block lengths and `block_metadata`.
+//! rules depend only on the pool, the mesh range, the block lengths and the two switches of the policy.
 //! Everything that changes at run time is stored in sets.
 
 use crate::expr::AddressField;
@@ -51,7 +51,7 @@ pub fn ruleset(policy: &Policy) -> Ruleset {
     // Lower priorities run first: the offsets put our chains before those of iptables.
     let chains = [
         ("pre", chain(filter, Hook::Prerouting, RAW - 10, pre(policy, &lengths))),
-        ("nat_pre", chain(ChainKind::Nat, Hook::Prerouting, DESTINATION_NAT - 1, nat_pre())),
+        ("nat_pre", chain(ChainKind::Nat, Hook::Prerouting, DESTINATION_NAT - 1, nat_pre(policy))),
         ("forward", chain(filter, Hook::Forward, FILTER - 5, forward(policy, &lengths))),
         ("input", chain(filter, Hook::Input, FILTER - 5, input(policy, &lengths))),
         ("output", chain(filter, Hook::Output, FILTER - 5, output(policy))),
@@ -117,6 +117,10 @@ fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     rules.push(RuleBuilder::ipv4().mesh(In).bridge(Out).within(Source, mesh).accept());
     // A slot address must not grant access that the target's own address does not grant.
     rules.push(inside().tagged().drop("cross_scope"));
+    if !policy.may_write_headers {
+        // Without a tag, each translation of a local container's packet may be that of a slot address.
+        rules.push(inside().bridge(In).redirected().drop("cross_scope"));
+    }
     // Any other DNAT belongs to a port that the engine has published.
     rules.push(RuleBuilder::ipv4().bridge(Out).redirected().accept());
     rules.push(inside().drop("cross_scope"));
@@ -195,18 +199,19 @@ fn output(policy: &Policy) -> Vec<Rule> {
 }
 
 /// DNAT from a slot address to the slot's container. It happens on the caller's node.
-fn nat_pre() -> Vec<Rule> {
+fn nat_pre(policy: &Policy) -> Vec<Rule> {
     let to_slot = RuleBuilder::ipv4()
         .bridge(In)
         .map_lookup(&[KeyPart::Address(Destination)], sets::SLOT_TARGETS);
-    vec![to_slot.tag().translate(Destination)]
+    let to_slot = if policy.may_write_headers { to_slot.tag() } else { to_slot };
+    vec![to_slot.translate(Destination)]
 }
 
 /// Source NAT. Traffic between the containers' own addresses keeps its source.
 fn nat_post(policy: &Policy) -> Vec<Rule> {
     let pool = || RuleBuilder::ipv4().within(Source, policy.pool);
     let caller = [KeyPart::OutName, KeyPart::Address(Source)];
-    vec![
+    let mut rules = vec![
         // The client option is trusted only from the port balancer of this or another node.
         RuleBuilder::ipv4().in_set(&caller, sets::BRIDGE_GW).restore_client_address(policy.pool),
         RuleBuilder::ipv4()
@@ -216,12 +221,18 @@ fn nat_post(policy: &Policy) -> Vec<Rule> {
         // The callee sees the address that the caller's name resolves to. That address is not on
         // any bridge, so replies are routed through this host even within one bridge.
         pool().tagged().map_lookup(&caller, sets::SLOT_SOURCES).translate(Source),
+    ];
+    if !policy.may_write_headers {
+        rules.push(pool().redirected().map_lookup(&caller, sets::SLOT_SOURCES).translate(Source));
+    }
+    rules.extend([
         // The other node filters by the caller's own address.
         pool().mesh(Out).accept(),
         pool().redirected().masquerade(),
         pool().within(Destination, policy.pool).accept(),
         pool().not_ours(Out).masquerade(),
-    ]
+    ]);
+    rules
 }
 
 /// TCP MSS clamping to the mesh MTU, for containers whose bridge was created with a larger MTU.

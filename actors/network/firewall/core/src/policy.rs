@@ -47,6 +47,9 @@ pub struct Policy {
     pub control_ports: BTreeSet<u16>,
     /// Denies containers access to the cloud metadata address.
     pub block_metadata: bool,
+    /// False in a user namespace, where newer kernels refuse each rule that writes to a header. The
+    /// node then cannot tag the packets to slot addresses (ADR 0028).
+    pub may_write_headers: bool,
 }
 
 /// A bridge of this node.
@@ -90,6 +93,7 @@ impl Policy {
             host_ports: BTreeSet::new(),
             control_ports: BTreeSet::new(),
             block_metadata: false,
+            may_write_headers: true,
         }
     }
 

@@ -70,6 +70,7 @@ pub(crate) fn policy(
         host_ports: options.host_ports.clone(),
         control_ports: options.control_ports.clone(),
         block_metadata: options.block_metadata,
+        may_write_headers: options.may_write_headers,
         ..Policy::closed(plan.pool.into(), plan.mesh_range().into())
     })
 }

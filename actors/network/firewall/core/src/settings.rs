@@ -12,6 +12,8 @@ pub struct Options {
     pub ingress_ports: BTreeSet<u16>,
     /// Denies containers access to the cloud metadata address.
     pub block_metadata: bool,
+    /// As [`Policy::may_write_headers`](crate::Policy::may_write_headers).
+    pub may_write_headers: bool,
     /// Ports of nodes that containers must not reach.
     pub control_ports: BTreeSet<u16>,
 }
@@ -22,6 +24,7 @@ impl Default for Options {
             host_ports: BTreeSet::new(),
             ingress_ports: BTreeSet::new(),
             block_metadata: false,
+            may_write_headers: true,
             // JACO's own ports, WireGuard, the Docker API (plain and TLS), and Swarm.
             control_ports: [7000, 7001, 51820, 2375, 2376, 2377].into(),
         }

@@ -69,7 +69,7 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
     let blocked = prop::collection::btree_set((0..16_u32, 2..5_u32), 0..2);
     let scopes = prop::collection::vec(scope, 0..6);
     let multi_network_rules = prop::collection::vec((0..6_usize, 0..6_usize, 2..4_u32), 0..4);
-    (scopes, multi_network_rules, ports(), ports(), ports(), blocked, any::<bool>()).prop_map(
+    (scopes, multi_network_rules, ports(), ports(), ports(), blocked, any::<[bool; 2]>()).prop_map(
         |(
             scopes,
             multi_network_rules,
@@ -77,7 +77,7 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
             published_udp,
             host_ports,
             blocked,
-            block_metadata,
+            [block_metadata, may_write_headers],
         )| {
             let mut policy = Policy::closed(net("10.80.0.0/12"), net("10.80.0.0/19"));
             policy.block_lengths = [26].into();
@@ -87,6 +87,7 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
             policy.published_udp = published_udp;
             policy.host_ports = host_ports;
             policy.block_metadata = block_metadata;
+            policy.may_write_headers = may_write_headers;
             for (number, (length, remotes, internal)) in (0_u32..).zip(scopes) {
                 let len = [26, 24, 25][length];
                 let remote: Vec<Prefix> =

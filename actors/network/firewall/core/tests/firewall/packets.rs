@@ -114,6 +114,10 @@ fn may_cross(policy: &Policy, packet: &Packet, iif: &str, oif: &str) -> bool {
         return true;
     }
     let to_bridge = oif.starts_with("jaco-");
+    let may_be_to_slot = !policy.may_write_headers && inside && iif.starts_with("jaco-");
+    if may_be_to_slot {
+        return false;
+    }
     if to_bridge && packet.redirected || iif == "wg-jaco" && from == Owner::Node && to_bridge {
         return true;
     }
