@@ -67,7 +67,7 @@ pub mod prompt {
 }
 
 pub mod provision {
-    pub use crate::provision::{HostReport, OPEN_PORTS};
+    pub use crate::provision::{HostReport, OPEN_PORTS, TRIAL_CHECKS};
 }
 
 pub mod release {

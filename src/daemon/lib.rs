@@ -44,7 +44,7 @@ pub use logging::start as log;
 pub use name_lookup::restrict_name_lookup;
 pub use serve::{Options, run};
 
-use jaco_runtime::{Recorder, Watchdog};
+use jaco_runtime::{Recorder, TrialProgram, Watchdog};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
@@ -107,6 +107,11 @@ pub fn main(args: &[String]) -> ExitCode {
         [word, socket] if word == jaco_wire::agent::VERB => {
             protect_memory();
             jaco_agent::run(Path::new(socket))
+        }
+        [word] if word == TrialProgram::VERB => {
+            eprint_line(&TrialProgram::run());
+            std::thread::park_timeout(TrialProgram::LIFETIME);
+            ExitCode::SUCCESS
         }
         [word] if word == jaco_runtime::KEEPER_VERB => loop {
             std::thread::park();

@@ -76,6 +76,9 @@ pub struct CheckHost {
     /// check as if jacod.yaml had this setting; may be repeated
     #[argh(option, arg_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// start no trial container
+    #[argh(switch)]
+    pub no_trial: bool,
 }
 
 /// rebuild a lost cluster on this host from its backup

@@ -37,6 +37,8 @@ const PACKAGES: [(&str, &[&str]); 7] = [
 const DOCKER_CE: &[&str] = &[
     "dnf install --assumeyes dnf-plugins-core",
     "dnf config-manager --add-repo https://download.docker.com/linux/rhel/docker-ce.repo",
+    // From release 10 on, the modules of Docker's firewall rules are in a package of their own.
+    "modprobe xt_addrtype || dnf install --assumeyes kernel-modules-extra-$(uname -r)",
     "dnf install --assumeyes docker-ce",
 ];
 

@@ -21,6 +21,11 @@ use std::net::SocketAddr;
 
 const DOCKER_CHECK: &str = "docker";
 
+/// The ids of the checks that the trial container makes.
+pub const TRIAL_CHECKS: [&str; 5] = ["container", "mount", "pause", "signal", "memory"];
+/// The first release that has a trial container, and the flag that omits it.
+const TRIAL_SINCE: &str = "0.9.0";
+
 /// The output of `jaco node check`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct HostReport {
@@ -150,11 +155,26 @@ impl<'a> Host<'a> {
         Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", USE_NEWER))
     }
 
-    /// Runs `jaco node check`, whether or not the checks pass.
+    /// Runs `jaco node check`, whether or not the checks pass. It is repeated while the host joins,
+    /// so it omits the trial container, which takes seconds.
     pub(super) fn report(&self, peers: &[String]) -> Result<HostReport, Failure> {
-        let peers: Vec<String> = peers.iter().map(|peer| format!("--peer={peer}")).collect();
+        let mut flags: Vec<String> = peers.iter().map(|peer| format!("--peer={peer}")).collect();
+        if !self.program.is_older_than(TRIAL_SINCE) {
+            flags.push("--no-trial".to_owned());
+        }
+        self.node_check(&flags)
+    }
+
+    /// Adds the results of the trial container to `checks`. None of them is a failure.
+    pub(super) fn run_trial(&self, checks: &mut Vec<Check>) -> Outcome {
+        let all = self.node_check(&[])?.checks;
+        checks.extend(all.into_iter().filter(|check| TRIAL_CHECKS.contains(&check.id.as_str())));
+        Ok(())
+    }
+
+    fn node_check(&self, flags: &[String]) -> Result<HostReport, Failure> {
         let mut words = vec![&self.program.path, "--output=json", "node", "check"];
-        words.extend(self.settings.iter().chain(&peers).map(String::as_str));
+        words.extend(self.settings.iter().chain(flags).map(String::as_str));
         let output = self.session.output(&words, "")?;
         let report = document(&String::from_utf8_lossy(&output.stdout));
         report.map_err(|_| self.session.failure("jaco node check", &output))

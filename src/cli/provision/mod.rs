@@ -25,7 +25,7 @@ mod system;
 pub(crate) mod upgrade;
 pub(crate) mod verify;
 
-pub use host::HostReport;
+pub use host::{HostReport, TRIAL_CHECKS};
 pub(crate) use supply::Supply;
 
 use crate::connect::client::Client;
@@ -125,7 +125,8 @@ pub(crate) fn init_cluster(
     };
     let outcome = context::make_current(&summary, host.destination()).and_then(|context| {
         summary.context = context;
-        verify::until_passed(&host, &report, None, &[], &mut summary.checks)
+        verify::until_passed(&host, &report, None, &[], &mut summary.checks)?;
+        host.run_trial(&mut summary.checks)
     });
     Ok((created, summary, outcome))
 }
@@ -173,7 +174,8 @@ pub(crate) fn add_node(
     let mut summary = Summary { cluster_id, name, node, added, ..Summary::default() };
     let outcome = context::extend(&summary, client, host.destination()).and_then(|context| {
         summary.context = context;
-        verify::until_passed(&host, &report, Some(client), &peers, &mut summary.checks)
+        verify::until_passed(&host, &report, Some(client), &peers, &mut summary.checks)?;
+        host.run_trial(&mut summary.checks)
     });
     Ok((summary, outcome))
 }

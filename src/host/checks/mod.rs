@@ -2,6 +2,8 @@
 
 mod docker;
 mod firewall;
+pub(crate) mod trial;
+mod user_namespace;
 
 use jaco_cli::Globals;
 use jaco_cli::exports::check::Check;
@@ -29,6 +31,7 @@ pub(super) fn checks_with(loaded: Result<&Loaded, &[String]>) -> Vec<Check> {
         Err(faults) => vec![Check::fail("config", faults.join("; "), "see jaco doctor --config")],
     };
     checks.extend([clock(time::now()), kernel(), nftables(), mesh()]);
+    checks.extend(user_namespace::check());
     checks.extend(conntrack(Path::new("/proc/sys/net/netfilter")));
     checks.extend(ipv4_route(Path::new("/proc/net")));
     checks.into_iter().map(on_this_host).collect()
@@ -199,11 +202,13 @@ fn mesh() -> Check {
                     kernel's, boot Linux 5.6 or later with the module `wireguard`";
         return Check { hint: Some(hint.to_owned()), ..Check::ok("mesh", message) };
     }
-    Check::fail(
-        "mesh",
-        "the kernel has neither WireGuard nor /dev/net/tun",
-        "modprobe wireguard, or modprobe tun; without one of them a cluster has only one node",
-    )
+    let remedy = if jaco_kit::is_in_user_namespace() {
+        "modprobe wireguard on the machine that runs this container"
+    } else {
+        "modprobe wireguard, or modprobe tun"
+    };
+    let hint = format!("{remedy}; without one of them a cluster has only one node");
+    Check::fail("mesh", "the kernel has neither WireGuard nor /dev/net/tun", &hint)
 }
 
 #[cfg(test)]

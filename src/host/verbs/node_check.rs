@@ -1,8 +1,8 @@
-//! `jaco node check`: checks that this host can be a node. It changes nothing, and needs no
-//! installation.
+//! `jaco node check`: checks that this host can be a node. It leaves nothing behind, and needs
+//! no installation.
 
 use super::install::failure;
-use crate::checks::checks_with;
+use crate::checks::{checks_with, trial};
 use crate::install::{self, Target};
 use futures_util::future::join_all;
 use jaco_cli::exports::check::{self, Check};
@@ -40,6 +40,9 @@ pub(crate) fn run(globals: &Globals, verb: &CheckHost) -> Outcome {
         ..HostReport::default()
     };
     let mut checks = checks_with(Ok(&loaded));
+    if !verb.no_trial {
+        checks.extend(client.block_on(trial::checks(config)));
+    }
     checks.push(name(&report.node));
     if report.cluster_id.is_some() {
         checks.extend(changed_keys(&configure(&[])?.1, &loaded));

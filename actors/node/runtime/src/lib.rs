@@ -78,6 +78,6 @@ pub use observe::usage::{Cgroup, Counters};
 pub use processes::{has_process, terminate};
 pub use volume_agent::{
     AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, AgentWeight, Completed,
-    CopyContainer, CopyMount, KEEPER_VERB, PostgresProcess, ScratchVolume, ServerContainer,
-    ServerPlan, VolumeLayout,
+    CopyContainer, CopyMount, HostTrial, KEEPER_VERB, PostgresProcess, ScratchVolume,
+    ServerContainer, ServerPlan, TrialProgram, TrialStep, VolumeLayout,
 };

@@ -4,6 +4,7 @@
 
 mod copy_container;
 mod file_head;
+mod host_trial;
 mod image;
 mod keeper;
 mod postgres;
@@ -14,6 +15,7 @@ mod storage;
 mod weight;
 
 pub use copy_container::{CopyContainer, CopyMount};
+pub use host_trial::{HostTrial, TrialProgram, TrialStep};
 pub use keeper::KEEPER_VERB;
 pub(crate) use keeper::is_keeper;
 pub use postgres::PostgresProcess;

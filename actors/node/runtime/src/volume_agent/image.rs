@@ -45,6 +45,14 @@ impl Engine {
         if self.inspect_image(name).await.is_ok() {
             return Ok(());
         }
+        self.import_own_binary(name).await?;
+        if let Err(fault) = self.remove_agent_images(Some(name)).await {
+            tracing::warn!(reason = fault.reason, "cannot remove an old image of the volume agent");
+        }
+        Ok(())
+    }
+
+    pub(super) async fn import_own_binary(&self, name: &str) -> Result<(), EngineFault> {
         let archive = archive().await.map_err(|error| unreadable(&error))?;
         let (repository, tag) = name.split_once(':').unwrap_or((name, "latest"));
         let options = CreateImageOptionsBuilder::new().from_src("-").repo(repository).tag(tag);
@@ -52,11 +60,7 @@ impl Engine {
         let body = bollard::body_try_stream(archive);
         let progress = docker.create_image(Some(options.build()), Some(body), None);
         let imported = progress.try_for_each(|_| std::future::ready(Ok(()))).await;
-        imported.map_err(|error| fault("import the image of the volume agent", &error))?;
-        if let Err(fault) = self.remove_agent_images(Some(name)).await {
-            tracing::warn!(reason = fault.reason, "cannot remove an old image of the volume agent");
-        }
-        Ok(())
+        imported.map_err(|error| fault("import the image of the volume agent", &error))
     }
 
     pub(super) async fn remove_agent_images(&self, kept: Option<&str>) -> Result<(), EngineFault> {
