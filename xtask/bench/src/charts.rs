@@ -65,7 +65,10 @@ fn measure(node: &mut Node, reporter: &mut Reporter) -> Result<()> {
     let services = Map::from_iter((0..SERVICES).map(service));
     let networks = json!({ "front": {}, "back": {} });
     node.deploy(DEPLOYMENT, json!({ "services": services, "networks": networks }))?;
-    let without_samples = rss_mb(restart_with(node, |_| Ok([Vec::new(), Vec::new()]))?)?;
+    let no_samples = |_: &ClusterId| Ok([Vec::new(), Vec::new()]);
+    // The first start after the deploy has more to do than later ones, and keeps more memory.
+    restart_with(node, no_samples)?;
+    let without_samples = rss_mb(restart_with(node, no_samples)?)?;
     let pid = restart_with(node, fourteen_days)?;
     reset_peak(pid)?;
     for of in ["nodes", "services", "routes"] {
@@ -78,6 +81,7 @@ fn measure(node: &mut Node, reporter: &mut Reporter) -> Result<()> {
     }
     for (name, value, goal) in [
         ("disk for samples", stored as f64 / 1e6, Goal::AtMost(100.0)),
+        ("the daemon without samples", without_samples, Goal::None),
         ("growth of the daemon", rss_mb(pid)? - without_samples, Goal::AtMost(5.0)),
         ("growth during a request", peak_rss_mb(pid)? - without_samples, Goal::None),
     ] {
