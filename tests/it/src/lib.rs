@@ -20,11 +20,13 @@ mod runbook;
 mod runs;
 pub mod token;
 pub mod traffic;
+mod trials;
 
 pub use background::repeat_during;
 pub use cluster::api_writers::{WriteLog, with_writers};
 pub use cluster::builder::{
-    ALL, Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_engines, with_node,
+    ALL, Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_disks, with_engines,
+    with_lab, with_node,
 };
 pub use cluster::kill_cluster::{ClusterKillReport, run_cluster_kills};
 pub use cluster::kill_node::{Bounds, NodeKillReport, run_node_kills};
@@ -47,3 +49,4 @@ pub use runbook::Runbook;
 pub use runs::run_id;
 pub use traffic::load::{Load, LoadReport, Requests};
 pub use traffic::served_stack::{import_client, served_stack, without_failed_requests};
+pub use trials::keep_for_trials;

@@ -76,11 +76,11 @@ impl Application {
         }
     }
 
-    /// Returns the release of Docker Engine that its hosts need.
-    #[must_use]
-    pub fn engine(self) -> EngineRelease {
+    /// Returns the release of Docker Engine for its hosts.
+    pub fn engine(self) -> Result<EngineRelease> {
+        let usual = EngineRelease::usual()?;
         // Before release 25, which has `start_interval`, the first healthcheck would take 5 minutes.
-        if self == Application::LikeImmich { EngineRelease::V28 } else { EngineRelease::Installed }
+        Ok(if self == Application::LikeImmich { usual.max(EngineRelease::V28) } else { usual })
     }
 
     #[must_use]

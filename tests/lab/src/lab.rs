@@ -1,6 +1,5 @@
 //! The lifecycle of a lab: up, attach, keep, down.
 
-use std::iter;
 use std::path::PathBuf;
 use std::thread;
 
@@ -9,6 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::hosts::engine;
 use crate::hosts::engine_release::{self, EngineRelease};
 use crate::hosts::host::Host;
+use crate::hosts::{system_disk, user_namespace};
 use crate::inventory::{self, Owner, Record};
 use crate::layout::{DATA_ROOT, HOSTS_MAX, LabLayout};
 use crate::network::links;
@@ -24,15 +24,39 @@ pub struct LabOptions {
     pub hosts: u8,
     /// Parent of the directory for images and containers; a disk, not a tmpfs.
     pub data_root: PathBuf,
-    /// Engine releases of the first hosts; the rest use the installed engine.
+    /// Engine releases of the first hosts; the rest have the [usual](EngineRelease::usual) one.
     pub engines: Vec<EngineRelease>,
+    /// See [`LabOptions::with_disks`].
+    pub has_disks: bool,
+    /// See [`LabOptions::in_user_namespaces`].
+    pub is_unprivileged: bool,
 }
 
 impl LabOptions {
-    /// Returns options with the default data directory and the installed engine.
+    /// Returns options with the default data directory and the usual engine.
     #[must_use]
     pub fn new(name: &str, hosts: u8) -> Self {
-        Self { name: name.to_owned(), hosts, data_root: DATA_ROOT.into(), engines: Vec::new() }
+        let (name, data_root) = (name.to_owned(), DATA_ROOT.into());
+        Self {
+            name,
+            hosts,
+            data_root,
+            engines: Vec::new(),
+            has_disks: false,
+            is_unprivileged: false,
+        }
+    }
+
+    /// Gives each host a file system of its own, so that a power cut loses what was not synced.
+    #[must_use]
+    pub fn with_disks(self) -> Self {
+        Self { has_disks: true, ..self }
+    }
+
+    /// Puts each host in a user namespace, as an unprivileged LXC is.
+    #[must_use]
+    pub fn in_user_namespaces(self) -> Self {
+        Self { is_unprivileged: true, ..self }
     }
 
     #[must_use]
@@ -55,7 +79,7 @@ impl Lab {
     /// # Errors
     /// Fails, leaving nothing behind, if the caller is not root, a tool is missing, or an engine
     /// does not start.
-    pub fn up(options: LabOptions) -> Result<Self> {
+    pub fn up(mut options: LabOptions) -> Result<Self> {
         ensure!(rustix::process::geteuid().is_root(), "a lab needs root: it makes namespaces");
         ensure!((1..=HOSTS_MAX).contains(&options.hosts), "a lab has 1 to {HOSTS_MAX} hosts");
         ensure!(
@@ -63,11 +87,12 @@ impl Lab {
             "more engines than hosts: {:?}",
             options.engines
         );
+        options.engines.resize(options.hosts.into(), EngineRelease::usual()?);
         engine_release::prepare(&options.engines)?;
         let record = inventory::register(&options.name, options.hosts, &options.data_root)?;
         // From here on, an early return drops the lab, which cleans up.
         let lab = Self::from_record(record, true);
-        lab.build(&options.engines).with_context(|| format!("lab {}", options.name))?;
+        lab.build(&options).with_context(|| format!("lab {}", options.name))?;
         Ok(lab)
     }
 
@@ -99,18 +124,22 @@ impl Lab {
         Self { record, hosts, removes_on_drop }
     }
 
-    fn build(&self, engines: &[EngineRelease]) -> Result<()> {
+    fn build(&self, options: &LabOptions) -> Result<()> {
         // A lab with the same number may have left data before a reboot.
         teardown::remove_data(self.layout())?;
         links::open_bridge_filter()?;
         links::create_bridge(self.layout())?;
+        if options.has_disks {
+            self.hosts.iter().try_for_each(|host| system_disk::create(&host.layout))?;
+        }
         thread::scope(|scope| {
-            let releases = engines.iter().map(Some).chain(iter::repeat(None));
             let starts: Vec<_> = self
                 .hosts
                 .iter()
-                .zip(releases)
-                .map(|(host, release)| scope.spawn(move || self.build_host(host, release)))
+                .zip(&options.engines)
+                .map(|(host, release)| {
+                    scope.spawn(move || self.build_host(host, *release, options))
+                })
                 .collect();
             starts.into_iter().try_for_each(|start| match start.join() {
                 Ok(outcome) => outcome,
@@ -119,11 +148,13 @@ impl Lab {
         })
     }
 
-    fn build_host(&self, host: &Host, release: Option<&EngineRelease>) -> Result<()> {
-        links::create_host(self.layout(), &host.layout)?;
-        if let Some(release) = release {
-            engine_release::install(&host.layout, *release)?;
+    fn build_host(&self, host: &Host, release: EngineRelease, options: &LabOptions) -> Result<()> {
+        links::create_host(&host.layout)?;
+        engine_release::install(&host.layout, release)?;
+        if options.is_unprivileged {
+            user_namespace::confine(&host.layout)?;
         }
+        links::connect_host(self.layout(), &host.layout)?;
         engine::start_containerd(&host.layout)?;
         engine::start(&host.layout)?;
         engine::wait_until_ready(&host.layout)
@@ -154,7 +185,8 @@ impl Lab {
     /// Connects one more host to the bridge. It has no engine, and is not among [`Lab::hosts`].
     pub fn add_outsider(&self) -> Result<Host> {
         let layout = self.layout().host(HOSTS_MAX + 1);
-        links::create_host(self.layout(), &layout)?;
+        links::create_host(&layout)?;
+        links::connect_host(self.layout(), &layout)?;
         Ok(Host { layout })
     }
 

@@ -86,6 +86,11 @@ impl HostLayout {
         self.run_dir.join("uts")
     }
 
+    /// Only a host in a user namespace has this file.
+    pub(crate) fn user_namespace(&self) -> PathBuf {
+        self.run_dir.join("user")
+    }
+
     /// Private mount that holds the mount namespace file.
     pub(crate) fn mount_directory(&self) -> PathBuf {
         self.run_dir.join("mounts")
@@ -95,14 +100,37 @@ impl HostLayout {
         self.mount_directory().join("mnt")
     }
 
+    /// Holds all that the host itself stores. Logs and the other files of the lab are outside, so
+    /// that a power cut spares them.
+    pub(crate) fn disk_dir(&self) -> PathBuf {
+        self.data_dir.join("disk")
+    }
+
+    pub(crate) fn disk_image(&self) -> PathBuf {
+        self.data_dir.join("system.img")
+    }
+
+    pub(crate) fn docker_dir(&self) -> PathBuf {
+        self.disk_dir().join("docker")
+    }
+
+    pub(crate) fn containerd_dir(&self) -> PathBuf {
+        self.disk_dir().join("containerd")
+    }
+
     /// Holds the directories that the host does not share with the machine.
     pub(crate) fn private_root(&self) -> PathBuf {
-        self.data_dir.join("private")
+        self.disk_dir().join("private")
     }
 
     /// JSON file with the engine settings chosen by a test.
     pub(crate) fn engine_settings(&self) -> PathBuf {
         self.run_dir.join("engine-settings.json")
+    }
+
+    /// File with the name of the engine's release.
+    pub(crate) fn engine_release(&self) -> PathBuf {
+        self.run_dir.join("engine-release")
     }
 
     pub(crate) fn docker_socket(&self) -> PathBuf {

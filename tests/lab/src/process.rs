@@ -37,6 +37,17 @@ pub(crate) fn parent(pid: i32) -> Option<u32> {
     stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
 }
 
+/// Returns the live children of some processes, whatever their namespaces are.
+pub(crate) fn children_of(parents: &[Process]) -> Vec<Process> {
+    let is_listed = |pid: u32| parents.iter().any(|process| process.pid.cast_unsigned() == pid);
+    all_pids().filter(|pid| parent(*pid).is_some_and(is_listed)).filter_map(live).collect()
+}
+
+fn all_pids() -> impl Iterator<Item = i32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
 /// Identity of a namespace, shared by its file in /proc and its bind mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Namespace {
@@ -67,11 +78,8 @@ impl Namespace {
 
     /// Live processes whose network is one of these namespaces. Reads /proc only once.
     pub(crate) fn processes_in(namespaces: &[Self]) -> Vec<Process> {
-        let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
         let network_of = |pid: i32| Self::of(Path::new(&format!("/proc/{pid}/ns/net")));
-        entries
-            .flatten()
-            .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        all_pids()
             .filter(|pid| network_of(*pid).is_some_and(|found| namespaces.contains(&found)))
             .filter_map(live)
             .collect()

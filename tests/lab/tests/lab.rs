@@ -178,9 +178,6 @@ fn a_lab_of_a_killed_owner_is_swept() {
 fn hosts_have_their_own_directories_and_daemons_are_unprivileged() {
     let lab = Lab::up(LabOptions::new("private", 2)).unwrap();
     let [first, second] = lab.hosts() else { panic!("two hosts") };
-    let prints = |mut shell: Command, script: &str| {
-        String::from_utf8(shell.args(["-c", script]).output().unwrap().stdout).unwrap()
-    };
     for directory in ["/home", "/root", "/srv"] {
         let file = format!("{directory}/lab-file");
         fs::write(first.path(&file), "x").unwrap();
@@ -200,10 +197,31 @@ fn hosts_have_their_own_directories_and_daemons_are_unprivileged() {
 }
 
 #[test]
+fn a_power_cut_loses_all_that_was_not_synced() {
+    let lab = Lab::up(LabOptions::new("cache", 1).with_disks()).unwrap();
+    let host = &lab.hosts()[0];
+    host.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
+    let write = "cd /srv; echo old | tee synced >overwritten; sync synced overwritten .
+                 echo new 1<>overwritten; echo new >created";
+    for _ in 0..2 {
+        host.run_docker(&["run", "--detach", IMAGE]).unwrap();
+        assert_eq!(prints(host.command("sh"), write), "");
+        host.power_off().unwrap();
+        host.power_on().unwrap();
+        assert_eq!(prints(host.command("sh"), "cat /srv/*"), "old\nold\n");
+    }
+    lab.down().unwrap();
+}
+
+#[test]
 fn a_paused_container_dies_with_the_power_of_its_host() {
     let (lab, id) = lab_with_container("paused", "exit");
     let host = &lab.hosts()[0];
     host.run_docker(&["pause", &id]).unwrap();
     host.power_off().unwrap();
     lab.down().unwrap();
+}
+
+fn prints(mut shell: Command, script: &str) -> String {
+    String::from_utf8(shell.args(["-c", script]).output().unwrap().stdout).unwrap()
 }

@@ -55,12 +55,18 @@ struct Up {
     /// parent directory of images and containers, default /var/lib/jaco-lab
     #[argh(option)]
     data_dir: Option<PathBuf>,
-    /// engine of the next host, may be given for each: installed (default), 26.1, 28.5
+    /// engine of the next host, may be given for each: installed (default), 26.1, 28.5, current
     #[argh(option)]
     engine: Vec<EngineRelease>,
     /// make servers with nothing but Docker and sshd, and one more host as a laptop
     #[argh(switch)]
     bare: bool,
+    /// give each host a disk that loses in a power cut what was not synced
+    #[argh(switch)]
+    disks: bool,
+    /// put each host in a user namespace, as an unprivileged LXC is
+    #[argh(switch)]
+    unprivileged: bool,
 }
 
 /// Remove a lab with everything in it.
@@ -133,6 +139,8 @@ impl Up {
             options.data_root = std::path::absolute(data_dir)?;
         }
         options.engines = self.engine;
+        options.has_disks = self.disks;
+        options.is_unprivileged = self.unprivileged;
         let lab = jaco_lab::Lab::up(options)?;
         for host in lab.hosts() {
             let socket = host.docker_socket();

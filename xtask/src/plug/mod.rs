@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::traffic::entry;
-use jaco_it::{Cluster, Random, unix_ms, with_cluster_of};
+use jaco_it::{Cluster, Random, unix_ms, with_lab};
 use jaco_lab::ledger::Database;
-use jaco_lab::{ensure_tools, probe_binary};
+use jaco_lab::{LabOptions, ensure_tools, probe_binary};
 use serde_json::json;
 use xtask_report::{DistBuild, Figure, Goal, Section, missed_goals};
 
@@ -95,7 +95,7 @@ fn run_lab(
     seed: u64,
     outcomes: &Sender<Outcome>,
 ) -> Result<()> {
-    with_cluster_of(jaco, "plug", 3, 0, |c| {
+    with_lab(jaco, LabOptions::new("plug", 3).with_disks(), 0, |c| {
         let client = c.lab().add_outsider()?;
         let inbox = Inbox::open(c.lab())?;
         c.configure(|_| json!({ "notify": { "hook": inbox.channel() } }))?;

@@ -66,8 +66,17 @@ pub fn with_cluster_of<T>(
     members: usize,
     test: impl FnOnce(&mut Cluster) -> Result<T>,
 ) -> Result<T> {
-    ensure!(members <= usize::from(hosts), "{members} members on {hosts} hosts");
-    run_on(jaco, LabOptions::new(name, hosts), members, test)
+    with_lab(jaco, LabOptions::new(name, hosts), members, test)
+}
+
+/// Like [`with_cluster`], on hosts whose power cuts lose what was not synced.
+pub fn with_disks(
+    name: &str,
+    hosts: u8,
+    members: usize,
+    test: impl FnOnce(&mut Cluster) -> Result<()>,
+) -> Result<()> {
+    with_lab(&jaco_binary()?, LabOptions::new(name, hosts).with_disks(), members, test)
 }
 
 /// Like [`with_cluster`], with one member per engine release.
@@ -76,26 +85,18 @@ pub fn with_engines(
     engines: &[EngineRelease],
     test: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
-    with_engines_of(&jaco_binary()?, name, engines, test)
-}
-
-/// Like [`with_engines`], with the given `jaco` binary.
-pub(crate) fn with_engines_of(
-    jaco: &Path,
-    name: &str,
-    engines: &[EngineRelease],
-    test: impl FnOnce(&mut Cluster) -> Result<()>,
-) -> Result<()> {
     let lab = LabOptions::new(name, engines.len().try_into()?).with_engines(engines);
-    run_on(jaco, lab, engines.len(), test)
+    with_lab(&jaco_binary()?, lab, engines.len(), test)
 }
 
-fn run_on<T>(
+/// Like [`with_cluster_of`], in any lab.
+pub fn with_lab<T>(
     jaco: &Path,
     lab: LabOptions,
     members: usize,
     test: impl FnOnce(&mut Cluster) -> Result<T>,
 ) -> Result<T> {
+    ensure!(members <= usize::from(lab.hosts), "{members} members on {} hosts", lab.hosts);
     let name = lab.name.clone();
     let mut cluster = Cluster::start(jaco, Lab::up(lab)?, &[])?;
     let formed = cluster.form(&name, members);
@@ -223,8 +224,13 @@ impl Cluster {
 
     /// Cuts the power of a host.
     pub fn lose(&mut self, node: usize) -> Result<()> {
-        self.node_mut(node).daemon().kill()?;
-        self.node(node).host().power_off()
+        self.node_mut(node).daemon().cut_power()
+    }
+
+    /// Cuts the power of all hosts at once.
+    pub fn lose_all(&mut self) -> Result<()> {
+        self.nodes.iter_mut().try_for_each(|node| node.daemon().begin_power_cut())?;
+        self.nodes.iter_mut().try_for_each(|node| node.daemon().cut_power())
     }
 
     /// Starts the engine and the daemon of a host that was lost.

@@ -11,12 +11,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use jaco_lab::applications::{Application, Findings, User, check_data};
 use jaco_lab::ledger::{Commit, Writer};
-use jaco_lab::{EngineRelease, until_every};
+use jaco_lab::{EngineRelease, LabOptions, until_every};
 use serde_json::{Value, json};
 
 pub use project::{Keys, Loss, Project, container_of};
 
-use crate::cluster::builder::{Cluster, with_engines_of};
+use crate::cluster::builder::{Cluster, with_lab};
 use crate::run::Run;
 use crate::traffic::entry;
 
@@ -184,13 +184,14 @@ pub fn jaco(c: &Cluster, args: &[&str]) -> Result<Run> {
     Run::of(c.node(0).process().jaco(["--yes", "-o", "json"]).args(args))
 }
 
-/// Runs a test on three nodes. An error gets the status and the last output of the containers.
+/// Runs a test on three nodes with disks of their own. An error gets the status and the last output
+/// of the containers.
 pub fn with_three_nodes(
     binary: &Path,
     name: &str,
     test: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
-    with_three_engines(binary, name, EngineRelease::Installed, test)
+    with_three_engines(binary, name, EngineRelease::usual()?, test)
 }
 
 /// Like [`with_three_nodes`], with this release of Docker Engine on each.
@@ -200,9 +201,8 @@ pub fn with_three_engines(
     engine: EngineRelease,
     test: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
-    with_engines_of(binary, name, &NODES.map(|_| engine), |c| {
-        test(c).with_context(|| describe(c, DEPLOYMENT))
-    })
+    let lab = LabOptions::new(name, 3).with_disks().with_engines(&NODES.map(|_| engine));
+    with_lab(binary, lab, NODES.len(), |c| test(c).with_context(|| describe(c, DEPLOYMENT)))
 }
 
 /// Returns the status, the copies and the last output of a deployment.

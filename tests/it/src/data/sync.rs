@@ -12,10 +12,10 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::ledger::{Commit, Database, Writer};
-use jaco_lab::{ContainerProcess, until_every};
+use jaco_lab::{ContainerProcess, LabOptions, until_every};
 use serde_json::{Value, json};
 
-use crate::cluster::builder::{Cluster, with_cluster_of};
+use crate::cluster::builder::{Cluster, with_lab};
 use crate::data::bank::{Bank, Storage};
 use crate::data::sites::describe;
 use crate::data::{moves, standbys};
@@ -58,13 +58,15 @@ pub struct Takeover {
     pub outage: Duration,
 }
 
-/// Runs a test on three nodes. An error gets the status and the last output of the database.
+/// Runs a test on three nodes with disks of their own. An error gets the status and the last output
+/// of the database.
 pub fn with_three_nodes<T>(
     binary: &Path,
     name: &str,
     test: impl FnOnce(&mut Cluster) -> Result<T>,
 ) -> Result<T> {
-    with_cluster_of(binary, name, 3, NODES.len(), |c| test(c).with_context(|| describe(c, "bank")))
+    let lab = LabOptions::new(name, 3).with_disks();
+    with_lab(binary, lab, NODES.len(), |c| test(c).with_context(|| describe(c, "bank")))
 }
 
 /// Deploys a small database, and waits until it is in sync.

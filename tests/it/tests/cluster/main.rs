@@ -12,6 +12,7 @@ mod maintenance;
 mod node_loss;
 mod panics;
 mod partitions;
+mod power_cuts;
 mod random_kills;
 mod reboot;
 mod rekey;

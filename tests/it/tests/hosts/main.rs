@@ -1,7 +1,9 @@
 //! Labs of the installation, upgrade and removal of JACO.
 
 mod cluster_upgrade;
+mod node_check;
 mod provisioning;
 mod self_upgrade;
 mod uninstall;
 mod upgrade;
+mod user_namespace;

@@ -54,8 +54,7 @@ fn the_disk_view_has_the_containerd_store_and_the_copies_of_volumes() -> Result<
         c.healthy(&[0])?;
         fill_shop(node)?;
         let view = lists_the_culprits(node)?;
-        let rest =
-            item(&view, "docker", &node.host().data_dir().join("containerd").to_string_lossy())?;
+        let rest = item(&view, "docker", &node.host().containerd_dir().to_string_lossy())?;
         ensure!(rest["bytes"].as_u64() < Some(60 * MB), "the layer counts twice: {view:#}");
         frees(node, &view, "image", "unused:1")?;
         frees(node, &view, "container", "shop-web-0.g1")?;
@@ -144,7 +143,7 @@ fn a_node_of_release_0_8_is_too_old_to_measure_its_disk() -> Result<()> {
 
 fn compose() -> Value {
     let logging = json!({ "options": { "max-size": "100m" } });
-    let web = probe(json!({ "volumes": ["data:/data"], "logging": logging }));
+    let web = probe(json!({ "volumes": ["data:/data", "/anonymous"], "logging": logging }));
     json!({ "services": { "web": web }, "volumes": { "data": {} } })
 }
 
@@ -154,6 +153,7 @@ fn fill_shop(node: &Node) -> Result<()> {
     let root = format!("{}/root", process_of_shop(node)?);
     fs::write(format!("{root}/cache"), noise(80)?)?;
     fs::write(format!("{root}/data/uploads"), noise(40)?)?;
+    fs::write(format!("{root}/anonymous/marker"), "kept")?;
     print(node, 20)?;
     import_unused_image(node, 5)
 }
@@ -270,5 +270,7 @@ fn on_a_full_disk(node: &Node, disk: &SmallDisk) -> Result<()> {
     until_true("a new container", TIMEOUT, || {
         Ok(node.containers("shop")?.iter().any(|container| container.state == "running"))
     })?;
+    let marker = format!("{}/root/anonymous/marker", process_of_shop(node)?);
+    fs::read(marker).context("the new container has another anonymous volume")?;
     has_size(&measure(node)?, "volume", "jaco_shop_data", 40)
 }

@@ -37,34 +37,49 @@ fn the_events_of_a_night_have_their_times() -> Result<()> {
             until("the restart", TIMEOUT, || find(node, &[], "daemon_started")).map(drop)
         })?;
 
-        for (range, to, words) in [
-            (&deploy, "applied", "revision 1 applied"),
-            (&kill, "oom_killed", "killed for lack of memory (its limit is 48 MiB)"),
-            (&kill, "firing", "oom_killed began: in shop-web-0"),
-            (&full, "disk_full", "could store nothing"),
-            (&restart, "daemon_started", "its disk has space again"),
-        ] {
-            let all = node.jaco(&["events"])?.exits(0)?.stdout;
-            let event = find(node, &[&range[0], &range[1]], to)?;
-            let event = event.with_context(|| format!("no {to} in {range:?}:\n{all}"))?;
-            let time = event["ts"].as_str().context("no time")?;
-            let is_shown = |line: &str| line.starts_with(time) && line.contains(words);
-            ensure!(all.lines().any(is_shown), "{event}:\n{all}");
-        }
-        ensure!(find(node, &[&kill[1]], "daemon_started")?.is_none(), "--until is ignored");
+        has_event(node, &deploy, "applied", "revision 1 applied")?;
+        has_event(node, &kill, "oom_killed", "killed for lack of memory (its limit is 48 MiB)")?;
+        has_event(node, &kill, "firing", "oom_killed began: in shop-web-0")?;
+        has_event(node, &full, "disk_full", "could store nothing")?;
+        has_event(node, &restart, "daemon_started", "its disk has space again")?;
+        ensure!(find(node, &[&kill.until], "daemon_started")?.is_none(), "--until is ignored");
         Ok(())
     })
 }
 
-/// Runs a step, and returns the flags that select its time.
-fn timed(step: impl FnOnce() -> Result<()>) -> Result<[String; 2]> {
+/// The flags that select the time of a step.
+#[derive(Debug)]
+pub(crate) struct Period {
+    pub(crate) since: String,
+    pub(crate) until: String,
+}
+
+impl Period {
+    pub(crate) fn flags(&self) -> [&str; 2] {
+        [&self.since, &self.until]
+    }
+}
+
+/// Runs a step, and returns its time.
+pub(crate) fn timed(step: impl FnOnce() -> Result<()>) -> Result<Period> {
     let now = || UNIX_EPOCH.elapsed().map(|time| time.as_secs());
     let since = now()?;
     step()?;
-    Ok([format!("--since={since}"), format!("--until={}", now()?)])
+    Ok(Period { since: format!("--since={since}"), until: format!("--until={}", now()?) })
 }
 
-fn find(node: &Node, flags: &[&str], to: &str) -> Result<Option<Value>> {
+/// Fails unless the period has an event, and the table shows that with its time and with `words`.
+pub(crate) fn has_event(node: &Node, period: &Period, to: &str, words: &str) -> Result<()> {
+    let all = node.jaco(&["events", "--since=1d"])?.exits(0)?.stdout;
+    let event = find(node, &period.flags(), to)?;
+    let event = event.with_context(|| format!("no {to} in {period:?}:\n{all}"))?;
+    let time = event["ts"].as_str().context("no time")?;
+    let is_shown = |line: &str| line.starts_with(time) && line.contains(words);
+    ensure!(all.lines().any(is_shown), "{event}:\n{all}");
+    Ok(())
+}
+
+pub(crate) fn find(node: &Node, flags: &[&str], to: &str) -> Result<Option<Value>> {
     let events = node.ok(&[&["events"], flags].concat())?;
     Ok(list(&events)?.iter().find(|event| event["to"] == to).cloned())
 }

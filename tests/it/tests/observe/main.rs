@@ -9,6 +9,7 @@ mod followed_logs;
 mod kept_logs;
 mod logs_and_stats;
 mod monitoring;
+mod night;
 mod tables;
 mod traces;
 mod unready_replicas;

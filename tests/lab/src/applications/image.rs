@@ -59,6 +59,7 @@ impl Image {
             let loaded = host.docker(["load"]).stdin(File::open(&archive)?).output()?;
             let errors = String::from_utf8_lossy(&loaded.stderr);
             ensure!(loaded.status.success(), "cannot load {}: {errors}", archive.display());
+            host.sync_disk()?;
         }
         Ok(())
     }

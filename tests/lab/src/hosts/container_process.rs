@@ -16,7 +16,7 @@ impl Host {
     /// Returns the processes in this host's containers that have `argument` in their command line.
     #[must_use]
     pub fn container_processes(&self, argument: &str) -> Vec<ContainerProcess> {
-        let containers = process::directories_in(&self.data_dir().join("docker/containers"));
+        let containers = process::directories_in(&self.docker_dir().join("containers"));
         let ids = containers.iter().filter_map(|directory| directory.file_name()?.to_str());
         let groups = ids.filter_map(|id| {
             process::control_groups(&format!("{}/{id}", self.layout.cgroup)).into_iter().next()

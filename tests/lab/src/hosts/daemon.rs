@@ -166,9 +166,24 @@ impl Daemon {
     pub fn pull_plug(&mut self) -> Result<SystemTime> {
         self.host.link_down()?;
         let lost_at = SystemTime::now();
-        self.kill()?;
-        self.host.power_off()?;
+        self.cut_power()?;
         Ok(lost_at)
+    }
+
+    /// Cuts the power of the host, whose link stays up.
+    pub fn cut_power(&mut self) -> Result<()> {
+        self.begin_power_cut()?;
+        self.kill()?;
+        self.host.power_off()
+    }
+
+    /// Freezes the daemon, so that it tells no peer of the errors that follow, and cuts the disk.
+    /// This takes milliseconds, so several hosts can lose their power at nearly one instant.
+    pub fn begin_power_cut(&mut self) -> Result<()> {
+        if self.pid().is_some() {
+            self.pause()?;
+        }
+        self.host.cut_disk()
     }
 
     /// Boots the host after [`Daemon::pull_plug`].

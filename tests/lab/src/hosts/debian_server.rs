@@ -39,7 +39,8 @@ impl Lab {
         for (suite, index) in suites.iter().zip(HOSTS_MAX + 2..) {
             let mut layout = self.layout().host(index);
             layout.name = (*suite).to_owned();
-            links::create_host(self.layout(), &layout)?;
+            links::create_host(&layout)?;
+            links::connect_host(self.layout(), &layout)?;
             let files = [installation(suite)?, layout.private_root()];
             run(Command::new("cp").args(["--archive", "--no-target-directory"]).args(files))?;
             let server = Host { layout };

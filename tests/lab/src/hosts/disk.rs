@@ -61,7 +61,7 @@ impl Host {
     /// Restarts the engine on an empty ext4 file system, without its images and containers.
     pub fn small_engine_disk(&self, bytes: u64) -> Result<SmallDisk> {
         self.stop_engine()?;
-        let disk = self.mount_disk("engine.img", self.data_dir().join("docker"), bytes)?;
+        let disk = self.mount_disk("engine.img", self.docker_dir(), bytes)?;
         self.start_engine()?;
         Ok(disk)
     }

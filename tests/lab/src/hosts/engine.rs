@@ -12,9 +12,10 @@ use serde_json::json;
 
 use crate::cpu_log::{Consumer, counted};
 use crate::hosts::engine_api::Engine;
-use crate::hosts::engine_release::version_of;
+use crate::hosts::engine_release::{has_containerd_store, version_of};
 use crate::hosts::host::enter;
 use crate::hosts::service_user::SERVICE_USER;
+use crate::hosts::system_disk;
 use crate::layout::HostLayout;
 use crate::process::{self, Namespace, Process};
 use crate::run::run;
@@ -42,7 +43,7 @@ pub(crate) fn start_containerd(host: &HostLayout) -> Result<()> {
          address = {socket:?}\n\
          [plugins.\"io.containerd.internal.v1.opt\"]\n\
          path = {opt:?}\n",
-        root = host.data_dir.join("containerd"),
+        root = host.containerd_dir(),
         state = host.run_dir.join("containerd"),
         socket = host.containerd_socket(),
         opt = host.data_dir.join("containerd-opt"),
@@ -60,7 +61,7 @@ pub(crate) fn start(host: &HostLayout) -> Result<()> {
     let path_flag = |flag: &str, path: &Path| format!("--{flag}={}", path.display());
     let flags = [
         path_flag("config-file", &config),
-        path_flag("data-root", &host.data_dir.join("docker")),
+        path_flag("data-root", &host.docker_dir()),
         path_flag("exec-root", &host.run_dir.join("exec")),
         path_flag("pidfile", &host.docker_pid_file()),
         path_flag("containerd", &host.containerd_socket()),
@@ -93,7 +94,12 @@ fn configuration(host: &HostLayout) -> Result<String> {
         serde_json::from_slice(&fs::read(host.engine_settings()).unwrap_or_default())
             .unwrap_or(json!({}));
     if settings.get("storage-driver").is_none() {
-        settings["storage-driver"] = json!(storage_driver(&host.data_dir)?);
+        if has_containerd_store(host) {
+            settings["features"]["containerd-snapshotter"] = json!(true);
+            settings["storage-driver"] = json!("overlayfs");
+        } else {
+            settings["storage-driver"] = json!(storage_driver(host)?);
+        }
     }
     if old {
         settings["deprecated-key-path"] = json!(key);
@@ -130,8 +136,11 @@ fn start_daemon(host: &HostLayout, program: &str, args: &[String]) -> Result<()>
 }
 
 /// Returns `overlay2` if a trial mount succeeds on this file system, and `vfs` otherwise.
-fn storage_driver(data_dir: &Path) -> Result<&'static str> {
-    let trial = data_dir.join("overlay-trial");
+fn storage_driver(host: &HostLayout) -> Result<&'static str> {
+    if system_disk::exists(host)? {
+        return Ok("overlay2");
+    }
+    let trial = host.data_dir.join("overlay-trial");
     for directory in ["lower", "upper", "work", "merged"] {
         fs::create_dir_all(trial.join(directory))?;
     }

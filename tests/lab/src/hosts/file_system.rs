@@ -14,17 +14,18 @@ use anyhow::{Context, Result};
 
 use crate::binaries::artifacts::WORKSPACE;
 use crate::hosts::host::{Host, enter};
+use crate::hosts::system_disk;
 use crate::layout::{DATA_ROOT, HostLayout, LAB_DIRECTORIES};
-use crate::run::run;
+use crate::run::{output, run};
 
-/// The directories that each host has for itself, with their modes on Debian.
-const PRIVATE: [(&str, u32); 3] = [("home", 0o755), ("root", 0o700), ("srv", 0o755)];
+/// The directories that each host has for itself.
+const PRIVATE: [&str; 3] = ["home", "root", "srv"];
 
 /// The further directories of a host that runs sshd, in which users and programs are installed.
 const SYSTEM: [&str; 4] = ["etc", "run", "usr/local", "var/log"];
 
-/// The further directory of a bare host.
-const STATE: &str = "var/lib";
+/// The further directories of a bare host.
+const STATE: [&str; 2] = ["var/tmp", "var/lib"];
 
 /// Unmounts everything below the given directories. Errors are ignored because nested mounts
 /// disappear with their parent.
@@ -75,11 +76,16 @@ impl Host {
         let inside = inside.as_ref();
         let relative = inside.strip_prefix("/").unwrap_or(inside);
         let root = self.layout.private_root();
-        let mut names = PRIVATE.iter().map(|(name, _)| *name).chain(SYSTEM).chain([STATE]);
-        let is_private = names.any(|name| relative.starts_with(name) && root.join(name).is_dir());
+        let is_private =
+            own_directories().any(|name| relative.starts_with(name) && root.join(name).is_dir());
         let is_lab = LAB_DIRECTORIES.iter().any(|directory| inside.starts_with(directory));
         if is_private && !is_lab { root.join(relative) } else { inside.to_owned() }
     }
+}
+
+/// Returns the directories that a host may have for itself, in the order in which it gets them.
+fn own_directories() -> impl Iterator<Item = &'static str> {
+    PRIVATE.into_iter().chain(SYSTEM).chain(STATE)
 }
 
 /// Makes the host's mount namespace. Its other namespaces must exist.
@@ -94,7 +100,8 @@ pub(crate) fn create(host: &HostLayout) -> Result<()> {
         .arg(format!("--mount={}", host.mount_namespace().display()))
         .args(["--propagation", "slave", "sh", "-ec", &format!("{UNMOUNT_BELOW}{DEVICES}"), "sh"])
         .args(LAB_DIRECTORIES))?;
-    PRIVATE.iter().try_for_each(|(name, mode)| cover(host, name, *mode))
+    system_disk::mount_inside(host)?;
+    PRIVATE.iter().try_for_each(|name| cover(host, name))
 }
 
 /// Gives the host a copy of `/etc`, and the other [`SYSTEM`] directories empty.
@@ -106,17 +113,21 @@ pub(crate) fn separate_system(host: &HostLayout) -> Result<()> {
         fs::remove_file(etc.join("resolv.conf"))?;
         fs::write(etc.join("resolv.conf"), name_servers)?;
     }
-    SYSTEM.iter().try_for_each(|name| cover(host, name, 0o755))
+    SYSTEM.iter().try_for_each(|name| cover(host, name))
 }
 
 /// Gives the host an empty `/var/lib` and `/var/tmp`.
 pub(crate) fn separate_state(host: &HostLayout) -> Result<()> {
-    cover(host, "var/tmp", 0o1777)?;
-    cover(host, STATE, 0o755)
+    STATE.iter().try_for_each(|name| cover(host, name))
 }
 
 /// Mounts the host's own directory `name` over the machine's.
-fn cover(host: &HostLayout, name: &str, mode: u32) -> Result<()> {
+pub(crate) fn cover(host: &HostLayout, name: &str) -> Result<()> {
+    let mode = match name {
+        "root" => 0o700,
+        "var/tmp" => 0o1777,
+        _ => 0o755,
+    };
     let (source, target) = (host.private_root().join(name), Path::new("/").join(name));
     fs::create_dir_all(host.private_root())?;
     DirBuilder::new().recursive(true).mode(mode).create(&source)?;
@@ -126,6 +137,21 @@ fn cover(host: &HostLayout, name: &str, mode: u32) -> Result<()> {
     let mut cover = enter(host, "sh");
     cover.args(["-ec", COVER, "sh", "/dev/net/stage"]).args([&source, &target]);
     run(cover.args(kept)).with_context(|| format!("{}: its own /{name}", host.name))
+}
+
+/// Undoes each [`cover`], and returns the names of the directories.
+pub(crate) fn uncover(host: &HostLayout) -> Result<Vec<&'static str>> {
+    // A disk that is cut cannot be read, so the mount table tells which directories the host has.
+    let table = output(enter(host, "cat").arg("/proc/self/mountinfo"))?;
+    let is_covered = |name: &&str| table.contains(&format!(" /private/{name} /{name} "));
+    let names = Vec::from_iter(own_directories().filter(is_covered));
+    let targets = names.iter().rev().map(|name| format!("/{name}"));
+    run(enter(host, "umount").args(["--no-mtab", "--lazy", "--no-canonicalize"]).args(targets))?;
+    Ok(names)
+}
+
+pub(crate) fn unmount_below(host: &HostLayout, directories: &[PathBuf]) -> Result<()> {
+    run(enter(host, "sh").args(["-ec", UNMOUNT_BELOW, "sh"]).args(directories))
 }
 
 /// Returns the directories that every host must see, wherever they are: the sources, the built
@@ -145,9 +171,7 @@ fn shared_directories(host: &HostLayout) -> Result<Vec<PathBuf>> {
 /// Removes what a loss of power would: the mounts below `directories`, the files in memory, and the
 /// boot id.
 pub(crate) fn reset(host: &HostLayout, directories: &[PathBuf]) -> Result<()> {
-    // A host with another release of the engine has no `find`.
-    let empty_shm = "rm -rf /dev/shm/* /dev/shm/.[!.]* /dev/shm/..?*";
-    let script = format!("{UNMOUNT_BELOW}{NEW_BOOT_ID}{empty_shm}");
+    let script = format!("{UNMOUNT_BELOW}{NEW_BOOT_ID}find /dev/shm -mindepth 1 -delete");
     run(enter(host, "sh").args(["-ec", &script, "sh"]).args(directories))?;
     empty_own_run(host)
 }

@@ -45,7 +45,7 @@ impl Host {
         self.layout.docker_socket()
     }
 
-    /// Returns the host's directory for persistent data, which is removed with the lab.
+    /// Returns a directory for the files of a test, which outlasts power cuts but not the lab.
     #[must_use]
     pub fn data_dir(&self) -> &Path {
         &self.layout.data_dir
@@ -54,7 +54,19 @@ impl Host {
     /// Returns the data directory of the host's [`Daemon`](crate::Daemon).
     #[must_use]
     pub fn daemon_data_dir(&self) -> PathBuf {
-        self.layout.data_dir.join("jaco")
+        self.layout.disk_dir().join("jaco")
+    }
+
+    /// Returns the data directory of the host's Docker Engine.
+    #[must_use]
+    pub fn docker_dir(&self) -> PathBuf {
+        self.layout.docker_dir()
+    }
+
+    /// Returns the data directory of the host's containerd.
+    #[must_use]
+    pub fn containerd_dir(&self) -> PathBuf {
+        self.layout.containerd_dir()
     }
 
     /// Returns the API socket of the host's [`Daemon`](crate::Daemon).
@@ -100,7 +112,8 @@ impl Host {
     /// Imports the static binary at `path` as image `tag` (`name:tag`), with entrypoint `/probe`.
     pub fn import_probe(&self, path: &Path, tag: &str) -> Result<()> {
         let archive = tar::single_file("probe", &std::fs::read(path)?)?;
-        self.engine().import(tag, r#"ENTRYPOINT ["/probe"]"#, &archive)
+        self.engine().import(tag, r#"ENTRYPOINT ["/probe"]"#, &archive)?;
+        self.sync_disk()
     }
 
     /// Returns the PID of dockerd. Fails if it is not running.
@@ -206,10 +219,13 @@ impl Host {
 /// `ip netns exec` would also mount a new /sys, which hides the control groups from dockerd.
 pub(crate) fn enter(host: &HostLayout, program: impl AsRef<OsStr>) -> Command {
     // Entering a mount namespace resets the working directory, which the caller may still set.
-    const ENTER: &str = r#"net=$1 uts=$2 mount=$3; shift 3
-        exec nsenter --net="$net" --uts="$uts" --mount="$mount" -- env --chdir="$PWD" "$@""#;
+    const ENTER: &str = r#"net=$1 uts=$2 mount=$3 user=$4; shift 4
+        test -f "$user" || user=
+        exec nsenter ${user:+--user="$user"} --net="$net" --uts="$uts" --mount="$mount" -- \
+            env --chdir="$PWD" "$@""#;
     let mut command = Command::new("sh");
     command.args(["-c", ENTER, "sh"]);
-    command.args([host.net_namespace(), host.uts_namespace(), host.mount_namespace()]).arg(program);
+    command.args([host.net_namespace(), host.uts_namespace(), host.mount_namespace()]);
+    command.arg(host.user_namespace()).arg(program);
     command
 }

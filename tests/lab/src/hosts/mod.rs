@@ -15,3 +15,5 @@ mod proxies;
 mod reboot;
 pub(crate) mod service_user;
 pub(crate) mod ssh;
+pub(crate) mod system_disk;
+pub(crate) mod user_namespace;

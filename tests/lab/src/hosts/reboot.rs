@@ -1,5 +1,6 @@
-//! Simulates a power cycle of a host: in-memory state is lost, and the disk is kept.
+//! Simulates a power cycle of a host, which keeps only its disk.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use serde_json::Value;
 use crate::hosts::engine;
 use crate::hosts::file_system;
 use crate::hosts::host::{Host, enter};
+use crate::hosts::system_disk;
 use crate::network::links;
 use crate::process::{self, Namespace, Process};
 use crate::run::{run, run_with_input};
@@ -26,20 +28,16 @@ const BOOT_SCRIPT: &str = "/etc/lab-boot.sh";
 impl Host {
     /// Kills the host's processes and removes the state that a reboot clears: links, addresses,
     /// routes, firewall rules, `/dev/shm`, its own `/run`, the boot id and the engine's runtime state.
-    /// The caller's own children are spared, so it must stop the daemon first.
+    /// A [disk of its own](crate::LabOptions::with_disks) also loses what was not synced.
+    ///
+    /// The caller's own children are spared. [`Daemon::cut_power`](crate::Daemon::cut_power) includes
+    /// the daemon.
     pub fn power_off(&self) -> Result<()> {
-        let containers = self.init_processes();
-        let mine = std::process::id();
-        until_true("the host's processes to die", KILL_TIMEOUT, || {
-            let namespace = Namespace::mounted_on(&self.layout.net_namespace());
-            let mut left = namespace.map(Namespace::processes).unwrap_or_default();
-            left.retain(|process| process::parent(process.pid) != Some(mine));
-            left.extend(containers.iter().filter(|one| is_alive(one)).cloned());
-            left.iter().for_each(|process| process::signal(process, Signal::KILL));
-            Ok(left.is_empty())
-        })?;
+        self.cut_disk()?;
+        self.kill_processes()?;
         let volatile = ["exec", "containerd"].map(|name| self.layout.run_dir.join(name));
-        let mounted = [&volatile[..], &[self.layout.data_dir.join("docker")]].concat();
+        let mounted = [&volatile[..], &[self.docker_dir()]].concat();
+        system_disk::recover(&self.layout)?;
         file_system::reset(&self.layout, &mounted)?;
         volatile.iter().try_for_each(|directory| remove_directory(directory))?;
         self.reset_network()
@@ -69,16 +67,21 @@ impl Host {
         run(enter(&self.layout, "sh").args(["-e", BOOT_SCRIPT]))
     }
 
-    /// Returns the init processes of running containers, or nothing if the engine is down.
-    fn init_processes(&self) -> Vec<Process> {
-        let engine = self.engine();
-        let ids = engine.containers().unwrap_or_default();
-        let ids = ids.iter().filter_map(|one| one["Id"].as_str().map(str::to_owned));
-        let process = |id: String| {
-            let pid = engine.inspect(&id).ok()?["State"]["Pid"].as_i64().filter(|pid| *pid > 0)?;
-            Some(Process { pid: i32::try_from(pid).ok()?, program: id })
-        };
-        ids.filter_map(process).collect()
+    /// Kills all but the caller's children. An engine whose disk is cut cannot name its containers,
+    /// so these are found as the children of its shims.
+    fn kill_processes(&self) -> Result<()> {
+        let mine = std::process::id();
+        let mut doomed = BTreeSet::new();
+        until_true("the host's processes to die", KILL_TIMEOUT, || {
+            let namespace = Namespace::mounted_on(&self.layout.net_namespace());
+            let mut own = namespace.map(Namespace::processes).unwrap_or_default();
+            own.retain(|process| process::parent(process.pid) != Some(mine));
+            doomed.extend(process::children_of(&own));
+            doomed.extend(own);
+            doomed.retain(is_alive);
+            doomed.iter().for_each(|process| process::signal(process, Signal::KILL));
+            Ok(doomed.is_empty())
+        })
     }
 
     /// Flushes the host's nftables ruleset, then restores the lab's DNS reject rules.

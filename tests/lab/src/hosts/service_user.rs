@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::hosts::host::Host;
+use crate::hosts::user_namespace::machine_id;
 use crate::run::run;
 
 /// User and group ID of the daemons. The group owns the engines' sockets.
@@ -39,12 +40,13 @@ impl Host {
 
     /// Does the work of `RuntimeDirectory=` and `StateDirectory=`.
     fn prepare_directories(&self) -> Result<()> {
-        chown(self.run_dir(), Some(SERVICE_USER), None)?;
+        let user = machine_id(&self.layout, SERVICE_USER);
+        chown(self.run_dir(), Some(user), None)?;
         let data = self.daemon_data_dir();
         fs::create_dir_all(&data)?;
-        if fs::metadata(&data)?.uid() != SERVICE_USER {
+        if fs::metadata(&data)?.uid() != user {
             fs::set_permissions(&data, Permissions::from_mode(0o711))?;
-            let owner = format!("{SERVICE_USER}:{SERVICE_USER}");
+            let owner = format!("{user}:{user}");
             run(Command::new("chown").args(["--recursive", &owner]).arg(&data))?;
         }
         Ok(())

@@ -52,7 +52,13 @@ fn hex(content: &[u8]) -> String {
 impl Host {
     /// Loads (path, content) pairs as image `tag`, which has no entrypoint.
     pub fn import_files(&self, files: &[(&str, &[u8])], tag: &str) -> Result<()> {
-        self.engine().load(&archive_of(files, &json!({}), tag)?)
+        self.load(&archive_of(files, &json!({}), tag)?)
+    }
+
+    /// Docker does not sync an image, which a test takes for one that the host has long had.
+    fn load(&self, archive: &[u8]) -> Result<()> {
+        self.engine().load(archive)?;
+        self.sync_disk()
     }
 }
 
@@ -82,7 +88,7 @@ impl Lab {
     /// Loads an archive in the format of `docker save` on every host.
     pub fn load_everywhere(&self, archive: &[u8]) -> Result<()> {
         thread::scope(|scope| {
-            let load = |host: &Host| host.engine().load(archive);
+            let load = |host: &Host| host.load(archive);
             let loads: Vec<_> =
                 self.hosts().iter().map(|host| scope.spawn(move || load(host))).collect();
             loads.into_iter().try_for_each(|load| match load.join() {

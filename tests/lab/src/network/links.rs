@@ -45,8 +45,8 @@ pub(crate) fn create_bridge(lab: &LabLayout) -> Result<()> {
     run_with_input(Command::new("ip").args(["-batch", "-"]), &commands)
 }
 
-/// Makes a host's namespaces, its link to the bridge and its name server rules.
-pub(crate) fn create_host(lab: &LabLayout, host: &HostLayout) -> Result<()> {
+/// Makes a host's namespaces.
+pub(crate) fn create_host(host: &HostLayout) -> Result<()> {
     fs::create_dir_all(&host.run_dir)?;
     fs::create_dir_all(&host.data_dir)?;
     let (net, uts) = (host.net_namespace(), host.uts_namespace());
@@ -56,12 +56,16 @@ pub(crate) fn create_host(lab: &LabLayout, host: &HostLayout) -> Result<()> {
         .arg(format!("--net={}", net.display()))
         .arg(format!("--uts={}", uts.display()))
         .args(["hostname", &host.name]))?;
-    file_system::create(host)?;
+    file_system::create(host)
+}
+
+/// Makes a host's link to the bridge and its name server rules.
+pub(crate) fn connect_host(lab: &LabLayout, host: &HostLayout) -> Result<()> {
     let links = format!(
         "link add {veth} type veth peer name eth0 netns {net}\n\
          link set {veth} master {bridge} up\n",
         veth = host.veth,
-        net = net.display(),
+        net = host.net_namespace().display(),
         bridge = lab.bridge()
     );
     run_with_input(Command::new("ip").args(["-batch", "-"]), &links)?;

@@ -16,23 +16,12 @@ use crate::packages::apt::Apt;
 use crate::report::report;
 use crate::run::run;
 
-/// The engine, and the tools that tests and the daemon call.
-const PACKAGES: [&str; 11] = [
-    "bash",
-    "coreutils",
-    "dash",
-    "docker.io",
-    "docker-cli",
-    "hostname",
-    "iproute2",
-    "iptables",
-    "mount",
-    "nftables",
-    "util-linux",
-];
+/// Further packages would bring libraries that the machine's programs cannot use: its `ssh` refuses
+/// a newer OpenSSL.
+const PACKAGES: [&str; 3] = ["docker.io", "docker-cli", "iptables"];
 
 /// Increment to invalidate the cache.
-const CACHE_VERSION: u32 = 1;
+const CACHE_VERSION: u32 = 2;
 
 /// Symlinks that the iptables package's maintainer script would create.
 const IPTABLES: [&str; 6] = [

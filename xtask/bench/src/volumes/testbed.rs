@@ -117,7 +117,7 @@ fn import_writer(host: &Host) -> Result<()> {
 }
 
 fn volumes_of(host: &Host) -> PathBuf {
-    host.data_dir().join("docker/volumes")
+    host.docker_dir().join("volumes")
 }
 
 /// Puts the host's future volumes on XFS. Returns false if the kernel lacks it.

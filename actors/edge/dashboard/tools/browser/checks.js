@@ -65,10 +65,8 @@ export function afterEach() {
 }
 
 /** Explains a failure. */
-export async function describe() {
-  await tab.keepScreenshot("failure");
-  const text = await tab.page.locator("body").innerText();
-  return [tab.page.url(), ...tab.faults, text.slice(0, 3000)].join("\n");
+export function describe() {
+  return tab.describe();
 }
 
 /**

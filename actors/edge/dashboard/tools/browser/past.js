@@ -19,9 +19,8 @@ export function afterEach() {
 }
 
 /** Explains a failure. */
-export async function describe() {
-  await tab.keepScreenshot("failure");
-  return [tab.page.url(), ...tab.faults, await tab.page.locator("body").innerText()].join("\n");
+export function describe() {
+  return tab.describe();
 }
 
 /**

@@ -163,6 +163,13 @@ export class Tab {
     return excess > 0 ? [...findings, `${excess} pixels too wide`] : findings;
   }
 
+  /** Returns the address, the faults and the start of the text, which explain a failure. */
+  async describe() {
+    await this.keepScreenshot("failure");
+    const text = await this.page.locator("body").innerText();
+    return [this.page.url(), ...this.faults, text.slice(0, 3000)].join("\n");
+  }
+
   /**
    * Saves a screenshot if `SCREENSHOTS` names a directory.
    * @param {string} name

@@ -1,16 +1,17 @@
 //! A drain before a loss, a power cut of all hosts, and a link that keeps failing.
 
+use std::fs;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::Bank;
-use jaco_it::data::standbys;
-use jaco_it::{Cluster, now, pause, with_cluster};
+use jaco_it::data::{moves, standbys};
+use jaco_it::{Cluster, now, pause, with_disks};
 use jaco_lab::ledger::{Commit, Database};
-use jaco_lab::{until, until_every};
+use jaco_lab::{ContainerProcess, Host, until, until_every};
 use serde_json::{Value, json};
 
-use crate::{HOLDER, NODES, PRIMARY, THIRD, open, protect};
+use crate::{HOLDER, PRIMARY, THIRD, open, protect};
 
 /// The wait of `auto` after a boot.
 const AFTER_BOOT: Duration = Duration::from_secs(600);
@@ -26,7 +27,7 @@ const DOWN_TIME: Duration = Duration::from_secs(12);
 
 #[test]
 fn a_database_survives_its_new_host_after_a_drain_with_data() -> Result<()> {
-    with_cluster("standby-drain", 3, 3, |c| {
+    with_disks("standby-drain", 3, 3, |c| {
         let mut bank = protected(c)?;
         bank.keep_standby(c, &json!({ "failover": "auto", "after": "1m" }))?;
         c.node(THIRD).ok(&["--yes", "node", "drain", c.node(PRIMARY).name(), "--with-data"])?;
@@ -45,11 +46,11 @@ fn a_database_survives_its_new_host_after_a_drain_with_data() -> Result<()> {
 
 #[test]
 fn the_standby_takes_over_when_two_of_three_hosts_return_from_a_power_cut() -> Result<()> {
-    with_cluster("standby-power", 3, 3, |c| {
+    with_disks("standby-power", 3, 3, |c| {
         let bank = protected(c)?;
         pause(NOTE_TIME);
         let standby_time = standbys::time(c.node(HOLDER), &bank)?;
-        cut_power(c)?;
+        c.lose_all()?;
         let powered_at = now();
         return_without_primary(c)?;
         await_reason(c, "takes over at")?;
@@ -61,21 +62,60 @@ fn the_standby_takes_over_when_two_of_three_hosts_return_from_a_power_cut() -> R
         .with_context(|| format!("{:#?}", standbys::view(c.node(HOLDER), &bank)))?;
         let waited = now().duration_since(powered_at)?;
         ensure!(waited >= AFTER_BOOT, "the standby took over after only {waited:?}");
-        let commits = bank.commits();
-        let verify =
-            || bank.ledger(c.node(HOLDER), "db")?.verify(Commit::before(&commits, standby_time));
-        // The server first recovers. The last try gives the error.
-        until("the commits", standbys::TIMEOUT, || Ok(verify().ok())).or_else(|_| verify())
+        await_commits_before(c, &bank, standby_time)
     })
 }
 
 #[test]
+fn a_standby_that_loses_its_power_while_it_applies_a_journal_is_whole() -> Result<()> {
+    with_disks("standby-journal", 3, 3, |c| {
+        Database::Postgres.import(c.lab())?;
+        let mut bank = open(c, "bank", Database::Postgres)?;
+        protect(c, &mut bank, "manual", HOLDER)?;
+        let standby_time = standbys::time(c.node(HOLDER), &bank)?;
+        freeze_agents_with_complete_journal(c.node(HOLDER).host())?;
+        c.lose_all()?;
+        return_without_primary(c)?;
+        c.node(THIRD).ok(&["--yes", "promote", &bank.group()])?;
+        standbys::await_start(c.node(HOLDER), &bank)?;
+        await_commits_before(c, &bank, standby_time)
+    })
+}
+
+/// From then on the copy is between two recovery points, and only the journal can complete it.
+fn freeze_agents_with_complete_journal(holder: &Host) -> Result<()> {
+    let has_journal = || -> Result<bool> {
+        let mut volumes = fs::read_dir(holder.docker_dir().join("volumes"))?.flatten();
+        Ok(volumes.any(|volume| volume.path().join("_data/journal.complete").is_file()))
+    };
+    until_every("a complete journal", standbys::TIMEOUT, Duration::from_millis(1), || {
+        if !has_journal()? {
+            return Ok(None);
+        }
+        let agents = moves::agents(holder);
+        agents.iter().for_each(ContainerProcess::pause);
+        if has_journal()? {
+            return Ok(Some(()));
+        }
+        agents.iter().for_each(ContainerProcess::resume);
+        Ok(None)
+    })
+}
+
+fn await_commits_before(c: &Cluster, bank: &Bank, time: SystemTime) -> Result<()> {
+    let commits = bank.commits();
+    let verify = || bank.ledger(c.node(HOLDER), "db")?.verify(Commit::before(&commits, time));
+    // The server first recovers. The last try gives the error.
+    until("the commits", standbys::TIMEOUT, || Ok(verify().ok())).or_else(|_| verify())
+}
+
+#[test]
 fn a_standby_without_its_note_asks_for_the_command_at_once() -> Result<()> {
-    with_cluster("standby-note", 3, 3, |c| {
+    with_disks("standby-note", 3, 3, |c| {
         let bank = protected(c)?;
         pause(NOTE_TIME);
-        cut_power(c)?;
-        std::fs::remove_dir_all(c.node(HOLDER).daemon_dir().join("agents/standby-ages"))?;
+        c.lose_all()?;
+        fs::remove_dir_all(c.node(HOLDER).daemon_dir().join("agents/standby-ages"))?;
         return_without_primary(c)?;
         await_reason(c, "by itself, because the age of the standby is not known")?;
         c.node(THIRD).ok(&["--yes", "promote", &bank.group()])?;
@@ -85,7 +125,7 @@ fn a_standby_without_its_note_asks_for_the_command_at_once() -> Result<()> {
 
 #[test]
 fn a_database_leaves_a_flapping_node_and_loses_nothing() -> Result<()> {
-    with_cluster("standby-flap", 3, 3, |c| {
+    with_disks("standby-flap", 3, 3, |c| {
         let bank = protected(c)?;
         flap_until_takeover(c, &bank, Duration::from_secs(45))?;
         bank.is_whole_on(c, HOLDER)?;
@@ -96,7 +136,7 @@ fn a_database_leaves_a_flapping_node_and_loses_nothing() -> Result<()> {
 
 #[test]
 fn the_standby_takes_over_from_a_node_that_flaps_too_fast_for_a_move() -> Result<()> {
-    with_cluster("standby-hold", 3, 3, |c| {
+    with_disks("standby-hold", 3, 3, |c| {
         let mut bank = protected(c)?;
         let standby_time = flap_until_takeover(c, &bank, Duration::from_secs(4))?;
         bank.accept_loss(standby_time..now());
@@ -132,14 +172,6 @@ fn protected(c: &Cluster) -> Result<Bank> {
     protect(c, &mut bank, "auto", HOLDER)?;
     standbys::await_lease(c.node(THIRD), &bank)?;
     Ok(bank)
-}
-
-/// The daemons end first, so that none sees another host go down.
-fn cut_power(c: &mut Cluster) -> Result<()> {
-    for node in NODES {
-        c.node_mut(node).daemon().kill()?;
-    }
-    NODES.into_iter().try_for_each(|node| c.node(node).host().power_off())
 }
 
 fn return_without_primary(c: &mut Cluster) -> Result<()> {

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
-use jaco_it::{Cluster, Node, now, with_cluster};
+use jaco_it::{Cluster, Node, now, with_disks};
 use jaco_lab::ledger::{Commit, DATA, Database, Ledger, PORT, Writer};
 use jaco_lab::{until, until_true};
 use serde_json::json;
@@ -47,7 +47,7 @@ struct Times {
 
 #[test]
 fn a_primary_that_is_cut_off_is_replaced_and_keeps_its_writes() -> Result<()> {
-    with_cluster("standby-cut", 3, 3, |c| {
+    with_disks("standby-cut", 3, 3, |c| {
         let mut auto = Divided::deploy(c, "auto", Database::Postgres)?;
         let mut manual = Divided::deploy(c, "manual", Database::Sqlite)?;
         standbys::await_lease(c.node(THIRD), &auto.bank)?;

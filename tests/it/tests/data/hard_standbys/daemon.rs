@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::Bank;
 use jaco_it::data::moves::with_one_server;
 use jaco_it::data::standbys;
-use jaco_it::{Cluster, now, pause, with_cluster};
+use jaco_it::{Cluster, now, pause, with_disks};
 use jaco_lab::ledger::Database;
 use jaco_lab::until_true;
 
@@ -21,7 +21,7 @@ const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[test]
 fn only_a_daemon_that_stays_away_stops_its_database() -> Result<()> {
-    with_cluster("standby-daemon", 3, 3, |c| {
+    with_disks("standby-daemon", 3, 3, |c| {
         with_one_server(c, |c| {
             Database::Postgres.import(c.lab())?;
             let mut bank = open(c, "bank", Database::Postgres)?;

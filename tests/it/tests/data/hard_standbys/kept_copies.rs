@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
-use jaco_it::{Cluster, Node, Run, list, with_cluster};
+use jaco_it::{Cluster, Node, Run, list, with_disks};
 use jaco_lab::ledger::Database;
 use jaco_lab::{until, until_true};
 use serde_json::json;
@@ -25,7 +25,7 @@ sys.exit(7)";
 
 #[test]
 fn a_diverged_copy_is_read_cloned_and_removed_from_another_node() -> Result<()> {
-    with_cluster("standby-kept", 3, 3, |c| {
+    with_disks("standby-kept", 3, 3, |c| {
         let bank = diverged(c)?;
         let client = c.node(THIRD);
         until("the marks of the copies", standbys::TIMEOUT, || Ok(kept_notes(client).ok()))?;

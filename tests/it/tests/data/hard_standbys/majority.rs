@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::standbys;
-use jaco_it::{Runbook, now, row_of, with_cluster};
+use jaco_it::{Runbook, now, row_of, with_disks};
 use jaco_lab::ledger::Database;
 use jaco_lab::{until, until_true};
 
@@ -13,7 +13,7 @@ const LEARNER: usize = 3;
 
 #[test]
 fn the_second_of_two_nodes_takes_over_from_the_only_voter() -> Result<()> {
-    with_cluster("standby-pair", 2, 2, |c| {
+    with_disks("standby-pair", 2, 2, |c| {
         Database::Postgres.import(c.lab())?;
         let mut bank = open(c, "bank", Database::Postgres)?;
         let standby = protect(c, &mut bank, "auto", HOLDER)?;
@@ -48,7 +48,7 @@ fn the_second_of_two_nodes_takes_over_from_the_only_voter() -> Result<()> {
 
 #[test]
 fn a_standby_is_refreshed_without_a_leader() -> Result<()> {
-    with_cluster("standby-minority", 4, 4, |c| {
+    with_disks("standby-minority", 4, 4, |c| {
         let view = c.node(PRIMARY).view()?;
         ensure!(row_of(&view, c.node(LEARNER).name())["suffrage"] != "voter", "{view:#}");
         Database::Sqlite.import(c.lab())?;

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
-use jaco_it::{Cluster, now, with_cluster};
+use jaco_it::{Cluster, now, with_disks};
 use jaco_lab::ledger::Database;
 use jaco_lab::until_true;
 
@@ -27,7 +27,7 @@ struct Image {
 
 #[test]
 fn a_standby_survives_a_primary_that_returns_empty_or_older() -> Result<()> {
-    with_cluster("standby-returns", 3, 3, |c| {
+    with_disks("standby-returns", 3, 3, |c| {
         Database::Postgres.import(c.lab())?;
         let mut older = deploy(c, "older")?;
         let older_volume = volume_of(c, &older)?;

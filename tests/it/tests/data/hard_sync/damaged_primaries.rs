@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::Cluster;
 use jaco_it::data::bank::{Bank, FIRST_VOLUME};
 use jaco_it::data::standbys;
-use jaco_it::data::sync::{HOLDER, NODES, PRIMARY, THIRD};
+use jaco_it::data::sync::{HOLDER, PRIMARY, THIRD};
 use jaco_lab::ledger::Commit;
 use jaco_lab::until;
 
@@ -73,10 +73,7 @@ fn cut_power_and_erase(c: &mut Cluster, bank: &Bank, position: &Position) -> Res
     bank.writer().await_more()?;
     let acknowledged = bank.writer().await_more()?;
     // The daemons end first, so that none sees another host go down.
-    for node in NODES {
-        c.node_mut(node).daemon().kill()?;
-    }
-    NODES.into_iter().try_for_each(|node| c.node(node).host().power_off())?;
+    c.lose_all()?;
     let directory = position.segment.parent().context("a segment has a directory")?;
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();

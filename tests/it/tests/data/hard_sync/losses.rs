@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::FIRST_VOLUME;
-use jaco_it::data::sync::{self, HOLDER, Loss, NODES, PRIMARY, THIRD, with_three_nodes};
+use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, with_three_nodes};
 use jaco_it::data::{sites, standbys};
 use jaco_it::install::site::shell;
 use jaco_it::{jaco_binary, now};
@@ -109,10 +109,7 @@ fn a_rebooted_standby_has_every_commit() -> Result<()> {
     in_sync("sync-reboot", |c, bank| {
         bank.writer().await_more()?;
         // The daemons end first, so that none sees another host go down.
-        for node in NODES {
-            c.node_mut(node).daemon().kill()?;
-        }
-        NODES.into_iter().try_for_each(|node| c.node(node).host().power_off())?;
+        c.lose_all()?;
         c.bring_back(HOLDER)?;
         c.bring_back(THIRD)?;
         c.await_down(PRIMARY, THIRD)?;
@@ -141,7 +138,7 @@ fn only_a_command_promotes_damaged_wal() -> Result<()> {
 
 /// Overwrites some of the last records, which only zeros follow.
 fn damage_end_of_wal(host: &Host) -> Result<()> {
-    let volumes = host.data_dir().join("docker/volumes");
+    let volumes = host.docker_dir().join("volumes");
     let pieces =
         shell(host, &format!("find {} -path '*/stream/[0-9]*' | sort -V", volumes.display()))?;
     let piece = pieces.lines().last().context("the standby has no WAL")?;

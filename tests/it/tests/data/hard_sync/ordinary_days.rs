@@ -57,6 +57,7 @@ fn reboot(c: &mut Cluster, node: usize) -> Result<()> {
     let observer = if node == THIRD { HOLDER } else { THIRD };
     let was_primary = c.nodes_running("bank", "db")? == [node];
     c.node_mut(node).daemon().stop_for_shutdown()?;
+    c.node(node).host().sync_disk()?;
     c.node(node).host().power_off()?;
     c.await_down(node, observer)?;
     if was_primary {

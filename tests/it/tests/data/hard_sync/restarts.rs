@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::data::moves::server;
 use jaco_it::data::standbys;
 use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, faults, is_in_sync};
-use jaco_it::{pause, with_cluster};
+use jaco_it::{pause, with_disks};
 use jaco_lab::ledger::{Chore, Database};
 
 use crate::{await_departure, commits_through, in_sync, query, survives};
@@ -43,7 +43,7 @@ fn daemons_and_agents_restart_without_cutting_a_connection() -> Result<()> {
 
 #[test]
 fn without_a_leader_commits_wait_only_for_the_next_daemon() -> Result<()> {
-    with_cluster("sync-leaderless", 5, 5, |c| {
+    with_disks("sync-leaderless", 5, 5, |c| {
         let bank = sync::open(c, Database::Postgres)?;
         let standby = sync::await_entry(c)?;
         let holder = (0..5).find(|node| standby["node"] == c.node(*node).name());

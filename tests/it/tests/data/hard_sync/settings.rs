@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::{Bank, FIRST_VOLUME, Storage, copy_entries};
 use jaco_it::data::standbys;
 use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, is_in_sync, with_three_nodes};
-use jaco_it::{Cluster, Stack, jaco_binary, pause, with_cluster};
+use jaco_it::{Cluster, Stack, jaco_binary, pause, with_disks};
 use jaco_lab::ledger::{DATA, Database, Ledger};
 use jaco_lab::until_true;
 use serde_json::{Value, json};
@@ -196,7 +196,7 @@ fn two_servers_or_none_are_never_in_sync() -> Result<()> {
 
 #[test]
 fn two_nodes_stream_the_wal_and_no_commit_waits() -> Result<()> {
-    with_cluster("sync-pair", 2, 2, |c| {
+    with_disks("sync-pair", 2, 2, |c| {
         let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 2)?;
         bank.keep_standby(c, &json!("sync"))?;
         standbys::await_refresh(c.node(HOLDER), &bank)?;

@@ -45,7 +45,7 @@ fn a_site_like_immich_survives_its_host() -> Result<()> {
 fn lose_hosts(application: Application) -> Result<()> {
     let cuts = sites::cuts(CUTS)?;
     let name = application.name();
-    with_three_engines(&jaco_binary()?, &format!("lose-{name}"), application.engine(), |c| {
+    with_three_engines(&jaco_binary()?, &format!("lose-{name}"), application.engine()?, |c| {
         let mut site = Website::open(c, application, &standby_keys())?;
         for cut in 1..=cuts {
             let cost = site.lose_host(c).with_context(|| format!("cut {cut}"))?;

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::sites::{Keys, TIMEOUT, Website, await_writes};
-use jaco_it::{Cluster, Node, Run, now, pause, with_cluster};
+use jaco_it::{Cluster, Node, Run, now, pause, with_disks};
 use jaco_lab::applications::Application;
 use jaco_lab::{SftpServer, until_every};
 use jaco_model::WallMs;
@@ -20,7 +20,7 @@ const WORST_DELAY: Duration = Duration::from_secs(55);
 
 #[test]
 fn gitea_returns_on_a_new_host_with_all_but_its_last_minute() -> Result<()> {
-    with_cluster("only-host", 2, 1, |c| {
+    with_disks("only-host", 2, 1, |c| {
         let target = SftpServer::start(c.lab().address())?;
         let added = add_target(c.node(0), &target, &[])?;
         let password_file = c.node(1).host().data_dir().join("password");

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::data::{agent, moves};
-use jaco_it::{Cluster, Node, Random, Run, list, with_cluster};
+use jaco_it::{Cluster, Node, Random, Run, list, with_disks};
 use jaco_lab::ledger::Chore;
 use jaco_lab::{ContainerProcess, until, until_every, until_true};
 use serde_json::Value;
@@ -71,7 +71,7 @@ struct Cut {
 #[test]
 fn clones_from_random_cuts_are_sound_and_complete() -> Result<()> {
     let count = std::env::var("CUTS").map_or(Ok(CUTS), |count| count.parse()).context("CUTS")?;
-    with_cluster("standby-cuts", 3, 3, |c| {
+    with_disks("standby-cuts", 3, 3, |c| {
         let branches = branches::open(c, "manual")?;
         let has_failed = AtomicBool::new(false);
         let cuts = branches::for_each(&branches, |branch| {
@@ -247,5 +247,5 @@ fn work_volume(node: &Node, volume: &str) -> Result<Option<String>> {
 }
 
 fn files_of(node: &Node, volume: &str) -> PathBuf {
-    node.host().data_dir().join("docker/volumes").join(volume).join("_data")
+    node.host().docker_dir().join("volumes").join(volume).join("_data")
 }

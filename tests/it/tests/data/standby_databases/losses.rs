@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank;
-use jaco_it::{Cluster, Random, with_cluster};
+use jaco_it::{Cluster, Random, with_disks};
 use jaco_lab::ledger::{Chore, Commit, Writer};
 use jaco_lab::until_every;
 use serde_json::Value;
@@ -36,7 +36,7 @@ struct Loss {
 
 #[test]
 fn standbys_take_over_from_three_lost_hosts() -> Result<()> {
-    with_cluster("standby-losses", 3, 3, |c| {
+    with_disks("standby-losses", 3, 3, |c| {
         let branches = branches::open(c, "auto")?;
         let mut random = branches::random("losses")?;
         let mut losses = Vec::new();

@@ -4,7 +4,7 @@ use std::env;
 
 use anyhow::{Result, ensure};
 use jaco_it::data::upgrades::Shop;
-use jaco_it::{Cluster, Run, now, with_cluster};
+use jaco_it::{Cluster, Run, now, with_disks};
 use jaco_lab::applications::StockPostgres;
 
 /// The cases of one lab. A case that fails does not stop the others.
@@ -20,7 +20,7 @@ pub(crate) fn with_cases(
     images: &[StockPostgres],
     test: impl FnOnce(&mut Cases<'_>) -> Result<()>,
 ) -> Result<()> {
-    with_cluster(name, n_nodes, n_nodes.into(), |cluster| {
+    with_disks(name, n_nodes, n_nodes.into(), |cluster| {
         images.iter().try_for_each(|image| image.import(cluster.lab()))?;
         let mut cases = Cases { cluster, failures: Vec::new() };
         if let Err(error) = test(&mut cases) {

@@ -18,15 +18,14 @@ mod reader;
 mod steps;
 mod terminal;
 
-use std::io::{self, Write};
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::time::Duration;
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::install::site::Site;
-use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions, Program, until_true};
+use jaco_it::keep_for_trials;
+use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions, Program};
 
 use self::directions::Course;
 use self::reader::{OnFailure, Reader};
@@ -83,7 +82,7 @@ fn follow_the_course(site: &Site<'_>, pebble: &Pebble, directions: &'static str)
     reader.set_up()?;
     for page in &course.pages {
         if last_page.as_ref() == Some(&page.name) {
-            keep_for_trials(site)?;
+            keep_for_trials(site.laptop.host())?;
             break;
         }
         if chosen.as_ref().is_some_and(|names| !names.split(',').any(|name| name == page.name)) {
@@ -111,17 +110,6 @@ fn open_terminal(site: &Site<'_>, pebble: &Pebble) -> Result<Terminal> {
     shell.env("LAB_DNS", pebble.names().server().to_string());
     shell.env("LAB_DNS_API", pebble.names().management());
     Terminal::open(site.laptop.host(), shell)
-}
-
-/// Waits until somebody removes a file, whose name it prints.
-fn keep_for_trials(site: &Site<'_>) -> Result<()> {
-    const LIMIT: Duration = Duration::from_secs(4 * 3600);
-    let laptop = site.laptop.host();
-    let marker = laptop.run_dir().join("kept");
-    fs::write(&marker, "")?;
-    writeln!(io::stdout(), "Enter the lab: nsenter -t {} -m -n -u bash", laptop.engine_pid()?)?;
-    writeln!(io::stdout(), "End it: rm {}", marker.display())?;
-    until_true("the end of the trials", LIMIT, || Ok(!marker.is_file()))
 }
 
 fn read_course(file: &'static str) -> Result<Course> {

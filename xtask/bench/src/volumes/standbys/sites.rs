@@ -8,10 +8,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_it::Cluster;
-use jaco_it::data::sites::{self, AFTER, Keys, Project, Website, standby_keys, with_three_engines};
+use jaco_it::data::sites::{self, AFTER, Keys, Project, Website, standby_keys};
+use jaco_it::{Cluster, with_lab};
 use jaco_lab::applications::Application;
-use jaco_lab::{EngineRelease, ensure_tools};
+use jaco_lab::{EngineRelease, LabOptions, ensure_tools};
 use serde_json::{Value, json};
 
 use super::{Scale, highest_of, median_of};
@@ -45,11 +45,12 @@ pub(in crate::volumes) fn measure(
     let cuts = sites::cuts(scale.rounds)?;
     ensure_tools()?;
     let engine = match case {
-        Case::Freshness(site) => site.application().engine(),
-        Case::Application(application) => application.engine(),
-        Case::ManyFiles | Case::Apply | Case::LargeMariaDb => EngineRelease::Installed,
+        Case::Freshness(site) => site.application().engine()?,
+        Case::Application(application) => application.engine()?,
+        Case::ManyFiles | Case::Apply | Case::LargeMariaDb => EngineRelease::usual()?,
     };
-    with_three_engines(binary, "bench-sites", engine, |c| match case {
+    let lab = LabOptions::new("bench-sites", 3).with_engines(&[engine; 3]);
+    with_lab(binary, lab, 3, |c| match case {
         Case::Freshness(site) => freshness::measure(c, site, scale, reporter),
         Case::Application(application) => lose_application(c, application, cuts, reporter),
         Case::ManyFiles => files::lose_many(c, scale, cuts, reporter),

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::Cluster;
 use jaco_it::data::bank::{self, Bank};
-use jaco_it::data::sync::{self, HOLDER, NODES, PRIMARY, longest_wait, with_three_nodes};
+use jaco_it::data::sync::{self, HOLDER, NODES, PRIMARY, longest_wait};
+use jaco_it::{Cluster, with_cluster_of};
 use jaco_lab::ledger::{DATA, Database, Ledger, PORT};
 use jaco_lab::until_every;
 
@@ -32,7 +32,7 @@ const PEER: &str = "peer";
 
 pub(super) fn beside_receivewal(options: Options<'_>, reporter: &mut Reporter) -> Result<()> {
     let template = Template::fill(Database::Postgres, options.megabytes())?;
-    with_three_nodes(options.binary, "bench-sync-commits", |c| {
+    with_cluster_of(options.binary, "bench-sync-commits", 3, 3, |c| {
         let mut bank = template.open(c)?;
         let peer = start_peer(c, &template)?;
         let began = now();

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use jaco_it::data::bank::Bank;
-use jaco_it::data::sync::{self, Loss, NODES, PRIMARY, Takeover, with_three_nodes};
-use jaco_it::{Cluster, Random, unix_ms};
+use jaco_it::data::sync::{self, Loss, NODES, PRIMARY, Takeover};
+use jaco_it::{Cluster, Random, unix_ms, with_cluster_of};
 use jaco_lab::ledger::{Database, Ledger};
 
 use super::template::Template;
@@ -81,7 +81,7 @@ fn side_by_side<T: Send>(
             if number >= n_rounds || n_failed.load(Ordering::Relaxed) >= FAILURES_MAX {
                 return results;
             }
-            match with_three_nodes(options.binary, "bench-sync", |c| round(c, number)) {
+            match with_cluster_of(options.binary, "bench-sync", 3, 3, |c| round(c, number)) {
                 Ok(result) => results.push(result),
                 Err(error) => {
                     eprintln!("round {number} has failed: {error}");

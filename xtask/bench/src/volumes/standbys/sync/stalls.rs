@@ -5,10 +5,10 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use jaco_it::Cluster;
 use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
-use jaco_it::data::sync::{self, PRIMARY, THIRD, longest_wait, with_three_nodes};
+use jaco_it::data::sync::{self, PRIMARY, THIRD, longest_wait};
+use jaco_it::{Cluster, with_cluster_of};
 use jaco_lab::ledger::Database;
 use jaco_lab::until;
 
@@ -28,7 +28,7 @@ const STALL_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) fn measure(options: Options<'_>, reporter: &mut Reporter) -> Result<()> {
     let n_stalls = options.rounds.unwrap_or(options.scale.stalls) as usize;
     let n_cores = thread::available_parallelism()?.get();
-    with_three_nodes(options.binary, "bench-sync-stalls", |c| {
+    with_cluster_of(options.binary, "bench-sync-stalls", 3, 3, |c| {
         let bank = sync::open(c, Database::Postgres)?;
         let is_done = AtomicBool::new(false);
         thread::scope(|scope| {

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use jaco_it::Cluster;
 use jaco_it::data::bank::Bank;
 use jaco_it::data::sync::installed::with_installation;
-use jaco_it::data::sync::{self, HOLDER, PRIMARY, faults, longest_wait, with_three_nodes};
+use jaco_it::data::sync::{self, HOLDER, PRIMARY, faults, longest_wait};
+use jaco_it::{Cluster, with_cluster_of};
 use jaco_lab::ledger::Database;
 
 use super::{ANY_WAIT, FAILED_STANDBY_WAIT, PLANNED_WAIT, wait};
@@ -30,8 +30,8 @@ pub(super) fn during_upgrade(binary: &Path, reporter: &mut Reporter) -> Result<(
 
 /// Uses two clusters, because a restart can make the standby's node the leader.
 pub(super) fn during_faults(binary: &Path, reporter: &mut Reporter) -> Result<()> {
-    with_three_nodes(binary, "bench-sync-processes", |c| fail_processes(c, reporter))?;
-    with_three_nodes(binary, "bench-sync-standby", |c| fail_standby(c, reporter))
+    with_cluster_of(binary, "bench-sync-processes", 3, 3, |c| fail_processes(c, reporter))?;
+    with_cluster_of(binary, "bench-sync-standby", 3, 3, |c| fail_standby(c, reporter))
 }
 
 fn fail_processes(c: &mut Cluster, reporter: &mut Reporter) -> Result<()> {
