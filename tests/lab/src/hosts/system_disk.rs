@@ -6,6 +6,7 @@
 //! A host without such a disk uses a directory of the machine, and keeps its page cache.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 use crate::hosts::file_system;
 use crate::hosts::host::{Host, enter};
 use crate::layout::HostLayout;
-use crate::packages::tools::ensure_programs;
+use crate::packages::tools::{XFS_IO, ensure_programs};
 use crate::run::{output, run};
 use crate::until_true;
 
@@ -42,11 +43,15 @@ impl Host {
         if !exists(&self.layout)? {
             return Ok(());
         }
-        let mut shutdown = Command::new("xfs_io");
-        // ext4 shares this ioctl with XFS. It can be repeated, but the directory then cannot be opened.
-        let _repeated = run(shutdown.args(["-x", "-c", "shutdown"]).arg(self.layout.disk_dir()));
-        let probe = self.layout.disk_dir().join("is-writable");
-        ensure!(File::create(probe).is_err(), "{}: the disk still works", self.name());
+        let disk = self.layout.disk_dir();
+        // Otherwise the shutdown would hit the machine's own file system.
+        let is_mounted = fs::metadata(&disk)?.dev() != fs::metadata(self.data_dir())?.dev();
+        ensure!(is_mounted, "{}: the disk is not mounted", self.name());
+        // ext4 shares this ioctl with XFS. It may fail on a disk that is cut already, so only its
+        // effect counts.
+        let _ = run(Command::new("xfs_io").args(["-x", "-c", "shutdown"]).arg(&disk));
+        let probe = File::create(disk.join("is-writable"));
+        ensure!(probe.is_err(), "{}: the disk still works", self.name());
         Ok(())
     }
 }
@@ -57,7 +62,7 @@ pub(crate) fn exists(host: &HostLayout) -> Result<bool> {
 
 /// Makes the disk, and mounts it on the machine.
 pub(crate) fn create(host: &HostLayout) -> Result<()> {
-    ensure_programs(&[("xfs_io", "xfsprogs")])?;
+    ensure_programs(&[XFS_IO])?;
     fs::create_dir_all(host.disk_dir())?;
     File::create_new(host.disk_image())?.set_len(BYTES)?;
     // A sparse file reads as zeros, so neither the inode tables nor the journal need to be written.

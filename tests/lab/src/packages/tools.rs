@@ -37,9 +37,12 @@ const PROGRAMS: [(&str, &str); 16] = [
 /// From Debian 13 on, `docker.io` lacks the client. Before, this package does not exist.
 const DOCKER_CLIENT: (&str, &str) = ("docker", "docker-cli");
 
+/// Cuts the disk of a host.
+pub(crate) const XFS_IO: (&str, &str) = ("xfs_io", "xfsprogs");
+
 /// Programs that the labs of the default suite need beside those of the demo.
-const BASIC_TEST_PROGRAMS: [(&str, &str); 4] =
-    [("git", "git"), ("pgrep", "procps"), (python::PYTHON, "python3"), ("xz", "xz-utils")];
+const BASIC_TEST_PROGRAMS: [(&str, &str); 5] =
+    [("git", "git"), ("pgrep", "procps"), (python::PYTHON, "python3"), XFS_IO, ("xz", "xz-utils")];
 
 /// Programs that only the other tests need.
 const TEST_PROGRAMS: [(&str, &str); 10] = [
