@@ -18,6 +18,7 @@ mod reader;
 mod steps;
 mod terminal;
 
+use std::io::{self, Write};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{env, fs};
