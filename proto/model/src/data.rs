@@ -31,7 +31,7 @@ pub use groups::{groups, linked_services, linked_to, rivals_of_backup};
 pub use image_layout::ImageLayout;
 pub use mount_table::{MountTable, Place};
 pub use path_changes::{MountTables, PathCause, PathChange, mount_tables, path_changes};
-pub use paths::{PathType, holds_data, is_broad, is_specific_data};
+pub use paths::{PathType, UntrustedDirectory, holds_data, is_broad, is_specific_data};
 pub use project::{keeps_anonymous_volumes, may_join_project, project_members};
 pub use relation::{Relation, shares_data};
 pub use source::DataSource;

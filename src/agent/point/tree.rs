@@ -142,6 +142,11 @@ impl Tree {
         Ok((file.into(), stat))
     }
 
+    /// Notes a directory that a walk has opened, because another file system may begin there.
+    pub(super) fn enter(&self, directory: &File, entry: &CapturedFile) -> Result<(), Fault> {
+        self.trust.enter(directory, &entry.stat).map_err(|error| unreadable(&entry.path, error))
+    }
+
     /// Returns true if the stamp is trusted for a read that follows [`Tree::flush`].
     pub(crate) fn is_settled(&self, entry: &CapturedFile) -> bool {
         self.trust.is_settled(&entry.stat)

@@ -8,11 +8,12 @@ use super::sys::MappedByte;
 use crate::backend::locked;
 use jaco_kit::{Clock, Stopwatch};
 use rustix::time::{ClockId, clock_gettime};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::UNIX_EPOCH;
 
 /// A later write could have the same times as one that is younger.
@@ -37,11 +38,19 @@ const SINGLE_FLUSHES: u32 = 64;
 /// The magic numbers of ext4, XFS and btrfs.
 const KNOWN: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
-/// The file system at the root of a part. Stamps on other ones below it are never trusted.
+/// The magic number of OpenZFS. A flush helps there too, as `cargo xtask test --kernel file-systems`
+/// shows, but it has reported unwritten data as holes, and nobody has measured its waits for a write.
+const ZFS: u32 = 0x2fc1_2fc1;
+
+/// The file systems of a part, by their device numbers. A btrfs subvolume and a ZFS dataset each have
+/// a number of their own. The value is `None` for one that may miss writes through mmap.
 #[derive(Debug)]
-pub(super) struct Trust {
-    /// `None` if it misses writes through mmap.
-    device: Option<u64>,
+pub(super) struct Trust(Mutex<BTreeMap<u64, Option<Arc<FileSystem>>>>);
+
+/// A file system on which a flush makes the next write through mmap change the stamp.
+#[derive(Debug)]
+struct FileSystem {
+    /// It is one of [`KNOWN`].
     is_known: bool,
     flushes: Mutex<Flushes>,
 }
@@ -71,46 +80,82 @@ impl Flushes {
 }
 
 impl Trust {
-    /// Tests the file system in the directory `work`, if that is on it too.
+    /// Tests the file system of `root` in the directory `work`, if that is on it too. Any other is
+    /// judged by its type, because an agent writes nothing into the data that it reads.
     pub(super) fn of(root: &File, work: Option<&Path>) -> io::Result<Trust> {
         let device = root.metadata()?.dev();
-        let is_known = is_on_known_file_system(root)?;
+        let magic = magic_number(root)?;
         let sees_writes = if let Some(work) = work
             && fs::metadata(work)?.dev() == device
         {
             sees_mapped_writes(&work.join("mmap")).unwrap_or(false)
         } else {
-            is_known
+            is_trusted_type(magic)
         };
-        let device = if sees_writes { Some(device) } else { None };
-        Ok(Trust { device, is_known, flushes: Mutex::default() })
+        let file_system = sees_writes.then(|| FileSystem::new(magic));
+        Ok(Trust(Mutex::new([(device, file_system)].into())))
+    }
+
+    /// Judges the file system of a directory below the root, which was listed with `stat`.
+    pub(super) fn enter(&self, directory: &File, stat: &Stat) -> io::Result<()> {
+        if locked(&self.0).contains_key(&stat.device) {
+            return Ok(());
+        }
+        // Another directory may have taken the name since it was listed, so the open one decides.
+        let device = directory.metadata()?.dev();
+        let magic = magic_number(directory)?;
+        let judge = || is_trusted_type(magic).then(|| FileSystem::new(magic));
+        locked(&self.0).entry(device).or_insert_with(judge);
+        Ok(())
     }
 
     /// Returns true if the stamp is trusted for a read that follows [`Trust::flush`].
     pub(super) fn is_settled(&self, stat: &Stat) -> bool {
-        self.device == Some(stat.device) && stat.ctime + AGE_NANOS <= now()
+        self.file_system_of(stat).is_some() && stat.ctime + AGE_NANOS <= now()
     }
 
     /// Returns true if each write that begins after a flush changes the stamp.
     pub(super) fn is_still(&self, stat: &Stat) -> bool {
-        let is_fine =
-            self.is_known && self.device == Some(stat.device) && stat.ctime % FINE_NANOS != 0;
+        let is_fine = self.is_on_known(stat) && stat.ctime % FINE_NANOS != 0;
         self.is_settled(stat) || (is_fine && stat.ctime + STILL_NANOS <= last_tick())
     }
 
     /// Begins a new count of the flushes, so that a few in each scan never flush the file system.
     pub(super) fn reset_flush_count(&self) {
-        locked(&self.flushes).single_since = 0;
+        for file_system in locked(&self.0).values().flatten() {
+            locked(&file_system.flushes).single_since = 0;
+        }
     }
 
     /// Returns true if a file has holes that can be skipped. Other file systems have reported data
     /// that was not yet written as a hole.
     pub(super) fn has_holes(&self, stat: &Stat) -> bool {
-        self.is_known && self.device == Some(stat.device) && stat.allocated < stat.size
+        stat.allocated < stat.size && self.is_on_known(stat)
     }
 
     /// Makes each later write to a settled file change its stamp.
     pub(super) fn flush(&self, file: &File, stat: &Stat) -> io::Result<()> {
+        match self.file_system_of(stat) {
+            Some(file_system) => file_system.flush(file, stat),
+            None => file.sync_data(),
+        }
+    }
+
+    fn is_on_known(&self, stat: &Stat) -> bool {
+        self.file_system_of(stat).is_some_and(|file_system| file_system.is_known)
+    }
+
+    fn file_system_of(&self, stat: &Stat) -> Option<Arc<FileSystem>> {
+        locked(&self.0).get(&stat.device).cloned().flatten()
+    }
+}
+
+impl FileSystem {
+    fn new(magic: u32) -> Arc<FileSystem> {
+        Arc::new(FileSystem { is_known: KNOWN.contains(&magic), flushes: Mutex::default() })
+    }
+
+    fn flush(&self, file: &File, stat: &Stat) -> io::Result<()> {
         let mut flushes = locked(&self.flushes);
         if flushes.covers(stat.ctime) {
             return Ok(());
@@ -129,11 +174,16 @@ impl Trust {
 
 /// Returns true if the file system of a file is known never to report data as a hole.
 pub(crate) fn reports_holes(file: &File) -> bool {
-    is_on_known_file_system(file).unwrap_or(false)
+    magic_number(file).is_ok_and(|magic| KNOWN.contains(&magic))
 }
 
-fn is_on_known_file_system(file: &File) -> io::Result<bool> {
-    Ok(KNOWN.contains(&(rustix::fs::fstatfs(file)?.f_type as u32)))
+/// An apply names the data on other types, which `jaco_runtime::MountTable` knows by their names.
+fn is_trusted_type(magic: u32) -> bool {
+    KNOWN.contains(&magic) || magic == ZFS
+}
+
+fn magic_number(file: &File) -> io::Result<u32> {
+    Ok(rustix::fs::fstatfs(file)?.f_type as u32)
 }
 
 /// Returns true if a direct write that has set the stamp may not have landed yet.
@@ -179,7 +229,10 @@ mod tests {
 
     #[test]
     fn only_a_fine_time_on_a_known_file_system_is_still_before_it_is_settled() {
-        let trust = |is_known| Trust { device: Some(0), is_known, flushes: Mutex::default() };
+        let trust = |is_known| {
+            let magic = if is_known { KNOWN[0] } else { ZFS };
+            Trust(Mutex::new([(0, Some(FileSystem::new(magic)))].into()))
+        };
         let coarse = (last_tick() / FINE_NANOS - 30) * FINE_NANOS;
         let fine = Stat { ctime: coarse + 1, ..Stat::default() };
         assert!(trust(true).is_still(&fine));
@@ -213,5 +266,9 @@ mod tests {
         let old = Stat { ctime: 0, ..Stat::of(&root).unwrap() };
         assert!(!Trust::of(&root, Some(work.path())).unwrap().is_settled(&old));
         assert!(!Trust::of(&root, Some(Path::new("/proc"))).unwrap().is_settled(&old));
+
+        let above = Trust::of(&File::open("/").unwrap(), None).unwrap();
+        above.enter(&root, &old).unwrap();
+        assert!(!above.is_settled(&old));
     }
 }

@@ -59,8 +59,11 @@ impl Walk {
             }
             let visited = unless_gone(visit(&parent.file, &name, &path), &path)?;
             let Some((entry, directory)) = visited else { continue };
+            if let Some(directory) = directory {
+                self.tree.enter(&directory.file, &entry)?;
+                self.open.push(directory);
+            }
             if entry.stat.kind() != FileType::Socket {
-                self.open.extend(directory);
                 return Ok(Some(entry));
             }
         }

@@ -81,6 +81,10 @@ impl TakeInventory {
         for (path, found_type) in request.typed_paths.iter().zip(join_all(lookups).await) {
             found.path_types.extend(found_type.map(|found_type| (path.clone(), found_type)));
         }
+        if !request.copied_paths.is_empty() {
+            let listed = engine()?.untrusted_directories(request.copied_paths).await;
+            found.untrusted_directories = listed.map_err(docker_error)?;
+        }
         if let Some(cluster_id) = request.writers_beside {
             let listed = list_writers(engine()?, &cluster_id, request.sources, names);
             let (writers, real_paths) = listed.await.map_err(docker_error)?;

@@ -15,6 +15,14 @@ pub enum PathType {
     Special,
 }
 
+/// A directory on a file system where the times of a file may not show that it has changed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct UntrustedDirectory {
+    pub path: String,
+    /// As `mount` prints it, such as `nfs4`.
+    pub file_system_type: String,
+}
+
 /// Parts of the host that containers often mount without `:ro`, although they store nothing there.
 const SYSTEM_PATHS: [&str; 18] = [
     "/dev",

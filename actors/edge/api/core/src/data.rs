@@ -18,6 +18,7 @@
 //! | `protection` | finds the backups and standbys that end or get weaker |
 //! | `separate_volumes` | tells of replicas that do not share a volume as under Compose |
 //! | `unknown_postgres` | warns of a version of PostgreSQL that a standby or backup does not support |
+//! | `file_systems` | tells of a host directory that each backup or refresh reads whole |
 //! | `first_start` | tells of a changed variable that a database reads only at its first start |
 //! | `major_versions` | finds a PostgreSQL whose image gets another major version than its data has |
 //! | `data_upgrade`, `way_back` | decide what an apply and a rollback do about that |
@@ -32,6 +33,7 @@ mod data_upgrade;
 mod earlier_copies;
 mod emptied_uploads;
 mod existing_data;
+mod file_systems;
 mod first_start;
 mod former_homes;
 mod layouts;
@@ -62,6 +64,7 @@ use left_data::NewMounts;
 pub(crate) use changes::{list_changes, list_rollback_changes};
 pub use changes::{restart_warnings, scale_warnings};
 pub(crate) use existing_data::settle_constraints;
+pub(crate) use file_systems::file_system_notices;
 pub(crate) use first_start::first_start_notices;
 pub(crate) use left_data::has_data;
 pub(crate) use lost_data::{given_up, loss_warnings};

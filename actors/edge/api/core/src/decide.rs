@@ -84,7 +84,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     command.upgrade = data::list_changes(request, facts, &command, &mut findings)?;
     command.restores = backups::decide_new_groups(request, facts, &command, &mut findings)?;
     findings.warn(WarningKind::DeletedData, data::loss_warnings(state, &given_up));
-    findings.warn(WarningKind::DataAdvice, protection_warnings(facts, &command));
+    findings.warn(WarningKind::DataAdvice, protection_warnings(facts, &command)?);
     findings.warn(WarningKind::DataAdvice, data::first_start_notices(state, &command.spec));
 
     let bound_files = project::newly_bound_files(&command.spec, project, facts.home.as_ref());
@@ -114,17 +114,21 @@ fn compare_routes(
 }
 
 /// Returns none for a command that the state machine rejects, because its fault follows.
-fn protection_warnings(facts: &Facts, command: &ApplyDeployment) -> Vec<Warning> {
+fn protection_warnings(
+    facts: &Facts,
+    command: &ApplyDeployment,
+) -> Result<Vec<Warning>, Undecided> {
     let had_standby = facts.state.standbys_of(&command.spec.name).next().is_some();
     let has_standby = command.spec.project_data.iter().any(|project| project.standby.is_some())
         || command.spec.services.values().any(|service| service.standby.is_some());
     if !had_standby && !has_standby && command.spec.backups().next().is_none() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
-    let Ok(after) = backups::state_after(facts, command) else { return Vec::new() };
+    let Ok(after) = backups::state_after(facts, command) else { return Ok(Vec::new()) };
     let mut warnings = standbys::revision_warnings(&facts.state, &after, &command.spec);
     warnings.extend(data::unknown_postgres(&after, &command.spec));
-    warnings
+    warnings.extend(data::file_system_notices(facts, &after, &command.spec)?);
+    Ok(warnings)
 }
 
 fn pause_instead_of_rolling_back(spec: &mut DeploymentSpec) {

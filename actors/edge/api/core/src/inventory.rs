@@ -3,7 +3,7 @@
 //! `jaco_inspect` sends these types between nodes, so their fields are a format.
 
 use jaco_endpoints::view::Warning;
-use jaco_model::data::PathType;
+use jaco_model::data::{PathType, UntrustedDirectory};
 use jaco_model::entity::{Ipam, Node, NodeStatus};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_queries::Writer;
@@ -22,6 +22,9 @@ pub struct InventoryRequest {
     /// Absolute paths whose [`PathType`] is wanted.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub typed_paths: BTreeSet<String>,
+    /// Absolute paths for [`Inventory::untrusted_directories`].
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub copied_paths: BTreeSet<String>,
     /// Volume names and absolute paths whose real paths are wanted.
     pub sources: BTreeSet<String>,
     /// Requests the node's writers. Containers without this cluster id are foreign.
@@ -51,6 +54,9 @@ pub struct Inventory {
     /// A path is omitted if its type is unknown.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub path_types: BTreeMap<String, PathType>,
+    /// For each path that has one, such a directory at or below it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub untrusted_directories: BTreeMap<String, UntrustedDirectory>,
     /// The real path of each source that can hold data; `None` from an older daemon.
     pub real_paths: Option<BTreeMap<String, String>>,
     pub writers: Vec<Writer>,

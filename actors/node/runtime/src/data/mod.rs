@@ -1,6 +1,7 @@
 //! Volumes and mounts, and the containers that write to them.
 
 pub(crate) mod copies;
+mod file_systems;
 pub(crate) mod host_paths;
 pub(crate) mod left_volumes;
 pub(crate) mod mount_points;

@@ -1,7 +1,12 @@
 //! The mounts of a process, from `proc_pid_mountinfo(5)`.
 
+use jaco_model::data::UntrustedDirectory;
 use std::path::Path;
 use std::{fs, io};
+
+/// The types of file systems whose times the volume agent trusts without a test. It knows them by their
+/// magic numbers, of which the three versions of ext share one.
+const TRUSTED_TYPES: [&str; 6] = ["btrfs", "ext2", "ext3", "ext4", "xfs", "zfs"];
 
 /// The mounts of one namespace, in the order in which they were made.
 #[derive(Debug, Default)]
@@ -14,6 +19,8 @@ struct MountLine {
     /// The mounted file or directory, as a path within its file system.
     root: String,
     point: String,
+    /// The type of the file system, such as `ext4` or `fuse.mergerfs`.
+    file_system_type: String,
     /// The writable layer of an overlay.
     upper_directory: Option<String>,
 }
@@ -37,6 +44,9 @@ impl MountTable {
                 device: fields.next()?.to_owned(),
                 root: unescape(fields.next()?),
                 point: unescape(fields.next()?),
+                file_system_type: unescape(
+                    fields.by_ref().skip_while(|field| *field != "-").nth(1).unwrap_or_default(),
+                ),
                 upper_directory: fields.last().and_then(|options| {
                     options
                         .split(',')
@@ -68,9 +78,29 @@ impl MountTable {
     /// Names the file system of a real path by its shortest mount point. The sandbox of systemd
     /// mounts parts of a file system once more.
     pub(crate) fn file_system_of(&self, path: &Path) -> Option<&str> {
-        let device = &path.ancestors().find_map(|above| self.line_at(above))?.device;
+        let device = &self.line_above(path)?.device;
         let mounts = self.0.iter().filter(|line| line.device == *device);
         mounts.map(|line| line.point.as_str()).min_by_key(|point| point.len())
+    }
+
+    /// Returns a directory at or below the real path `path` whose times the volume agent does not
+    /// trust. It can test the file system of `volumes`, because its work files are there.
+    pub(crate) fn untrusted_within(&self, path: &str, volumes: &str) -> Option<UntrustedDirectory> {
+        let own = self.line_above(Path::new(path))?;
+        let is_tested =
+            self.line_above(Path::new(volumes)).is_some_and(|line| line.device == own.device);
+        if !is_tested && !own.has_trusted_type() {
+            return Some(own.untrusted(path));
+        }
+        let below = self.0.iter().filter(|line| Path::new(&line.point).starts_with(path));
+        let mut uncovered = below.filter_map(|line| self.line_at(Path::new(&line.point)));
+        let other = uncovered.find(|line| line.device != own.device && !line.has_trusted_type())?;
+        Some(other.untrusted(&other.point))
+    }
+
+    /// Returns the mount that has a real path.
+    fn line_above(&self, path: &Path) -> Option<&MountLine> {
+        path.ancestors().find_map(|above| self.line_at(above))
     }
 
     fn line_at(&self, point: &Path) -> Option<&MountLine> {
@@ -78,9 +108,45 @@ impl MountTable {
     }
 }
 
+impl MountLine {
+    fn has_trusted_type(&self) -> bool {
+        TRUSTED_TYPES.contains(&self.file_system_type.as_str())
+    }
+
+    fn untrusted(&self, path: &str) -> UntrustedDirectory {
+        UntrustedDirectory {
+            path: path.to_owned(),
+            file_system_type: self.file_system_type.clone(),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_type_that_the_agent_can_neither_test_nor_knows_is_untrusted() {
+        let table = MountTable::parse(
+            "1 0 8:1 / / rw shared:1 - f2fs a rw\n\
+             2 1 0:2 / /tank rw - zfs tank rw\n\
+             3 2 0:3 / /tank/shop/cache rw shared:2 master:1 - tmpfs none rw\n\
+             4 1 0:4 / /pool rw - fuse.mergerfs a:b rw\n\
+             5 1 0:5 / /srv/disk rw - autofs systemd-1 rw\n\
+             6 5 8:6 / /srv/disk rw - xfs b rw\n",
+        );
+        let untrusted = |path| {
+            let found = table.untrusted_within(path, "/var/lib/docker/volumes")?;
+            Some(format!("{} {}", found.path, found.file_system_type))
+        };
+        assert_eq!(untrusted("/pool/photos").unwrap(), "/pool/photos fuse.mergerfs");
+        assert_eq!(untrusted("/tank/shop").unwrap(), "/tank/shop/cache tmpfs");
+        for trusted in ["/home/shop", "/tank/blog", "/tank/sho", "/srv", "/srv/disk/db"] {
+            assert_eq!(untrusted(trusted), None, "{trusted}");
+        }
+        let beside_a_disk = table.untrusted_within("/home/shop", "/srv/disk/docker/volumes");
+        assert_eq!(beside_a_disk.unwrap().file_system_type, "f2fs");
+    }
 
     #[test]
     fn mounts_at_and_below_a_directory_are_found() {

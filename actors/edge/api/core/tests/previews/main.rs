@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod data_changes;
+mod file_systems;
 mod first_start;
 mod former_homes;
 mod harmful_commits;

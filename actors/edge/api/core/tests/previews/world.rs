@@ -117,6 +117,16 @@ impl World {
         spec: &DeploymentSpec,
         options: Options,
     ) -> Result<Decision, Fault> {
+        self.try_decide_by(spec, options, answer)
+    }
+
+    /// Like [`World::try_decide`], with other answers than those of [`answer`].
+    pub(crate) fn try_decide_by(
+        &self,
+        spec: &DeploymentSpec,
+        options: Options,
+        answer: impl Fn(Need, &mut Facts),
+    ) -> Result<Decision, Fault> {
         let compiled = Compiled::new(spec.clone(), Documents::default());
         let request =
             Request { requester: Requester::local(), compiled, project: Arc::default(), options };

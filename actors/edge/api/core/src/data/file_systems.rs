@@ -1,0 +1,96 @@
+//! Tells of a host directory whose file system makes each backup or refresh read all its files.
+//!
+//! Tested by `file_systems.rs` in `tests/previews`.
+
+use crate::facts::{Facts, Undecided};
+use crate::inventory::InventoryRequest;
+use jaco_endpoints::view::Warning;
+use jaco_model::data::{DataSource, UntrustedDirectory};
+use jaco_model::entity::Node;
+use jaco_model::spec::{Capture, DeploymentSpec};
+use jaco_model::{ErrorCode, Fault, NodeName, prose};
+use jaco_state::{DataGroup, State};
+use std::collections::BTreeMap;
+
+/// Judges the groups of `spec` in the state `after` its apply. A node that does not answer is left
+/// out, because the data is copied correctly either way.
+pub(crate) fn file_system_notices(
+    facts: &Facts,
+    after: &State,
+    spec: &DeploymentSpec,
+) -> Result<Vec<Warning>, Undecided> {
+    let mut groups = after.groups_of(&spec.name);
+    groups.retain(|group| readers(group).is_some());
+    let copied_paths = groups.iter().flat_map(host_paths).map(str::to_owned).collect();
+    let search = facts.search(InventoryRequest { copied_paths, ..InventoryRequest::default() })?;
+
+    let mut notices = Vec::new();
+    for group in &groups {
+        let mut nodes_by_directory = BTreeMap::<_, Vec<&NodeName>>::new();
+        for (node, inventory) in &search.found {
+            if !may_have_data(spec, group, node) {
+                continue;
+            }
+            for path in host_paths(group) {
+                if let Some(directory) = inventory.untrusted_directories.get(path) {
+                    nodes_by_directory.entry(directory).or_default().push(&node.name);
+                }
+            }
+        }
+        for (directory, mut nodes) in nodes_by_directory {
+            // Several services of a group may mount one directory.
+            nodes.dedup();
+            notices.extend(notice(group, directory, &nodes));
+        }
+    }
+    Ok(notices)
+}
+
+fn host_paths(group: &DataGroup) -> impl Iterator<Item = &str> {
+    group.parts.iter().filter_map(|(_, source)| match source {
+        DataSource::Directory(path) => Some(path.as_str()),
+        _ => None,
+    })
+}
+
+/// Returns true for the node of a group, or for each that a new one may get.
+fn may_have_data(spec: &DeploymentSpec, group: &DataGroup, node: &Node) -> bool {
+    if let Some(home) = &group.node {
+        return *home == node.id;
+    }
+    let mut services = group.services.iter().filter_map(|name| spec.services.get(name));
+    services.all(|service| service.placement.admits(node))
+}
+
+/// Names what reads the files of a group, if anything does.
+fn readers(group: &DataGroup) -> Option<&'static str> {
+    let has_backup = group.backup.as_ref().is_some_and(|backup| backup.files);
+    match (has_backup, group.standby.is_some()) {
+        (true, true) => Some("each backup and each refresh of the standby"),
+        (true, false) => Some("each backup"),
+        (false, true) => Some("each refresh of the standby"),
+        (false, false) => None,
+    }
+}
+
+fn notice(
+    group: &DataGroup,
+    directory: &UntrustedDirectory,
+    nodes: &[&NodeName],
+) -> Option<Warning> {
+    let UntrustedDirectory { path, file_system_type } = directory;
+    let mut message = format!(
+        "{path} on {} has the file system {file_system_type}, where JACO cannot tell which files \
+         have changed; {} reads all of them",
+        prose::list(nodes),
+        readers(group)?
+    );
+    match group.capture {
+        Capture::Pause { .. } => message += ", while their writers are paused",
+        Capture::Stop { .. } => message += ", while their writers are stopped",
+        Capture::Live | Capture::Tar { .. } | Capture::Postgres => {}
+    }
+    let hint =
+        "keep large data on ext4, XFS, btrfs or ZFS; files that `exclude` names are not read";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint).marked_as_notice())
+}
