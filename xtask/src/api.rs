@@ -9,7 +9,8 @@ use std::process::Command;
 use std::thread;
 
 use anyhow::Result;
-use jaco_it::{Node, Stack, probe, with_cluster_of};
+use jaco_it::{Node, Stack, probe, with_lab};
+use jaco_lab::{EngineRelease, LabOptions};
 use serde_json::json;
 
 use crate::workspace::{root, step, target_dir};
@@ -20,14 +21,14 @@ const PACKAGES: [&str; 2] = ["schemathesis==4.32.5", "openapi-spec-validator==0.
 const CHECKS: &str = "no_server_fault,status_code_conformance,\
                       content_type_conformance,response_schema_conformance";
 
-pub(crate) fn test(jaco: &Path) -> Result<()> {
+pub(crate) fn test(jaco: &Path, engine: EngineRelease) -> Result<()> {
     let directory = target_dir()?.join("api");
     let programs = install(&directory.join("venv"))?;
     let document = root()?.join("proto/endpoints/openapi.json");
     let mut validator = Command::new(programs.join("openapi-spec-validator"));
     step("validate the document", validator.arg(&document))?;
     jaco_lab::ensure_tools()?;
-    with_cluster_of(jaco, "api", 1, 1, |cluster| {
+    with_lab(jaco, LabOptions::new("api", 1).with_engines(&[engine]), 1, |cluster| {
         let node = cluster.node(0);
         // Requests name arbitrary peers and registries. Without its link, the host and its engine
         // can reach only themselves.

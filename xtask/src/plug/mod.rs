@@ -16,7 +16,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::traffic::entry;
 use jaco_it::{Cluster, Random, unix_ms, with_lab};
 use jaco_lab::ledger::Database;
-use jaco_lab::{LabOptions, ensure_tools, probe_binary};
+use jaco_lab::{EngineRelease, LabOptions, ensure_tools, probe_binary};
 use serde_json::json;
 use xtask_report::{DistBuild, Figure, Goal, Section, missed_goals};
 
@@ -54,7 +54,7 @@ const METHOD: &str = "Three hosts run the example `plug`: three replicas of an a
 /// Runs all rounds, or the first `ROUNDS=N`. `write` records the figures of a whole run.
 ///
 /// Unlike a benchmark, this fails if a goal is missed.
-pub(crate) fn test(jaco: &Path, write: bool) -> Result<()> {
+pub(crate) fn test(jaco: &Path, engine: EngineRelease, write: bool) -> Result<()> {
     let count = usize::try_from(variable("ROUNDS", ROUNDS.len() as u64)?)?;
     ensure!((1..=ROUNDS.len()).contains(&count), "ROUNDS must be 1 to {}", ROUNDS.len());
     ensure!(!write || count == ROUNDS.len(), "--write needs all rounds");
@@ -66,8 +66,9 @@ pub(crate) fn test(jaco: &Path, write: bool) -> Result<()> {
     let (sender, outcomes) = mpsc::channel();
     let results: Vec<Result<()>> = thread::scope(|scope| {
         let sender = &sender;
-        let spawn =
-            |first| scope.spawn(move || run_lab(jaco, (first..count).step_by(LABS), seed, sender));
+        let spawn = |first| {
+            scope.spawn(move || run_lab(jaco, engine, (first..count).step_by(LABS), seed, sender))
+        };
         let labs = Vec::from_iter((0..LABS.min(count)).map(spawn));
         labs.into_iter().map(|lab| lab.join().map_err(|_| anyhow!("a lab panicked"))?).collect()
     });
@@ -91,11 +92,13 @@ fn variable(name: &str, default: u64) -> Result<u64> {
 /// Sends each outcome at once, so that it counts even if a later round fails.
 fn run_lab(
     jaco: &Path,
+    engine: EngineRelease,
     indices: impl Iterator<Item = usize>,
     seed: u64,
     outcomes: &Sender<Outcome>,
 ) -> Result<()> {
-    with_lab(jaco, LabOptions::new("plug", 3).with_disks(), 0, |c| {
+    let options = LabOptions::new("plug", 3).with_engines(&[engine; 3]).with_disks();
+    with_lab(jaco, options, 0, |c| {
         let client = c.lab().add_outsider()?;
         let inbox = Inbox::open(c.lab())?;
         c.configure(|_| json!({ "notify": { "hook": inbox.channel() } }))?;

@@ -190,6 +190,18 @@ mod tests {
     }
 
     #[test]
+    fn only_the_command_of_the_readme_has_the_installed_engine() {
+        let engines_of = |line: &str| {
+            let test = Test::parse(line.split_whitespace()).unwrap();
+            let suites = test.suites().unwrap();
+            Vec::from_iter(suites.iter().map(|suite| suite.engine(&test.filter()).to_string()))
+        };
+        assert_eq!(engines_of("--lint"), ["installed"]);
+        assert_eq!(engines_of("word"), ["current"]);
+        assert_eq!(engines_of("--default --extended --plug"), ["installed", "current", "current"]);
+    }
+
+    #[test]
     fn a_flag_that_would_do_nothing_is_refused() {
         for line in [
             "--write",

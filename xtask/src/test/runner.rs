@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use jaco_it::install::release::PACKAGES_VARIABLE;
-use jaco_lab::{DevBuild, ensure_basic_test_tools, ensure_test_tools, ensure_tools, probe_binary};
+use jaco_lab::{
+    DevBuild, EngineRelease, ensure_basic_test_tools, ensure_test_tools, ensure_tools, probe_binary,
+};
 
 use super::journal::Journal;
 use super::selection::{Filter, Scope, Selection, slow_tests};
@@ -95,10 +97,11 @@ impl Runner {
             preflight::check()?;
         }
         let words = &self.filter.words;
+        let engine = EngineRelease::named_or(suite.engine(&self.filter))?;
         match part {
-            Part::Tests(scope) => return self.run_tests(suite, scope),
-            Part::Api => crate::api::test(&self.build.jaco()?)?,
-            Part::Plug => crate::plug::test(&self.build.jaco()?, self.writes_figures)?,
+            Part::Tests(scope) => return self.run_tests(suite, scope, engine),
+            Part::Api => crate::api::test(&self.build.jaco()?, engine)?,
+            Part::Plug => crate::plug::test(&self.build.jaco()?, engine, self.writes_figures)?,
             Part::Guest(guest) => {
                 if self.filter.packages.is_empty() && guest.is_selected_by(words) {
                     guest.test(words)?;
@@ -108,7 +111,7 @@ impl Runner {
         Ok(true)
     }
 
-    fn run_tests(&mut self, suite: &Suite, scope: Scope) -> Result<bool> {
+    fn run_tests(&mut self, suite: &Suite, scope: Scope, engine: EngineRelease) -> Result<bool> {
         let part = Part::Tests(scope);
         let targets = Target::all()?;
         let mut selection = Selection::new(&targets, &slow_tests()?, scope, &self.filter)?;
@@ -146,6 +149,8 @@ impl Runner {
             nextest.arg("--no-tests=pass");
         }
         if selection.needs_lab() {
+            println!("==> the labs run with {}={engine}", EngineRelease::VARIABLE);
+            nextest.env(EngineRelease::VARIABLE, engine.to_string());
             // Docker starts thousands of short Go processes, which need not collect their garbage.
             nextest.env("JACO_TEST_PROBE", probe_binary()?).env("GOGC", "800");
         }

@@ -1,6 +1,7 @@
 //! The table of suites. A test that no other suite takes is in `extended` (ADR 0078).
 
 use anyhow::ensure;
+use jaco_lab::EngineRelease;
 
 use super::selection::{Filter, Scope};
 use crate::kernel::Guest;
@@ -28,6 +29,16 @@ impl Suite {
             "--{name} is one test; leave out the filter"
         );
         Ok(())
+    }
+
+    /// Returns the Docker Engine of its labs. Only the README's command has the installed one, which
+    /// keeps the oldest supported release tested, and needs no download from another Debian suite.
+    pub(super) fn engine(&self, filter: &Filter) -> EngineRelease {
+        if *self == DEFAULT && filter.is_empty() {
+            EngineRelease::Installed
+        } else {
+            EngineRelease::Current
+        }
     }
 }
 

@@ -38,7 +38,12 @@ impl EngineRelease {
 
     /// Returns the release that [`EngineRelease::VARIABLE`] names, or else the installed one.
     pub fn usual() -> Result<Self> {
-        env::var(Self::VARIABLE).map_or(Ok(Self::Installed), |name| name.parse())
+        Self::named_or(Self::Installed)
+    }
+
+    /// Returns the release that [`EngineRelease::VARIABLE`] names, or else `default`.
+    pub fn named_or(default: Self) -> Result<Self> {
+        env::var(Self::VARIABLE).map_or(Ok(default), |name| name.parse())
     }
 
     /// Returns the Debian suite and version prefix, or `None` for the installed release.
