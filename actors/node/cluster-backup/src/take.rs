@@ -18,6 +18,7 @@ use jaco_images::Images;
 use jaco_kit::{Entropy, task};
 use jaco_membership::Host;
 use jaco_model::entity::{BackupSchedule, ClusterMeta, ImagePin, StoredImage};
+use jaco_model::spec::PullPolicy;
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId, WallMs};
 use jaco_queries::{content_names, content_of_every_node};
 use jaco_raft_core::{Members, Position};
@@ -313,12 +314,28 @@ fn wanted_content(state: &State, images: BackupImages) -> BTreeMap<&ContentId, b
 
 /// Returns the images that must come from an engine unless the store has them.
 fn wanted_pins(state: &State, images: BackupImages) -> Vec<ImagePin> {
+    let unpullable = unpullable_digests(state);
     let pins = current_pins(state).filter(|pin| match images {
         BackupImages::None => false,
-        BackupImages::Needed => pin.local || state.images.contains_key(&pin.digest),
+        BackupImages::Needed => {
+            pin.local || state.images.contains_key(&pin.digest) || unpullable.contains(&pin.digest)
+        }
         BackupImages::All => true,
     });
     BTreeMap::from_iter(pins.map(|pin| (pin.digest.clone(), pin))).into_values().collect()
+}
+
+/// Returns the images that a restored node would not pull, even if a registry has them.
+fn unpullable_digests(state: &State) -> BTreeSet<&String> {
+    let mut digests = BTreeSet::new();
+    for record in state.deployments.keys().filter_map(|name| state.current(name)) {
+        for (name, service) in &record.spec.services {
+            if service.container.pull_policy == PullPolicy::Never {
+                digests.extend(record.images.get(name).into_iter().flat_map(ImagePin::digests));
+            }
+        }
+    }
+    digests
 }
 
 /// Returns the images of the current revisions, with a pin for each architecture.

@@ -32,6 +32,18 @@ pub struct Lookup {
 }
 
 impl Lookup {
+    /// Pins an engine's image, as a local one if it may be a build, so that the cluster keeps a copy.
+    ///
+    /// The containerd store gives every image a repository digest, equal to its id, so only a registry
+    /// can tell a build from a pull. The service's own pin stays, because a change replaces containers.
+    fn pin_possible_build(&self, image: &EngineImage) -> ImagePin {
+        let own = pin_of(&self.reference, image);
+        if own.digest == image.id && self.current.as_ref() != Some(&own) {
+            return ImagePin { local: true, ..own };
+        }
+        own
+    }
+
     /// Falls back to the current pin if the registry is unreachable or rate-limited.
     fn keep_current(&self, fault: &PullFault) -> Option<ResolvedImage> {
         if !matches!(fault.reason, PullReason::Network | PullReason::RateLimited) {
@@ -77,9 +89,9 @@ impl Engine {
         if let Some(image) = copy.filter(|image| image.built) {
             return Ok(self.pin_build(lookup, image).await);
         }
-        let own = copy.map(|image| pin_of(reference, image));
         if lookup.policy == PullPolicy::Never || is_image_id(reference) {
-            return own.map(Into::into).ok_or_else(|| not_pullable(reference));
+            let image = copy.ok_or_else(|| not_pullable(reference))?;
+            return Ok(lookup.pin_possible_build(image).into());
         }
         if let Some((_, digest)) = reference.split_once('@') {
             // The digest is given. The lookup only finds out which credential to store.
@@ -94,19 +106,14 @@ impl Engine {
                 ..pin.into()
             });
         }
-        match own {
+        match copy {
             None => self
                 .query_registry(reference, lookup)
                 .await
                 .or_else(|fault| lookup.keep_current(&fault).ok_or(fault)),
             // The image was never pushed, so a registry could only have another of the same name.
-            Some(own) if own.local => Ok(own.into()),
-            Some(own) => {
-                // The containerd store gives every image a repository digest, equal to its id.
-                let local = copy.is_some_and(|image| image.id == own.digest)
-                    && lookup.current.as_ref() != Some(&own);
-                self.choose(lookup, ImagePin { local, ..own }).await
-            }
+            Some(image) if pin_of(reference, image).local => Ok(pin_of(reference, image).into()),
+            Some(image) => self.choose(lookup, lookup.pin_possible_build(image)).await,
         }
     }
 
@@ -268,6 +275,20 @@ mod tests {
         ] {
             assert_eq!(matches_platform(&arm, wanted), fits, "{wanted}");
         }
+    }
+
+    #[test]
+    fn an_image_of_the_containerd_store_may_be_a_build_unless_the_service_runs_it_as_a_pull() {
+        let image = |digest: &str| EngineImage {
+            id: "sha256:id".to_owned(),
+            repo_digests: vec![format!("web@{digest}")],
+            ..EngineImage::default()
+        };
+        let new = Lookup { reference: "web:1".to_owned(), ..Lookup::default() };
+        assert!(new.pin_possible_build(&image("sha256:id")).local);
+        assert!(!new.pin_possible_build(&image("sha256:pulled")).local);
+        let running = Lookup { current: Some(ImagePin::registry("web:1", "sha256:id")), ..new };
+        assert!(!running.pin_possible_build(&image("sha256:id")).local);
     }
 
     #[test]
