@@ -25,8 +25,8 @@ mod trials;
 pub use background::repeat_during;
 pub use cluster::api_writers::{WriteLog, with_writers};
 pub use cluster::builder::{
-    ALL, Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_disks, with_engines,
-    with_lab, with_node,
+    ALL, Cluster, jaco_binary, voters_of, with_classic_store, with_cluster, with_cluster_of,
+    with_disks, with_engines, with_lab, with_node,
 };
 pub use cluster::kill_cluster::{ClusterKillReport, run_cluster_kills};
 pub use cluster::kill_node::{Bounds, NodeKillReport, run_node_kills};

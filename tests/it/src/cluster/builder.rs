@@ -69,6 +69,20 @@ pub fn with_cluster_of<T>(
     with_lab(jaco, LabOptions::new(name, hosts), members, test)
 }
 
+/// Like [`with_cluster_of`], with the installed engine, which a lab gives the classic image store.
+///
+/// With the containerd store, releases before 0.9.0 keep no copy of an image that a node has built.
+pub fn with_classic_store(
+    jaco: &Path,
+    name: &str,
+    hosts: u8,
+    members: usize,
+    test: impl FnOnce(&mut Cluster) -> Result<()>,
+) -> Result<()> {
+    let engines = vec![EngineRelease::Installed; hosts.into()];
+    with_lab(jaco, LabOptions::new(name, hosts).with_engines(&engines), members, test)
+}
+
 /// Like [`with_cluster`], on hosts whose power cuts lose what was not synced.
 pub fn with_disks(
     name: &str,

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::deploy::shop;
-use jaco_it::{ALL, Cluster, Runbook, Stack, jaco_binary, resident, with_cluster, with_cluster_of};
+use jaco_it::{
+    ALL, Cluster, Runbook, Stack, jaco_binary, resident, with_classic_store, with_cluster,
+};
 use jaco_lab::{Release, until_true};
 use serde_json::{Value, json};
 
@@ -173,7 +175,7 @@ fn the_learner_misses_its_leader(c: &Cluster, learner: usize) -> Result<()> {
 }
 
 fn rescue_the_learner(release: Release) -> Result<()> {
-    with_cluster_of(&release.binary()?, "home", 2, 2, |c| {
+    with_classic_store(&release.binary()?, "home", 2, 2, |c| {
         let manual = Runbook::new()?;
         apply_shop(c, 2)?;
         let containers = c.start_times("shop")?;

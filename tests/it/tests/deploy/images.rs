@@ -5,7 +5,7 @@ use jaco_it::deploy::image_builds::{
     all_run, build, build_base, build_large, everywhere, only_changed_layers_are_loaded,
     only_changed_layers_are_read,
 };
-use jaco_it::{Cluster, Run, Stack, probe, with_cluster};
+use jaco_it::{Cluster, Run, Stack, jaco_binary, probe, with_classic_store, with_cluster};
 use jaco_lab::{Program, Server, output, until_true};
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -99,7 +99,7 @@ fn every_node_gets_its_image() -> Result<()> {
 
 #[test]
 fn a_new_image_is_saved_and_its_next_version_is_pushed() -> Result<()> {
-    with_cluster("saved", 2, 2, |c| {
+    with_classic_store(&jaco_binary()?, "saved", 2, 2, |c| {
         only_changed_layers_are_read(c, 0, 0)?;
         let stack = everywhere("new", "new")?;
         build_large(c, 0, "new")?;

@@ -14,7 +14,8 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::cluster::node_identity;
 use jaco_it::deploy::shop;
 use jaco_it::{
-    ALL, Cluster, Load, Run, Stack, jaco_binary, probe, resident, seldom_checked, with_cluster_of,
+    ALL, Cluster, Load, Run, Stack, jaco_binary, probe, resident, seldom_checked,
+    with_classic_store,
 };
 use jaco_lab::{Release, until, until_true};
 use serde_json::{Value, json};
@@ -81,7 +82,7 @@ fn release_0_8_is_upgraded_under_load_and_taken_back() -> Result<()> {
 fn upgrade(release: Release) -> Result<()> {
     let old = release.binary()?;
     let new = jaco_binary()?;
-    with_cluster_of(&old, "upgrade", 3, 0, |c| {
+    with_classic_store(&old, "upgrade", 3, 0, |c| {
         let channel =
             if release.level >= 6 { Some(FileChannel::configure(c, release)?) } else { None };
         c.form("upgrade", ALL.len())?;
