@@ -64,7 +64,7 @@ impl Filler<'_> {
         let parent = self.entered.last().unwrap_or(&self.destination.root);
         let is_overwrite = self.destination.kept.is_some();
         let made = match make_directory(parent, &node.name()) {
-            // It is a mount point, or has something that was kept.
+            // It is a mount point or a subvolume, or has something that was kept.
             Err(error) if error.kind() == ErrorKind::AlreadyExists && is_overwrite => {
                 reuse_directory(parent, &node.name())
             }

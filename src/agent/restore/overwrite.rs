@@ -123,7 +123,7 @@ impl<'a> Place<'a> {
         Ok(bytes)
     }
 
-    /// Removes all entries but those that stay, the directories above them, and mount points.
+    /// Removes all entries but those that stay, the directories above them, mount points and subvolumes.
     fn empty(&mut self) -> io::Result<()> {
         let mut kept = BTreeSet::new();
         if self.destination.node.is_file() {
@@ -139,6 +139,10 @@ impl<'a> Place<'a> {
             stays
         };
         let mut remove = |found: &Found<'_>| {
+            // The kernel would remove an empty btrfs subvolume, which would return as a directory.
+            if found.is_directory() && found.stat.device != Stat::of(found.parent)?.device {
+                return Ok(());
+            }
             let flags = if found.is_directory() { AtFlags::REMOVEDIR } else { AtFlags::empty() };
             match fs::unlinkat(found.parent, found.name, flags) {
                 Err(Errno::NOTEMPTY | Errno::EXIST | Errno::BUSY) if found.is_directory() => {}
