@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use jaco_lab::{Release, output};
+use jaco_lab::{ImageFiles, Release, output};
 
 use super::guest::{self, Root};
 use super::packages::System;
@@ -27,16 +27,22 @@ StandardOutput=tty
 pub(super) struct Base {
     pub(super) name: &'static str,
     pub(super) extra_packages: &'static [&'static str],
+    /// A script that completes the installation. It runs on this machine, and its arguments are the
+    /// directory of the installation and the version of the kernel.
+    pub(super) set_up: &'static str,
+    pub(super) kernel_arguments: &'static str,
 }
 
 impl Base {
-    pub(super) const PLAIN: Self = Self { name: "debian", extra_packages: &[] };
+    pub(super) const PLAIN: Self =
+        Self { name: "debian", extra_packages: &[], set_up: "", kernel_arguments: "" };
 }
 
 /// The files of a guest. Those of Debian are hard links into the cache.
 pub(super) struct Debian<'a> {
     pub(super) root: PathBuf,
     system: &'a System,
+    kernel_arguments: &'static str,
 }
 
 impl<'a> Debian<'a> {
@@ -56,7 +62,22 @@ impl<'a> Debian<'a> {
         output(Command::new("cp").arg("-al").args([&installed, &root]))?;
         populate_root(&root, system, old)?;
         fs::write(root.join("opt/test.sh"), [include_str!("debian.sh"), script].concat())?;
-        Ok(Self { root, system })
+        Ok(Self { root, system, kernel_arguments: base.kernel_arguments })
+    }
+
+    /// Stages a guest with an image of PostgreSQL, whose `script` may use the steps in `postgres.sh`.
+    pub(super) fn stage_with_postgres(
+        cache: &Path,
+        system: &'a System,
+        base: &Base,
+        script: &str,
+    ) -> Result<Self> {
+        let script = [include_str!("postgres.sh"), script].concat();
+        let guest = Self::stage(cache, system, base, Release::FIRST, &script)?;
+        let texts = [("password", "unused"), ("docker-entrypoint-initdb.d/empty.sql", "")];
+        let image = ImageFiles::default().into_postgres_image(&texts, "postgres:15")?;
+        fs::write(guest.root.join("opt/postgres.tar"), image)?;
+        Ok(guest)
     }
 
     /// Makes a new disk and boots it once for each name. Returns true if all steps passed.
@@ -68,18 +89,20 @@ impl<'a> Debian<'a> {
         let mut is_success = true;
         for boot in boots {
             let log = self.root.with_file_name(format!("serial-{boot}.log"));
-            is_success &= guest::boot(&log, self.system, Root::Disk(&disk))?.print_results(&[boot]);
+            let root = Root::Disk { image: &disk, kernel_arguments: self.kernel_arguments };
+            is_success &= guest::boot(&log, self.system, root)?.print_results(&[boot]);
         }
         Ok(is_success)
     }
 }
 
-/// Installs Debian into a directory, unless it is there with these packages.
+/// Installs Debian into a directory, unless it was made in the same way before.
 fn bootstrap(cache: &Path, system: &System, base: &Base) -> Result<PathBuf> {
     let root = cache.join(base.name);
     let marker = root.with_extension("complete");
     let packages = [&[PACKAGES], base.extra_packages].concat().join(",");
-    if !fs::read_to_string(&marker).is_ok_and(|installed| installed == packages) {
+    let recipe = [&packages, &system.version, base.set_up].join("\n");
+    if !fs::read_to_string(&marker).is_ok_and(|installed| installed == recipe) {
         output(Command::new("rm").arg("-rf").arg(&root))?;
         let mut unpack = Command::new(system.file("usr/sbin/debootstrap")?);
         unpack.env("DEBOOTSTRAP_DIR", system.directory("usr/share/debootstrap"));
@@ -89,7 +112,9 @@ fn bootstrap(cache: &Path, system: &System, base: &Base) -> Result<PathBuf> {
         let mut configure = Command::new("unshare");
         configure.args(["--net", "--mount", "--pid", "--fork", "chroot"]).arg(&root);
         output(configure.args(["/debootstrap/debootstrap", "--second-stage"]))?;
-        fs::write(marker, packages)?;
+        let mut set_up = Command::new("bash");
+        output(set_up.args(["-euc", base.set_up, "set-up"]).arg(&root).arg(&system.version))?;
+        fs::write(marker, recipe)?;
     }
     Ok(root)
 }

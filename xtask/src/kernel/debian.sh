@@ -12,6 +12,7 @@ retry() {
         sleep 2
     done
 }
+slow_jaco() { timeout 500 jaco --request-timeout 60s "$@"; }
 prints() { grep -- "$1" <<<"$("${@:2}" 2>&1 | tee /tmp/output)"; }
 container() { docker ps --quiet --filter "label=jaco.service=$1"; }
 inside() { docker exec "$(container "$1")" /busybox "${@:2}"; }

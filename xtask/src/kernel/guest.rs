@@ -17,13 +17,16 @@ use super::report::Report;
 /// emulation is ten to twenty times slower than native code.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// A kernel panic reboots at once, which `-no-reboot` turns into an exit.
+const KERNEL_ARGUMENTS: &str = "console=ttyS0 panic=-1 quiet mitigations=off root=/dev/nvme0n1 rw";
+
 /// The file system that a guest starts from.
 #[derive(Clone, Copy)]
 pub(super) enum Root<'a> {
     /// An initial RAM disk.
     Memory(&'a Path),
     /// An ext4 image that persists across boots.
-    Disk(&'a Path),
+    Disk { image: &'a Path, kernel_arguments: &'a str },
     /// An initial RAM disk, with an ext4 image beside it. The guest's only reachable address is
     /// 10.0.2.100:1, which leads to a socket of this machine.
     Connected { memory: &'a Path, disk: &'a Path, socket: &'a Path },
@@ -39,12 +42,13 @@ pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report
         .args(["-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"])
         .args(["-serial", "stdio", "-kernel"])
         .arg(system.kernel())
-        // A kernel panic reboots at once, which `-no-reboot` turns into an exit.
-        .args(["-append", "console=ttyS0 panic=-1 quiet mitigations=off root=/dev/nvme0n1 rw"])
         .stdout(Stdio::piped());
+    let further =
+        if let Root::Disk { kernel_arguments, .. } = root { kernel_arguments } else { "" };
+    qemu.arg("-append").arg(format!("{KERNEL_ARGUMENTS} {further}"));
     match root {
         Root::Memory(image) => qemu.arg("-initrd").arg(image),
-        Root::Disk(image) => qemu.args(disk_options(image)),
+        Root::Disk { image, .. } => qemu.args(disk_options(image)),
         Root::Connected { memory, disk, socket } => {
             let socat = system.file("usr/bin/socat")?;
             let relay = format!("{} STDIO UNIX-CONNECT:{}", socat.display(), socket.display());

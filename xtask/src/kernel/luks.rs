@@ -13,7 +13,8 @@ use super::packages::System;
 pub(super) const RUN: &str = "luks";
 
 /// systemd needs udev to find a disk.
-const BASE: Base = Base { name: "debian-luks", extra_packages: &["cryptsetup", "udev"] };
+const BASE: Base =
+    Base { name: "debian-luks", extra_packages: &["cryptsetup", "udev"], ..Base::PLAIN };
 
 /// Returns true if all steps passed. The second boot begins with the disk locked.
 pub(super) fn test(cache: &Path, system: &System) -> Result<bool> {

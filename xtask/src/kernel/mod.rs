@@ -3,12 +3,13 @@
 //! A guest boots Debian's kernel in qemu without hardware virtualisation, so it runs anywhere. Its
 //! only file system is an initramfs with the ordinary test binaries. Packages are unpacked below
 //! the target directory, not installed. A second guest, a full Debian, tests the systemd unit,
-//! the deb and the recipe for an encrypted disk. A third one cuts the power of a standby.
+//! the deb, security modules and file systems. A third one cuts the power of a standby.
 
 mod apparmor;
 mod cpio;
 mod deb;
 mod debian;
+mod file_systems;
 mod guest;
 mod initramfs;
 mod luks;
@@ -16,6 +17,7 @@ mod packages;
 mod plan;
 mod power_cut;
 mod report;
+mod selinux;
 mod systemd;
 
 use std::path::Path;
@@ -33,18 +35,22 @@ pub(crate) enum Guest {
     Deb,
     Luks,
     AppArmor,
+    SeLinux,
+    FileSystems,
     PowerCut,
     PowerCutInSync,
 }
 
 impl Guest {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::Drivers,
         Self::Systemd,
         Self::Stops,
         Self::Deb,
         Self::Luks,
         Self::AppArmor,
+        Self::SeLinux,
+        Self::FileSystems,
         Self::PowerCut,
         Self::PowerCutInSync,
     ];
@@ -57,6 +63,8 @@ impl Guest {
             Self::Deb => deb::RUN,
             Self::Luks => luks::RUN,
             Self::AppArmor => apparmor::RUN,
+            Self::SeLinux => selinux::RUN,
+            Self::FileSystems => file_systems::RUN,
             Self::PowerCut => power_cut::RUN,
             Self::PowerCutInSync => power_cut::sync::RUN,
         }
@@ -80,6 +88,8 @@ impl Guest {
             Self::Deb => deb::test(&cache, &system)?,
             Self::Luks => luks::test(&cache, &system)?,
             Self::AppArmor => apparmor::test(&cache, &system)?,
+            Self::SeLinux => selinux::test(&cache, &system)?,
+            Self::FileSystems => file_systems::test(&cache, &system)?,
             Self::PowerCut => return power_cut::test(&cache, &system),
             Self::PowerCutInSync => return power_cut::sync::test(&cache, &system),
         };

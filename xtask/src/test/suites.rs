@@ -168,7 +168,7 @@ pub(super) static SUITES: [Suite; 20] = [
     },
     Suite {
         name: "kernel",
-        about: "guests with Debian's kernel, systemd, the deb and an encrypted disk",
+        about: "guests with Debian's kernel, systemd, the deb, LUKS, SELinux and ZFS",
         parts: &[
             Part::Guest(Guest::Drivers),
             Part::Guest(Guest::Systemd),
@@ -176,6 +176,8 @@ pub(super) static SUITES: [Suite; 20] = [
             Part::Guest(Guest::Deb),
             Part::Guest(Guest::Luks),
             Part::Guest(Guest::AppArmor),
+            Part::Guest(Guest::SeLinux),
+            Part::Guest(Guest::FileSystems),
             Part::Guest(Guest::PowerCut),
             Part::Guest(Guest::PowerCutInSync),
         ],
