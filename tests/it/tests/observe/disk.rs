@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
-    IMAGE, Node, Run, jaco_binary, list, probe, with_cluster, with_cluster_of, with_engines,
+    IMAGE, Node, Run, jaco_binary, list, probe, with_classic_store, with_cluster, with_cluster_of,
+    with_engines,
 };
 use jaco_lab::{Browser, EngineRelease, Release, SmallDisk, Ui, until, until_true};
 use serde_json::{Value, json};
@@ -18,7 +19,8 @@ const MB: u64 = 1_000_000;
 
 #[test]
 fn the_culprits_of_a_full_disk_are_named_and_freed() -> Result<()> {
-    with_cluster("disk", 1, 1, |c| {
+    // The next test has the containerd store, whose figure for an image includes shared layers.
+    with_classic_store(&jaco_binary()?, "disk", 1, 1, |c| {
         let disk = c.node(0).host().small_engine_disk(300 * MB)?;
         c.node(0).host().import_probe(c.probe(), IMAGE)?;
         c.node_mut(0).configure("node_status_interval: 5s")?;

@@ -2,7 +2,7 @@
 
 use jaco_fixtures as fixtures;
 use jaco_kit_core::{OpId, OpIds};
-use jaco_lab::{Host, Lab, LabOptions, probe_binary};
+use jaco_lab::{EngineRelease, Host, Lab, LabOptions, probe_binary};
 use jaco_model::spec::{ContainerSpec, ServiceSpec};
 use jaco_model::{ClusterId, InstanceId};
 use jaco_runtime::{DriverHandle, Engine, EngineConfig};
@@ -33,7 +33,11 @@ pub(crate) struct Harness {
 impl Harness {
     /// A lab of one host with the probe image, and a driver whose engine is up.
     pub(crate) async fn up(name: &str) -> Harness {
-        let lab = Lab::up(LabOptions::new(name, 1)).unwrap();
+        Harness::with_engine(name, EngineRelease::usual().unwrap()).await
+    }
+
+    pub(crate) async fn with_engine(name: &str, engine: EngineRelease) -> Harness {
+        let lab = Lab::up(LabOptions::new(name, 1).with_engines(&[engine])).unwrap();
         let host = &lab.hosts()[0];
         host.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
         let (sender, inputs) = unbounded_channel();

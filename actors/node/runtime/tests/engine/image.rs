@@ -41,7 +41,9 @@ async fn pull(
 
 #[tokio::test]
 async fn references_are_pinned_and_pulled_by_digest() {
-    let mut harness = Harness::up("runtime-images").await;
+    // Only in the classic store does a pushed image have a digest that differs from its id.
+    let mut harness =
+        Harness::with_engine("runtime-images", jaco_lab::EngineRelease::Installed).await;
     let local = resolve(&harness, IMAGE, PullPolicy::Missing, None).await.unwrap();
     assert!(local.pin.local && local.pin.digest.starts_with("sha256:"), "{local:?}");
     assert_eq!(pull(&mut harness, &local.pin, PullPolicy::Missing).await, Ok(()));

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Runbook, list, only, with_cluster};
+use jaco_it::{Cluster, Run, Runbook, jaco_binary, list, only, with_classic_store, with_cluster};
 use jaco_lab::{ImageFiles, Release, until};
 
 use super::TIMEOUT;
@@ -35,7 +35,8 @@ fn the_kept_files_of_the_fourth_release_restore_its_cluster_and_data() -> Result
 
 #[test]
 fn the_kept_files_of_the_fifth_release_restore_its_cluster_and_data() -> Result<()> {
-    with_cluster("kept-8", 1, 0, |c| {
+    // In the containerd store, `docker load` gives these images other ids than the pinned ones.
+    with_classic_store(&jaco_binary()?, "kept-8", 1, 0, |c| {
         let manual = unpack(c, Release::FIFTH)?;
         // This `cluster.backup` has no images, but the earlier backup in the target has them.
         manual.shell(c, 0, &format!("jaco restore --extract earlier {FROM_TARGET}"))?.exits(0)?;
