@@ -3,7 +3,9 @@
 mod cluster;
 mod ingress;
 mod plug;
+mod recording;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use serde_json::Value;
 
 use crate::lab_reaper::LabReaper;
 use crate::preflight;
-use crate::workspace::example;
+use crate::workspace::{example, root};
 
 /// Deploy an example on a lab host, update it without downtime and remove it. With three hosts:
 /// form a cluster, serve an HTTPS route on every node, and pull the plug under a site's database.
@@ -30,6 +32,9 @@ pub(crate) struct Demo {
     /// number of hosts, 1 or 3 (default 1)
     #[argh(option, default = "1")]
     nodes: u8,
+    /// with --nodes 3: write the loss of the host to this file, as an animated SVG
+    #[argh(option)]
+    record: Option<PathBuf>,
 }
 
 /// The service that the demo changes.
@@ -42,6 +47,11 @@ impl Demo {
             "--nodes must be 1 or {}",
             cluster::HOSTS
         );
+        if let Some(file) = &self.record {
+            ensure!(self.nodes == cluster::HOSTS, "--record needs --nodes {}", cluster::HOSTS);
+            recording::record(file)?;
+            return Ok(ExitCode::SUCCESS);
+        }
         if self.nodes == 1 {
             preflight::check_for_one_host()?;
         } else {
@@ -113,7 +123,9 @@ fn show(node: &Node, args: &[&str]) -> Result<()> {
 
 /// Like [`show`], without the name.
 fn show_alone(node: &Node, args: &[&str]) -> Result<()> {
-    println!("$ jaco {}", args.join(" "));
+    // A recording must not have the path of the clone.
+    let clone = format!("{}/", root()?.display());
+    println!("$ jaco {}", args.join(" ").replace(&clone, ""));
     let status = node.command(args).status()?;
     ensure!(status.success(), "jaco {}: {status}", args.join(" "));
     Ok(())

@@ -16,6 +16,9 @@ use super::show;
 /// The directory below `docs/examples`.
 const EXAMPLE: &str = "uploads";
 
+pub(super) const FIRST_STEP: &str =
+    "==> a site with uploads and a PostgreSQL, and one standby for both";
+
 /// The rows for which `ledger_site.py` has stored a file.
 const ROWS_WITH_UPLOAD: &str = "SELECT n FROM entries WHERE n % 50 = 0";
 
@@ -76,7 +79,7 @@ fn count_uploads(lab: &Lab) -> Result<usize> {
 
 /// Returns the index of the host that then has the database and the address.
 fn deploy(c: &Cluster) -> Result<usize> {
-    println!("\n==> a site with uploads and a PostgreSQL, and one standby for both");
+    println!("\n{FIRST_STEP}");
     let lab = c.lab();
     let first = c.node(0);
     Database::Postgres.import(lab)?;
