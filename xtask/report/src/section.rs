@@ -14,7 +14,7 @@ const README: &str = "README.md";
 
 /// The pages that may quote figures.
 const QUOTING_PAGES: [&str; 3] =
-    ["docs/benchmarks.md", "docs/guide/databases.md", "docs/guide/host-loss.md"];
+    ["docs/benchmarks.md", "docs/guide/failover.md", "docs/guide/host-loss.md"];
 
 /// The figures of one benchmark, with the command and method that produced them.
 #[derive(Debug)]
