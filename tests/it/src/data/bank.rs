@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
@@ -20,9 +20,6 @@ pub const GROUP: &str = "bank/db";
 
 /// The directory of the project on the first node. The other nodes do not have it.
 pub const PROJECT: &str = "/srv/bank";
-
-/// The files of the volume on the first node, below the directory of its host.
-pub const FIRST_VOLUME: &str = "docker/volumes/jaco_bank_data/_data";
 
 /// The place of a database's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +86,7 @@ impl Bank {
         idle["services"]["db"] = database.client(first.name());
         idle["services"]["db"]["volumes"] = compose["services"]["db"]["volumes"].clone();
         apply(first, "bank", &idle)?;
-        copy_entries(volume, &first.host().data_dir().join(FIRST_VOLUME))?;
+        copy_entries(volume, &first_volume(first))?;
         apply(first, "bank", &compose)?;
         Bank::connect(c, "bank", compose)
     }
@@ -219,6 +216,12 @@ pub(crate) fn compose(database: Database, storage: Storage, client_node: &str) -
     compose["services"]["client"] = database.client(client_node);
     compose["services"]["client"]["x-jaco"] = json!({ "on_node_loss": { "action": "wait" } });
     compose
+}
+
+/// Returns the directory with the files of the volume, on the node on which it was first created.
+#[must_use]
+pub fn first_volume(node: &Node) -> PathBuf {
+    node.host().docker_dir().join("volumes/jaco_bank_data/_data")
 }
 
 /// Copies the entries of a directory into another, with their owners and times.

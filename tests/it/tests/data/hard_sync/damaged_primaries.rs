@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::Cluster;
-use jaco_it::data::bank::{Bank, FIRST_VOLUME};
+use jaco_it::data::bank::{Bank, first_volume};
 use jaco_it::data::standbys;
 use jaco_it::data::sync::{HOLDER, PRIMARY, THIRD};
 use jaco_lab::ledger::Commit;
@@ -63,7 +63,7 @@ fn a_primary_that_cannot_start_leaves_its_standby_alone() -> Result<()> {
 fn position_of(c: &Cluster, bank: &Bank, lsn: &str) -> Result<Position> {
     let row = query(c, bank, &format!("SELECT * FROM pg_walfile_name_offset({lsn})"))?;
     let (name, offset) = row.split_once('|').context(row.clone())?;
-    let volume = c.node(PRIMARY).host().data_dir().join(FIRST_VOLUME);
+    let volume = first_volume(c.node(PRIMARY));
     Ok(Position { segment: volume.join("db/pg_wal").join(name), offset: offset.parse()? })
 }
 

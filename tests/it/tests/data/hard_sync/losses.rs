@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::FileExt;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::data::bank::FIRST_VOLUME;
+use jaco_it::data::bank::first_volume;
 use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, with_three_nodes};
 use jaco_it::data::{sites, standbys};
 use jaco_it::install::site::shell;
@@ -95,7 +95,7 @@ fn a_daemon_that_stays_away_is_a_lost_host() -> Result<()> {
         bank.is_whole_on(c, HOLDER)?;
 
         // The standby lacks this change, so the old copy must be kept.
-        let volume = c.node(PRIMARY).host().data_dir().join(FIRST_VOLUME);
+        let volume = first_volume(c.node(PRIMARY));
         let mut settings = File::options().append(true).open(volume.join("db/postgresql.conf"))?;
         writeln!(settings, "work_mem = 8MB")?;
         c.node_mut(PRIMARY).daemon().start_again()?;

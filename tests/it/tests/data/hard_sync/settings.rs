@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::data::bank::{Bank, FIRST_VOLUME, Storage, copy_entries};
+use jaco_it::data::bank::{Bank, Storage, copy_entries, first_volume};
 use jaco_it::data::standbys;
 use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, is_in_sync, with_three_nodes};
 use jaco_it::{Cluster, Stack, jaco_binary, pause, with_disks};
@@ -228,5 +228,5 @@ fn await_settings_without(c: &Cluster, text: &str) -> Result<()> {
 }
 
 fn volume(c: &Cluster) -> PathBuf {
-    c.node(PRIMARY).host().data_dir().join(FIRST_VOLUME)
+    first_volume(c.node(PRIMARY))
 }

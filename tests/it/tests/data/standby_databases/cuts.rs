@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use jaco_it::data::bank::copy_entries;
 use jaco_it::data::{agent, moves};
 use jaco_it::{Cluster, Node, Random, Run, list, with_disks};
 use jaco_lab::ledger::Chore;
@@ -186,8 +187,10 @@ impl<'a> Standby<'a> {
         let (agent, cut_at) = self.freeze()?;
         let has_journal = JOURNALS.iter().any(|journal| self.work.join(journal).is_file());
         let standbys = branches::all_standbys(self.node);
-        let copied = run(&["cp", "-a"], &[&files_of(self.node, &self.volume), &clone.join("data")])
-            .and_then(|()| run(&["cp", "-a"], &[&self.work, &clone.join("work")]));
+        // A host does not see the disks of the others, so the machine copies.
+        let target = PathBuf::from(format!("/proc/{}/root{}", host.engine_pid()?, clone.display()));
+        let copied = copy_entries(&files_of(self.node, &self.volume), &target.join("data"))
+            .and_then(|()| copy_entries(&self.work, &target.join("work")));
         let has_rested = agent.is_paused();
         if random.below(CUTS_PER_KILL) == 0 {
             agent.kill();

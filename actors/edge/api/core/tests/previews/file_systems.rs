@@ -17,7 +17,10 @@ fn notices(world: &World, services: &str, nodes: &[&str]) -> Vec<String> {
         let Need::Inventories(query) = need else { return answer(need, facts) };
         let inventory_of = |node: &str| {
             let mut inventory = Inventory::default();
-            for path in query.request.copied_paths.iter().filter(|_| nodes.contains(&node)) {
+            if !nodes.contains(&node) {
+                return inventory;
+            }
+            for path in &query.request.copied_paths {
                 let file_system_type = "nfs4".to_owned();
                 let directory = UntrustedDirectory { path: path.clone(), file_system_type };
                 inventory.untrusted_directories.insert(path.clone(), directory);
