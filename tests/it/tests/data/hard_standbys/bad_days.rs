@@ -69,8 +69,9 @@ fn the_standby_takes_over_when_two_of_three_hosts_return_from_a_power_cut() -> R
 #[test]
 fn a_standby_that_loses_its_power_while_it_applies_a_journal_is_whole() -> Result<()> {
     with_disks("standby-journal", 3, 3, |c| {
-        Database::Postgres.import(c.lab())?;
-        let mut bank = open(c, "bank", Database::Postgres)?;
+        // PostgreSQL would send only WAL, which needs no journal.
+        Database::Sqlite.import(c.lab())?;
+        let mut bank = open(c, "bank", Database::Sqlite)?;
         protect(c, &mut bank, "manual", HOLDER)?;
         let standby_time = standbys::time(c.node(HOLDER), &bank)?;
         freeze_agents_with_complete_journal(c.node(HOLDER).host())?;
