@@ -16,6 +16,11 @@ use crate::phases::now;
 const STEP_MARK: &str = "==> ";
 const LAST_STEP: &str = "==> clean up";
 
+/// The start of a terminal's control sequence, and the two that turn the wrapping of lines off and on.
+const ESCAPE: &str = "\u{1b}[";
+const WRAP_OFF: &str = "\u{1b}[?7l";
+const WRAP_ON: &str = "\u{1b}[?7h";
+
 const COLUMNS: usize = 116;
 const ROWS: usize = 26;
 const ROW_PIXELS: usize = 18;
@@ -35,8 +40,12 @@ struct Line {
 
 /// Runs the demo with three hosts in a child process, and writes the picture if it succeeds.
 pub(super) fn record(file: &Path) -> Result<()> {
-    let mut demo = Command::new(std::env::current_exe()?);
-    let mut demo = demo.args(["demo", "--nodes", "3"]).stdout(Stdio::piped()).spawn()?;
+    // `jaco` fits its tables to the width only in a terminal, which `script` provides.
+    let line = format!(r#"stty cols {COLUMNS}; exec "$XTASK" demo --nodes 3 </dev/null"#);
+    let mut script = Command::new("script");
+    script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+    script.env("XTASK", std::env::current_exe()?).env("TERM", "xterm").env("NO_COLOR", "1");
+    let mut demo = script.stdout(Stdio::piped()).spawn().context("cannot start `script`")?;
     let output = BufReader::new(demo.stdout.take().context("the demo has no output")?);
     let mut started = None;
     let mut lines = Vec::new();
@@ -49,11 +58,24 @@ pub(super) fn record(file: &Path) -> Result<()> {
             started = None;
         }
         if let Some(started) = started {
-            lines.push(Line { time: started.elapsed(), text });
+            append(&mut lines, started.elapsed(), &text)?;
         }
     }
     ensure!(demo.wait()?.success(), "the demo has failed, so {} is unchanged", file.display());
     fs::write(file, picture(&lines)).with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// Adds a line as a terminal would. A wait draws its progress over its earlier lines, so only the last
+/// state is kept.
+fn append(lines: &mut Vec<Line>, time: Duration, output: &str) -> Result<()> {
+    let rows_up = |sequence: &str| sequence.split_once('A')?.0.parse::<usize>().ok();
+    let replaced: usize = output.split(ESCAPE).skip(1).filter_map(rows_up).sum();
+    lines.truncate(lines.len().saturating_sub(replaced));
+    let visible = output.rsplit('\r').next().unwrap_or_default();
+    let text = visible.replace(WRAP_OFF, "").replace(WRAP_ON, "");
+    ensure!(!text.contains(char::is_control), "cannot record the control sequence in {text:?}");
+    lines.push(Line { time, text });
+    Ok(())
 }
 
 /// Returns the rows of the terminal, each with the time at which the picture shows it.
@@ -136,6 +158,17 @@ mod tests {
     fn a_wait_is_shortened_and_its_step_states_the_real_time() {
         let rows = rows(&[line(0, "==> cut"), line(75, "==> back")]);
         assert_eq!(rows[1], (LINE_TIME + WAIT_MAX + STEP_PAUSE, "==> back  [1:15]".to_owned()));
+    }
+
+    #[test]
+    fn progress_is_replaced_by_its_last_state() {
+        let mut lines = Vec::new();
+        let redrawn = "web 0/3\u{1b}[?7h\r\u{1b}[1A\r\u{1b}[J\rdb 1/1";
+        for output in ["Applied", "\u{1b}[?7ldb 0/1", redrawn] {
+            append(&mut lines, Duration::ZERO, output).unwrap();
+        }
+        assert_eq!(Vec::from_iter(lines.iter().map(|line| &line.text)), ["Applied", "db 1/1"]);
+        assert!(append(&mut lines, Duration::ZERO, "\u{1b}[31mred").is_err());
     }
 
     #[test]
