@@ -74,7 +74,7 @@ fn a_standby_that_loses_its_power_while_it_applies_a_journal_is_whole() -> Resul
         let mut bank = open(c, "bank", Database::Sqlite)?;
         protect(c, &mut bank, "manual", HOLDER)?;
         let standby_time = standbys::time(c.node(HOLDER), &bank)?;
-        freeze_agents_with_complete_journal(c.node(HOLDER).host())?;
+        freeze_agents_while_the_copy_is_torn(c.node(HOLDER).host())?;
         c.lose_all()?;
         return_without_primary(c)?;
         c.node(THIRD).ok(&["--yes", "promote", &bank.group()])?;
@@ -83,19 +83,23 @@ fn a_standby_that_loses_its_power_while_it_applies_a_journal_is_whole() -> Resul
     })
 }
 
-/// From then on the copy is between two recovery points, and only the journal can complete it.
-fn freeze_agents_with_complete_journal(holder: &Host) -> Result<()> {
-    let has_journal = || -> Result<bool> {
-        let mut volumes = fs::read_dir(holder.docker_dir().join("volumes"))?.flatten();
-        Ok(volumes.any(|volume| volume.path().join("_data/journal.complete").is_file()))
+/// From then on the copy is between two recovery points, and only the journal can complete it. A
+/// journal that is lost earlier is just dropped.
+fn freeze_agents_while_the_copy_is_torn(holder: &Host) -> Result<()> {
+    let is_torn = || -> Result<bool> {
+        let volumes = fs::read_dir(holder.docker_dir().join("volumes"))?.flatten();
+        let mut ledgers =
+            volumes.filter_map(|volume| fs::read(volume.path().join("_data/ledger.json")).ok());
+        Ok(ledgers.any(|ledger| String::from_utf8_lossy(&ledger).contains(r#""is_torn":true"#)))
     };
-    until_every("a complete journal", standbys::TIMEOUT, Duration::from_millis(1), || {
-        if !has_journal()? {
+    // Finding the agents takes longer than the copy stays torn.
+    let agents = moves::agents(holder);
+    until_every("a torn copy", standbys::TIMEOUT, Duration::from_micros(200), || {
+        if !is_torn()? {
             return Ok(None);
         }
-        let agents = moves::agents(holder);
         agents.iter().for_each(ContainerProcess::pause);
-        if has_journal()? {
+        if is_torn()? {
             return Ok(Some(()));
         }
         agents.iter().for_each(ContainerProcess::resume);
