@@ -61,6 +61,8 @@ fn diverged(c: &mut Cluster) -> Result<Bank> {
     protect(c, &mut bank, "manual", HOLDER)?;
     c.node(THIRD).jaco(&["exec", "-u", "0", "bank/db", "python3", "-c", SET_OWNER])?.exits(0)?;
     write_notes(c.node(THIRD), "old")?;
+    // `echo` syncs nothing, so the power cut would take the notes.
+    c.node(PRIMARY).host().sync_disk()?;
     c.lose(PRIMARY)?;
     c.await_down(PRIMARY, THIRD)?;
     c.node(THIRD).ok(&["--yes", "promote", &bank.group()])?;
