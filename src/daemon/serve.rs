@@ -274,6 +274,7 @@ impl Daemon {
         let handles_signals = self.options.signals;
         let leases = DataLeases {
             hub: self.peer_requests.clone(),
+            membership: self.channels.membership.subscribe(),
             volumes: self.content.volumes.clone(),
             run_dir: self.host.config.run_dir().to_owned(),
         };

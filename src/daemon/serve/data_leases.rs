@@ -14,6 +14,7 @@
 use crate::hub::{Hub, HubHandle};
 use crate::{installation, sd_notify};
 use futures_util::future::join_all;
+use jaco_api::Membership;
 use jaco_kit::task;
 use jaco_model::NodeId;
 use jaco_model::entity::{GroupKey, Instance};
@@ -23,6 +24,7 @@ use jaco_volumes::{SyncPlan, Volumes};
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -44,6 +46,7 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(30);
 /// The daemon's part in the leases of the data groups on its node.
 pub(super) struct DataLeases {
     pub(super) hub: HubHandle,
+    pub(super) membership: watch::Receiver<Membership>,
     pub(super) volumes: Volumes,
     pub(super) run_dir: PathBuf,
 }
@@ -60,8 +63,11 @@ impl DataLeases {
                 told = plan;
             }
             self.volumes.plan_sync(if is_replaced { SyncPlan::Restart } else { SyncPlan::Run });
+            let is_catching_up = *self.membership.borrow() == Membership::CatchingUp;
             let has_leases = self.has_leases().await || self.volumes.is_needed_for_commits();
-            if published != Some(has_leases) {
+            // A state that is catching up can show a lease that was withdrawn before the restart.
+            // Until it is current, the previous daemon's file holds.
+            if !is_catching_up && published != Some(has_leases) {
                 published = Some(has_leases);
                 if let Err(error) = installation::publish_leases(&self.run_dir, has_leases) {
                     tracing::warn!(%error, "an installation will not wait for the leases");
