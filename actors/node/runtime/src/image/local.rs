@@ -83,24 +83,8 @@ impl Engine {
 
     /// Loads an archive, and returns the reference or else the id of each image in it.
     pub async fn load_images(&self, archive: Archive) -> Result<Vec<String>, PullFault> {
-        let options = ImportImageOptionsBuilder::new().quiet(true).build();
-        let lines = self.client(LOAD_TIMEOUT).import_image_stream(
-            options,
-            archive.map_ok(bytes::Bytes::from),
-            None,
-        );
-        let text: String = lines
-            .map_ok(|line| line.stream.unwrap_or_default())
-            .try_collect()
-            .await
-            .map_err(|error| pull_fault(&error))?;
-        if let Some((name, reason)) = unpack_error(&text) {
-            // The image stays in the engine, where the next attempt would take it for usable.
-            let _ =
-                self.command_client().remove_image(name, None::<RemoveImageOptions>, None).await;
-            let error = format!("cannot unpack {name}: {reason}");
-            return Err(pull_fault(&bollard::errors::Error::DockerStreamError { error }));
-        }
+        let text =
+            self.load_archive(archive, LOAD_TIMEOUT).await.map_err(|error| pull_fault(&error))?;
         let names =
             text.lines().filter_map(|line| line.strip_prefix("Loaded image")?.split_once(": "));
         match names.map(|(_, name)| name.to_owned()).collect::<Vec<_>>() {
@@ -110,6 +94,30 @@ impl Engine {
             )),
             names => Ok(names),
         }
+    }
+
+    /// Loads an archive, and returns the engine's output.
+    pub(crate) async fn load_archive(
+        &self,
+        archive: Archive,
+        timeout: Duration,
+    ) -> Result<String, bollard::errors::Error> {
+        let options = ImportImageOptionsBuilder::new().quiet(true).build();
+        let lines = self.client(timeout).import_image_stream(
+            options,
+            archive.map_ok(bytes::Bytes::from),
+            None,
+        );
+        let text: String =
+            lines.map_ok(|line| line.stream.unwrap_or_default()).try_collect().await?;
+        if let Some((name, reason)) = unpack_error(&text) {
+            // The image stays in the engine, where the next attempt would take it for usable.
+            let _ =
+                self.command_client().remove_image(name, None::<RemoveImageOptions>, None).await;
+            let error = format!("cannot unpack {name}: {reason}");
+            return Err(bollard::errors::Error::DockerStreamError { error });
+        }
+        Ok(text)
     }
 
     /// Loads the archive of one image so that [`Engine::pinned_image`] finds it.

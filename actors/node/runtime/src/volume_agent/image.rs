@@ -3,10 +3,13 @@
 use super::refusal;
 use crate::engine::Engine;
 use crate::error::{fault, ignore_not_found};
-use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptions};
-use bytes::Bytes;
-use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
+use crate::image::Archive;
+use bollard::query_parameters::RemoveImageOptions;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use jaco_model::WallMs;
 use jaco_runtime_core::EngineFault;
+use serde_json::json;
+use sha2::{Digest, Sha256};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
@@ -22,6 +25,10 @@ const REPOSITORY: &str = "jaco-volume-agent";
 /// Leads to the running binary, also after an upgrade has replaced its file.
 const OWN_BINARY: &str = "/proc/self/exe";
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
+/// The architecture of this binary, as images name it.
+const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+const CONFIG: &str = "config.json";
+const LAYER: &str = "layer.tar";
 const PIECE: usize = 1 << 20;
 const TAR_BLOCK: u64 = 512;
 
@@ -52,15 +59,11 @@ impl Engine {
         Ok(())
     }
 
+    /// Uses `docker load`, because the containerd store would compress a `docker import` first.
     pub(super) async fn import_own_binary(&self, name: &str) -> Result<(), EngineFault> {
-        let archive = archive().await.map_err(|error| unreadable(&error))?;
-        let (repository, tag) = name.split_once(':').unwrap_or((name, "latest"));
-        let options = CreateImageOptionsBuilder::new().from_src("-").repo(repository).tag(tag);
-        let docker = self.client(IMPORT_TIMEOUT);
-        let body = bollard::body_try_stream(archive);
-        let progress = docker.create_image(Some(options.build()), Some(body), None);
-        let imported = progress.try_for_each(|_| std::future::ready(Ok(()))).await;
-        imported.map_err(|error| fault("import the image of the volume agent", &error))
+        let archive = archive(name).await.map_err(|error| unreadable(&error))?;
+        let loaded = self.load_archive(archive, IMPORT_TIMEOUT).await;
+        loaded.map(drop).map_err(|error| fault("import the image of the volume agent", &error))
     }
 
     pub(super) async fn remove_agent_images(&self, kept: Option<&str>) -> Result<(), EngineFault> {
@@ -80,38 +83,80 @@ pub(super) fn unreadable(error: &io::Error) -> EngineFault {
     refusal(format!("cannot read the daemon's own binary: {error}"))
 }
 
+/// Returns the image as `docker save` would write it.
+async fn archive(name: &str) -> io::Result<Archive> {
+    // The layer is read twice, so that it need not be kept in memory.
+    let (digest, size) = digest_and_size(layer().await?).await?;
+    let modified = tokio::fs::metadata(OWN_BINARY).await?.mtime();
+    let created = WallMs(u64::try_from(modified).unwrap_or_default() * 1000).to_string();
+    let config = json!({
+        "architecture": ARCHITECTURE,
+        "os": "linux",
+        "created": created,
+        "config": {},
+        "rootfs": { "type": "layers", "diff_ids": [digest] },
+        // The name makes the id unique, so removing the image of one name leaves no other behind.
+        "history": [{ "created": created, "created_by": name }],
+    });
+    let manifest = json!([{ "Config": CONFIG, "RepoTags": [name], "Layers": [LAYER] }]);
+    Ok(tar_of(vec![
+        text_entry("manifest.json", manifest.to_string())?,
+        text_entry(CONFIG, config.to_string())?,
+        entry(LAYER, 0o644, size, layer().await?)?,
+    ]))
+}
+
 /// Returns the root file system as a tar.
-async fn archive() -> io::Result<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
-    let mut entries = vec![entry(OWN_BINARY, PROGRAM).await?];
+async fn layer() -> io::Result<Archive> {
+    // Linux lets no user trace a program that it cannot read, so a replica cannot trace its WAL receiver.
+    let mut entries = vec![file_entry(OWN_BINARY, PROGRAM, 0o711).await?];
     for library in libraries().await? {
-        entries.push(entry(&library, &library).await?);
+        entries.push(file_entry(&library, &library, 0o755).await?);
     }
-    let end = Bytes::from(vec![0; 2 * TAR_BLOCK as usize]);
-    Ok(stream::iter(entries).flatten().chain(stream::iter([Ok(end)])))
+    Ok(tar_of(entries))
+}
+
+async fn digest_and_size(mut layer: Archive) -> io::Result<(String, u64)> {
+    let mut hash = Sha256::new();
+    let mut size = 0;
+    while let Some(piece) = layer.try_next().await? {
+        hash.update(&piece);
+        size += piece.len() as u64;
+    }
+    Ok((format!("sha256:{}", hex::encode(hash.finalize())), size))
+}
+
+fn tar_of(entries: Vec<Archive>) -> Archive {
+    let end = vec![0; 2 * TAR_BLOCK as usize];
+    stream::iter(entries).flatten().chain(stream::iter([Ok(end)])).boxed()
 }
 
 /// Returns the file at `source` as the entry `path` of a tar, piece by piece.
-async fn entry(
-    source: &str,
-    path: &str,
-) -> io::Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
+async fn file_entry(source: &str, path: &str, mode: u32) -> io::Result<Archive> {
     let file = File::open(source).await?;
     let size = file.metadata().await?.len();
+    let content = stream::try_unfold(file.take(size), |mut file| async move {
+        let mut piece = Vec::with_capacity(PIECE);
+        let read = file.read_buf(&mut piece).await?;
+        Ok(if read == 0 { None } else { Some((piece, file)) })
+    });
+    entry(path, mode, size, content.boxed())
+}
+
+fn text_entry(path: &str, text: String) -> io::Result<Archive> {
+    entry(path, 0o644, text.len() as u64, stream::iter([Ok(text.into_bytes())]).boxed())
+}
+
+fn entry(path: &str, mode: u32, size: u64, content: Archive) -> io::Result<Archive> {
     let mut header = tar::Header::new_gnu();
     header.set_path(path.trim_start_matches('/'))?;
     header.set_entry_type(tar::EntryType::Regular);
     header.set_size(size);
-    // Linux lets no user trace a program that it cannot read, so a replica cannot trace its WAL receiver.
-    header.set_mode(if path == PROGRAM { 0o711 } else { 0o755 });
+    header.set_mode(mode);
     header.set_cksum();
-    let content = stream::try_unfold(file.take(size), |mut file| async move {
-        let mut piece = Vec::with_capacity(PIECE);
-        let read = file.read_buf(&mut piece).await?;
-        Ok(if read == 0 { None } else { Some((Bytes::from(piece), file)) })
-    });
-    let padding = Bytes::from(vec![0; (size.next_multiple_of(TAR_BLOCK) - size) as usize]);
-    let start = stream::iter([Ok(Bytes::copy_from_slice(header.as_bytes()))]);
-    Ok(start.chain(content).chain(stream::iter([Ok(padding)])))
+    let padding = vec![0; (size.next_multiple_of(TAR_BLOCK) - size) as usize];
+    let start = stream::iter([Ok(header.as_bytes().to_vec())]);
+    Ok(start.chain(content).chain(stream::iter([Ok(padding)])).boxed())
 }
 
 /// Returns the paths of the loader and the shared libraries. A release has none.
@@ -147,9 +192,9 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let content = vec![7; PIECE + 3];
         std::fs::write(&file, &content).unwrap();
-        let mut pieces: Vec<Bytes> = Vec::new();
+        let mut pieces: Vec<Vec<u8>> = Vec::new();
         for path in ["/jacod", "/lib/libc.so.6"] {
-            let entry = entry(file.path().to_str().unwrap(), path).await.unwrap();
+            let entry = file_entry(file.path().to_str().unwrap(), path, 0o755).await.unwrap();
             pieces.extend(entry.map(Result::unwrap).collect::<Vec<_>>().await);
         }
         let mut archive = tar::Archive::new(io::Cursor::new(pieces.concat()));
