@@ -16,6 +16,7 @@
 //! level.
 
 mod copy_obstacle;
+mod file_systems;
 mod groups;
 mod image_layout;
 mod mount_table;
@@ -27,6 +28,7 @@ mod source;
 mod uses;
 
 pub use copy_obstacle::CopyObstacle;
+pub use file_systems::TrustedFileSystem;
 pub use groups::{groups, linked_services, linked_to, rivals_of_backup};
 pub use image_layout::ImageLayout;
 pub use mount_table::{MountTable, Place};

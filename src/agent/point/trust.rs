@@ -7,6 +7,7 @@ use super::Stat;
 use super::sys::MappedByte;
 use crate::backend::locked;
 use jaco_kit::{Clock, Stopwatch};
+use jaco_model::data::TrustedFileSystem;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -35,13 +36,6 @@ const SECTOR_BYTES: u64 = 512;
 /// waits for the disk.
 const SINGLE_FLUSHES: u32 = 64;
 
-/// The magic numbers of ext4, XFS and btrfs.
-const KNOWN: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
-
-/// The magic number of OpenZFS. A flush helps there too, as `cargo xtask test --kernel file-systems`
-/// shows, but it has reported unwritten data as holes, and nobody has measured its waits for a write.
-const ZFS: u32 = 0x2fc1_2fc1;
-
 /// The file systems of a part, by their device numbers. A btrfs subvolume and a ZFS dataset each have
 /// a number of their own. The value is `None` for one that may miss writes through mmap.
 #[derive(Debug)]
@@ -50,7 +44,7 @@ pub(super) struct Trust(Mutex<BTreeMap<u64, Option<Arc<FileSystem>>>>);
 /// A file system on which a flush makes the next write through mmap change the stamp.
 #[derive(Debug)]
 struct FileSystem {
-    /// It is one of [`KNOWN`].
+    /// See [`is_known_type`].
     is_known: bool,
     flushes: Mutex<Flushes>,
 }
@@ -152,7 +146,7 @@ impl Trust {
 
 impl FileSystem {
     fn new(magic: u32) -> Arc<FileSystem> {
-        Arc::new(FileSystem { is_known: KNOWN.contains(&magic), flushes: Mutex::default() })
+        Arc::new(FileSystem { is_known: is_known_type(magic), flushes: Mutex::default() })
     }
 
     fn flush(&self, file: &File, stat: &Stat) -> io::Result<()> {
@@ -174,12 +168,17 @@ impl FileSystem {
 
 /// Returns true if the file system of a file is known never to report data as a hole.
 pub(crate) fn reports_holes(file: &File) -> bool {
-    magic_number(file).is_ok_and(|magic| KNOWN.contains(&magic))
+    magic_number(file).is_ok_and(is_known_type)
 }
 
-/// An apply names the data on other types, which `jaco_runtime::MountTable` knows by their names.
 fn is_trusted_type(magic: u32) -> bool {
-    KNOWN.contains(&magic) || magic == ZFS
+    TrustedFileSystem::from_magic_number(magic).is_some()
+}
+
+/// Returns true for ext4, XFS and btrfs. OpenZFS has reported unwritten data as holes, and nobody has
+/// measured its waits for a write.
+fn is_known_type(magic: u32) -> bool {
+    TrustedFileSystem::from_magic_number(magic).is_some_and(|known| known != TrustedFileSystem::Zfs)
 }
 
 fn magic_number(file: &File) -> io::Result<u32> {
@@ -230,8 +229,8 @@ mod tests {
     #[test]
     fn only_a_fine_time_on_a_known_file_system_is_still_before_it_is_settled() {
         let trust = |is_known| {
-            let magic = if is_known { KNOWN[0] } else { ZFS };
-            Trust(Mutex::new([(0, Some(FileSystem::new(magic)))].into()))
+            let file_system = FileSystem { is_known, flushes: Mutex::default() };
+            Trust(Mutex::new([(0, Some(Arc::new(file_system)))].into()))
         };
         let coarse = (last_tick() / FINE_NANOS - 30) * FINE_NANOS;
         let fine = Stat { ctime: coarse + 1, ..Stat::default() };

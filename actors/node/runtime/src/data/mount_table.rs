@@ -1,12 +1,8 @@
 //! The mounts of a process, from `proc_pid_mountinfo(5)`.
 
-use jaco_model::data::UntrustedDirectory;
+use jaco_model::data::{TrustedFileSystem, UntrustedDirectory};
 use std::path::Path;
 use std::{fs, io};
-
-/// The types of file systems whose times the volume agent trusts without a test. It knows them by their
-/// magic numbers, of which the three versions of ext share one.
-const TRUSTED_TYPES: [&str; 6] = ["btrfs", "ext2", "ext3", "ext4", "xfs", "zfs"];
 
 /// The mounts of one namespace, in the order in which they were made.
 #[derive(Debug, Default)]
@@ -110,7 +106,7 @@ impl MountTable {
 
 impl MountLine {
     fn has_trusted_type(&self) -> bool {
-        TRUSTED_TYPES.contains(&self.file_system_type.as_str())
+        TrustedFileSystem::from_name(&self.file_system_type).is_some()
     }
 
     fn untrusted(&self, path: &str) -> UntrustedDirectory {

@@ -20,7 +20,7 @@ pub(crate) fn file_system_notices(
     spec: &DeploymentSpec,
 ) -> Result<Vec<Warning>, Undecided> {
     let mut groups = after.groups_of(&spec.name);
-    groups.retain(|group| readers(group).is_some());
+    groups.retain(|group| has_backup_of_files(group) || group.standby.is_some());
     let copied_paths = groups.iter().flat_map(host_paths).map(str::to_owned).collect();
     let search = facts.search(InventoryRequest { copied_paths, ..InventoryRequest::default() })?;
 
@@ -40,7 +40,7 @@ pub(crate) fn file_system_notices(
         for (directory, mut nodes) in nodes_by_directory {
             // Several services of a group may mount one directory.
             nodes.dedup();
-            notices.extend(notice(group, directory, &nodes));
+            notices.push(notice(group, directory, &nodes));
         }
     }
     Ok(notices)
@@ -62,28 +62,28 @@ fn may_have_data(spec: &DeploymentSpec, group: &DataGroup, node: &Node) -> bool 
     services.all(|service| service.placement.admits(node))
 }
 
-/// Names what reads the files of a group, if anything does.
-fn readers(group: &DataGroup) -> Option<&'static str> {
-    let has_backup = group.backup.as_ref().is_some_and(|backup| backup.files);
-    match (has_backup, group.standby.is_some()) {
-        (true, true) => Some("each backup and each refresh of the standby"),
-        (true, false) => Some("each backup"),
-        (false, true) => Some("each refresh of the standby"),
-        (false, false) => None,
+fn has_backup_of_files(group: &DataGroup) -> bool {
+    group.backup.as_ref().is_some_and(|backup| backup.files)
+}
+
+/// Names what reads the files of a group that has a backup of them or a standby.
+fn readers(group: &DataGroup) -> &'static str {
+    if group.standby.is_none() {
+        "each backup"
+    } else if has_backup_of_files(group) {
+        "each backup and each refresh of the standby"
+    } else {
+        "each refresh of the standby"
     }
 }
 
-fn notice(
-    group: &DataGroup,
-    directory: &UntrustedDirectory,
-    nodes: &[&NodeName],
-) -> Option<Warning> {
+fn notice(group: &DataGroup, directory: &UntrustedDirectory, nodes: &[&NodeName]) -> Warning {
     let UntrustedDirectory { path, file_system_type } = directory;
     let mut message = format!(
         "{path} on {} has the file system {file_system_type}, where JACO cannot tell which files \
          have changed; {} reads all of them",
         prose::list(nodes),
-        readers(group)?
+        readers(group)
     );
     match group.capture {
         Capture::Pause { .. } => message += ", while their writers are paused",
@@ -92,5 +92,5 @@ fn notice(
     }
     let hint =
         "keep large data on ext4, XFS, btrfs or ZFS; files that `exclude` names are not read";
-    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint).marked_as_notice())
+    Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint).marked_as_notice()
 }
