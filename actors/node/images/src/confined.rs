@@ -83,8 +83,7 @@ impl Images {
 
     /// Returns the caller's image if it is a build, and not a copy of the registry's.
     async fn as_build(&self, lookup: &Lookup, image: &EngineImage) -> Option<ResolvedImage> {
-        let mut found = self.look_up(lookup, Some(image)).await.ok()?;
-        found.pin.local |= lookup.policy == PullPolicy::Never;
+        let found = self.look_up(lookup, Some(image)).await.ok()?;
         (found.pin.local && found.pin.digest == image.id).then_some(found)
     }
 

@@ -106,15 +106,16 @@ impl Engine {
                 ..pin.into()
             });
         }
-        match copy {
-            None => self
-                .query_registry(reference, lookup)
-                .await
-                .or_else(|fault| lookup.keep_current(&fault).ok_or(fault)),
+        let Some(image) = copy else {
+            let queried = self.query_registry(reference, lookup).await;
+            return queried.or_else(|fault| lookup.keep_current(&fault).ok_or(fault));
+        };
+        let own = pin_of(reference, image);
+        if own.local {
             // The image was never pushed, so a registry could only have another of the same name.
-            Some(image) if pin_of(reference, image).local => Ok(pin_of(reference, image).into()),
-            Some(image) => self.choose(lookup, lookup.pin_possible_build(image)).await,
+            return Ok(own.into());
         }
+        self.choose(lookup, lookup.pin_possible_build(image)).await
     }
 
     /// Pins an image that the apply has built. The registry counts only if it has this very image.
