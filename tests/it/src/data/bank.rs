@@ -221,7 +221,7 @@ pub(crate) fn compose(database: Database, storage: Storage, client_node: &str) -
 /// Returns the directory with the files of the volume, on the node on which it was first created.
 #[must_use]
 pub fn first_volume(node: &Node) -> PathBuf {
-    node.host().docker_dir().join("volumes/jaco_bank_data/_data")
+    node.host().volume_files("jaco_bank_data")
 }
 
 /// Copies the entries of a directory into another, with their owners and times.

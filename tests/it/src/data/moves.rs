@@ -177,7 +177,7 @@ fn stray_volume_files(host: &Host, recorded: &BTreeSet<&str>) -> Result<Vec<Stri
         if !recorded.contains(name) && name != EXTERNAL_VOLUME {
             stray.push(format!("the volume {name}"));
         }
-        let files = names_in(&host.docker_dir().join("volumes").join(name));
+        let files = names_in(&host.volumes_dir().join(name));
         let work = files.iter().filter(|file| !VOLUME_FILES.contains(&file.as_str()));
         stray.extend(work.map(|file| format!("{file} in the volume {name}")));
     }

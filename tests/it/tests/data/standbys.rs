@@ -169,5 +169,5 @@ fn files_of(node: &Node, bank: &Bank, role: &str, key: &str) -> Result<PathBuf> 
     };
     let volume = copies.iter().find(is_wanted).and_then(|copy| copy["location"].as_str());
     let volume = volume.with_context(|| format!("no {key} in {copies:#?}"))?;
-    Ok(node.host().docker_dir().join("volumes").join(volume).join("_data"))
+    Ok(node.host().volume_files(volume))
 }

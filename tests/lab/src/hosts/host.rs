@@ -63,6 +63,18 @@ impl Host {
         self.layout.docker_dir()
     }
 
+    /// Returns the directory in which the engine has one for each volume.
+    #[must_use]
+    pub fn volumes_dir(&self) -> PathBuf {
+        self.docker_dir().join("volumes")
+    }
+
+    /// Returns the directory with the files of a volume. The engine need not run.
+    #[must_use]
+    pub fn volume_files(&self, volume: &str) -> PathBuf {
+        self.volumes_dir().join(volume).join("_data")
+    }
+
     /// Returns the data directory of the host's containerd.
     #[must_use]
     pub fn containerd_dir(&self) -> PathBuf {

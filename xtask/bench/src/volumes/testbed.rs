@@ -75,7 +75,7 @@ impl Testbed {
         let mut mounts = service["Mounts"].as_array().into_iter().flatten();
         let mount = mounts.find(|mount| mount["Destination"] == "/data").context("no mount")?;
         let name = mount["Name"].as_str().context("no volume")?;
-        let path = volumes_of(&self.host).join(name).join("_data");
+        let path = self.host.volume_files(name);
         // A file system that the host has mounted is visible only through its processes.
         let inside = format!("/proc/{}/root{}", self.host.engine_pid()?, path.display());
         Ok(if path.is_dir() { path } else { inside.into() })
@@ -116,10 +116,6 @@ fn import_writer(host: &Host) -> Result<()> {
     host.import_files(&files, IMAGE)
 }
 
-fn volumes_of(host: &Host) -> PathBuf {
-    host.docker_dir().join("volumes")
-}
-
 /// Puts the host's future volumes on XFS. Returns false if the kernel lacks it.
 pub(super) fn mount_xfs(host: &Host, gigabytes: u64) -> Result<bool> {
     let image = host.data_dir().join("xfs.img");
@@ -127,7 +123,8 @@ pub(super) fn mount_xfs(host: &Host, gigabytes: u64) -> Result<bool> {
     let mkfs = Program::fetch("xfsprogs", "mkfs.xfs")?;
     output(mkfs.command().args(["-q", "-m", "reflink=1"]).arg(&image))?;
     let mut mount = host.command("mount");
-    let mounted = output(mount.args(["-t", "xfs", "-o", "loop"]).arg(&image).arg(volumes_of(host)));
+    let mounted =
+        output(mount.args(["-t", "xfs", "-o", "loop"]).arg(&image).arg(host.volumes_dir()));
     // Only the attempt loads the module.
     let is_known = fs::read_to_string("/proc/filesystems")?.contains("\txfs\n");
     if is_known { mounted.map(|_| true) } else { Ok(false) }

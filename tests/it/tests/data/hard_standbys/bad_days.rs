@@ -87,7 +87,7 @@ fn a_standby_that_loses_its_power_while_it_applies_a_journal_is_whole() -> Resul
 /// journal that is lost earlier is just dropped.
 fn freeze_agents_while_the_copy_is_torn(holder: &Host) -> Result<()> {
     let is_torn = || -> Result<bool> {
-        let volumes = fs::read_dir(holder.docker_dir().join("volumes"))?.flatten();
+        let volumes = fs::read_dir(holder.volumes_dir())?.flatten();
         let mut ledgers =
             volumes.filter_map(|volume| fs::read(volume.path().join("_data/ledger.json")).ok());
         Ok(ledgers.any(|ledger| String::from_utf8_lossy(&ledger).contains(r#""is_torn":true"#)))

@@ -51,5 +51,5 @@ fn protect(c: &Cluster, bank: &mut Bank, failover: &str, holder: usize) -> Resul
 /// Returns the engine's directory of a row of `jaco volume ls`. The files are in its `_data`.
 fn directory_of(node: &Node, copy: &Value) -> Result<PathBuf> {
     let volume = copy["location"].as_str().or(copy["name"].as_str()).context("no name")?;
-    Ok(node.host().docker_dir().join("volumes").join(volume))
+    Ok(node.host().volumes_dir().join(volume))
 }

@@ -138,7 +138,7 @@ fn only_a_command_promotes_damaged_wal() -> Result<()> {
 
 /// Overwrites some of the last records, which only zeros follow.
 fn damage_end_of_wal(host: &Host) -> Result<()> {
-    let volumes = host.docker_dir().join("volumes");
+    let volumes = host.volumes_dir();
     let pieces =
         shell(host, &format!("find {} -path '*/stream/[0-9]*' | sort -V", volumes.display()))?;
     let piece = pieces.lines().last().context("the standby has no WAL")?;

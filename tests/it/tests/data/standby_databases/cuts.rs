@@ -146,7 +146,7 @@ impl<'a> Standby<'a> {
         let copy = copy.with_context(|| format!("no standby of {name} in {copies:#}"))?;
         let volume = copy["location"].as_str().unwrap_or(&name).to_owned();
         let work = until("the standby's agent", TIMEOUT, || work_volume(node, &volume))?;
-        Ok(Standby { branch, node, work: files_of(node, &work), volume })
+        Ok(Standby { branch, node, work: node.host().volume_files(&work), volume })
     }
 
     /// A standby that stood still would pass all other checks, and each cut would repeat the last.
@@ -189,8 +189,9 @@ impl<'a> Standby<'a> {
         let standbys = branches::all_standbys(self.node);
         // A host does not see the disks of the others, so the machine copies.
         let target = PathBuf::from(format!("/proc/{}/root{}", host.engine_pid()?, clone.display()));
-        let copied = copy_entries(&files_of(self.node, &self.volume), &target.join("data"))
-            .and_then(|()| copy_entries(&self.work, &target.join("work")));
+        let copied =
+            copy_entries(&self.node.host().volume_files(&self.volume), &target.join("data"))
+                .and_then(|()| copy_entries(&self.work, &target.join("work")));
         let has_rested = agent.is_paused();
         if random.below(CUTS_PER_KILL) == 0 {
             agent.kill();
@@ -247,8 +248,4 @@ fn work_volume(node: &Node, volume: &str) -> Result<Option<String>> {
         }
     }
     Ok(None)
-}
-
-fn files_of(node: &Node, volume: &str) -> PathBuf {
-    node.host().docker_dir().join("volumes").join(volume).join("_data")
 }

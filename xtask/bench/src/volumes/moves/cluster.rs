@@ -65,7 +65,7 @@ impl<'a> Cluster<'a> {
         let mut mounts = server["Mounts"].as_array().into_iter().flatten();
         let volume = mounts.find_map(|mount| mount["Name"].as_str()).context("no volume")?;
         self.jaco.run(&["stop", "shop", "--yes"])?;
-        Ok(self.home.docker_dir().join("volumes").join(volume).join("_data"))
+        Ok(self.home.volume_files(volume))
     }
 
     fn remove_retired_copy(&self) -> Result<()> {
