@@ -1,4 +1,4 @@
-//! The hold-down of a primary's node that flaps too fast for a preventive switchover (ADR 0096).
+//! The hold-down of a primary's node that flaps too fast for a preventive switchover (ADR 0117).
 //!
 //! The leader ignores its short returns. The outages thus become one loss, which `auto` answers with
 //! its usual lease, wait and check of the age.

@@ -1,5 +1,5 @@
 //! Preventive switchovers: the moves by which the leader takes a group with `auto` from a flapping
-//! node to its standby. Such a node is never down for long enough for a promotion (ADR 0096).
+//! node to its standby. Such a node is never down for long enough for a promotion (ADR 0117).
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys/bad_days.rs`.
 
