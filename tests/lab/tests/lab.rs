@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use jaco_lab::{Host, Lab, LabOptions, list, probe_binary, until_true};
+use jaco_lab::{ChildGuard, Host, Lab, LabOptions, list, probe_binary, until_true};
 use serde_json::json;
 
 /// Set for the child process that brings up a lab and is then killed.
@@ -201,6 +201,9 @@ fn a_power_cut_loses_all_that_was_not_synced() {
     let lab = Lab::up(LabOptions::new("cache", 1).with_disks()).unwrap();
     let host = &lab.hosts()[0];
     host.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
+    // As the SFTP server of another lab does, this keeps a copy of the machine's mounts.
+    let mut bystander = Command::new("unshare");
+    let _bystander = ChildGuard(bystander.args(["--mount", "sleep", "600"]).spawn().unwrap());
     let write = "cd /srv; echo old | tee synced >overwritten; sync synced overwritten .
                  echo new 1<>overwritten; echo new >created";
     for _ in 0..2 {

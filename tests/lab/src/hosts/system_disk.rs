@@ -91,6 +91,10 @@ pub(crate) fn recover(host: &HostLayout) -> Result<()> {
     let own_directories = file_system::uncover(host)?;
     file_system::unmount_below(host, &[host.disk_dir()])?;
     run(Command::new("umount").args(["--recursive", "--lazy"]).arg(host.disk_dir()))?;
+    // Each mount namespace that was made meanwhile, also for another lab, has a copy of the mount.
+    // Removing the mount point detaches all of them.
+    fs::remove_dir(host.disk_dir())?;
+    fs::create_dir(host.disk_dir())?;
     let mut devices = Command::new("losetup");
     devices.arg("--associated").arg(host.disk_image());
     until_true("the release of the disk", RELEASE_TIMEOUT, || Ok(output(&mut devices)?.is_empty()))
