@@ -2,6 +2,8 @@
 //!
 //! A marker outranks the state, which an old cluster backup or a long absence may have set back.
 
+use crate::data::fstab::lacks_its_disk;
+use crate::data::host_paths::look_up;
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
 use bollard::models::MountPoint;
@@ -85,7 +87,7 @@ pub(crate) async fn require_primary_mounts(mounts: &[MountPoint]) -> Result<(), 
     Ok(())
 }
 
-/// Fails if a host directory is missing. The engine would create an empty one.
+/// Fails if a host directory or its disk is missing. The container would get an empty one.
 pub(crate) async fn require_directories(paths: &[String]) -> Result<(), EngineFault> {
     for path in paths {
         let is_private =
@@ -98,15 +100,21 @@ pub(crate) async fn require_directories(paths: &[String]) -> Result<(), EngineFa
 }
 
 async fn require_directory(path: &str) -> Result<(), EngineFault> {
+    let refusal = |reason| Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true });
     // A daemon without its capabilities cannot tell, and still runs services.
-    if tokio::fs::try_exists(path).await.unwrap_or(true) {
-        return Ok(());
+    if !tokio::fs::try_exists(path).await.unwrap_or(true) {
+        return refusal(format!(
+            "{path} is missing on this node, although it had data; mount its disk, restore a \
+             backup, or start empty with `mkdir -p {path}` there"
+        ));
     }
-    let reason = format!(
-        "{path} is missing on this node, although it had data; mount its disk, restore a backup, \
-         or start empty with `mkdir -p {path}` there"
-    );
-    Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true })
+    if look_up(path, lacks_its_disk).await == Some(true) {
+        return refusal(format!(
+            "{path} is not mounted on this node, although it had data; mount its disk, or start \
+             empty by removing its line from /etc/fstab there"
+        ));
+    }
+    Ok(())
 }
 
 async fn require_not_replaced(name: &str, copy: &str, directory: &str) -> Result<(), EngineFault> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod copies;
 mod file_systems;
+mod fstab;
 pub(crate) mod host_paths;
 pub(crate) mod left_volumes;
 pub(crate) mod mount_points;

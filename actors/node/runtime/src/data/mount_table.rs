@@ -29,11 +29,6 @@ impl MountTable {
     }
 
     pub(crate) fn parse(table: &str) -> MountTable {
-        // The backslash is last, so that none that it yields begins another escape.
-        let unescape = |field: &str| {
-            let spaced = field.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n");
-            spaced.replace(r"\134", r"\")
-        };
         let parse_line = |line: &str| {
             let mut fields = line.split(' ').skip(2);
             Some(MountLine {
@@ -64,6 +59,13 @@ impl MountTable {
     /// an earlier one.
     pub(crate) fn root_at(&self, point: &str) -> Option<&str> {
         Some(&self.line_at(Path::new(point))?.root)
+    }
+
+    /// Returns the device of the file system that has the real path `path`. That of an automount
+    /// point is unknown while it is idle.
+    pub(crate) fn device_of(&self, path: &str) -> Option<&str> {
+        let line = self.line_above(Path::new(path))?;
+        if line.file_system_type == "autofs" { None } else { Some(&line.device) }
     }
 
     /// Returns the writable layer of the overlay at `point`.
@@ -115,6 +117,13 @@ impl MountLine {
             file_system_type: self.file_system_type.clone(),
         }
     }
+}
+
+/// Decodes a path of a mount table or of `fstab(5)`.
+pub(super) fn unescape(field: &str) -> String {
+    let spaced = field.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n");
+    // The backslash is last, so that none that it yields begins another escape.
+    spaced.replace(r"\134", r"\")
 }
 
 #[cfg(test)]

@@ -3,7 +3,11 @@
 //! A bind holds on to the inode that the path had when the container started. After `sed -i` or `mv`
 //! on the host, the container goes on writing to that inode, which no copy of the path contains. The
 //! container's mount table shows this, because it has the present name of each mounted inode.
+//!
+//! The same happens if a disk is mounted over the path, or unmounted from it. The container's table
+//! then has another device than the host's.
 
+use crate::data::host_paths::look_up;
 use crate::data::mount_table::MountTable;
 use crate::engine::Engine;
 use crate::processes;
@@ -34,6 +38,12 @@ impl Engine {
         let mut replaced = Vec::new();
         for bind in binds {
             let Some(root) = of_container.root_at(&bind.target) else { continue };
+            if let Some(device) = of_container.device_of(&bind.target)
+                && has_left_device(&bind.source, device, &of_host).await
+            {
+                replaced.push(bind);
+                continue;
+            }
             if !is_outdated(root, &bind.source, &of_host) {
                 continue;
             }
@@ -73,6 +83,20 @@ fn tables_of_host(proc: &Path) -> io::Result<Vec<MountTable>> {
     Ok(tables)
 }
 
+/// Returns true if `source` is known to be on another file system than `device`.
+async fn has_left_device(source: &str, device: &str, of_host: &[MountTable]) -> bool {
+    if !is_on_other_device(source, device, of_host) {
+        return false;
+    }
+    // A link may lead to that device. So may a path that the daemon cannot see.
+    let real = look_up(source, |path| std::fs::canonicalize(path).ok()).await.flatten();
+    real.is_some_and(|real| is_on_other_device(&real.to_string_lossy(), device, of_host))
+}
+
+fn is_on_other_device(path: &str, device: &str, of_host: &[MountTable]) -> bool {
+    of_host.iter().all(|table| table.device_of(path).is_some_and(|found| found != device))
+}
+
 /// Returns true if the inode at `root` has been deleted, or has another name than `source`.
 fn is_outdated(root: &str, source: &str, of_host: &[MountTable]) -> bool {
     if root.ends_with(DELETED) {
@@ -101,6 +125,33 @@ mod tests {
                 MountTable::parse(&format!("40 39 8:1 {root} /data rw - ext4 /dev/sda rw"));
             let root = of_container.root_at("/data").unwrap();
             assert_eq!(is_outdated(root, source, &of_host), expected, "{root}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_path_leaves_its_device_only_if_it_visibly_leads_to_another() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        for name in ["plain", "covered", "idle"] {
+            std::fs::create_dir(root.join(name)).unwrap();
+        }
+        std::os::unix::fs::symlink("covered", root.join("link")).unwrap();
+        let root = root.display();
+        let of_host = [MountTable::parse(&format!(
+            "1 0 8:1 / / rw - ext4 a rw\n2 1 8:2 / {root}/covered rw - ext4 b rw\n\
+             3 1 0:9 / {root}/idle rw - autofs systemd-1 rw\n"
+        ))];
+        for (name, device, expected) in [
+            ("plain", "8:1", false),
+            ("plain", "8:2", true),
+            ("covered", "8:1", true),
+            ("covered", "8:2", false),
+            ("link", "8:2", false),
+            ("idle", "8:2", false),
+            ("unseen", "8:2", false),
+        ] {
+            let has_left = has_left_device(&format!("{root}/{name}"), device, &of_host).await;
+            assert_eq!(has_left, expected, "{name} on {device}");
         }
     }
 

@@ -9,6 +9,7 @@ mod neighbours;
 mod pauses;
 mod prunes;
 mod random_times;
+mod second_disk;
 mod undo;
 mod ways_back;
 mod worst_day;
