@@ -1,4 +1,4 @@
-//! A service binds the mount point of a disk, and that disk goes missing.
+//! A service binds the mount point of a disk, and that disk is covered by another or goes missing.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ use super::TIMEOUT;
 const ATTACH: &str = "mount -t tmpfs disk /srv/disk; echo order >/srv/disk/orders";
 
 #[test]
-fn a_service_neither_writes_unnoticed_to_an_unmounted_disk_nor_starts_without_it() -> Result<()> {
+fn a_service_neither_writes_unnoticed_to_a_covered_disk_nor_starts_without_it() -> Result<()> {
     with_cluster("second-disk", 1, 1, |c| {
         let files = [("probe".to_owned(), fs::read(c.probe())?)];
         c.lab().import_files_everywhere(&files, "shop:1")?;
@@ -29,10 +29,11 @@ fn a_service_neither_writes_unnoticed_to_an_unmounted_disk_nor_starts_without_it
         node.deploy("shop", json!({ "x-jaco": keys, "services": { "app": app } }))?;
         node.ok(&["volume", "backup", "shop/app"])?;
 
-        // The container keeps the disk, but a backup would read the empty mount point.
-        as_root(node, "umount --lazy /srv/disk")?;
+        // The container keeps the first disk, but a backup would read the other one.
+        as_root(node, "mount -t tmpfs other /srv/disk")?;
         await_text(node, "doctor", "/data of app, because it has been replaced")?;
 
+        as_root(node, "umount /srv/disk; umount --lazy /srv/disk")?;
         node.host().run_docker(&["kill", &node.container("shop", "app")?.id])?;
         await_text(node, "status", "/srv/disk is not mounted on this node")?;
         as_root(node, ATTACH)?;
