@@ -34,20 +34,33 @@ fn a_killed_daemon_leaves_all_rows_on_one_version() -> Result<()> {
 #[test]
 fn a_lost_host_leaves_all_rows_on_one_version() -> Result<()> {
     with_cases("upgrade-losses", 3, &[V13, V18], |cases| {
-        let shop = &mut Shop::new("shop");
-        // The first node follows the upgrades.
-        shop.db()["deploy"]["placement"] = cases.cluster.node(0).placement_elsewhere();
-        shop.open(cases.cluster, V13)?;
-        shop.set_image(V18);
+        let shop = &mut open_elsewhere(cases.cluster)?;
         for phase in Phase::ALL {
             let name = format!("a lost host in {}", phase.name());
             cases.run(&name, shop, |c, shop| lose_host(c, shop, phase));
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_standby_takes_over_only_with_the_version_of_its_data() -> Result<()> {
+    with_cases("upgrade-standbys", 3, &[V13, V18], |cases| {
+        let shop = &mut open_elsewhere(cases.cluster)?;
         cases.run("a standby before the switch", shop, standby_takes_over);
         cases.run("a standby after the switch", shop, standby_stays_retired);
         cases.run("a host that never returns after the switch", shop, former_standby_is_promoted);
         Ok(())
     })
+}
+
+/// Opens a shop whose next apply is an upgrade, away from the first node, which follows the upgrades.
+fn open_elsewhere(c: &Cluster) -> Result<Shop> {
+    let mut shop = Shop::new("shop");
+    shop.db()["deploy"]["placement"] = c.node(0).placement_elsewhere();
+    shop.open(c, V13)?;
+    shop.set_image(V18);
+    Ok(shop)
 }
 
 fn kill_daemon(c: &mut Cluster, shop: &mut Shop, phase: Phase) -> Result<()> {
