@@ -263,10 +263,16 @@ impl Site {
         first.until.0..last.0
     }
 
-    /// Restores times just before or just after random commits.
-    fn check_times(&self, covered: &std::ops::Range<u64>, n_times: usize, seed: &mut u64) {
+    /// Returns the milliseconds within `covered` in which a row was committed.
+    fn commit_times(&self, covered: &std::ops::Range<u64>) -> Vec<u64> {
         let mut times = Vec::from_iter(self.commits.iter().map(|(_, micros)| micros / 1_000));
         times.retain(|time| covered.contains(time) && covered.contains(&(time + 1)));
+        times
+    }
+
+    /// Restores times just before or just after random commits.
+    fn check_times(&self, covered: &std::ops::Range<u64>, n_times: usize, seed: &mut u64) {
+        let times = self.commit_times(covered);
         for _ in 0..n_times {
             let time = WallMs(times[below(seed, times.len() as u64) as usize] + below(seed, 2));
             assert_eq!(self.restore_to(time).sql(&[ROWS]), self.rows_at(time), "{time:?}");
@@ -300,7 +306,10 @@ fn each_time_has_exactly_its_commits(version: Version) {
     site.check_times(&first, n_each, seed);
 
     let abandoned = site.commits.clone();
-    site.go_back_to(WallMs(u64::midpoint(first.start, first.end)));
+    // Any other time could lie within a disturbance, whose table or prepared transaction would then
+    // be in the way of the next history.
+    let times = site.commit_times(&first);
+    site.go_back_to(WallMs(times[times.len() / 2]));
     let after_restore = site.play_history(seed);
     site.check_times(&after_restore, n_each, seed);
     // A wrong time can be corrected, because the history after it stays.
