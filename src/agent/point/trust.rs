@@ -228,9 +228,12 @@ mod tests {
 
     #[test]
     fn only_a_fine_time_on_a_known_file_system_is_still_before_it_is_settled() {
+        const EXT4: u32 = 0xef53;
+        const ZFS: u32 = 0x2fc1_2fc1;
         let trust = |is_known| {
-            let file_system = FileSystem { is_known, flushes: Mutex::default() };
-            Trust(Mutex::new([(0, Some(Arc::new(file_system)))].into()))
+            let magic = if is_known { EXT4 } else { ZFS };
+            assert!(is_trusted_type(magic));
+            Trust(Mutex::new([(0, Some(FileSystem::new(magic)))].into()))
         };
         let coarse = (last_tick() / FINE_NANOS - 30) * FINE_NANOS;
         let fine = Stat { ctime: coarse + 1, ..Stat::default() };
