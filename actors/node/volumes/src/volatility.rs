@@ -14,7 +14,7 @@ use jaco_model::command::DataReport;
 use jaco_model::data::{DataSource, PathType};
 use jaco_model::entity::{GroupKey, Instance, Volatility, WritableMount};
 use jaco_model::{Fault, level};
-use jaco_runtime::{Engine, path_type};
+use jaco_runtime::{Engine, path_type, replaced_mounts};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -146,7 +146,7 @@ async fn examine(
             record(finding, is_server.clone());
         }
     }
-    let replaced_mounts = match replaced_paths(&engine, instance).await {
+    let replaced_mounts = match replaced_paths(instance).await {
         Ok(replaced) => replaced.into_iter().map(|mount| mount.target.clone()).collect(),
         Err(_) => instance.status.replaced_mounts.clone(),
     };
@@ -154,12 +154,9 @@ async fn examine(
 }
 
 /// Returns the binds of an instance whose host path has been replaced since its start.
-pub(crate) async fn replaced_paths<'a>(
-    engine: &Engine,
-    instance: &'a Instance,
-) -> Result<Vec<&'a WritableMount>, Fault> {
+pub(crate) async fn replaced_paths(instance: &Instance) -> Result<Vec<&WritableMount>, Fault> {
     let Some(container) = &instance.status.container_id else { return Ok(Vec::new()) };
-    engine.replaced_mounts(container, &instance.status.mounts).await.map_err(engine_fault)
+    replaced_mounts(container, &instance.status.mounts).await.map_err(engine_fault)
 }
 
 async fn lacks_append_only_file(

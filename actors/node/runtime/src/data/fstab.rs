@@ -3,6 +3,7 @@
 //! A host boots without a disk that has `nofail` in `fstab(5)`. Its mount point then exists, and a
 //! service that binds it would start without its data.
 
+use crate::data::host_paths::is_empty_directory;
 use crate::data::mount_table::{MountTable, unescape};
 use std::fs;
 use std::path::Path;
@@ -15,9 +16,8 @@ pub(crate) fn lacks_its_disk(directory: &Path) -> bool {
     if !has_mount_point(&String::from_utf8_lossy(&fstab), &real) {
         return false;
     }
-    let is_empty = fs::read_dir(&real).is_ok_and(|mut entries| entries.next().is_none());
     let Ok(mounts) = MountTable::read("/proc/self/mountinfo") else { return false };
-    is_empty && mounts.root_at(&real.to_string_lossy()).is_none()
+    is_empty_directory(&real) && mounts.root_at(&real.to_string_lossy()).is_none()
 }
 
 fn has_mount_point(fstab: &str, directory: &Path) -> bool {

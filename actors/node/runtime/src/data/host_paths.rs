@@ -34,13 +34,21 @@ pub enum PathContent {
 pub async fn path_content(engine: Option<&Engine>, path: &str) -> Option<PathContent> {
     let found = look_up(path, |path| {
         std::fs::metadata(path).ok()?;
-        let is_empty = std::fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
-        Some(if is_empty { PathContent::EmptyDirectory } else { PathContent::Present })
+        Some(if is_empty_directory(path) {
+            PathContent::EmptyDirectory
+        } else {
+            PathContent::Present
+        })
     });
     match found.await? {
         Some(content) => Some(content),
         None => tokio::time::timeout(TIMEOUT, engine?.find_path(path)).await.ok()?,
     }
+}
+
+/// Returns false also for a directory that the daemon cannot read. This blocks.
+pub(crate) fn is_empty_directory(path: &Path) -> bool {
+    std::fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
 }
 
 /// Like [`path_content`], for the type of a path.

@@ -8,5 +8,5 @@ pub(crate) mod left_volumes;
 pub(crate) mod mount_points;
 pub(crate) mod mount_table;
 mod prune_guard;
-mod replaced_mounts;
+pub(crate) mod replaced_mounts;
 mod writers;

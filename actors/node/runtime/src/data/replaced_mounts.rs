@@ -7,9 +7,8 @@
 //! The same happens if a disk is mounted over the path, or unmounted from it. The container's table
 //! then has another device than the host's.
 
-use crate::data::host_paths::look_up;
+use crate::data::host_paths::{look_up, real_path};
 use crate::data::mount_table::MountTable;
-use crate::engine::Engine;
 use crate::processes;
 use jaco_kit::task;
 use jaco_model::data::DataSource;
@@ -21,40 +20,34 @@ use std::path::Path;
 /// The kernel appends this to the root of a mount whose inode has no name any more.
 const DELETED: &str = "//deleted";
 
-impl Engine {
-    /// Returns those of `mounts` that the container with this id has under an outdated inode. A
-    /// container without a process has none.
-    pub async fn replaced_mounts<'a>(
-        &self,
-        container: &str,
-        mounts: &'a [WritableMount],
-    ) -> Result<Vec<&'a WritableMount>, EngineFault> {
-        let is_bind = |mount: &&WritableMount| DataSource::parse(&mount.source).is_directory();
-        let binds = Vec::from_iter(mounts.iter().filter(is_bind));
-        if binds.is_empty() {
-            return Ok(Vec::new());
-        }
-        let (of_container, of_host) = read_tables(container.to_owned()).await?;
-        let mut replaced = Vec::new();
-        for bind in binds {
-            let Some(root) = of_container.root_at(&bind.target) else { continue };
-            if let Some(device) = of_container.device_of(&bind.target)
-                && has_left_device(&bind.source, device, &of_host).await
-            {
-                replaced.push(bind);
-                continue;
-            }
-            if !is_outdated(root, &bind.source, &of_host) {
-                continue;
-            }
-            // A link has another name than the file to which it leads.
-            let real = self.likely_paths([bind.source.clone()].into()).await?.remove(&bind.source);
-            if real.is_some_and(|real| is_outdated(root, &real, &of_host)) {
-                replaced.push(bind);
-            }
-        }
-        Ok(replaced)
+/// What a container has at the target of a bind, according to its mount table.
+struct Mounted<'a> {
+    /// The present path of the inode within its file system.
+    root: &'a str,
+    device: Option<&'a str>,
+}
+
+/// Returns those of `mounts` that the container with this id has under an outdated inode. A
+/// container without a process has none.
+pub async fn replaced_mounts<'a>(
+    container: &str,
+    mounts: &'a [WritableMount],
+) -> Result<Vec<&'a WritableMount>, EngineFault> {
+    let is_bind = |mount: &&WritableMount| DataSource::parse(&mount.source).is_directory();
+    let binds = Vec::from_iter(mounts.iter().filter(is_bind));
+    if binds.is_empty() {
+        return Ok(Vec::new());
     }
+    let (of_container, of_host) = read_tables(container.to_owned()).await?;
+    let mut replaced = Vec::new();
+    for bind in binds {
+        let Some(root) = of_container.root_at(&bind.target) else { continue };
+        let mounted = Mounted { root, device: of_container.device_of(&bind.target) };
+        if leads_elsewhere(&bind.source, &mounted, &of_host).await {
+            replaced.push(bind);
+        }
+    }
+    Ok(replaced)
 }
 
 /// Returns the mounts of the container, and the tables that show those of the host.
@@ -83,14 +76,23 @@ fn tables_of_host(proc: &Path) -> io::Result<Vec<MountTable>> {
     Ok(tables)
 }
 
-/// Returns true if `source` is known to be on another file system than `device`.
-async fn has_left_device(source: &str, device: &str, of_host: &[MountTable]) -> bool {
-    if !is_on_other_device(source, device, of_host) {
+/// Returns true if `source` is known to lead to another inode than the mounted one.
+async fn leads_elsewhere(source: &str, mounted: &Mounted<'_>, of_host: &[MountTable]) -> bool {
+    let has_other_name = |path: &str| is_outdated(mounted.root, path, of_host);
+    let has_other_device =
+        |path: &str| mounted.device.is_some_and(|device| is_on_other_device(path, device, of_host));
+    // The usual bind needs no lookup, which a dead network mount would hold up.
+    if !has_other_name(source) && !has_other_device(source) {
         return false;
     }
-    // A link may lead to that device. So may a path that the daemon cannot see.
-    let real = look_up(source, |path| std::fs::canonicalize(path).ok()).await.flatten();
-    real.is_some_and(|real| is_on_other_device(&real.to_string_lossy(), device, of_host))
+    // A link has another name than the file to which it leads, and may be on another device.
+    let real = real_path(source).await.unwrap_or_else(|_| Some(source.to_owned()));
+    let Some(real) = real else { return false };
+    if has_other_name(&real) {
+        return true;
+    }
+    // The part of a path that the daemon cannot see may contain a link to the mounted device.
+    has_other_device(&real) && look_up(&real, Path::exists).await == Some(true)
 }
 
 fn is_on_other_device(path: &str, device: &str, of_host: &[MountTable]) -> bool {
@@ -147,10 +149,13 @@ mod tests {
             ("covered", "8:1", true),
             ("covered", "8:2", false),
             ("link", "8:2", false),
+            ("link", "8:1", true),
             ("idle", "8:2", false),
             ("unseen", "8:2", false),
         ] {
-            let has_left = has_left_device(&format!("{root}/{name}"), device, &of_host).await;
+            let inode = if name == "link" { "covered" } else { name };
+            let mounted = Mounted { root: inode, device: Some(device) };
+            let has_left = leads_elsewhere(&format!("{root}/{name}"), &mounted, &of_host).await;
             assert_eq!(has_left, expected, "{name} on {device}");
         }
     }

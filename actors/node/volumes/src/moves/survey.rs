@@ -81,14 +81,13 @@ async fn movable_parts(volumes: &Volumes, key: &GroupKey) -> Result<Vec<Found>, 
         }
     }
     check_writers(&engine, &state, &group, &parts).await?;
-    check_mounted_inodes(&engine, &state, &group, &parts).await?;
+    check_mounted_inodes(&state, &group, &parts).await?;
     Ok(parts)
 }
 
 /// Fails if a container writes to a file or directory that has been replaced on the host. The move
 /// would send the new one, and its stop would end the last way to the old one.
 async fn check_mounted_inodes(
-    engine: &Engine,
     state: &State,
     group: &DataGroup,
     parts: &[Found],
@@ -97,7 +96,7 @@ async fn check_mounted_inodes(
         parts.iter().any(|found| Path::new(&found.name) == Path::new(&mount.source))
     };
     for instance in state.group_instances(group) {
-        let replaced = volatility::replaced_paths(engine, instance).await?;
+        let replaced = volatility::replaced_paths(instance).await?;
         let Some(mount) = replaced.into_iter().find(is_part) else { continue };
         let service = &instance.service;
         let message = format!(
