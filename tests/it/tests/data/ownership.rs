@@ -1,7 +1,7 @@
 //! One owner of a piece of data: renames, foreign containers, second deployments and hidden paths.
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, IMAGE, Node, Run, Stack, probe, with_cluster};
+use jaco_it::{Cluster, IMAGE, Node, Stack, probe, with_cluster};
 use jaco_lab::until_true;
 use serde_json::{Value, json};
 
@@ -15,10 +15,6 @@ fn two_writers_never_meet() -> Result<()> {
     })
 }
 
-fn shell(node: &Node, script: &str) -> Result<()> {
-    Run::of(node.host().command("sh").args(["-ec", script]))?.exits(0).map(drop)
-}
-
 fn run_foreign(node: &Node, name: &str, volume: &str) -> Result<()> {
     node.host().run_docker(&["run", "-d", "--network=none", "--name", name, "-v", volume, IMAGE])
 }
@@ -29,11 +25,10 @@ fn mounting(volumes: &[&str]) -> Value {
 
 fn a_renamed_service_waits_for_its_old_container(c: &Cluster) -> Result<()> {
     let (node, holder) = (c.node(0), c.node(1));
-    shell(
-        holder,
+    holder.host().run_script(
         "mkdir -p /root/pg; touch /root/pg/rows; ln -s /root/pg /srv/link; chmod 700 /root",
     )?;
-    shell(node, "mkdir -p /root/pg /srv/link")?;
+    node.host().run_script("mkdir -p /root/pg /srv/link")?;
     let stubborn = json!({
         "volumes": ["/root/pg:/data"],
         "stop_grace_period": "10m",
@@ -64,7 +59,7 @@ fn a_renamed_service_waits_for_its_old_container(c: &Cluster) -> Result<()> {
 
 fn a_foreign_writer_is_named(c: &Cluster) -> Result<()> {
     let (node, holder) = (c.node(0), c.node(1));
-    shell(holder, "mkdir /srv/files; ln -s files /srv/alias")?;
+    holder.host().run_script("mkdir /srv/files; ln -s files /srv/alias")?;
     run_foreign(holder, "browser", "/srv:/srv")?;
     run_foreign(holder, "reader", "/srv/files:/data:ro")?;
     run_foreign(holder, "old-files", "/srv/alias:/data")?;

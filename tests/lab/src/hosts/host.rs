@@ -107,6 +107,11 @@ impl Host {
         command
     }
 
+    /// Runs a script as root inside the host, and returns its output. Fails if one of its commands does.
+    pub fn run_script(&self, script: &str) -> Result<String> {
+        output(self.command("sh").args(["-ec", script]))
+    }
+
     /// Builds a `docker` command for this host's engine. The client must be installed.
     #[must_use]
     pub fn docker<A: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = A>) -> Command {

@@ -5,7 +5,6 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, IMAGE, Node, Run, Stack, checked_by_node, probe, with_cluster};
-use jaco_lab::output;
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
@@ -18,13 +17,14 @@ fn a_restore_leaves_the_data_of_others_alone() -> Result<()> {
     with_cluster("neighbours", 2, 2, |c| {
         let node = c.node(0);
         node.add_target("offsite", c.node(1))?;
-        on_host(node, "mkdir /srv/site; echo saved >/srv/site/page")?;
+        node.host().run_script("mkdir /srv/site; echo saved >/srv/site/page")?;
         let site =
             node.deploy("site", compose(&format!("node.hostname == {}", node.name()), None))?;
         let attribute = "import os; os.setxattr('/srv/site/page', 'trusted.mark', b'kept')";
-        on_host(node, &format!("/usr/bin/python3 -c \"{attribute}\""))?;
+        node.host().run_script(&format!("/usr/bin/python3 -c \"{attribute}\""))?;
         node.ok(&["volume", "backup", GROUP])?;
-        on_host(node, "echo later >/srv/site/page; echo only-here >/srv/site/upload.big")?;
+        node.host()
+            .run_script("echo later >/srv/site/page; echo only-here >/srv/site/upload.big")?;
 
         a_missing_directory_is_not_made_anew(node).context("a missing directory")?;
         a_foreign_writer_is_refused(node).context("a foreign writer")?;
@@ -48,19 +48,16 @@ fn compose(constraint: &str, job: Option<Value>) -> Value {
     compose
 }
 
-fn on_host(node: &Node, script: &str) -> Result<String> {
-    output(node.host().command("sh").args(["-ec", script]))
-}
-
 fn has(node: &Node, path: &str, expected: &str) -> Result<()> {
-    let found = on_host(node, &format!("cat {path}"))?;
+    let found = node.host().run_script(&format!("cat {path}"))?;
     ensure!(found.trim() == expected, "{path} has {found:?}, not {expected:?}");
     Ok(())
 }
 
 /// Runs a restore that must fail with these words, and change nothing.
 fn is_refused(node: &Node, words: &str) -> Result<()> {
-    let (before, page) = (node.container("site", "web")?.id, on_host(node, "cat /srv/site/page")?);
+    let (before, page) =
+        (node.container("site", "web")?.id, node.host().run_script("cat /srv/site/page")?);
     let run = node.jaco(&RESTORE)?.exits(1)?;
     ensure!(run.stderr.contains(words), "{}", run.stderr);
     ensure!(node.container("site", "web")?.id == before, "the service was restarted");
@@ -69,10 +66,10 @@ fn is_refused(node: &Node, words: &str) -> Result<()> {
 
 /// As after a reboot without the disk of the data.
 fn a_missing_directory_is_not_made_anew(node: &Node) -> Result<()> {
-    on_host(node, "mv /srv/site /srv/away")?;
+    node.host().run_script("mv /srv/site /srv/away")?;
     node.host().run_docker(&["kill", &node.container("site", "web")?.id])?;
     node.replica_until("site-web-0", TIMEOUT, |replica| replica["code"] == "volume_waiting")?;
-    on_host(node, "test ! -e /srv/site; mv /srv/away /srv/site")?;
+    node.host().run_script("test ! -e /srv/site; mv /srv/away /srv/site")?;
     node.replica_until("site-web-0", TIMEOUT, |replica| replica["state"] == "running")?;
     has(node, "/srv/site/page", "later")
 }
@@ -103,7 +100,7 @@ fn a_job_fails_the_restore_and_a_promotion_undoes_it(node: &Node, site: &Stack) 
     ensure!(stdout.contains("To undo it: jaco promote site/web --copy 0"), "{stdout}");
     has(node, "/srv/site/page", "saved")?;
     let attribute = "import os; print(os.getxattr('/srv/site/page', 'trusted.mark').decode())";
-    ensure!(on_host(node, &format!("/usr/bin/python3 -c \"{attribute}\""))? == "kept\n");
+    ensure!(node.host().run_script(&format!("/usr/bin/python3 -c \"{attribute}\""))? == "kept\n");
     let listed = node.jaco(&["volume", "ls"])?.exits(0)?.stdout;
     ensure!(listed.matches("kept for excluded files").count() == 1, "{listed}");
 
@@ -126,7 +123,8 @@ fn a_promotion_returns_from_another_node(c: &Cluster) -> Result<()> {
 }
 
 fn a_nested_directory_is_left_in_place(node: &Node) -> Result<()> {
-    on_host(node, "mkdir /srv/site/wiki; ln -s site/wiki /srv/wiki; echo own >/srv/wiki/page")?;
+    node.host()
+        .run_script("mkdir /srv/site/wiki; ln -s site/wiki /srv/wiki; echo own >/srv/wiki/page")?;
     let service = probe(json!({
         "volumes": ["/srv/wiki:/wiki"],
         "deploy": { "placement": node.placement() },
@@ -148,7 +146,7 @@ fn a_nested_directory_is_left_in_place(node: &Node) -> Result<()> {
 
 fn a_mount_point_is_overwritten(node: &Node) -> Result<()> {
     node.ok(&["stop", "site"])?;
-    on_host(node, "mount -t tmpfs tmpfs /srv/site; echo on-the-disk >/srv/site/page")?;
+    node.host().run_script("mount -t tmpfs tmpfs /srv/site; echo on-the-disk >/srv/site/page")?;
     node.ok(&["start", "site"])?;
     is_refused(node, "--overwrite")?;
     node.ok(&[&RESTORE[..], &["--overwrite"]].concat())?;

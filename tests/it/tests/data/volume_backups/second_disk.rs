@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::Result;
-use jaco_it::{Node, Run, with_cluster};
+use jaco_it::{Node, with_cluster};
 use jaco_lab::until_true;
 use serde_json::json;
 
@@ -17,12 +17,11 @@ fn a_service_neither_writes_unnoticed_to_a_covered_disk_nor_starts_without_it() 
         let files = [("probe".to_owned(), fs::read(c.probe())?)];
         c.lab().import_files_everywhere(&files, "shop:1")?;
         let node = c.node(0);
-        as_root(
-            node,
+        node.host().run_script(
             "mkdir /srv/disk; echo 'LABEL=disk /srv/disk ext4 nofail 0 2' >/srv/fstab
              mount --bind /srv/fstab /etc/fstab",
         )?;
-        as_root(node, ATTACH)?;
+        node.host().run_script(ATTACH)?;
         node.add_target("offsite", node)?;
         let app = json!({ "image": "shop:1", "volumes": ["/srv/disk:/data"] });
         let keys = json!({ "backup": { "to": "offsite" } });
@@ -30,19 +29,15 @@ fn a_service_neither_writes_unnoticed_to_a_covered_disk_nor_starts_without_it() 
         node.ok(&["volume", "backup", "shop/app"])?;
 
         // The container keeps the first disk, but a backup would read the other one.
-        as_root(node, "mount -t tmpfs other /srv/disk")?;
+        node.host().run_script("mount -t tmpfs other /srv/disk")?;
         await_text(node, "doctor", "/data of app, because it has been replaced")?;
 
-        as_root(node, "umount /srv/disk; umount --lazy /srv/disk")?;
+        node.host().run_script("umount /srv/disk; umount --lazy /srv/disk")?;
         node.host().run_docker(&["kill", &node.container("shop", "app")?.id])?;
         await_text(node, "status", "/srv/disk is not mounted on this node")?;
-        as_root(node, ATTACH)?;
+        node.host().run_script(ATTACH)?;
         await_text(node, "status", "RUNNING")
     })
-}
-
-fn as_root(node: &Node, script: &str) -> Result<()> {
-    Run::of(node.host().command("sh").args(["-ec", script]))?.exits(0).map(drop)
 }
 
 fn await_text(node: &Node, verb: &str, text: &str) -> Result<()> {

@@ -91,8 +91,8 @@ fn the_after_hook_follows_a_backup_whose_host_is_lost() -> Result<()> {
             Ok(status["deployments"][0]["standbys"][0]["age_ms"].as_u64())
         })?;
         shop.run("jaco volume backup shop/ --detach")?;
-        let copies = shop.cluster.node(1).host().volumes_dir();
-        let flag = copies.join("jaco_shop_data.c1/_data/maintenance");
+        let flag =
+            shop.cluster.node(1).host().volume_files("jaco_shop_data.c1").join("maintenance");
         until_true("a standby with the flag", TIMEOUT, || Ok(flag.try_exists()?))
             .with_context(|| format!("{:?}", shop.run("jaco status")))?;
         shop.cluster.lose(PRIMARY)?;
