@@ -36,7 +36,7 @@ pub use listing::Listing;
 pub use listings::{Listings, earlier_keys, replica_of, selection_of};
 pub use restore::{check_access, image_warnings, in_start_order, omissions};
 pub(crate) use targets::node_of_target;
-pub use targets::{find_target, read_only_warning, same_node_warning};
+pub use targets::{find_target, lost_target_warnings, read_only_warning, same_node_warning};
 pub(crate) use targets::{left_repositories, target_warnings};
 
 /// Compares the data groups that `command` adds with their backups. Returns the restores to start.

@@ -5,6 +5,7 @@ use crate::server::backend::{Membership, PeerReachability};
 use crate::server::context::{Api, Handle};
 use crate::server::request::{RequestContext, random_id};
 use crate::server::response::{ApiResult, invalid_field, not_found, rfc3339};
+use jaco_api_core::backups::lost_target_warnings;
 use jaco_api_core::standbys::node_removal_warnings;
 use jaco_api_core::work::remaining_on;
 use jaco_endpoints::view::{
@@ -141,6 +142,7 @@ fn removal(node: NodeId, request: &RemoveNodeRequest) -> Command {
 fn removal_warnings(state: &State, node: &NodeId) -> Vec<Warning> {
     let host = jaco_state::host_of(state, node);
     let mut warnings = node_removal_warnings(state, node);
+    warnings.extend(lost_target_warnings(state, node));
     let copies = state.volume_copies.values();
     for copy in copies.filter(|copy| copy.key.node == *node && copy.role == Role::Diverged) {
         let message = format!(

@@ -102,6 +102,22 @@ pub(crate) fn node_of_target<'a>(state: &'a State, target: &str) -> Option<&'a s
     Some(host)
 }
 
+/// Names the `dir://` targets that the cluster loses with a node.
+pub fn lost_target_warnings(state: &State, node: &NodeId) -> Vec<Warning> {
+    let host = host_of(state, node);
+    let warning = |(name, path)| {
+        let message = format!(
+            "{host} has the backup target {name}; without that node, its backups can be neither \
+             made nor restored"
+        );
+        let hint = format!(
+            "copy {path} to another node, and run `jaco volume target add {name} dir://NODE{path}`"
+        );
+        Fault::new(ErrorCode::TargetUnavailable, message).with("hint", hint)
+    };
+    jaco_queries::directory_targets(state, node).into_iter().map(warning).collect()
+}
+
 /// Warns if the target is a directory on `node`, which has the data of `group`.
 pub fn same_node_warning(
     state: &State,
