@@ -107,7 +107,8 @@ impl Destination {
         };
         if exit_code == NOT_FOUND {
             let hint = format!("run `jaco cluster init {self}` or `jaco node add {self}`");
-            (ErrorCode::Unreachable, "jaco is not installed there".to_owned(), hint)
+            let reason = "jaco is not installed there, or not on the PATH of a command over SSH";
+            (ErrorCode::Unreachable, reason.to_owned(), hint)
         } else if error(ErrorCode::Usage)
             .is_some_and(|message| message.starts_with("unknown command"))
         {

@@ -90,7 +90,10 @@ fn notice(group: &DataGroup, directory: &UntrustedDirectory, nodes: &[&NodeName]
         Capture::Stop { .. } => message += ", while their writers are stopped",
         Capture::Live | Capture::Tar { .. } | Capture::Postgres => {}
     }
-    let hint =
-        "keep large data on ext4, XFS, btrfs or ZFS; files that `exclude` names are not read";
+    let hint = if file_system_type == "tmpfs" {
+        "a reboot also empties a tmpfs; keep data on ext4, XFS, btrfs or ZFS"
+    } else {
+        "keep large data on ext4, XFS, btrfs or ZFS; files that `exclude` names are not read"
+    };
     Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint).marked_as_notice()
 }
