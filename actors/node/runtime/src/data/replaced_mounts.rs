@@ -92,7 +92,7 @@ async fn leads_elsewhere(source: &str, mounted: &Mounted<'_>, of_host: &[MountTa
         return true;
     }
     // The part of a path that the daemon cannot see may contain a link to the mounted device.
-    has_other_device(&real) && look_up(&real, Path::exists).await == Some(true)
+    has_other_device(&real) && matches!(look_up(&real, Path::try_exists).await, Some(Ok(true)))
 }
 
 fn is_on_other_device(path: &str, device: &str, of_host: &[MountTable]) -> bool {
