@@ -2,6 +2,7 @@
 
 mod compare;
 mod fault;
+mod known_layers;
 mod layer_check;
 mod local;
 mod login;

@@ -4,7 +4,8 @@
 //! such an archive only with an OCI index, and also if it has the layers under another compression.
 //! The image then cannot be exported, so it counts only once the engine reports it as complete.
 
-use super::layer_check::{KEPT_MAX, check_layers, read_contents, read_range};
+use super::known_layers::SeenImages;
+use super::layer_check::{Contents, KEPT_MAX, check_layers, read_contents, read_range};
 use super::local::ArchiveReader;
 use super::trim::{self, Image, Trimmed, texts};
 use crate::engine::{ApiVersion, Engine};
@@ -12,20 +13,16 @@ use bollard::query_parameters::RemoveImageOptions;
 use futures_util::{StreamExt, stream};
 use jaco_runtime_core::PullFault;
 use serde_json::Value;
-use std::collections::BTreeMap;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::OnceCell;
 
 /// The first version that reports whether an image has all its blobs: Docker Engine 28.
 const REPORTS_BLOBS: ApiVersion = ApiVersion::v1(48);
-/// The newest images that are searched for layers.
-const IMAGES_MAX: usize = 128;
 
-/// The facts about an engine's images that do not change while it runs.
+/// What has been found out about an engine's images.
 #[derive(Debug, Default)]
 pub(crate) struct ImageFacts {
     store: OnceCell<ImageStore>,
-    /// The diff ids of the listed images, by image id.
-    layers: Mutex<BTreeMap<String, Vec<String>>>,
+    seen: SeenImages,
 }
 
 #[derive(Debug)]
@@ -50,9 +47,13 @@ impl Engine {
         archive: &ArchiveReader,
         id: Id,
     ) -> Result<Vec<String>, PullFault> {
+        let description = read_description(archive).await;
+        let image =
+            description.as_ref().and_then(|(contents, config)| Image::new(contents, config));
+        let Some(image) = image else { return self.load_images(check_layers(archive(None))).await };
         let mut loaded = None;
         let mut incomplete = None;
-        for Trimmed { ranges, tail } in self.attempts(archive, id).await.unwrap_or_default() {
+        for Trimmed { ranges, tail } in self.attempts(&image, id).await.unwrap_or_default() {
             let bytes = archive(Some(&ranges)).chain(stream::iter([Ok(tail)])).boxed();
             match self.load_images(bytes).await {
                 Ok(names) if self.is_complete(&names[0]).await => {
@@ -67,7 +68,10 @@ impl Engine {
             Some(names) => Ok(names),
             None => self.load_images(check_layers(archive(None))).await,
         };
-        // Until here it has kept the new layers unpacked.
+        if let Ok([id]) = outcome.as_deref() {
+            self.image_facts().seen.add_loaded(id, &image).await;
+        }
+        // The incomplete image has kept the new layers unpacked until here.
         if let Some(id) = incomplete
             && !outcome.as_ref().is_ok_and(|names| names.contains(&id))
             && self.inspect_image(&id).await.is_ok_and(|image| texts(&image["RepoTags"]).is_empty())
@@ -78,16 +82,9 @@ impl Engine {
     }
 
     /// Returns the archives to try before the whole one.
-    async fn attempts(&self, archive: &ArchiveReader, id: Id) -> Option<Vec<Trimmed>> {
+    async fn attempts(&self, image: &Image<'_>, id: Id) -> Option<Vec<Trimmed>> {
         let store = self.image_store().await?;
-        let contents = read_contents(archive).await?;
-        let place = trim::find_config(&contents)?;
-        if place.end - place.start > KEPT_MAX as u64 {
-            return None;
-        }
-        let config = read_range(archive, place).await?;
-        let image = Image::new(&contents, &config)?;
-        let known = self.known_layers(&image).await?;
+        let known = self.image_facts().seen.known_layers(self, image).await?;
         let ImageStore::Containerd { arch } = store else {
             return if known > 0 { Some(vec![image.without(known)]) } else { None };
         };
@@ -109,27 +106,6 @@ impl Engine {
             attempts.extend(image.with_new_index(0));
         }
         Some(attempts)
-    }
-
-    /// Returns the number of leading layers that the engine has.
-    async fn known_layers(&self, image: &Image<'_>) -> Option<usize> {
-        let mut layers = self.image_facts().layers.lock().await;
-        let listed = self.get("/images/json").await.ok()?;
-        let mut earlier = std::mem::take(&mut *layers);
-        for id in
-            listed.as_array()?.iter().take(IMAGES_MAX).filter_map(|summary| summary["Id"].as_str())
-        {
-            let diff_ids = match earlier.remove(id).filter(|diff_ids| !diff_ids.is_empty()) {
-                Some(diff_ids) => diff_ids,
-                None => {
-                    texts(&self.inspect_image(id).await.unwrap_or_default()["RootFS"]["Layers"])
-                }
-            };
-            layers.insert(id.to_owned(), diff_ids);
-        }
-        Some(
-            layers.values().map(|diff_ids| image.shared_layers(diff_ids)).max().unwrap_or_default(),
-        )
     }
 
     async fn is_complete(&self, id: &str) -> bool {
@@ -156,4 +132,15 @@ impl Engine {
         };
         self.image_facts().store.get_or_try_init(query).await.ok()
     }
+}
+
+/// Returns the entries of an archive and the configuration of its image.
+async fn read_description(archive: &ArchiveReader) -> Option<(Contents, Vec<u8>)> {
+    let contents = read_contents(archive).await?;
+    let place = trim::find_config(&contents)?;
+    if place.end - place.start > KEPT_MAX as u64 {
+        return None;
+    }
+    let config = read_range(archive, place).await?;
+    Some((contents, config))
 }

@@ -17,7 +17,7 @@ pub(super) struct Image<'a> {
     config: &'a [u8],
     pub(super) arch: String,
     /// The digests of the uncompressed layers, base first.
-    diff_ids: Vec<String>,
+    pub(super) diff_ids: Vec<String>,
     /// The file of each layer. Equal layers may share one.
     layers: Vec<(&'a String, &'a Entry)>,
 }
@@ -59,8 +59,16 @@ impl<'a> Image<'a> {
 
     /// Returns true if the first `known` layers are a quarter of the archive or more.
     pub(super) fn is_much(&self, known: usize) -> bool {
-        let bytes: u64 = self.spans_of(known).iter().map(|span| span.end - span.start).sum();
-        bytes >= self.contents.end / 4
+        self.bytes_of(known) >= self.contents.end / 4
+    }
+
+    /// Returns the size of the archive without its first `known` layers.
+    pub(super) fn bytes_without(&self, known: usize) -> u64 {
+        self.contents.end.saturating_sub(self.bytes_of(known))
+    }
+
+    fn bytes_of(&self, known: usize) -> u64 {
+        self.spans_of(known).iter().map(|span| span.end - span.start).sum()
     }
 
     /// Returns the archive without its first `known` layers.
