@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use argh::FromArgs;
-use jaco_lab::DevBuild;
+use jaco_lab::{DevBuild, EngineRelease};
 
 /// Run a benchmark suite and print one JSON line per figure.
 #[derive(Debug, FromArgs)]
@@ -19,6 +19,7 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Result<ExitCode> {
     // argh accepts a top-level switch only before the subcommand.
     let (write, rest): (Vec<_>, Vec<_>) = args.partition(|arg| arg == "--write");
     let mut command = Command::new(DevBuild::Plain.program("jaco-bench")?);
-    command.args(write).args(rest);
+    let engine = EngineRelease::named_or(EngineRelease::Current)?;
+    command.args(write).args(rest).env(EngineRelease::VARIABLE, engine.to_string());
     Err(command.exec()).context("cannot start the benchmarks")
 }

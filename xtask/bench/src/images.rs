@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use argh::FromArgs;
 use jaco_kit::Clock;
-use jaco_lab::{EngineRelease, Host, Laptop, Program, Server, ensure_ssh_tools, probe_binary};
+use jaco_lab::{Host, Laptop, Program, Server, ensure_ssh_tools, probe_binary};
 use serde_json::json;
 
 use crate::measure::{cost_of, median, peak_rss_mb, reset_peak, sleep, timed};
@@ -38,9 +38,6 @@ pub(crate) struct Images {
     /// size of the image in MB (default: 500)
     #[argh(option, default = "500")]
     size: usize,
-    /// use Docker Engine 28.5 with the containerd image store; implies --no-save
-    #[argh(switch)]
-    containerd: bool,
     /// build on a host outside the cluster, which reaches it over SSH
     #[argh(switch)]
     laptop: bool,
@@ -72,20 +69,15 @@ const FIGURES: [(&str, &str, Goal); 8] = [
 
 impl Images {
     pub(crate) fn run(self, recorded: Option<DistBuild>) -> Result<ExitCode> {
-        ensure!(!(self.containerd && self.laptop), "hosts with Docker Engine 28.5 have no SSH");
         let mut reporter = Reporter::new("images", self.json.clone(), recorded)?;
         self.compare_methods(&mut reporter)?;
-        let variants = [(self.containerd, "containerd"), (self.laptop, "laptop")];
-        let chosen = variants.iter().filter(|(is_chosen, _)| *is_chosen);
-        let part: Vec<_> = chosen.map(|(_, name)| *name).collect();
-        reporter.finish_variant(&part.join(", "), METHOD)?;
+        reporter.finish_variant(if self.laptop { "laptop" } else { "" }, METHOD)?;
         Ok(ExitCode::SUCCESS)
     }
 
     fn compare_methods(&self, reporter: &mut Reporter) -> Result<()> {
         self.on_hosts(|jaco, hosts| {
-            let piped =
-                if self.no_save || self.containerd { Vec::new() } else { self.by_ssh(hosts)? };
+            let piped = if self.no_save { Vec::new() } else { self.by_ssh(hosts)? };
             let pulled = self.by_registry(hosts)?;
             let own = self.by_jaco(jaco, hosts)?;
             for (index, (name, unit, goal)) in FIGURES.into_iter().enumerate() {
@@ -104,14 +96,8 @@ impl Images {
     /// Runs `measure` on a new lab whose first host has a registry that all engines trust.
     fn on_hosts(&self, measure: impl FnOnce(&Path, &[Host]) -> Result<()>) -> Result<()> {
         on_lab("bench-images", self.jaco.clone(), HOSTS, |jaco, hosts| {
-            // First, because another engine's release hides the machine's programs.
             let _registry = Server::registry(&hosts[0])?;
-            let mut settings = json!({ "insecure-registries": [registry_address(hosts)] });
-            if self.containerd {
-                settings["features"] = json!({ "containerd-snapshotter": true });
-                settings["storage-driver"] = json!("overlayfs");
-                hosts.iter().try_for_each(|host| host.replace_engine(EngineRelease::V28))?;
-            }
+            let settings = json!({ "insecure-registries": [registry_address(hosts)] });
             hosts.iter().try_for_each(|host| host.configure_engine(&settings))?;
             measure(jaco, hosts)
         })

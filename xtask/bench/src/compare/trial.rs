@@ -38,7 +38,7 @@ struct Trial<'a> {
 /// Returns the system's figures. Each trial has new engines, so none inherits memory or rules.
 pub(super) fn run(stack: Stack, kind: Kind, jaco: &Path) -> Result<Vec<Figure>> {
     // Health checks need Engine 25 for `start_interval`.
-    let engines = vec![EngineRelease::V28; kind.hosts().into()];
+    let engines = vec![EngineRelease::Current; kind.hosts().into()];
     let lab = Lab::up(LabOptions::new("bench-compare", kind.hosts()).with_engines(&engines))?;
     stack.import_images(&lab)?;
     let hosts = lab.hosts();
