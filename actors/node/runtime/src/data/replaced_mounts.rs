@@ -20,7 +20,7 @@ use std::path::Path;
 /// The kernel appends this to the root of a mount whose inode has no name any more.
 const DELETED: &str = "//deleted";
 
-/// What a container has at the target of a bind, according to its mount table.
+/// The inode that a container has at the target of a bind, according to its mount table.
 struct Mounted<'a> {
     /// The present path of the inode within its file system.
     root: &'a str,

@@ -18,7 +18,7 @@ use tokio::sync::OnceCell;
 /// The first version that reports whether an image has all its blobs: Docker Engine 28.
 const REPORTS_BLOBS: ApiVersion = ApiVersion::v1(48);
 
-/// What has been found out about an engine's images.
+/// The facts that are remembered about an engine's images.
 #[derive(Debug, Default)]
 pub(crate) struct ImageFacts {
     store: OnceCell<ImageStore>,
