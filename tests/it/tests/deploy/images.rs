@@ -28,7 +28,8 @@ http {
         location / {
             if (-f DIR/spent) { return 429 '{"errors":[{"code":"TOOMANYREQUESTS","message":"later"}]}'; }
             set $asked $remote_user$uri;
-            if ($asked !~* "^(\w+)/v2/\1/") { return 403 '{"errors":[{"code":"DENIED","message":"not yours"}]}'; }
+            # A request without a user must get the challenge, because the containerd store asks for no other.
+            if ($asked !~* "^(/|(\w+)/v2/\2/)") { return 403 '{"errors":[{"code":"DENIED","message":"not yours"}]}'; }
             proxy_pass http://127.0.0.1:5000;
         }
     }
@@ -331,6 +332,12 @@ fn each_node_runs_the_build_of_its_architecture(c: &mut Cluster) -> Result<()> {
         Ok(())
     };
 
+    // A current client needs a plugin for BuildKit.
+    let config = tempfile::tempdir()?;
+    let plugins = config.path().join("cli-plugins");
+    fs::create_dir(&plugins)?;
+    std::os::unix::fs::symlink(Program::buildx()?.path(), plugins.join("docker-buildx"))?;
+
     // The first builds are uploaded from another engine, and the second are in the node's own.
     for (version, builder) in [("one", 2), ("two", 0)] {
         let dockerfile =
@@ -340,6 +347,7 @@ fn each_node_runs_the_build_of_its_architecture(c: &mut Cluster) -> Result<()> {
         // The distribution's client has BuildKit, which a static one lacks.
         apply
             .env("PATH", format!("/usr/bin:{}", std::env::var("PATH")?))
+            .env("DOCKER_CONFIG", config.path())
             .env("DOCKER_BUILDKIT", "1");
         output(apply.env("DOCKER_HOST", c.node(builder).host().docker_host()))?;
         runs(version)?;
