@@ -142,8 +142,9 @@ impl Images {
             Program::fetch("openssh-server", "sshd")?,
             hosts[0].data_dir().join("key").display().to_string(),
         );
-        shell(&hosts[0], &format!("ssh-keygen -q -t ed25519 -N '' -f {key}"))?;
-        shell(&hosts[0], &format!("(cat /etc/passwd; echo sshd:x:65534:65534::/:) >{key}.users"))?;
+        hosts[0].run_script(&format!("ssh-keygen -q -t ed25519 -N '' -f {key}"))?;
+        hosts[0]
+            .run_script(&format!("(cat /etc/passwd; echo sshd:x:65534:65534::/:) >{key}.users"))?;
         // The package is not installed, so the sshd user is added in a private mount namespace.
         let script = format!(
             "mkdir -p /run/sshd; mount --bind {key}.users /etc/passwd; exec env {:?} -D -f /dev/null -h {key} \
@@ -161,13 +162,12 @@ impl Images {
         measure(hosts, "piped", self.size, |tag| {
             run_on_others(hosts, tag, |host| {
                 let (from, to) = (hosts[0].docker_host(), host.docker_host());
-                shell(
-                    &hosts[0],
-                    &format!(
+                hosts[0]
+                    .run_script(&format!(
                         "docker -H {from} save {tag} | {ssh} {} docker -H {to} load",
                         host.address()
-                    ),
-                )
+                    ))
+                    .map(drop)
             })
         })
     }
@@ -200,7 +200,7 @@ fn measure(
     for _ in 0..2 + CHANGES {
         hosts[0].build_image(tag, "base", "top", &random(TOP)?)?;
         // Flush the build's writes so that they do not slow the transfer down.
-        shell(&hosts[0], "sync")?;
+        hosts[0].run_script("sync")?;
         sleep(PAUSE);
         let (before, since) = (bytes_sent(hosts)?, now());
         ended.push(timed(|| deliver(tag))?.0.as_secs_f64());
@@ -263,12 +263,6 @@ fn run_on_others(
             .into_iter()
             .try_for_each(|thread| thread.join().map_err(|_| anyhow!("a delivery panicked"))?)
     })
-}
-
-fn shell(host: &Host, script: &str) -> Result<()> {
-    let output = host.command("sh").args(["-c", script]).output()?;
-    ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
 }
 
 fn bytes_sent(hosts: &[Host]) -> Result<f64> {
