@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{ALL, Cluster, Container, Stack, pause, resident, with_cluster, with_writers};
+use jaco_it::{ALL, Cluster, Stack, pause, resident, with_cluster, with_writers};
 use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
@@ -15,11 +15,6 @@ const CUT: Duration = Duration::from_secs(3);
 
 fn others(node: usize) -> [usize; 2] {
     [(node + 1) % 3, (node + 2) % 3]
-}
-
-/// Returns the containers and start times of the unchanged deployment.
-fn steady(c: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
-    c.start_times("steady")
 }
 
 /// Writes through the CLI, which retries during an election.
@@ -34,21 +29,31 @@ fn wanted(c: &Cluster, node: usize) -> Result<Value> {
 #[test]
 fn a_cluster_goes_on_where_the_majority_is() -> Result<()> {
     with_cluster("partition", 3, 3, |c| {
-        let service = |replicas: u32| resident(json!({ "deploy": { "replicas": replicas } }));
+        // On a slow machine the one-way cuts last long enough to count as a broken path, and other
+        // replicas would rightly leave one of its ends.
+        let service = |replicas: u32| {
+            resident(
+                json!({ "deploy": { "replicas": replicas }, "x-jaco": { "rebalance": false } }),
+            )
+        };
         let web = |replicas: u32| json!({ "services": { "web": service(replicas) } });
         c.node(0).ok(&["apply", &Stack::new("steady", web(3))?.path()])?;
         c.node(0).ok(&["apply", &Stack::new("note", web(0))?.path()])?;
-        let before = steady(c)?;
+        let before = c.start_times("steady")?;
         ensure!(before.len() == 3, "{before:#?}");
+        let is_untouched = |c: &Cluster, fault: &str| {
+            let now = c.start_times("steady")?;
+            ensure!(now == before, "{fault} has touched containers: {before:?}\nare now {now:?}");
+            Ok(())
+        };
         an_isolated_leader_refuses_writes_and_shows_what_it_has(c)?;
-        ensure!(steady(c)? == before, "containers were touched");
+        is_untouched(c, "an isolated leader")?;
         a_resumed_leader_serves_no_stale_read(c)?;
-        ensure!(steady(c)? == before, "containers were touched");
+        is_untouched(c, "a paused leader")?;
         one_way_cuts_stop_no_node(c)?;
-        ensure!(steady(c)? == before, "containers were touched");
+        is_untouched(c, "a one-way cut")?;
         no_write_succeeds_without_a_majority(c)?;
-        ensure!(steady(c)? == before, "containers were touched");
-        Ok(())
+        is_untouched(c, "a lost majority")
     })
 }
 
