@@ -103,6 +103,7 @@ fn fill(node: &Node, disk: &SmallDisk) -> Result<()> {
         n_writes += 1;
         let label = format!("filler={n_writes:060}");
         node.jaco(&["--request-timeout", "1s", "node", "label", node.name(), &label])?;
-        Ok(node.log_tail().contains("the disk is full"))
+        // The daemon's check of the disk also logs that it is full, and may do so earlier.
+        Ok(node.log_tail().contains("nothing is written until space is free"))
     })
 }
