@@ -6,7 +6,7 @@ use jaco_it::{Cluster, IMAGE, Run, Stack, with_engines};
 use jaco_lab::{EngineRelease, Program, Server, output};
 use serde_json::{Value, json};
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -54,8 +54,7 @@ fn what_was_just_built_is_what_runs() -> Result<()> {
     with_engines("builds", &[EngineRelease::Installed, EngineRelease::V28], |c| {
         let host = c.node(0).host();
         let (dir, registry) = (host.data_dir().join("caller"), format!("{}:5001", host.address()));
-        fs::create_dir_all(dir.join("cli-plugins"))?;
-        symlink(Program::buildx()?.path(), dir.join("cli-plugins/docker-buildx"))?;
+        Program::link_buildx(&dir)?;
         fs::write(dir.join("docker"), DOCKER)?;
         fs::set_permissions(dir.join("docker"), fs::Permissions::from_mode(0o755))?;
         fs::write(dir.join("users"), "ann:{PLAIN}hush\n")?;

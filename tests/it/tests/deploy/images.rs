@@ -334,9 +334,7 @@ fn each_node_runs_the_build_of_its_architecture(c: &mut Cluster) -> Result<()> {
 
     // A current client needs a plugin for BuildKit.
     let config = tempfile::tempdir()?;
-    let plugins = config.path().join("cli-plugins");
-    fs::create_dir(&plugins)?;
-    std::os::unix::fs::symlink(Program::buildx()?.path(), plugins.join("docker-buildx"))?;
+    Program::link_buildx(config.path())?;
 
     // The first builds are uploaded from another engine, and the second are in the node's own.
     for (version, builder) in [("one", 2), ("two", 0)] {

@@ -83,6 +83,13 @@ impl Program {
         Program::of_forky("docker-buildx", "usr/libexec/docker/cli-plugins/docker-buildx")
     }
 
+    /// Gives buildx to a Docker client whose `DOCKER_CONFIG` is `config`.
+    pub fn link_buildx(config: &Path) -> Result<()> {
+        let plugins = config.join("cli-plugins");
+        fs::create_dir_all(&plugins)?;
+        Ok(std::os::unix::fs::symlink(Program::buildx()?.path(), plugins.join("docker-buildx"))?)
+    }
+
     /// Returns Traefik, which Debian lacks.
     pub fn traefik() -> Result<Program> {
         Program::of_conda_forge("traefik=3", "traefik")
