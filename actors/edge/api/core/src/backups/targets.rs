@@ -1,6 +1,7 @@
 //! Warns about backup targets that do not protect the data as the manifest expects.
 
 use jaco_endpoints::view::Warning;
+use jaco_kit_core::shell_quote;
 use jaco_model::entity::{BackupTarget, GroupKey, GroupOwner};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, prose};
@@ -110,9 +111,9 @@ pub fn lost_target_warnings(state: &State, node: &NodeId) -> Vec<Warning> {
             "{host} has the backup target {name}; without that node, its backups can be neither \
              made nor restored"
         );
-        let hint = format!(
-            "copy {path} to another node, and run `jaco volume target add {name} dir://NODE{path}`"
-        );
+        let url = shell_quote(&format!("dir://NODE{path}"));
+        let hint =
+            format!("copy {path} to another node, and run `jaco volume target add {name} {url}`");
         Fault::new(ErrorCode::TargetUnavailable, message).with("hint", hint)
     };
     jaco_queries::directory_targets(state, node).into_iter().map(warning).collect()

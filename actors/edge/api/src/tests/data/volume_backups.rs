@@ -246,12 +246,12 @@ async fn a_directory_on_the_node_of_the_data_draws_a_warning() {
 async fn the_removal_of_a_node_warns_of_the_target_on_it() {
     let server = shop().await;
     server.call(target("near", "dir://a/backups")).await.unwrap();
-    server.call(target("far", "dir://b/srv/backups/")).await.unwrap();
+    server.call(target("far", "dir://b/srv/my backups/")).await.unwrap();
     let removal = PlanNodeRemoval { name: "b".into(), query: RemoveNodeRequest { force: false } };
     let warnings = server.call(removal).await.unwrap().warnings;
     let [warning] = &warnings[..] else { panic!("{warnings:?}") };
     assert!(warning.message.starts_with("b has the backup target far;"), "{warning:?}");
-    assert!(warning.detail("hint").unwrap().ends_with("add far dir://NODE/srv/backups`"));
+    assert!(warning.detail("hint").unwrap().ends_with("add far 'dir://NODE/srv/my backups'`"));
 }
 
 #[actix_web::test]
