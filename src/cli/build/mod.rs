@@ -256,8 +256,8 @@ fn build_failed(step: &BuildStep, error: &dyn Display) -> Fault {
 
 fn cross_build_hint(platform: &str) -> String {
     format!(
-        "some nodes are {platform}; if this machine is not, install qemu-user-static, or set \
-         `platform` to keep the service off those nodes"
+        "some nodes are {platform}; if this machine is not, install docker-buildx and \
+         qemu-user-static, or set `platform` to keep the service off those nodes"
     )
 }
 
