@@ -36,11 +36,7 @@ impl<M> Life<M> {
         match self {
             Life::Member(member) => Ok(member),
             Life::Failed(fault) | Life::Rejoining(fault) => Err(fault.clone()),
-            Life::Uninitialized | Life::Joining | Life::HalfStarted => {
-                let message = "this node is not in a cluster yet";
-                let fault = Fault::new(ErrorCode::ClusterUninitialized, message);
-                Err(fault.with("hint", "jaco cluster init"))
-            }
+            Life::Uninitialized | Life::Joining | Life::HalfStarted => Err(not_in_cluster()),
         }
     }
 
@@ -74,14 +70,7 @@ impl<M> Life<M> {
                 let message = "this node is already rejoining its cluster";
                 Err(Fault::new(ErrorCode::Conflict, message).with("operation", "rejoin"))
             }
-            Life::Uninitialized => {
-                let message = "this node is not in a cluster";
-                let fault = Fault::new(ErrorCode::ClusterUninitialized, message);
-                Err(fault.with(
-                    "hint",
-                    "jaco cluster init, jaco node join, or jaco restore with a backup",
-                ))
-            }
+            Life::Uninitialized => Err(not_in_cluster()),
             // Use a non-retryable code, because a retry would have the same result.
             Life::HalfStarted | Life::Member(_) => {
                 let message = "this node's log is intact; no rejoin is needed";
@@ -159,4 +148,10 @@ fn duplicate_fault(host: &NodeName, address: &str) -> Fault {
                 its data directory, give it its own hostname and join it";
     let fault = Fault::new(ErrorCode::NodeFenced, message).with_host(host);
     fault.with("address", address).with("hint", hint)
+}
+
+/// A host that is in no cluster is as likely the replacement of a lost node as the first one.
+fn not_in_cluster() -> Fault {
+    Fault::new(ErrorCode::ClusterUninitialized, "this node is not in a cluster yet")
+        .with("hint", "jaco cluster init, jaco node join, or jaco restore with a backup")
 }

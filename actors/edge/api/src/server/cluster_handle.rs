@@ -220,6 +220,6 @@ impl fmt::Debug for Cluster {
 
 fn uninitialized() -> ApiError {
     Fault::new(ErrorCode::ClusterUninitialized, "this node is not in a cluster yet")
-        .with("hint", "jaco cluster init")
+        .with("hint", "jaco cluster init, jaco node join, or jaco restore with a backup")
         .into()
 }
