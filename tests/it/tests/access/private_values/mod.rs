@@ -17,8 +17,10 @@ const MARK: &str = "hush";
 const WEBHOOK_PORT: u16 = 8080;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Each failing service, with a part of its message.
-const FAILURES: [(&str, &str); 18] = [
+/// A failing service, with a part of its message.
+type Failure = (&'static str, &'static str);
+
+const FAILURES: [Failure; 18] = [
     ("security", "no-new-privileges:***"),
     ("logging", "max-size: ***"),
     ("storage", "create failed"),
@@ -56,15 +58,26 @@ fn no_failed_start_shows_a_planted_value() -> Result<()> {
         let reader = Reader { node, token: node.issue_token("reader", &["--scope", "read"])? };
         node.ok(&["apply", "--detach", PROJECT])?;
 
-        for (service, part) in FAILURES {
+        let failures = expected_failures(node)?;
+        for (service, part) in &failures {
             await_failure(&reader, service, part)?;
         }
         a_scheduled_command_fails(&reader)?;
-        each_failure_has_an_alert(&inbox)?;
-        each_failure_has_an_event(&reader)?;
+        each_failure_has_an_alert(&inbox, &failures)?;
+        each_failure_has_an_event(&reader, &failures)?;
         read_everything(&reader)?;
         check("the daemon's log", &fs::read_to_string(node.process().log())?)
     })
+}
+
+/// The containerd image store ignores `storage_opt`, so there that service runs.
+fn expected_failures(node: &Node) -> Result<Vec<Failure>> {
+    let driver_status = node.engine().get("/info")?["DriverStatus"].to_string();
+    let mut failures = Vec::from(FAILURES);
+    if driver_status.contains("io.containerd.snapshotter") {
+        failures.retain(|(service, _)| *service != "storage");
+    }
+    Ok(failures)
 }
 
 fn start_webhook(c: &mut Cluster, inbox: &Path) -> Result<Server> {
@@ -104,8 +117,8 @@ fn a_scheduled_command_fails(reader: &Reader<'_>) -> Result<()> {
     Ok(())
 }
 
-fn each_failure_has_an_alert(inbox: &Path) -> Result<()> {
-    let services = FAILURES.map(|(service, _)| format!("shop/{service} "));
+fn each_failure_has_an_alert(inbox: &Path, failures: &[Failure]) -> Result<()> {
+    let services = Vec::from_iter(failures.iter().map(|(service, _)| format!("shop/{service} ")));
     let others = ["rollout_failed", "shop/cron/tidy", "redis-server ***"];
     for part in services.iter().map(String::as_str).chain(others) {
         until_true(&format!("an alert with `{part}`"), TIMEOUT, || {
@@ -117,9 +130,9 @@ fn each_failure_has_an_alert(inbox: &Path) -> Result<()> {
     Ok(())
 }
 
-fn each_failure_has_an_event(reader: &Reader<'_>) -> Result<()> {
+fn each_failure_has_an_event(reader: &Reader<'_>, failures: &[Failure]) -> Result<()> {
     let page = reader.json("events")?;
-    for (service, part) in FAILURES {
+    for &(service, part) in failures {
         let is_reported =
             |event: &Value| event["service"] == service && has(&event["message"], part);
         ensure!(list(&page["events"])?.iter().any(is_reported), "{service}: {page:#}");
