@@ -88,7 +88,9 @@ fn only_a_new_image_of_the_own_platform_replaces_a_container() -> Result<()> {
 
 /// Makes `app:1` an index of two tags: `own` for the node's architecture, and `other` for another.
 fn publish_index(node: &Node, own: &str, other: &str) -> Result<()> {
-    let image_type = "application/vnd.docker.distribution.manifest.v2+json";
+    // The classic image store pushes the first type, and the containerd store the second.
+    let accept = "Accept: application/vnd.docker.distribution.manifest.v2+json, \
+                  application/vnd.oci.image.manifest.v1+json";
     let index_type = "application/vnd.docker.distribution.manifest.list.v2+json";
     let request = |tag: &str, options: &[&str]| -> Result<String> {
         let mut curl = node.host().command("curl");
@@ -99,10 +101,10 @@ fn publish_index(node: &Node, own: &str, other: &str) -> Result<()> {
     let own_arch = node.engine().get("/version")?["Arch"].clone();
     let mut manifests = Vec::new();
     for (tag, arch) in [(own, own_arch), (other, json!("s390x"))] {
-        let head = request(tag, &["--head", "--header", &format!("Accept: {image_type}")])?;
+        let head = request(tag, &["--head", "--header", accept])?;
         let header = |name: &str| head.lines().find_map(|line| line.strip_prefix(name));
         manifests.push(json!({
-            "mediaType": image_type,
+            "mediaType": header("content-type: ").context("no type")?,
             "digest": header("docker-content-digest: ").context("no digest")?,
             "size": header("content-length: ").context("no size")?.parse::<u64>()?,
             "platform": { "os": "linux", "architecture": arch },
