@@ -5,11 +5,13 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::hosts::engine;
 use crate::hosts::host::Host;
 use crate::run::run;
 
@@ -58,10 +60,25 @@ impl Host {
         self.mount_disk("disk.img", mount_point, bytes)
     }
 
-    /// Restarts the engine on an empty ext4 file system, without its images and containers.
+    /// Restarts the engine with its directory on an empty ext4 file system.
     pub fn small_engine_disk(&self, bytes: u64) -> Result<SmallDisk> {
         self.stop_engine()?;
         let disk = self.mount_disk("engine.img", self.docker_dir(), bytes)?;
+        self.start_engine()?;
+        Ok(disk)
+    }
+
+    /// Like [`Host::small_engine_disk`], and the disk also has the directory of containerd. The
+    /// containerd image store keeps there what a container writes outside of its volumes.
+    pub fn small_disk_with_containerd(&self, bytes: u64) -> Result<SmallDisk> {
+        self.stop_engine()?;
+        engine::stop_containerd(&self.layout)?;
+        let disk = self.mount_disk("engine.img", self.docker_dir(), bytes)?;
+        let directory = disk.path().join("containerd");
+        fs::create_dir(&directory)?;
+        fs::remove_dir_all(self.containerd_dir())?;
+        symlink(directory, self.containerd_dir())?;
+        engine::start_containerd(&self.layout)?;
         self.start_engine()?;
         Ok(disk)
     }

@@ -30,7 +30,7 @@ struct Night {
 #[test]
 fn a_night_with_five_causes_is_explained_in_the_morning() -> Result<()> {
     with_cluster("night", 2, 1, |c| {
-        c.node(0).host().small_engine_disk(DISK_BYTES)?;
+        c.node(0).host().small_disk_with_containerd(DISK_BYTES)?;
         import_script(c, IMAGE, include_str!("site.py"))?;
         c.healthy(&[0])?;
         let night = stage(c.node_mut(0))?;
