@@ -120,7 +120,10 @@ fn explain_in_the_terminal(node: &Node, night: &Night) -> Result<()> {
     ensure!(memory(&night.leak.flags())? > half_of_limit, "the leak does not show");
 
     let disk = node.jaco(&["why", "disk", node.name()])?.exits(0)?.stdout;
-    let largest = disk.lines().nth(1).unwrap_or_default();
+    // The machine's own disk comes first if it is fuller.
+    let mount_point = node.host().docker_dir().display().to_string();
+    let mut section = disk.lines().skip_while(|line| !line.starts_with(&mount_point));
+    let largest = section.nth(1).unwrap_or_default();
     ensure!(largest.ends_with("container reports-exporter-0.g1"), "{disk}");
     let log = node.jaco(&["logs", "reports", &night.export.since])?.exits(0)?;
     ensure!(log.stdout.contains("the export has failed"), "{log:?}");
