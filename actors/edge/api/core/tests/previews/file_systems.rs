@@ -2,6 +2,7 @@
 
 use crate::world::{World, answer};
 use jaco_api_core::{Facts, Inventory, Need, Options};
+use jaco_model::Fault;
 use jaco_model::data::UntrustedDirectory;
 
 /// The service with the photos is new beside this one, so it may get any node.
@@ -11,9 +12,14 @@ fn photos(keys: &str) -> String {
     format!("web: {{image: app, volumes: ['/mnt/photos:/photos'], x-jaco: {{{keys}}}}}")
 }
 
-/// Returns the notices of an apply, if `/mnt/photos` is on NFS on these nodes.
+/// Returns the messages of an apply's notices, if `/mnt/photos` is on NFS on these nodes.
 fn notices(world: &World, services: &str, nodes: &[&str]) -> Vec<String> {
-    let answer_with_nfs = |need, facts: &mut Facts| {
+    notices_about("nfs4", world, services, nodes).into_iter().map(|notice| notice.message).collect()
+}
+
+/// Returns the notices of an apply, if `/mnt/photos` has this file system on these nodes.
+fn notices_about(file_system: &str, world: &World, services: &str, nodes: &[&str]) -> Vec<Fault> {
+    let answer_of_nodes = |need, facts: &mut Facts| {
         let Need::Inventories(query) = need else { return answer(need, facts) };
         let inventory_of = |node: &str| {
             let mut inventory = Inventory::default();
@@ -21,7 +27,7 @@ fn notices(world: &World, services: &str, nodes: &[&str]) -> Vec<String> {
                 return inventory;
             }
             for path in &query.request.copied_paths {
-                let file_system_type = "nfs4".to_owned();
+                let file_system_type = file_system.to_owned();
                 let directory = UntrustedDirectory { path: path.clone(), file_system_type };
                 inventory.untrusted_directories.insert(path.clone(), directory);
             }
@@ -32,10 +38,9 @@ fn notices(world: &World, services: &str, nodes: &[&str]) -> Vec<String> {
         facts.inventories.insert(*query, answers);
     };
     let spec = world.compile(services);
-    let decision = world.try_decide_by(&spec, Options::default(), answer_with_nfs).unwrap();
-    let notices = decision.warnings.iter().filter(|warning| warning.is_notice());
-    let messages = notices.map(|notice| notice.message.clone());
-    messages.filter(|message| message.contains("nfs4")).collect()
+    let decision = world.try_decide_by(&spec, Options::default(), answer_of_nodes).unwrap();
+    let notices = decision.warnings.into_iter().filter(Fault::is_notice);
+    notices.filter(|notice| notice.message.contains(file_system)).collect()
 }
 
 #[test]
@@ -54,6 +59,16 @@ fn the_notice_names_the_nodes_and_the_cost() {
     ] {
         let found = notices(&world, &photos(keys), &["a"]);
         assert!(matches!(&found[..], [notice] if notice.ends_with(end)), "{keys}: {found:?}");
+    }
+}
+
+#[test]
+fn only_the_hint_for_a_tmpfs_warns_of_a_reboot() {
+    let world = World::running(OTHER_SERVICE);
+    for (file_system, warns) in [("tmpfs", true), ("nfs4", false)] {
+        let found = notices_about(file_system, &world, &photos("standby: auto"), &["a"]);
+        let hint = found[0].detail("hint").unwrap();
+        assert_eq!(hint.contains("a reboot also empties"), warns, "{hint}");
     }
 }
 
