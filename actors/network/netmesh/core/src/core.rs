@@ -279,7 +279,10 @@ impl NetmeshCore {
             effects.push(Effect::SendProbe { to, probe, size: None });
             effects.extend(monitor.next_mtu_probe(now.mono, self.sequence, mtu));
         }
-        effects.extend(self.repair(now.mono));
+        // On a slow host, repairs would otherwise become due faster than they are made.
+        if self.queued_repairs.is_empty() {
+            effects.extend(self.repair(now.mono));
+        }
         effects
     }
 
@@ -415,10 +418,9 @@ impl Core for NetmeshCore {
                 Err(fault) => self.on_failure(now.mono, &fault),
             },
             Input::Applied { op, result } if self.stage == Stage::Applying(op) => match result {
-                Ok(()) => {
-                    self.stage = Stage::Idle;
-                    self.is_due = true;
-                }
+                // Repairs that have become due meanwhile must wait. Otherwise a slow host would
+                // make one round of them after another, and never install a new mesh.
+                Ok(()) => effects.push(self.start_observe()),
                 Err(fault) => self.on_failure(now.mono, &fault),
             },
             // The result of an operation that is no longer awaited.
@@ -445,10 +447,12 @@ impl Core for NetmeshCore {
 
     fn check_invariants(&self) {
         let Some(desired) = &self.desired else { return };
-        let mut all: Vec<Ipv4Net> = Vec::new();
-        for net in desired.peers.values().flat_map(|peer| &peer.allowed) {
-            assert!(!all.iter().any(|other| crate::prefixes::overlap(other, net)), "{net} twice");
-            all.push(*net);
+        let allowed = desired.peers.values().flat_map(|peer| &peer.allowed);
+        let mut all = Vec::from_iter(allowed.map(Ipv4Net::trunc));
+        // A prefix that contains any other also contains the next one in this order.
+        all.sort();
+        for pair in all.windows(2) {
+            assert!(!pair[0].contains(&pair[1]), "{} twice", pair[1]);
         }
         assert!(self.monitors.keys().eq(desired.peers.keys()), "a path for each peer");
     }

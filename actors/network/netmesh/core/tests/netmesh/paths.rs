@@ -1,6 +1,6 @@
 //! Tests of several cores on a simulated network with virtual time and cut links.
 
-use crate::fixture::{Kernel, endpoint, mesh, peer};
+use crate::fixture::{Kernel, endpoint, matches_desired, mesh, peer};
 use crate::kernel_model;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::NodeId;
@@ -30,6 +30,10 @@ pub(crate) struct Net {
     /// Larger packets to and from each node are lost.
     largest: BTreeMap<u8, u16>,
     handshakes: bool,
+    /// The time that a kernel takes for each change.
+    millis_per_change: u64,
+    /// The result of each node's slow changes, and when it is due.
+    late_results: BTreeMap<u8, (u64, Input)>,
 }
 
 fn address(node: u8) -> Ipv4Addr {
@@ -48,8 +52,15 @@ impl Net {
             (number, Node { core, kernel, view, log: Vec::new(), rejects: false })
         };
         let nodes = (1..=count).map(node).collect();
-        let mut net =
-            Net { nodes, now: 0, cut: BTreeSet::new(), largest: BTreeMap::new(), handshakes: true };
+        let mut net = Net {
+            nodes,
+            now: 0,
+            cut: BTreeSet::new(),
+            largest: BTreeMap::new(),
+            handshakes: true,
+            millis_per_change: 0,
+            late_results: BTreeMap::new(),
+        };
         for number in 1..=count {
             let mut desired = mesh((1..=count).filter(|at| *at != number).map(|at| peer(at, &[])));
             desired.address = address(number);
@@ -123,7 +134,13 @@ impl Net {
                     return Some((number, Input::Applied { op, result: Err(refused()) }));
                 }
                 node.kernel.apply(&changes);
-                Some((number, Input::Applied { op, result: Ok(()) }))
+                let applied = Input::Applied { op, result: Ok(()) };
+                if self.millis_per_change == 0 {
+                    return Some((number, applied));
+                }
+                let due = self.now + self.millis_per_change * changes.len() as u64;
+                self.late_results.insert(number, (due, applied));
+                None
             }
             Effect::Listen { op, .. } => Some((number, Input::Listening { op, result: Ok(()) })),
             Effect::SendProbe { to, probe, size } => {
@@ -154,6 +171,10 @@ impl Net {
         while self.now < end {
             self.now += 50;
             for number in self.nodes.keys().copied().collect::<Vec<u8>>() {
+                if self.late_results.get(&number).is_some_and(|(due, _)| *due <= self.now) {
+                    let (_, applied) = self.late_results.remove(&number).unwrap();
+                    self.deliver(number, applied);
+                }
                 let now = self.clock();
                 let node = self.nodes.get_mut(&number).unwrap();
                 if node.core.deadline().is_some_and(|at| at <= now.mono) {
@@ -296,6 +317,23 @@ fn an_interface_deleted_without_an_event_is_recreated() {
     net.run(10_000);
     assert!(is_configured(net.kernel(1)), "{:?}", net.view(1).fault);
     assert_eq!(net.condition(1, 2), PathCondition::Ok);
+}
+
+/// Each of the ten paths is due for a repair every 5 seconds, but repairing all takes at least 10.
+#[test]
+fn slow_repairs_neither_pile_up_nor_keep_a_removed_peer() {
+    let absent_peers = |last: u8| mesh((2..=last).map(|number| peer(number, &[])));
+    let mut net = Net::new(1);
+    net.set_desired(1, absent_peers(11));
+    net.millis_per_change = 1_000;
+    net.run(600_000);
+    net.set_desired(1, absent_peers(10));
+    // At worst, the round in flight removes and adds each peer, and sets the interface down and up.
+    net.run(22_000);
+    assert!(matches_desired(&absent_peers(10), &net.kernel(1).installed));
+    net.log(1);
+    net.run(60_000);
+    assert!(net.log(1).iter().any(|line| line.contains("aim peer")), "the repairs go on");
 }
 
 #[test]
