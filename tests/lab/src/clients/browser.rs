@@ -15,9 +15,6 @@ use crate::run::run;
 
 const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../actors/edge/dashboard/tools");
 
-/// Other builds of Node.js bring their own npm, which conflicts with Debian's package.
-const NODE: [(&str, &str); 2] = [("node", "nodejs"), ("npm", "npm")];
-
 /// Chromium depends on no font, and draws no text without one.
 const CHROMIUM: [(&str, &str); 2] = [
     ("chromium", "chromium"),
@@ -68,17 +65,17 @@ impl Ui {
     }
 }
 
-/// Returns the directory of the dashboard's tools, after installing Node.js and the locked
-/// packages if they are missing.
+/// Returns the directory of the dashboard's tools, after installing the locked packages if they are
+/// missing. Node.js is not installed, because no Debian has a release that is new enough.
 pub fn dashboard_tools() -> Result<PathBuf> {
-    ensure_programs(&NODE)?;
     let tools = Path::new(TOOLS).canonicalize().context(TOOLS)?;
     let lock = fs::read_to_string(tools.join("package-lock.json")).context("package-lock.json")?;
     let stamp = format!(".lock-{}", cache_key(&lock));
     let modules = tools.join("node_modules");
     let install = |staging: &Path| {
         let mut npm = Command::new("npm");
-        run(npm.args(["ci", "--no-audit", "--no-fund"]).current_dir(&tools))?;
+        run(npm.args(["ci", "--no-audit", "--no-fund"]).current_dir(&tools))
+            .context("cannot install the dashboard's tools, which need Node.js 26 or newer")?;
         // npm installs in place, and `once` moves the finished directory back.
         fs::rename(&modules, staging)?;
         Ok(fs::write(staging.join(&stamp), "")?)

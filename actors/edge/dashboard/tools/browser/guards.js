@@ -71,7 +71,7 @@ export async function refusesAnotherSite(tab) {
 
   debug.on("Network.responseReceivedExtraInfo", (response) => statuses.push(response.statusCode));
   const marker = { "x-jaco-dashboard": (await credentials(tab))["x-jaco-dashboard"] };
-  /** @type {[string, RequestInit][]} */
+  /** @type {[string, Pick<RequestInit, "headers" | "method" | "mode"> & { body?: string }][]} */
   const attempts = [
     ["/v1/overview", {}],
     ["/v1/overview", { headers: marker }],
