@@ -61,7 +61,7 @@ pub use network::addresses::ipv6_of;
 pub use network::faults::Traffic;
 pub use network::port::reserve_port;
 pub use packages::debian::{Program, has_micromamba};
-pub use packages::debian_suite::{unpack_packages, unpack_packages_into};
+pub use packages::debian_suite::unpack_packages;
 pub use packages::python::{
     alembic_packages, python, python_linters, python_with_asyncssh, receiver_packages,
 };

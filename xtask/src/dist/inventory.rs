@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::license;
 use super::source::{Source, VERSION};
-use super::toolchain::Toolchain;
+use super::toolchain::{Toolchain, ask_compiler, rust_copyright};
 use crate::workspace::{cargo, metadata};
 
 /// The names of files with licences and notices start with one of these, in any case.
@@ -43,14 +43,13 @@ impl Inventory {
         let (mut inventory, metadata) = (Self(BTreeMap::new()), metadata()?);
         for toolchain in toolchains {
             inventory.add_crates(&toolchain.target(), &metadata)?;
-            inventory.add_rust_library(toolchain)?;
             inventory.add_c_libraries(toolchain)?;
         }
         for processor in clients {
             inventory.add_crates(&format!("{}-apple-darwin", processor.machine()), &metadata)?;
-            // Rust has one list of notices for all systems. The C library is part of macOS.
-            inventory.add_rust_library(&Toolchain::of(Processor::Amd64)?)?;
         }
+        // Rust has one list of notices for all systems. The C library of a client is part of macOS.
+        inventory.add_rust_library()?;
         Ok(inventory)
     }
 
@@ -78,16 +77,16 @@ impl Inventory {
         Ok(())
     }
 
-    fn add_rust_library(&mut self, toolchain: &Toolchain) -> Result<()> {
-        let rust = toolchain.output("rustc", &["--version"])?;
+    fn add_rust_library(&mut self) -> Result<()> {
+        let rust = ask_compiler("rustc", &["--version"])?;
         let rust = rust.split(' ').nth(1).context("rustc printed no version")?;
-        let files = vec![toolchain.rust_copyright()?];
+        let files = vec![rust_copyright()?];
         self.add("rust-std", rust, "(MIT OR Apache-2.0) AND Unicode-3.0", files).map(drop)
     }
 
     fn add_c_libraries(&mut self, toolchain: &Toolchain) -> Result<()> {
         let args = ["-E", "-dM", "-include", "features.h", "-x", "c", "/dev/null"];
-        let macros = toolchain.output(toolchain.gcc(), &args)?;
+        let macros = ask_compiler(toolchain.gcc(), &args)?;
         let value = |name: &str| {
             let start = format!("#define {name} ");
             macros.lines().find_map(|line| line.strip_prefix(&start)).context(start)

@@ -1,20 +1,13 @@
 //! The compilers and C library for a processor, on an amd64 machine.
-//!
-//! For arm64 they are the machine's if rustup has that target. Otherwise they are Debian's, which
-//! are unpacked once and run in their own root directory.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
-use jaco_lab::{
-    BuildPaths, Profile, build_static, ensure_programs, output, release_command,
-    unpack_packages_into,
-};
+use anyhow::{Context, Result, ensure};
+use jaco_lab::{Profile, build_static, ensure_programs, output, release_command};
 use jaco_release::Processor;
 
-use super::namespace;
-use crate::workspace::{cargo, root, step, target_dir};
+use crate::workspace::{step, target_dir};
 
 const ARM64_GCC: &str = "aarch64-linux-gnu-gcc";
 
@@ -24,28 +17,26 @@ const ARM64_PROGRAMS: [(&str, &str); 2] = [
     ("/usr/aarch64-linux-gnu/lib/libc.a", "libc6-dev-arm64-cross"),
 ];
 
-/// A Debian suite whose Rust is new enough.
-const SUITE: &str = "forky";
-
 /// The means to build for one processor.
 #[derive(Debug)]
 pub(super) struct Toolchain {
     pub(super) processor: Processor,
-    /// The unpacked Debian, unless the machine's programs are used.
-    debian: Option<PathBuf>,
 }
 
 impl Toolchain {
-    /// Finds the toolchain, and downloads what it lacks.
+    /// Finds the toolchain, and installs the Debian packages that it lacks.
     pub(super) fn of(processor: Processor) -> Result<Self> {
-        let mut toolchain = Self { processor, debian: None };
+        let toolchain = Self { processor };
         if processor == Processor::Arm64 {
-            let args = ["--print", "target-libdir", "--target", &toolchain.target()];
-            if Path::new(&toolchain.output("rustc", &args)?).is_dir() {
-                ensure_programs(&ARM64_PROGRAMS)?;
-            } else {
-                toolchain.debian = Some(unpack_debian()?);
-            }
+            let target = toolchain.target();
+            let libraries =
+                ask_compiler("rustc", &["--print", "target-libdir", "--target", &target])?;
+            ensure!(
+                Path::new(&libraries).is_dir(),
+                "Rust lacks its libraries for arm64; run `rustup target add {target}`, or pass \
+                 --arch amd64"
+            );
+            ensure_programs(&ARM64_PROGRAMS)?;
         }
         Ok(toolchain)
     }
@@ -63,15 +54,6 @@ impl Toolchain {
         // With its own directory, this build does not wait for the lock of the other one.
         let (target, directory) = (self.target(), target_dir()?.join("cross"));
         let mut build = release_command(&target)?;
-        if self.debian.is_some() {
-            output(&mut cargo(["fetch", "--locked", "--target", &target])?)
-                .context("cargo fetch")?;
-            let mut inside = self.command("cargo")?;
-            // No path of the machine is visible there, so none needs to be replaced.
-            inside.args(build.get_args()).arg("--offline");
-            inside.env("RUSTFLAGS", "-C target-feature=+crt-static");
-            build = inside;
-        }
         build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", ARM64_GCC);
         step(
             "build for arm64",
@@ -90,41 +72,18 @@ impl Toolchain {
     /// Returns the copyright file of the Debian package of a C library, such as `libc6-dev`.
     pub(super) fn copyright(&self, package: &str) -> PathBuf {
         let suffix = if self.processor == Processor::Arm64 { "-arm64-cross" } else { "" };
-        let root = self.debian.as_deref().unwrap_or(Path::new("/"));
-        root.join(format!("usr/share/doc/{package}{suffix}/copyright"))
-    }
-
-    /// Returns the file with the notices of the standard library and of the crates in it.
-    pub(super) fn rust_copyright(&self) -> Result<PathBuf> {
-        Ok(match &self.debian {
-            Some(root) => root.join("usr/share/doc/libstd-rust-dev/copyright"),
-            None => Path::new(&self.output("rustc", &["--print", "sysroot"])?)
-                .join("share/doc/rust/COPYRIGHT-library.html"),
-        })
-    }
-
-    /// Runs one of the toolchain's programs and returns its trimmed output.
-    pub(super) fn output(&self, program: &str, args: &[&str]) -> Result<String> {
-        let printed = output(self.command(program)?.args(args)).context(program.to_owned())?;
-        Ok(printed.trim().to_owned())
-    }
-
-    fn command(&self, program: &str) -> Result<Command> {
-        let Some(debian) = &self.debian else { return Ok(Command::new(program)) };
-        let mut command = namespace::unshare()?;
-        command.args(["--mount", "sh", "-c", include_str!("cross.sh"), "cross.sh"]);
-        command.arg(debian).arg(root()?).arg(BuildPaths::find()?.registry());
-        command.arg(target_dir()?.join("cross")).arg(program);
-        Ok(command)
+        PathBuf::from(format!("/usr/share/doc/{package}{suffix}/copyright"))
     }
 }
 
-/// Returns a root directory with Debian's compilers for arm64, unpacking it on first use.
-fn unpack_debian() -> Result<PathBuf> {
-    namespace::check_support()
-        .context("run `rustup target add aarch64-unknown-linux-gnu`, or pass --arch amd64")?;
-    let [(_, gcc), (_, libc)] = ARM64_PROGRAMS;
-    let directory = target_dir()?.join("debian/rust-arm64");
-    unpack_packages_into(&directory, SUITE, &["cargo", "libstd-rust-dev:arm64", gcc, libc])?;
-    Ok(directory)
+/// Returns the file with the notices of the standard library and of the crates in it.
+pub(super) fn rust_copyright() -> Result<PathBuf> {
+    let sysroot = ask_compiler("rustc", &["--print", "sysroot"])?;
+    Ok(Path::new(&sysroot).join("share/doc/rust/COPYRIGHT-library.html"))
+}
+
+/// Runs a compiler and returns its trimmed output.
+pub(super) fn ask_compiler(program: &str, args: &[&str]) -> Result<String> {
+    let printed = output(Command::new(program).args(args)).context(program.to_owned())?;
+    Ok(printed.trim().to_owned())
 }

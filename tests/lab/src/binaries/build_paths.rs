@@ -36,7 +36,7 @@ impl BuildPaths {
 
     /// Returns the directory with the sources of third-party crates.
     #[must_use]
-    pub fn registry(&self) -> PathBuf {
+    fn registry(&self) -> PathBuf {
         self.cargo_home.join("registry")
     }
 

@@ -48,17 +48,12 @@ pub(crate) fn usr(release: EngineRelease) -> Result<Option<PathBuf>> {
 }
 
 /// Returns a root directory with `packages` of a suite and their dependencies, unpacking it on
-/// first use. A package for another processor is written as `name:arm64`.
+/// first use.
 pub fn unpack_packages(name: &str, suite: &str, packages: &[&str]) -> Result<PathBuf> {
     let root = Path::new(DATA_ROOT).join(format!("packages/{name}-{suite}"));
-    unpack_packages_into(&root, suite, packages)?;
-    Ok(root)
-}
-
-/// Like [`unpack_packages`], into a directory of the caller, who need not be root.
-pub fn unpack_packages_into(root: &Path, suite: &str, packages: &[&str]) -> Result<()> {
     let what = format!("{} of Debian {suite}", packages.join(", "));
-    once(root, &what, || root.is_dir(), |staging| unpack(staging, suite, packages))
+    once(&root, &what, || root.is_dir(), |staging| unpack(staging, suite, packages))?;
+    Ok(root)
 }
 
 /// Returns a short digest, to name a cache after the list of its contents.
@@ -106,12 +101,8 @@ fn remove(directory: &Path) -> Result<()> {
 
 fn unpack(root: &Path, suite: &str, packages: &[&str]) -> Result<()> {
     let apt = Apt::new(root, suite)?;
-    let foreign = packages.iter().filter_map(|package| package.split_once(':'));
-    let options: Vec<_> =
-        foreign.map(|(_, architecture)| format!("-oAPT::Architectures::={architecture}")).collect();
-    let options: Vec<_> = options.iter().map(String::as_str).collect();
-    apt.run(&[&options, &["update"][..]].concat())?;
-    apt.run(&[&options, &["install", "--yes", "--download-only"][..], packages].concat())?;
+    apt.run(&["update"])?;
+    apt.run(&[&["install", "--yes", "--download-only"][..], packages].concat())?;
     for name in ["bin", "sbin", "lib", "lib64"] {
         fs::create_dir_all(root.join("usr").join(name))?;
         std::os::unix::fs::symlink(format!("usr/{name}"), root.join(name))?;
