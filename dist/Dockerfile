@@ -5,7 +5,7 @@
 # See "Build the binary" in docs/reference/installation.md.
 
 # A Debian with Rust, rustup and a C compiler.
-ARG BASE=rust:1.95-bookworm
+ARG BASE=rust:1.100-bookworm
 
 # The compiler runs on the builder's own processor, because emulation is many times slower.
 FROM --platform=$BUILDPLATFORM $BASE AS toolchain

@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: ${{ inputs.command && 360 || 120 }}
     # The labs make namespaces and control groups, and keep their engines outside the overlay.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --cgroupns=host --init
       volumes: [/var/lib/jaco-lab]
     steps:
@@ -35,6 +35,9 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -50,7 +53,7 @@ jobs:
   cargo-test:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    container: rust:1.95-slim-bookworm
+    container: rust:1.100-slim-bookworm
     steps:
       - uses: actions/checkout@v6
         with:

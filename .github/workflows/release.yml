@@ -81,7 +81,7 @@ jobs:
     needs: [origin, macos]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     outputs:
       artifact: ${{ steps.upload.outputs.artifact-id }}
     steps:

@@ -35,7 +35,7 @@ impl Ci {
         phases.end("tidy");
         scripts::check()?;
         phases.end("scripts");
-        Manual::default().run()?;
+        Manual::default().build()?;
         phases.end("manual");
         if self.no_build {
             return Ok(ExitCode::SUCCESS);

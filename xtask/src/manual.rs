@@ -19,7 +19,7 @@ use jaco_lab::output;
 use crate::workspace::{cargo, empty_directory, root, step, target_dir};
 use sources::Sources;
 
-const MDBOOK_VERSION: &str = "0.5.2";
+const MDBOOK_VERSION: &str = "0.5.4";
 
 /// Build the manual as a web site with search, which also works from a file.
 #[derive(Debug, Default, FromArgs)]
@@ -36,6 +36,10 @@ pub(crate) struct Manual {
 
 impl Manual {
     pub(crate) fn run(self) -> Result<ExitCode> {
+        self.build().map(|()| ExitCode::SUCCESS)
+    }
+
+    pub(crate) fn build(self) -> Result<()> {
         let target = target_dir()?;
         let (book, site) = (target.join("manual-sources"), target.join("manual"));
         self.copy_into(&book)?;
@@ -43,7 +47,7 @@ impl Manual {
         step("build the manual", build.arg("build").arg(&book).arg("--dest-dir").arg(&site))?;
         built::check_links(&site)?;
         println!("{}", site.join("index.html").display());
-        Ok(ExitCode::SUCCESS)
+        Ok(())
     }
 
     fn copy_into(&self, book: &Path) -> Result<()> {

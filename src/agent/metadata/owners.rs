@@ -26,7 +26,7 @@ pub(crate) fn shift_attribute(name: &str, value: &mut [u8], shifts: IdShifts) {
     let user = |uid| shifted_user(uid, shifts);
     let group = |gid| shifted_group(gid, shifts);
     if ACLS.contains(&name) {
-        for entry in value.get_mut(ACL_HEAD..).unwrap_or_default().chunks_exact_mut(8) {
+        for entry in value.get_mut(ACL_HEAD..).unwrap_or_default().as_chunks_mut::<8>().0 {
             match [entry[0], entry[1]] {
                 ACL_USER => rewrite(&mut entry[4..], user),
                 ACL_GROUP => rewrite(&mut entry[4..], group),

@@ -11,7 +11,6 @@ use jaco_postgres::files::RUN_FLAG;
 use jaco_wal::protocol::{SessionKind, malformed, parse_position, parse_size};
 use jaco_wal::sync_setting::STANDBY_NAMES;
 use jaco_wire::agent::{ServerCheck, ServerRun, WalReceiverNews, WalReceiverObstacle};
-use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io;
 use std::sync::Arc;
@@ -49,7 +48,7 @@ pub(super) fn watch(
 fn watch_in_one_session(
     wal_receiver: &Arc<WalReceiver>,
     daemon: &Connection,
-) -> Result<Infallible, WalReceiverObstacle> {
+) -> Result<!, WalReceiverObstacle> {
     let is_wanted = || daemon.is_open();
     let mut session = Session::open(&wal_receiver.server, SessionKind::Checks, &is_wanted)?;
     let mut last_inspection: Option<Stopwatch> = None;

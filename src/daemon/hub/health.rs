@@ -7,7 +7,6 @@ use jaco_liveness_core::health::{Check, Outcome};
 use jaco_model::entity::Defect;
 use jaco_raft::{Disk, HostDisk};
 use jaco_wiring::HealthStatus;
-use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
@@ -65,7 +64,7 @@ impl Hub {
     }
 
     /// Reads the load on this thread, because another one may not get its turn.
-    async fn watch_load(&self) -> Infallible {
+    async fn watch_load(&self) -> ! {
         loop {
             tokio::time::sleep(WATCH_EVERY).await;
             if let Ok(processors) = std::thread::available_parallelism()

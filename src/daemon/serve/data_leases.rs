@@ -21,7 +21,6 @@ use jaco_model::entity::{GroupKey, Instance};
 use jaco_runtime_core::DaemonPlan;
 use jaco_state::State;
 use jaco_volumes::{SyncPlan, Volumes};
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -53,7 +52,7 @@ pub(super) struct DataLeases {
 
 impl DataLeases {
     /// Has the leases withdrawn while `jaco install` runs.
-    pub(super) async fn watch_installations(&self) -> Infallible {
+    pub(super) async fn watch_installations(&self) -> ! {
         let mut told = DaemonPlan::Run;
         let mut published = None;
         loop {

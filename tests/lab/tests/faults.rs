@@ -1,7 +1,5 @@
 //! Injected faults affect only their target, can be healed, and do not outlive the lab.
 
-#![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
-
 use std::env;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, ErrorKind, Write};

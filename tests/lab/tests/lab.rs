@@ -1,7 +1,5 @@
 //! A lab comes up with working engines and leaves nothing behind, however its owner ends.
 
-#![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
-
 use std::env;
 use std::fs;
 use std::io::{BufRead, BufReader};

@@ -4,11 +4,6 @@
 //! It shares no code with the product, so that a test compares two independent implementations.
 
 #![forbid(unsafe_code)]
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "what a container prints is part of its behaviour under test"
-)]
 
 mod client;
 mod clock;

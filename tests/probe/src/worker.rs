@@ -11,7 +11,7 @@ use crate::settings::Settings;
 pub(crate) fn run(settings: &Settings) -> ExitCode {
     let identity = Identity::read();
     println!("probe: worker on {} instance {}", identity.hostname, identity.instance);
-    for tick in 1_u64.. {
+    for tick in 1..=u64::MAX {
         match &settings.peer {
             None => println!("tick {tick}"),
             Some(url) => match client::fetch(url, settings.timeout) {

@@ -1,7 +1,5 @@
 //! Runs the probe as a process and checks its documented behaviour with real sockets and signals.
 
-#![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
-
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, UdpSocket};
 use std::process::{Child, Command, ExitStatus, Stdio};

@@ -1,11 +1,6 @@
 //! The simulator's command line, invoked by `cargo xtask sim`.
 
 #![forbid(unsafe_code)]
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "a command line tool's output is its product"
-)]
 
 use argh::FromArgs;
 use jaco_sim::{

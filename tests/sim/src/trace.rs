@@ -74,7 +74,6 @@ impl Trace {
     }
 }
 
-#[expect(clippy::print_stdout, reason = "a trace on demand is for the terminal")]
 fn print(line: &str) {
     println!("{line}");
 }

@@ -4,7 +4,6 @@
 //! nothing, because the private address of a host behind NAT may lead to another host.
 
 use crate::address::CONNECT_TIMEOUT;
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -26,8 +25,8 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<Option<TcpListener>> {
 }
 
 /// Sends the greeting to each caller, until the future is dropped.
-pub(crate) async fn serve(listener: Option<TcpListener>, greeting: &str) -> Infallible {
-    let Some(listener) = listener else { return std::future::pending().await };
+pub(crate) async fn serve(listener: Option<TcpListener>, greeting: &str) -> ! {
+    let Some(listener) = listener else { std::future::pending::<!>().await };
     loop {
         match listener.accept().await {
             // The leader reports a greeting that does not arrive.

@@ -133,8 +133,7 @@ impl Disk for HostDisk {
             .truncate(false)
             .mode(0o600)
             .open(path)?;
-        let backend = FileBackend::new(file).map_err(io::Error::other)?;
-        Ok(Box::new(backend))
+        Ok(Box::new(FileBackend::new(file)))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {

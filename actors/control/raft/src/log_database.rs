@@ -177,7 +177,7 @@ fn write_entries(entries: &mut EntryTable<'_>, batch: &Batch) -> Result<(), redb
     match batch.trim {
         Trim::Keep => {}
         Trim::Prefix(to) => entries.retain_in(..=to.index, |_, _| false)?,
-        Trim::Whole(_) => entries.retain_in::<u64, _>(.., |_, _| false)?,
+        Trim::Whole(_) => entries.retain_in(.., |_, _| false)?,
     }
     if let Some(first) = batch.entries.first() {
         // New entries replace the whole suffix, even if it was longer.
@@ -222,35 +222,33 @@ fn database_error(action: &'static str, path: &Path, error: impl Into<redb::Erro
 mod backend {
     //! Adapter: redb takes its backend by value, but `Disk` returns a trait object.
 
-    use std::io;
-
-    use redb::StorageBackend;
+    use redb::{BackendError, StorageBackend};
 
     #[derive(Debug)]
     pub(super) struct Boxed(pub(super) Box<dyn StorageBackend>);
 
     impl StorageBackend for Boxed {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, BackendError> {
             self.0.len()
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             self.0.read(offset, out)
         }
 
-        fn set_len(&self, len: u64) -> io::Result<()> {
+        fn set_len(&self, len: u64) -> Result<(), BackendError> {
             self.0.set_len(len)
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             self.0.sync_data()
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             self.0.write(offset, data)
         }
 
-        fn close(&self) -> io::Result<()> {
+        fn close(&self) -> Result<(), BackendError> {
             self.0.close()
         }
     }

@@ -3,12 +3,13 @@
 //! A whole object is streamed. Only a delta needs its base and its result in memory.
 
 use crate::faults::damaged;
+use flate2::{Decompress, FlushDecompress, Status};
 use gix_hash::{ObjectId, oid};
 use gix_object::Kind;
 use gix_pack::cache::lru::MemoryCappedHashmap;
 use gix_pack::data::decode::{entry, header};
 use gix_pack::data::{Entry, File, Offset};
-use gix_zlib::{Decompress, FlushDecompress, Inflate, Status};
+use gix_zlib::Inflate;
 use jaco_model::Fault;
 use std::ops::Range;
 use std::path::Path;
@@ -19,6 +20,8 @@ const PIECE_BYTES: usize = 64 << 10;
 
 /// The room for results of deltas, which are often the bases of further ones.
 const CACHE_BYTES: usize = 16 << 20;
+/// An entry is a zlib stream, not a bare deflate one.
+const HAS_ZLIB_HEADER: bool = true;
 
 /// The receiver of an object's content, piece by piece.
 pub(crate) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), Fault>;
@@ -36,7 +39,7 @@ impl Pack {
     pub(crate) fn open(path: &Path) -> Result<Pack, Fault> {
         Ok(Pack {
             file: File::at(path, HASH).map_err(damaged)?,
-            stream: Decompress::new(),
+            stream: Decompress::new(HAS_ZLIB_HEADER),
             piece: vec![0; PIECE_BYTES],
             inflate: Inflate::default(),
             cache: MemoryCappedHashmap::new(CACHE_BYTES),
@@ -69,7 +72,7 @@ impl Pack {
     /// Decompresses an entry into `sink`, and returns the offset of the next one.
     pub(crate) fn stream(&mut self, entry: &Entry, sink: Sink<'_>) -> Result<Offset, Fault> {
         let input = self.file.entry_slice(entry.data_offset..self.extent().end).unwrap_or_default();
-        self.stream.reset();
+        self.stream.reset(HAS_ZLIB_HEADER);
         loop {
             let rest = &input[self.stream.total_in() as usize..];
             let before = self.stream.total_out();

@@ -2,7 +2,6 @@
 //! fails.
 
 mod files;
-mod handles;
 mod login;
 
 use crate::retry::Retrier;

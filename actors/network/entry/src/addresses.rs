@@ -5,14 +5,13 @@
 
 use crate::Error;
 use crate::host::{connect, read_host};
-use futures_util::TryStreamExt;
 use jaco_entry_core::{Binding, LIFETIME};
 use jaco_model::name::ENTRY_LABEL_SUFFIX;
 use rtnetlink::packet_route::address::{
-    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, CacheInfo,
+    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage,
 };
 use rtnetlink::{AddressMessageBuilder, Handle};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 const LIFETIME_S: u32 = LIFETIME.as_secs() as u32;
 
@@ -21,26 +20,29 @@ const LABEL_MAX: usize = 15;
 
 /// Adds an address to the interface with this name, or renews it.
 pub(crate) async fn assign(netlink: &Handle, binding: Binding, name: &str) -> Result<(), Error> {
-    let Binding { address, interface } = binding;
-    let prefix_len = if address.is_ipv4() { 32 } else { 128 };
-    let mut request = netlink.address().add(interface, address, prefix_len).replace();
-    // The preferred lifetime stays 0, so that the host does not choose the address as a source.
-    let mut lifetimes = CacheInfo::default();
-    lifetimes.ifa_valid = LIFETIME_S;
-    let mark = match address {
-        IpAddr::V4(_) => AddressAttribute::Label(label(name)),
+    // The preferred lifetime is 0, so that the host does not choose the address as a source.
+    let message = message_of(binding).lifetimes(0, LIFETIME_S);
+    let marked = match binding.address {
+        IpAddr::V4(_) => message.label(label(name)),
         // The core has asked the link already, and the kernel would take another second.
-        IpAddr::V6(_) => AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute),
+        IpAddr::V6(_) => message.flags(AddressFlags::NoDad | AddressFlags::NoPrefixRoute),
     };
-    request.message_mut().attributes.extend([AddressAttribute::CacheInfo(lifetimes), mark]);
+    let request = netlink.address().replace(marked.build());
     request.execute().await.map_err(Error::netlink("add the address"))
+}
+
+fn message_of(Binding { address, interface }: Binding) -> AddressMessageBuilder<IpAddr> {
+    let prefix_len = if address.is_ipv4() { 32 } else { 128 };
+    AddressMessageBuilder::<IpAddr>::new().ifindex(interface).address(address, prefix_len)
 }
 
 /// Returns true if the interface has the address from [`assign`].
 pub(crate) async fn exists(netlink: &Handle, binding: Binding) -> Result<bool, Error> {
-    let request = netlink.address().get().set_link_index_filter(binding.interface);
-    let found = request.set_address_filter(binding.address).execute().try_collect::<Vec<_>>();
-    Ok(found.await.map_err(Error::netlink("list the addresses"))?.iter().any(is_assigned))
+    let all =
+        jaco_netlink::addresses(netlink).await.map_err(Error::netlink("list the addresses"))?;
+    let address = AddressAttribute::Address(binding.address);
+    let mut on_interface = all.iter().filter(|message| message.header.index == binding.interface);
+    Ok(on_interface.any(|message| message.attributes.contains(&address) && is_assigned(message)))
 }
 
 fn label(interface: &str) -> String {
@@ -50,7 +52,7 @@ fn label(interface: &str) -> String {
 
 /// Returns true for an address that [`assign`] has added.
 pub(crate) fn is_assigned(message: &AddressMessage) -> bool {
-    let marks = AddressHeaderFlags::Nodad | AddressHeaderFlags::Deprecated;
+    let marks = AddressHeaderFlags::NoDad | AddressHeaderFlags::Deprecated;
     let is_marked = message.header.prefix_len == 128 && message.header.flags.contains(marks);
     message.attributes.iter().any(|attribute| match attribute {
         AddressAttribute::Label(label) => label.ends_with(ENTRY_LABEL_SUFFIX),
@@ -61,16 +63,7 @@ pub(crate) fn is_assigned(message: &AddressMessage) -> bool {
 
 /// Removes an address if it exists.
 pub(crate) async fn unassign(netlink: &Handle, binding: Binding) -> Result<(), Error> {
-    let index = binding.interface;
-    let message = match binding.address {
-        IpAddr::V4(address) => {
-            AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(address, 32).build()
-        }
-        IpAddr::V6(address) => {
-            AddressMessageBuilder::<Ipv6Addr>::new().index(index).address(address, 128).build()
-        }
-    };
-    let removed = netlink.address().del(message).execute().await;
+    let removed = netlink.address().del(message_of(binding).build()).execute().await;
     match removed.map_err(Error::netlink("remove the address")) {
         Err(error) if error.is_gone() => Ok(()),
         other => other,

@@ -5,10 +5,10 @@
 use crate::host::{connect, is_outdated_by, read_host};
 use crate::link_socket::LinkSocket;
 use crate::{DnsProviders, Error, addresses, command};
-use futures_util::{FutureExt, StreamExt};
 use jaco_entry_core::{Binding, Effect, HostNetwork, Input, Interface, Mac};
 use jaco_kit::{Branch, error_chain, task};
 use jaco_kit_core::OpId;
+use jaco_netlink::Events;
 use rtnetlink::MulticastGroup::{Ipv4Ifaddr, Ipv4Route, Ipv6Ifaddr, Ipv6Route, Link};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -92,10 +92,8 @@ impl Worker {
     /// Returns `Ok` when the handle is gone.
     async fn run(&mut self, effects: &mut mpsc::UnboundedReceiver<Effect>) -> Result<(), Error> {
         let groups = [Link, Ipv4Ifaddr, Ipv6Ifaddr, Ipv4Route, Ipv6Route];
-        let (connection, _handle, mut events) = rtnetlink::new_multicast_connection(&groups)
-            .map_err(Error::io("subscribe to netlink events"))?;
-        let connection = tokio::spawn(task::isolated("netlink-events", connection));
-        let _connection = task::AbortOnDrop::of(&connection);
+        let mut events =
+            Events::subscribe(&groups).map_err(Error::io("subscribe to netlink events"))?;
         self.scan().await?;
         loop {
             tokio::select! {
@@ -104,11 +102,10 @@ impl Worker {
                     None => return Ok(()),
                 },
                 event = events.next() => {
-                    let ended = || Error::io("read netlink events")(io::ErrorKind::BrokenPipe.into());
-                    let (event, _) = event.ok_or_else(ended)?;
+                    let event = event.map_err(Error::io("read netlink events"))?;
                     if self.host.as_ref().is_none_or(|host| is_outdated_by(host, &event)) {
                         // The scan covers the rest of a burst.
-                        while let Some(Some(_)) = events.next().now_or_never() {}
+                        events.skip_pending();
                         self.scan().await?;
                     }
                 }

@@ -2,12 +2,12 @@
 
 use crate::Error;
 use crate::addresses::is_assigned;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::StreamExt;
 use ipnet::IpNet;
 use jaco_entry_core::{HostNetwork, Interface, Mac};
-use jaco_kit::task;
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
-use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
+use jaco_netlink::Event;
+use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
@@ -21,10 +21,7 @@ const NOWHERE_IPV6: Ipv6Addr = Ipv6Addr::new(0x2000, 0, 0, 0, 0, 0, 0, 1);
 
 /// Opens an rtnetlink socket, which closes with the last handle.
 pub(crate) fn connect() -> Result<Handle, Error> {
-    let (connection, handle, _) =
-        rtnetlink::new_connection().map_err(Error::io("open a netlink socket"))?;
-    tokio::spawn(task::isolated("netlink-socket", connection));
-    Ok(handle)
+    jaco_netlink::connect().map_err(Error::io("open a netlink socket"))
 }
 
 /// Returns the network of this host.
@@ -33,9 +30,8 @@ pub(crate) fn connect() -> Result<Handle, Error> {
 /// Fails if a netlink request fails.
 pub async fn read_host() -> Result<HostNetwork, Error> {
     let netlink = connect()?;
-    let links: Vec<LinkMessage> =
-        netlink.link().get().execute().try_collect().await.map_err(Error::netlink("list links"))?;
-    let addresses = netlink.address().get().execute().try_collect::<Vec<AddressMessage>>().await;
+    let links = jaco_netlink::links(&netlink).await.map_err(Error::netlink("list links"))?;
+    let addresses = jaco_netlink::addresses(&netlink).await;
     let addresses = addresses.map_err(Error::netlink("list addresses"))?;
     let ipv4 = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(NOWHERE_IPV4, 32).build();
     let ipv6 = RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(NOWHERE_IPV6, 128).build();
@@ -60,7 +56,8 @@ pub async fn read_host() -> Result<HostNetwork, Error> {
 
 /// Returns the attributes of the route that the kernel would take, or none without a route.
 async fn look_up(netlink: &Handle, destination: RouteMessage) -> Vec<RouteAttribute> {
-    let mut routes = Box::pin(netlink.route().get(destination).execute());
+    let Ok(request) = netlink.route().lookup(destination) else { return Vec::new() };
+    let mut routes = Box::pin(request.execute());
     routes.next().await.and_then(Result::ok).map(|route| route.attributes).unwrap_or_default()
 }
 
@@ -90,7 +87,7 @@ fn interface_of(link: &LinkMessage) -> Option<Interface> {
     for attribute in &link.attributes {
         match attribute {
             LinkAttribute::IfName(name) => interface.name.clone_from(name),
-            LinkAttribute::Address(bytes) if !flags.contains(LinkFlags::Noarp) => {
+            LinkAttribute::Address(bytes) if !flags.contains(LinkFlags::NoArp) => {
                 interface.mac = bytes.as_slice().try_into().ok().map(Mac);
             }
             _ => {}
@@ -131,10 +128,7 @@ fn address_of(message: &AddressMessage) -> Option<IpAddr> {
 }
 
 /// Returns true if `host` may be outdated after this event. Containers and renewals cause most events.
-pub(crate) fn is_outdated_by(
-    host: &HostNetwork,
-    event: &NetlinkMessage<RouteNetlinkMessage>,
-) -> bool {
+pub(crate) fn is_outdated_by(host: &HostNetwork, event: &Event) -> bool {
     // Anything else means that events were lost.
     let NetlinkPayload::InnerMessage(change) = &event.payload else { return true };
     match change {

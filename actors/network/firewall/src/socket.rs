@@ -4,11 +4,13 @@ use crate::constants::{ack, batch, control, family, flag, generation, operation,
 use crate::error::Error;
 use crate::wire::{Body, Frame, Message, find, frames, number, text};
 use netlink_sys::SocketAddr;
-use netlink_sys::protocols::NETLINK_NETFILTER;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{RecvFlags, SendFlags, recv, send, sockopt};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
+
+/// The netlink protocol of netfilter, from `linux/netlink.h`.
+const NETLINK_NETFILTER: i32 = 12;
 
 /// Size of the read buffer. The kernel returns at most 32 KiB per read.
 const RECEIVE_BYTES: usize = 128 << 10;
@@ -66,11 +68,11 @@ impl Socket {
     /// Opens a socket in this thread's network namespace.
     pub(crate) fn open() -> Result<Socket, Error> {
         let failed = |what| move |source| Error::Socket { what, source };
-        let mut socket = netlink_sys::Socket::new(NETLINK_NETFILTER)
+        let socket = netlink_sys::Socket::new(NETLINK_NETFILTER)
             .map_err(failed("open a socket to netfilter"))?;
         let address = socket.bind_auto().map_err(failed("bind"))?;
         socket.connect(&SocketAddr::new(0, 0)).map_err(failed("connect"))?;
-        socket.set_non_blocking(true).map_err(failed("set non-blocking mode"))?;
+        socket.set_nonblocking(true).map_err(failed("set non-blocking mode"))?;
         // Both options only improve error messages, so failures are ignored.
         let _explained = socket.set_ext_ack(true);
         let _short = socket.set_cap_ack(true);

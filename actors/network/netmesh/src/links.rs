@@ -4,9 +4,8 @@
 //! one cannot affect another.
 
 use crate::Error;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::StreamExt;
 use ipnet::Ipv4Net;
-use jaco_kit::task;
 use jaco_netmesh_core::{InUse, ROUTE_PROTOCOL, Route, UNREACHABLE_METRIC};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
@@ -24,11 +23,7 @@ const EXISTS: i32 = -17;
 
 /// Opens an rtnetlink socket.
 pub(crate) fn connect() -> Result<Handle, Error> {
-    let (connection, handle, _) =
-        rtnetlink::new_connection().map_err(Error::io("open a netlink socket"))?;
-    // Ends when the last handle is dropped.
-    tokio::spawn(task::isolated("netlink-socket", connection));
-    Ok(handle)
+    jaco_netlink::connect().map_err(Error::io("open a netlink socket"))
 }
 
 /// Treats the error codes in `ignored` as success.
@@ -38,11 +33,7 @@ fn ignore_errors(
     ignored: &[i32],
 ) -> Result<(), Error> {
     match result {
-        Err(rtnetlink::Error::NetlinkError(message))
-            if message.code.is_some_and(|code| ignored.contains(&code.get())) =>
-        {
-            Ok(())
-        }
+        Err(rtnetlink::Error::NetlinkError(message)) if ignored.contains(&message.code) => Ok(()),
         other => other.map_err(Error::netlink(what)),
     }
 }
@@ -69,7 +60,7 @@ impl Link {
 
 /// Looks up an interface by name.
 pub(crate) async fn find(handle: &Handle, interface: &str) -> Result<Option<Link>, Error> {
-    let mut found = Box::pin(handle.link().get().match_name(interface).execute());
+    let mut found = Box::pin(handle.link().dump().match_name(interface).execute());
     match found.next().await {
         Some(Ok(message)) => Ok(Some(Link::of(&message))),
         None => Ok(None),
@@ -96,17 +87,18 @@ pub(crate) async fn index(interface: &str) -> Result<Option<u32>, Error> {
 pub(crate) async fn delete(interface: &str) -> Result<(), Error> {
     let handle = connect()?;
     let Some(link) = find(&handle, interface).await? else { return Ok(()) };
-    ignore_errors("delete the interface", handle.link().del(link.index).execute().await, &NOT_FOUND)
+    let deleted = handle.link().del_ifindex(link.index).execute().await;
+    ignore_errors("delete the interface", deleted, &NOT_FOUND)
 }
 
 pub(crate) async fn set_mtu(handle: &Handle, index: u32, mtu: u16) -> Result<(), Error> {
-    let message = LinkUnspec::new_with_index(index).mtu(u32::from(mtu)).build();
+    let message = LinkUnspec::new_with_ifindex(index).mtu(u32::from(mtu)).build();
     handle.link().change(message).execute().await.map_err(Error::netlink("set the MTU"))
 }
 
 /// Sets an interface up or down.
 pub(crate) async fn set_up(handle: &Handle, index: u32, is_up: bool) -> Result<(), Error> {
-    let message = LinkUnspec::new_with_index(index);
+    let message = LinkUnspec::new_with_ifindex(index);
     let message = if is_up { message.up() } else { message.down() };
     let changed = handle.link().change(message.build()).execute().await;
     changed.map_err(Error::netlink("set the interface up or down"))
@@ -114,9 +106,7 @@ pub(crate) async fn set_up(handle: &Handle, index: u32, is_up: bool) -> Result<(
 
 /// The IPv4 addresses of an interface.
 pub(crate) async fn addresses(handle: &Handle, index: u32) -> Result<BTreeSet<Ipv4Net>, Error> {
-    let request = handle.address().get().set_link_index_filter(index);
-    let found: Vec<_> =
-        request.execute().try_collect().await.map_err(Error::netlink("list addresses"))?;
+    let found = jaco_netlink::addresses(handle).await.map_err(Error::netlink("list addresses"))?;
     let here = found.iter().filter(|message| message.header.index == index);
     Ok(here.filter_map(local_net).collect())
 }
@@ -132,23 +122,19 @@ fn local_net(message: &AddressMessage) -> Option<Ipv4Net> {
 
 /// Adds an address as /32.
 pub(crate) async fn add_address(handle: &Handle, index: u32, ip: Ipv4Addr) -> Result<(), Error> {
-    let added = handle.address().add(index, IpAddr::V4(ip), 32).execute().await;
+    let added = handle.address().add_ip(index, IpAddr::V4(ip), 32).execute().await;
     ignore_errors("add the address", added, &[EXISTS])
 }
 
 /// Removes an address if it exists.
 pub(crate) async fn remove_address(handle: &Handle, index: u32, net: Ipv4Net) -> Result<(), Error> {
-    let message = rtnetlink::AddressMessageBuilder::<Ipv4Addr>::new()
-        .index(index)
-        .address(net.addr(), net.prefix_len())
-        .build();
-    ignore_errors("remove an address", handle.address().del(message).execute().await, &NOT_FOUND)
+    let request = handle.address().del_ip(index, IpAddr::V4(net.addr()), net.prefix_len());
+    ignore_errors("remove an address", request.execute().await, &NOT_FOUND)
 }
 
 /// All IPv4 routes.
 pub(crate) async fn routes(handle: &Handle) -> Result<Vec<RouteMessage>, Error> {
-    let request = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build());
-    request.execute().try_collect().await.map_err(Error::netlink("list routes"))
+    jaco_netlink::ipv4_routes(handle).await.map_err(Error::netlink("list routes"))
 }
 
 /// Selects the routes that the mesh manages. `tunnel` is the index of the tunnel interface.
@@ -210,8 +196,7 @@ pub(crate) async fn in_use(
     routes: &[RouteMessage],
     is_ours: &impl Fn(&str) -> bool,
 ) -> Result<BTreeSet<InUse>, Error> {
-    let links: Vec<LinkMessage> =
-        handle.link().get().execute().try_collect().await.map_err(Error::netlink("list links"))?;
+    let links = jaco_netlink::links(handle).await.map_err(Error::netlink("list links"))?;
     let name = |link: &LinkMessage| {
         link.attributes.iter().find_map(|attribute| match attribute {
             LinkAttribute::IfName(name) => Some((link.header.index, name.clone())),
@@ -226,13 +211,8 @@ pub(crate) async fn in_use(
             in_use.insert(InUse { net: net.trunc(), interface: interface.clone() });
         }
     };
-    let addresses: Vec<_> = handle
-        .address()
-        .get()
-        .execute()
-        .try_collect()
-        .await
-        .map_err(Error::netlink("list addresses"))?;
+    let addresses =
+        jaco_netlink::addresses(handle).await.map_err(Error::netlink("list addresses"))?;
     for message in &addresses {
         add(message.header.index, local_net(message));
         // `connected_peers` needs the address itself as a /32.
@@ -247,8 +227,8 @@ pub(crate) async fn in_use(
 }
 
 fn message(route: Route, tunnel: u32) -> RouteMessage {
-    let marked =
-        RouteMessageBuilder::<Ipv4Addr>::new().protocol(RouteProtocol::Other(ROUTE_PROTOCOL));
+    let marked = RouteMessageBuilder::<Ipv4Addr>::new_static()
+        .protocol(RouteProtocol::Other(ROUTE_PROTOCOL));
     match route {
         Route::Tunnel { to, source } => marked
             .destination_prefix(to.network(), to.prefix_len())
@@ -266,7 +246,7 @@ fn message(route: Route, tunnel: u32) -> RouteMessage {
 
 /// Adds a route, replacing any with the same destination and metric.
 pub(crate) async fn add_route(handle: &Handle, route: Route, tunnel: u32) -> Result<(), Error> {
-    let added = handle.route().add(message(route, tunnel)).replace().execute().await;
+    let added = handle.route().replace(message(route, tunnel)).execute().await;
     ignore_errors("add a route", added, &[EXISTS])
 }
 
@@ -296,7 +276,7 @@ pub(crate) async fn underlay_mtu(
         if Some(out) == tunnel {
             continue;
         }
-        let mut found = Box::pin(handle.link().get().match_index(out).execute());
+        let mut found = Box::pin(handle.link().dump().match_ifindex(out).execute());
         let Some(Ok(link)) = found.next().await else { continue };
         let mtu = Link::of(&link).mtu.min(cached.unwrap_or(u32::MAX));
         smallest = Some(smallest.map_or(mtu, |smallest| smallest.min(mtu)));
@@ -312,7 +292,7 @@ async fn lookup_route(handle: &Handle, ip: IpAddr) -> Option<(u32, Option<u32>)>
             RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(ip, 128).build()
         }
     };
-    let mut found = Box::pin(handle.route().get(message).execute());
+    let mut found = Box::pin(handle.route().lookup(message).ok()?.execute());
     let route = found.next().await?.ok()?;
     let RouteFields { out, mtu, .. } = RouteFields::of(&route);
     Some((out?, mtu))

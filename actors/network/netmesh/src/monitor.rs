@@ -3,16 +3,16 @@
 //! Only events about the tunnel interface, addresses, and our own or static routes are reported,
 //! once per burst. The core then reads the configuration to find the change.
 
-use futures_util::StreamExt;
-use jaco_kit::task;
 use jaco_model::name::ENTRY_LABEL_SUFFIX;
+use jaco_netlink::{Event, Events};
 use jaco_netmesh_core::ROUTE_PROTOCOL;
-use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
+use rtnetlink::MulticastGroup;
+use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::packet_route::route::RouteProtocol;
-use rtnetlink::{MulticastGroup, new_multicast_connection};
+use std::io;
 use std::time::Duration;
 
 /// A burst ends after this long without a message.
@@ -23,25 +23,22 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Calls `changed` after each burst of changes. Never returns.
 pub(crate) async fn watch(interface: String, changed: impl Fn()) {
     loop {
-        match report_changes(&interface, &changed).await {
-            Ok(()) => tracing::warn!(interface, "the netlink event stream ended"),
-            Err(error) => tracing::warn!(interface, %error, "cannot subscribe to netlink events"),
-        }
+        let Err(error) = report_changes(&interface, &changed).await;
+        tracing::warn!(interface, %error, "cannot read netlink events");
         tokio::time::sleep(RETRY_DELAY).await;
         // Events may have been missed in the meantime.
         changed();
     }
 }
 
-async fn report_changes(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
+async fn report_changes(interface: &str, changed: &impl Fn()) -> io::Result<!> {
     let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv4Route];
-    let (connection, _handle, mut messages) = new_multicast_connection(&groups)?;
-    let connection = tokio::spawn(task::isolated("netlink-events", connection));
+    let mut events = Events::subscribe(&groups)?;
     let mut is_due = false;
     loop {
-        let message = if is_due {
-            match tokio::time::timeout(DEBOUNCE, messages.next()).await {
-                Ok(message) => message,
+        let event = if is_due {
+            match tokio::time::timeout(DEBOUNCE, events.next()).await {
+                Ok(event) => event,
                 Err(_) => {
                     is_due = false;
                     changed();
@@ -49,17 +46,14 @@ async fn report_changes(interface: &str, changed: &impl Fn()) -> std::io::Result
                 }
             }
         } else {
-            messages.next().await
+            events.next().await
         };
-        let Some((message, _)) = message else { break };
-        is_due |= is_relevant(&message, interface);
+        is_due |= is_relevant(&event?, interface);
     }
-    connection.abort();
-    Ok(())
 }
 
-fn is_relevant(message: &NetlinkMessage<RouteNetlinkMessage>, interface: &str) -> bool {
-    let inner = match &message.payload {
+fn is_relevant(event: &Event, interface: &str) -> bool {
+    let inner = match &event.payload {
         NetlinkPayload::InnerMessage(inner) => inner,
         // Events were lost, and any of them may have been relevant.
         NetlinkPayload::Overrun(_) | NetlinkPayload::Error(_) => return true,

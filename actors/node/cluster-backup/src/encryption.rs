@@ -1,13 +1,17 @@
 //! The outer layer of a backup: age v1 with X25519 keys.
 
 use crate::invalid;
-use age::x25519::{Identity, Recipient};
+use age::x25519::Identity;
 use age::{DecryptError, Decryptor, EncryptError, Encryptor};
 use age_core::format::{FileKey, Stanza};
 use jaco_model::{ErrorCode, Fault};
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::io::{self, Cursor, Read, Write};
+
+/// A public key.
+#[expect(deprecated, reason = "users' recovery keys and earlier releases know only X25519")]
+pub(crate) type Recipient = age::x25519::Recipient;
 
 /// The first bytes of an age file.
 const MAGIC: &[u8] = b"age-encryption.org/";

@@ -288,6 +288,7 @@ pub(crate) fn file_time(time: WallMs) -> String {
 /// Writes a backup and reads it back.
 async fn write_checked(prepared: Prepared, path: &Path, daemon: Weak<()>) -> Result<(), Fault> {
     // This node has no private key, so the file gets one that is dropped after the check.
+    #[expect(deprecated, reason = "age does not mix its post-quantum keys with those of X25519")]
     let key = Identity::generate();
     write(prepared.stream(Some(key.to_public())), path).await?;
     let file = File::open(path).map_err(failed_at(path))?;

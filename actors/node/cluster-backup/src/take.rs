@@ -3,11 +3,10 @@
 //! All parts are first brought to this node and verified, so that `meta.json` can list what is
 //! missing. Then a thread writes them into a stream, as fast as that is read.
 
-use crate::encryption::{RECIPIENTS_MAX, encrypt, parse_recipient};
+use crate::encryption::{RECIPIENTS_MAX, Recipient, encrypt, parse_recipient};
 use crate::format::{self, Meta, Writer};
 use crate::remote::{Destination, Label};
 use crate::{failed_at, internal};
-use age::x25519::Recipient;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};

@@ -170,6 +170,7 @@ fn each_bad_archive_is_refused_with_its_cause() {
 #[test]
 fn an_encrypted_backup_needs_its_key_and_all_its_bytes() {
     use age::secrecy::ExposeSecret;
+    #[expect(deprecated, reason = "recovery keys are of this type")]
     let [key, other] = [(); 2].map(|()| age::x25519::Identity::generate());
     let recipient = key.to_public();
     let encryptor = age::Encryptor::with_recipients([&recipient as _].into_iter()).ok().unwrap();

@@ -3,7 +3,7 @@
 //! HChaCha20 derives a key from the first 16 bytes of the nonce. ChaCha20-Poly1305 (RFC 8439) uses
 //! that key, and the last 8 bytes as its nonce.
 
-use chacha20::cipher::consts::U10;
+use chacha20::R20;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
@@ -18,9 +18,8 @@ pub(crate) struct Cipher {
 
 impl Cipher {
     pub(crate) fn new(key: &[u8; 32], nonce: &[u8; NONCE]) -> Cipher {
-        let (first, last) = nonce.split_at(16);
-        // The parameter counts double rounds.
-        let key = chacha20::hchacha::<U10>(key.into(), first.into());
+        let (first, last) = nonce.split_first_chunk::<16>().expect("the nonce has 24 bytes");
+        let key = chacha20::hchacha::<R20>(key.into(), first.into());
         let key = Zeroizing::new(<[u8; 32]>::from(key));
         let key = UnboundKey::new(&CHACHA20_POLY1305, &*key).expect("the key has 32 bytes");
         let mut nonce = [0; 12];

@@ -6,7 +6,6 @@ use crate::uploads::ChunkOwner;
 use hpke::aead::ChaCha20Poly1305;
 use hpke::kdf::HkdfSha256;
 use hpke::kem::X25519HkdfSha256;
-use hpke::rand_core::{self, CryptoRng, RngCore};
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
 use jaco_kit::Entropy;
 use jaco_model::entity::Keyring;
@@ -149,13 +148,12 @@ impl DataKeys {
         let public_key = Deserializable::from_bytes(&hex::decode(public_key).ok()?).ok()?;
         let plain = self.to_bytes();
         let (encapsulated, ciphertext) =
-            hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256, _>(
+            hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
                 &OpModeS::Base,
                 &public_key,
                 HPKE_INFO,
                 &plain,
                 self.cluster.as_str().as_bytes(),
-                &mut KernelRng,
             )
             .ok()?;
         Some(hex::encode([&encapsulated.to_bytes()[..], &ciphertext].concat()))
@@ -211,30 +209,6 @@ impl DataKeys {
 
     fn associated_data(&self, header: &[u8; HEADER], name: &str) -> Vec<u8> {
         [header, format!("{}/{name}", self.cluster).as_bytes()].concat()
-    }
-}
-
-/// [`Entropy`] in the shape that HPKE takes.
-struct KernelRng;
-
-impl CryptoRng for KernelRng {}
-
-impl RngCore for KernelRng {
-    fn next_u32(&mut self) -> u32 {
-        self.next_u64() as u32
-    }
-
-    fn next_u64(&mut self) -> u64 {
-        Entropy.seed().expect("the kernel has given randomness since the daemon started")
-    }
-
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
-        rand_core::impls::fill_bytes_via_next(self, bytes);
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), rand_core::Error> {
-        self.fill_bytes(bytes);
-        Ok(())
     }
 }
 

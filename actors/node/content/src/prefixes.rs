@@ -81,13 +81,13 @@ impl Prefixes {
 /// Returns the key of each prefix of whole steps.
 fn keys(names: &[ContentId]) -> Vec<Digest> {
     let mut hasher = Hasher::new();
-    let extend = |step: &[ContentId]| {
+    let extend = |step: &[ContentId; STEP]| {
         for name in step {
             hasher.update(&digest(name));
         }
         *hasher.finalize().as_bytes()
     };
-    names.chunks_exact(STEP).map(extend).collect()
+    names.as_chunks().0.iter().map(extend).collect()
 }
 
 fn digest(name: &ContentId) -> Digest {

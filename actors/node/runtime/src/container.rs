@@ -228,7 +228,7 @@ impl Engine {
 
     pub(crate) async fn request_start(&self, container: &str) -> Result<(), EngineFault> {
         let started = self.command_client().start_container(container, None).await;
-        started.map_err(|error| start_fault(&error))
+        started.map(drop).map_err(|error| start_fault(&error))
     }
 
     /// Sends the stop signal, and kills the process after `grace`. The engine does both, so the
@@ -238,7 +238,7 @@ impl Engine {
         let options = StopContainerOptionsBuilder::new().t(seconds).build();
         let docker = self.client(grace.std() + STOP_MARGIN);
         let stop = docker.stop_container(container, Some(options));
-        ignore_not_found("stop", self.cutting_copies(container, stop).await)
+        ignore_not_found("stop", self.cutting_copies(container, stop).await.map(drop))
     }
 
     /// Like [`Engine::stop`], but does not signal a process again that a previous daemon has

@@ -14,7 +14,6 @@ use jaco_model::exit::Exit;
 use jaco_runtime_core::{EngineFault, exit_code_of_failed_start};
 use rustix::process::Pid;
 pub use rustix::process::Signal;
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -242,7 +241,7 @@ impl Process {
     /// Stores the rest of the output once the command has ended. A caller must poll this whenever it
     /// does not read: 2 s after the end, the engine drops what is left in the command's pipes and
     /// reports a normal end. Cancel safe.
-    pub async fn keep_output(&self) -> Infallible {
+    pub async fn keep_output(&self) -> ! {
         // The engine answers no question about the command during those 2 s.
         while self.pid.is_some_and(|pid| processes::belongs_to(&self.container, pid)) {
             sleep(CHECK_END_EVERY).await;

@@ -62,7 +62,7 @@ impl Engine {
         let created = docker.create_container(Some(options), container_request(network)).await;
         created.map_err(|error| fault("create a container", &error))?;
         let started = docker.start_container(NAME, None).await;
-        started.map_err(|error| fault("start a container", &error))
+        started.map(drop).map_err(|error| fault("start a container", &error))
     }
 
     /// Removes what a trial has made. Ignores errors, because most often there is nothing to remove.

@@ -10,7 +10,6 @@ use jaco_endpoints::{Body, CopyRequest};
 use jaco_kit::{Entropy, task};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::Engine;
-use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::time::Duration;
@@ -93,7 +92,7 @@ async fn upload(session: &Session, input: Input, mut plan: Upload) -> Result<(),
         Entropy.seed().map_err(|error| Fault::new(ErrorCode::Internal, error.to_string()))?;
     let name = format!(".jaco-cp-{random:016x}");
     // The removal is a task of its own, because this one is dropped when the client is lost.
-    let (in_use, released) = oneshot::channel::<Infallible>();
+    let (in_use, released) = oneshot::channel::<!>();
     let removal = remove_staging(
         session.engine.clone(),
         id.clone(),
@@ -121,7 +120,7 @@ async fn remove_staging(
     container: String,
     directory: String,
     name: String,
-    released: oneshot::Receiver<Infallible>,
+    released: oneshot::Receiver<!>,
 ) -> bool {
     let Err(_closed) = released.await;
     engine.remove_staging(&container, &directory, &name).await

@@ -12,7 +12,6 @@ use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::process::{self, NotStarted, Process, ProcessSpec};
 use jaco_runtime::{DebugContainer, WantedImage};
 use serde::{Deserialize, Serialize};
-use std::convert::Infallible;
 use std::sync::Arc;
 
 /// The programs that are tried, in order, without a command.
@@ -192,7 +191,7 @@ pub(crate) async fn pass_input(
     process: &Process,
     input: &mut Input,
     has_terminal: bool,
-) -> Result<Infallible, Fault> {
+) -> Result<!, Fault> {
     loop {
         match input.next().await? {
             Frame::Data(STDIN, bytes) => process.write(&bytes).await,

@@ -37,7 +37,6 @@ use jaco_runtime::AgentWeight;
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::Permission;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
@@ -181,7 +180,7 @@ impl Volumes {
 }
 
 /// Gives an agent a larger share of the processor from the time at which the services stop.
-async fn hurry_once_stopping(volumes: &Volumes, id: u64, weight: AgentWeight) -> Infallible {
+async fn hurry_once_stopping(volumes: &Volumes, id: u64, weight: AgentWeight) -> ! {
     let is_stopping = |state: &State| {
         state.data_operations.get(&id).is_some_and(|open| open.phase >= DataPhase::Stopping)
     };

@@ -7,7 +7,6 @@ use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
 use jaco_targets::Patience;
 use jaco_volumes_core::standby_at;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -40,11 +39,7 @@ impl Volumes {
     }
 
     /// Keeps the state's record of an operation's wait for its target up to date.
-    pub(crate) async fn report_waits(
-        &self,
-        operation: &DataOperation,
-        patience: &Patience,
-    ) -> Infallible {
+    pub(crate) async fn report_waits(&self, operation: &DataOperation, patience: &Patience) -> ! {
         // An overwrite goes on after a restart of the daemon, which may have left a wait.
         let mut cause = operation.target_wait.clone();
         loop {

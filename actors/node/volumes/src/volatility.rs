@@ -17,7 +17,6 @@ use jaco_model::{Fault, level};
 use jaco_runtime::{Engine, path_type, replaced_mounts};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -53,7 +52,7 @@ struct Findings {
 }
 
 /// Runs for the life of the daemon. Without a standby or a backup, only a new state wakes it.
-pub(crate) async fn report(volumes: &Volumes) -> Infallible {
+pub(crate) async fn report(volumes: &Volumes) -> ! {
     // A restart in place may end a finding, so each start has its own schedule.
     let start_of = |instance: &Instance| (instance.id.clone(), instance.status.started_at);
     let mut schedules = BTreeMap::new();

@@ -110,6 +110,13 @@ fn binary_input_is_rejected() {
     assert!(error(&vec![b'a'; MAX_BYTES + 1]).contains("the limit is 4 MiB"));
 }
 
+/// Release 0.8.0 accepts these files. The parser rejects them from its version 0.6 on.
+#[test]
+fn operators_in_brackets_and_control_characters_are_text() {
+    assert_eq!(check("a: [cat, |, wc, >f]"), check("a: [cat, '|', wc, '>f']"));
+    assert_eq!(check("a: \"\u{1b}[0m\""), check(r#"a: "\e[0m""#));
+}
+
 #[test]
 fn byte_order_mark_line_ends_and_empty_files() {
     assert_eq!(check("\u{feff}a: 1\r\nb: |\r\n  x\r\n  y\r\n"), "a: 1\nb: |\n  x\n  y\n");

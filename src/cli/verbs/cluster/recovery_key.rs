@@ -76,6 +76,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: RecoveryKey) -> Outc
             return Err(fault.with("hint", "jaco cluster recovery-key create").into());
         }
     };
+    #[expect(deprecated, reason = "nodes of earlier releases encrypt only to X25519 keys")]
     let key = Identity::generate();
     match &key_file {
         Some(path) => write_key(path, &key).map_err(|error| file_fault(path, &error))?,

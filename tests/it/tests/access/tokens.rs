@@ -162,7 +162,6 @@ fn call_with_curl(node: &Node, token: &str) -> Result<()> {
 }
 
 /// Returns the errors of the streams.
-#[expect(clippy::print_stdout, reason = "the time is reported, not asserted")]
 fn revoke_during_streams(c: &Cluster, admin: &str, token: &str) -> Result<String> {
     let mut streams: Vec<Child> = Vec::new();
     for node in c.nodes() {

@@ -79,7 +79,6 @@ fn install_the_release(t: &Trial<'_>, release: &std::path::Path) -> Result<()> {
     t.site.servers.iter().try_for_each(|host| Load::until_served(host, TIMEOUT))
 }
 
-#[expect(clippy::print_stdout, reason = "a time is reported, and never asserted")]
 fn a_crashing_daemon_is_taken_back_and_the_others_are_untouched(t: &Trial<'_>) -> Result<()> {
     let line = format!("{UPGRADE} -y {}", t.publisher.with_daemon(&t.site.jaco, CRASH)?);
     let before = t.site.servers.iter().map(inventory).collect::<Result<Vec<_>>>()?;

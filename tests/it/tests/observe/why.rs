@@ -210,7 +210,6 @@ fn an_unreachable_node_is_reported(c: &mut Cluster, from: &Endpoint, to: &Endpoi
 }
 
 /// Prints the text form of the result to the test's output.
-#[expect(clippy::print_stdout, reason = "for people who read what a test did")]
 fn print(c: &Cluster, args: &[&str]) -> Result<()> {
     let run = c.node(0).jaco(args)?.exits(0)?;
     println!("$ jaco {}\n{}", args.join(" "), run.stdout);

@@ -38,11 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
 }
 
 /// Sends messages until the connection ends.
-async fn pump(
-    shared: &Shared,
-    peer: &Peer,
-    connection: Connection,
-) -> Result<std::convert::Infallible, ConnectionError> {
+async fn pump(shared: &Shared, peer: &Peer, connection: Connection) -> Result<!, ConnectionError> {
     let Connection { mut reader, mut writer, id } = connection;
     let write = async {
         loop {

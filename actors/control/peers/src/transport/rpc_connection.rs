@@ -1,6 +1,5 @@
 //! Task that maintains the outgoing RPC connection to one peer.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -57,7 +56,7 @@ async fn pump(
     connection: Connection,
     first: Outgoing,
     requests: &mut Receiver<Outgoing>,
-) -> Result<Infallible, ConnectionError> {
+) -> Result<!, ConnectionError> {
     let Connection { mut reader, mut writer, id } = connection;
     Err(tokio::select! {
         error = send(peer, &mut writer, first, requests) => error,

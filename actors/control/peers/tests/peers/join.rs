@@ -1,6 +1,5 @@
 //! Tests that the join client sends its secret only to a member of the token's cluster.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
 use http_body_util::{BodyExt, Full};
@@ -40,7 +39,7 @@ async fn member(files: &Files) -> String {
                 let response = [head.as_bytes(), &body].concat();
                 let response =
                     Response::builder().status(201).body(Full::new(Bytes::from(response)));
-                Ok::<_, Infallible>(response.unwrap())
+                Ok::<_, !>(response.unwrap())
             });
             let server = hyper::server::conn::http1::Builder::new();
             let _ = server.serve_connection(TokioIo::new(stream), echo).await;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use jaco_raft::{Disk, Lock, Space, StorageBackend};
+use redb::BackendError;
 
 const SECTOR: usize = 512;
 
@@ -414,29 +415,33 @@ pub(crate) struct SimFile {
 }
 
 impl StorageBackend for SimFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.disk.inner().image.files[&self.inode].len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let inner = self.disk.inner();
         let found = inner.image.files[&self.inode].get(start..start + out.len());
-        out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(found.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let len = usize::try_from(len).map_err(io::Error::other)?;
-        self.disk.inner().record(Op::SetLen { inode: self.inode, len })
+        Ok(self.disk.inner().record(Op::SetLen { inode: self.inode, len })?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.disk.inner().record(Op::SyncFile { inode: self.inode })
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.disk.inner().record(Op::SyncFile { inode: self.inode })?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
-        self.disk.inner().record(Op::Write { inode: self.inode, offset, data: data.to_vec() })
+        Ok(self.disk.inner().record(Op::Write {
+            inode: self.inode,
+            offset,
+            data: data.to_vec(),
+        })?)
     }
 }

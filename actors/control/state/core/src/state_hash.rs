@@ -32,8 +32,8 @@ impl DigestSum {
         hasher.update(json);
         let bytes = hasher.finalize();
         let mut lanes = [0; 4];
-        for (lane, chunk) in lanes.iter_mut().zip(bytes.as_bytes().chunks_exact(8)) {
-            *lane = chunk.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
+        for (lane, chunk) in lanes.iter_mut().zip(bytes.as_bytes().as_chunks().0) {
+            *lane = u64::from_be_bytes(*chunk);
         }
         DigestSum(lanes)
     }

@@ -11,7 +11,6 @@ use jaco_endpoints::reply::{DESCRIPTION, NDJSON};
 use jaco_endpoints::view::ErrorBody;
 use jaco_model::Fault;
 use serde::Serialize;
-use std::convert::Infallible;
 use std::time::Duration;
 
 /// The lines of a streamed reply.
@@ -46,7 +45,7 @@ pub(crate) fn respond(lines: LineStream<Bytes>, http: &HttpRequest) -> HttpRespo
         };
         Some((next, Some((lines, ended))))
     });
-    let lines = lines.map(Ok::<_, Infallible>).take_until(hangup(http));
+    let lines = lines.map(Ok::<_, !>).take_until(hangup(http));
     HttpResponse::Ok().content_type(NDJSON).streaming(lines)
 }
 

@@ -1,6 +1,5 @@
 //! The requests of a store on one connection, in SFTP version 3 with OpenSSH's extensions.
 
-use super::handles;
 use crate::store::{LEFTOVER_AGE_SECONDS, PARTIAL, Sweeps, join, random_text, split};
 use crate::trouble::{Kind, Trouble, extent};
 use bytes::Bytes;
@@ -13,7 +12,7 @@ use russh::client::Msg;
 use russh_sftp::client::RawSftpSession;
 use russh_sftp::client::error::Error;
 use russh_sftp::extensions::{FSYNC, HardlinkExtension, STATVFS};
-use russh_sftp::protocol::{File, FileAttributes, OpenFlags, Packet, StatusCode};
+use russh_sftp::protocol::{File, FileAttributes, OpenFlags, Packet, SftpHandle, StatusCode};
 use std::collections::BTreeSet;
 use tokio::sync::Semaphore;
 
@@ -50,7 +49,7 @@ impl Files {
         channel: Channel<Msg>,
         root: &str,
     ) -> Result<Files, Trouble> {
-        let session = RawSftpSession::new(handles::in_hex(channel.into_stream()));
+        let session = RawSftpSession::new(channel.into_stream());
         session.set_timeout(TIMEOUT_SECONDS);
         let extensions = session.init().await?.extensions.into_keys().collect();
         if !session.stat(root).await?.attrs.file_type().is_dir() {
@@ -100,7 +99,11 @@ impl Files {
         Ok((Answer::Done, bytes?.into()))
     }
 
-    async fn read_open(&self, file: &str, range: Option<(u64, u64)>) -> Result<Vec<u8>, Trouble> {
+    async fn read_open(
+        &self,
+        file: &SftpHandle,
+        range: Option<(u64, u64)>,
+    ) -> Result<Vec<u8>, Trouble> {
         let size = match range {
             // The end of the file shows as an error of a read, which saves a round trip.
             Some(_) => Some(u64::MAX),
@@ -118,7 +121,12 @@ impl Files {
         Ok(bytes)
     }
 
-    async fn read_chunk(&self, file: &str, offset: u64, length: usize) -> Result<Vec<u8>, Trouble> {
+    async fn read_chunk(
+        &self,
+        file: &SftpHandle,
+        offset: u64,
+        length: usize,
+    ) -> Result<Vec<u8>, Trouble> {
         let _permit = self.chunks.acquire().await;
         let mut chunk = Vec::new();
         // A server may send less than it was asked for.
@@ -165,7 +173,7 @@ impl Files {
         Ok(())
     }
 
-    async fn fill(&self, file: &str, bytes: &[u8]) -> Result<(), Error> {
+    async fn fill(&self, file: &SftpHandle, bytes: &[u8]) -> Result<(), Error> {
         let write = |at: usize| async move {
             let _permit = self.chunks.acquire().await;
             let end = bytes.len().min(at + CHUNK);
@@ -237,7 +245,7 @@ impl Files {
     }
 
     /// Compares with the time of a `new` file, because the server has its own clock.
-    async fn remove_leftovers(&self, new: &str) -> Result<(), Error> {
+    async fn remove_leftovers(&self, new: &SftpHandle) -> Result<(), Error> {
         let now = self.session.fstat(new).await?.attrs.mtime;
         for File { filename, attrs, .. } in self.children(PARTIAL.to_owned()).await? {
             if let (Some(now), Some(written)) = (now, attrs.mtime)

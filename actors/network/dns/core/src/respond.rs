@@ -267,8 +267,8 @@ impl Writer<'_, '_> {
         let mut numbers = [0; 20];
         // SERIAL, REFRESH, RETRY, EXPIRE and MINIMUM.
         let values = [self.zones.serial, 5, 5, 60, NEGATIVE_TTL];
-        for (bytes, value) in numbers.chunks_exact_mut(4).zip(values) {
-            bytes.copy_from_slice(&value.to_be_bytes());
+        for (bytes, value) in numbers.as_chunks_mut().0.iter_mut().zip(values) {
+            *bytes = value.to_be_bytes();
         }
         let server = b"\x02ns\x04jaco\x08internal\0";
         let mailbox = b"\x0ahostmaster\x04jaco\x08internal\0";

@@ -111,7 +111,7 @@ fn segment(connection: TcpConnection, flags: u8, sequence: u32) -> Packet {
 
 /// The Internet checksum (RFC 1071) of an even number of bytes.
 fn checksum(bytes: &[u8]) -> u16 {
-    let words = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+    let words = bytes.as_chunks().0.iter().copied().map(u16::from_be_bytes);
     !words.fold(0_u16, |sum, word| {
         let (sum, has_carry) = sum.overflowing_add(word);
         sum + u16::from(has_carry)

@@ -279,7 +279,7 @@ async fn http2_replicas_can_reject_before_the_body() {
                             assert_eq!(body.unwrap().to_bytes(), "hello");
                         }
                         *response.status_mut() = StatusCode::from_u16(status).unwrap();
-                        Ok::<_, std::convert::Infallible>(response)
+                        Ok::<_, !>(response)
                     });
                 let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
                 tokio::spawn(builder.serve_connection(TokioIo::new(stream), service));

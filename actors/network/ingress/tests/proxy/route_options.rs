@@ -1,7 +1,7 @@
 //! Route options: IP lists, rate limits, error pages, headers, paths and compression.
 
 use crate::support::{Proxy, echo, read_head, scripted, table};
-use argon2::password_hash::{PasswordHasher, SaltString};
+use argon2::password_hash::PasswordHasher;
 use argon2::{Algorithm, Argon2, Params, Version};
 use flate2::read::GzDecoder;
 use jaco_model::Millis;
@@ -173,10 +173,9 @@ async fn only_a_trusted_proxy_can_set_the_client_address() {
 
 #[tokio::test]
 async fn a_password_may_be_hashed_by_argon2_and_forwarded() {
-    let salt = SaltString::encode_b64(b"some salt").unwrap();
     let cheap = Params::new(8, 1, 1, None).unwrap();
     let hasher = Argon2::new(Algorithm::Argon2id, Version::V0x13, cheap);
-    let hash = hasher.hash_password(b"secret", &salt).unwrap().to_string();
+    let hash = hasher.hash_password_with_salt(b"secret", b"some salt").unwrap().to_string();
     let users = BTreeMap::from([("alice".to_owned(), hash)]);
     for forward in [true, false] {
         let auth = BasicAuth {

@@ -11,7 +11,6 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use jaco_model::Millis;
 use jaco_model::spec::{RouteSpec, UpstreamProtocol};
-use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::pin::Pin;
@@ -37,12 +36,12 @@ struct Channel(mpsc::Receiver<Bytes>);
 
 impl Body for Channel {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         self.0.poll_recv(cx).map(|data| data.map(|data| Ok(Frame::data(data))))
     }
 }
@@ -77,7 +76,7 @@ async fn service(protocol: UpstreamProtocol) -> (u16, Arc<Semaphore>) {
 async fn response(
     request: Request<Incoming>,
     over: Arc<Semaphore>,
-) -> Result<Response<Channel>, Infallible> {
+) -> Result<Response<Channel>, !> {
     let (sender, receiver) = mpsc::channel(1);
     let path = request.uri().path().to_owned();
     let mut body = request.into_body();

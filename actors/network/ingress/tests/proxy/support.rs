@@ -18,7 +18,6 @@ use jaco_model::{
     DeploymentName, Generation, InstanceId, Millis, NodeId, ReplicaId, ServiceName, WallMs,
 };
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -180,10 +179,7 @@ pub(crate) async fn echo(address: &str) -> SocketAddr {
     here
 }
 
-async fn reply(
-    here: SocketAddr,
-    request: Request<Incoming>,
-) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn reply(here: SocketAddr, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, !> {
     let (head, body) = request.into_parts();
     let mut text = format!("at {}\n{} {}\n", here.ip(), head.method, head.uri);
     for (name, value) in &head.headers {

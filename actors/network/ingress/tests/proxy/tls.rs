@@ -11,7 +11,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use jaco_model::spec::UpstreamProtocol;
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
-use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -230,7 +229,7 @@ pub(crate) async fn grpc_passes(client: &mut http2::SendRequest<Full<Bytes>>, ur
 
 async fn grpc(
     request: Request<Incoming>,
-) -> Result<Response<http_body_util::combinators::BoxBody<Bytes, Infallible>>, Infallible> {
+) -> Result<Response<http_body_util::combinators::BoxBody<Bytes, !>>, !> {
     assert_eq!(request.headers()["te"], "trailers");
     let body = request.into_body().collect().await.unwrap().to_bytes();
     let mut trailers = HeaderMap::new();

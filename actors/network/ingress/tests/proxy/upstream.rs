@@ -12,7 +12,6 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use jaco_model::spec::{HostHeader, UpstreamProtocol};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
-use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -61,7 +60,7 @@ async fn tls_service(names: &[&str]) -> (u16, Vec<u8>) {
 async fn describe_request(
     name: String,
     request: Request<Incoming>,
-) -> Result<Response<Full<Bytes>>, Infallible> {
+) -> Result<Response<Full<Bytes>>, !> {
     let authority = request.uri().authority().map(|authority| authority.to_string());
     let host = request.headers().get("host").map(|host| host.to_str().unwrap().to_owned());
     let host = authority.or(host).unwrap_or_default();
@@ -135,12 +134,12 @@ async fn h2c() -> u16 {
             if let Some(sent) = body.trailers().and_then(|sent| sent.get("x-sent")) {
                 trailers.insert("x-sent", sent.clone());
             }
-            let body = Full::new(body.to_bytes())
-                .with_trailers(async move { Some(Ok::<_, Infallible>(trailers)) });
+            let body =
+                Full::new(body.to_bytes()).with_trailers(async move { Some(Ok::<_, !>(trailers)) });
             let mut response = Response::new(body);
             let name = hyper::header::HeaderName::from_static("x-te");
             response.headers_mut().extend(te.map(|te| (name, te)));
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         });
         builder.serve_connection(TokioIo::new(stream), service)
     })
@@ -168,7 +167,7 @@ async fn h2c_carries_trailers_both_ways() {
         let mut sent = hyper::HeaderMap::new();
         sent.insert("x-sent", "too".parse().unwrap());
         let body = Full::new(Bytes::from_static(b"hello"))
-            .with_trailers(async move { Some(Ok::<_, Infallible>(sent)) })
+            .with_trailers(async move { Some(Ok::<_, !>(sent)) })
             .boxed();
         let request = Request::post("https://a.test/").header("te", "trailers").body(body).unwrap();
         let response = sender.send_request(request).await.unwrap();

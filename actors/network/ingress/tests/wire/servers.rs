@@ -12,7 +12,6 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use jaco_lab::Program;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -75,7 +74,7 @@ pub(crate) async fn echo() -> SocketAddr {
     .await
 }
 
-async fn reflect(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn reflect(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, !> {
     let line = format!("{} {} HTTP/1.1", request.method(), request.uri());
     let Ok(body) = request.into_body().collect().await else {
         return Ok(Response::builder().status(400).body(Full::default()).unwrap());

@@ -50,8 +50,8 @@ impl Probe {
 
     /// Decodes a packet; `None` if it is not a probe.
     pub fn from_bytes(bytes: &[u8]) -> Option<Probe> {
-        let mut numbers = bytes.strip_prefix(&MAGIC)?.chunks_exact(8);
-        let mut next = || numbers.next()?.try_into().ok().map(u64::from_be_bytes);
+        let mut numbers = bytes.strip_prefix(&MAGIC)?.as_chunks().0.iter();
+        let mut next = || numbers.next().copied().map(u64::from_be_bytes);
         Some(Probe { sequence: next()?, ack: next()?, mtu_sequence: next()?, mtu_ack: next()? })
     }
 }

@@ -17,9 +17,7 @@ fn offered(host: &Host) -> MeshKind {
     });
     match made {
         Ok(()) => MeshKind::Kernel,
-        Err(rtnetlink::Error::NetlinkError(message))
-            if message.code.is_some_and(|code| code.get() == UNKNOWN_KIND) =>
-        {
+        Err(rtnetlink::Error::NetlinkError(message)) if message.code == UNKNOWN_KIND => {
             MeshKind::Userspace
         }
         Err(error) => panic!("unexpected error from creating the interface: {error}"),

@@ -146,7 +146,7 @@ fn a_helper_ends_with_its_interface() {
     world.hosts[0].run(|| async {
         let netlink = netlink();
         let link = crate::world::index(&netlink, "wg-jaco").await.unwrap();
-        netlink.link().del(link).execute().await.unwrap();
+        netlink.link().del_ifindex(link).execute().await.unwrap();
     });
     let ended = || !is_alive(pid);
     wait("the helper ends with its interface", Duration::from_secs(20), ended, String::new);

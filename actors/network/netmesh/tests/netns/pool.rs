@@ -12,7 +12,7 @@ fn an_address_of_the_pool_on_another_interface_is_a_conflict() {
     world.hosts[0].run(move || async move {
         let netlink = netlink();
         let wire = index(&netlink, "wire").await.unwrap();
-        netlink.address().add(wire, foreign, 24).execute().await.unwrap();
+        netlink.address().add_ip(wire, foreign, 24).execute().await.unwrap();
     });
     nodes[0].wait("the conflict is seen", |view| {
         view.conflict.as_ref().is_some_and(|other| other.to_string() == "10.83.7.0/24 on wire")
@@ -21,7 +21,7 @@ fn an_address_of_the_pool_on_another_interface_is_a_conflict() {
         let netlink = netlink();
         let wire = index(&netlink, "wire").await.unwrap();
         let address = rtnetlink::AddressMessageBuilder::<Ipv4Addr>::new()
-            .index(wire)
+            .ifindex(wire)
             .address(Ipv4Addr::new(10, 83, 7, 1), 24)
             .build();
         netlink.address().del(address).execute().await.unwrap();

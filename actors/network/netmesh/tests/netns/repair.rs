@@ -11,8 +11,7 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(10);
 
 async fn our_routes() -> Vec<(RouteType, Option<u32>)> {
-    let all = RouteMessageBuilder::<Ipv4Addr>::new().build();
-    let found: Vec<_> = netlink().route().get(all).execute().try_collect().await.unwrap();
+    let found = jaco_netlink::ipv4_routes(&netlink()).await.unwrap();
     let ours = found.iter().filter(|route| route.header.protocol == RouteProtocol::Other(201));
     let metric = |attributes: &[RouteAttribute]| {
         attributes.iter().find_map(|attribute| match attribute {
@@ -41,7 +40,7 @@ fn a_deleted_route_comes_back() {
     for is_tunnel in [true, false] {
         world.hosts[0].run(move || async move {
             let pool = net("10.80.0.0/12");
-            let route = RouteMessageBuilder::<Ipv4Addr>::new()
+            let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
                 .protocol(RouteProtocol::Other(201))
                 .destination_prefix(pool.network(), pool.prefix_len());
             let route = if is_tunnel {
@@ -67,7 +66,7 @@ fn a_deleted_interface_comes_back() {
     world.hosts[0].run(|| async {
         let netlink = netlink();
         let tunnel = index(&netlink, "wg-jaco").await.unwrap();
-        netlink.link().del(tunnel).execute().await.unwrap();
+        netlink.link().del_ifindex(tunnel).execute().await.unwrap();
     });
     let clock = jaco_kit::Clock::new();
     wait("the routes are back", LIMIT, || has_both_routes(&world), String::new);
@@ -93,7 +92,7 @@ fn an_interface_that_is_set_down_or_loses_its_address_is_repaired() {
         let netlink = netlink();
         let tunnel = index(&netlink, "wg-jaco").await.unwrap();
         let address = rtnetlink::AddressMessageBuilder::<Ipv4Addr>::new()
-            .index(tunnel)
+            .ifindex(tunnel)
             .address(mesh_address(0), 32)
             .build();
         netlink.address().del(address).execute().await.unwrap();

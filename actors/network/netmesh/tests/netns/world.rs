@@ -37,14 +37,12 @@ pub(crate) fn net(text: &str) -> Ipv4Net {
 }
 
 pub(crate) fn netlink() -> Handle {
-    let (connection, handle, _) = rtnetlink::new_connection().unwrap();
-    tokio::spawn(connection);
-    handle
+    jaco_netlink::connect().unwrap()
 }
 
 pub(crate) async fn index(netlink: &Handle, name: &str) -> Option<u32> {
     use futures_util::TryStreamExt;
-    let mut found = Box::pin(netlink.link().get().match_name(name).execute());
+    let mut found = Box::pin(netlink.link().dump().match_name(name).execute());
     found.try_next().await.ok().flatten().map(|link| link.header.index)
 }
 
@@ -87,7 +85,7 @@ impl World {
                 let netlink = netlink();
                 set_up(&netlink, "lo").await;
                 let wire = index(&netlink, "wire").await.unwrap();
-                let add = netlink.address().add(wire, IpAddr::V4(address(at)), 24);
+                let add = netlink.address().add_ip(wire, IpAddr::V4(address(at)), 24);
                 add.execute().await.unwrap();
                 set_up(&netlink, "wire").await;
             });
@@ -174,7 +172,7 @@ impl World {
         self.hosts[host].run(move || async move {
             let netlink = netlink();
             let to = index(&netlink, interface).await.unwrap();
-            let add = netlink.address().add(to, IpAddr::V4(net.addr()), net.prefix_len());
+            let add = netlink.address().add_ip(to, IpAddr::V4(net.addr()), net.prefix_len());
             add.execute().await.unwrap();
         });
     }
@@ -185,7 +183,7 @@ impl World {
             let netlink = netlink();
             let wire = index(&netlink, "wire").await.unwrap();
             let message = rtnetlink::AddressMessageBuilder::<Ipv4Addr>::new();
-            let message = message.index(wire).address(address(host), 24).build();
+            let message = message.ifindex(wire).address(address(host), 24).build();
             netlink.address().del(message).execute().await.unwrap();
         });
     }

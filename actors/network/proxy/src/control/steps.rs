@@ -12,7 +12,6 @@ use jaco_model::entity::FailingRoutes;
 use jaco_proxy_core::{Controller, FlowRecord, Pid, Step};
 use serde::de::DeserializeOwned;
 use socket2::Socket;
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -33,7 +32,7 @@ struct Driver {
 }
 
 impl Driver {
-    async fn control(&self) -> Result<Infallible, Error> {
+    async fn control(&self) -> Result<!, Error> {
         let launch = &self.shared.launch;
         let identity = launch.settings.identity(&launch.program);
         let identity = identity.map_err(Error::io("identify the daemon's binary"))?;
@@ -42,11 +41,7 @@ impl Driver {
         self.follow(Controller::new(&identity, &found), &identity).await
     }
 
-    async fn follow(
-        &self,
-        mut controller: Controller,
-        identity: &str,
-    ) -> Result<Infallible, Error> {
+    async fn follow(&self, mut controller: Controller, identity: &str) -> Result<!, Error> {
         let mut routes_due = self.clock.mono().plus(ROUND);
         let mut takeover = None;
         loop {

@@ -13,7 +13,6 @@ use jaco_kit::Clock;
 use jaco_runtime_core::HeldRuns;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
@@ -65,7 +64,7 @@ impl Notes {
 
 impl Watchdog {
     /// Ends each hold whose deadline passes.
-    pub(crate) async fn end_overdue_holds(&self) -> Infallible {
+    pub(crate) async fn end_overdue_holds(&self) -> ! {
         let mut seen = BTreeSet::new();
         let mut ending = FuturesUnordered::new();
         loop {

@@ -7,7 +7,8 @@ use super::pull::STALL_TIMEOUT;
 use crate::engine::Engine;
 use crate::error::is_not_found;
 use bollard::query_parameters::{
-    ImportImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
+    ExportImageOptions, ImportImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions,
+    TagImageOptionsBuilder,
 };
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use jaco_model::data::ImageLayout;
@@ -77,7 +78,8 @@ impl Engine {
     /// The archive of an image. It has no tags, so loading it renames nothing. It ends with an error
     /// if it lacks a layer.
     pub fn export_image(&self, image: &EngineImage) -> Archive {
-        let archive = self.client(STALL_TIMEOUT).export_image(&image.id);
+        let archive =
+            self.client(STALL_TIMEOUT).export_image(&image.id, None::<ExportImageOptions>);
         check_layers(archive.map_ok(Vec::from).map_err(io::Error::other).boxed())
     }
 

@@ -108,7 +108,7 @@ impl Engine {
                 self.create_keeper(&name, volumes).await?;
             }
             let result = self.command_client().start_container(&name, None).await;
-            started = result.map_err(|error| fault(OP, &error));
+            started = result.map(drop).map_err(|error| fault(OP, &error));
         }
         for other in keepers.iter().filter(|keeper| keeper.name != name) {
             if started.is_ok() || !other.is_running {

@@ -15,7 +15,6 @@ use jaco_runtime_core::{Effect, Endpoint, Input, NetworkPlan};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -163,9 +162,8 @@ async fn grpc_probes_want_serving() {
     assert_eq!(error, "grpc status 5 unknown service");
 }
 
-type Frames = Vec<Result<Frame<Bytes>, Infallible>>;
-type Body =
-    StreamBody<futures_util::stream::Iter<std::vec::IntoIter<Result<Frame<Bytes>, Infallible>>>>;
+type Frames = Vec<Result<Frame<Bytes>, !>>;
+type Body = StreamBody<futures_util::stream::Iter<std::vec::IntoIter<Result<Frame<Bytes>, !>>>>;
 
 /// A minimal gRPC health service.
 async fn health(

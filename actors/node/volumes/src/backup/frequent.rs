@@ -19,7 +19,6 @@ use jaco_volumes_core::{
 };
 use jaco_wire::agent::{FrequentOptions, MaintenanceLevel, Task};
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -49,11 +48,7 @@ pub(crate) async fn run(volumes: Volumes, key: GroupKey) -> Result<(), Fault> {
     }
 }
 
-async fn keep_backing_up(
-    volumes: &Volumes,
-    me: &NodeId,
-    key: &GroupKey,
-) -> Result<Infallible, Fault> {
+async fn keep_backing_up(volumes: &Volumes, me: &NodeId, key: &GroupKey) -> Result<!, Fault> {
     loop {
         let wait = time_until_due(volumes, me, key).unwrap_or(PLAN_INTERVAL);
         if !wait.is_zero() {
@@ -164,7 +159,7 @@ pub(crate) fn cache_owners(volumes: &Volumes, state: &State) -> BTreeSet<String>
 }
 
 /// Runs for the life of the daemon. `recover` removes the caches that earlier ones have left.
-pub(crate) async fn remove_unused_caches(volumes: &Volumes) -> Infallible {
+pub(crate) async fn remove_unused_caches(volumes: &Volumes) -> ! {
     let mut known = BTreeSet::new();
     loop {
         volumes.until(|state| cache_owners(volumes, state) != known).await;

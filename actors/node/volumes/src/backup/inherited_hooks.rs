@@ -9,7 +9,6 @@ use jaco_model::Millis;
 use jaco_model::entity::{DataOperation, DataPhase, DataWork};
 use jaco_state::State;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -20,7 +19,7 @@ const OWED_FOR: Millis = Millis::secs(3_600);
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs for the life of the daemon.
-pub(crate) async fn pay(volumes: &Volumes) -> Infallible {
+pub(crate) async fn pay(volumes: &Volumes) -> ! {
     let mut handled = BTreeSet::new();
     loop {
         volumes.until(|state| next_owed(volumes, state, &handled).is_some()).await;

@@ -16,7 +16,6 @@ use jaco_runtime::CommandOutput;
 use jaco_state::DataGroup;
 use jaco_targets::{Patience, Store};
 use jaco_wire::agent::{Answer, Outcome, Request, Source};
-use std::convert::Infallible;
 use tokio::sync::{Mutex, watch};
 
 /// The backup that a session serves.
@@ -81,7 +80,7 @@ impl<'a> BackupSession<'a> {
     }
 
     /// Reports the phases beside the backup, which therefore goes on without a leader.
-    pub(super) async fn report_phases(&self, operation: u64) -> Infallible {
+    pub(super) async fn report_phases(&self, operation: u64) -> ! {
         let mut phases = self.phase.subscribe();
         let mut reported = DataPhase::Capturing;
         while let Ok(phase) = phases.wait_for(move |new| *new > reported).await.map(|new| *new) {

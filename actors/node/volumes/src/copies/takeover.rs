@@ -12,7 +12,6 @@ use jaco_runtime::{Audit, Breach};
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{is_check_due, is_checked, standby_at};
 use jaco_wire::agent::{Outcome, Task};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -48,7 +47,7 @@ pub(crate) async fn fingerprint_for_promotion(
 }
 
 /// Runs for the life of the daemon.
-pub(crate) async fn check_old_primaries(volumes: &Volumes) -> Infallible {
+pub(crate) async fn check_old_primaries(volumes: &Volumes) -> ! {
     loop {
         volumes.until(|state| own_sets(volumes, state).iter().any(|set| is_check_due(set))).await;
         repeat(&"the check of an old primary", || check_due(volumes)).await;

@@ -14,7 +14,6 @@ use jaco_runtime::{Engine, PathContent};
 use jaco_state::State;
 use jaco_volumes_core::is_misjudged;
 use serde::{Deserialize, Serialize};
-use std::convert::Infallible;
 
 /// A copy as this node has last marked it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -115,7 +114,7 @@ fn misjudged(copy: &FoundCopy) -> Fault {
 }
 
 /// Runs for the life of the daemon.
-pub(crate) async fn report_misjudged(volumes: &Volumes) -> Infallible {
+pub(crate) async fn report_misjudged(volumes: &Volumes) -> ! {
     loop {
         let membership = Membership::of(volumes, &volumes.state());
         if let Some(membership) = &membership {

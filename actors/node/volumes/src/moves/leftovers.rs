@@ -11,7 +11,6 @@ use jaco_model::entity::DataOperation;
 use jaco_runtime::{AgentSource, Engine, guarded_options};
 use jaco_state::State;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -72,7 +71,7 @@ fn open_moves(state: &State) -> impl Iterator<Item = &DataOperation> {
 }
 
 /// Runs for the life of the daemon. `recover` does the same for the moves that end without one.
-pub(crate) async fn remove_leftovers(volumes: &Volumes) -> Infallible {
+pub(crate) async fn remove_leftovers(volumes: &Volumes) -> ! {
     let mut states = volumes.cluster.states();
     let mut seen = BTreeMap::new();
     loop {
@@ -87,7 +86,7 @@ pub(crate) async fn remove_leftovers(volumes: &Volumes) -> Infallible {
             sleep(REMOVAL_DELAY).await;
             repeat(&"the removal of the work files of moves", || remove_ended(volumes)).await;
         } else if states.changed().await.is_err() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
     }
 }

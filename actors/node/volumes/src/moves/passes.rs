@@ -13,7 +13,6 @@ use jaco_model::{ErrorCode, Fault, Revision};
 use jaco_state::State;
 use jaco_volumes_core::MoveStep;
 use jaco_wire::agent::{Answer, PassKind, PassProgress, Request};
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -60,7 +59,7 @@ impl<'a> Passes<'a> {
         fault
     }
 
-    async fn keep_images(&self) -> Result<Infallible, Fault> {
+    async fn keep_images(&self) -> Result<!, Fault> {
         let Receiver { volumes, operation, .. } = self.receiver;
         loop {
             let state = volumes.state();

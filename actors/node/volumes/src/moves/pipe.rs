@@ -11,7 +11,6 @@ use futures_util::{StreamExt, TryStreamExt};
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::{Items, Raw};
 use jaco_wire::agent::Request;
-use std::convert::Infallible;
 use std::future::pending;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -45,7 +44,7 @@ impl Pipe {
     }
 }
 
-async fn send(mut agent: impl AsyncRead + Unpin, outgoing: &mpsc::Sender<Raw>) -> Infallible {
+async fn send(mut agent: impl AsyncRead + Unpin, outgoing: &mpsc::Sender<Raw>) -> ! {
     // Reading only once there is room makes whole pieces of an agent's small writes.
     while let Ok(room) = outgoing.reserve().await {
         let mut piece = Vec::with_capacity(PIECE);

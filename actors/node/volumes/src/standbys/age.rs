@@ -9,7 +9,6 @@ use jaco_model::{Fault, WallMs};
 use jaco_state::State;
 use jaco_volumes_core::{AgeDuties, AgeRecord, primary_lost_since, standby_at};
 use std::collections::btree_map::{BTreeMap, Entry};
-use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -19,7 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Tells the memory of a standby about each loss and return of its primary.
-pub(super) async fn watch_primary(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
+pub(super) async fn watch_primary(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> ! {
     loop {
         let seen = observe_primary(volumes, id, held);
         volumes.until(|state| lost_since(state, id) != seen).await;
@@ -37,9 +36,9 @@ fn lost_since(state: &State, id: u64) -> Option<WallMs> {
 }
 
 /// Runs for the life of the daemon, because a standby also ages while nothing maintains it.
-pub(crate) async fn keep_ages(volumes: &Volumes) -> Infallible {
+pub(crate) async fn keep_ages(volumes: &Volumes) -> ! {
     let Some(boot_id) = task::blocking(jaco_kit::boot_id).await else {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     };
     let mut records = BTreeMap::<u64, Option<AgeRecord>>::new();
     loop {

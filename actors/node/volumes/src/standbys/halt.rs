@@ -12,14 +12,13 @@ use jaco_model::entity::{GroupKey, Standby};
 use jaco_runtime::Cgroup;
 use jaco_state::State;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs for the life of the daemon. It sleeps while this node is the source of no whole standby.
-pub(crate) async fn report_halts(volumes: &Volumes) -> Infallible {
+pub(crate) async fn report_halts(volumes: &Volumes) -> ! {
     loop {
         volumes.until(|state| !fed_standbys(volumes, state).is_empty()).await;
         sleep(CHECK_INTERVAL).await;

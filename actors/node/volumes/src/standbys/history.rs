@@ -14,7 +14,6 @@ use jaco_model::entity::VolumeCopy;
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::State;
 use jaco_volumes_core::needs_histories;
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -62,7 +61,7 @@ pub(crate) async fn mount_of_copies(
 /// Removes the shared volume after the cluster's last standby. Runs for the life of the daemon.
 ///
 /// It first waits for a stream, because the state of a daemon that has just started may lack a standby.
-pub(crate) async fn remove_unneeded(volumes: &Volumes) -> Infallible {
+pub(crate) async fn remove_unneeded(volumes: &Volumes) -> ! {
     loop {
         volumes.standbys.shares_histories.notified().await;
         repeat(&"the removal of the histories of standbys", || remove_once_unneeded(volumes)).await;

@@ -8,7 +8,6 @@ use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use jaco_volumes_core::{primary_lost_since, standby_at};
-use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -24,7 +23,7 @@ const IMAGE_INTERVAL: Duration = Duration::from_secs(30);
 /// The wait after a pull that has failed, because a registry limits its requests.
 const PULL_RETRY_DELAY: Duration = Duration::from_secs(300);
 
-pub(super) async fn run(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
+pub(super) async fn run(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> ! {
     tokio::select! {
         never = age::watch_primary(volumes, id, held) => never,
         never = report_transitions(volumes, id, held) => never,
@@ -33,7 +32,7 @@ pub(super) async fn run(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infal
     }
 }
 
-async fn report_transitions(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
+async fn report_transitions(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> ! {
     loop {
         sleep(REPORT_INTERVAL).await;
         let Some(step) = next_report(&volumes.state(), id, held) else { continue };
@@ -58,7 +57,7 @@ fn next_report(state: &State, id: u64, held: &Mutex<Held>) -> Option<StandbyRepo
     tracker.next_report(standby, max_age.std(), now())
 }
 
-async fn ask_source(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
+async fn ask_source(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> ! {
     loop {
         let awaits_wal = awaits_wal(&lock(held));
         sleep(if awaits_wal { WAL_ASK_INTERVAL } else { ASK_INTERVAL }).await;
@@ -80,7 +79,7 @@ fn awaits_wal(held: &Held) -> bool {
 }
 
 /// The registry may be out of reach when the primary is lost, and a pull would prolong the outage.
-async fn keep_images(volumes: &Volumes, id: u64) -> Infallible {
+async fn keep_images(volumes: &Volumes, id: u64) -> ! {
     let revision = |state: &State| {
         let (standby, _) = standby_at(state, id)?;
         state.current(&standby.group.deployment).map(|record| record.number)

@@ -36,7 +36,6 @@ use jaco_model::entity::GroupKey;
 use jaco_volumes_core::{SyncPlan, synchronized_groups};
 use orders::WaitingServer;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::watch;
 
@@ -62,14 +61,14 @@ impl SyncGroups {
 }
 
 /// Runs for the life of the daemon. Without a group that has `sync`, only a new state wakes it.
-pub(crate) async fn synchronize(volumes: &Volumes) -> Infallible {
+pub(crate) async fn synchronize(volumes: &Volumes) -> ! {
     tokio::select! {
         never = supervise_groups(volumes) => never,
         never = calls::announce_leaving(volumes) => never,
     }
 }
 
-async fn supervise_groups(volumes: &Volumes) -> Infallible {
+async fn supervise_groups(volumes: &Volumes) -> ! {
     let me = supervisor::until_member(volumes).await;
     let notes = volumes.waiting_servers.list::<WaitingServer>().await;
     if let Some(fault) = notes.failure {
@@ -89,7 +88,7 @@ async fn supervise_groups(volumes: &Volumes) -> Infallible {
         tokio::select! {
             Ok(()) = states.changed() => {}
             Some(key) = supervisors.next() => drop(running.take(&key)),
-            else => return std::future::pending().await,
+            else => std::future::pending::<!>().await,
         }
     }
 }

@@ -7,7 +7,6 @@ use jaco_model::entity::GroupKey;
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::StartRecord;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -32,7 +31,7 @@ pub(crate) async fn check(volumes: &Volumes, key: &GroupKey) -> Result<(), Fault
 }
 
 /// Runs for the life of the daemon. Without a standby, only a new state wakes it.
-pub(crate) async fn note_starts(volumes: &Volumes) -> Infallible {
+pub(crate) async fn note_starts(volumes: &Volumes) -> ! {
     let mut states = volumes.cluster.states();
     loop {
         let has_standby = !sourced_groups(volumes, &states.borrow_and_update()).is_empty();
@@ -43,7 +42,7 @@ pub(crate) async fn note_starts(volumes: &Volumes) -> Infallible {
             sleep(INTERVAL).await;
         }
         if states.changed().await.is_err() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
     }
 }

@@ -12,7 +12,6 @@ use jaco_model::Fault;
 use jaco_model::entity::StandbyPlace;
 use jaco_peers::rpc::{Items, Raw};
 use jaco_wire::agent::{Outcome, Request, StandbyState, WalConfirmation, WalReply, encode};
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -67,7 +66,7 @@ impl WalStream {
         Agent::start(&self.volumes, mounts, task).await
     }
 
-    async fn serve(self, socket: Socket) -> Result<Infallible, Fault> {
+    async fn serve(self, socket: Socket) -> Result<!, Fault> {
         loop {
             let mut pipe = socket.accept().await?;
             if let Ok((Request::Pipe, _)) = pipe.receive().await

@@ -23,7 +23,6 @@ use jaco_wire::agent::{
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::path::PathBuf;
 
 /// The work files of one standby, and the copies that they belong to.
@@ -254,7 +253,7 @@ pub(crate) async fn close_before_removal(volumes: &Volumes, key: &CopyKey) -> Re
 }
 
 /// Runs for the life of the daemon.
-pub(crate) async fn remove_leftovers(volumes: &Volumes) -> Infallible {
+pub(crate) async fn remove_leftovers(volumes: &Volumes) -> ! {
     loop {
         let is_lent =
             |state: &State| volumes.cluster.me().is_some_and(|me| is_lent_to_move(state, &me));

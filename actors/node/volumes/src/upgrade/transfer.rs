@@ -9,7 +9,6 @@ use crate::moves::MoveProgress;
 use jaco_model::Fault;
 use jaco_postgres::upgrade::commands;
 use jaco_postgres::upgrade::survey::{Survey, difference_of_rows};
-use std::convert::Infallible;
 use tokio::time::Instant;
 
 /// A load begins with roles and schemas, whose rate would promise hours.
@@ -83,7 +82,7 @@ async fn load(target: &Shell, superuser: &str) -> Result<(), Fault> {
 }
 
 /// Publishes the size of the new databases. The upgrade does not depend on that.
-async fn show_progress(upgrade: &Upgrade<'_>, target: &Shell, total_bytes: u64) -> Infallible {
+async fn show_progress(upgrade: &Upgrade<'_>, target: &Shell, total_bytes: u64) -> ! {
     let started_at = Instant::now();
     let mut first_size = None;
     if let Ok(client) = target.watch_size().await {

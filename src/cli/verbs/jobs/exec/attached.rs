@@ -8,7 +8,6 @@ use jaco_endpoints::Exec;
 use jaco_endpoints::frame::{Control, Frame, STDERR, Signal};
 use jaco_model::{ErrorCode, Fault};
 use std::cell::OnceCell;
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::future::pending;
 use std::io::{self, ErrorKind};
@@ -168,7 +167,7 @@ pub(super) fn explain_cut(failure: Failure) -> Failure {
     Fault { message, ..fault }.into()
 }
 
-async fn send_input(source: Input, session: &Sender<Frame>) -> Result<Infallible, Failure> {
+async fn send_input(source: Input, session: &Sender<Frame>) -> Result<!, Failure> {
     let mut frames = read_input(source);
     while let Some(frame) = frames.recv().await {
         let frame = frame.map_err(|error| {
@@ -183,7 +182,7 @@ async fn send_input(source: Input, session: &Sender<Frame>) -> Result<Infallible
     pending().await
 }
 
-async fn send_sizes(session: &Sender<Frame>) -> Infallible {
+async fn send_sizes(session: &Sender<Frame>) -> ! {
     if let Ok(mut changes) = signal(SignalKind::window_change()) {
         // The first covers a change while the session opened.
         while let Some(size) = Input::Standard.terminal_size() {

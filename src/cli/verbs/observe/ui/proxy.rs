@@ -16,7 +16,6 @@ use jaco_endpoints::reply::NDJSON;
 use jaco_endpoints::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use serde_json::json;
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -63,7 +62,7 @@ impl<'a> Proxy<'a> {
         Ok(format!("http://{}/?key={}", self.hosts[0], self.login.new_key()?))
     }
 
-    pub(super) async fn serve(&self, listener: &TcpListener) -> Infallible {
+    pub(super) async fn serve(&self, listener: &TcpListener) -> ! {
         let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {

@@ -1,8 +1,6 @@
 //! Standbys of small databases under load, whose primary is cut off, returns with other data, or loses
 //! its daemon or its leader. `cargo xtask test --standby` runs them.
 
-#![expect(clippy::print_stdout, reason = "the tests show what each fault has cost")]
-
 mod bad_days;
 mod cut;
 mod daemon;

@@ -1,7 +1,5 @@
 //! The bad days of a PostgreSQL with `standby: sync`. `cargo xtask test --sync` runs them.
 
-#![expect(clippy::print_stdout, reason = "the tests show what each fault has cost")]
-
 mod damaged_primaries;
 mod departures;
 mod installations;

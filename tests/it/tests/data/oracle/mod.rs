@@ -4,8 +4,6 @@
 //! The oracle knows nothing of JACO's model. It writes a marker into each mount that the engine lists
 //! as writable, and looks for it afterwards. `PROJECTS` and `SEED` vary the test.
 
-#![expect(clippy::print_stdout, reason = "the test shows how many mounts it has checked")]
-
 mod markers;
 mod projects;
 

@@ -1,8 +1,6 @@
 //! Backups of four programs under load. Debian's restic restores each, and the programs start from
 //! it and pass their own checks. `cargo xtask test --points` runs it.
 
-#![expect(clippy::print_stdout, reason = "a long test shows its progress")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;

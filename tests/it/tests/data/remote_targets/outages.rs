@@ -1,7 +1,6 @@
 //! Backups to SeaweedFS and MinIO through a relay that refuses and cuts requests.
 
 #![expect(clippy::disallowed_methods, reason = "an outage lasts in real time")]
-#![expect(clippy::print_stdout, reason = "the counted bytes are what this check shows")]
 
 use std::fs::{self, File};
 use std::io::{self, Read};

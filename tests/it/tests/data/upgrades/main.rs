@@ -1,7 +1,5 @@
 //! New major versions of PostgreSQL: refusals, layouts, faults in each phase, and a real site.
 
-#![expect(clippy::print_stdout, reason = "the tests report the outcome of each case")]
-
 mod cases;
 mod faults;
 mod gitea;

@@ -50,7 +50,6 @@ impl Customer {
 
     /// Runs a step, checks that every write has outlasted it, and prints the longest time between
     /// two complete rounds.
-    #[expect(clippy::print_stdout, reason = "the pages state these figures")]
     pub(crate) fn measure(&self, name: &str, step: impl FnOnce() -> Result<()>) -> Result<()> {
         let first = self.record().rounds_ms.len().saturating_sub(1);
         step().and_then(|()| self.is_served()).with_context(|| name.to_owned())?;

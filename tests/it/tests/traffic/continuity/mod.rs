@@ -3,8 +3,6 @@
 //! Two hosts are each a cluster, and take the same steps at once: one by signals alone, and one
 //! through the stand-in for `systemctl` and `jaco install`. The clients are in `streams.py`.
 
-#![expect(clippy::print_stdout, reason = "a wait is reported, and never asserted")]
-
 mod streams;
 mod way_back;
 

@@ -21,7 +21,6 @@ use jaco_model::entity::{Desired, Instance};
 use jaco_model::{ErrorCode, Fault};
 use jaco_reports::explain_stop;
 use jaco_sessions::Work;
-use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -85,7 +84,7 @@ impl Respond for Session {
             };
             let _ = timeout(FAREWELL, finish(Err(fault), &mut input, &output)).await;
         }));
-        let frames = received(frames).map(|frame| Ok::<_, Infallible>(Bytes::from(frame)));
+        let frames = received(frames).map(|frame| Ok::<_, !>(Bytes::from(frame)));
         HttpResponse::Ok().content_type(route.media_type).insert_header(header).streaming(frames)
     }
 }

@@ -182,11 +182,11 @@ fn zones(world: &World, node: &NodeId, facts: &Facts) -> Arc<Zones> {
     let mut effects = core.step(Now::default(), Input::Suspects(facts.suspects.clone()));
     let state = Arc::new(world.state.clone());
     effects.extend(core.step(Now::default(), Input::StateChanged(state)));
-    let served = effects.into_iter().filter_map(|effect| match effect {
+    let mut served = effects.into_iter().filter_map(|effect| match effect {
         Effect::Serve(zones) => Some(zones),
         _ => None,
     });
-    served.last().unwrap_or_default()
+    served.next_back().unwrap_or_default()
 }
 
 fn dns_answer(answer: CoreAnswer, upstreams: Vec<UpstreamResolver>) -> DnsAnswer {

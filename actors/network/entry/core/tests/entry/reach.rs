@@ -18,9 +18,9 @@ const WITHOUT_N0: &str = "192.168.1.11 192.168.1.12 fd00::11 fd00::12";
 fn lan_with(setting: &str, prepare: impl FnOnce(&mut Lan)) -> Lan {
     let mut lan = Lan::new();
     Arc::make_mut(lan.state.cluster.as_mut().unwrap()).feature_level = level::ENTRY_REACH;
-    for at in 0..3 {
+    for (at, host) in lan.hosts.iter_mut().enumerate() {
         let own = [format!("192.168.1.1{at}"), format!("fd00::1{at}")];
-        lan.hosts[at].settings.public = own.map(|address| address.parse().unwrap()).into();
+        host.settings.public = own.map(|address| address.parse().unwrap()).into();
     }
     prepare(&mut lan);
     run(&mut lan, setting);

@@ -29,8 +29,8 @@ fn from_client(of: TcpConnection, flags: u8, acknowledged: u32, option_words: u8
 
 /// Verifies the TCP checksum as a receiver does: all words sum to a multiple of 0xffff.
 fn has_valid_checksum(packet: &[u8]) -> bool {
-    let word = |pair: &[u8]| u32::from(u16::from_be_bytes([pair[0], pair[1]]));
-    let sum: u32 = packet[12..].chunks_exact(2).map(word).sum();
+    let word = |pair: &[u8; 2]| u32::from(u16::from_be_bytes(*pair));
+    let sum: u32 = packet[12..].as_chunks().0.iter().map(word).sum();
     (sum + 6 + 20).is_multiple_of(0xffff)
 }
 

@@ -46,7 +46,7 @@ impl RetryBudget {
     fn count(&self, now: Mono, change: impl Fn(u64, u64) -> Option<(u64, u64)>) -> bool {
         let current = second(now);
         let slot = &self.0[usize::try_from(current).unwrap_or_default() % WINDOW_SECS];
-        let changed = slot.fetch_update(Relaxed, Relaxed, |before| {
+        let changed = slot.try_update(Relaxed, Relaxed, |before| {
             // Slots are reused, so counts with another timestamp are stale.
             let is_now = before >> (2 * COUNT_BITS) == current;
             let counts = if is_now { before & ((1 << (2 * COUNT_BITS)) - 1) } else { 0 };

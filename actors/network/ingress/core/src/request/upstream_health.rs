@@ -45,7 +45,7 @@ impl EndpointState {
             self.running.fetch_add(1, Relaxed);
             return true;
         };
-        self.running.fetch_update(Relaxed, Relaxed, |n| (n < max).then(|| n + 1)).is_ok()
+        self.running.try_update(Relaxed, Relaxed, |n| (n < max).then(|| n + 1)).is_ok()
     }
 
     /// Ends a request counted by [`EndpointState::begin`].

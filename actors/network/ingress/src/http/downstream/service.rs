@@ -12,7 +12,6 @@ use hyper::header::CONNECTION;
 use hyper::{Request, Response, StatusCode, Version};
 use jaco_kit::Clock;
 use jaco_kit_core::Mono;
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -27,7 +26,7 @@ pub(crate) fn serve_request(
     worker: Rc<Worker>,
     downstream: Rc<ConnectionInfo>,
     request: Request<Incoming>,
-) -> impl Future<Output = Result<Response<Body>, Infallible>> {
+) -> impl Future<Output = Result<Response<Body>, !>> {
     // The stages borrow the request, because each `async fn` stores its arguments twice.
     let mut request = request.map(Body::stream);
     async move {

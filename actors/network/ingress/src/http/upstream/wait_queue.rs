@@ -28,7 +28,7 @@ impl WaitQueue {
     /// Returns `None` if the queue is full.
     pub(crate) fn enter(self: &Arc<Self>) -> Option<Waiter> {
         let entered =
-            self.waiting.fetch_update(Relaxed, Relaxed, |n| (n < MAX_WAITERS).then_some(n + 1));
+            self.waiting.try_update(Relaxed, Relaxed, |n| (n < MAX_WAITERS).then_some(n + 1));
         let queue = entered.ok().map(|_| self.clone())?;
         Some(Waiter { queue, until: Instant::now() + MAX_WAIT })
     }

@@ -4,14 +4,12 @@ use super::{TCP, TCP_CHECKSUM_OFFSET};
 
 /// Adds `bytes` to a running ones' complement sum, without folding it.
 pub(super) fn add(sum: u64, bytes: &[u8]) -> u64 {
-    let mut chunks = bytes.chunks_exact(8);
+    let (words, left) = bytes.as_chunks();
     let mut total = u128::from(sum);
-    for chunk in &mut chunks {
-        let word = <[u8; 8]>::try_from(chunk).map_or(0, u64::from_be_bytes);
-        total += u128::from(word);
+    for word in words {
+        total += u128::from(u64::from_be_bytes(*word));
     }
     let mut rest = [0; 8];
-    let left = chunks.remainder();
     rest[..left.len()].copy_from_slice(left);
     total += u128::from(u64::from_be_bytes(rest));
     // End-around carry. The first addition can carry again, hence the second.

@@ -12,7 +12,6 @@ use jaco_model::{Fault, NodeId};
 use jaco_peers::rpc::{Call, Handlers, Method};
 use jaco_volumes_core::{SyncInput, SyncPlan, standby_at};
 use serde::{Deserialize, Serialize};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -85,7 +84,7 @@ fn figures(group: &GroupSync) -> Option<SyncFigures> {
 }
 
 /// Keeps the groups whose standby is on this node out of sync while its daemon is about to end.
-pub(super) async fn announce_leaving(volumes: &Volumes) -> Infallible {
+pub(super) async fn announce_leaving(volumes: &Volumes) -> ! {
     let mut plans = volumes.standbys.sync.plan.subscribe();
     loop {
         // `volumes` has the sender.

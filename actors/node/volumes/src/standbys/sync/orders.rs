@@ -10,7 +10,6 @@ use jaco_model::entity::GroupKey;
 use jaco_volumes_core::{SyncEffect, SyncInput};
 use jaco_wire::agent::{ServerRun, WalReceiverObstacle};
 use serde::{Deserialize, Serialize};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -26,7 +25,7 @@ pub(super) struct WaitingServer {
 }
 
 /// Each order cancels the one before it.
-pub(super) async fn carry_out(group: &GroupSync) -> Infallible {
+pub(super) async fn carry_out(group: &GroupSync) -> ! {
     let mut orders = group.order.subscribe();
     loop {
         let order = orders.borrow_and_update().clone();

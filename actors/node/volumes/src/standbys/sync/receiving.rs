@@ -11,7 +11,6 @@ use jaco_model::entity::InstanceState;
 use jaco_state::State;
 use jaco_volumes_core::SyncInput;
 use jaco_wire::agent::WalReceiverObstacle;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -33,7 +32,7 @@ const CHECK_WITHIN: Duration = Duration::from_secs(1);
 const MISSED_CHECKS_MAX: u32 = 4;
 
 /// Starts a WAL receiver whenever the group has a server without one.
-pub(super) async fn keep_wal_receiver(group: &GroupSync) -> Infallible {
+pub(super) async fn keep_wal_receiver(group: &GroupSync) -> ! {
     let mut n_failures = 0;
     let mut covered_by_wal = None;
     loop {
@@ -159,7 +158,7 @@ async fn waiting_instance(group: &GroupSync) -> Option<InstanceId> {
 async fn pass_checks_on(
     group: &GroupSync,
     wal_receiver: &WalReceiver,
-) -> Result<Infallible, WalReceiverObstacle> {
+) -> Result<!, WalReceiverObstacle> {
     let mut checks = wal_receiver.watch().await?;
     let mut n_missed = 0;
     while n_missed < MISSED_CHECKS_MAX {

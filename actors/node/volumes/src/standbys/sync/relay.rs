@@ -18,7 +18,6 @@ use jaco_volumes_core::{
 use jaco_wire::agent::{
     ServerCheck, WalConfirmation, WalFrame, WalReceiverObstacle, WalReply, WalResume,
 };
-use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -79,7 +78,7 @@ impl Relay<'_> {
         &self,
         resume: Option<WalResume>,
         input: Items<WalReply>,
-    ) -> Result<Infallible, WalReceiverObstacle> {
+    ) -> Result<!, WalReceiverObstacle> {
         let check = self.until_admitted().await;
         let relayed = self.group.with_wal_receiver(|wal_receiver| async move {
             let slot = Arc::new(
@@ -156,7 +155,7 @@ impl Relay<'_> {
         &self,
         wal_receiver: &RunningWalReceiver,
         slot: &Slot,
-    ) -> Result<Infallible, WalReceiverObstacle> {
+    ) -> Result<!, WalReceiverObstacle> {
         let mut reader = slot.reader.lock().await;
         loop {
             let (chunk, bytes) = reader.next().await?;
@@ -172,7 +171,7 @@ impl Relay<'_> {
         &self,
         slot: &Slot,
         mut input: Items<WalReply>,
-    ) -> Result<Infallible, WalReceiverObstacle> {
+    ) -> Result<!, WalReceiverObstacle> {
         while let Some(Ok(WalReply::Confirmed(wal))) = input.next().await {
             let beat_sent = lock(&self.sent).beats.answered(&wal);
             let confirmed =
@@ -201,7 +200,7 @@ impl Relay<'_> {
         };
     }
 
-    async fn send_beats(&self) -> Result<Infallible, WalReceiverObstacle> {
+    async fn send_beats(&self) -> Result<!, WalReceiverObstacle> {
         loop {
             let check = self.group.check.borrow().clone().ok();
             let latest =

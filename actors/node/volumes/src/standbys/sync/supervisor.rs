@@ -8,7 +8,6 @@ use jaco_model::command::{Command, DataReport};
 use jaco_model::entity::GroupKey;
 use jaco_model::{Fault, NodeId};
 use jaco_volumes_core::{SyncInput, SyncTerms, Synchronizer};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -70,18 +69,18 @@ async fn tick_until_finished(group: &GroupSync) {
     }
 }
 
-async fn follow_state(group: &GroupSync, me: &NodeId) -> Infallible {
+async fn follow_state(group: &GroupSync, me: &NodeId) -> ! {
     let mut states = group.volumes.cluster.states();
     loop {
         tell_terms(group, me);
         if states.changed().await.is_err() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
     }
 }
 
 /// The state of a daemon that has started without a leader may lack a record which is held.
-async fn catch_up(group: &GroupSync, me: &NodeId) -> Infallible {
+async fn catch_up(group: &GroupSync, me: &NodeId) -> ! {
     let index = loop {
         match group.volumes.cluster.read_index().await {
             Ok(index) => break index,
@@ -99,7 +98,7 @@ fn tell_terms(group: &GroupSync, me: &NodeId) {
     group.tell(SyncInput::Terms(Box::new(terms)));
 }
 
-async fn send_reports(group: &GroupSync, me: &NodeId) -> Infallible {
+async fn send_reports(group: &GroupSync, me: &NodeId) -> ! {
     let mut reports = group.report.subscribe();
     let mut covered_by_wal = None;
     loop {
