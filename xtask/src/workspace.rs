@@ -78,7 +78,13 @@ pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
 
 /// Returns the output of `cargo metadata`, with resolved dependencies.
 pub(crate) fn metadata() -> Result<Value> {
-    metadata_with(&[])
+    // Some libraries link others only on platforms that JACO does not have, such as WebAssembly.
+    metadata_with(&[
+        "--filter-platform=x86_64-unknown-linux-gnu",
+        "--filter-platform=aarch64-unknown-linux-gnu",
+        "--filter-platform=x86_64-apple-darwin",
+        "--filter-platform=aarch64-apple-darwin",
+    ])
 }
 
 /// Like [`metadata`], without resolving or downloading any dependency.

@@ -14,7 +14,7 @@ use crate::phases::Phases;
 use crate::workspace::{cargo, step, target_dir};
 
 /// The version for machines that have none.
-const PACKAGE: &str = "cargo-nextest@0.9.143";
+const PACKAGE: &str = "cargo-nextest@0.9.155";
 
 /// Returns `cargo nextest run`. A missing nextest is first built into the target directory.
 pub(super) fn command(build: DevBuild) -> Result<Command> {

@@ -18,9 +18,6 @@ const IMPURE: [&str; 8] =
 const REPORT_READERS: [&str; 5] =
     ["jaco-api", "jaco-api-core", "jaco-daemon", "jaco-sim", "jaco-why"];
 
-/// The start of a condition that no platform of JACO meets.
-const ONLY_WEB_ASSEMBLY: &str = r#"cfg(all(target_family = "wasm","#;
-
 /// Returns true for each `core` and for the crates in `proto`, except the two that read files.
 fn is_pure(directory: &str) -> bool {
     if matches!(directory, "proto/codegen" | "proto/config") {
@@ -154,14 +151,10 @@ impl Workspace {
     }
 }
 
-/// Returns false for build and development dependencies, and for those of WebAssembly alone.
+/// Returns false for build and development dependencies.
 fn is_linked(dependency: &Value) -> bool {
     let kinds = dependency.get("dep_kinds").and_then(Value::as_array);
-    let is_linked_kind = |kind: &Value| {
-        let platforms = kind["target"].as_str().unwrap_or_default();
-        kind["kind"].is_null() && !platforms.starts_with(ONLY_WEB_ASSEMBLY)
-    };
-    kinds.is_none_or(|kinds| kinds.iter().any(is_linked_kind))
+    kinds.is_none_or(|kinds| kinds.iter().any(|kind| kind["kind"].is_null()))
 }
 
 fn list<'v>(value: &'v Value, name: &str) -> Result<&'v Vec<Value>> {
@@ -177,15 +170,6 @@ fn text(value: &Value, name: &str) -> Result<String> {
 mod tests {
     use super::*;
     use serde_json::json;
-
-    #[test]
-    fn only_a_dependency_of_web_assembly_alone_is_not_linked() {
-        let on =
-            |target: &str| is_linked(&json!({ "dep_kinds": [{ "kind": null, "target": target }] }));
-        assert!(!on(r#"cfg(all(target_family = "wasm", target_os = "unknown"))"#));
-        assert!(on(r#"cfg(any(target_family = "wasm", unix))"#));
-        assert!(on(r#"cfg(not(target_family = "wasm"))"#));
-    }
 
     /// Returns the violations of a workspace with these members and `(from, to, kind)`
     /// dependencies.
