@@ -19,7 +19,7 @@ use jaco_lab::output;
 use crate::workspace::{cargo, empty_directory, root, step, target_dir};
 use sources::Sources;
 
-const MDBOOK_VERSION: &str = "0.5.4";
+const MDBOOK_VERSION: &str = "0.5.2";
 
 /// Build the manual as a web site with search, which also works from a file.
 #[derive(Debug, Default, FromArgs)]
