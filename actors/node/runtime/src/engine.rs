@@ -6,9 +6,8 @@ use crate::image::ImageFacts;
 use crate::inspect::parse_rfc3339_ms;
 use crate::locks::Locks;
 use bollard::models::LocalNodeState;
-use bollard::{BollardRequest, Docker};
+use bollard::{BollardRequest, ClientVersion, Docker};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
-use hyper::http::uri::PathAndQuery;
 use jaco_kit::Clock;
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{EngineFacts, EngineFault, Label};
@@ -89,10 +88,15 @@ impl Engine {
             reason: error_message(&error),
             lacks_descriptors: crate::error::lacks_descriptors(&error),
         };
-        let docker =
-            Docker::connect_with_unix(path, QUERY_TIMEOUT.as_secs(), bollard::API_DEFAULT_VERSION)
-                .map_err(unreachable)?;
-        let about = tokio::time::timeout(QUERY_TIMEOUT, docker.version())
+        let client_of = |api: ApiVersion| {
+            let version =
+                ClientVersion { major_version: api.major.into(), minor_version: api.minor.into() };
+            Docker::connect_with_unix(path, QUERY_TIMEOUT.as_secs(), &version).map_err(unreachable)
+        };
+        // An engine refuses a path with a version that it does not support, so this one has none.
+        let unversioned = client_of(ApiVersion::OLDEST)?
+            .with_request_modifier(|request| with_path(request, "/version"));
+        let about = tokio::time::timeout(QUERY_TIMEOUT, unversioned.version())
             .await
             .unwrap_or(Err(bollard::errors::Error::RequestTimeoutError))
             .map_err(unreachable)?;
@@ -103,7 +107,7 @@ impl Engine {
             let version = about.version.unwrap_or_default();
             return Err(Error::Api { version, oldest, newest });
         };
-        let docker = docker.with_request_modifier(move |request| with_version(request, api));
+        let docker = client_of(api)?;
         let started_at_ms = started_at_ms(Path::new(path));
         Ok(Engine {
             docker,
@@ -270,10 +274,8 @@ impl Engine {
 
     /// A client that replaces the request body, for fields that bollard cannot express.
     pub(crate) fn client_with_body(&self, body: bytes::Bytes) -> Docker {
-        let api = self.api;
-        self.command_client().with_request_modifier(move |request| {
-            with_version(request, api).map(|_| bollard::body_full(body.clone()))
-        })
+        self.command_client()
+            .with_request_modifier(move |request| request.map(|_| bollard::body_full(body.clone())))
     }
 }
 
@@ -295,14 +297,6 @@ fn started_at_ms(socket: &Path) -> u64 {
 fn negotiate(oldest: ApiVersion, newest: ApiVersion) -> Option<ApiVersion> {
     let api = newest.min(ApiVersion::NEWEST);
     if api >= oldest && api >= ApiVersion::OLDEST { Some(api) } else { None }
-}
-
-/// Prefixes the path with the API version. bollard omits it, and the engine would then use its
-/// newest version, whose responses may have another format.
-fn with_version(request: BollardRequest, api: ApiVersion) -> BollardRequest {
-    let path =
-        format!("/v{api}{}", request.uri().path_and_query().map_or("/", PathAndQuery::as_str));
-    with_path(request, &path)
 }
 
 fn with_path(mut request: BollardRequest, path: &str) -> BollardRequest {
@@ -340,15 +334,5 @@ mod tests {
         let parsed: ApiVersion = "1.9".parse().unwrap();
         assert!(parsed < ApiVersion::v1(41));
         assert_eq!(ApiVersion::v1(41).to_string(), "1.41");
-    }
-
-    #[test]
-    fn requests_carry_the_version() {
-        let request = hyper::Request::builder()
-            .uri("unix://2f72756e/containers/json?all=true")
-            .body(bollard::body_full(bytes::Bytes::new()))
-            .unwrap();
-        let request = with_version(request, ApiVersion::v1(41));
-        assert_eq!(request.uri().to_string(), "unix://2f72756e/v1.41/containers/json?all=true");
     }
 }

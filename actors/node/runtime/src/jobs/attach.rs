@@ -1,6 +1,6 @@
 //! The engine's connections to the standard streams of a process.
 //!
-//! bollard guesses from the first byte whether output has headers, and hides the socket.
+//! They are JACO's own, because bollard hides the socket.
 
 use crate::engine::Engine;
 use bytes::BytesMut;

@@ -3,7 +3,7 @@
 use crate::engine::Engine;
 use crate::error::{fault, last_512};
 use crate::processes;
-use bollard::exec::StartExecResults;
+use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::ExecConfig;
 use futures_util::StreamExt as _;
 use jaco_kit::task;
@@ -59,7 +59,9 @@ impl Engine {
 
     /// Starts the command and reads until it closes its output.
     async fn run_exec(&self, exec: &str, output: &mut Vec<u8>) -> Result<(), EngineFault> {
-        let started = self.command_client().start_exec(exec, None).await;
+        // Without options, the library would first inspect the command.
+        let options = Some(StartExecOptions::default());
+        let started = self.command_client().start_exec(exec, options).await;
         let started = started.map_err(|error| fault("exec", &error))?;
         let StartExecResults::Attached { output: mut frames, input: _open } = started else {
             return Ok(());

@@ -15,6 +15,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use jaco_runtime_core::kept_logs::Span;
 use std::future::ready;
+use std::io;
 use std::pin::Pin;
 
 /// The start of an error that the engine sends in the place of a line.
@@ -129,7 +130,9 @@ impl Engine {
             let _ = Pin::new(&mut frames).peek().await;
         };
         self.with_probes(container, probes, first).await?;
-        if let Some(Err(error)) = Pin::new(&mut frames).peek().await {
+        if let Some(Err(error)) = Pin::new(&mut frames).peek().await
+            && !is_error_frame(error)
+        {
             return Err(self.explain(container, error).await);
         }
         let lines = ApiRead::new(frames.boxed(), container, &query, last_ns).into_lines();
@@ -179,6 +182,8 @@ type Frames = BoxStream<'static, Result<LogOutput, ClientError>>;
 struct ApiRead {
     frames: Frames,
     container: String,
+    /// A terminal's output since its last newline. It arrives in chunks of any size.
+    unfinished: Vec<u8>,
     lines: Assembler,
     /// The time of a line that the log had before the request.
     last_ns: Option<u64>,
@@ -191,7 +196,15 @@ impl ApiRead {
     fn new(frames: Frames, container: &str, query: &LogQuery, last_ns: Option<u64>) -> ApiRead {
         let container = container.to_owned();
         let lines = Assembler::new(query);
-        ApiRead { frames, container, lines, last_ns, has_ended: false, failure: None }
+        ApiRead {
+            frames,
+            container,
+            unfinished: Vec::new(),
+            lines,
+            last_ns,
+            has_ended: false,
+            failure: None,
+        }
     }
 
     fn into_lines(self) -> Lines {
@@ -202,20 +215,49 @@ impl ApiRead {
     async fn next_line(&mut self) -> Option<Result<LogLine, LogError>> {
         while self.lines.ready.is_empty() && !self.has_ended {
             match self.frames.next().await {
+                Some(Ok(LogOutput::Console { message })) => self.take_console(&message),
                 Some(Ok(frame)) => self.take(&frame),
+                Some(Err(error)) if is_error_frame(&error) => {
+                    self.end_early("it has sent an error")
+                }
                 Some(Err(error)) => {
                     let container = self.container.clone();
                     self.has_ended = true;
                     self.failure =
                         Some(LogError::Engine { container, reason: error_message(&error) });
                 }
-                None if self.last_ns.is_some_and(|last_ns| self.lines.is_before(last_ns)) => {
-                    self.end_early("it has left out later lines");
-                }
-                None => self.end(),
+                None => self.take_end(),
             }
         }
         self.lines.ready.pop_front().map(Ok).or_else(|| self.failure.take().map(Err))
+    }
+
+    fn take_console(&mut self, chunk: &[u8]) {
+        for part in chunk.split_inclusive(|byte| *byte == b'\n') {
+            self.unfinished.extend_from_slice(part);
+            if part.ends_with(b"\n") {
+                self.take_unfinished();
+            }
+        }
+    }
+
+    fn take_unfinished(&mut self) {
+        let message = std::mem::take(&mut self.unfinished).into();
+        if !self.has_ended {
+            self.take(&LogOutput::Console { message });
+        }
+    }
+
+    fn take_end(&mut self) {
+        self.take_unfinished();
+        if self.has_ended {
+            return;
+        }
+        if self.last_ns.is_some_and(|last_ns| self.lines.is_before(last_ns)) {
+            self.end_early("it has left out later lines");
+        } else {
+            self.end();
+        }
     }
 
     fn take(&mut self, frame: &LogOutput) {
@@ -245,8 +287,13 @@ impl ApiRead {
     }
 }
 
-/// Returns the engine's error. The client library does not know frames of errors, and passes them on
-/// with their header as the text of a terminal. A container's own text has a time in front.
+/// Returns true for the engine's error in output without a terminal. The client library does not know
+/// that type of frame, and rejects its header.
+fn is_error_frame(error: &ClientError) -> bool {
+    matches!(error, ClientError::IOError { err } if err.kind() == io::ErrorKind::InvalidData)
+}
+
+/// Returns the engine's error in the output of a terminal. A container's own text has a time in front.
 fn error_in(frame: &LogOutput) -> Option<String> {
     let LogOutput::Console { message } = frame else { return None };
     if split_time(message).is_some() {
@@ -284,6 +331,15 @@ mod tests {
             let found = read(&[FIRST, &format!("{header}{ERROR_START}torn\n")], None).await;
             let error = "past the line of 1970-01-01T00:00:01.000000000Z (torn)";
             assert!(found[0] == "a" && found[1].contains(error), "{found:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_line_of_a_terminal_may_arrive_in_any_chunks() {
+        let answer = format!("{FIRST}{SECOND}1970-01-01T00:00:03.000000000Z no newline");
+        for at in 0..answer.len() {
+            let (first, second) = answer.split_at(at);
+            assert_eq!(read(&[first, second], None).await, ["a", "b", "no newline"], "{at}");
         }
     }
 

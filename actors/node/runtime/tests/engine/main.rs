@@ -10,6 +10,7 @@ mod image;
 mod incomplete_image;
 mod known_layers;
 mod lifecycle;
+mod log_errors;
 mod mock;
 mod network;
 mod probe;
