@@ -68,7 +68,8 @@ fn gits_packs_unpack_with_either_kind_of_delta() {
         let name = repository.git(&["-c", alias, "pack", option, "../made"]).unwrap();
         let path = scratch.path().join(format!("made-{name}.pack"));
         let bundle = gix_pack::Bundle::at(&path, gix_hash::Kind::Sha1).unwrap();
-        let entries = bundle.index.iter().map(|entry| bundle.pack.entry(entry.pack_offset));
+        let entries =
+            bundle.index.iter().map(|entry| bundle.pack.entry(entry.unwrap().pack_offset));
         let deltas = entries.map(|entry| entry.unwrap().header).filter(Header::is_delta);
         let wanted = deltas.filter(|delta| matches!(delta, Header::OfsDelta { .. }) == by_offset);
         assert!(wanted.count() >= 10, "{option}");

@@ -1,6 +1,7 @@
 //! Byte-level tests of the proxy on both sides: conformance, robustness and memory use.
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
+#![expect(clippy::print_stderr, reason = "seeds and what was measured")]
 
 mod bad_upstreams;
 mod child;

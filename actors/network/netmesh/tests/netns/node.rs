@@ -101,7 +101,7 @@ impl Node {
             what,
             limit,
             || condition(&view.borrow()),
-            || format!("{:?}", &**view.borrow()),
+            || format!("{:?}", **view.borrow()),
         );
     }
 

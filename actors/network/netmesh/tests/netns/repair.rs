@@ -1,7 +1,6 @@
 //! Tests that changes by other processes are detected and repaired.
 
 use crate::world::{World, index, mesh_address, net, netlink, wait};
-use futures_util::TryStreamExt;
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_route::route::{RouteAttribute, RouteProtocol, RouteScope, RouteType};
 use std::net::Ipv4Addr;

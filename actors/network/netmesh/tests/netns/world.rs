@@ -191,7 +191,7 @@ impl World {
     /// Sets the host's switch port up or down.
     pub(crate) fn plug(&self, host: usize, is_in: bool) {
         self.switch.run(move || async move {
-            let port = LinkUnspec::new_with_name(&format!("port{host}"));
+            let port = LinkUnspec::new_with_name(format!("port{host}"));
             let port = if is_in { port.up() } else { port.down() };
             netlink().link().change(port.build()).execute().await.unwrap();
         });
