@@ -1,7 +1,6 @@
 //! Tests of the client form, which `cargo xtask client` builds. The full form has none here.
 
 #![cfg(not(all(feature = "host", target_os = "linux")))]
-#![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
