@@ -187,6 +187,8 @@ struct ApiRead {
     lines: Assembler,
     /// The time of a line that the log had before the request.
     last_ns: Option<u64>,
+    /// The number of pieces that the request has asked for, unless it wants all.
+    tail: Option<u64>,
     has_ended: bool,
     /// It follows the last line.
     failure: Option<LogError>,
@@ -202,6 +204,7 @@ impl ApiRead {
             unfinished: Vec::new(),
             lines,
             last_ns,
+            tail: query.tail,
             has_ended: false,
             failure: None,
         }
@@ -253,7 +256,9 @@ impl ApiRead {
         if self.has_ended {
             return;
         }
-        if self.last_ns.is_some_and(|last_ns| self.lines.is_before(last_ns)) {
+        // Lines that were written meanwhile may have pushed the known one out of a tail.
+        let is_tail_whole = self.tail.is_some_and(|tail| self.lines.piece_count >= tail);
+        if self.lines.latest_ns < self.last_ns && !is_tail_whole {
             self.end_early("it has left out later lines");
         } else {
             self.end();
@@ -310,9 +315,12 @@ mod tests {
 
     /// Returns the lines and the error of an answer, for a log whose last line is of second 3.
     async fn read(answer: &[&str], until: Option<u64>) -> Vec<String> {
+        read_for(answer, LogQuery { until: until.map(WallMs), ..LogQuery::default() }).await
+    }
+
+    async fn read_for(answer: &[&str], query: LogQuery) -> Vec<String> {
         let frame = |text: &&str| Ok(LogOutput::Console { message: (*text).to_owned().into() });
         let frames = stream::iter(Vec::from_iter(answer.iter().map(frame))).boxed();
-        let query = LogQuery { until: until.map(WallMs), ..LogQuery::default() };
         let lines = ApiRead::new(frames, "c", &query, Some(3_000_000_000)).into_lines();
         let text = |line: Result<LogLine, LogError>| match line {
             Ok(line) => line.line,
@@ -355,5 +363,14 @@ mod tests {
         let found = read(&[FIRST, SECOND], Some(2_500)).await;
         assert!(found[2].starts_with("the log ends early"), "{found:?}");
         assert_eq!(read(&[FIRST, SECOND], Some(1_500)).await, ["a"]);
+    }
+
+    #[tokio::test]
+    async fn a_silent_end_just_before_the_last_line_fails_unless_the_tail_is_whole() {
+        let almost_last = "1970-01-01T00:00:02.999000000Z c\n";
+        for (tail, ends_early) in [(None, true), (Some(2), true), (Some(1), false)] {
+            let found = read_for(&[almost_last], LogQuery { tail, ..LogQuery::default() }).await;
+            assert_eq!(found.len(), 1 + usize::from(ends_early), "{tail:?}: {found:?}");
+        }
     }
 }

@@ -18,6 +18,9 @@ pub(super) struct Assembler {
     pub(super) bounds: Span,
     /// The time of the last piece, also if that was outside the bounds.
     pub(super) last_ns: Option<u64>,
+    /// The latest time of any piece. The last one may be earlier.
+    pub(super) latest_ns: Option<u64>,
+    pub(super) piece_count: u64,
     /// The unfinished line of standard output and of standard error.
     open: [Option<(u64, Vec<u8>)>; 2],
     pub(super) ready: VecDeque<LogLine>,
@@ -28,6 +31,8 @@ impl Assembler {
         Assembler {
             bounds: Span::between(query.since, query.until),
             last_ns: None,
+            latest_ns: None,
+            piece_count: 0,
             open: [None, None],
             ready: VecDeque::new(),
         }
@@ -36,11 +41,6 @@ impl Assembler {
     /// Returns true if no later piece can be within the bounds, unless the clock was set back.
     pub(super) fn is_past_bounds(&self) -> bool {
         self.last_ns > Some(self.bounds.last_ns.saturating_add(DISORDER_NS))
-    }
-
-    /// Returns true if the pieces end before the time of a line that is known to follow.
-    pub(super) fn is_before(&self, ts_ns: u64) -> bool {
-        self.last_ns.is_none_or(|last_ns| last_ns.saturating_add(DISORDER_NS) < ts_ns)
     }
 
     pub(super) fn take(&mut self, frame: &LogOutput) {
@@ -61,6 +61,8 @@ impl Assembler {
 
     pub(super) fn add(&mut self, source: LogSource, ts_ns: u64, text: &[u8]) {
         self.last_ns = Some(ts_ns);
+        self.latest_ns = self.latest_ns.max(Some(ts_ns));
+        self.piece_count += 1;
         // All pieces of a line have the same timestamp. A different one means that the process
         // exited in the middle of the line.
         if self.open[source as usize].as_ref().is_some_and(|(open_ns, _)| *open_ns != ts_ns) {
