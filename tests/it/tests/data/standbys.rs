@@ -7,6 +7,7 @@ use jaco_it::data::moves::{agent_containers, with_one_server};
 use jaco_it::data::standbys;
 use jaco_it::{Cluster, Node, list, now, prune_volumes, with_cluster};
 use jaco_lab::ledger::{Chore, Database};
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -57,6 +58,12 @@ fn gets_a_standby(c: &Cluster, bank: &mut Bank) -> Result<()> {
 
 fn refreshes_write_no_entry(c: &Cluster, bank: &Bank) -> Result<()> {
     let node = c.node(THIRD);
+    // A new standby is current before its node has marked the copy, which takes an agent. The node
+    // then writes this note, and reports the mark in the last entry of the standby's creation.
+    let notes = c.node(SECOND).daemon_dir().join("agents/whole-copies");
+    until_true("the mark of the copy", standbys::TIMEOUT, || {
+        Ok(fs::read_dir(&notes).is_ok_and(|mut files| files.next().is_some()))
+    })?;
     let before = node.settled_index()?;
     standbys::await_refresh(node, bank)?;
     let written = node.raft_index()? - before;
