@@ -2,17 +2,16 @@
 
 use crate::Error;
 use crate::addresses::is_assigned;
-use futures_util::StreamExt;
 use ipnet::IpNet;
 use jaco_entry_core::{HostNetwork, Interface, Mac};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 use jaco_netlink::Event;
+use rtnetlink::Handle;
 use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
-use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
-use rtnetlink::{Handle, RouteMessageBuilder};
+use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Addresses that no network has, so that their routes are the default ones. No packet is sent.
@@ -33,10 +32,8 @@ pub async fn read_host() -> Result<HostNetwork, Error> {
     let links = jaco_netlink::links(&netlink).await.map_err(Error::netlink("list links"))?;
     let addresses = jaco_netlink::addresses(&netlink).await;
     let addresses = addresses.map_err(Error::netlink("list addresses"))?;
-    let ipv4 = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(NOWHERE_IPV4, 32).build();
-    let ipv6 = RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(NOWHERE_IPV6, 128).build();
-    let ipv4 = look_up(&netlink, ipv4).await;
-    let ipv6 = look_up(&netlink, ipv6).await;
+    let ipv4 = look_up(&netlink, NOWHERE_IPV4.into()).await;
+    let ipv6 = look_up(&netlink, NOWHERE_IPV6.into()).await;
 
     let mut interfaces = Vec::from_iter(links.iter().filter_map(interface_of));
     interfaces.sort_by_key(|interface| interface.index);
@@ -55,10 +52,9 @@ pub async fn read_host() -> Result<HostNetwork, Error> {
 }
 
 /// Returns the attributes of the route that the kernel would take, or none without a route.
-async fn look_up(netlink: &Handle, destination: RouteMessage) -> Vec<RouteAttribute> {
-    let Ok(request) = netlink.route().lookup(destination) else { return Vec::new() };
-    let mut routes = Box::pin(request.execute());
-    routes.next().await.and_then(Result::ok).map(|route| route.attributes).unwrap_or_default()
+async fn look_up(netlink: &Handle, destination: IpAddr) -> Vec<RouteAttribute> {
+    let route = jaco_netlink::route_to(netlink, destination).await;
+    route.map(|route| route.attributes).unwrap_or_default()
 }
 
 fn gateway_of(attribute: &RouteAttribute) -> Option<Ipv4Addr> {

@@ -14,7 +14,7 @@ use rtnetlink::packet_route::route::{
 };
 use rtnetlink::{Handle, LinkUnspec, RouteMessageBuilder};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr};
 
 /// ENODEV, ESRCH, EADDRNOTAVAIL: the object does not exist.
 const NOT_FOUND: [i32; 3] = [-19, -3, -99];
@@ -286,14 +286,7 @@ pub(crate) async fn underlay_mtu(
 
 /// Returns the output interface for `ip` and the route's MTU, if the kernel has one.
 async fn lookup_route(handle: &Handle, ip: IpAddr) -> Option<(u32, Option<u32>)> {
-    let message = match ip {
-        IpAddr::V4(ip) => RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(ip, 32).build(),
-        IpAddr::V6(ip) => {
-            RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(ip, 128).build()
-        }
-    };
-    let mut found = Box::pin(handle.route().lookup(message).ok()?.execute());
-    let route = found.next().await?.ok()?;
+    let route = jaco_netlink::route_to(handle, ip).await?;
     let RouteFields { out, mtu, .. } = RouteFields::of(&route);
     Some((out?, mtu))
 }
