@@ -35,9 +35,11 @@ pub(super) fn by_brake(brake: &Brake, capture: &Capture, busy_file: Option<Strin
         Brake::Captures { every, spacing, preparation } => {
             by_captures(noun, *every, *spacing, *preparation)
         }
+        // The delay follows from the time that scans take. On a saturated node that is long even for a
+        // few files, because an agent yields to the services.
         Brake::Scans(delay) => format!(
-            "its files are so many or so large that they are scanned only every {}; \
-             `standby.exclude` can leave out caches that the service builds again",
+            "scans of its files are so slow that they run only every {}; put caches with many \
+             files into `standby.exclude`, or lower the load on the service's node",
             whole_seconds(*delay)
         ),
     };
@@ -110,6 +112,15 @@ mod tests {
             r#""/srv/a\n.log" in a volume of web keeps changing"#
         );
         assert!(by_file(&file, Path::new("other")).starts_with("\"site/a"));
+    }
+
+    #[test]
+    fn slow_scans_are_not_blamed_on_the_files_alone() {
+        assert_eq!(
+            by_brake(&Brake::Scans(Millis(51_200)), &PAUSE, None),
+            "scans of its files are so slow that they run only every 52s; put caches with many files \
+             into `standby.exclude`, or lower the load on the service's node"
+        );
     }
 
     #[test]
