@@ -23,7 +23,10 @@ const FAILURES_SHOWN: usize = 100;
 /// Bytes of an uploaded body.
 const UPLOAD: usize = 16 * 1024;
 
-/// Set by the line `stop` on stdin.
+/// Stands for the seconds of a load that has no planned end.
+const ENDLESS: &str = "endless";
+
+/// Set by the line `stop` on stdin, and for an endless load also by the end of stdin.
 static IS_STOPPED: AtomicBool = AtomicBool::new(false);
 
 /// Target, rate and duration of a load.
@@ -34,7 +37,8 @@ pub(crate) struct Plan {
     kind: Kind,
     connections: u32,
     per_second: u32,
-    seconds: u32,
+    /// `None` for an endless load.
+    seconds: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,18 +64,15 @@ struct Tally {
 }
 
 impl Plan {
-    /// Reads `get|fresh|post|ws <connections> <per second> <seconds> <url> [<host>]`.
+    /// Reads `get|fresh|post|ws <connections> <per second> <seconds>|endless <url> [<host>]`.
     pub(crate) fn from_args(args: &[&str]) -> Result<Plan, String> {
         let [method, connections, per_second, seconds, url, host @ ..] = args else {
             return Err(
                 "load takes get|fresh|post|ws, connections, per second, seconds, url".to_owned()
             );
         };
-        let number = |text: &str| text.parse().ok().filter(|n: &u32| *n > 0);
-        let numbers = (number(connections), number(per_second), number(seconds));
-        let (Some(connections), Some(per_second), Some(seconds)) = numbers else {
-            return Err("load takes whole numbers above 0".to_owned());
-        };
+        let (connections, per_second) = (positive(connections)?, positive(per_second)?);
+        let seconds = if *seconds == ENDLESS { None } else { Some(positive(seconds)?) };
         let url = Url::parse(url)?;
         let host = host.first().map_or_else(|| url.authority.clone(), |host| (*host).to_owned());
         let kind = match *method {
@@ -88,19 +89,10 @@ impl Plan {
     pub(crate) fn run(&self, timeout: Duration) -> Result<(), String> {
         let tally: Arc<Mutex<Tally>> = Arc::default();
         let begin = Stopwatch::now();
-        thread::spawn(|| {
-            for line in io::stdin().lines().map_while(Result::ok) {
-                match line.as_str() {
-                    // Lets a test wait until the load runs.
-                    "ping" => println!("pong"),
-                    "stop" => return IS_STOPPED.store(true, Ordering::Relaxed),
-                    _ => {}
-                }
-            }
-        });
+        let is_endless = self.seconds.is_none();
+        thread::spawn(move || obey_stdin(is_endless));
         let period = Duration::from_secs(1) * self.connections / self.per_second;
-        let each = u64::from(self.per_second) * u64::from(self.seconds);
-        let each = each.div_ceil(u64::from(self.connections));
+        let each = self.requests_per_connection();
         thread::scope(|scope| {
             for one in 0..self.connections {
                 let (tally, first) = (tally.clone(), period * one / self.connections);
@@ -129,6 +121,32 @@ impl Plan {
         );
         tally.failures.iter().for_each(|failure| println!("failed {failure}"));
         if tally.failed == 0 { Ok(()) } else { Err(format!("{} requests failed", tally.failed)) }
+    }
+
+    fn requests_per_connection(&self) -> u64 {
+        let Some(seconds) = self.seconds else { return u64::MAX };
+        let requests = u64::from(self.per_second) * u64::from(seconds);
+        requests.div_ceil(u64::from(self.connections))
+    }
+}
+
+fn positive(text: &str) -> Result<u32, String> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| format!("{text:?} is no whole number above 0"))
+}
+
+fn obey_stdin(is_endless: bool) {
+    for line in io::stdin().lines().map_while(Result::ok) {
+        match line.as_str() {
+            // Lets a test wait until the load runs.
+            "ping" => println!("pong"),
+            "stop" => return IS_STOPPED.store(true, Ordering::Relaxed),
+            _ => {}
+        }
+    }
+    // A test that has failed sends no `stop`, and its load must not outlive it.
+    if is_endless {
+        IS_STOPPED.store(true, Ordering::Relaxed);
     }
 }
 

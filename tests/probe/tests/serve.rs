@@ -155,6 +155,18 @@ fn both_echoes_answer_the_dialling_client() {
 }
 
 #[test]
+fn only_an_endless_load_ends_with_its_stdin() {
+    let served = Served::start(&[]);
+    let url = format!("http://{}/", served.http);
+    // `probe` gives it an empty stdin.
+    let load = |seconds| probe(&["client", "load", "get", "1", "20", seconds, &url]);
+    let (code, report) = load("endless");
+    assert!(code == Some(0) && report.contains(" failed 0 "), "{code:?}: {report}");
+    let (code, report) = load("1");
+    assert!(code == Some(0) && report.starts_with("good 20 failed 0 "), "{code:?}: {report}");
+}
+
+#[test]
 fn signals_do_what_the_environment_says() {
     assert_eq!(Served::start(&[]).signal("-TERM").code(), Some(0));
     assert_eq!(Served::start(&[("PROBE_SIGTERM", "code:7")]).signal("-USR1").code(), Some(7));

@@ -25,7 +25,8 @@ pub struct Requests<'a> {
     pub path: &'a str,
     pub connections: u32,
     pub per_second: u32,
-    pub seconds: u32,
+    /// `None` goes on until [`Load::finish`], however long the observed work takes on this machine.
+    pub seconds: Option<u32>,
     /// `None` leaves the probe's default.
     pub timeout_ms: Option<u32>,
 }
@@ -48,7 +49,7 @@ impl Requests<'_> {
         path: "/",
         connections: 10,
         per_second: 100,
-        seconds: 300,
+        seconds: None,
         timeout_ms: Some(30_000),
     };
 
@@ -58,9 +59,9 @@ impl Requests<'_> {
 
     /// Starts the load with a command that runs the probe, such as a `docker exec`.
     pub(crate) fn start_with(self, mut command: Command) -> Result<Load> {
-        let numbers = [self.connections, self.per_second, self.seconds];
+        let seconds = self.seconds.map_or("endless".to_owned(), |seconds| seconds.to_string());
         command.args(["client", "load", self.method]);
-        command.args(numbers.map(|number| number.to_string()));
+        command.args([self.connections.to_string(), self.per_second.to_string(), seconds]);
         command.arg(format!("http://{}{}", self.server, self.path)).arg(self.domain);
         if let Some(timeout_ms) = self.timeout_ms {
             command.env("PROBE_TIMEOUT_MS", timeout_ms.to_string());
@@ -78,7 +79,7 @@ impl Load {
 
     /// Waits until the host serves the route for a second without a failure.
     pub fn until_served(host: &Host, timeout: Duration) -> Result<()> {
-        let requests = Requests { seconds: 1, ..Requests::STEADY };
+        let requests = Requests { seconds: Some(1), ..Requests::STEADY };
         until("an answer", timeout, || Ok(requests.start_on(host)?.succeeds().ok()))
     }
 

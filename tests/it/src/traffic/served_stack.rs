@@ -75,7 +75,6 @@ pub fn without_failed_requests(
         method: "fresh",
         connections: 4,
         per_second: 40,
-        seconds: 200,
         timeout_ms: None,
         ..Requests::STEADY
     };

@@ -76,7 +76,7 @@ fn requests_are_held_while_the_only_replica_is_replaced(node: &Node) -> Result<(
         path: "/upload",
         connections: 4,
         per_second: 40,
-        seconds: 4,
+        seconds: Some(4),
         timeout_ms: Some(20_000),
         ..Requests::STEADY
     };

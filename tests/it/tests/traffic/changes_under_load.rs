@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// At the rates in [`LOADS`] this duration gives more than 100,000 requests.
-const LONG: Requests<'_> = Requests { seconds: 200, ..Requests::STEADY };
+const LONG: Requests<'_> = Requests { seconds: Some(200), ..Requests::STEADY };
 const LOADS: [Requests<'_>; 4] = [
     Requests { method: "get", path: "/", connections: 20, per_second: 400, ..LONG },
     Requests { method: "post", path: "/upload", connections: 10, per_second: 50, ..LONG },

@@ -271,7 +271,7 @@ fn no_request_fails_while_everything_changes() -> Result<()> {
             .try_for_each(|node| wait_for_status(node, "shop.test", "/", 200).map(|_| ()))?;
         let leader = c.leader(&[0, 1, 2])?;
         let entry = (leader + 1) % 3;
-        let short = Requests { seconds: 30, timeout_ms: Some(20_000), ..Requests::STEADY };
+        let short = Requests { seconds: Some(30), timeout_ms: Some(20_000), ..Requests::STEADY };
         let loads = [("get", "/"), ("post", "/upload"), ("get", "/sse?n=3&ms=20")]
             .map(|(method, path)| Requests { method, path, ..short }.start_on(c.node(entry).host()))
             .into_iter()

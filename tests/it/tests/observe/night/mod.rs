@@ -66,7 +66,8 @@ fn stage(node: &mut Node) -> Result<Night> {
     let stack = node.deploy("shop", shop(""))?;
     let exporter = json!({ "image": IMAGE, "command": ["exporter"] });
     node.deploy("reports", json!({ "services": { "exporter": exporter } }))?;
-    let requests = Requests { per_second: 4, connections: 2, seconds: 3_600, ..Requests::STEADY };
+    let requests =
+        Requests { per_second: 4, connections: 2, seconds: Some(3_600), ..Requests::STEADY };
     let _visitors = requests.start_on(node.host())?;
     until("a sample of the evening", TIMEOUT, || highest_memory(node, &["--since=1h"]))?;
 
