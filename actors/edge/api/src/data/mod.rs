@@ -1,6 +1,7 @@
 //! The data of services: volumes, their backups and copies, moves and standbys.
 
 pub(crate) mod moves;
+pub(crate) mod set_aside;
 pub(crate) mod standbys;
 pub(crate) mod volume_backups;
 pub(crate) mod volume_copies;

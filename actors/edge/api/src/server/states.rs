@@ -58,6 +58,18 @@ impl States {
         Some(())
     }
 
+    /// Waits until the state meets a condition, but for at most `limit`.
+    pub(crate) async fn until_within(&self, limit: Duration, is_met: impl Fn(&State) -> bool) {
+        let mut states = self.clone();
+        let waiting = async {
+            while !is_met(&states.take_current()) {
+                states.changed().await?;
+            }
+            Some(())
+        };
+        _ = tokio::time::timeout(limit, waiting).await;
+    }
+
     /// Like [`States::settled`], but waits for at most `limit`.
     pub(crate) async fn settled_within(&mut self, limit: Duration) -> Option<()> {
         tokio::time::timeout(limit, self.settled()).await.unwrap_or(Some(()))

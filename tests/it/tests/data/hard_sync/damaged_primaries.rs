@@ -90,12 +90,7 @@ fn cut_power_and_erase(c: &mut Cluster, bank: &Bank, position: &Position) -> Res
 fn go_on_from(c: &Cluster, bank: &Bank, copy: &str, acknowledged: &[Commit]) -> Result<()> {
     let holder = c.node(HOLDER);
     let promote = ["--yes", "promote", &bank.group(), "--copy", copy, "--node", holder.name()];
-    // The state has a copy as diverged a moment before its node has set it aside.
-    let promoted = until("an answer", standbys::TIMEOUT, || {
-        let run = c.node(THIRD).jaco(&promote)?;
-        Ok((!run.stderr.contains("has yet to set it aside")).then_some(run))
-    })?;
-    promoted.exits(0)?;
+    c.node(THIRD).ok(&promote)?;
     standbys::await_start(holder, bank)?;
     bank.ledger(holder, "db")?.verify(acknowledged)
 }

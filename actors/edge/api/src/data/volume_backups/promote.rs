@@ -10,7 +10,7 @@
 use super::{command, gaps, groups, switch};
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
-use crate::data::{moves, standbys};
+use crate::data::{moves, set_aside, standbys};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, unexpected_reply};
@@ -100,7 +100,11 @@ impl<'a> Wanted<'a> {
         deployment: &str,
         request: &'a PromoteRequest,
     ) -> ApiResult<Wanted<'a>> {
-        let visible = api.read(true).await?;
+        api.read(true).await?;
+        if let Some(number) = request.copy {
+            set_aside::wait(api, &deployment.into(), number).await;
+        }
+        let visible = api.state()?;
         let PromoteRequest { service, replica, .. } = request;
         let group = groups::find(&visible, deployment, service, replica.as_deref())?;
         let state = api.states.unfiltered();

@@ -3,6 +3,7 @@
 use super::choice::only_service;
 use super::{Admitted, Subject, check_run_privilege, record};
 use crate::cluster::nodes::find_node;
+use crate::data::set_aside;
 use crate::server::context::Api;
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
@@ -29,8 +30,9 @@ pub(super) async fn admit(
     kind: SessionKind,
     work: Work,
 ) -> ApiResult<Admitted> {
+    let (deployment, name) = service_of(&*api.state()?, &query.target)?;
+    set_aside::wait(&api, &deployment, number).await;
     let state = api.state()?;
-    let (deployment, name) = service_of(&state, &query.target)?;
     let unknown =
         || Fault::new(ErrorCode::NotFound, format!("there is no service {deployment}/{name}"));
     let revision = state.current(&deployment).ok_or_else(unknown)?;

@@ -9,7 +9,10 @@ use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 use jaco_model::command::{DataChange, DataReport, DataStep, NewPromotion, Step};
 use jaco_model::entity::{DataPhase, DataWork, InstanceState, Node, NodeStatus};
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
 
 fn plan(body: RestoreRequest) -> PlanRestore {
     PlanRestore { name: "shop".into(), body }
@@ -25,12 +28,21 @@ fn set_status(server: &Server, node: &str, status: NodeStatus) {
 
 /// Lets an operation on `node` switch, and both nodes mark their volume copies.
 fn finish(server: &Server, node: &str, operation: u64) {
+    switch(server, node, operation);
+    mark_copies(server, "a");
+    mark_copies(server, "b");
+}
+
+fn switch(server: &Server, node: &str, operation: u64) {
     report(server, node, DataReport::Filled { operation, anonymous: Vec::new() });
     let switch = Step::Data { change: DataStep::Switch { operation } };
     server.daemon.commit(fixtures::schedule(vec![switch])).unwrap();
-    for copy in server.daemon.state().volume_copies.values() {
-        let marked = DataReport::Marked { copy: copy.key.clone(), role: copy.role };
-        report(server, copy.key.node.as_str(), marked);
+}
+
+fn mark_copies(server: &Server, node: &str) {
+    let state = server.daemon.state();
+    for copy in state.volume_copies.values().filter(|copy| copy.key.node.as_str() == node) {
+        report(server, node, DataReport::Marked { copy: copy.key.clone(), role: copy.role });
     }
 }
 
@@ -74,6 +86,24 @@ async fn a_restore_names_the_promotion_that_undoes_it() {
     finish(&server, "a", promotion.id);
     assert_eq!(undo(promotion.id).await.unwrap(), "jaco promote shop/db --copy 1");
     assert_eq!(undo(restore).await, None);
+}
+
+#[actix_web::test]
+async fn the_undo_of_a_restore_waits_until_the_old_node_has_set_its_copy_aside() {
+    let server = shop().await;
+    set_status(&server, "a", NodeStatus::Down);
+    let body = RestoreRequest { node: Some("b".into()), ..of_db() };
+    let restore = server.call(RestoreVolumes { name: "shop".into(), body }).await.unwrap().id;
+    switch(&server, "b", restore);
+    mark_copies(&server, "b");
+    set_status(&server, "a", NodeStatus::Ready);
+
+    let body = PromoteRequest { service: "db".into(), copy: Some(0), ..Default::default() };
+    let mut undo = pin!(server.call(Promote { name: "shop".into(), body }));
+    let early = timeout(Duration::from_millis(200), &mut undo).await;
+    assert!(early.is_err(), "{early:?}");
+    mark_copies(&server, "a");
+    assert_eq!(undo.await.unwrap().kind, OperationKind::Promotion);
 }
 
 #[actix_web::test]
