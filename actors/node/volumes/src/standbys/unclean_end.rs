@@ -2,8 +2,8 @@
 
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
-use jaco_model::Fault;
 use jaco_model::entity::GroupKey;
+use jaco_model::{Fault, InstanceId, Millis};
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::StartRecord;
 use std::collections::BTreeMap;
@@ -63,8 +63,7 @@ async fn update(volumes: &Volumes) -> Result<StartRecords, Fault> {
         let mut record = old.get(&id).cloned().unwrap_or_default();
         record.update(&state, &group, &boot_id);
         for instance in record.candidates(&state, &group) {
-            let uptime = volumes.engine().await?.uptime(&instance.id.to_string()).await;
-            record.observe(instance, uptime.map_err(engine_fault)?);
+            record.observe(instance, uptime_once_started(volumes, &instance.id).await?);
         }
         new.insert(id, record);
     }
@@ -73,6 +72,18 @@ async fn update(volumes: &Volumes) -> Result<StartRecords, Fault> {
         volumes.standby_starts.write(NOTE, note).await?;
     }
     Ok(known.insert(new).clone())
+}
+
+/// Returns `None` for a container that does not run, or whose PostgreSQL may yet find damage.
+async fn uptime_once_started(
+    volumes: &Volumes,
+    instance: &InstanceId,
+) -> Result<Option<Millis>, Fault> {
+    let engine = volumes.engine().await?;
+    if !engine.runs_without_recovery(instance).await.map_err(engine_fault)? {
+        return Ok(None);
+    }
+    engine.uptime(&instance.to_string()).await.map_err(engine_fault)
 }
 
 fn sourced_groups(volumes: &Volumes, state: &State) -> Vec<(u64, DataGroup)> {

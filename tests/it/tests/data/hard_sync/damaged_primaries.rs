@@ -2,8 +2,9 @@
 //! Its standby is then the only copy with each commit, and nothing may overwrite it.
 
 use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::io::Write;
+use std::os::unix::fs::{FileExt, chown};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::Cluster;
@@ -11,11 +12,13 @@ use jaco_it::data::bank::{Bank, first_volume};
 use jaco_it::data::standbys;
 use jaco_it::data::sync::{HOLDER, PRIMARY, THIRD};
 use jaco_lab::ledger::Commit;
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 
 use crate::{in_sync, query};
 
 const SEGMENT_BYTES: u64 = 16 << 20;
+
+const POSTGRES_USER: u32 = 999;
 
 /// A place in the WAL.
 struct Position {
@@ -48,8 +51,13 @@ fn a_primary_that_cannot_start_leaves_its_standby_alone() -> Result<()> {
         let position =
             position_of(c, bank, "(SELECT checkpoint_lsn FROM pg_control_checkpoint())")?;
         let acknowledged = cut_power_and_erase(c, bank, &position)?;
+        delay_recovery(&first_volume(c.node(PRIMARY)).join("db"))?;
         c.bring_back(PRIMARY)?;
         c.bring_back(HOLDER)?;
+        until_true("the end of the first start", standbys::TIMEOUT, || {
+            let log = c.node(THIRD).jaco(&["logs", &bank.group()])?.stdout;
+            Ok(log.contains("could not locate a valid checkpoint record"))
+        })?;
         standbys::await_view(c.node(THIRD), bank, "the reason", |standby| {
             standby.to_string().contains("db has not started since its host booted")
         })?;
@@ -58,6 +66,16 @@ fn a_primary_that_cannot_start_leaves_its_standby_alone() -> Result<()> {
         let copy = standbys::await_copy(c.node(HOLDER), bank, "standby")?;
         go_on_from(c, bank, &copy["copy"].to_string(), &acknowledged)
     })
+}
+
+/// Keeps the server running for a while before it finds the damage, as the sync of a large data
+/// directory does. It first asks an archive for the WAL, and that is slow to say that it has none.
+fn delay_recovery(data_directory: &Path) -> Result<()> {
+    let mut settings = File::options().append(true).open(data_directory.join("postgresql.conf"))?;
+    writeln!(settings, "restore_command = 'sleep 8; exit 1'")?;
+    let signal = data_directory.join("recovery.signal");
+    fs::write(&signal, "")?;
+    Ok(chown(signal, Some(POSTGRES_USER), Some(POSTGRES_USER))?)
 }
 
 fn position_of(c: &Cluster, bank: &Bank, lsn: &str) -> Result<Position> {
