@@ -8,6 +8,7 @@ mod healthchecks;
 mod kept_copies;
 mod majority;
 mod project_members;
+mod reboots;
 mod returns;
 mod silent_client;
 
