@@ -51,9 +51,16 @@ the_plain_disk_has_no_secret() {
     test -z "$(files_with_the_marker /etc /var/lib /var/log /var/tmp)"
 }
 
-the_passphrase_brings_the_service_back() {
+type_the_passphrase() {
     # The prompt discards what is typed before it appears.
-    (sleep 10; echo "$passphrase"; sleep 5) | script -qec systemd-tty-ask-password-agent /dev/null
+    retry grep -qsi passphrase /run/terminal
+    echo "$passphrase"
+    # The terminal stays open until the answer has been read.
+    retry mountpoint --quiet /secure
+}
+
+the_passphrase_brings_the_service_back() {
+    type_the_passphrase | script -qefc systemd-tty-ask-password-agent /run/terminal
     retry systemctl is-active jaco
     retry from_outside
     files_with_the_marker /secure/var/lib/docker/containers
