@@ -55,6 +55,13 @@ pub fn major_in_tag(repository: &str, tag: &str) -> Option<u32> {
     digits.parse().ok().filter(|major| is_whole && PLAUSIBLE_MAJORS.contains(major))
 }
 
+/// Returns true for the title of a process that a server starts only after it has replayed its own WAL:
+/// the WAL writer, or in a replica the WAL receiver. Before PostgreSQL 11, their names had a space.
+pub fn follows_recovery(title: &[u8]) -> bool {
+    let title = String::from_utf8_lossy(title).replace(' ', "");
+    title.contains(":walwriter") || title.contains(":walreceiver")
+}
+
 fn last_part(repository: &str) -> &str {
     repository.rsplit_once('/').map_or(repository, |(_, name)| name)
 }
@@ -62,6 +69,23 @@ fn last_part(repository: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_wal_writer_or_receiver_shows_the_end_of_a_recovery() {
+        for (title, is_after) in [
+            ("postgres\0-c\0wal_writer_delay=1s\0", false),
+            ("postgres: startup recovering 000000010000000000000003\0", false),
+            ("postgres: checkpointer \0\0", false),
+            ("postgres: background writer \0", false),
+            ("", false),
+            ("postgres: walwriter \0\0", true),
+            ("postgres: 15/main: walwriter \0", true),
+            ("postgres: wal writer process   \0", true),
+            ("postgres: walreceiver streaming 0/3000148\0", true),
+        ] {
+            assert_eq!(follows_recovery(title.as_bytes()), is_after, "{title:?}");
+        }
+    }
 
     #[test]
     fn a_tag_names_the_major_version_as_each_image_writes_it() {

@@ -61,16 +61,6 @@ impl Engine {
         Ok(found.and_then(|found| found.state?.status).map(|status| status.to_string()))
     }
 
-    /// Returns the time for which the process of a container has run, or `None` if it has none.
-    pub async fn uptime(&self, container: &str) -> Result<Option<Millis>, EngineFault> {
-        let running = self.inspect(container).await?.filter(|facts| facts.running);
-        let now_ms = Clock::wall_nanos() / 1_000_000;
-        // A start that seems to lie ahead was before the clock was set back, and so not just now.
-        Ok(running
-            .and_then(|facts| facts.started_at_ms)
-            .map(|start| Millis(now_ms.abs_diff(start))))
-    }
-
     /// Inspects a container. Returns `None` if it does not exist.
     pub(crate) async fn inspect(
         &self,

@@ -19,7 +19,7 @@ impl Engine {
     pub async fn processes_named(
         &self,
         container: &str,
-        names: &'static [&'static str],
+        names: &[&str],
     ) -> Result<Vec<NamedProcess>, EngineFault> {
         let all = statuses_in(container.to_owned(), names).await?;
         if all.is_empty() {
@@ -38,25 +38,31 @@ pub(crate) struct Status {
     pub(crate) pid: u32,
     pub(crate) inner_pid: u32,
     pub(crate) parent: u32,
+    /// Its main thread computes, or waits for a processor or a disk.
+    pub(crate) is_busy: bool,
+    name: String,
     uid: u32,
     gid: u32,
 }
 
 impl Status {
-    /// Reads `proc_pid_status(5)`. Returns `None` for a program with none of these names.
-    pub(crate) fn parse(text: &str, names: &[&str]) -> Option<Status> {
+    /// Reads `proc_pid_status(5)`.
+    pub(crate) fn parse(text: &str) -> Option<Status> {
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
         let last_number = |name| field(name)?.split_whitespace().next_back()?.parse().ok();
-        if !names.contains(&field("Name:")?.trim()) {
-            return None;
-        }
         Some(Status {
             pid: last_number("Pid:")?,
             inner_pid: last_number("NSpid:")?,
             parent: last_number("PPid:")?,
+            is_busy: field("State:")?.trim_start().starts_with(['R', 'D']),
+            name: field("Name:")?.trim().to_owned(),
             uid: last_number("Uid:")?,
             gid: last_number("Gid:")?,
         })
+    }
+
+    pub(crate) fn has_name_in(&self, names: &[&str]) -> bool {
+        names.contains(&self.name.as_str())
     }
 
     /// Returns its `uid:gid` in a container whose root has the host's ids `shift`.
@@ -69,8 +75,14 @@ impl Status {
 
 pub(crate) async fn statuses_in(
     container: String,
-    names: &'static [&'static str],
+    names: &[&str],
 ) -> Result<Vec<Status>, EngineFault> {
+    let mut statuses = all_statuses_in(container).await?;
+    statuses.retain(|status| status.has_name_in(names));
+    Ok(statuses)
+}
+
+pub(crate) async fn all_statuses_in(container: String) -> Result<Vec<Status>, EngineFault> {
     let failed = |reason| EngineFault { op: "find a process", reason, retry: true };
     let search = move || {
         fs::read("/proc/1/cgroup").map_err(|error| {
@@ -81,7 +93,7 @@ pub(crate) async fn statuses_in(
         let texts = processes::of(&container).filter_map(|pid| {
             fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()
         });
-        Ok(texts.filter_map(|text| Status::parse(&text, names)).collect())
+        Ok(texts.filter_map(|text| Status::parse(&text)).collect())
     };
     tokio::task::spawn_blocking(search).await.map_err(|error| failed(error.to_string()))?
 }

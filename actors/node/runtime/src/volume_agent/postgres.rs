@@ -7,7 +7,7 @@ use bollard::models::ContainerCreateBody;
 use jaco_model::InstanceId;
 use jaco_postgres::container::{PROCESS_NAMES, USER_FILE_VARIABLE, USER_VARIABLE};
 use jaco_runtime_core::EngineFault;
-use std::{fmt, fs};
+use std::fmt;
 
 const OP: &str = "find PostgreSQL";
 
@@ -65,24 +65,6 @@ impl Engine {
         };
         Ok(all.iter().filter(|status| is_server(status, &all)).filter_map(describe).collect())
     }
-
-    /// Returns true if an instance's container runs, and has no PostgreSQL that is still in recovery.
-    ///
-    /// After a crash, the server syncs its whole data directory before it reads the last checkpoint. So
-    /// it can run for minutes, and then still end because of damage. If `/proc` hides the container's
-    /// processes, it is taken to have no PostgreSQL.
-    pub async fn runs_without_recovery(&self, instance: &InstanceId) -> Result<bool, EngineFault> {
-        let found = self.find_container(&instance.to_string()).await?.unwrap_or_default();
-        let first_pid = found.state.and_then(|state| state.pid).filter(|pid| *pid > 0);
-        let (Some(container), Some(first_pid)) = (found.id, first_pid) else { return Ok(false) };
-        let Ok(all) = statuses_in(container, &PROCESS_NAMES).await else { return Ok(true) };
-        if all.is_empty() {
-            // A server that has just given up has no processes either. The engine learns of it later.
-            return Ok(fs::metadata(format!("/proc/{first_pid}")).is_ok());
-        }
-        let title_of = |status: &Status| fs::read(format!("/proc/{}/cmdline", status.pid)).ok();
-        Ok(all.iter().filter_map(title_of).any(|title| follows_recovery(&title)))
-    }
 }
 
 impl PostgresProcess {
@@ -115,38 +97,15 @@ fn is_server(process: &Status, all: &[Status]) -> bool {
     has_children && all.iter().all(|other| other.pid != process.parent)
 }
 
-/// Returns true for the title of a process that a server starts only after it has replayed its own WAL:
-/// the WAL writer, or in a replica the WAL receiver. Before PostgreSQL 11, their names had a space.
-fn follows_recovery(title: &[u8]) -> bool {
-    let title = String::from_utf8_lossy(title).replace(' ', "");
-    title.contains(":walwriter") || title.contains(":walreceiver")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_the_wal_writer_or_receiver_shows_the_end_of_a_recovery() {
-        for (title, is_after) in [
-            ("postgres\0-c\0wal_writer_delay=1s\0", false),
-            ("postgres: startup recovering 000000010000000000000003\0", false),
-            ("postgres: checkpointer \0\0", false),
-            ("postgres: background writer \0", false),
-            ("", false),
-            ("postgres: walwriter \0\0", true),
-            ("postgres: 15/main: walwriter \0", true),
-            ("postgres: wal writer process   \0", true),
-            ("postgres: walreceiver streaming 0/3000148\0", true),
-        ] {
-            assert_eq!(follows_recovery(title.as_bytes()), is_after, "{title:?}");
-        }
-    }
-
     fn status((name, pid, parent): (&str, u32, u32)) -> Option<Status> {
         let ids = "Uid:\t70\t70\t70\t70\nGid:\t70\t70\t70\t70";
         let pids = format!("Pid:\t10{pid}\nPPid:\t10{parent}\nNSpid:\t10{pid}\t{pid}");
-        Status::parse(&format!("Name:\t{name}\n{pids}\n{ids}\n"), &PROCESS_NAMES)
+        let text = format!("Name:\t{name}\nState:\tS (sleeping)\n{pids}\n{ids}\n");
+        Status::parse(&text).filter(|status| status.has_name_in(&PROCESS_NAMES))
     }
 
     #[test]

@@ -74,5 +74,5 @@ pub use sync::{
     synchronized_groups,
 };
 pub use tracker::Tracker;
-pub use unclean_end::StartRecord;
+pub use unclean_end::{PORT_COUNT_INTERVAL, StartRecord};
 pub use worst_age::WorstAge;

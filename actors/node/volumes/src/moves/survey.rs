@@ -17,6 +17,10 @@ use jaco_state::{DataGroup, State};
 use jaco_volumes_core::may_list;
 use jaco_wire::agent::{DirectoryUse, Outcome, Task};
 use std::path::Path;
+use std::time::Duration;
+
+/// After a boot, a sound service counts as started a few seconds after it is shown as running.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Answers the API.
 pub(super) async fn measure(volumes: Volumes, key: GroupKey) -> Result<Survey, Fault> {
@@ -65,11 +69,11 @@ pub(super) async fn list(volumes: Volumes, caller: NodeId, id: u64) -> Result<Li
 /// Returns the parts of a group, unless something on this node stands in the way of their move.
 async fn movable_parts(volumes: &Volumes, key: &GroupKey) -> Result<Vec<Found>, Fault> {
     let me = volumes.member()?;
+    // A move overwrites the standby, or replaces it by a copy of the moved data.
+    crate::standbys::unclean_end::wait(volumes, key, START_TIMEOUT).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let group = recorded_group(&state, key)?;
-    // A move overwrites the standby, or replaces it by a copy of the moved data.
-    crate::standbys::unclean_end::check(volumes, key).await?;
     prefetch::images_with_volumes(volumes, &state, &group, &me).await?;
     let parts = parts::find(&engine, &state, &group, &me, Purpose::Move).await?;
     for found in &parts {

@@ -22,13 +22,12 @@ use jaco_wire::agent::{FeedTask, Place, Task};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// The wait for a state that grants a request. The standby's node asks again.
 const PERMISSION_TIMEOUT: Duration = Duration::from_secs(20);
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-const START_POLL: Duration = Duration::from_millis(250);
 
 /// Answers the standby's node before each stream.
 pub(super) async fn list(volumes: Volumes, caller: NodeId, id: u64) -> Result<SourceParts, Fault> {
@@ -167,14 +166,7 @@ pub(super) async fn permit(volumes: &Volumes, caller: &NodeId, id: u64) -> Resul
 /// Waits for an ordinary start after a boot, so that the standby's node need not back off.
 async fn until_primary_has_started(volumes: &Volumes, id: u64) -> Result<(), Fault> {
     let key = fed_group(&volumes.state(), id)?.key;
-    let started = async {
-        while unclean_end::check(volumes, &key).await.is_err() {
-            sleep(START_POLL).await;
-        }
-    };
-    // The check that follows has the reason.
-    let _ = timeout(START_TIMEOUT, started).await;
-    unclean_end::check(volumes, &key).await
+    unclean_end::wait(volumes, &key, START_TIMEOUT).await
 }
 
 fn fed_group(state: &State, id: u64) -> Result<DataGroup, Fault> {

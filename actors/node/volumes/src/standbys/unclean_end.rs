@@ -2,16 +2,21 @@
 
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
-use jaco_model::entity::GroupKey;
-use jaco_model::{Fault, InstanceId, Millis};
+use jaco_kit::Clock;
+use jaco_kit_core::Mono;
+use jaco_model::Fault;
+use jaco_model::entity::{GroupKey, Instance};
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::StartRecord;
+use jaco_volumes_core::{PORT_COUNT_INTERVAL, StartRecord};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
 
 /// The least time between two updates, because a busy cluster has many new states each second.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The records that are on the disk, by the id of the standby's place. A record ends with its standby,
 /// because a new one has no data to lose.
@@ -20,8 +25,23 @@ pub(super) type StartRecords = BTreeMap<u64, StartRecord>;
 /// The key of the one note, which has all records.
 const NOTE: &str = "starts";
 
-/// Fails while the data of a group on this node must not replace its standby.
-pub(crate) async fn check(volumes: &Volumes, key: &GroupKey) -> Result<(), Fault> {
+/// Fails if the data of a group on this node must not replace its standby, also after `patience`.
+pub(crate) async fn wait(
+    volumes: &Volumes,
+    key: &GroupKey,
+    patience: Duration,
+) -> Result<(), Fault> {
+    let deadline = Instant::now() + patience;
+    loop {
+        let result = check(volumes, key).await;
+        if result.is_ok() || Instant::now() >= deadline {
+            return result;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn check(volumes: &Volumes, key: &GroupKey) -> Result<(), Fault> {
     let records = update(volumes).await?;
     let state = volumes.state();
     let Some((place, group)) = state.whole_standby(key).zip(state.group(key)) else {
@@ -35,21 +55,30 @@ pub(crate) async fn note_starts(volumes: &Volumes) -> ! {
     let mut states = volumes.cluster.states();
     loop {
         let has_standby = !sourced_groups(volumes, &states.borrow_and_update()).is_empty();
-        if has_standby {
-            if let Err(fault) = update(volumes).await {
-                tracing::warn!(%fault, "cannot note which services with a standby run");
-            }
-            sleep(INTERVAL).await;
+        if !has_standby {
+            until_changed(&mut states).await;
+            continue;
         }
-        if states.changed().await.is_err() {
-            std::future::pending::<!>().await;
+        let records = update(volumes).await.unwrap_or_else(|fault| {
+            tracing::warn!(%fault, "cannot note which services with a standby run");
+            StartRecords::new()
+        });
+        sleep(INTERVAL).await;
+        if !records.values().any(StartRecord::watches_a_start) {
+            let _ = timeout(PORT_COUNT_INTERVAL, until_changed(&mut states)).await;
         }
+    }
+}
+
+async fn until_changed<T>(states: &mut watch::Receiver<T>) {
+    if states.changed().await.is_err() {
+        std::future::pending::<!>().await;
     }
 }
 
 async fn update(volumes: &Volumes) -> Result<StartRecords, Fault> {
     let mut known = volumes.standbys.starts.lock().await;
-    let old = match known.take() {
+    let old = match known.clone() {
         Some(old) => old,
         None => volumes.standby_starts.read(NOTE).await?.unwrap_or_default(),
     };
@@ -63,27 +92,34 @@ async fn update(volumes: &Volumes) -> Result<StartRecords, Fault> {
         let mut record = old.get(&id).cloned().unwrap_or_default();
         record.update(&state, &group, &boot_id);
         for instance in record.candidates(&state, &group) {
-            record.observe(instance, uptime_once_started(volumes, &instance.id).await?);
+            let container = instance.id.to_string();
+            let activity = volumes.engine().await?.activity(&container).await;
+            let activity = activity.map_err(engine_fault)?;
+            record.observe(instance, activity.as_ref(), Mono(Clock::since_boot()));
+        }
+        for instance in record.begin_port_count(&state, &group, Mono(Clock::since_boot())) {
+            // A failure must not keep the rest of the record from the disk.
+            if let Ok(n_ports) = count_ports(volumes, instance).await {
+                record.note_ports(instance, n_ports);
+            }
         }
         new.insert(id, record);
     }
-    if new != old {
-        let note = serde_json::to_vec(&new).expect("a record is only text and numbers");
+    let note = encode(&new);
+    if note != encode(&old) {
+        // After a write that fails or is canceled, only the disk knows what it has.
+        *known = None;
         volumes.standby_starts.write(NOTE, note).await?;
     }
     Ok(known.insert(new).clone())
 }
 
-/// Returns `None` for a container that does not run, or whose PostgreSQL may yet find damage.
-async fn uptime_once_started(
-    volumes: &Volumes,
-    instance: &InstanceId,
-) -> Result<Option<Millis>, Fault> {
-    let engine = volumes.engine().await?;
-    if !engine.runs_without_recovery(instance).await.map_err(engine_fault)? {
-        return Ok(None);
-    }
-    engine.uptime(&instance.to_string()).await.map_err(engine_fault)
+fn encode(records: &StartRecords) -> Vec<u8> {
+    serde_json::to_vec(records).expect("a record is only text and numbers")
+}
+
+async fn count_ports(volumes: &Volumes, instance: &Instance) -> Result<usize, Fault> {
+    volumes.engine().await?.count_ports(&instance.id.to_string()).await.map_err(engine_fault)
 }
 
 fn sourced_groups(volumes: &Volumes, state: &State) -> Vec<(u64, DataGroup)> {

@@ -4,6 +4,7 @@
 mod bad_days;
 mod cut;
 mod daemon;
+mod damaged_primaries;
 mod healthchecks;
 mod kept_copies;
 mod majority;

@@ -7,7 +7,7 @@ use jaco_lab::ledger::Database;
 
 use crate::{HOLDER, PRIMARY, THIRD, open, protect};
 
-/// Only PostgreSQL has to show the end of its recovery. `returns` has that case.
+/// The server is sound, so it listens and sleeps again. `returns` has the same for PostgreSQL.
 #[test]
 fn the_standby_of_redis_is_refreshed_after_a_boot() -> Result<()> {
     with_disks("standby-reboot", 3, 3, |c| {
@@ -19,5 +19,20 @@ fn the_standby_of_redis_is_refreshed_after_a_boot() -> Result<()> {
         c.bring_back(PRIMARY)?;
         standbys::await_start(c.node(PRIMARY), &bank)?;
         standbys::await_refresh(c.node(THIRD), &bank).map(drop)
+    })
+}
+
+#[test]
+fn a_switchover_right_after_a_boot_waits_for_the_start() -> Result<()> {
+    with_disks("standby-reboot-move", 3, 3, |c| {
+        Database::MariaDb.import(c.lab())?;
+        let mut bank = open(c, "bank", Database::MariaDb)?;
+        protect(c, &mut bank, "manual", HOLDER)?;
+        c.lose(PRIMARY)?;
+        c.await_down(PRIMARY, THIRD)?;
+        c.bring_back(PRIMARY)?;
+        bank.writer().await_more()?;
+        c.node(THIRD).ok(&["--yes", "promote", &bank.group()])?;
+        bank.is_whole_on(c, HOLDER)
     })
 }

@@ -59,10 +59,10 @@ fn a_primary_that_cannot_start_leaves_its_standby_alone() -> Result<()> {
             Ok(log.contains("could not locate a valid checkpoint record"))
         })?;
         standbys::await_view(c.node(THIRD), bank, "the reason", |standby| {
-            standby.to_string().contains("db has not started since its host booted")
+            standby.to_string().contains("db has not finished starting since its host booted")
         })?;
         let moved = c.node(THIRD).jaco(&["--yes", "promote", &bank.group()])?;
-        ensure!(moved.stderr.contains("has not started since"), "{}", moved.stderr);
+        ensure!(moved.stderr.contains("has not finished starting since"), "{}", moved.stderr);
         let copy = standbys::await_copy(c.node(HOLDER), bank, "standby")?;
         go_on_from(c, bank, &copy["copy"].to_string(), &acknowledged)
     })

@@ -8,20 +8,20 @@ use super::{
     report_for, since_boot,
 };
 use crate::bug::Bug;
-use crate::clock::START;
+use crate::client::listens;
 use crate::engine::Mode;
 use crate::event::HostId;
 use crate::moves::{self, Peer};
 use crate::parts::PartSet;
-use crate::queue::{MILLI, Micros, SECOND};
+use crate::queue::{Micros, SECOND};
 use crate::standbys::{Milestone, count, disk_of};
 use crate::world::World;
 use jaco_kit_core::Mono;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{GroupKey, Part, Role, StandbyPlace};
-use jaco_model::{ErrorCode, Fault, Millis, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_refresh::{History, Ledger};
-use jaco_runtime_core::volume_location;
+use jaco_runtime_core::{Activity, volume_location};
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{FeedTerms, Permission, PointRequest, ScanScheduler, may_feed, standby_at};
 use jaco_wire::agent::FeedTask;
@@ -104,13 +104,21 @@ pub(super) fn find_source(
 pub(super) fn awaits_start(world: &mut World, host: HostId, state: &State, key: &GroupKey) -> bool {
     let Some((place, group)) = state.whole_standby(key).zip(state.group(key)) else { return false };
     let boot_id = boot_id(world, host);
+    let now = since_boot(world);
     let engine = &mut world.hosts[host.0].engine;
     let mut record = engine.notes.starts.remove(&place.id).unwrap_or_default();
     record.update(state, &group, &boot_id);
     for instance in record.candidates(state, &group) {
         let running = engine.by_instance(&instance.id).filter(|facts| facts.running);
-        let start = running.and_then(|facts| facts.started_at_ms);
-        record.observe(instance, start.map(|start| Millis(START + world.now / MILLI - start)));
+        let activity = running.map(|facts| Activity {
+            started_at_ms: facts.started_at_ms.unwrap_or_default(),
+            n_ports: usize::from(listens(&instance.id.replica)),
+            ..Activity::default()
+        });
+        record.observe(instance, activity.as_ref(), now);
+    }
+    for instance in record.begin_port_count(state, &group, now) {
+        record.note_ports(instance, usize::from(listens(&instance.id.replica)));
     }
     engine.notes.starts.entry(place.id).or_insert(record).check(&group).is_err()
 }
