@@ -12,6 +12,7 @@ use jaco_netmesh::{Config, DriverHandle, HelperCommand};
 use jaco_netmesh_core::{
     Change, Effect, Input, Installed, Mesh, MeshView, NetmeshCore, PathCondition, Settings,
 };
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -108,9 +109,13 @@ impl Node {
     /// Waits until the host matches the desired mesh, and returns its configuration.
     #[track_caller]
     pub(crate) fn settled(&self) -> Installed {
-        let found = || self.seen.settled.lock().unwrap().clone();
-        self.wait("all is as wanted", |view| view.fault.is_none() && found().is_some());
-        found().unwrap()
+        // The repair of a path can follow at any time, so the value is taken when it is seen.
+        let found = RefCell::new(None);
+        self.wait("all is as wanted", |view| {
+            found.replace(self.seen.settled.lock().unwrap().clone());
+            view.fault.is_none() && found.borrow().is_some()
+        });
+        found.take().expect("the wait has ended with it")
     }
 
     /// Rounds of changes since the start.
