@@ -44,8 +44,8 @@ pub struct StartRecord {
     running: BTreeSet<ServiceName>,
     /// Those that ran when an earlier boot ended, and have not finished starting since.
     awaited: BTreeSet<ServiceName>,
-    /// The number of ports of those in both sets that have any. The ports themselves may be random, and
-    /// one port alone may be that of a sidecar or of the host.
+    /// The number of listening ports of each running or awaited service that has any. Which ports they
+    /// are may change with each start. One open port alone may be that of a sidecar or of the host.
     #[serde(default)]
     port_counts: BTreeMap<ServiceName, usize>,
     #[serde(skip)]
@@ -65,7 +65,7 @@ struct Start {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
-    /// A port is missing, or PostgreSQL is in recovery.
+    /// A port is missing, PostgreSQL is in recovery, or the container is stopped or paused.
     Closed,
     /// These processes have been busy at each observation since then. Under load, a service may never
     /// have all of its processes asleep at once, so one sleep of each is enough.
@@ -99,10 +99,16 @@ impl StartRecord {
         ready
     }
 
-    /// Takes the activity of a candidate's container, or `None` if that does not run.
+    /// Takes the activity of a candidate's container, or `None` if that is stopped or paused.
     pub fn observe(&mut self, instance: &Instance, activity: Option<&Activity>, now: Mono) {
+        let Some(activity) = activity else {
+            // A backup may pause the container each minute, which must not renew `LONGEST_START`.
+            if let Some(start) = self.starts.get_mut(&instance.id) {
+                start.phase = Phase::Closed;
+            }
+            return;
+        };
         let earlier = self.starts.remove(&instance.id);
-        let Some(activity) = activity else { return };
         let started_at_ms = activity.started_at_ms;
         let same_run = earlier.filter(|start| start.started_at_ms == started_at_ms);
         let mut start =

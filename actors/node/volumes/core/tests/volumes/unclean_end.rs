@@ -180,6 +180,16 @@ fn a_missing_port_or_sleep_holds_the_standby_for_ten_minutes() {
 }
 
 #[test]
+fn the_pauses_of_backups_do_not_prolong_those_ten_minutes() {
+    let mut source = Source::booted_after(&server());
+    for _ in 0..10 {
+        assert_eq!(source.holds(&busy(&[7]), 59), 59);
+        assert!(!source.may_refresh(InstanceState::Running, None));
+    }
+    assert_eq!(source.holds(&busy(&[7]), 59), 5);
+}
+
+#[test]
 fn a_recovery_of_postgresql_has_no_limit() {
     let mut source = Source::booted_after(&server());
     assert_eq!(source.holds(&Activity { is_postgres_recovering: true, ..server() }, 1000), 1000);
