@@ -321,7 +321,7 @@ pub struct ObservedVolume {
     pub labels: BTreeMap<String, String>,
 }
 
-/// What the programs of a running container are doing at one moment.
+/// The processes and ports of a running container at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Activity {
     /// As in [`ContainerFacts::started_at_ms`]. It tells two runs of a container apart.
