@@ -8,7 +8,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result};
 use jaco_it::data::bank::Bank;
@@ -18,7 +18,7 @@ use jaco_lab::ledger::Database;
 use jaco_lab::until_true;
 use serde_json::json;
 
-use crate::{HOLDER, PRIMARY, THIRD, directory_of, open, protect};
+use crate::{HOLDER, PRIMARY, THIRD, open, protect, volume_of};
 
 /// A block that the file system has allocated and the disk has never written.
 const LOST_BLOCK: [u8; 4096] = [0; 4096];
@@ -41,7 +41,8 @@ fn databases_that_find_their_damage_late_leave_their_standbys_alone() -> Result<
         closed.compose["services"]["db"]["command"] = json!(["sh", "-c", SLOW_ENTRYPOINT]);
         protect(c, &mut closed, "manual", HOLDER)?;
         protect(c, &mut loading, "manual", HOLDER)?;
-        let (redis_files, mariadb_files) = (files_of(c, &loading)?, files_of(c, &closed)?);
+        let redis_files = volume_of(c, &loading)?.join("_data");
+        let mariadb_files = volume_of(c, &closed)?.join("_data");
 
         c.lose(PRIMARY)?;
         c.await_down(PRIMARY, THIRD)?;
@@ -62,11 +63,6 @@ fn databases_that_find_their_damage_late_leave_their_standbys_alone() -> Result<
         }
         Ok(())
     })
-}
-
-fn files_of(c: &Cluster, bank: &Bank) -> Result<PathBuf> {
-    let copy = standbys::await_copy(c.node(PRIMARY), bank, "primary")?;
-    Ok(directory_of(c.node(PRIMARY), &copy)?.join("_data"))
 }
 
 fn damage_redis(files: &Path) -> Result<()> {

@@ -53,3 +53,8 @@ fn directory_of(node: &Node, copy: &Value) -> Result<PathBuf> {
     let volume = copy["location"].as_str().or(copy["name"].as_str()).context("no name")?;
     Ok(node.host().volumes_dir().join(volume))
 }
+
+/// Returns that directory for a database on its first node.
+fn volume_of(c: &Cluster, bank: &Bank) -> Result<PathBuf> {
+    directory_of(c.node(PRIMARY), &standbys::await_copy(c.node(PRIMARY), bank, "primary")?)
+}

@@ -17,7 +17,7 @@ use jaco_it::{Cluster, now, with_disks};
 use jaco_lab::ledger::Database;
 use jaco_lab::until_true;
 
-use crate::{HOLDER, NODES, PRIMARY, THIRD, copy_entries, directory_of, open, protect};
+use crate::{HOLDER, NODES, PRIMARY, THIRD, copy_entries, open, protect, volume_of};
 
 /// A directory as it was earlier.
 struct Image {
@@ -65,10 +65,6 @@ fn deploy(c: &Cluster, name: &'static str) -> Result<Bank> {
     let mut bank = open(c, name, Database::Postgres)?;
     protect(c, &mut bank, "manual", HOLDER)?;
     Ok(bank)
-}
-
-fn volume_of(c: &Cluster, bank: &Bank) -> Result<PathBuf> {
-    directory_of(c.node(PRIMARY), &standbys::await_copy(c.node(PRIMARY), bank, "primary")?)
 }
 
 /// Saves a volume and the daemon's directory while the host is off.
