@@ -14,6 +14,7 @@ pub mod catalog;
 pub mod client_address;
 pub mod command;
 pub mod data;
+pub mod database;
 pub mod entity;
 pub mod error;
 pub mod event;

@@ -7,7 +7,7 @@
 
 use jaco_endpoints::view::Warning;
 use jaco_model::data::{DataSource, declared_parts};
-use jaco_model::name::repository;
+use jaco_model::database::Database;
 use jaco_model::spec::{ContainerSpec, DeploymentSpec, ServiceSpec};
 use jaco_model::{ContentId, ErrorCode, Fault, prose};
 use jaco_state::State;
@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The facts about the official image of one kind of database.
-struct Database {
-    has_image: fn(&str) -> bool,
+struct OfficialImage {
+    database: Database,
     /// The data is in or below it.
     directory: &'static str,
     /// Each also has a form that ends in `_FILE`.
@@ -25,15 +25,15 @@ struct Database {
     password_command: &'static str,
 }
 
-const DATABASES: [Database; 3] = [
-    Database {
-        has_image: jaco_postgres::container::is_image,
+const IMAGES: [OfficialImage; 3] = [
+    OfficialImage {
+        database: Database::Postgres,
         directory: jaco_postgres::first_start::HOME,
         variables: &jaco_postgres::first_start::VARIABLES,
         password_command: "`\\password` in psql",
     },
-    Database {
-        has_image: |repository| matches!(last_part(repository), "mariadb" | "mysql"),
+    OfficialImage {
+        database: Database::MySql,
         directory: "/var/lib/mysql",
         // MariaDB also reads each with its own prefix.
         variables: &[
@@ -50,8 +50,8 @@ const DATABASES: [Database; 3] = [
         ],
         password_command: "`ALTER USER … IDENTIFIED BY …`",
     },
-    Database {
-        has_image: |repository| last_part(repository) == "mongo",
+    OfficialImage {
+        database: Database::MongoDb,
         directory: "/data/db",
         variables: &[
             "MONGO_INITDB_DATABASE",
@@ -83,22 +83,22 @@ pub(crate) fn first_start_notices(state: &State, spec: &DeploymentSpec) -> Vec<W
     let mut notices = Vec::new();
     for (name, new) in &spec.services {
         let Some(old) = current.spec.services.get(name) else { continue };
-        for database in &DATABASES {
-            let changed = database.changed_variables(&old.container, &new.container);
+        for image in &IMAGES {
+            let changed = image.changed_variables(&old.container, &new.container);
             if changed.is_empty() || !current.has_data(old) {
                 continue;
             }
-            let data = database.data_of(spec, new);
-            let is_database = !data.is_empty() || database.is_image_of(&new.container);
-            if is_database && data == database.data_of(&current.spec, old) {
-                notices.push(database.notice(new, &changed));
+            let data = image.data_of(spec, new);
+            let is_database = !data.is_empty() || image.is_image_of(&new.container);
+            if is_database && data == image.data_of(&current.spec, old) {
+                notices.push(image.notice(new, &changed));
             }
         }
     }
     notices
 }
 
-impl Database {
+impl OfficialImage {
     /// Leaves out a removed variable, because nobody expects that to change the database.
     fn changed_variables<'a>(
         &self,
@@ -115,7 +115,7 @@ impl Database {
         changed
     }
 
-    /// The keys are those of [`Database::variables`].
+    /// The keys are those of [`OfficialImage::variables`].
     fn settings<'a>(&self, container: &'a ContainerSpec) -> BTreeMap<String, Setting<'a>> {
         let mut settings = BTreeMap::new();
         for (name, text) in &container.environment {
@@ -140,7 +140,7 @@ impl Database {
     }
 
     fn is_image_of(&self, container: &ContainerSpec) -> bool {
-        (self.has_image)(repository(&container.image))
+        Database::of_image(&container.image) == Some(self.database)
     }
 
     /// The advice is in the message, because `apply` prints no hints of warnings.
@@ -166,10 +166,6 @@ fn file_value<'a>(container: &'a ContainerSpec, path: &'a str) -> Value<'a> {
     }
 }
 
-fn last_part(repository: &str) -> &str {
-    repository.rsplit_once('/').map_or(repository, |(_, name)| name)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,7 +187,7 @@ mod tests {
             (container("password", "1", "2"), Vec::new()),
             (container("renamed", "1", "1"), Vec::new()),
         ] {
-            assert_eq!(DATABASES[0].changed_variables(&old, &new), changed);
+            assert_eq!(IMAGES[0].changed_variables(&old, &new), changed);
         }
     }
 }

@@ -5,14 +5,11 @@
 use super::members;
 use jaco_endpoints::view::{StandbyView, SyncView};
 use jaco_model::Millis;
-use jaco_model::name::repository;
+use jaco_model::database::Database;
 use jaco_model::spec::ServiceSpec;
-use jaco_postgres::container::is_image;
 use jaco_queries::{takeover_estimate, wait_for_old_files};
 use jaco_reports::sync_hindrance;
 use jaco_state::{DataGroup, State};
-
-const MYSQL_IMAGES: [&str; 2] = ["mariadb", "mysql"];
 
 /// The figures of a group in sync, as the node of its primary measures them.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,7 +49,7 @@ pub fn complete(standby: &mut StandbyView, state: &State, group: &DataGroup, rea
 
 pub(crate) fn has_only_postgres(state: &State, group: &DataGroup) -> bool {
     members(state, group).iter().any(|service| {
-        is_image(repository(&service.container.image))
+        Database::of_image(&service.container.image) == Some(Database::Postgres)
             && !state.has_other_writers(group, &service.name)
     })
 }
@@ -63,6 +60,5 @@ pub(super) fn mysql_member<'a>(state: &'a State, group: &DataGroup) -> Option<&'
 }
 
 fn has_mysql_image(service: &ServiceSpec) -> bool {
-    let name = repository(&service.container.image).rsplit('/').next();
-    name.is_some_and(|name| MYSQL_IMAGES.contains(&name))
+    Database::of_image(&service.container.image) == Some(Database::MySql)
 }
