@@ -4,8 +4,8 @@
 //! nothing above the level is written, and a changed state machine rule applies only from its level
 //! on. Each log entry therefore has the same result on every member.
 //!
-//! Each constant names a feature and gives its level. A cluster has level 1, or 5 to 9: levels 2 to
-//! 4 were never released, so their files can be read, but they have no rules of their own.
+//! Each constant names a feature and gives its level. A cluster has level 1, or 5 to 10: levels 2
+//! to 4 were never released, so their files can be read, but they have no rules of their own.
 //!
 //! Long because it is the one list of all features.
 
@@ -15,7 +15,7 @@ use crate::spec::{BasicAuth, DnsMethod, RouteTimeouts};
 use crate::{ErrorCode, Fault};
 
 /// The highest level that this version supports.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 
 /// Nodes can be cordoned, drained and labelled, and volumes can be removed.
 pub const MAINTENANCE: u32 = 5;
@@ -397,13 +397,14 @@ pub const RESTART_EVENTS: u32 = 9;
 pub const DATA_UPGRADES: u32 = 9;
 
 /// The first version that supports each level.
-const SINCE: [((u32, u32, u32), u32); 6] = [
+const SINCE: [((u32, u32, u32), u32); 7] = [
     ((0, 1, 0), 1),
     ((0, 5, 0), 5),
     ((0, 6, 0), 6),
     ((0, 7, 0), 7),
     ((0, 8, 0), 8),
     ((0, 9, 0), 9),
+    ((0, 10, 0), 10),
 ];
 
 /// A feature that a command uses.
@@ -586,6 +587,7 @@ mod tests {
             ("v0.7.0", 7),
             ("v0.8.0", 8),
             ("v0.9.0", 9),
+            ("v0.10.0", 10),
             ("v1.0.0", NEWEST),
             ("", 1),
         ] {

@@ -37,7 +37,10 @@ impl Release {
         Self { commit: "955787ee", version: "v0.7.0", level: 7, test_word: "release_0_7" };
     pub const FIFTH: Self =
         Self { commit: "421d05ab", version: "v0.8.0", level: 8, test_word: "release_0_8" };
-    pub const ALL: [Self; 5] = [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH, Self::FIFTH];
+    pub const SIXTH: Self =
+        Self { commit: "033da446", version: "v0.9.0", level: 9, test_word: "release_0_9" };
+    pub const ALL: [Self; 6] =
+        [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH, Self::FIFTH, Self::SIXTH];
 
     /// Returns true if the binary needs no build.
     pub fn is_at_hand(self) -> Result<bool> {
