@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
-use jaco_it::{Cluster, IMAGE, Node, pause, repeat_during};
+use jaco_it::{Client, Cluster, Node, pause, repeat_during};
 use jaco_lab::{Lab, LabOptions, Pebble, PebbleOptions};
 use serde_json::Value;
 
@@ -100,15 +100,20 @@ fn run_demo(node: &Node) -> Result<()> {
     println!("==> responses from the containers");
     print_greetings(node)?;
 
-    println!("==> change the greeting while a client sends 20 requests per second");
+    println!("==> change the greeting while the service `client` sends 20 requests per second");
     show_alone(node, &["plan", path, "--env", "GREETING=goodbye"])?;
-    let client = Client::start(node)?;
+    let client = Client::of(node, "hello")?;
+    client.wait_for_more_than(0)?;
+    let (answered_before, _) = client.counted()?;
     let lowest = watch(node, || show_alone(node, &["apply", path, "--env", "GREETING=goodbye"]))?;
-    let (answered, failed) = client.stop()?;
+    let (answered_after, failures) = client.counted()?;
+    let answered = answered_after - answered_before;
+    let failed = failures.len();
     print_greetings(node)?;
     println!("client: {answered} responses, {failed} failures; never fewer than {lowest} ready");
     ensure!(lowest >= 3, "a replica was missing during the replacement: {lowest} of 3");
-    ensure!(answered > 0 && failed == 0, "{failed} requests failed during the replacement");
+    ensure!(answered > 0, "the client got no response during the replacement");
+    ensure!(failures.is_empty(), "requests failed:\n{}", failures.join("\n"));
 
     show_alone(node, &["history", "hello"])?;
     show_alone(node, &["logs", "hello/web", "--tail", "1"])?;
@@ -159,40 +164,4 @@ fn watch(node: &Node, work: impl FnOnce() -> Result<()>) -> Result<usize> {
     };
     repeat_during(count, work)?;
     Ok(lowest)
-}
-
-/// A container on the deployment's network that continuously requests the service by name.
-struct Client<'a> {
-    node: &'a Node,
-}
-
-/// Name of the client's container.
-const CLIENT: &str = "demo-client";
-
-impl Client<'_> {
-    fn start(node: &Node) -> Result<Client<'_>> {
-        let network = node.host().docker_output(&[
-            "network",
-            "ls",
-            "--quiet",
-            "--filter",
-            "name=jaco_hello_",
-        ])?;
-        let network = network.lines().next().context("the deployment has no network")?;
-        let peer = format!("PROBE_PEER=http://{SERVICE}:8080/");
-        let run = ["run", "--detach", "--name", CLIENT, "--network", network];
-        let env = ["--env", &peer, "--env", "PROBE_EVERY_MS=50", IMAGE, "worker"];
-        node.host().docker_output(&[&run[..], &env[..]].concat())?;
-        Ok(Client { node })
-    }
-
-    /// Stops the client and returns the numbers of successful and failed requests.
-    fn stop(self) -> Result<(usize, usize)> {
-        let log = self.node.host().docker_output(&["logs", CLIENT])?;
-        self.node.host().docker_output(&["rm", "--force", CLIENT])?;
-        let ticks: Vec<&str> = log.lines().filter(|line| line.starts_with("tick ")).collect();
-        let answered = ticks.iter().filter(|line| line.ends_with(" peer 200")).count();
-        ticks.iter().filter(|l| !l.ends_with(" peer 200")).take(5).for_each(|l| println!("{l}"));
-        Ok((answered, ticks.len() - answered))
-    }
 }

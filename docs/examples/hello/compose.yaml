@@ -1,4 +1,4 @@
-# A minimal stack: three web replicas that depend on a store.
+# A minimal stack: three web replicas that depend on a store, and a client of theirs.
 #
 # `jaco-probe:dev` is the test workload of this repository, one static binary. `cargo xtask demo`
 # builds it and imports it into the engine it starts; no registry has it, hence `pull_policy`.
@@ -34,6 +34,17 @@ services:
     <<: *probe
     volumes:
       - data:/data
+
+  client:
+    image: jaco-probe:dev
+    pull_policy: never
+    command: ["worker"]
+    environment:
+      PROBE_PEER: http://web:8080/
+      PROBE_EVERY_MS: "50"
+    depends_on:
+      web:
+        condition: service_healthy
 
 volumes:
   data: {}

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The service `client` of a stack, which requests another service by name 50 times per second.
+/// The service `client` of a stack, which requests another service by name many times per second.
 ///
 /// A foreign container would not do: Docker's resolver lists a replica until its process has exited.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    /// Returns the definition of a client of `service`.
+    /// Returns the definition of a client of `service`, with 50 requests per second.
     #[must_use]
     pub fn service(service: &str) -> Value {
         let peer = format!("http://{service}:8080/");
