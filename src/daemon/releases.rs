@@ -66,6 +66,13 @@ const FIFTH: Release = Release {
     contents: FOURTH.contents,
 };
 
+const SIXTH: Release = Release {
+    commit: "033da446",
+    level: 9,
+    last: (491, "31c8c8addc13d0dde1b9fa416518a0ff6152704576468cbe776af25619aa6a6a"),
+    contents: &["canary-topic-5561", "canary-wiki-2207", "canary-beat-7301"],
+};
+
 impl Release {
     fn path(&self, file: &str) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -94,7 +101,7 @@ impl Release {
 
 /// Returns each member of each release.
 fn members() -> impl Iterator<Item = (&'static Release, TempDir)> {
-    let releases = [&FIRST, &SECOND, &THIRD, &FOURTH, &FIFTH].into_iter();
+    let releases = [&FIRST, &SECOND, &THIRD, &FOURTH, &FIFTH, &SIXTH].into_iter();
     releases.flat_map(|release| release.data_directories().map(|home| (release, home)))
 }
 

@@ -63,7 +63,7 @@ pub(super) const DEFAULT_LABS: [&str; 5] = [
     "a_database_survives_its_host",
     "postgresql_is_restored_in_every_way",
     "a_site_in_sync_keeps_its_commits_and_copied_uploads",
-    "release_0_8_is_upgraded_under_load_and_taken_back",
+    "release_0_9_is_upgraded_under_load_and_taken_back",
 ];
 
 pub(super) const EXTENDED: Suite = Suite {

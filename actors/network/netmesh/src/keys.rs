@@ -97,6 +97,7 @@ mod tests {
             ("c8c58d2f/node-1", "kl73poxRdB9qALgaxMWckV6XlzfsGgDY2HV3Ky6pRW4="),
             ("955787ee/node-1", "O7do4GF6yFu90RZpc+uRyuoiJqkUnQVd2DvXEwo4aRw="),
             ("421d05ab/node-1", "XSNY/vPaXZF+gCxxa9RRtzWDInQryCBmE8boK08CxBs="),
+            ("033da446/node-1", "Vdykm7ymJQSigYixQHHuM9dgOBSrGhfsOpKKl/yYPlE="),
         ] {
             assert_eq!(KeyPair::read(&releases.join(home)).unwrap().public.to_string(), public);
         }

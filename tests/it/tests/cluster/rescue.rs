@@ -163,6 +163,11 @@ fn the_learner_of_a_cluster_of_release_0_8_is_rescued_with_its_daemon_stopped() 
     rescue_the_learner(Release::FIFTH)
 }
 
+#[test]
+fn the_learner_of_a_cluster_of_release_0_9_is_rescued_with_its_daemon_stopped() -> Result<()> {
+    rescue_the_learner(Release::SIXTH)
+}
+
 /// The learner names the loss of the only voter, and the way out.
 fn the_learner_misses_its_leader(c: &Cluster, learner: usize) -> Result<()> {
     until_true("the learner to miss its leader", Duration::from_secs(60), || {

@@ -31,6 +31,11 @@ fn a_daemon_of_release_0_8_gets_decrypted_files() -> Result<()> {
     with_cluster_of(&Release::FIFTH.binary()?, "encrypted-8", 1, 1, deploy_and_edit)
 }
 
+#[test]
+fn a_daemon_of_release_0_9_gets_decrypted_files() -> Result<()> {
+    with_cluster_of(&Release::SIXTH.binary()?, "encrypted-9", 1, 1, deploy_and_edit)
+}
+
 fn deploy_and_edit(cluster: &mut Cluster) -> Result<()> {
     import_stock_images(cluster)?;
     let project = Project::new(cluster.node(0))?;

@@ -54,6 +54,11 @@ fn a_daemon_of_release_0_8_takes_uploads_that_outlast_its_upgrade() -> Result<()
     uploads_outlast_an_upgrade(Release::FIFTH, "laptop-8")
 }
 
+#[test]
+fn a_daemon_of_release_0_9_takes_uploads_that_outlast_its_upgrade() -> Result<()> {
+    uploads_outlast_an_upgrade(Release::SIXTH, "laptop-9")
+}
+
 fn uploads_outlast_an_upgrade(release: Release, name: &str) -> Result<()> {
     with_cluster_of(&release.binary()?, name, 3, 1, |c| {
         let laptop = connect_laptop(c)?;

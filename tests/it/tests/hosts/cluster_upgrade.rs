@@ -170,11 +170,16 @@ fn under_load(t: &Trial<'_>, line: &str) -> Result<(jaco_it::Run, Vec<u64>)> {
 }
 
 #[test]
-fn three_nodes_of_release_0_8_are_upgraded_under_load_or_not_at_all() -> Result<()> {
-    with_three_nodes_of(Release::FIFTH, "rolling-up", |t| {
+fn three_nodes_of_release_0_9_are_upgraded_under_load_or_not_at_all() -> Result<()> {
+    with_three_nodes_of(Release::SIXTH, "rolling-up", |t| {
         upgrades_touch_no_container(t)?;
         a_majority_is_given_up_only_on_request_and_is_not_needed(t)
     })
+}
+
+#[test]
+fn three_nodes_of_release_0_8_are_upgraded_under_load_or_not_at_all() -> Result<()> {
+    with_three_nodes_of(Release::FIFTH, "rolling-8", upgrades_touch_no_container)
 }
 
 #[test]

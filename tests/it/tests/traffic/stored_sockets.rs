@@ -65,6 +65,11 @@ fn release_0_8_starts_with_the_stored_sockets() -> Result<()> {
     go_back_and_forth(Release::FIFTH, STORED)
 }
 
+#[test]
+fn release_0_9_starts_with_the_stored_sockets() -> Result<()> {
+    go_back_and_forth(Release::SIXTH, STORED)
+}
+
 fn go_back_and_forth(release: Release, stored_by_release: usize) -> Result<()> {
     // The release creates the cluster, so that it can read the data later.
     let old = release.binary()?;

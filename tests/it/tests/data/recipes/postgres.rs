@@ -101,6 +101,11 @@ fn a_base_backup_of_release_0_8_is_restored_in_each_layout() -> Result<()> {
     restore_base_backups_of(Release::FIFTH)
 }
 
+#[test]
+fn a_base_backup_of_release_0_9_is_restored_in_each_layout() -> Result<()> {
+    restore_base_backups_of(Release::SIXTH)
+}
+
 fn restore_base_backups_of(release: Release) -> Result<()> {
     with_cluster_of(&release.binary()?, &format!("recipe-{}", release.level), 1, 1, |c| {
         let mut backups = Vec::new();

@@ -23,6 +23,11 @@ fn a_site_of_release_0_8_takes_the_line_and_keeps_its_backups() -> Result<()> {
     upgrade_a_site_of(Release::FIFTH)
 }
 
+#[test]
+fn a_site_of_release_0_9_takes_the_line_and_keeps_its_backups() -> Result<()> {
+    upgrade_a_site_of(Release::SIXTH)
+}
+
 fn upgrade_a_site_of(release: Release) -> Result<()> {
     let new = jaco_binary()?;
     with_three_nodes(&release.binary()?, "site-upgrade", |c| {

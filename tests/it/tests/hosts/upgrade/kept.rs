@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Runbook, jaco_binary, list, only, with_classic_store, with_cluster};
+use jaco_lab::applications::StockPostgres;
 use jaco_lab::{ImageFiles, Release, until};
 
 use super::TIMEOUT;
@@ -38,9 +39,7 @@ fn the_kept_files_of_the_fifth_release_restore_its_cluster_and_data() -> Result<
     // In the containerd store, `docker load` gives these images other ids than the pinned ones.
     with_classic_store(&jaco_binary()?, "kept-8", 1, 0, |c| {
         let manual = unpack(c, Release::FIFTH)?;
-        // This `cluster.backup` has no images, but the earlier backup in the target has them.
-        manual.shell(c, 0, &format!("jaco restore --extract earlier {FROM_TARGET}"))?.exits(0)?;
-        manual.shell(c, 0, "ls earlier/_images/* | xargs -n 1 docker load --input")?.exits(0)?;
+        load_images(c, &manual)?;
         restore(c, &manual, "10.213.1.1")?;
         the_repository_and_its_key_give_the_restored_secret(c, &manual)?;
         c.node(0).ok(&["--yes", "volume", "restore", "site/@project"])?;
@@ -51,6 +50,17 @@ fn the_kept_files_of_the_fifth_release_restore_its_cluster_and_data() -> Result<
     })
 }
 
+#[test]
+fn the_kept_files_of_the_sixth_release_restore_its_cluster_and_data() -> Result<()> {
+    with_classic_store(&jaco_binary()?, "kept-9", 1, 0, |c| {
+        let manual = unpack(c, Release::SIXTH)?;
+        load_images(c, &manual)?;
+        restore(c, &manual, "10.213.3.1")?;
+        the_repository_and_its_key_give_the_restored_secret(c, &manual)?;
+        postgresql_returns_to_a_second(c, &manual)
+    })
+}
+
 /// Returns a shell whose directory has the kept files, and puts the target in its place.
 fn unpack(c: &mut Cluster, release: Release) -> Result<Runbook> {
     let manual = Runbook::new()?;
@@ -58,6 +68,12 @@ fn unpack(c: &mut Cluster, release: Release) -> Result<Runbook> {
     let unpack = format!("cp {kept}/* . && chmod 600 *.* && tar -xJf vault.tar.xz -C /srv");
     manual.shell(c, 0, &unpack)?.exits(0)?;
     Ok(manual)
+}
+
+/// From the fifth release on, `cluster.backup` has no images. The earlier backup in the target has them.
+fn load_images(c: &mut Cluster, manual: &Runbook) -> Result<()> {
+    manual.shell(c, 0, &format!("jaco restore --extract earlier {FROM_TARGET}"))?.exits(0)?;
+    manual.shell(c, 0, "ls earlier/_images/* | xargs -n 1 docker load --input")?.exits(0).map(drop)
 }
 
 /// `old_server` is the address in the kept context.
@@ -91,18 +107,39 @@ fn postgresql_starts_from_its_backup(c: &mut Cluster, manual: &Runbook) -> Resul
     // The `postgresql.conf` in the backup names this time zone.
     files.add(Path::new("usr/share/zoneinfo/UTC"), Path::new("/usr/share/zoneinfo/UTC"))?;
     c.lab().load_everywhere(&files.into_postgres_image(&[], "postgres:15")?)?;
-    // The image that the deployment has pinned was not kept, so an apply pins that of the lab.
-    manual.shell(c, 0, &format!("jaco restore --extract latest {FROM_FILE}"))?.exits(0)?;
-    manual.shell(c, 0, "jaco apply --detach latest/bank")?.exits(0)?;
-    let node = c.node(0);
-    node.ok(&["--yes", "volume", "restore", "bank/db"])?;
+    pin_the_images_of_the_lab(c, manual, "bank")?;
+    c.node(0).ok(&["--yes", "volume", "restore", "bank/db"])?;
+    the_table_has(c, "bank", &["canary-bank-6104"])
+}
 
-    let server = node.container("bank", "db")?.id;
+/// The table was emptied two seconds after the kept time, so no whole backup has both rows.
+fn postgresql_returns_to_a_second(c: &mut Cluster, manual: &Runbook) -> Result<()> {
+    StockPostgres::V18.import(c.lab())?;
+    // The kept images have no tags, and the deployment's application is that of `shop`.
+    let node = c.node(0);
+    let application = node.engine().inspect(&node.container("shop", "db")?.id)?["Image"].take();
+    node.host().run_docker(&["tag", application.as_str().context("no image")?, "shop:1"])?;
+    pin_the_images_of_the_lab(c, manual, "ledger")?;
+    let restore = r#"jaco --yes volume restore ledger/db --at "$(cat ledger.time)""#;
+    manual.shell(c, 0, restore)?.exits(0)?;
+    the_table_has(c, "ledger", &["canary-ledger-4417", "canary-ledger-9925"])
+}
+
+/// The image of PostgreSQL that a deployment has pinned was not kept.
+fn pin_the_images_of_the_lab(c: &mut Cluster, manual: &Runbook, deployment: &str) -> Result<()> {
+    manual.shell(c, 0, &format!("jaco restore --extract latest {FROM_FILE}"))?.exits(0)?;
+    let apply = format!("jaco apply --detach --pull always latest/{deployment}");
+    manual.shell(c, 0, &apply)?.exits(0).map(drop)
+}
+
+fn the_table_has(c: &Cluster, deployment: &str, expected: &[&str]) -> Result<()> {
+    let node = c.node(0);
+    let server = node.container(deployment, "db")?.id;
     let psql = ["exec", &server, "psql", "--username=postgres", "--command=TABLE rows"];
     let rows = until("the end of the recovery", TIMEOUT, || {
         Ok(Run::of(&mut node.host().docker(psql))?.exits(0).ok())
     })?;
-    ensure!(rows.stdout.contains("canary-bank-6104"), "{}", rows.stdout);
+    ensure!(expected.iter().all(|row| rows.stdout.contains(row)), "{}", rows.stdout);
     Ok(())
 }
 

@@ -79,6 +79,11 @@ fn release_0_8_is_upgraded_under_load_and_taken_back() -> Result<()> {
     upgrade(Release::FIFTH)
 }
 
+#[test]
+fn release_0_9_is_upgraded_under_load_and_taken_back() -> Result<()> {
+    upgrade(Release::SIXTH)
+}
+
 fn upgrade(release: Release) -> Result<()> {
     let old = release.binary()?;
     let new = jaco_binary()?;

@@ -32,6 +32,11 @@ fn release_0_8_is_upgraded_and_taken_back_without_a_cut_connection() -> Result<(
     upgrade_and_take_back(Release::FIFTH)
 }
 
+#[test]
+fn release_0_9_is_upgraded_and_taken_back_without_a_cut_connection() -> Result<()> {
+    upgrade_and_take_back(Release::SIXTH)
+}
+
 fn upgrade_and_take_back(release: Release) -> Result<()> {
     let old = release.binary()?;
     with_cluster_of(&old, "way-back", 3, 0, |c| {
