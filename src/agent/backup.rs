@@ -9,6 +9,7 @@ pub(crate) mod frequent;
 mod holes;
 mod items;
 mod maintenance;
+mod pause;
 mod postgres;
 mod repair;
 mod server_wal;

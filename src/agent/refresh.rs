@@ -10,7 +10,6 @@ mod histories;
 mod peer;
 mod source_agent;
 mod spool;
-mod stamps;
 mod standby_agent;
 mod tar;
 mod timeline;

@@ -6,17 +6,17 @@
 use super::archive::{Archive, Pass};
 use super::digest::Digest;
 use super::dump::StoredDump;
+use super::pause::{Paused, Pausing};
 use super::postgres::ServerFiles;
 use super::source::Items;
 use super::{dump, items};
 use crate::daemon::Daemon;
 use crate::entry::defect;
 use crate::point::{self, Listing, Part, Tree};
-use jaco_kit::Stopwatch;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
-use jaco_wire::agent::{Answer, BackUpTask, Place, Request, Source};
+use jaco_wire::agent::{Answer, BackUpTask, Request, Source};
 use rustic_core::TreeId;
 use rustic_core::repofile::SnapshotId;
 use std::path::{Path, PathBuf};
@@ -50,15 +50,13 @@ pub(super) fn capture(
     mut parts: Vec<Part>,
     earlier: Earlier,
 ) -> Result<Point, Fault> {
-    let mut run = Run { daemon, archive, dumps, earlier };
+    let mut run = Run { daemon, task, archive, dumps, earlier };
     if parts.is_empty() {
         return run.live(&parts);
     }
     match &task.capture {
-        Capture::Pause { max_pause } | Capture::Stop { max_pause } => {
-            run.paused(&mut parts, *max_pause)
-        }
-        Capture::Postgres => run.postgres(&mut parts, &task.places, &Request::BeginBaseBackup),
+        Capture::Pause { .. } | Capture::Stop { .. } => run.paused(&mut parts),
+        Capture::Postgres => run.postgres(&mut parts, &Request::BeginBaseBackup),
         Capture::Live => run.live(&parts),
         Capture::Tar { into, .. } => run.tar(&parts, &part_at(task, into)?, into),
     }
@@ -72,33 +70,31 @@ pub(super) fn capture_server(
     archive: &mut Archive<'_>,
     earlier: Earlier,
 ) -> Result<Point, Fault> {
-    let mut run = Run { daemon, archive, dumps: Vec::new(), earlier };
-    run.postgres(&mut Part::open_all(task)?, &task.places, &Request::BeginBaseBackupOfServer)
+    let mut run = Run { daemon, task, archive, dumps: Vec::new(), earlier };
+    run.postgres(&mut Part::open_all(task)?, &Request::BeginBaseBackupOfServer)
 }
 
 struct Run<'a, 'b> {
     daemon: &'a Daemon,
+    task: &'a BackUpTask,
     archive: &'a mut Archive<'b>,
     dumps: Vec<StoredDump>,
     earlier: Earlier,
 }
 
 impl Run<'_, '_> {
-    fn paused(&mut self, parts: &mut [Part], limit: Millis) -> Result<Point, Fault> {
-        let since = Stopwatch::start();
+    fn paused(&mut self, parts: &mut [Part]) -> Result<Point, Fault> {
         let first = self.first_pass(parts, None, items::settled)?;
         // Each file still had its trusted stamp when it was listed, so none had changed at the start
         // of this task. An idle service is therefore never paused.
         if self.earlier.current_tree.is_some_and(|tree| first.has_tree(tree)) {
             return Ok(Point { pass: first, time: self.captured()?, paused: None });
         }
-        rehearse_if_needed(parts, &first, since, limit)?;
-        let (listings, paused) = during_pause(self.daemon, &Request::Pause, || {
-            point::under_pause(parts, |entry| first.files.has(entry), limit)
-        })?;
+        let pausing = Pausing { daemon: self.daemon, capture: &self.task.capture, first: &first };
+        let Paused { listings, length, .. } = pausing.list(parts, &Request::Pause, || ())?;
         let time = self.captured()?;
         let pass = self.listed_pass(first, parts, listings)?;
-        Ok(Point { pass, time, paused })
+        Ok(Point { pass, time, paused: length })
     }
 
     fn live(&mut self, parts: &[Part]) -> Result<Point, Fault> {
@@ -130,19 +126,14 @@ impl Run<'_, '_> {
     }
 
     /// Takes a base backup. Pauses instead if no server runs, or if another service writes too.
-    fn postgres(
-        &mut self,
-        parts: &mut [Part],
-        places: &[Place],
-        begin: &Request,
-    ) -> Result<Point, Fault> {
-        let Some(server) = ServerFiles::find(self.daemon, places, parts)? else {
-            return self.paused(parts, Capture::MAX_PAUSE);
+    fn postgres(&mut self, parts: &mut [Part], begin: &Request) -> Result<Point, Fault> {
+        let Some(server) = ServerFiles::find(self.daemon, &self.task.places, parts)? else {
+            return self.paused(parts);
         };
         // The server keeps its WAL only while the files that change are stored.
         let first = self.first_pass(parts, None, |tree| server.settled(tree))?;
         if let (Answer::Missing, _) = self.daemon.call(begin, &[])? {
-            return self.paused(parts, Capture::MAX_PAUSE);
+            return self.paused(parts);
         }
         let live =
             self.live_pass(&first, parts, |part| Some(server.live(&part.tree, &first.files)))?;
@@ -225,43 +216,6 @@ impl Run<'_, '_> {
         };
         self.daemon.call(&Request::Phase(DataPhase::Uploading), &[])?;
         Ok(time)
-    }
-}
-
-/// Prepares the pause after the pass `first`, which has taken the time of `since`.
-pub(super) fn rehearse_if_needed(
-    parts: &mut [Part],
-    first: &Pass,
-    since: Stopwatch,
-    limit: Millis,
-) -> Result<(), Fault> {
-    // A short pass that has found no touched file is prediction enough.
-    if first.is_whole() && since.elapsed() <= limit.std() / 10 {
-        return Ok(());
-    }
-    point::rehearse(parts, |entry| first.files.has(entry), limit)
-}
-
-/// Performs `work` in the pause that `request` asks for. Returns its length too, unless nothing was
-/// running.
-pub(super) fn during_pause<T>(
-    daemon: &Daemon,
-    request: &Request,
-    work: impl FnOnce() -> Result<T, Fault>,
-) -> Result<(T, Option<Millis>), Fault> {
-    daemon.call(request, &[])?;
-    let result = work();
-    let resumed = daemon.call(&Request::Resume, &[]);
-    // This fault has the remedies. Any other may only follow from a broken pause.
-    if let Err(fault) = &result
-        && fault.code == ErrorCode::PauseTooLong
-    {
-        return Err(fault.clone());
-    }
-    match resumed? {
-        (Answer::Held(length), _) => Ok((result?, Some(length))),
-        (Answer::Done, _) => Ok((result?, None)),
-        _ => Err(Fault::new(ErrorCode::Internal, "the daemon has sent no length")),
     }
 }
 

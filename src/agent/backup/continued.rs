@@ -5,16 +5,15 @@
 //! ordinary start recovers it. All other files are captured as usual, and the WAL ends at their instant.
 
 use super::archive::{Archive, Pass};
-use super::capture::{self, Point};
+use super::capture::Point;
 use super::digest::Digest;
 use super::items;
+use super::pause::{Paused, Pausing};
 use super::server_wal::{Server, ServerWal};
 use super::source::{Content, Item};
 use crate::daemon::Daemon;
 use crate::entry::defect;
-use crate::point::{self, CapturedFile, Listed, Listing, Part, Stat};
-use jaco_kit::Stopwatch;
-use jaco_model::spec::Capture;
+use crate::point::{CapturedFile, Listed, Listing, Part, Stat};
 use jaco_model::{Fault, Millis, WallMs};
 use jaco_postgres::files::{ARCHIVE_STATUS, CONTROL};
 use jaco_wal::{Obstacle, WalSpan};
@@ -111,24 +110,17 @@ impl Continuation<'_, '_> {
         }
         drop(listings);
 
-        let limit = match self.task.capture {
-            Capture::Pause { max_pause } => max_pause,
-            _ => Capture::MAX_PAUSE,
-        };
-        let since = Stopwatch::start();
         let first = self.first_pass(base, parts)?;
-        capture::rehearse_if_needed(parts, &first, since, limit)?;
+        let pausing = Pausing { daemon: self.daemon, capture: &self.task.capture, first: &first };
         loop {
             let request = Request::PauseForFiles(self.saved_parts(parts, &changed));
-            let ((end, listings), paused) = capture::during_pause(self.daemon, &request, || {
-                let end = self.end_of_wal();
-                Ok((end, point::under_pause(parts, |entry| first.files.has(entry), limit)?))
-            })?;
+            let Paused { listings, observed, length: paused } =
+                pausing.list(parts, &request, || self.end_of_wal())?;
             // The server runs unless it can write to a part that was named. So a part that has changed
             // since may have been written while it was read.
             let found = base.changed_parts(&listings);
             if found.is_subset(&changed) {
-                let (end, time) = end?;
+                let (end, time) = observed?;
                 return Ok(Instant { listings, end, time, paused, parent: first.snapshot.id });
             }
             changed.extend(found);

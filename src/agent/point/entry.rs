@@ -1,17 +1,18 @@
 //! An entry of a listing, and its node in a restic tree.
 
+use jaco_refresh::Entry;
 use rustic_core::jiff::Timestamp;
 use rustic_core::repofile::{Metadata, Node, NodeType};
 use rustix::fs::{AtFlags, FileType, StatxFlags, StatxTimestamp, makedev};
 use std::ffi::OsStr;
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The bits for setuid, setgid and sticky in a mode of Go, which restic stores, and in one of Unix.
 pub(crate) const SPECIAL_BITS: [(u32, u32); 3] =
     [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
 
-/// A file of any type. It is half the size of a node, because the pause lists all into memory.
+/// A file of any type. It is half the size of a node, because all of a point are in memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CapturedFile {
     /// As in the backup, such as `volumes/data/base`.
@@ -135,6 +136,38 @@ impl CapturedFile {
             meta.extended_attributes[index].value = Some(value.clone());
         }
         Node::new_node(self.path.file_name().unwrap_or_default(), node_type, meta)
+    }
+}
+
+impl Entry for CapturedFile {
+    type Path = PathBuf;
+
+    fn path(&self) -> &PathBuf {
+        &self.path
+    }
+
+    fn ancestors(path: &PathBuf) -> impl Iterator<Item = PathBuf> {
+        path.ancestors().map(Path::to_owned)
+    }
+
+    fn is_within(path: &PathBuf, top: &PathBuf) -> bool {
+        path.starts_with(top)
+    }
+
+    fn identity(&self) -> (u64, u64) {
+        self.stat.identity()
+    }
+
+    fn is_directory(&self) -> bool {
+        self.stat.kind() == FileType::Directory
+    }
+
+    fn has_several_names(&self) -> bool {
+        self.stat.links > 1
+    }
+
+    fn mtime_seconds(&self) -> i64 {
+        timestamp(self.stat.mtime).as_second()
     }
 }
 

@@ -1,11 +1,15 @@
 //! The passes over the touched files: those that predict the pause, and the one under it.
+//!
+//! The pause lists only the entries that may have changed. [`ShortPause`] has the steps and their proof.
 
 use super::spool::{Directory, Spool};
 use super::{CapturedFile, Tree, mebibytes};
 use jaco_kit::Stopwatch;
 use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_refresh::{ShortPause, WorkingSet};
 use jaco_wire::agent::BackUpTask;
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,90 +95,161 @@ struct Prediction {
     bytes: u64,
 }
 
-/// Fills the spools while the service runs. Fails if the pause would exceed `limit`.
-pub(crate) fn rehearse(
-    parts: &mut [Part],
-    is_stored: impl Fn(&CapturedFile) -> bool,
-    limit: Millis,
-) -> Result<(), Fault> {
-    let first = Stopwatch::start();
-    live_pass(parts, &is_stored)?;
-    // Docker syncs a file after it has frozen a container, which would wait for all these writes.
-    for part in &*parts {
-        part.spool.sync()?;
+/// The parts before a pause. Their spools are filled, and all their entries are listed.
+pub(crate) struct Rehearsed {
+    /// One for each part.
+    pauses: Vec<ShortPause<CapturedFile>>,
+}
+
+/// The parts after a pause, each with the entries that were listed in it.
+pub(crate) struct Unverified(Vec<(ShortPause<CapturedFile>, Vec<CapturedFile>)>);
+
+impl Rehearsed {
+    /// Fills the spools while the service runs. Fails if the pause would exceed `limit`.
+    pub(crate) fn prepare(
+        parts: &mut [Part],
+        is_stored: impl Fn(&CapturedFile) -> bool,
+        limit: Millis,
+        n_watched_files: usize,
+    ) -> Result<Rehearsed, Fault> {
+        let first = Stopwatch::start();
+        let (rehearsed, _) = live_pass(parts, &is_stored, n_watched_files)?;
+        // Docker syncs a file after it has frozen a container, which would wait for all these writes.
+        for part in &*parts {
+            part.spool.sync()?;
+        }
+        if first.elapsed() <= limit.std() / 20 {
+            return Ok(rehearsed);
+        }
+        // The first pass has written all blocks. Only the second does the work of the pause, and its
+        // listing needs the memory of the first.
+        drop(rehearsed);
+        let (rehearsed, Prediction { time, bytes }) =
+            live_pass(parts, &is_stored, n_watched_files)?;
+        if time > limit.std() {
+            return Err(too_long("would take", limit, bytes).with("predicted", Millis::from(time)));
+        }
+        Ok(rehearsed)
     }
-    if first.elapsed() <= limit.std() / 20 {
-        return Ok(());
+
+    /// Lists the changes and copies the touched files. The writers have just been paused or stopped.
+    pub(crate) fn under_pause(
+        self,
+        parts: &mut [Part],
+        is_stored: impl Fn(&CapturedFile) -> bool,
+        limit: Millis,
+    ) -> Result<Unverified, Fault> {
+        let since = Stopwatch::start();
+        let mut touched_bytes = 0;
+        let mut listed = Vec::new();
+        for (Part { tree, spool }, mut pause) in parts.iter_mut().zip(self.pauses) {
+            let changes = list_changes(tree, &mut pause)?;
+            let touched = touched(&changes, &is_stored);
+            touched_bytes += touched.iter().map(|entry| entry.stat.data_bytes()).sum::<u64>();
+            let pass = Pass::Paused { since, limit, touched_bytes };
+            pass.check()?;
+            spool.refresh(tree, touched.into_iter(), &pass)?;
+            listed.push((pause, changes));
+        }
+        Ok(Unverified(listed))
     }
-    // The first pass has written all blocks. Only the second does the work of the pause.
-    let Prediction { time, bytes } = live_pass(parts, &is_stored)?;
-    if time > limit.std() {
-        return Err(too_long("would take", limit, bytes).with("predicted", Millis::from(time)));
+}
+
+impl Unverified {
+    /// Returns the listing of each part at the instant of the pause, or `None` if the pause is void.
+    pub(crate) fn verify(
+        self,
+        parts: &[Part],
+        is_stored: impl Fn(&CapturedFile) -> bool,
+    ) -> Result<Option<Vec<Listing>>, Fault> {
+        // The service runs again, and each write that precedes this check can void the pause.
+        for (part, (pause, _)) in parts.iter().zip(&self.0) {
+            if !part.tree.changed(&pause.unwatched())?.is_empty() {
+                return Ok(None);
+            }
+        }
+        let mut listings = Vec::new();
+        for (part, (pause, changes)) in parts.iter().zip(self.0) {
+            let with_copy = |entry: CapturedFile| {
+                let is_touched = is_touched(&entry, &is_stored);
+                Listed { copy: is_touched.then(|| Box::new(part.spool.copy_of(&entry))), entry }
+            };
+            listings.push(pause.into_listing(changes).into_iter().map(with_copy).collect());
+        }
+        Ok(Some(listings))
     }
-    Ok(())
 }
 
 /// Updates the spools while the service runs, and measures the work that a pause would repeat.
 fn live_pass(
     parts: &mut [Part],
     is_stored: impl Fn(&CapturedFile) -> bool,
-) -> Result<Prediction, Fault> {
+    n_watched_files: usize,
+) -> Result<(Rehearsed, Prediction), Fault> {
+    let mut pauses = Vec::new();
     let mut prediction = Prediction::default();
     for Part { tree, spool } in parts {
-        let listing = Stopwatch::start();
-        let mut touched = Vec::new();
+        let mut entries = Vec::new();
+        let mut active = BTreeSet::new();
         for entry in tree.walk() {
             let entry = entry?;
-            if entry.stat.is_file() && !is_stored(&entry) {
-                touched.push(entry);
+            // Asked later, this would trust a stamp that a write just after the listing has not changed.
+            if !tree.is_settled(&entry) {
+                active.insert(entry.path.clone());
             }
+            entries.push(entry);
         }
-        prediction.time += listing.elapsed();
+        let touched = touched(&entries, &is_stored);
         let reading = Stopwatch::start();
-        let amount = spool.refresh(tree, touched.iter(), &Pass::Live)?;
+        let amount = spool.refresh(tree, touched.iter().copied(), &Pass::Live)?;
         let untrusted_share = amount.untrusted as f64 / amount.all.max(1) as f64;
         prediction.time += reading.elapsed().mul_f64(untrusted_share);
         prediction.bytes += amount.untrusted;
+
+        let uncopied = touched.into_iter().filter(|entry| !spool.has_trusted_copy(entry));
+        active.extend(uncopied.map(|entry| entry.path.clone()));
+        let set = WorkingSet::new(entries, active, Vec::new());
+        let mut pause = ShortPause::new(set, n_watched_files);
+        let listing = Stopwatch::start();
+        list_changes(tree, &mut pause)?;
+        prediction.time += listing.elapsed();
+        pauses.push(pause);
     }
-    Ok(prediction)
+    Ok((Rehearsed { pauses }, prediction))
 }
 
-/// Lists the parts and copies their touched files. The writers have just been paused or stopped.
-pub(crate) fn under_pause(
-    parts: &mut [Part],
-    is_stored: impl Fn(&CapturedFile) -> bool,
-    limit: Millis,
-) -> Result<Vec<Listing>, Fault> {
-    let since = Stopwatch::start();
-    let mut touched_bytes = 0;
-    let mut listings = Vec::new();
-    for Part { tree, spool } in parts {
-        let mut listing = Listing::new();
-        let mut touched = Vec::new();
-        for entry in tree.walk() {
-            let entry = entry?;
-            if entry.stat.is_file() && !is_stored(&entry) {
-                touched.push(listing.len());
-                touched_bytes += entry.stat.data_bytes();
+fn list_changes(
+    tree: &Arc<Tree>,
+    pause: &mut ShortPause<CapturedFile>,
+) -> Result<Vec<CapturedFile>, Fault> {
+    pause.list_changes(
+        |watched| tree.changed(watched),
+        |is_skipped| {
+            // A walk never skips its root.
+            if is_skipped(&tree.path) {
+                return Ok(Vec::new());
             }
-            listing.push(Listed { entry, copy: None });
-            Pass::Paused { since, limit, touched_bytes }.check()?;
-        }
-        let pass = Pass::Paused { since, limit, touched_bytes };
-        spool.refresh(tree, touched.iter().map(|index| &listing[*index].entry), &pass)?;
-        for index in touched {
-            let Listed { entry, copy } = &mut listing[index];
-            *copy = Some(Box::new(spool.copy_of(entry)));
-        }
-        listings.push(listing);
-    }
-    Ok(listings)
+            tree.walk_except(&|path: &Path| is_skipped(&path.to_owned())).collect()
+        },
+    )
+}
+
+fn touched(
+    entries: &[CapturedFile],
+    is_stored: impl Fn(&CapturedFile) -> bool,
+) -> Vec<&CapturedFile> {
+    entries.iter().filter(|entry| is_touched(entry, &is_stored)).collect()
+}
+
+/// Returns true for a file whose contents must come from the spool.
+fn is_touched(entry: &CapturedFile, is_stored: impl Fn(&CapturedFile) -> bool) -> bool {
+    entry.stat.is_file() && !is_stored(entry)
 }
 
 fn too_long(verb: &str, limit: Millis, bytes: u64) -> Fault {
     let message = format!(
-        "the pause {verb} longer than `max_pause`, {limit}: it must list all files and read the {} \
-         of those that change",
+        "the pause {verb} longer than `max_pause`, {limit}: it must find the files that change, \
+         and read the {} that they have",
         mebibytes(bytes)
     );
     let hint = "use `capture: {tar: …}` or `backup.dump`, put the volumes on XFS or btrfs, or \

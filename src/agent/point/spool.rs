@@ -89,29 +89,31 @@ impl Spool {
         Ok(self.keep(stale))
     }
 
-    /// Takes out the copies that need an update, and discards those of files that are not touched.
+    /// Takes out the copies that need an update. A live pass discards those of files that are not
+    /// touched. A pause is given only the files that may have changed, so it keeps the others.
     fn take_stale<'a, 'b: 'a>(
         &mut self,
         tree: &'a Tree,
         touched: impl Iterator<Item = &'b CapturedFile>,
         pass: &'a Pass,
     ) -> Vec<Stale<'a>> {
-        let mut old = std::mem::take(&mut self.copies);
-        let mut stale = Vec::new();
         let touched = BTreeMap::from_iter(touched.map(|entry| (entry.stat.identity(), entry)));
+        if pass.is_live() {
+            let is_untouched = |identity: &_, _: &mut _| !touched.contains_key(identity);
+            for (_, copy) in self.copies.extract_if(.., is_untouched) {
+                discard(&copy, pass);
+            }
+        }
+        let mut stale = Vec::new();
         for (identity, entry) in touched {
-            let copy = old.remove(&identity).unwrap_or_default();
-            if copy.trusted.is_some_and(|stat| stat.has_stamp_of(&entry.stat)) {
-                self.copies.insert(identity, copy);
+            if self.has_trusted_copy(entry) {
                 continue;
             }
+            let copy = self.copies.remove(&identity).unwrap_or_default();
             // The flush that trust needs would lengthen the pause.
             let is_settled = pass.is_live() && tree.is_settled(entry);
             let reading = Reading { tree, pass, entry, is_settled, is_lost: false.into() };
             stale.push(Stale { reading, copy });
-        }
-        for copy in old.values() {
-            discard(copy, pass);
         }
         stale
     }
@@ -143,7 +145,13 @@ impl Spool {
         syncfs(directory).map_err(|error| unwritable(error.into()))
     }
 
-    /// Returns the copy of a file of the last refresh.
+    /// Returns true if the copy of a file has its contents for as long as it keeps its stamp.
+    pub(super) fn has_trusted_copy(&self, entry: &CapturedFile) -> bool {
+        let trusted = self.copies.get(&entry.stat.identity()).and_then(|copy| copy.trusted);
+        trusted.is_some_and(|stat| stat.has_stamp_of(&entry.stat))
+    }
+
+    /// Returns the copy of a touched file.
     pub(super) fn copy_of(&self, entry: &CapturedFile) -> Spooled {
         let copy = &self.copies[&entry.stat.identity()];
         Spooled { path: copy.path.clone(), offset: 0, is_trusted: copy.trusted.is_some() }

@@ -3,7 +3,7 @@
 use super::exclude::Excludes;
 use super::trust::Trust;
 use super::walk::Walk;
-use super::{CapturedFile, Stat, is_needed_by_postgres, unreadable};
+use super::{CapturedFile, StampCheck, Stat, is_needed_by_postgres, unreadable};
 use jaco_model::Fault;
 use jaco_model::entity::{Part, PartKind};
 use jaco_postgres::files::CONTROL;
@@ -100,6 +100,20 @@ impl Tree {
     ) -> impl Iterator<Item = Result<CapturedFile, Fault>> + use<'a> {
         let mut walk = Walk::new(self.clone());
         std::iter::from_fn(move || walk.advance(is_skipped).transpose())
+    }
+
+    /// Returns the paths of those entries of an earlier listing that are gone, or have another stamp.
+    pub(super) fn changed(&self, entries: &[&CapturedFile]) -> Result<Vec<PathBuf>, Fault> {
+        let mut check = StampCheck::new(self);
+        let mut changed = Vec::new();
+        for CapturedFile { path, stat, .. } in entries {
+            let present = check.stat(self.below_root(path));
+            let present = present.map_err(|error| unreadable(path, error))?;
+            if present.is_none_or(|present| !present.has_stamp_of(stat)) {
+                changed.push(path.clone());
+            }
+        }
+        Ok(changed)
     }
 
     pub(crate) fn is_excluded(&self, path: &Path) -> bool {

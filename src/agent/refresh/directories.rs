@@ -2,11 +2,10 @@
 
 use super::entries::Slot;
 use super::random;
-use super::stamps::StampCheck;
 use crate::parallel::{in_parallel, processors};
 use crate::point::{
-    CapturedFile, Excludes, ScratchDirectory, Stat, Tree, is_hole, may_have_stalled_write,
-    open_directory,
+    CapturedFile, Excludes, ScratchDirectory, StampCheck, Stat, Tree, is_hole,
+    may_have_stalled_write, open_directory,
 };
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::{ErrorCode, Fault};
@@ -242,14 +241,16 @@ impl Files for Directories {
 
     fn changed(&self, entries: &[&Listed]) -> Result<Vec<EntryPath>, Fault> {
         self.roots.iter().try_for_each(Root::check_in_place)?;
-        let mut check = StampCheck::new(self);
+        let mut checks = Vec::from_iter(self.roots.iter().map(|root| StampCheck::new(&root.tree)));
         let mut changed = Vec::new();
         for listed in entries {
-            let has_changed = check.has_changed(listed).map_err(|error| {
+            let relative = listed.path.relative();
+            let stat = checks[listed.path.part()].stat(Path::new(OsStr::from_bytes(&relative)));
+            let stat = stat.map_err(|error| {
                 let message = format!("cannot examine {}: {error}", listed.path.shown(&self.names));
                 Fault::new(ErrorCode::StorageFailed, message)
             })?;
-            if has_changed {
+            if stat.is_none_or(|stat| self.stamp(&stat) != listed.stamp) {
                 changed.push(listed.path.clone());
             }
         }

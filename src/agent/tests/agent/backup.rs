@@ -7,6 +7,7 @@ mod foreign;
 mod frequent;
 mod holes;
 mod maintenance;
+mod pauses;
 mod point;
 mod sync_setting;
 mod target;

@@ -18,6 +18,8 @@
 //!
 //! For a standby the source starts each refresh. A [`SourceSide`] and a [`StandbySide`] wrap the two,
 //! as in [`memory::Standby`].
+//!
+//! Backups have another engine, and share only the [`ShortPause`].
 
 #![forbid(unsafe_code)]
 
@@ -37,11 +39,13 @@ mod reading;
 mod receiver;
 mod record;
 mod sender;
+mod short_pause;
 mod standby;
 mod survey;
 #[cfg(test)]
 mod tests;
 mod work;
+mod working_set;
 
 pub use blocks::BLOCK_BYTES;
 pub use change::{Change, Kind, Metadata, Xattr};
@@ -54,8 +58,10 @@ pub use message::MESSAGE_BYTES_MAX;
 pub use path::EntryPath;
 pub use receiver::{Passed, Receiver};
 pub use sender::{Demand, Sender};
+pub use short_pause::{ALL_FILES, ShortPause, files_to_watch};
 pub use standby::{
     Attempt, Comparison, Effort, Inheritance, Ledger, ListingCost, Need, Pace, PausedPoint, Point,
     QuiescentPoint, Rehearsal, Scope, Seal, SourceSide, SpooledPoint, StandbySide, Step, Timing,
     UnlabelledBackup, VerifiedPoint, delay_after,
 };
+pub use working_set::{Entry, WorkingSet};

@@ -5,6 +5,7 @@
 //! therefore **trusted** only if it was old enough (**settled**), and the file was flushed before it
 //! was read. Any later write then changes the stamp. A file without a trusted stamp is read again.
 
+use crate::working_set::{Entry, find};
 use crate::{EntryPath, Files, Kind, Metadata};
 use jaco_model::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,13 +68,41 @@ pub struct Listed {
 }
 
 impl Listed {
-    pub(crate) fn is_directory(&self) -> bool {
-        self.kind == Kind::Directory
-    }
-
     /// Returns the stamp for the index, once this settled file has been flushed and read.
     pub(crate) fn stamp_after_reading(&self) -> Stamp {
         if self.may_have_stalled_write { self.stamp.provisional() } else { self.stamp }
+    }
+}
+
+impl Entry for Listed {
+    type Path = EntryPath;
+
+    fn path(&self) -> &EntryPath {
+        &self.path
+    }
+
+    fn ancestors(path: &EntryPath) -> impl Iterator<Item = EntryPath> {
+        path.ancestors()
+    }
+
+    fn is_within(path: &EntryPath, top: &EntryPath) -> bool {
+        path.is_within(top)
+    }
+
+    fn identity(&self) -> (u64, u64) {
+        self.identity
+    }
+
+    fn is_directory(&self) -> bool {
+        self.kind == Kind::Directory
+    }
+
+    fn has_several_names(&self) -> bool {
+        self.has_several_names
+    }
+
+    fn mtime_seconds(&self) -> i64 {
+        self.metadata.mtime_seconds
     }
 }
 
@@ -93,9 +122,15 @@ impl Listing {
         Listing::collect(|visit| files.list(visit))
     }
 
-    pub(crate) fn collect(
-        list: impl FnOnce(&mut Visit<'_>) -> Result<(), Fault>,
+    /// Like [`Listing::of`], but omits the skipped entries and all below them.
+    pub(crate) fn except(
+        files: &dyn Files,
+        is_skipped: &dyn Fn(&EntryPath) -> bool,
     ) -> Result<Listing, Fault> {
+        Listing::collect(|visit| files.list_except(is_skipped, visit))
+    }
+
+    fn collect(list: impl FnOnce(&mut Visit<'_>) -> Result<(), Fault>) -> Result<Listing, Fault> {
         let mut entries: Vec<Listed> = Vec::new();
         list(&mut |listed| {
             entries.push(listed);
@@ -135,14 +170,13 @@ impl Listing {
     }
 
     pub(crate) fn get(&self, path: &EntryPath) -> Option<&Listed> {
-        let position = self.entries.binary_search_by(|listed| listed.path.cmp(path)).ok()?;
-        Some(&self.entries[position])
+        find(&self.entries, path)
     }
+}
 
-    /// Returns an entry and all below it.
-    pub(crate) fn within<'a>(&'a self, top: &'a EntryPath) -> impl Iterator<Item = &'a Listed> {
-        let first = self.entries.partition_point(|listed| listed.path < *top);
-        self.entries[first..].iter().take_while(|listed| listed.path.is_within(top))
+impl AsRef<[Listed]> for Listing {
+    fn as_ref(&self) -> &[Listed] {
+        &self.entries
     }
 }
 

@@ -18,13 +18,13 @@
 mod base_backup;
 mod comparison;
 mod delay;
+mod draft;
 pub(crate) mod ledger;
 pub(crate) mod note;
 mod paused;
 mod quiescent;
 mod source_side;
 mod standby_side;
-mod working_set;
 
 pub use base_backup::{Need, UnlabelledBackup};
 pub use comparison::Comparison;

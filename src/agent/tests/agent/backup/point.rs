@@ -34,7 +34,7 @@ pub(super) fn described(root: &Path) -> Vec<String> {
     [root.to_owned()].iter().chain(&below(root)).map(|path| describe(path)).collect()
 }
 
-fn set_old_mtime(path: &Path) {
+pub(super) fn set_old_mtime(path: &Path) {
     File::open(path).and_then(|file| file.set_modified(UNIX_EPOCH)).expect("the file is ours");
 }
 

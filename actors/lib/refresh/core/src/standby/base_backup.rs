@@ -75,7 +75,7 @@ impl Stage<'_> {
         let above = BTreeSet::from_iter(database.directories().flat_map(EntryPath::ancestors));
         let is_other = |path: &EntryPath| !database.contains(path) && !above.contains(path);
         let selection = Selection::for_base_backup(self.source, database);
-        let all = Listing::collect(|visit| selection.list_except(&is_other, visit))?;
+        let all = Listing::except(&selection, &is_other)?;
         let mut listing =
             all.only(|path| database.init_fork(path).is_none_or(|init| all.get(&init).is_none()));
         let label = database.entry(BACKUP_LABEL);

@@ -89,7 +89,7 @@ fn removed<'a>(index: &'a Index, listing: &'a Listing) -> impl Iterator<Item = &
     index.entries.keys().filter(move |path| listing.get(path).is_none())
 }
 
-pub(super) fn is_within_any(path: &EntryPath, directories: &[EntryPath]) -> bool {
+fn is_within_any(path: &EntryPath, directories: &[EntryPath]) -> bool {
     directories.iter().any(|directory| path.is_within(directory))
 }
 

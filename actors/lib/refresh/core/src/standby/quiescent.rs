@@ -18,11 +18,11 @@
 //! | read the backlog, and settled files that were too large to read earlier | one has another stamp |
 
 use super::comparison::is_provisional;
-use super::working_set::WorkingSet;
 use crate::index::Index;
 use crate::listing::Listing;
 use crate::memory::Messages;
 use crate::sender::{Deferred, Outgoing, is_due};
+use crate::working_set::WorkingSet;
 use crate::{EntryPath, Files, Kind, Listed, Pipe, Stamp};
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::PassKind;
@@ -42,7 +42,7 @@ const BACKLOG_MIN: usize = 32;
 /// The entries of a full listing, divided for attempts at a recovery point.
 #[derive(Debug)]
 pub struct QuiescentPoint {
-    set: WorkingSet,
+    set: WorkingSet<Listed, Listing>,
     /// Changed files that are checked like idle ones, and so are not active. Otherwise each failed scan
     /// would leave more to read, and the next one would need a longer quiescence.
     backlog: BTreeMap<EntryPath, Listed>,
@@ -68,7 +68,7 @@ impl QuiescentPoint {
         listing: Listing,
         covered_by_wal: &[EntryPath],
     ) -> QuiescentPoint {
-        let mut set = WorkingSet::new(index, listing, covered_by_wal);
+        let mut set = WorkingSet::of_index(index, listing, covered_by_wal);
         // A file was flushed before it got its provisional stamp.
         let flushed = set
             .active
@@ -205,7 +205,7 @@ impl QuiescentPoint {
     }
 }
 
-fn backlog(set: &WorkingSet) -> BTreeMap<EntryPath, Listed> {
+fn backlog(set: &WorkingSet<Listed, Listing>) -> BTreeMap<EntryPath, Listed> {
     let mut backlog = BTreeMap::new();
     for listed in set.active.iter().filter_map(|path| set.listing.get(path)) {
         if listed.kind == Kind::File && listed.is_settled && !listed.has_several_names {

@@ -1,6 +1,6 @@
 //! Reads a recovery point while the daemon pauses or stops the containers that write.
 //!
-//! [`PausedPoint`] has the steps and their proof. This module decides how much of the work the pause
+//! [`jaco_refresh::ShortPause`] and [`PausedPoint`] have the steps and their proof. This module decides how much of the work the pause
 //! itself does:
 //!
 //! - A rehearsal shows whether the pause would exceed `max_pause`. If time is short, files that have
@@ -12,9 +12,10 @@ use super::capture::Reading;
 use super::connection::Moment;
 use super::host::{missing_answer, parts_at};
 use super::{Scan, SourceAgent, SourceHost, Spool};
-use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_refresh::{Database, Files, Listing, PausedPoint, Rehearsal, Selection};
+use jaco_refresh::{
+    ALL_FILES, Database, Files, Listing, PausedPoint, Rehearsal, Selection, files_to_watch,
+};
 use jaco_wire::agent::{Answer, Finding, Request};
 use std::time::Duration;
 
@@ -24,9 +25,6 @@ pub const SHORTEN_PAUSE: &str =
 
 /// The advice for a disk that is too full for a spool.
 pub const MAKE_ROOM_ON_SOURCE: &str = "make room on the service's node";
-
-/// The idle files whose stamps a pause usually checks, which takes a few milliseconds.
-const WATCHED_FILES: usize = 1024;
 
 /// A service that has changed an old file is likely to do so again. So this many pauses watch all
 /// files, and void pauses stay rare.
@@ -38,16 +36,15 @@ pub(super) async fn read(
     limit: Millis,
     streamed: Option<&Database>,
 ) -> Result<Reading, Fault> {
-    // A second stop would cost the service far more than all stamps do.
-    let is_stop = matches!(scan.order.capture, Some(Capture::Stop { .. }));
-    if !is_stop && agent.earlier.n_full_pauses_due == 0 {
-        if let Some(reading) = attempt(agent, scan, limit, streamed, WATCHED_FILES).await? {
+    if agent.earlier.n_full_pauses_due == 0 {
+        let n_watched_files = scan.order.capture.as_ref().map_or(ALL_FILES, files_to_watch);
+        if let Some(reading) = attempt(agent, scan, limit, streamed, n_watched_files).await? {
             return Ok(reading);
         }
         agent.earlier.n_full_pauses_due = PAUSES_AFTER_VOID;
     }
     agent.earlier.n_full_pauses_due = agent.earlier.n_full_pauses_due.saturating_sub(1);
-    let reading = attempt(agent, scan, limit, streamed, usize::MAX).await?;
+    let reading = attempt(agent, scan, limit, streamed, ALL_FILES).await?;
     Ok(reading.expect("no pause that watches all files is void"))
 }
 
