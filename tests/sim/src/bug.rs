@@ -46,6 +46,8 @@ pub enum Bug {
     ForgottenStarts,
     /// The backups of a service's replicas do not take turns.
     SimultaneousHolds,
+    /// A backup does not run the health checks that pauses have suspended.
+    UncheckedBackups,
     /// The switch of a restore keeps the instances of a node that is down.
     LostInstancesKept,
     /// A node counts as drained while a run goes on there.
@@ -104,7 +106,7 @@ pub enum Bug {
     SwitchAsWithdrawal,
 }
 
-const ALL: [(Bug, &str); 52] = [
+const ALL: [(Bug, &str); 54] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -123,6 +125,8 @@ const ALL: [(Bug, &str); 52] = [
     (Bug::UnrecordedData, "unrecorded-data"),
     (Bug::ForgottenStarts, "forgotten-starts"),
     (Bug::SimultaneousHolds, "simultaneous-holds"),
+    (Bug::UncheckedBackups, "unchecked-backups"),
+    (Bug::Standby(InjectedBug::UnlimitedPauses), "unlimited-pauses"),
     (Bug::LostInstancesKept, "lost-instances-kept"),
     (Bug::DrainedBesideRuns, "drained-beside-runs"),
     (Bug::StoppedBesideSchedules, "stopped-beside-schedules"),
@@ -177,6 +181,10 @@ impl Bug {
                 | Bug::LeaderlessCommand
                 | Bug::BlindRecords
         )
+    }
+
+    pub(crate) fn is_of_frequent_backups(self) -> bool {
+        matches!(self, Bug::UncheckedBackups | Bug::Standby(InjectedBug::UnlimitedPauses))
     }
 
     pub(crate) fn is_of_standbys(self) -> bool {
@@ -255,6 +263,7 @@ impl Bug {
             | Bug::AlwaysHealthy
             | Bug::ForgottenStarts
             | Bug::SimultaneousHolds
+            | Bug::UncheckedBackups
             | Bug::DrainedBesideRuns
             | Bug::StoppedBesideSchedules
             | Bug::NoLastPass

@@ -172,9 +172,10 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let rescue = (RESCUE_SEEDS..SCHEDULE_SEEDS).contains(&seed).then(|| Rescue::new(&mut random));
     let plan = if rescue.is_some() { plan.with_rescue(&mut random) } else { plan };
     let has_backups = BACKUP_SEEDS.contains(&seed)
-        || matches!(bug, Some(Bug::SimultaneousHolds | Bug::LostInstancesKept));
-    let backups = has_backups.then(|| Backups::new(&mut random));
-    let plan = if has_backups { plan.with_backups(&mut random) } else { plan };
+        || matches!(bug, Some(Bug::SimultaneousHolds | Bug::LostInstancesKept))
+        || bug.is_some_and(Bug::is_of_frequent_backups);
+    let backups = has_backups.then(|| Backups::new(bug, &mut random));
+    let plan = plan.with_backups(backups.as_ref(), &mut random);
     let unfit = UNFIT_SEEDS.contains(&seed).then(|| Unfit::new(seed, &mut random));
     let plan = if unfit.is_some() { plan.with_unfit_host(&mut random) } else { plan };
     let has_work = WORK_SEEDS.contains(&seed)

@@ -13,6 +13,7 @@ pub(crate) use places::may_write;
 
 use crate::agent::{Agent, Mounts, unexpected};
 use crate::parts::{self, Found};
+use crate::pauses::refusal_of_backup;
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
 use jaco_model::catalog::{Member, Members, shrinkage};
@@ -25,6 +26,7 @@ use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName, WallMs, level};
 use jaco_queries::{accepted_backup, lacks_backup_container};
 use jaco_state::{DataGroup, State};
 use jaco_targets::{Patience, Store};
+use jaco_volumes_core::PausePurpose;
 use jaco_wire::agent::{BackUpTask, Outcome, Task};
 use session::{BackupSession, SessionWork};
 use std::sync::{Arc, OnceLock};
@@ -184,6 +186,8 @@ async fn back_up(
     let Prepared { store, parts, mounts, task } =
         prepare(volumes, &operation.node, group, spec, patience).await?;
     let state = volumes.state();
+    let purpose = PausePurpose::of_backup(&state, operation);
+    let pause_refusal = refusal_of_backup(volumes, group, &parts, purpose).await?;
     hooks::before_all(volumes, group).await?;
     // Between its two hooks a service may be locked. The session ends the hurry.
     let commands = group.backup_commands();
@@ -193,12 +197,13 @@ async fn back_up(
     let now = volumes.cluster.now();
     let record = state.data_groups.get(&group.key).map(AsRef::as_ref);
     let unopened = if task.repository.must_exist { None } else { Some(id) };
-    let work = SessionWork { unopened, group, parts: &parts, patience, results };
+    let work =
+        SessionWork { unopened, group, parts: &parts, purpose, pause_refusal, patience, results };
     let session = BackupSession::new(volumes, work, now);
     let task = BackUpTask {
         now,
         keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
-        is_requested: jaco_queries::is_requested(&state, operation),
+        is_requested: purpose == PausePurpose::RequestedBackup,
         accepted: accepted_backup(&state, &group.key, &operation.target).map(str::to_owned),
         is_check_due: record.is_some_and(|record| is_check_due(record, now)),
         ..task

@@ -5,13 +5,14 @@
 use crate::agent::unexpected;
 use crate::backup::{may_write, replica};
 use crate::parts::Found;
+use crate::pauses::HoldMeter;
 use crate::volumes::{Volumes, cluster_id};
 use jaco_model::entity::{GroupKey, Instance, Part};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, InstanceId, Millis, ServiceName};
 use jaco_runtime::{Audit, Breach, CommandOutput, Hold, HoldKind, Writer};
 use jaco_state::DataGroup;
-use jaco_volumes_core::may_spare_server;
+use jaco_volumes_core::{PausePurpose, may_spare_server};
 use jaco_wire::agent::Request;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,9 +37,9 @@ impl HoldLocks {
 /// Writers that are held. Dropping it releases them.
 pub(crate) struct HeldWriters {
     hold: Hold,
+    /// `None` if there was nothing to hold, as in a stopped service.
+    meter: Option<HoldMeter>,
     _turn: OwnedMutexGuard<()>,
-    /// False if there was nothing to hold, as in a stopped service.
-    pub(crate) had_writers: bool,
 }
 
 impl HeldWriters {
@@ -47,9 +48,10 @@ impl HeldWriters {
         volumes: &Volumes,
         group: &DataGroup,
         parts: &[Found],
+        purpose: PausePurpose,
     ) -> Result<HeldWriters, Fault> {
         let sources = Vec::from_iter(parts.iter().map(|found| found.source.clone()));
-        HeldWriters::hold_except(volumes, group, parts, None, &sources).await
+        HeldWriters::hold_except(volumes, group, parts, purpose, None, &sources).await
     }
 
     /// Holds the writers of the files beside a server whose WAL is read. The server itself is held only
@@ -58,6 +60,7 @@ impl HeldWriters {
         volumes: &Volumes,
         group: &DataGroup,
         parts: &[Found],
+        purpose: PausePurpose,
         server: &InstanceId,
         changed: &[Part],
     ) -> Result<HeldWriters, Fault> {
@@ -71,9 +74,9 @@ impl HeldWriters {
             }
         }
         if !may_spare_server(&parts_of_server, changed) {
-            return HeldWriters::hold(volumes, group, parts).await;
+            return HeldWriters::hold(volumes, group, parts, purpose).await;
         }
-        HeldWriters::hold_except(volumes, group, parts, Some(server), &other_sources).await
+        HeldWriters::hold_except(volumes, group, parts, purpose, Some(server), &other_sources).await
     }
 
     /// Like [`HeldWriters::hold`], but lets one instance run. It must not write to `sources`.
@@ -81,6 +84,7 @@ impl HeldWriters {
         volumes: &Volumes,
         group: &DataGroup,
         parts: &[Found],
+        purpose: PausePurpose,
         spared: Option<&InstanceId>,
         sources: &[String],
     ) -> Result<HeldWriters, Fault> {
@@ -95,12 +99,21 @@ impl HeldWriters {
         writers.retain(|writer| spared.is_none_or(|spared| spared.replica != writer.id.replica));
         let hold = volumes.driver()?.hold(&writers, sources, kind, limit.std()).await?;
         let had_writers = writers.iter().any(|writer| !writer.status.state.has_ended());
-        Ok(HeldWriters { hold, _turn: turn, had_writers })
+        let meter = had_writers.then(|| volumes.pauses.meter(&group.key, purpose));
+        Ok(HeldWriters { hold, meter, _turn: turn })
+    }
+
+    pub(crate) fn had_writers(&self) -> bool {
+        self.meter.is_some()
     }
 
     /// Returns the length of the hold, or the error that voids its point.
-    pub(crate) async fn release(self) -> Result<Millis, Fault> {
-        Ok(self.hold.release().await?.into())
+    pub(crate) async fn release(mut self) -> Result<Millis, Fault> {
+        let length = Millis::from(self.hold.release().await?);
+        if let Some(meter) = &mut self.meter {
+            meter.exact = Some(length);
+        }
+        Ok(length)
     }
 }
 

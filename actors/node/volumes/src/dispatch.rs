@@ -56,6 +56,7 @@ impl Volumes {
         loop {
             let state = states.borrow_and_update().clone();
             self.moves.forget_ended(&state);
+            self.pauses.forget_ended(&state);
             let me = if *self.is_closing.borrow() { None } else { self.cluster.me() };
             if let Some(me) = &me {
                 unstarted.extend(next_work(&state, me, &running));

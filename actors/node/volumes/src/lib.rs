@@ -7,6 +7,7 @@
 //! upgrade                  the data of PostgreSQL in a later major version
 //! standbys                 both sides of a standby
 //! capture                  the hold or `tar` of a backup or a standby
+//! pauses                   the budget and the healthchecks that those holds share
 //! parts                    the volumes and directories that a backup, move or standby reads
 //! recover                  the leftovers of a daemon that was killed
 //! keeper                   the container that protects volumes from a prune
@@ -31,6 +32,7 @@ mod moves;
 mod notes;
 mod pacing;
 mod parts;
+mod pauses;
 mod promote;
 mod purpose;
 mod queried_server;

@@ -176,7 +176,7 @@ pub(crate) fn register(volumes: &Volumes, handlers: &mut Handlers) {
 }
 
 /// Returns the monotonic time, which goes on while the host is suspended.
-fn now() -> Mono {
+pub(crate) fn now() -> Mono {
     Mono(Clock::since_boot())
 }
 

@@ -6,6 +6,7 @@ use crate::capture::HoldLocks;
 use crate::directory::ServeDirectory;
 use crate::moves::{self, Moves};
 use crate::notes::Notes;
+use crate::pauses::GroupPauses;
 use crate::reading::READERS_MAX;
 use crate::standbys::{self, Standbys};
 use futures_util::future::BoxFuture;
@@ -75,6 +76,7 @@ pub struct Volumes {
     pub(crate) moves: Arc<Moves>,
     pub(crate) standbys: Arc<Standbys>,
     pub(crate) hold_locks: Arc<HoldLocks>,
+    pub(crate) pauses: GroupPauses,
     /// True once the daemon stops. Each operation has a receiver.
     pub(crate) is_closing: watch::Sender<bool>,
 }
@@ -109,6 +111,7 @@ impl Volumes {
             moves: Arc::default(),
             standbys: Arc::default(),
             hold_locks: Arc::default(),
+            pauses: GroupPauses::default(),
             directory: directory.into(),
             is_closing: watch::Sender::new(false),
         }

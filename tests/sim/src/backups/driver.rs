@@ -4,7 +4,7 @@
 //! | work | steps |
 //! |---|---|
 //! | a backup | `Begin`, `Prepare`, `Reserve`, perhaps `Stop`, `Hold`, `Resume`, `Transfer`, `Done` |
-//! | frequent backups | `Begin` and `Transfer` in turn, `Done` |
+//! | frequent backups | `Begin` for as long as its attempts go on, `Done` |
 //! | a restore | `Begin`, `Prepare`, `Transfer`, `Done` |
 //! | an upgrade | `Begin`, `Prepare`, `Transfer`, `Load` until the service has stopped, `Done` |
 //! | a promotion | `Begin`, `Done` |
@@ -14,6 +14,7 @@
 
 use super::checks::check_one_writer;
 use super::holds::{begin_hold, release_hold, request_hold, reserve_hold, take_hold_notice};
+use super::pauses::{GroupPauses, admit_backup};
 use super::records::backup_of;
 use super::{frequent, upgrades};
 use crate::engine::{Mode, plan_of_copy};
@@ -32,7 +33,7 @@ use jaco_model::work::WorkKind;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest};
 use jaco_state::State;
-use jaco_volumes_core::{Work, group_to_back_up, is_backup, is_performed, next_work};
+use jaco_volumes_core::{PausePurpose, Work, group_to_back_up, is_backup, is_performed, next_work};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -46,6 +47,8 @@ pub(crate) struct Driver {
     /// The moves to this node, by their ids.
     pub(crate) transfers: BTreeMap<u64, Transfer>,
     pub(crate) standbys: standbys::Memory,
+    pub(super) frequent: BTreeMap<GroupKey, frequent::Attempt>,
+    pub(super) pauses: BTreeMap<GroupKey, GroupPauses>,
     /// The backup of the cluster that is being taken: its time in the schedule, and its end.
     pub(super) cluster_backup: Option<(WallMs, Micros)>,
     /// A state that all cores have processed.
@@ -86,6 +89,8 @@ impl Driver {
             notices: BTreeMap::new(),
             transfers: BTreeMap::new(),
             standbys: standbys::Memory::default(),
+            frequent: BTreeMap::new(),
+            pauses: BTreeMap::new(),
             cluster_backup: None,
             state: None,
         }
@@ -111,6 +116,7 @@ impl Driver {
     pub(super) fn holds(&self, hold: u64) -> bool {
         let mut holding = self.jobs.iter().filter(|(_, job)| job.step == Step::Hold);
         holding.any(|(work, _)| matches!(work, Work::Operate(id, _) if *id == hold))
+            || self.frequent.values().any(|attempt| attempt.hold == hold)
             || self.standbys.holds(hold)
     }
 }
@@ -169,12 +175,11 @@ fn take_step(world: &mut World, host: HostId, view: (&State, &NodeId), work: &Wo
             (if has_ended { Step::Done } else { Step::Begin }, None)
         }
         Work::BackUpFrequently(key) => match group_to_back_up(state, me, key) {
-            Some(group) if job.step == Step::Transfer => {
-                (Step::Begin, frequent::end_attempt(world, host, state, &group))
+            Some(group) => (Step::Begin, frequent::drive(world, host, state, &group)),
+            None => {
+                frequent::cancel(world, host, key);
+                (Step::Done, None)
             }
-            Some(group) if frequent::is_due(world, host, state, &group) => (Step::Transfer, None),
-            Some(_) => (Step::Begin, None),
-            None => (Step::Done, None),
         },
         Work::FailInterrupted(id) => failed(*id, "the daemon was restarted"),
         _ if world.host(host).engine.mode != Mode::Up => (Step::Begin, None),
@@ -235,15 +240,20 @@ fn back_up(
 ) -> Result<Next, &'static str> {
     let (id, group) = (operation.id, state.group(&operation.group).ok_or("no such group")?);
     let phase = |phase| Some(DataReport::Phase { operation: id, phase });
+    let purpose = PausePurpose::of_backup(state, operation);
     let notice = take_hold_notice(world, host, id);
     Ok(match (step, notice) {
         (Step::Begin, _) => (Step::Prepare, phase(DataPhase::Capturing)),
         (Step::Prepare, _) => {
+            let Some(admission) = admit_backup(world, host, state, &group, purpose) else {
+                return Ok((step, None));
+            };
+            admission.map_err(|_| "the pause waits for a health check")?;
             reserve_hold(world, host, state, id, &group);
             (Step::Reserve, None)
         }
         (Step::Reserve, Some(HoldNotice::Reserved(members))) => {
-            match begin_hold(world, host, id, &group, &members) {
+            match begin_hold(world, host, id, &group, &members, purpose) {
                 HoldKind::Pause => (Step::Hold, None),
                 HoldKind::Stop => {
                     request_hold(world, host, id, HoldRequest::Stop);

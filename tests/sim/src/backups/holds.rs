@@ -1,14 +1,22 @@
-//! The runtime driver's side of holds, as in `actors/node/runtime/src/hold`. The hold of a backup
-//! has the id of that operation.
+//! The runtime driver's side of holds, as in `actors/node/runtime/src/hold`. The hold of an
+//! operation has its id.
 
 use super::checks::check_one_hold;
+use super::pauses::charge_hold;
 use crate::engine::Mode;
 use crate::event::HostId;
+use crate::standbys::since_boot;
 use crate::world::World;
+use jaco_kit_core::Mono;
 use jaco_model::entity::GroupKey;
 use jaco_model::spec::Capture;
 use jaco_runtime_core::{HeldRuns, HoldKind, HoldNotice, HoldRequest, Input, volume_location};
 use jaco_state::{DataGroup, State};
+use jaco_volumes_core::PausePurpose;
+use std::time::Duration;
+
+/// The longest wait for the runtime's core to reserve a hold.
+pub(crate) const RESERVE_MAX: Duration = Duration::from_secs(10);
 
 /// Containers that are paused or stopped. It outlasts the daemon, but not a reboot.
 #[derive(Clone, Debug)]
@@ -16,6 +24,14 @@ pub(crate) struct Note {
     pub(super) group: GroupKey,
     kind: HoldKind,
     runs: HeldRuns,
+    purpose: PausePurpose,
+    /// `None` if it holds nothing, and once it has been charged to its group.
+    began: Option<Mono>,
+}
+
+/// Returns an id that no operation has.
+pub(crate) fn new_hold_id(world: &mut World) -> u64 {
+    world.random.next() | (1 << 63)
 }
 
 pub(crate) fn reserve_hold(
@@ -44,6 +60,7 @@ pub(crate) fn begin_hold(
     id: u64,
     group: &DataGroup,
     members: &[String],
+    purpose: PausePurpose,
 ) -> HoldKind {
     check_one_hold(world, id, &group.key);
     let (kind, engine) = (kind_of(group), &world.host(host).engine);
@@ -56,13 +73,27 @@ pub(crate) fn begin_hold(
             world.set_paused(host, container.clone(), true);
         }
     }
-    world.host_mut(host).hold_notes.insert(id, Note { group: group.key.clone(), kind, runs });
+    let began = if runs.is_empty() { None } else { Some(since_boot(world)) };
+    let note = Note { group: group.key.clone(), kind, runs, purpose, began };
+    world.host_mut(host).hold_notes.insert(id, note);
     kind
 }
 
-pub(crate) fn release_hold(world: &mut World, host: HostId, id: u64) {
+/// Returns the length of the hold, if that has held a container until now.
+pub(crate) fn release_hold(world: &mut World, host: HostId, id: u64) -> Option<Duration> {
+    let note = world.host_mut(host).hold_notes.get_mut(&id);
+    let held = note.and_then(|note| Some((note.began.take()?, note.group.clone(), note.purpose)));
     end_pause(world, host, id);
     request_hold(world, host, id, HoldRequest::Release);
+    let (began, group, purpose) = held?;
+    let length = since_boot(world).since(began);
+    charge_hold(world, host, &group, purpose, length);
+    Some(length)
+}
+
+pub(super) fn is_paused(world: &World, host: HostId, group: &GroupKey) -> bool {
+    let mut notes = world.host(host).hold_notes.values();
+    notes.any(|note| note.kind == HoldKind::Pause && note.group == *group)
 }
 
 /// Ends the pauses that a daemon has left behind, as the watchdog or the next daemon does.

@@ -1,13 +1,14 @@
 //! The scenario of backups and restores of volumes: its deployment and its operator.
 //!
-//! `driver` and `holds` stand in for a node's part, with the product's choice of work. `checks` has
-//! the invariants.
+//! `driver`, `holds` and `pauses` stand in for a node's part, with the product's choice of work.
+//! `checks` has the invariants.
 
 mod checks;
 mod cluster_backup;
 mod driver;
 mod frequent;
 mod holds;
+mod pauses;
 pub(crate) mod records;
 mod upgrades;
 
@@ -18,9 +19,12 @@ pub(crate) use checks::{
 pub(crate) use cluster_backup::check_cluster_backed_up;
 pub(crate) use driver::Driver;
 pub(crate) use holds::{
-    Note, begin_hold, notify_holder, release_hold, remind_of_holds, reserve_hold, take_hold_notice,
+    Note, RESERVE_MAX, begin_hold, new_hold_id, notify_holder, release_hold, remind_of_holds,
+    reserve_hold, take_hold_notice,
 };
+pub(crate) use pauses::{check_no_starved_check, pauses_of, run_suspended_checks};
 
+use crate::bug::Bug;
 use crate::phase::Phase;
 use crate::plan::Plan;
 use crate::queue::SECOND;
@@ -47,12 +51,17 @@ const SINGLETON: &str = "singleton";
 const RING: &str = "ring";
 const RING_REPLICAS: u32 = 3;
 
+/// Faults and commands are this many times rarer in a calm run.
+const CALM_SLOWDOWN: u64 = 6;
+
 /// The state of the scenario.
 #[derive(Debug)]
 pub(crate) struct Backups {
     capture: Capture,
     /// The second of each minute at which all groups are due.
     second: u64,
+    /// The operator and the faults leave the frequent backups time to pause again and again.
+    is_calm: bool,
     /// The ids of the operations that have succeeded.
     pub(crate) backups: BTreeSet<u64>,
     pub(crate) restores: BTreeSet<u64>,
@@ -63,13 +72,20 @@ pub(crate) struct Backups {
 }
 
 impl Backups {
-    pub(crate) fn new(random: &mut Random) -> Backups {
+    pub(crate) fn new(bug: Option<Bug>, random: &mut Random) -> Backups {
         let max_pause = Millis::secs(20);
         let captures = [Capture::Pause { max_pause }, Capture::Stop { max_pause }];
-        let (capture, second) = (random.pick(&captures).unwrap_or_default(), random.below(60));
+        let mut capture = random.pick(&captures).unwrap_or_default();
+        let mut second = random.below(60);
+        if bug.is_some_and(Bug::is_of_frequent_backups) {
+            capture = Capture::Pause { max_pause };
+            second |= 3;
+        }
+        let is_calm = records::has_every(&capture, second) && second % 4 == 3;
         Backups {
             capture,
             second,
+            is_calm,
             backups: BTreeSet::new(),
             restores: BTreeSet::new(),
             promotions: BTreeSet::new(),
@@ -86,12 +102,14 @@ impl Backups {
 
 impl Plan {
     /// Leaves out the clients, and gives operations the time to get through between faults.
-    pub(crate) fn with_backups(self, random: &mut Random) -> Plan {
+    pub(crate) fn with_backups(self, scenario: Option<&Backups>, random: &mut Random) -> Plan {
+        let Some(scenario) = scenario else { return self };
         let founders = [3, 4][random.weighted(&[2, 1])];
+        let slowdown = if scenario.is_calm { CALM_SLOWDOWN } else { 1 };
         Plan {
             chaos: random.between(40, 60) * SECOND,
             first_fault: random.between(1, 10) * SECOND,
-            fault_every: random.between(2, 8) * SECOND,
+            fault_every: random.between(2, 8) * slowdown * SECOND,
             clients: 0,
             ..self.with_plain_cluster(founders)
         }
@@ -101,6 +119,7 @@ impl Plan {
 /// Lets the nodes and the operator take their next steps.
 pub(crate) fn advance_backups(world: &mut World) {
     let Some(scenario) = &mut world.backups else { return };
+    let command_rate = if scenario.is_calm { 120 / CALM_SLOWDOWN } else { 120 };
     let state = world.ledger.newest.clone();
     for done in
         state.data_operations.values().filter(|operation| operation.phase == DataPhase::Succeeded)
@@ -118,7 +137,7 @@ pub(crate) fn advance_backups(world: &mut World) {
         return;
     }
     let command = match world.phase {
-        Phase::Chaos if world.random.chance(120) => change_data(world, &state),
+        Phase::Chaos if world.random.chance(command_rate) => change_data(world, &state),
         Phase::Heal { .. } => restore_lost_data(world, &state, &DEPLOYMENT.into()),
         _ => None,
     };

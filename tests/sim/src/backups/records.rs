@@ -14,6 +14,9 @@ use std::collections::BTreeSet;
 
 pub(crate) const TARGET: &str = "offsite";
 
+/// Shorter than a compose file allows, so that a run has several frequent backups.
+const EVERY: Millis = Millis::secs(10);
+
 pub(crate) fn change(change: DataChange) -> Command {
     Command::ChangeData { change: Box::new(change) }
 }
@@ -31,21 +34,27 @@ pub(crate) fn target() -> Command {
     }))
 }
 
+/// Returns true for half of the seeds that pause.
+pub(super) fn has_every(capture: &Capture, second: u64) -> bool {
+    matches!(capture, Capture::Pause { .. }) && second % 2 == 1
+}
+
 /// Builds the deployment. All its groups are due at this second of each minute.
 pub(super) fn deployment(capture: &Capture, second: u64) -> Command {
     let mut request = apply(&DEPLOYMENT.into(), 0, 0, 0, None);
     request.images.clear();
     request.spec.services.clear();
-    // Half of the seeds that pause have frequent backups too.
-    let has_every = matches!(capture, Capture::Pause { .. }) && second % 2 == 1;
-    let every = has_every.then_some(Millis::secs(60));
+    let every = has_every(capture, second).then_some(EVERY);
     for (name, replicas) in [(SINGLETON, 1), (RING, RING_REPLICAS)] {
-        let spec = ServiceSpec {
+        let mut spec = ServiceSpec {
             singleton: name == SINGLETON,
             capture: Some(capture.clone()),
             backup: Some(Box::new(BackupSpec { every, ..backup_spec(second) })),
             ..with_volume(name, replicas)
         };
+        if every.is_some() {
+            spec = with_slow_check(spec);
+        }
         let volume =
             VolumeSpec { per_replica: name == RING, ..volume_spec(&DEPLOYMENT.into(), name) };
         request.images.insert(name.into(), ImagePin::registry("web:0", "sha256:web:0"));
@@ -67,7 +76,7 @@ pub(crate) fn with_volume(name: &str, replicas: u32) -> ServiceSpec {
     spec
 }
 
-/// Adds a health check whose interval is longer than that between the pauses of a standby.
+/// Adds a health check whose interval is longer than that between the pauses of its group.
 pub(crate) fn with_slow_check(mut service: ServiceSpec) -> ServiceSpec {
     service.container.healthcheck = Some(Healthcheck {
         test: HealthcheckTest::Shell("true".to_owned()),

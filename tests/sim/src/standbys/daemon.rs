@@ -117,7 +117,7 @@ fn memory_mut(world: &mut World, host: HostId) -> Option<&mut Memory> {
 }
 
 /// Returns the monotonic time of standbys, which goes on while a host is suspended.
-fn since_boot(world: &World) -> Mono {
+pub(crate) fn since_boot(world: &World) -> Mono {
     Mono(world.now / MILLI)
 }
 

@@ -23,7 +23,7 @@ mod versions;
 pub(crate) use daemon::{
     Duty, Memory, Notes, drive_standby_duties, drive_supervisors, drive_wal_stores, location_of,
     locations, maintain_standby, plan_sync, report_found_copies, settle_after_crash,
-    settle_for_promotion,
+    settle_for_promotion, since_boot,
 };
 pub(crate) use data::{
     check_writes_listed, checking_refresh, forgive_loss, note_copy_removal, write_version,

@@ -27,11 +27,13 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 38] = [
+const INVARIANTS: [(Bug, &str); 40] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
     (Bug::SimultaneousHolds, "invariant 244"),
+    (Bug::UncheckedBackups, "invariant 257"),
+    (Bug::Standby(InjectedBug::UnlimitedPauses), "invariant 345"),
     (Bug::LostInstancesKept, "invariant 246"),
     (Bug::DrainedBesideRuns, "invariant 290"),
     (Bug::StoppedBesideSchedules, "invariant 291"),

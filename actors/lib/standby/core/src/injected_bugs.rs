@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-/// A mistake in the sequencing of a standby, here or in `jaco-volumes-core`.
+/// A mistake in the sequencing of a standby or of pauses, here or in `jaco-volumes-core`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InjectedBug {
     /// A recovery point gets the time at which it is sealed, and not that at which it was read.
@@ -18,6 +18,8 @@ pub enum InjectedBug {
     KeptSyncSetting,
     /// A pause does not wait for the health checks that the last one has suspended.
     StarvedHealthCheck,
+    /// The length of a pause does not delay the next one.
+    UnlimitedPauses,
     /// The stream of a restarted server does not overlap the WAL that the standby has.
     UncomparedWal,
 }

@@ -23,7 +23,8 @@ impl SuspendedHealthcheck {
 }
 
 impl Engine {
-    /// Returns `None` unless the container exists, and has such a check.
+    /// Returns `None` unless the container exists, and has such a check. A container that is still
+    /// paused has none, because neither the engine nor anybody else can run it.
     pub async fn suspended_healthcheck(
         &self,
         container: &str,
@@ -31,7 +32,7 @@ impl Engine {
         let Some(response) = self.find_container(container).await? else { return Ok(None) };
         let Some(probe) = response.config.as_ref().and_then(healthcheck) else { return Ok(None) };
         let facts = container_facts(response);
-        if !facts.running || facts.health != Health::Suspended {
+        if !facts.running || facts.paused || facts.health != Health::Suspended {
             return Ok(None);
         }
         let started_at = facts.started_at_ms.map(WallMs);

@@ -10,24 +10,19 @@
 //! | needs a point after a job | 10 s after the last capture |
 //! | needs a point for its WAL | ten times the last capture's length after it, from 2 to 10 s |
 //!
-//! The default of `every` is 30 times the last pause, and at least 10 s. For other captures, and after
-//! one whose point has not arrived, it is 100 times the last one, and at least a minute. It is also at
-//! least twice the **preparation**: the time from the start of that capture's scan until the capture.
+//! The default of `every` keeps pauses within the standby's [`Share`] of the group's budget, and is at
+//! least 10 s. For other captures, and after one whose point has not arrived, it keeps to
+//! [`Share::COSTLY`], and is at least a minute. It is also at least twice the **preparation**: the time
+//! from the start of that capture's scan until the capture.
 //!
 //! Such a wasted capture is followed by `every`, except that the WAL gets one early retry. The cadence
 //! outlasts the streams to a standby, so one that keeps failing causes no further pauses.
 
+use crate::pauses::Share;
 use jaco_kit_core::Mono;
 use jaco_model::spec::StandbySpec;
 use jaco_wire::agent::{Finding, ScanReport};
 use std::time::Duration;
-
-/// Without a given `every`, pauses take at most 3 % of the time. A third of a second, much of which
-/// Docker needs by itself, then costs no more data than the shortest pause (ADR 0110).
-const PAUSE_SHARE: u32 = 30;
-
-/// Captures that cost the services more, or that achieve nothing, take at most 1 %.
-const COSTLY_SHARE: u32 = 100;
 
 /// A preparation lists all files, so a large tree would otherwise keep a core busy.
 const PREPARATION_SHARE: u32 = 2;
@@ -72,8 +67,9 @@ pub struct Circumstances {
     pub is_whole: bool,
     /// The group can be captured, and a pause would keep no health check from running.
     pub may_capture: bool,
-    /// A capture is a pause, which costs the services nothing but its length.
-    pub is_pause: bool,
+    /// The standby's part of the budget, if a capture is a pause, which costs the services nothing but
+    /// its length.
+    pub pause_share: Option<Share>,
 }
 
 /// The reason for the time between two captures of files that keep changing.
@@ -143,18 +139,17 @@ impl Cadence {
         }
         // The fate of a capture that is under way is not known yet.
         let is_wasted = self.is_capture_wasted && !self.is_capturing;
-        let (least, multiple) = if around.is_pause && !is_wasted {
-            (StandbySpec::MIN_EVERY.std(), PAUSE_SHARE)
-        } else {
-            (StandbySpec::EVERY.std(), COSTLY_SHARE)
+        let (least, share) = match around.pause_share {
+            Some(share) if !is_wasted => (StandbySpec::MIN_EVERY.std(), share),
+            _ => (StandbySpec::EVERY.std(), Share::COSTLY),
         };
-        let share = self.captured_for.saturating_mul(multiple);
+        let budgeted = share.interval_for(self.captured_for);
         let rest = self.prepared_for.saturating_mul(PREPARATION_SHARE);
-        if rest > share.max(least) {
+        if rest > budgeted.max(least) {
             return (rest, Spacing::LongPreparation);
         }
-        if share > least {
-            return (share, Spacing::LongCapture(self.captured_for));
+        if budgeted > least {
+            return (budgeted, Spacing::LongCapture(self.captured_for));
         }
         (least, if is_wasted { Spacing::WastedCapture } else { Spacing::Least })
     }

@@ -6,15 +6,12 @@
 //!
 //! Tested by `tests/volumes/frequent.rs`.
 
+use crate::pauses::Share;
 use jaco_model::entity::{Coverage, FrequentBackups, GroupKey, LastingFault, Stretch};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use jaco_state::{DataGroup, State};
 use jaco_wire::agent::MaintenanceLevel;
-
-/// A pause is followed by this many times its length until the next one, so that pauses take at most
-/// 1 % of the time.
-const INTERVAL_PER_PAUSE: u64 = 100;
 
 /// Listing all packs is the one step whose cost grows with the repository, so it is rare.
 const MAINTENANCE_INTERVAL: Millis = Millis::secs(3_600);
@@ -67,6 +64,8 @@ pub struct FrequentAttempt {
     pub length: Millis,
     /// The time for which the services were paused.
     pub pause: Option<Millis>,
+    /// The part of the group's budget that is left to its frequent backups.
+    pub share: Share,
     pub maintenance: MaintenanceLevel,
     /// Set if the repository has the present files.
     pub coverage: Option<Coverage>,
@@ -148,8 +147,12 @@ impl FrequentTimes {
             && !last.and_then(|last| last.coverage.as_ref()).is_some_and(is_full);
         let has_overrun =
             attempt.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::PauseTooLong);
-        let pause = if has_overrun { Some(self.max_pause) } else { attempt.pause };
-        let by_pause = Millis(pause.unwrap_or_default().0.saturating_mul(INTERVAL_PER_PAUSE));
+        let (pause, share) = if has_overrun {
+            (Some(self.max_pause), Share::COSTLY)
+        } else {
+            (attempt.pause, attempt.share)
+        };
+        let by_pause = Millis::from(share.interval_for(pause.unwrap_or_default().std()));
         if !is_exception && by_pause > self.every.max(attempt.length) {
             return Some(Stretch { interval: by_pause, pause });
         }

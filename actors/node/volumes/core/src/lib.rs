@@ -4,12 +4,12 @@
 //!
 //! | modules | decide |
 //! |---|---|
+//! | `pauses` | how often backups and standbys together may pause a group, and which healthchecks it runs for that |
 //! | `frequent` | whether and when it makes the backups of `backup.every` |
 //! | `mover`, `convergence`, `retries`, `room` | the steps of a move on its new node |
 //! | `source` | the answers of a move's old node |
 //! | `standby`, `feed_terms`, `unclean_end` | whether a source may feed its standby, and for how long |
 //! | `scans`, `cadence`, `base_backup_cadence` | when that source scans, pauses and takes a base backup |
-//! | `health_checks` | when it runs a healthcheck that its pauses keep Docker from running |
 //! | `point_request` | how often it tries for a last recovery point |
 //! | `sync`, `relay` | when commits wait for the standby, and where a stream of WAL begins |
 //! | `standby_node`, `tracker` | the steps, reports and retries of a standby's node |
@@ -26,8 +26,8 @@ mod feed_terms;
 mod fence;
 mod frequent;
 mod freshness;
-mod health_checks;
 mod mover;
+mod pauses;
 mod plan;
 mod point_request;
 mod promotion;
@@ -52,8 +52,8 @@ pub use frequent::{
     FrequentAttempt, FrequentTimes, due_maintenance, frequent_groups, group_to_back_up,
 };
 pub use freshness::{AgeNote, Freshness};
-pub use health_checks::{HealthChecks, SuspendedCheck};
 pub use mover::{MoveStep, Mover};
+pub use pauses::{PausePurpose, Pauses, Share, SuspendedCheck};
 pub use plan::{Work, is_backup, is_performed, next_work};
 pub use point_request::PointRequest;
 pub use promotion::{damaged_copy, promoted_standby, settle_for_promotion};

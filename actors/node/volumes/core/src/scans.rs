@@ -11,14 +11,15 @@
 //! | `Wal` | [`ScanScheduler::wal_changed`] |
 //! | `Scanned` | [`ScanScheduler::end`] |
 //!
-//! [`Cadence`] has the intervals. This module adds the reasons to deviate from them.
+//! [`Cadence`] has the intervals, and [`Pauses`] the limits that the standby shares with backups. This
+//! module adds the reasons to deviate from them.
 
 mod streamed;
 
 pub use streamed::{StreamState, StreamedScans, may_spare_server};
 
 use crate::cadence::{Cadence, Circumstances, NextScan, Spacing};
-use crate::health_checks::{HealthChecks, SuspendedCheck};
+use crate::pauses::{PausePurpose, Pauses, Share, SuspendedCheck};
 use jaco_kit_core::Mono;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::{Capture, StandbySpec};
@@ -42,15 +43,12 @@ pub struct ScanScheduler {
     /// The file whose changes keep the standby old.
     pub held_back_by: Option<BusyFile>,
     pub streamed: StreamedScans,
-    pub health_checks: HealthChecks,
     cadence: Cadence,
     /// The number of the present connection.
     connection: u64,
     running: Option<RunningScan>,
     /// The end of the latest job for which a recovery point was demanded.
     last_job: Option<WallMs>,
-    /// True after a pause that has not waited for a health check, until all checks have decided.
-    has_skipped_check: bool,
     /// News of the WAL has come between two scans, which ends the delay.
     is_woken: bool,
     /// A capture is due, and has to wait.
@@ -88,9 +86,9 @@ pub struct ScanFacts<'a> {
     pub stream: StreamState,
     /// A caller waits for a recovery point with all writes so far, as before a shutdown.
     pub is_requested: bool,
-    /// True if [`HealthChecks::awaited`] has a check. It costs requests to the engine, so it is `None`
-    /// until [`ScanScheduler::next`] needs it.
-    pub awaits_health_check: Option<bool>,
+    /// True right after [`Pauses::observe_checks`]. That costs requests to the engine, so it is called
+    /// only when [`ScanScheduler::next`] needs it.
+    pub has_observed_checks: bool,
     pub now: Mono,
 }
 
@@ -102,7 +100,6 @@ impl ScanScheduler {
         *self = ScanScheduler {
             fault: self.fault.take(),
             streamed: std::mem::take(&mut self.streamed),
-            health_checks: std::mem::take(&mut self.health_checks),
             cadence: std::mem::take(&mut self.cadence),
             connection: self.connection + 1,
             last_job: last_job_success(state, group),
@@ -118,9 +115,9 @@ impl ScanScheduler {
         }
     }
 
-    /// Returns the scan that is due, or the time to wait for. Returns `None` if that depends on
-    /// [`ScanFacts::awaits_health_check`].
-    pub fn next(&mut self, facts: &ScanFacts<'_>) -> Option<NextScan> {
+    /// Returns the scan that is due, or the time to wait for. Returns `None` if that needs
+    /// [`ScanFacts::has_observed_checks`].
+    pub fn next(&mut self, facts: &ScanFacts<'_>, pauses: &mut Pauses) -> Option<NextScan> {
         let ScanFacts { state, group, now, .. } = *facts;
         if facts.is_requested {
             return Some(NextScan::Capture { is_forced: false });
@@ -131,10 +128,11 @@ impl ScanScheduler {
             self.last_job = last_job;
             self.cadence.demand_point(now);
         }
-        let around = circumstances(state, group, self.streamed.may_capture(facts));
+        let share = pauses.share(PausePurpose::Standby, now);
+        let around = circumstances(state, group, share, self.streamed.may_capture(facts));
         let mut next = self.cadence.next(around, now);
         self.is_capture_blocked =
-            matches!(next, NextScan::Capture { .. }) && !self.may_capture(next, facts)?;
+            matches!(next, NextScan::Capture { .. }) && !self.may_capture(next, facts, pauses)?;
         if self.is_capture_blocked {
             next = self.cadence.next(Circumstances { may_capture: false, ..around }, now);
         }
@@ -145,10 +143,20 @@ impl ScanScheduler {
         Some(next)
     }
 
-    fn may_capture(&mut self, kind: NextScan, facts: &ScanFacts<'_>) -> Option<bool> {
+    fn may_capture(
+        &self,
+        kind: NextScan,
+        facts: &ScanFacts<'_>,
+        pauses: &mut Pauses,
+    ) -> Option<bool> {
         Some(match facts.group.capture {
             Capture::Pause { .. } | Capture::Postgres => {
-                self.may_pause(kind, facts.awaits_health_check?)
+                if !facts.has_observed_checks {
+                    return None;
+                }
+                // No commit reaches the standby until the WAL has its first recovery point.
+                let is_urgent = kind == FORCED && self.wal.obstacle.is_some();
+                pauses.may_pause(PausePurpose::Standby, is_urgent)
             }
             // A stop would cut the dump of a backup short.
             Capture::Stop { .. } => {
@@ -159,32 +167,24 @@ impl ScanScheduler {
         })
     }
 
-    /// No commit reaches the standby until the WAL has its first recovery point. So that pause waits for
-    /// no healthcheck, unless the one before it has not waited either.
-    fn may_pause(&mut self, kind: NextScan, awaits_health_check: bool) -> bool {
-        if !awaits_health_check {
-            self.has_skipped_check = false;
-            return true;
-        }
-        let is_first_point = kind == FORCED && self.wal.obstacle.is_some();
-        if !is_first_point || self.has_skipped_check {
-            return false;
-        }
-        self.has_skipped_check = true;
-        true
-    }
-
     /// Returns `None` while the standby is refreshed every few seconds.
-    pub fn brake(&self, state: &State, group: &DataGroup) -> Option<Brake> {
+    pub fn brake(
+        &self,
+        state: &State,
+        group: &DataGroup,
+        pauses: &Pauses,
+        now: Mono,
+    ) -> Option<Brake> {
         if self.is_capture_blocked {
             let is_stop = matches!(group.capture, Capture::Stop { .. });
-            let check = self.health_checks.awaited().cloned().map(Brake::Healthcheck);
+            let check = pauses.awaited_check().cloned().map(Brake::Healthcheck);
             return if is_stop { Some(Brake::Backup) } else { check };
         }
         // A streamed database that is behind waits for a base backup, and not for a capture.
         let is_behind = self.cadence.is_behind() && !self.streamed.is_streamed();
         if self.held_back_by.is_some() || is_behind {
-            let (every, spacing) = self.cadence.every(circumstances(state, group, true));
+            let share = pauses.share(PausePurpose::Standby, now);
+            let (every, spacing) = self.cadence.every(circumstances(state, group, share, true));
             return Some(Brake::Captures {
                 every,
                 spacing,
@@ -274,11 +274,16 @@ impl ScanScheduler {
     }
 }
 
-fn circumstances(state: &State, group: &DataGroup, may_capture: bool) -> Circumstances {
+fn circumstances(
+    state: &State,
+    group: &DataGroup,
+    share: Share,
+    may_capture: bool,
+) -> Circumstances {
     Circumstances {
         every: group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std),
         is_whole: state.whole_standby(&group.key).is_some(),
-        is_pause: matches!(group.capture, Capture::Pause { .. }),
+        pause_share: matches!(group.capture, Capture::Pause { .. }).then_some(share),
         may_capture,
     }
 }

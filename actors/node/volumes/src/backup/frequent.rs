@@ -4,6 +4,8 @@ use super::session::{BackupSession, SessionWork};
 use super::{Prepared, Results, prepare, time_out};
 use crate::agent::Agent;
 use crate::dispatch::repeat;
+use crate::pauses::refusal_of_backup;
+use crate::standbys;
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
 use jaco_kit::Stopwatch;
@@ -15,7 +17,8 @@ use jaco_runtime::AgentSource;
 use jaco_state::{DataGroup, State};
 use jaco_targets::Patience;
 use jaco_volumes_core::{
-    FrequentAttempt, FrequentTimes, due_maintenance, frequent_groups, group_to_back_up,
+    FrequentAttempt, FrequentTimes, PausePurpose, due_maintenance, frequent_groups,
+    group_to_back_up,
 };
 use jaco_wire::agent::{FrequentOptions, MaintenanceLevel, Task};
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,6 +115,9 @@ async fn attempt(volumes: &Volumes, me: &NodeId, key: &GroupKey) -> Option<DataR
         began_at,
         length: stopwatch.elapsed().into(),
         pause: results.pause.into_inner(),
+        share: volumes
+            .pauses
+            .with(key, |pauses| pauses.share(PausePurpose::FrequentBackup, standbys::now())),
         maintenance,
         coverage: results.coverage.into_inner(),
         fault,
@@ -139,7 +145,17 @@ async fn back_up(
     let engine = volumes.engine().await?;
     let cache = engine.ensure_work_volume(&cache_owner(&group.key), BTreeMap::new()).await;
     let cache = mounts.writable(AgentSource::Volume(cache.map_err(engine_fault)?));
-    let work = SessionWork { unopened: None, group, parts: &parts, patience, results };
+    let purpose = PausePurpose::FrequentBackup;
+    let pause_refusal = refusal_of_backup(volumes, group, &parts, purpose).await?;
+    let work = SessionWork {
+        unopened: None,
+        group,
+        parts: &parts,
+        purpose,
+        pause_refusal,
+        patience,
+        results,
+    };
     let session = BackupSession::new(volumes, work, task.now);
     let options = FrequentOptions { cache, maintenance, wal_bytes_allowed: WAL_BYTES_ALLOWED };
     let task = Task::BackUpFrequently(task, options);

@@ -15,6 +15,7 @@ use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_runtime::CommandOutput;
 use jaco_state::DataGroup;
 use jaco_targets::{Patience, Store};
+use jaco_volumes_core::PausePurpose;
 use jaco_wire::agent::{Answer, Outcome, Request, Source};
 use tokio::sync::{Mutex, watch};
 
@@ -24,6 +25,9 @@ pub(super) struct SessionWork<'a> {
     pub(super) unopened: Option<u64>,
     pub(super) group: &'a DataGroup,
     pub(super) parts: &'a [Found],
+    pub(super) purpose: PausePurpose,
+    /// The answer to a request for a pause, if that has to wait for a healthcheck.
+    pub(super) pause_refusal: Option<Fault>,
     pub(super) patience: &'a Patience,
     pub(super) results: &'a Results,
 }
@@ -93,16 +97,20 @@ impl<'a> BackupSession<'a> {
 
     /// With `changed`, it spares the server as [`Request::PauseForFiles`] says.
     async fn pause(&self, changed: Option<&[Part]>) -> Result<WallMs, Fault> {
-        let SessionWork { group, parts, .. } = self.work;
+        if let Some(refusal) = &self.work.pause_refusal {
+            return Err(refusal.clone());
+        }
+        let SessionWork { group, parts, purpose, .. } = self.work;
         let hold = match changed {
             Some(changed) => {
                 let server = self.server.instance()?.id;
-                HeldWriters::hold_beside(self.volumes, group, parts, &server, changed).await?
+                HeldWriters::hold_beside(self.volumes, group, parts, purpose, &server, changed)
+                    .await?
             }
-            None => HeldWriters::hold(self.volumes, group, parts).await?,
+            None => HeldWriters::hold(self.volumes, group, parts, purpose).await?,
         };
         let now = self.volumes.cluster.now();
-        let had_writers = hold.had_writers;
+        let had_writers = hold.had_writers();
         *self.point.lock().await = Point { time: now, hold: Some(hold), had_writers };
         Ok(now)
     }

@@ -94,7 +94,8 @@ impl Volumes {
         let feed = self.standbys.feed(key);
         let scheduler = lock(&feed.scheduler);
         let held_back = state.group(key).and_then(|group| {
-            let brake = scheduler.brake(&state, &group)?;
+            let brake =
+                self.pauses.with(key, |pauses| scheduler.brake(&state, &group, pauses, now()))?;
             let busy_file = scheduler
                 .held_back_by
                 .as_ref()

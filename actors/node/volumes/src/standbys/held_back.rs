@@ -4,7 +4,7 @@ use jaco_model::entity::GroupKey;
 use jaco_model::spec::{Capture, StandbySpec};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_state::State;
-use jaco_volumes_core::{Brake, Spacing, SuspendedCheck};
+use jaco_volumes_core::{Brake, Spacing};
 use jaco_wire::agent::BusyFile;
 use std::path::Path;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) fn by_brake(brake: &Brake, capture: &Capture, busy_file: Option<Strin
         Capture::Live | Capture::Tar { .. } => "copy",
     };
     let reason = match brake {
-        Brake::Healthcheck(check) => by_healthcheck(check),
+        Brake::Healthcheck(check) => check.reason_to_wait(),
         Brake::Backup => "the next stop waits for a backup".to_owned(),
         Brake::Captures { every, spacing, preparation } => {
             by_captures(noun, *every, *spacing, *preparation)
@@ -47,16 +47,6 @@ pub(super) fn by_brake(brake: &Brake, capture: &Capture, busy_file: Option<Strin
         Some(file) => format!("{file}, and {reason}"),
         None => reason,
     }
-}
-
-fn by_healthcheck(check: &SuspendedCheck) -> String {
-    let cause = if check.is_ready { "has failed" } else { "has yet to pass" };
-    format!(
-        "the next pause waits for the healthcheck of {}, which {cause} and runs every {}; a \
-         shorter `healthcheck.interval` shortens this wait",
-        check.service,
-        Millis::from(check.interval)
-    )
 }
 
 fn by_captures(noun: &str, every: Duration, spacing: Spacing, preparation: Duration) -> String {

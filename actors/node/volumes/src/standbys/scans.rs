@@ -7,6 +7,7 @@ use crate::agent::{Session, unexpected};
 use crate::capture::{self, HeldWriters};
 use crate::moves::mounted_directories::MountedDirectories;
 use crate::parts::Found;
+use crate::pauses::run_suspended_checks;
 use crate::queried_server::QueriedServer;
 use crate::volumes::Volumes;
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_runtime::{AgentWeight, CommandOutput};
 use jaco_state::{DataGroup, State};
-use jaco_volumes_core::{NextScan, ScanFacts, ScanScheduler, StreamState, SuspendedCheck};
+use jaco_volumes_core::{NextScan, PausePurpose, ScanFacts, ScanScheduler, StreamState};
 use jaco_wire::agent::{Answer, BackupEnd, BaseBackupWal, Request, ScanOrder, ScanReport, Source};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -68,18 +69,25 @@ impl<'a> Scans<'a> {
 
     /// Waits until a scan is due.
     async fn next_scan(&self) -> Result<ScanOrder, Fault> {
-        let mut awaits_health_check = None;
+        let Scans { volumes, group, parts, .. } = self;
+        let mut has_observed_checks = false;
         let (kind, requests) = loop {
             let requests = std::mem::take(&mut *lock(&self.feed.requests));
             let state = self.volumes.state();
             let facts = ScanFacts {
                 is_requested: !requests.is_empty(),
-                awaits_health_check: awaits_health_check.take(),
+                has_observed_checks: std::mem::take(&mut has_observed_checks),
                 ..self.facts(&state)
             };
-            let next = self.scheduler().next(&facts);
+            let next = {
+                let mut scheduler = self.scheduler();
+                volumes.pauses.with(&group.key, |pauses| scheduler.next(&facts, pauses))
+            };
             match next {
-                None => awaits_health_check = Some(self.awaits_health_check().await?),
+                None => {
+                    run_suspended_checks(volumes, group, parts).await?;
+                    has_observed_checks = true;
+                }
                 Some(NextScan::Wait(until)) => {
                     let delay = until.since(now()).min(RECHECK);
                     // Either news or the time leads to the next decision.
@@ -95,34 +103,6 @@ impl<'a> Scans<'a> {
         let state = self.volumes.state();
         let facts = self.facts(&state);
         Ok(self.scheduler().begin(kind, &facts, time, must_stop_writers))
-    }
-
-    /// Runs the suspended healthchecks that are due. Returns true if a pause must wait for Docker's.
-    async fn awaits_health_check(&self) -> Result<bool, Fault> {
-        let engine = self.volumes.engine().await?;
-        let mut checks = Vec::new();
-        let mut suspended = Vec::new();
-        for writer in capture::writers(self.volumes, &self.group, &self.parts) {
-            let found = engine.suspended_healthcheck(&writer.id.to_string()).await;
-            let Some(check) = found.map_err(engine_fault)? else { continue };
-            let is_ready = SuspendedCheck::is_run_ready(&writer, check.started_at);
-            suspended.push(SuspendedCheck {
-                container: check.container.clone(),
-                service: writer.service,
-                interval: check.interval().std(),
-                is_ready,
-            });
-            checks.push(check);
-        }
-        let due = self.scheduler().health_checks.observe(suspended, now());
-        for check in checks.into_iter().filter(|check| due.contains(&check.container)) {
-            // The pause of a backup would fail the check.
-            let _turn = self.volumes.hold_locks.lock(&self.group.key).await;
-            let began = now();
-            let has_passed = self.volumes.driver()?.passes(&check).await;
-            self.scheduler().health_checks.ran(check.container, began, has_passed);
-        }
-        Ok(self.scheduler().health_checks.awaited().is_some())
     }
 
     /// Asks the engine, because without a leader the state shows no start.
@@ -185,7 +165,8 @@ impl<'a> Scans<'a> {
         let Scans { volumes, group, parts, .. } = self;
         let server =
             self.sync().and_then(|sync| sync.streamed_server()).ok_or_else(stream_ended)?;
-        HeldWriters::hold_beside(volumes, group, parts, &server, changed).await
+        HeldWriters::hold_beside(volumes, group, parts, PausePurpose::Standby, &server, changed)
+            .await
     }
 
     async fn resume(&self) -> Result<Millis, Fault> {
@@ -256,7 +237,7 @@ impl<'a> Scans<'a> {
             group: &self.group,
             stream: self.sync().map_or(StreamState::Awaited, |sync| sync.stream_state()),
             is_requested: false,
-            awaits_health_check: None,
+            has_observed_checks: false,
             now: now(),
         }
     }
@@ -281,7 +262,8 @@ impl Session for Scans<'_> {
             Request::RaiseWeight => self.weight.raise().await,
             Request::LowerWeight => self.weight.lower().await,
             Request::Pause => {
-                answer = Answer::Time(self.pause(HeldWriters::hold(volumes, group, parts)).await?);
+                let hold = HeldWriters::hold(volumes, group, parts, PausePurpose::Standby);
+                answer = Answer::Time(self.pause(hold).await?);
             }
             Request::PauseForFiles(changed) => {
                 answer = Answer::Time(self.pause(self.hold_for_files(&changed)).await?);

@@ -3,6 +3,7 @@
 mod bad_days;
 mod database;
 mod frequent;
+mod healthchecks;
 mod members;
 mod names;
 mod neighbours;

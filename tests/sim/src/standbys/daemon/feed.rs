@@ -16,7 +16,6 @@ use crate::parts::PartSet;
 use crate::queue::{Micros, SECOND};
 use crate::standbys::{Milestone, count, disk_of};
 use crate::world::World;
-use jaco_kit_core::Mono;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{GroupKey, Part, Role, StandbyPlace};
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -25,7 +24,6 @@ use jaco_runtime_core::{Activity, volume_location};
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{FeedTerms, Permission, PointRequest, ScanScheduler, may_feed, standby_at};
 use jaco_wire::agent::FeedTask;
-use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
 const HALT_CHECK_INTERVAL: Micros = 2 * SECOND;
@@ -35,8 +33,6 @@ const HALT_CHECK_INTERVAL: Micros = 2 * SECOND;
 pub(super) struct Feed {
     pub(super) scheduler: ScanScheduler,
     pub(super) request: PointRequest,
-    /// For each container, the last run of its health check by the daemon, unless that has failed.
-    pub(super) checks_passed_at: BTreeMap<String, Mono>,
     stream: Option<Stream>,
 }
 

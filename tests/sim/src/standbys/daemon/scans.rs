@@ -13,31 +13,19 @@ use crate::world::World;
 use jaco_kit_core::Mono;
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_runtime_core::{ContainerFacts, Health, HoldNotice};
+use jaco_runtime_core::HoldNotice;
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{
-    NextScan, ScanFacts, StreamState, SuspendedCheck, SyncInput, has_wal_of_backup,
-    may_spare_server,
+    NextScan, PausePurpose, ScanFacts, StreamState, SyncInput, has_wal_of_backup, may_spare_server,
 };
 use jaco_wire::agent::{
     Answer, BaseBackupWal, Finding, Request, ScanReport, ServerRun, WalConfirmation,
 };
-use std::time::Duration;
 
-/// The longest wait for the runtime's core to reserve a hold.
-const RESERVE_MAX: Duration = Duration::from_secs(10);
-
-/// Keeps the ids of these holds apart from those of backups.
-const HOLD_FLAG: u64 = 1 << 63;
+const PURPOSE: PausePurpose = PausePurpose::Standby;
 
 /// Per mille of the streamed scans that demand a base backup. No simulated WAL grows long enough.
 const BACKUP_RATE: u64 = 100;
-
-/// Per mille of the daemon's own runs of a health check that fail.
-const CHECK_FAILURE_RATE: u64 = 100;
-
-/// The longest time from the order of a scan until its pause.
-const ORDER_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The daemon's side of one agent.
 #[derive(Debug)]
@@ -51,8 +39,6 @@ pub(super) struct Scans {
     backup: Option<(ServerRun, u64, Option<u64>)>,
     /// A caller waits for the running scan.
     is_requested: bool,
-    /// The number of pauses in a row that have met a health check which nobody runs.
-    n_unchecked_pauses: u32,
 }
 
 /// `None` while the agent has to wait.
@@ -60,15 +46,7 @@ type Answered = Result<Option<Answer>, Fault>;
 
 impl Scans {
     pub(super) fn new(group: DataGroup, source: PartSet, copy: Site) -> Scans {
-        Scans {
-            group,
-            source,
-            copy,
-            hold: None,
-            backup: None,
-            is_requested: false,
-            n_unchecked_pauses: 0,
-        }
+        Scans { group, source, copy, hold: None, backup: None, is_requested: false }
     }
 
     pub(super) fn answer(
@@ -86,14 +64,17 @@ impl Scans {
                 .flow(world)
                 .map_or(StreamState::Awaited, |(run, wal)| StreamState::Flowing(run, wal)),
             is_requested: feed.request.is_due(since_boot(world)),
-            awaits_health_check: None,
+            has_observed_checks: false,
             now: since_boot(world),
         };
         match request {
             Request::NextScan => {
-                let next = feed.scheduler.next(&facts).or_else(|| {
-                    let awaits_health_check = Some(self.run_health_checks(world, state, feed));
-                    feed.scheduler.next(&ScanFacts { awaits_health_check, ..facts })
+                let key = &self.group.key;
+                let next = feed.scheduler.next(&facts, backups::pauses_of(world, host, key));
+                let next = next.or_else(|| {
+                    backups::run_suspended_checks(world, host, state, &self.group)?;
+                    let facts = ScanFacts { has_observed_checks: true, ..facts };
+                    feed.scheduler.next(&facts, backups::pauses_of(world, host, key))
                 });
                 let Some(kind @ (NextScan::Scan | NextScan::Capture { .. })) = next else {
                     return Ok(None);
@@ -194,20 +175,20 @@ impl Scans {
         let host = self.source.host;
         let now = since_boot(world);
         let Some((hold, asked_at)) = self.hold else {
-            self.check_pause(world, state, feed);
+            self.check_pause(world, state);
             feed.scheduler.capturing(now);
-            let hold = world.random.next() | HOLD_FLAG;
+            let hold = backups::new_hold_id(world);
             self.hold = Some((hold, now));
             backups::reserve_hold(world, host, state, hold, writers);
             return Ok(None);
         };
         match backups::take_hold_notice(world, host, hold) {
             Some(HoldNotice::Reserved(members)) if world.host(host).engine.mode == Mode::Up => {
-                backups::begin_hold(world, host, hold, writers, &members);
+                backups::begin_hold(world, host, hold, writers, &members, PURPOSE);
                 self.hold = Some((hold, now));
                 Ok(Some(Answer::Time(WallMs(world.true_time()))))
             }
-            None if now.since(asked_at) < RESERVE_MAX => Ok(None),
+            None if now.since(asked_at) < backups::RESERVE_MAX => Ok(None),
             _ => {
                 self.release(world);
                 Err(Fault::new(ErrorCode::PauseTooLong, "the hold was broken"))
@@ -216,27 +197,13 @@ impl Scans {
     }
 
     /// Invariant 257: a pause is needed, and keeps no health check from running.
-    fn check_pause(&mut self, world: &mut World, state: &State, feed: &Feed) {
+    fn check_pause(&self, world: &mut World, state: &State) {
         // The WAL of the other scenarios needs its recovery point even of files that have not changed.
         if world.standbys.is_some() && state.whole_standby(&self.group.key).is_some() {
             data::check_pause_is_needed(world, &self.source.first(), &self.copy);
         }
-        let has_passed_lately = |check: &SuspendedCheck| {
-            let passed_at = feed.checks_passed_at.get(&check.container);
-            passed_at
-                .is_some_and(|at| since_boot(world).since(*at) < check.interval + ORDER_AGE_MAX)
-        };
-        if self.suspended_checks(world, state).iter().all(has_passed_lately) {
-            self.n_unchecked_pauses = 0;
-        } else if !self.is_requested {
-            self.n_unchecked_pauses += 1;
-        }
-        // One may be for a new WAL, and one may have been overtaken by the pause of a backup.
-        if self.n_unchecked_pauses > 2 {
-            world.violate(format!(
-                "invariant 257: pauses starve a health check of {}",
-                self.group.key
-            ));
+        if !self.is_requested {
+            backups::check_no_starved_check(world, self.source.host, state, &self.group, PURPOSE);
         }
     }
 
@@ -284,40 +251,6 @@ impl Scans {
         feed.scheduler.streamed.end_backup(end);
         count(world, Milestone::BaseBackup);
         Ok(Some(Answer::BaseBackup(BaseBackupWal { run, start, end, label: "label".to_owned() })))
-    }
-
-    /// Returns true if a pause must wait for the engine's check.
-    fn run_health_checks(&self, world: &mut World, state: &State, feed: &mut Feed) -> bool {
-        let now = since_boot(world);
-        let checks = &mut feed.scheduler.health_checks;
-        for container in checks.observe(self.suspended_checks(world, state), now) {
-            let has_failed = world.phase == Phase::Chaos && world.random.chance(CHECK_FAILURE_RATE);
-            if has_failed {
-                feed.checks_passed_at.remove(&container);
-            } else {
-                feed.checks_passed_at.insert(container.clone(), now);
-            }
-            checks.ran(container, now, !has_failed);
-        }
-        checks.awaited().is_some()
-    }
-
-    fn suspended_checks(&self, world: &World, state: &State) -> Vec<SuspendedCheck> {
-        let engine = &world.host(self.source.host).engine;
-        let suspended = engine.containers().filter(|facts| {
-            let is_writer = facts.volumes.iter().any(|name| self.source.volumes.contains(name));
-            is_writer && facts.running && facts.health == Health::Suspended
-        });
-        let check = |facts: &ContainerFacts| {
-            let instance = state.instances.get(facts.instance.as_ref()?)?;
-            Some(SuspendedCheck {
-                container: facts.id.clone(),
-                service: instance.service.clone(),
-                interval: Duration::from_micros(engine.check_interval(&facts.id)?),
-                is_ready: SuspendedCheck::is_run_ready(instance, facts.started_at_ms.map(WallMs)),
-            })
-        };
-        suspended.filter_map(check).collect()
     }
 
     fn flow(&self, world: &World) -> Option<(ServerRun, WalConfirmation)> {

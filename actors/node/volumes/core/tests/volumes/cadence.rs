@@ -2,12 +2,12 @@
 
 use jaco_kit_core::Mono;
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_volumes_core::{Cadence, Circumstances, NextScan, Spacing};
+use jaco_volumes_core::{Cadence, Circumstances, NextScan, Share, Spacing};
 use jaco_wire::agent::{Finding, ScanReport};
 use std::time::Duration;
 
 const WHOLE: Circumstances =
-    Circumstances { every: None, is_whole: true, may_capture: true, is_pause: false };
+    Circumstances { every: None, is_whole: true, may_capture: true, pause_share: None };
 
 /// A source whose scans take no time.
 struct Source {
@@ -94,7 +94,7 @@ fn a_long_pause_lengthens_the_default() {
 fn a_long_preparation_lengthens_only_the_default() {
     let mut cadence = Cadence::default();
     cadence.prepared(Duration::from_secs(12));
-    let pause = Circumstances { is_pause: true, ..WHOLE };
+    let pause = Circumstances { pause_share: Some(Share::WHOLE), ..WHOLE };
     assert_eq!(cadence.every(pause), (Duration::from_secs(24), Spacing::LongPreparation));
     let every = Duration::from_secs(10);
     assert_eq!(
@@ -159,7 +159,7 @@ fn shipped_wal_needs_a_capture_only_when_it_forces_one() {
 
 #[test]
 fn pauses_come_as_often_as_they_cost_one_part_in_thirty() {
-    let around = Circumstances { is_pause: true, ..WHOLE };
+    let around = Circumstances { pause_share: Some(Share::WHOLE), ..WHOLE };
     let failed = Finding::Failed(Fault::new(ErrorCode::PauseTooLong, "too long"));
     let cases = [
         (Finding::Captured { held: Millis(300) }, [10, 20, 30]),

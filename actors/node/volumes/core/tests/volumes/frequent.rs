@@ -2,7 +2,7 @@
 
 use jaco_model::entity::{Coverage, FrequentBackups, Stretch};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
-use jaco_volumes_core::{FrequentAttempt, FrequentTimes, due_maintenance};
+use jaco_volumes_core::{FrequentAttempt, FrequentTimes, Share, due_maintenance};
 use jaco_wire::agent::MaintenanceLevel;
 
 const MINUTE: u64 = 60_000;
@@ -18,6 +18,7 @@ fn success(began_at: u64) -> FrequentAttempt {
         began_at: time,
         length: Millis::secs(2),
         pause: Some(Millis(100)),
+        share: Share::WHOLE,
         maintenance: MaintenanceLevel::None,
         coverage: Some(Coverage {
             oldest: WallMs(0),
@@ -68,11 +69,11 @@ fn two_days_have_a_backup_each_minute_a_thinning_each_hour_and_one_prune() {
 }
 
 #[test]
-fn pauses_take_at_most_a_hundredth_of_the_time_even_if_they_fail() {
+fn pauses_keep_to_their_share_and_to_a_hundredth_if_they_overrun() {
     let long =
         play(HOUR, |now, _| FrequentAttempt { pause: Some(Millis::secs(3)), ..success(now) });
-    assert_eq!(long.len(), 12);
-    let stretch = Stretch { interval: Millis::secs(300), pause: Some(Millis::secs(3)) };
+    assert_eq!(long.len(), 40);
+    let stretch = Stretch { interval: Millis::secs(90), pause: Some(Millis::secs(3)) };
     assert_eq!(long[0].1.stretch, Some(stretch));
     assert_eq!(play(HOUR, |now, _| failure(now, ErrorCode::PauseTooLong)).len(), 4);
 }
@@ -144,6 +145,6 @@ fn only_full_backups_of_postgres_in_a_row_stretch_the_interval() {
         attempt
     };
     let records = play(HOUR, |now, _| if now < 2 * MINUTE { full(now) } else { success(now) });
-    let times = Vec::from_iter(records.iter().map(|(_, record)| record.attempted_at.0 / MINUTE));
-    assert_eq!(times[..4], [0, 1, 6, 7]);
+    let times = Vec::from_iter(records.iter().map(|(_, record)| record.attempted_at.0 / 1_000));
+    assert_eq!(times[..4], [0, 60, 150, 210]);
 }
