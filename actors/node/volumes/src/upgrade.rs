@@ -3,17 +3,19 @@
 //! | while the old server runs | while the service is stopped |
 //! |---|---|
 //! | ask it what it has, and refuse what a dump would lose | start both versions privately, and repeat the checks |
-//! | create the new copy, and run `initdb` in it | dump, load and analyze |
-//! | copy the settings, and try the new server with them | compare the two, shut both down, and sync |
+//! | create the new copy, run `initdb` in it, and copy the settings | dump, load and analyze |
+//! | the trial: load the schema, compare the two, and empty the new server | compare the two, shut both down, and sync |
 //!
 //! Only the old version's own server writes to the old data. So a failure needs no repair: the state
 //! has the new copy removed, and starts the service again.
 
 mod calls;
+mod load;
 mod new_copy;
 mod server;
 mod shell;
 mod transfer;
+mod trial;
 
 pub(crate) use calls::register;
 
@@ -68,13 +70,12 @@ impl Upgrade<'_> {
         let current = state.current(name).ok_or_else(|| failure("its deployment is gone"))?;
         let old = Version::old(self, current).await?;
         let new = Version::new(self, apply).await?;
-        let survey = calls::survey_service(volumes, name, &work.upgrade).await?;
-        check(&survey, work)?;
-        let copy = NewCopy::create(self, &old, &new, &survey.server).await?;
-        let trial = copy.start_server(self, &new, &survey).await?;
-        trial.shut_down().await?;
-        // The pull of the image may have taken long, so the service stops only if nothing has changed.
-        check(&calls::survey_service(volumes, name, &work.upgrade).await?, work)?;
+        let running = calls::ask_service(volumes, name, &work.upgrade).await?;
+        check(&running.survey, work)?;
+        let copy = NewCopy::create(self, &old, &new, &running.survey.server).await?;
+        let libraries = trial::run(self, &new, &copy, &running).await?;
+        // The trial may have taken long, so the service stops only if nothing has changed.
+        check(&calls::ask_service(volumes, name, &work.upgrade).await?.survey, work)?;
 
         let anonymous = replaced_anonymous(engine, &[recorded_copy(state, &work.copy)?]).await?;
         volumes.report(DataReport::Filled { operation: id, anonymous }).await?;
@@ -84,7 +85,8 @@ impl Upgrade<'_> {
         volumes.until(is_finishing).await;
         // The state vouches only for the service's own containers.
         copies::check_alone(engine, &volumes.state(), operation).await?;
-        transfer::run(self, &old, &new, &copy, &survey).await
+        let superuser = &running.survey.server.superuser;
+        transfer::run(self, &old, &new, &copy, superuser, &libraries).await
     }
 }
 

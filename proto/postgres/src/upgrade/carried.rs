@@ -18,6 +18,13 @@ pub fn directories_to_list(old_data: &Path) -> impl Iterator<Item = &Path> {
     old_data.ancestors()
 }
 
+/// Returns the directories that keep their owner and mode if the new volume has them too: the root, and
+/// the others on the way to the old data. One that becomes the data directory must be the server's alone.
+pub fn directories_to_keep<'a>(old_data: &'a Path, new_data: &Path) -> Vec<&'a Path> {
+    let stays_what_it_is = |directory: &&Path| *directory != new_data || old_data == new_data;
+    old_data.ancestors().filter(stays_what_it_is).collect()
+}
+
 /// Chooses among the `entries` of the old volume. Those in the data directory go into the new one,
 /// where the settings expect them, and the others keep their paths.
 pub fn choose(
@@ -72,6 +79,15 @@ mod tests {
         let expected = ".psql_history>.psql_history 18/notes>18/notes \
                         18/docker/server.key>19/docker/server.key";
         assert_eq!(chosen(entries, "18/docker", "19/docker").unwrap(), expected);
+    }
+
+    #[test]
+    fn the_root_keeps_its_owner_unless_it_becomes_the_data_directory() {
+        let kept =
+            |old_data, new_data| directories_to_keep(Path::new(old_data), Path::new(new_data));
+        assert_eq!(kept("sql/pg", "sql/pg"), ["sql/pg", "sql", ""].map(Path::new));
+        assert_eq!(kept("", "18/docker"), [Path::new("")]);
+        assert_eq!(kept("pg", ""), [Path::new("pg")]);
     }
 
     #[test]

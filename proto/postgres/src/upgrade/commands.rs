@@ -1,4 +1,5 @@
-//! The commands of an upgrade. They need only a POSIX shell and the programs of PostgreSQL's images.
+//! The commands that prepare the new data, and start the two servers. They need only a POSIX shell and
+//! the programs of PostgreSQL's images.
 //!
 //! Names and paths reach a script only as its arguments, and are never a part of its text.
 
@@ -9,10 +10,8 @@ use crate::{Major, control, files};
 /// The directory that the two private servers share. It has their sockets and their access rules.
 pub const SOCKETS: &str = "/.jaco-sockets";
 
-/// The options of all sessions. A role or database may have a time limit, or be read-only by default.
-/// Warnings, as of each MD5 password, would hide the error of a step.
-const SESSION: &str = "-c statement_timeout=0 -c lock_timeout=0 -c client_min_messages=error \
-                       -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off";
+/// The named pipe of each [dump](super::dump), in [`SOCKETS`].
+pub(super) const PIPE: &str = "/.jaco-sockets/pipe";
 
 /// One of the two servers that run while the service is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +22,7 @@ pub enum Side {
 
 impl Side {
     /// The port is only a part of the socket's name.
-    const fn port(self) -> &'static str {
+    pub(super) const fn port(self) -> &'static str {
         match self {
             Side::Old => "5431",
             Side::New => "5432",
@@ -34,7 +33,7 @@ impl Side {
 /// A program with its arguments.
 pub type Command = Vec<String>;
 
-fn shell(script: &str, arguments: &[&str]) -> Command {
+pub(super) fn shell(script: &str, arguments: &[&str]) -> Command {
     ["sh", "-c", script, "sh"].iter().chain(arguments).map(|word| (*word).to_owned()).collect()
 }
 
@@ -42,6 +41,11 @@ fn shell(script: &str, arguments: &[&str]) -> Command {
 /// the server down cleanly: the recovery after a kill would empty the unlogged tables.
 pub fn hold(data: &str) -> Command {
     shell(r#"trap : INT TERM; read -r _; exec pg_ctl stop -s -D "$1" -m fast -t 3600"#, &[data])
+}
+
+/// Returns the first process of a container that has only clients. It ends with its input.
+pub fn hold_clients() -> Command {
+    shell("read -r _ || :", &[])
 }
 
 /// Prints `uid:gid` of the user as whom the image's entrypoint would run the server.
@@ -70,10 +74,10 @@ pub fn list(root: &str, directory: &str) -> Command {
 /// which the `user:` of a service may lack.
 pub fn prepare(root: &str, data: &str, owner: &str) -> Command {
     let script = r#"set -e; mkdir -p "$2"; chown -R "$3" "$1"; chmod 1777 "$4"
-        echo 'local all all trust' >"$4/pg_hba.conf"; chmod 644 "$4/pg_hba.conf"
+        echo 'local all all trust' >"$4/pg_hba.conf"; chmod 644 "$4/pg_hba.conf"; mkfifo -m 666 "$5"
         while IFS=: read -r _ _ uid _; do [ "$uid" != "${3%:*}" ] || exit 0; done </etc/passwd
         echo "jaco:x:$3::/tmp:/bin/sh" >>/etc/passwd"#;
-    shell(script, &[root, data, owner, SOCKETS])
+    shell(script, &[root, data, owner, SOCKETS, PIPE])
 }
 
 /// Creates empty data with the superuser, encoding and locale of the `old` server.
@@ -104,17 +108,48 @@ pub fn initdb(data: &str, old: &Server) -> Command {
     command
 }
 
-/// Copies pairs of paths as root, in place of whatever has the second path. Files of `old_owner` get
-/// `new_owner`.
+/// Copies pairs of paths as root, in place of whatever has the second path.
 pub fn copy(pairs: &[(String, String)], old_owner: &str, new_owner: &str) -> Command {
-    let script = r#"set -e; old=${1%:*} new=$2; shift 2
-        while [ $# -gt 0 ]; do
-            rm -rf "$2"; mkdir -p "${2%/*}"; cp -a "$1" "$2"
-            find "$2" -user "$old" -exec chown -h "$new" {} +; shift 2
-        done"#;
-    let mut command = shell(script, &[old_owner, new_owner]);
+    let action = r#"rm -rf "$2"; mkdir -p "${2%/*}"; cp -a "$1" "$2"; translate "$2""#;
+    for_each_pair(action, pairs, old_owner, new_owner)
+}
+
+/// Gives the second directory of each pair the owner and mode of the first, if it exists.
+pub fn copy_owner_and_mode(
+    pairs: &[(String, String)],
+    old_owner: &str,
+    new_owner: &str,
+) -> Command {
+    let action = r#"if [ -d "$2" ]; then
+            owner=$(stat -c %u:%g "$1"); mode=$(stat -c %a "$1")
+            chown "$owner" "$2"; translate "$2" -maxdepth 0; chmod "$mode" "$2"
+        fi"#;
+    for_each_pair(action, pairs, old_owner, new_owner)
+}
+
+/// The `action` can call `translate`, which replaces the old server's user and group by the new one's. It
+/// does so for each alone, because a file may be shared through the other. The group of root stays.
+fn for_each_pair(
+    action: &str,
+    pairs: &[(String, String)],
+    old_owner: &str,
+    new_owner: &str,
+) -> Command {
+    let start = r#"set -e; old=$1 new=$2; shift 2
+        translate() {
+            [ "$old" != "$new" ] || return 0
+            find "$@" -user "${old%:*}" -exec chown -h "${new%:*}" {} +
+            [ "${old#*:}" = 0 ] || find "$@" -group "${old#*:}" -exec chown -h ":${new#*:}" {} +
+        }"#;
+    let script = format!("{start}\nwhile [ $# -gt 0 ]; do {action}; shift 2; done");
+    let mut command = shell(&script, &[old_owner, new_owner]);
     command.extend(pairs.iter().flat_map(|(from, to)| [from.clone(), to.clone()]));
     command
+}
+
+/// Removes all that a directory has.
+pub fn empty(directory: &str) -> Command {
+    shell(r#"find "$1" -mindepth 1 -maxdepth 1 -exec rm -rf {} +"#, &[directory])
 }
 
 pub fn remove(path: &str) -> Command {
@@ -142,99 +177,101 @@ pub fn server_arguments(command: &[String]) -> Option<&[String]> {
     PROGRAMS.contains(&name).then_some(arguments)
 }
 
-/// Fails if the server would reject its settings.
-pub fn check_settings(data: &str, arguments: &[String]) -> Command {
-    let mut command = shell(r#"exec postgres -C port -D "$@""#, &[data]);
-    command.extend_from_slice(arguments);
-    command
+/// Splits a value of `shared_preload_libraries`.
+pub fn libraries_in(setting: &str) -> Vec<String> {
+    setting.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// Starts a private server in the background, and ends once that accepts connections. The settings
-/// follow the service's `arguments`, and so override them.
-///
-/// A server that was killed has left its process id, which another process may have in this container.
-/// `PG_GRANDPARENT_PID` tells the new one that this is no server.
-pub fn start(side: Side, major: Major, data: &str, arguments: &[String]) -> Command {
-    let script = r#"if [ -s "$1/postmaster.pid" ]; then read -r PG_GRANDPARENT_PID <"$1/postmaster.pid"; fi
+/// The start of a private server.
+#[derive(Clone, Debug)]
+pub struct Start<'a> {
+    pub side: Side,
+    pub major: Major,
+    pub data: &'a str,
+    /// The [`server_arguments`] of the service.
+    pub arguments: &'a [String],
+    /// The libraries to preload, unless the `arguments` name others.
+    pub libraries: Vec<String>,
+}
+
+impl Start<'_> {
+    /// Starts the server in the background, and waits until it accepts connections.
+    ///
+    /// A server that was killed has left its process id, which another process may have in this container.
+    /// `PG_GRANDPARENT_PID` tells the new one that this is no server.
+    const SCRIPT: &'static str = r#"
+        if [ -s "$1/postmaster.pid" ]; then read -r PG_GRANDPARENT_PID <"$1/postmaster.pid"; fi
         export PG_GRANDPARENT_PID
         postgres -D "$@" >/tmp/jaco-server.log 2>&1 </dev/null &
         until pg_isready -q -d template1; do
-            kill -0 $! 2>/dev/null || { tail -n 5 /tmp/jaco-server.log >&2; exit 1; }
+            kill -0 $! 2>/dev/null || { tail -n 20 /tmp/jaco-server.log >&2; exit 1; }
             sleep 0.1
         done"#;
-    let mut settings = vec![
-        format!("port={}", side.port()),
-        format!("unix_socket_directories={SOCKETS}"),
-        format!("hba_file={SOCKETS}/pg_hba.conf"),
-    ];
-    let shared = "listen_addresses= unix_socket_group= unix_socket_permissions=0777 ssl=off \
-                  logging_collector=off log_destination=stderr log_statement=none \
-                  log_min_duration_statement=-1 autovacuum=off max_worker_processes=0 \
-                  synchronous_standby_names=";
-    let own = match side {
-        // Without a command, the server keeps its WAL for the archive, should the upgrade fail. It
-        // reads each page once, so it leaves the memory to the new server.
-        Side::Old if major >= Major::new(15) => {
-            "archive_command= archive_library= shared_buffers=128MB"
-        }
-        Side::Old => "archive_command= shared_buffers=128MB",
-        // Nothing counts on these files before they are synced as a whole.
-        Side::New => "archive_mode=off fsync=off full_page_writes=off synchronous_commit=off",
-    };
-    settings.extend(shared.split_whitespace().chain(own.split_whitespace()).map(str::to_owned));
-    // Even without workers, a parallel build of a vector index asks for `maintenance_work_mem` of shared
-    // memory, and a container has 64 MB.
-    if major >= Major::new(11) {
-        settings.push("max_parallel_maintenance_workers=0".to_owned());
+
+    /// Prints the libraries that the server's own settings preload. Fails if it would reject a setting.
+    pub fn print_own_libraries(&self) -> Command {
+        let script = r#"exec postgres -C shared_preload_libraries -D "$@""#;
+        [shell(script, &[self.data]), self.arguments.to_vec()].concat()
     }
-    let mut command = shell(script, &[data]);
-    command.extend_from_slice(arguments);
-    command.extend(settings.into_iter().flat_map(|setting| ["-c".to_owned(), setting]));
-    command
+
+    /// Starts the server with the service's own access rules, and stops it again. If their file is missing,
+    /// the image's entrypoint may write it, so the private rules take its place.
+    pub fn check(&self) -> Command {
+        let script = format!(
+            r#"[ -e "$(postgres -C hba_file -D "$@")" ] || set -- "$@" -c hba_file={SOCKETS}/pg_hba.conf
+            {}
+            kill $!; wait $!"#,
+            Self::SCRIPT
+        );
+        self.command(&script, Vec::new())
+    }
+
+    /// Starts the server with rules that accept each user, and leaves it running.
+    pub fn run(&self) -> Command {
+        self.command(Self::SCRIPT, vec![format!("hba_file={SOCKETS}/pg_hba.conf")])
+    }
+
+    /// The `settings` follow the service's arguments, and so override them.
+    fn command(&self, script: &str, mut settings: Vec<String>) -> Command {
+        let Start { side, major, data, arguments, .. } = *self;
+        settings.push(format!("port={}", side.port()));
+        settings.push(format!("unix_socket_directories={SOCKETS}"));
+        let shared = "listen_addresses= unix_socket_group= unix_socket_permissions=0777 ssl=off \
+                      logging_collector=off log_destination=stderr log_statement=none lc_messages=C \
+                      log_min_duration_statement=-1 autovacuum=off max_worker_processes=0 \
+                      synchronous_standby_names=";
+        let own = match side {
+            // Without a command, the server keeps its WAL for the archive, should the upgrade fail. It
+            // reads each page once, so it leaves the memory to the new server.
+            Side::Old if major >= Major::new(15) => {
+                "archive_command= archive_library= shared_buffers=128MB"
+            }
+            Side::Old => "archive_command= shared_buffers=128MB",
+            // Nothing counts on these files before they are synced as a whole.
+            Side::New => "archive_mode=off fsync=off full_page_writes=off synchronous_commit=off",
+        };
+        settings.extend(shared.split_whitespace().chain(own.split_whitespace()).map(str::to_owned));
+        // Even without workers, a parallel build of a vector index asks for `maintenance_work_mem` of
+        // shared memory, and a container has 64 MB.
+        if major >= Major::new(11) {
+            settings.push("max_parallel_maintenance_workers=0".to_owned());
+        }
+        let libraries = format!("shared_preload_libraries={}", self.libraries.join(","));
+        let mut command = shell(script, &[data, "-c", &libraries]);
+        command.extend_from_slice(arguments);
+        command.extend(settings.into_iter().flat_map(|setting| ["-c".to_owned(), setting]));
+        command
+    }
 }
 
-/// Returns the variables with which the clients in a container reach a private server.
-pub fn private_login(side: Side, superuser: &str) -> Vec<String> {
-    vec![
-        format!("PGHOST={SOCKETS}"),
-        format!("PGPORT={}", side.port()),
-        format!("PGUSER={superuser}"),
-        format!("PGOPTIONS={SESSION}"),
-    ]
-}
-
-/// Runs the SQL of its input in a database, and prints only the values. In a service's own container
-/// it logs in as the official entrypoint has set up the superuser.
-pub fn query(database: &str, is_private: bool) -> Command {
-    let login = r#"
-        if [ -n "$POSTGRES_USER_FILE" ]; then POSTGRES_USER=$(cat "$POSTGRES_USER_FILE"); fi
-        if [ -n "$POSTGRES_PASSWORD_FILE" ]; then POSTGRES_PASSWORD=$(cat "$POSTGRES_PASSWORD_FILE"); fi
-        export PGUSER="${POSTGRES_USER:-postgres}" PGPASSWORD="${POSTGRES_PASSWORD:-$PGPASSWORD}""#;
+/// Runs the SQL of its input in a database, and prints only the values.
+pub fn query(database: &str) -> Command {
     // As an argument, a name with `=` would be taken for a connection string.
-    let psql = r#"
-        export PGDATABASE="$1" PGCLIENTENCODING=UTF8 PGOPTIONS="$2 -c search_path=pg_catalog"
+    let script = r#"
+        export PGDATABASE="$1" PGCLIENTENCODING=UTF8 PGOPTIONS="$PGOPTIONS -c search_path=pg_catalog"
         exec psql -X -w -q -A -t -v ON_ERROR_STOP=1 -f -"#;
-    let script = if is_private { psql.to_owned() } else { format!("{login}{psql}") };
-    shell(&script, &[database, SESSION])
+    shell(script, &[database])
 }
-
-/// Feeds the new image's dump of the old server to the new one. The newer program knows both versions:
-/// the one of 13 would lose the right to create tables in `public`.
-///
-/// `psql` succeeds on an input that is cut, and not every shell has `pipefail`. So the two programs
-/// before it print their exit codes, and the output must be [`LOADED`]. The filter drops the line that
-/// creates the superuser, and leaves all later lines alone, among which are the rows.
-pub fn load(superuser: &str) -> Command {
-    let script = r#"exec 3>&1
-        { pg_dumpall -w -p "$1" -l template1 --quote-all-identifiers; echo $? >&3; } |
-        { while IFS= read -r line && [ "$line" != "$2" ]; do printf '%s\n' "$line"; done; cat; echo $? >&3; } |
-        psql -X -w -q -v ON_ERROR_STOP=1 -d template1 -f - >/dev/null"#;
-    let creation = format!("CREATE ROLE \"{}\";", superuser.replace('"', "\"\""));
-    shell(script, &[Side::Old.port(), &creation])
-}
-
-/// The output of a [`load`] whose dump was whole.
-pub const LOADED: &[u8] = b"0\n0\n";
 
 /// Gathers the statistics without which the first queries would be slow.
 pub fn analyze() -> Command {

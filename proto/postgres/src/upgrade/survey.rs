@@ -63,19 +63,27 @@ pub type RowCounts = BTreeMap<(String, String), u64>;
 pub const AVAILABLE_EXTENSIONS: &str =
     "SELECT coalesce(json_agg(name), '[]') FROM pg_available_extensions;";
 
+/// Prints the libraries that the server has preloaded, wherever its settings came from.
+pub const PRELOADED_LIBRARIES: &str =
+    "SELECT to_json(current_setting('shared_preload_libraries'));";
+
 /// Prints the bytes of all databases each second. `psql` ends it when the server stops.
 pub const WATCH_SIZE: &str = "SELECT sum(pg_database_size(oid)) FROM pg_database \\watch 1";
 
 /// Prints `["table", rows]` for each ordinary table. An extension fills its own tables, and its next
-/// version may have other rows.
-pub const COUNT_ROWS: &str = r"
+/// version may have other rows. Large objects are counted by their owner and rights.
+pub const COUNT_ROWS: &str = r#"
 SELECT format('SELECT json_build_array(%L, count(*)) FROM ONLY %I.%I',
               nspname || '.' || relname, nspname, relname)
 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 WHERE relkind = 'r' AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')
   AND NOT EXISTS (SELECT FROM pg_depend
                   WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e') \gexec
-SELECT json_build_array('large objects', count(*)) FROM pg_largeobject_metadata;";
+SELECT json_build_array(format('large objects of %s with the rights %s', pg_get_userbyid(lomowner), ARRAY(
+    SELECT DISTINCT concat(rolname, '=', privilege_type) COLLATE "C"
+    FROM aclexplode(coalesce(lomacl, acldefault('L', lomowner))) LEFT JOIN pg_roles r ON r.oid = grantee
+    ORDER BY 1)), count(*))
+FROM pg_largeobject_metadata GROUP BY lomowner, lomacl;"#;
 
 /// Returns the query that prints a [`Server`].
 pub fn server_query(major: Major) -> String {
@@ -148,12 +156,19 @@ impl Survey {
 
     /// Fails if a database has an extension that is not `available` in the new image.
     pub fn check_extensions(&self, available: &[String]) -> Result<(), Obstacle> {
-        let used = self.databases.values().flat_map(|database| &database.extensions);
-        let missing = BTreeSet::from_iter(used.filter(|name| !available.contains(name)).cloned());
+        let mut missing = BTreeMap::<&str, Vec<&str>>::new();
+        for (name, database) in &self.databases {
+            for extension in database.extensions.iter().filter(|used| !available.contains(used)) {
+                missing.entry(extension).or_default().push(name);
+            }
+        }
+        let describe = |(extension, databases): (&str, Vec<&str>)| {
+            format!("{extension} (in {})", databases.join(", "))
+        };
         refuse_any(
-            "the new image lacks extensions that it uses",
-            &Vec::from_iter(missing),
-            "use an image that has them, or run `DROP EXTENSION` for each",
+            "the new image lacks extensions that its databases have",
+            &Vec::from_iter(missing.into_iter().map(describe)),
+            "use an image that has them, or run `DROP EXTENSION` in each of those databases",
         )
     }
 }
@@ -200,16 +215,10 @@ impl Server {
 
     /// Describes the first database or role that only one of the two servers has.
     pub fn difference_to(&self, new: &Server) -> Option<String> {
-        // `initdb` creates this one, even if the old server's was dropped.
-        let databases = |server: &Server| {
-            BTreeSet::from_iter(
-                server.databases.iter().map(String::as_str).chain(["postgres"]).map(str::to_owned),
-            )
-        };
-        let roles = |server: &Server| BTreeSet::from_iter(server.roles.iter().cloned());
-        for (noun, old, new) in
-            [("database", databases(self), databases(new)), ("role", roles(self), roles(new))]
-        {
+        let lists =
+            [("database", &self.databases, &new.databases), ("role", &self.roles, &new.roles)];
+        for (noun, old, new) in lists {
+            let (old, new) = (BTreeSet::from_iter(old), BTreeSet::from_iter(new));
             if let Some(name) = old.symmetric_difference(&new).next() {
                 return Some(format!("only one of the two servers has the {noun} {name}"));
             }
@@ -272,8 +281,15 @@ mod tests {
         let extensions = names("plpgsql timescaledb");
         let timescale = with_database(Database { extensions, ..Database::default() });
         assert!(timescale.check(Major::new(11)).is_err());
-        let missing = timescale.check_extensions(&names("plpgsql")).unwrap_err();
-        assert!(missing.finding.ends_with(": timescaledb"));
+    }
+
+    #[test]
+    fn a_missing_extension_is_named_with_each_database_that_has_it() {
+        let database = Database { extensions: names("postgis geocoder"), ..Database::default() };
+        let mut survey = with_database(database.clone());
+        survey.databases.insert("template_postgis".to_owned(), database);
+        let missing = survey.check_extensions(&names("postgis")).unwrap_err();
+        assert!(missing.finding.ends_with(": geocoder (in shop, template_postgis)"));
     }
 
     #[test]
@@ -284,8 +300,8 @@ mod tests {
             ..Server::default()
         };
         let old = server("shop", "app");
-        assert_eq!(old.difference_to(&server("postgres shop", "app")), None);
-        assert!(old.difference_to(&server("postgres", "app")).unwrap().ends_with("database shop"));
+        assert_eq!(old.difference_to(&server("shop", "app")), None);
+        assert!(old.difference_to(&server("template1", "app")).unwrap().ends_with("database shop"));
         assert!(old.difference_to(&server("shop", "admin app")).unwrap().ends_with("role admin"));
 
         let rows = |count| RowCounts::from([(("shop".to_owned(), "public.t".to_owned()), count)]);

@@ -1,4 +1,5 @@
-//! Finds the servers of PostgreSQL in a container, and gives a WAL receiver its way to one (ADR 0099).
+//! Finds the servers of PostgreSQL in a container, and gives a WAL receiver (ADR 0099) or the trial of an
+//! upgrade its way to one.
 
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
@@ -68,8 +69,8 @@ impl Engine {
 }
 
 impl PostgresProcess {
-    /// Makes an agent a WAL receiver. Linux opens `/proc/PID/root` to a process without capabilities only if it
-    /// has the same user, group and user namespace.
+    /// Lets a container reach the server. Linux opens `/proc/PID/root` to a process without capabilities only
+    /// if it has the same user, group and user namespace.
     pub(super) fn admit(&self, agent: &mut ContainerCreateBody) {
         agent.user = Some(self.owner.clone());
         let host = agent.host_config.get_or_insert_default();

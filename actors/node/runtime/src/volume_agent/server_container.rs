@@ -4,6 +4,7 @@
 //! so no server outlives the upgrade that has started it.
 
 use super::copy_container::{self, CopyContainer, CopyMount};
+use super::postgres::PostgresProcess;
 use super::{AGENT_LABEL, SERVER_ROLE};
 use crate::driver::DriverHandle;
 use crate::engine::Engine;
@@ -38,6 +39,8 @@ pub struct ServerPlan<'a> {
     pub read_only: Vec<CopyMount>,
     /// It writes to a primary. No service then starts on that before the container has ended.
     pub writes_primary: bool,
+    /// A running server whose socket its commands need. It gets that server's user and PID namespace.
+    pub client_of: Option<&'a PostgresProcess>,
 }
 
 /// A running container. Dropping it removes the container.
@@ -88,6 +91,9 @@ impl ServerContainer {
         let host = body.host_config.get_or_insert_default();
         host.mounts = Some(mounts);
         host.group_add = Some(service.group_add.clone());
+        if let Some(server) = plan.client_of {
+            server.admit(&mut body);
+        }
         let mut request = copy_container::request_for(body);
         copy_container::bind_uploads(driver, engine, plan.deployment, service, &mut request)
             .await?;

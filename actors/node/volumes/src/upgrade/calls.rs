@@ -7,9 +7,10 @@ use crate::copies::{self, HostDirectory};
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
 use jaco_model::entity::{CopyKey, DataDirectory, DataUpgrade, Role};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
+use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_peers::rpc::{Call, Handlers, Method};
 use jaco_postgres::upgrade::commands;
+use jaco_postgres::upgrade::login::Login;
 use jaco_postgres::upgrade::survey::Survey;
 use jaco_postgres::{Major, files};
 use jaco_runtime::{PathContent, volume_location};
@@ -78,9 +79,12 @@ pub(crate) fn register(volumes: &Volumes, handlers: &mut Handlers) {
     });
     handlers.call(volumes.clone(), |volumes, _, call: SurveyServer| async move {
         let worker = volumes.worker.clone();
-        worker
-            .run(async move { survey_service(&volumes, &call.deployment, &call.survey).await })
-            .await
+        let survey = async move {
+            ask_service(&volumes, &call.deployment, &call.survey)
+                .await
+                .map(|running| running.survey)
+        };
+        worker.run(survey).await
     });
 }
 
@@ -119,12 +123,20 @@ async fn read_version(volumes: Volumes, call: ReadVersion) -> Result<Option<Majo
     Major::parse(&text).map(Some).ok_or_else(unreadable)
 }
 
-/// Asks the server in the service's own container.
-pub(super) async fn survey_service(
+/// The server in the service's own container.
+pub(super) struct RunningServer {
+    pub(super) instance: InstanceId,
+    /// The id of its first process in that container.
+    pub(super) pid: u32,
+    pub(super) login: Login,
+    pub(super) survey: Survey,
+}
+
+pub(super) async fn ask_service(
     volumes: &Volumes,
     deployment: &DeploymentName,
     upgrade: &DataUpgrade,
-) -> Result<Survey, Fault> {
+) -> Result<RunningServer, Fault> {
     let state = volumes.state();
     let service = &upgrade.service;
     let group = state.find_group(deployment, service, None)?;
@@ -140,11 +152,16 @@ pub(super) async fn survey_service(
     let ask = async {
         // Docker starts no command in a container that is paused for a recovery point.
         let _turn = volumes.hold_locks.lock(&group.key).await;
-        let print_owner = commands::print_owner(&upgrade.old.path());
-        let owner = shell.line("reading the old data", print_owner).await?;
+        let step = "reading the old data";
+        let data = upgrade.old.path();
+        let shell = shell.as_user(&shell.line(step, commands::print_owner(&data)).await?);
+        let login = Login::parse(&shell.run(step, Login::print(&data)).await?);
+        let (pid, login) = login.ok_or_else(|| failure("the old server names no socket"))?;
         let hint =
             "JACO logs in over the socket in the container, as the superuser of its variables";
-        shell.as_user(&owner).survey(upgrade.from).await.map_err(|fault| fault.with("hint", hint))
+        let survey = shell.with_login(&login).survey(upgrade.from).await;
+        let survey = survey.map_err(|fault| fault.with("hint", hint))?;
+        Ok(RunningServer { instance: instance.id.clone(), pid, login, survey })
     };
     timeout(SURVEY_TIMEOUT, ask).await.unwrap_or_else(|_| {
         Err(Fault::new(ErrorCode::DeadlineExceeded, "the old server has not answered in time"))

@@ -69,8 +69,22 @@ impl NewCopy {
             shell.line("finding the server's user", commands::print_server_user()).await?;
         root.run("preparing the new copy", commands::prepare(NEW_ROOT, &new_data, &new_owner))
             .await?;
-        shell.as_user(&new_owner).run("initdb", commands::initdb(&new_data, old_server)).await?;
-        Ok(NewCopy { _container: container, root, old_owner, new_owner, carried: Mutex::default() })
+        let carried = Mutex::default();
+        let copy = NewCopy { _container: container, root, old_owner, new_owner, carried };
+        copy.initialize(new, old_server).await?;
+        Ok(copy)
+    }
+
+    /// Replaces all in the data directory by an empty server. No server may run on it.
+    pub(super) async fn initialize(
+        &self,
+        new: &Version<'_>,
+        old_server: &Server,
+    ) -> Result<(), Fault> {
+        let data = new.directory.path_in(NEW_ROOT);
+        self.root.run("preparing the new copy", commands::empty(&data)).await?;
+        let owner = self.root.as_user(&self.new_owner);
+        owner.run("initdb", commands::initdb(&data, old_server)).await.map(drop)
     }
 
     /// Starts the new server with the files that the old one has now, unless it lacks an extension.
@@ -79,9 +93,10 @@ impl NewCopy {
         upgrade: &Upgrade<'_>,
         new: &Version<'_>,
         old: &Survey,
+        libraries: &[String],
     ) -> Result<PrivateServer, Fault> {
         self.carry_files(upgrade).await?;
-        let server = new.start(upgrade, &self.new_owner, &old.server.superuser).await?;
+        let server = new.start(upgrade, &self.new_owner, &old.server.superuser, libraries).await?;
         old.check_extensions(&server.shell.available_extensions().await?).map_err(refusal)?;
         Ok(server)
     }
@@ -91,14 +106,10 @@ impl NewCopy {
         let step = "copying the settings and other files";
         let wanted = &upgrade.work.upgrade;
         let old_data = Path::new(&wanted.old.below);
+        let new_data = Path::new(&wanted.new.below);
         let entries = self.list_old(old_data).await?;
-        let chosen = carried::choose(&entries, old_data, Path::new(&wanted.new.below));
-        let mut pairs = Vec::new();
-        for carried::Carried { from, to } in chosen.map_err(refusal)? {
-            let [from, to] = [(OLD_ROOT, from), (NEW_ROOT, to)]
-                .map(|(root, path)| Path::new(root).join(path).display().to_string());
-            pairs.push((from, to));
-        }
+        let chosen = carried::choose(&entries, old_data, new_data).map_err(refusal)?;
+        let pairs = Vec::from_iter(chosen.iter().map(|file| mounted(&file.from, &file.to)));
         let written = Vec::from_iter(pairs.iter().map(|(_, to)| to.clone()));
         let earlier =
             std::mem::replace(&mut *crate::standbys::lock(&self.carried), written.clone());
@@ -109,6 +120,11 @@ impl NewCopy {
         for batch in pairs.chunks(200) {
             self.root.run(step, commands::copy(batch, &self.old_owner, &self.new_owner)).await?;
         }
+        // Other services may share the volume, and write beside the database.
+        let kept = carried::directories_to_keep(old_data, new_data);
+        let kept = Vec::from_iter(kept.into_iter().map(|directory| mounted(directory, directory)));
+        let keep = commands::copy_owner_and_mode(&kept, &self.old_owner, &self.new_owner);
+        self.root.run(step, keep).await?;
 
         // With the setting of `sync`, each commit would wait for a standby that the new server lacks.
         let new_data = wanted.new.path_in(NEW_ROOT);
@@ -142,6 +158,12 @@ impl NewCopy {
         let seal = commands::seal(&new.directory.path_in(NEW_ROOT));
         self.root.run("syncing the new data", seal).await.map(drop)
     }
+}
+
+/// Returns a path of the old volume and one of the new, as the container that copies the files has them.
+fn mounted(from: &Path, to: &Path) -> (String, String) {
+    let below = |root: &str, path: &Path| Path::new(root).join(path).display().to_string();
+    (below(OLD_ROOT, from), below(NEW_ROOT, to))
 }
 
 /// Creates the empty volume or directory, and marks a volume as one that no service may mount.

@@ -12,7 +12,8 @@ use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{Fault, ServiceName};
 use jaco_postgres::Major;
-use jaco_postgres::upgrade::commands::{self, Side};
+use jaco_postgres::upgrade::commands::{self, Side, Start};
+use jaco_postgres::upgrade::login::Login;
 use jaco_runtime::{
     CopyMount, PathContent, ServerContainer, ServerPlan, WantedImage, volume_location,
 };
@@ -86,15 +87,18 @@ impl<'a> Version<'a> {
             writable: vec![mount(upgrade.sockets.name(), commands::SOCKETS)],
             read_only: Vec::new(),
             writes_primary: false,
+            client_of: None,
         }
     }
 
     /// Starts the server as `owner`, with the paths and the arguments that the service gives it.
+    /// `libraries` are those that the running server has preloaded.
     pub(super) async fn start(
         &self,
         upgrade: &Upgrade<'_>,
         owner: &str,
         superuser: &str,
+        libraries: &[String],
     ) -> Result<PrivateServer, Fault> {
         let mut plan = self.plan(upgrade);
         plan.user = Some(owner.to_owned());
@@ -103,21 +107,24 @@ impl<'a> Version<'a> {
         plan.writes_primary = self.side == Side::Old;
         let container = ServerContainer::start(upgrade.volumes.driver()?, &upgrade.engine, plan);
         let container = container.await.map_err(engine_fault)?;
-        let login = commands::private_login(self.side, superuser);
-        let shell = Shell { login, ..Shell::new(&upgrade.engine, container.id()) };
+        let login = Login::private(self.side, superuser);
+        let shell = Shell::new(&upgrade.engine, container.id()).with_login(&login);
 
         let major = self.major;
         let data = self.directory.path();
         let command = self.service.container.command.as_deref().unwrap_or_default();
         let arguments = commands::server_arguments(command).unwrap_or_default();
+        let mut start =
+            Start { side: self.side, major, data: &data, arguments, libraries: Vec::new() };
+        let step = format!("the check of the settings by PostgreSQL {major}");
+        let hint = "correct that in the old server's files, by ALTER SYSTEM, or in `command`";
+        let own = shell.line(&step, start.print_own_libraries()).await;
+        start.libraries = commands::libraries_in(&own.map_err(|fault| fault.with("hint", hint))?);
         if self.side == Side::New {
-            let step = format!("the check of the settings by PostgreSQL {major}");
-            let hint = "correct that in the old server's files, by ALTER SYSTEM, or in `command`";
-            let checked = shell.run(&step, commands::check_settings(&data, arguments)).await;
-            checked.map_err(|fault| fault.with("hint", hint))?;
+            shell.run(&step, start.check()).await.map_err(|fault| fault.with("hint", hint))?;
         }
-        let start = commands::start(self.side, major, &data, arguments);
-        shell.run(&format!("the start of PostgreSQL {major}"), start).await?;
+        add_libraries(&shell, &mut start, libraries).await?;
+        shell.run(&format!("the start of PostgreSQL {major}"), start.run()).await?;
         Ok(PrivateServer { container, shell, major })
     }
 
@@ -162,6 +169,27 @@ impl PrivateServer {
         let step = format!("the shutdown of PostgreSQL {}", self.major);
         succeeded(&step, self.container.finish().await.map_err(engine_fault)?).map(drop)
     }
+}
+
+/// Adds each of the running server's `libraries` with which this one starts.
+///
+/// An entrypoint may preload them by a file that it writes, and no entrypoint runs here. The new image need
+/// not have them all. If the schema needs one that is missing, its load fails.
+async fn add_libraries(
+    shell: &Shell,
+    start: &mut Start<'_>,
+    libraries: &[String],
+) -> Result<(), Fault> {
+    for library in libraries {
+        if start.libraries.contains(library) {
+            continue;
+        }
+        start.libraries.push(library.clone());
+        if shell.attempt(start.check(), &[]).await?.code != 0 {
+            start.libraries.pop();
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn mount(location: &str, target: &str) -> CopyMount {

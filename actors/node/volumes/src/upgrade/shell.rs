@@ -4,24 +4,24 @@ use super::failure;
 use jaco_agents::engine_fault;
 use jaco_model::Fault;
 use jaco_postgres::Major;
+use jaco_postgres::upgrade::catalog::{self, Catalog};
 use jaco_postgres::upgrade::commands::{self, Command};
+use jaco_postgres::upgrade::dump::TEMPLATE;
+use jaco_postgres::upgrade::login::Login;
 use jaco_postgres::upgrade::survey::{self, RowCounts, Server, Survey};
 use jaco_runtime::process::{Process, ProcessSpec};
 use jaco_runtime::{Completed, Engine};
 use serde::de::DeserializeOwned;
 
-/// The one database that every server has and that accepts connections.
-const FIRST_DATABASE: &str = "template1";
-
 /// A running container, and the user of the commands in it.
 #[derive(Clone)]
 pub(super) struct Shell {
-    pub(super) engine: Engine,
-    pub(super) container: String,
+    engine: Engine,
+    container: String,
     /// `None` for that of the container.
-    pub(super) user: Option<String>,
-    /// The variables that lead to a private server. Empty in the container of a service.
-    pub(super) login: Vec<String>,
+    user: Option<String>,
+    /// The variables that lead a client to a server.
+    login: Vec<String>,
 }
 
 impl Shell {
@@ -32,6 +32,10 @@ impl Shell {
 
     pub(super) fn as_user(&self, user: &str) -> Shell {
         Shell { user: Some(user.to_owned()), ..self.clone() }
+    }
+
+    pub(super) fn with_login(&self, login: &Login) -> Shell {
+        Shell { login: login.variables(), ..self.clone() }
     }
 
     fn spec(&self, command: Command) -> ProcessSpec {
@@ -59,14 +63,20 @@ impl Shell {
         Ok(String::from_utf8_lossy(&self.run(step, command).await?).trim().to_owned())
     }
 
+    /// Returns the output of SQL that succeeds.
+    pub(super) async fn execute(&self, database: &str, sql: &str) -> Result<Vec<u8>, Fault> {
+        let completed = self.attempt(commands::query(database), sql.as_bytes()).await?;
+        succeeded(&format!("a query in the database {database}"), completed)
+    }
+
     /// Returns the JSON values that the SQL prints.
     async fn rows<T: DeserializeOwned>(&self, database: &str, sql: &str) -> Result<Vec<T>, Fault> {
-        let step = format!("a query in the database {database}");
-        let command = commands::query(database, !self.login.is_empty());
-        let output = succeeded(&step, self.attempt(command, sql.as_bytes()).await?)?;
+        let output = self.execute(database, sql).await?;
         let values = serde_json::Deserializer::from_slice(&output).into_iter();
         let values: Result<Vec<T>, _> = values.collect();
-        values.map_err(|error| failure(format!("{step} has an unexpected result: {error}")))
+        values.map_err(|error| {
+            failure(format!("a query in the database {database} has an unexpected result: {error}"))
+        })
     }
 
     async fn row<T: DeserializeOwned>(&self, database: &str, sql: &str) -> Result<T, Fault> {
@@ -75,7 +85,7 @@ impl Shell {
     }
 
     pub(super) async fn server(&self, major: Major) -> Result<Server, Fault> {
-        self.row(FIRST_DATABASE, &survey::server_query(major)).await
+        self.row(TEMPLATE, &survey::server_query(major)).await
     }
 
     pub(super) async fn survey(&self, major: Major) -> Result<Survey, Fault> {
@@ -88,7 +98,20 @@ impl Shell {
     }
 
     pub(super) async fn available_extensions(&self) -> Result<Vec<String>, Fault> {
-        self.row(FIRST_DATABASE, survey::AVAILABLE_EXTENSIONS).await
+        self.row(TEMPLATE, survey::AVAILABLE_EXTENSIONS).await
+    }
+
+    pub(super) async fn preloaded_libraries(&self) -> Result<Vec<String>, Fault> {
+        let setting: String = self.row(TEMPLATE, survey::PRELOADED_LIBRARIES).await?;
+        Ok(commands::libraries_in(&setting))
+    }
+
+    pub(super) async fn catalog(&self, databases: &[String]) -> Result<Catalog, Fault> {
+        let mut found = Catalog::default();
+        for name in databases {
+            found.add(self.rows(name, catalog::QUERY).await?);
+        }
+        Ok(found)
     }
 
     pub(super) async fn row_counts(&self, databases: &[String]) -> Result<RowCounts, Fault> {
@@ -104,8 +127,7 @@ impl Shell {
 
     /// Starts a client that prints the size of all databases each second.
     pub(super) async fn watch_size(&self) -> Result<Process, Fault> {
-        // `CREATE DATABASE` refuses a template that has a session.
-        let spec = self.spec(commands::query("postgres", true));
+        let spec = self.spec(commands::query(TEMPLATE));
         let client =
             self.engine.start_command(&self.container, spec).await.map_err(engine_fault)?;
         client.write(survey::WATCH_SIZE.as_bytes()).await;
@@ -128,7 +150,8 @@ pub(super) fn failed_step(step: &str, completed: &Completed) -> Fault {
             .iter()
             .any(|mark| line.contains(mark))
     };
-    let Some(line) = lines().find(is_cause).or_else(|| lines().next_back()) else {
+    let (rule, place) = rejected_rule(&completed.errors).unzip();
+    let Some(line) = rule.or_else(|| lines().find(is_cause)).or_else(|| lines().next_back()) else {
         return failure(format!("{step} has failed with the exit code {}", completed.code));
     };
     let from_severity =
@@ -136,7 +159,18 @@ pub(super) fn failed_step(step: &str, completed: &Completed) -> Fault {
     let cause = from_severity.map_or(line, |(_, cause)| cause.trim());
     let cause = cause.split_once(": \"").map_or(cause, |(before_value, _)| before_value);
     let cause = String::from_iter(cause.chars().filter(|letter| !letter.is_control()).take(300));
-    failure(format!("{step} has failed: {cause}")).with_output(completed.errors.trim())
+    let place = place.map(|place| format!(", in {place}")).unwrap_or_default();
+    failure(format!("{step} has failed: {cause}{place}")).with_output(completed.errors.trim())
+}
+
+/// Returns a server's objection to one of its access rules, and the place of that rule. Its last error
+/// only says that it could not load the file. A rule that needs TLS gets a mere warning of the same form.
+fn rejected_rule(errors: &str) -> Option<(&str, &str)> {
+    errors.lines().zip(errors.lines().skip(1)).find_map(|(line, next)| {
+        let (_, place) = next.split_once("CONTEXT:")?;
+        let is_objection = line.contains("LOG:") && !line.contains("cannot match");
+        (is_objection && place.contains("of configuration file")).then_some((line, place.trim()))
+    })
 }
 
 #[cfg(test)]
@@ -157,5 +191,16 @@ mod tests {
         assert_eq!(message(invalid), "the load has failed: invalid input syntax for type uuid");
         assert_eq!(message("cp: no room\n"), "the load has failed: cp: no room");
         assert_eq!(message(""), "the load has failed with the exit code 3");
+    }
+
+    #[test]
+    fn the_message_names_the_access_rule_that_a_server_rejects() {
+        let log = "[9] LOG:  hostssl record cannot match because SSL is disabled\n\
+                   [9] CONTEXT:  line 6 of configuration file \"rules\"\n\
+                   [9] LOG:  invalid value for clientcert: \"1\"\n\
+                   [9] CONTEXT:  line 7 of configuration file \"rules\"\n\
+                   [9] FATAL:  could not load rules\n";
+        let cause = "invalid value for clientcert, in line 7 of configuration file \"rules\"";
+        assert_eq!(message(log), format!("the load has failed: {cause}"));
     }
 }

@@ -1,29 +1,32 @@
-//! Takes the rows from the old server to the new one while the service is stopped, and shows that all
-//! have arrived.
+//! Takes all from the old server to the new one while the service is stopped, and shows that it has arrived.
 
+use super::load::Load;
 use super::new_copy::{NewCopy, check_room};
 use super::server::{PrivateServer, Version};
-use super::shell::{Shell, failed_step};
-use super::{Upgrade, check, failure};
+use super::shell::Shell;
+use super::{Upgrade, check, failure, refusal};
 use crate::moves::MoveProgress;
 use jaco_model::Fault;
-use jaco_postgres::upgrade::commands;
-use jaco_postgres::upgrade::survey::{Survey, difference_of_rows};
+use jaco_postgres::upgrade::commands::{self, Side};
+use jaco_postgres::upgrade::dump::Contents;
+use jaco_postgres::upgrade::login::Login;
+use jaco_postgres::upgrade::survey::difference_of_rows;
 use tokio::time::Instant;
 
 /// A load begins with roles and schemas, whose rate would promise hours.
 const RATE_KNOWN_AFTER_SECONDS: u64 = 15;
 
-/// `earlier` is the survey from before the stop.
+/// `superuser` and `libraries` are those of the server that ran before the stop.
 pub(super) async fn run(
     upgrade: &Upgrade<'_>,
     old: &Version<'_>,
     new: &Version<'_>,
     copy: &NewCopy,
-    earlier: &Survey,
+    superuser: &str,
+    libraries: &[String],
 ) -> Result<(), Fault> {
-    let source = old.start(upgrade, &copy.old_owner, &earlier.server.superuser).await?;
-    let filled = fill(upgrade, &source.shell, old, new, copy).await;
+    let source = old.start(upgrade, &copy.old_owner, superuser, libraries).await?;
+    let filled = fill(upgrade, &source.shell, old, new, copy, libraries).await;
     let finish = async {
         filled?.shut_down().await?;
         copy.seal(new).await
@@ -40,45 +43,39 @@ async fn fill(
     old: &Version<'_>,
     new: &Version<'_>,
     copy: &NewCopy,
+    libraries: &[String],
 ) -> Result<PrivateServer, Fault> {
     let survey = source.survey(old.major).await?;
     check(&survey, upgrade.work)?;
     let (target, ()) = tokio::try_join!(
-        copy.start_server(upgrade, new, &survey),
+        copy.start_server(upgrade, new, &survey, libraries),
         check_room(upgrade, old, new, &survey.server)
     )?;
-    let databases = &survey.server.databases;
+    let server = &survey.server;
+    let databases = &server.databases;
+    let dumping = target.shell.with_login(&Login::private(Side::Old, &server.superuser));
+    let load = Load { source: &dumping, target: &target.shell, server, contents: Contents::All };
     let loaded = async {
-        tokio::try_join!(
-            load(&target.shell, &survey.server.superuser),
-            source.row_counts(databases)
-        )
+        load.begin().await?;
+        tokio::select! {
+            loaded = load.finish() => loaded,
+            never = show_progress(upgrade, &target.shell, server.size) => match never {},
+        }
     };
-    let ((), old_rows) = tokio::select! {
-        loaded = loaded => loaded?,
-        never = show_progress(upgrade, &target.shell, survey.server.size) => match never {},
-    };
-    if let Some(difference) = survey.server.difference_to(&target.shell.server(new.major).await?) {
-        return Err(failure(difference));
-    }
-    let (new_rows, _) = tokio::try_join!(
+    let ((), old_catalog, old_rows) =
+        tokio::try_join!(loaded, source.catalog(databases), source.row_counts(databases))?;
+    let (new_server, new_catalog, new_rows, _) = tokio::try_join!(
+        target.shell.server(new.major),
+        target.shell.catalog(databases),
         target.shell.row_counts(databases),
         target.shell.run("ANALYZE", commands::analyze())
     )?;
-    if let Some(difference) = difference_of_rows(&old_rows, &new_rows) {
+    old_catalog.check_carried_to(&new_catalog).map_err(refusal)?;
+    let difference = server.difference_to(&new_server);
+    if let Some(difference) = difference.or_else(|| difference_of_rows(&old_rows, &new_rows)) {
         return Err(failure(difference));
     }
     Ok(target)
-}
-
-async fn load(target: &Shell, superuser: &str) -> Result<(), Fault> {
-    let completed = target.attempt(commands::load(superuser), &[]).await?;
-    if completed.code == 0 && completed.output == commands::LOADED {
-        return Ok(());
-    }
-    let step = if completed.code == 0 { "the dump" } else { "the load of the dump" };
-    let hint = "JACO repairs no SQL; correct the cause in the old server, and apply again";
-    Err(failed_step(step, &completed).with("hint", hint))
 }
 
 /// Publishes the size of the new databases. The upgrade does not depend on that.
