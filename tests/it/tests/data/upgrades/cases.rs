@@ -71,3 +71,8 @@ impl Cases<'_> {
 pub(crate) fn last_error(run: &Run) -> &str {
     run.stderr.rsplit("Error:").next().unwrap_or_default()
 }
+
+pub(crate) fn expect(what: &str, found: &str, expected: &str) -> Result<()> {
+    ensure!(found == expected, "{what}: {found:?} instead of {expected:?}");
+    Ok(())
+}

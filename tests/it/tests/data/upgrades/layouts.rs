@@ -14,7 +14,7 @@ use jaco_lab::applications::StockPostgres::{
 use jaco_lab::{GitServer, until_true};
 use serde_json::json;
 
-use crate::cases::{last_error, with_cases};
+use crate::cases::{expect, last_error, with_cases};
 use crate::trial::{Phase, Trial, is_cleaned_up, roles};
 
 /// Leaves a table for each version in which the init scripts have run.
@@ -277,9 +277,4 @@ fn follow(c: &Cluster, shop: &mut Shop, git: &GitServer) -> Result<()> {
         .context("a second attempt needs its own approval")?;
     shop.jaco(c, &approve)?.exits(0)?;
     shop.check(c, 18)
-}
-
-fn expect(what: &str, found: &str, expected: &str) -> Result<()> {
-    ensure!(found == expected, "{what}: {found:?} instead of {expected:?}");
-    Ok(())
 }

@@ -24,35 +24,35 @@ struct Obstacle {
     name: &'static str,
     create: &'static [&'static str],
     remove: &'static [&'static str],
-    /// A word of the refusal.
-    word: &'static str,
+    /// Words of the refusal.
+    words: &'static [&'static str],
 }
 
-const OBSTACLES: [Obstacle; 7] = [
+const OBSTACLES: [Obstacle; 13] = [
     Obstacle {
         name: "a closed database",
         create: &["CREATE DATABASE attic ALLOW_CONNECTIONS false"],
         remove: &["DROP DATABASE attic"],
-        word: "attic",
+        words: &["attic"],
     },
     Obstacle {
         name: "a prepared transaction",
         create: &["BEGIN; CREATE TABLE pending (); PREPARE TRANSACTION 'payment'"],
         remove: &["ROLLBACK PREPARED 'payment'"],
-        word: "prepared",
+        words: &["prepared"],
     },
     Obstacle {
         name: "a permanent slot",
         create: &["SELECT pg_create_physical_replication_slot('reports')"],
         remove: &["SELECT pg_drop_replication_slot('reports')"],
-        word: "slot",
+        words: &["slot"],
     },
     Obstacle {
         name: "a subscription",
         create: &["CREATE SUBSCRIPTION prices CONNECTION 'dbname=shop' PUBLICATION prices \
                    WITH (connect = false, slot_name = NONE)"],
         remove: &["DROP SUBSCRIPTION prices"],
-        word: "subscription",
+        words: &["subscription"],
     },
     Obstacle {
         name: "a tablespace",
@@ -61,7 +61,7 @@ const OBSTACLES: [Obstacle; 7] = [
             "CREATE TABLESPACE fast LOCATION '/tmp/fast'",
         ],
         remove: &["DROP TABLESPACE fast"],
-        word: "tablespace",
+        words: &["tablespace"],
     },
     // conda-forge lacks TimescaleDB, so another extension takes its name.
     Obstacle {
@@ -71,13 +71,62 @@ const OBSTACLES: [Obstacle; 7] = [
             "UPDATE pg_extension SET extname = 'timescaledb' WHERE extname = 'pg_trgm'",
         ],
         remove: &["DROP EXTENSION timescaledb"],
-        word: "TimescaleDB",
+        words: &["TimescaleDB"],
     },
     Obstacle {
         name: "a removed setting",
         create: &["ALTER SYSTEM SET vacuum_defer_cleanup_age = 10"],
         remove: &["ALTER SYSTEM RESET vacuum_defer_cleanup_age"],
-        word: "vacuum_defer_cleanup_age",
+        words: &["vacuum_defer_cleanup_age"],
+    },
+    Obstacle {
+        name: "in the trial, a removed setting of a database",
+        create: &["ALTER DATABASE postgres SET operator_precedence_warning = on"],
+        remove: &["ALTER DATABASE postgres RESET ALL"],
+        words: &["the database postgres", "operator_precedence_warning", "RESET"],
+    },
+    Obstacle {
+        name: "in the trial, a removed option of an access rule",
+        create: &["COPY (SELECT 'hostssl all all all md5 clientcert=1') \
+                   TO PROGRAM 'cat >>pg_hba.conf'"],
+        remove: &["COPY (SELECT WHERE false) TO PROGRAM 'sed -i /clientcert=1/d pg_hba.conf'"],
+        words: &["clientcert", "pg_hba.conf"],
+    },
+    Obstacle {
+        name: "in the trial, a missing extension",
+        create: &[
+            "CREATE EXTENSION pg_trgm",
+            "UPDATE pg_extension SET extname = 'geocoder' WHERE extname = 'pg_trgm'",
+        ],
+        remove: &["DROP EXTENSION geocoder"],
+        words: &["geocoder (in shop)"],
+    },
+    Obstacle {
+        name: "in the trial, a materialized view that relies on search_path",
+        create: &[
+            "CREATE FUNCTION share(bigint) RETURNS bigint LANGUAGE plpgsql \
+             AS 'BEGIN RETURN $1 / (SELECT count(*) FROM orders); END'",
+            "CREATE MATERIALIZED VIEW shares AS SELECT share(n) FROM orders WHERE n < 9",
+        ],
+        remove: &["DROP FUNCTION share CASCADE"],
+        words: &["the database shop", "public.shares", "SET search_path"],
+    },
+    Obstacle {
+        name: "in the trial, an index that relies on search_path",
+        create: &[
+            "CREATE FUNCTION trimmed(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT trim($1)'",
+            "CREATE FUNCTION label(text) RETURNS text IMMUTABLE LANGUAGE plpgsql \
+             AS 'BEGIN RETURN trimmed($1); END'",
+            "CREATE INDEX ON orders (label(note))",
+        ],
+        remove: &["DROP FUNCTION label, trimmed CASCADE"],
+        words: &["trimmed(text) does not exist", "SET search_path"],
+    },
+    Obstacle {
+        name: "in the trial, a function that a dump omits",
+        create: &["CREATE FUNCTION pg_catalog.answer() RETURNS int LANGUAGE sql AS 'SELECT 42'"],
+        remove: &["DROP FUNCTION pg_catalog.answer"],
+        words: &["function pg_catalog.answer() in the database shop"],
     },
 ];
 
@@ -98,10 +147,10 @@ fn an_upgrade_that_cannot_succeed_leaves_all_rows_on_the_old_version() -> Result
         cases.run("a replica", shop, |c, shop| replica(c, shop));
         cases.run("a removed argument", shop, |c, shop| removed_argument(c, shop));
         cases.run("a slot that is made during the upgrade", shop, |c, shop| late_slot(c, shop));
-        cases.run("an index that relies on search_path", shop, |c, shop| failing_load(c, shop));
+        cases.run("a load that fails at a late row", shop, |c, shop| failing_load(c, shop));
         cases.run("a cut pipe", shop, |c, shop| cut_pipe(c, shop));
         cases.run("a cancel", shop, |c, shop| cancel(c, shop));
-        cases.run_alone("Debian's 15", "debian", debians_column_option);
+        cases.run_alone("in the trial, a newer security release", "debian", column_versions);
         cases.run("too little room", shop, |c, shop| little_room(c, shop, &disk));
         cases.run("the upgrade after all", shop, |c, shop| {
             shop.sql(c, "DROP TABLE IF EXISTS gate")?;
@@ -117,7 +166,7 @@ impl Obstacle {
             statements.iter().try_for_each(|statement| shop.sql(c, statement).map(drop))
         };
         run_all(self.create)?;
-        let refused = shop.refuses(c, &UPGRADE, &[self.word]);
+        let refused = shop.refuses(c, &UPGRADE, self.words);
         refused.and(run_all(self.remove))?;
         is_unchanged(c, shop, 13)
     }
@@ -154,12 +203,12 @@ fn late_slot(c: &Cluster, shop: &mut Shop) -> Result<()> {
     has_words(&error, &["slot"])
 }
 
-/// The schema alone loads, because the function is first called for a row.
+/// The trial passes, because its sample lacks the row for which the function fails.
 fn failing_load(c: &Cluster, shop: &Shop) -> Result<()> {
     let statements = "
         CREATE FUNCTION tidy(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT lower($1)';
         CREATE FUNCTION sort_key(text) RETURNS text IMMUTABLE LANGUAGE plpgsql
-            AS 'BEGIN RETURN tidy($1); END';
+            AS 'BEGIN IF $1 = md5(''1000'') THEN RETURN tidy($1); END IF; RETURN $1; END';
         CREATE INDEX ON orders (sort_key(note))";
     shop.sql(c, statements)?;
     let run = shop.apply(c, &["--upgrade-data"])?.exits(1)?;
@@ -171,8 +220,7 @@ fn failing_load(c: &Cluster, shop: &Shop) -> Result<()> {
 /// `psql` takes the end of its input for the end of the table, and exits with 0.
 fn cut_pipe(c: &Cluster, shop: &mut Shop) -> Result<()> {
     let trial = Trial::hold(c, shop, Phase::Finishing)?;
-    // `pg_dumpall` passes this option to `pg_dump`.
-    let dumps = trial.host.container_processes("-Fp");
+    let dumps = trial.host.container_processes("--create");
     dumps.iter().for_each(ContainerProcess::kill);
     trial.release()?;
     ensure!(!dumps.is_empty(), "no pg_dump has run");
@@ -193,18 +241,22 @@ fn cancel(c: &Cluster, shop: &mut Shop) -> Result<()> {
     has_words(&other_apply.exits(1).context("another apply")?.stderr, &["upgrade"])
 }
 
-/// Some builds of Debian store a column option that version 18 dumps and then rejects.
-fn debians_column_option(c: &Cluster, shop: &mut Shop) -> Result<()> {
+/// The security releases since November 2026 give each column an option that earlier releases reject.
+/// Debian and conda-forge get those releases at different times.
+fn column_versions(c: &Cluster, shop: &mut Shop) -> Result<()> {
     shop.open(c, Debian15)?;
-    let query = "SELECT count(*) FROM pg_attribute WHERE attoptions::text LIKE '%pg_attver%'";
-    if shop.sql(c, query)? == "0" {
-        println!("this build of Debian stores no pg_attver");
+    let query = "SELECT count(*) > 0 FROM pg_attribute WHERE attoptions::text LIKE '%pg_attver%'";
+    let is_stored = shop.sql(c, query)? == "t";
+    let program = "/usr/lib/postgresql/18/bin/postgres";
+    let search = ["run", "--rm", "--network=none", V18.tag(), "grep", "-q", "pg_attver", program];
+    let is_known = c.node(0).host().docker(search).output()?.status.success();
+    if is_known || !is_stored {
+        println!("the two releases agree about pg_attver");
         return shop.upgrade(c, V18);
     }
     shop.set_image(V18);
-    let run = shop.apply(c, &["--upgrade-data"])?.exits(1)?;
-    is_unchanged(c, shop, 15)?;
-    has_words(&run.stderr, &["pg_attver", "PostgreSQL 15"])
+    shop.refuses(c, &UPGRADE, &["the database shop", "pg_attver", "newest minor version"])?;
+    is_unchanged(c, shop, 15)
 }
 
 fn little_room(c: &Cluster, shop: &Shop, disk: &SmallDisk) -> Result<()> {
