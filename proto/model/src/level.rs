@@ -396,6 +396,23 @@ pub const RESTART_EVENTS: u32 = 9;
 /// Upgrades of PostgreSQL's data, and rollbacks with data.
 pub const DATA_UPGRADES: u32 = 9;
 
+/// A run that passes options to any image of [`crate::database::Database`] counts as a second server.
+pub const KNOWN_SERVERS: u32 = 10;
+
+/// A deletion without volumes keeps the anonymous ones too, and the secrets and configs of data that
+/// stays. A later deletion with volumes removes all that.
+pub const DELETED_DEPLOYMENTS: u32 = 10;
+
+/// The anonymous volumes of a known database tie its replica to their node, and never expire.
+pub const ANONYMOUS_DATABASES: u32 = 10;
+
+/// Enables [`crate::entity::Deployment::rejected_images`]. An apply keeps the image of a database, and
+/// every node understands `--pull always`, which overrides both.
+pub const KEPT_IMAGES: u32 = 10;
+
+/// The stored layouts of a followed tag have [`crate::data::ImageLayout::c_library`].
+pub const C_LIBRARIES: u32 = 10;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 7] = [
     ((0, 1, 0), 1),

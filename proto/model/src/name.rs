@@ -35,6 +35,12 @@ pub fn replica_in(deployment: &DeploymentName, service: &ServiceName, slot: &Slo
     }
 }
 
+/// Returns the name under which users see all anonymous volumes of a replica. Only their node has the
+/// full name of each.
+pub fn anonymous_volumes(replica: &ReplicaId) -> String {
+    format!("jaco_{replica}_*")
+}
+
 /// Returns the id of an instance, which is also the name of its container.
 pub fn instance_id(replica: &ReplicaId, generation: Generation) -> InstanceId {
     InstanceId { replica: replica.clone(), generation }

@@ -55,6 +55,22 @@ pub fn major_in_tag(repository: &str, tag: &str) -> Option<u32> {
     digits.parse().ok().filter(|major| is_whole && PLAUSIBLE_MAJORS.contains(major))
 }
 
+/// Names the C library of the official image, or of one that is built on it, from its variables.
+///
+/// The Debian images have the version of their package, such as `16.4-1.pgdg120+1` or `17.6-1.pgdg13+1`,
+/// and each release of Debian has one version of glibc. The Alpine images are compiled from an archive,
+/// whose checksum they have.
+pub fn c_library(variable: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let version = variable("PG_VERSION")?;
+    let Some((_, package)) = version.split_once("pgdg") else {
+        return variable("PG_SHA256").map(|_| "musl".to_owned());
+    };
+    let number: u32 = package.split('+').next()?.parse().ok()?;
+    // Older packages count the releases in tens.
+    let release = if number >= 80 { number / 10 } else { number };
+    Some(format!("the glibc of Debian {release}"))
+}
+
 /// Returns true for the title of a process that a server starts only after it has replayed its own WAL:
 /// the WAL writer, or in a replica the WAL receiver. Before PostgreSQL 11, their names had a space.
 pub fn follows_recovery(title: &[u8]) -> bool {
@@ -84,6 +100,25 @@ mod tests {
             ("postgres: walreceiver streaming 0/3000148\0", true),
         ] {
             assert_eq!(follows_recovery(title.as_bytes()), is_after, "{title:?}");
+        }
+    }
+
+    #[test]
+    fn the_variables_of_the_official_images_name_their_c_library() {
+        for (variables, library) in [
+            ("PG_VERSION=11.16-1.pgdg90+1", Some("the glibc of Debian 9")),
+            ("PG_VERSION=16.4-1.pgdg120+2", Some("the glibc of Debian 12")),
+            ("PG_VERSION=16.10-1.pgdg12+1", Some("the glibc of Debian 12")),
+            ("PG_VERSION=16.10-1.pgdg13+1", Some("the glibc of Debian 13")),
+            ("PG_VERSION=16.10 PG_SHA256=de84", Some("musl")),
+            ("PG_VERSION=16.10", None),
+            ("PG_MAJOR=16", None),
+        ] {
+            let variable = |name: &str| {
+                let mut pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
+                pairs.find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())
+            };
+            assert_eq!(c_library(variable).as_deref(), library, "{variables}");
         }
     }
 

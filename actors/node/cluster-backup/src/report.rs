@@ -29,7 +29,7 @@ pub struct Report {
     pub missing: Vec<String>,
     /// After a restore, the data that replicas wait for.
     pub waiting: Vec<WaitingData>,
-    /// After a restore, the services with anonymous volumes, which no record ties to a host.
+    /// After a restore, the services with anonymous volumes that do not wait for their host.
     pub starts_empty: Vec<String>,
     /// After a restore, the names of the valid tokens.
     pub tokens: Vec<String>,
@@ -82,19 +82,29 @@ impl Report {
             deployment: lost.deployment.to_string(),
             name: lost.name,
         });
-        let current = state.deployments.keys().filter_map(|name| state.current(name));
-        let anonymous = current.flat_map(|record| {
-            record
-                .with_anonymous_volumes
-                .iter()
-                .map(|service| format!("{}/{service}", record.spec.name))
-        });
+        let mut databases = state.unused_anonymous();
+        databases.retain(|unused| unused.is_lost);
+        let waiting = waiting.chain(databases.iter().map(|lost| WaitingData {
+            host: host_of(state, lost.node),
+            deployment: lost.deployment.to_string(),
+            name: lost.name(),
+        }));
+        let mut starts_empty = Vec::new();
+        for record in state.deployments.keys().filter_map(|name| state.current(name)) {
+            let name = &record.spec.name;
+            for service in &record.with_anonymous_volumes {
+                if !databases.iter().any(|lost| lost.deployment == name && lost.service == service)
+                {
+                    starts_empty.push(format!("{name}/{service}"));
+                }
+            }
+        }
         let tokens = state.tokens.values().filter(|token| token.is_live(now));
         let outward = cluster_channels(state).chain(cluster_providers(state));
         Report {
             epoch: state.lineage().epoch,
             waiting: waiting.collect(),
-            starts_empty: anonymous.collect(),
+            starts_empty,
             tokens: tokens.map(|token| token.identity.to_string()).collect(),
             settings: Vec::from_iter(settings(head)),
             channels_and_providers: outward.map(|(_, setting)| setting.key.clone()).collect(),

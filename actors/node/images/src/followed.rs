@@ -6,7 +6,7 @@ use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
 use jaco_model::image::familiar;
 use jaco_model::spec::PullPolicy;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use jaco_runtime::{Lookup, WantedImage};
 use jaco_views::ProjectFiles;
 
@@ -49,7 +49,9 @@ impl Images {
             let message = format!("{reference}: the image was removed before it could be read");
             Fault::new(ErrorCode::ImagePullFailed, message).with_image(reference)
         })?;
-        // The state stores this layout, and a node of 0.8.0 would drop that field.
-        Ok(ImageLayout { postgres_major: None, ..layout })
+        // The state stores this layout, and older nodes would drop these fields.
+        let is_stored = self.state().feature_level() >= level::C_LIBRARIES;
+        let c_library = if is_stored { layout.c_library } else { None };
+        Ok(ImageLayout { postgres_major: None, c_library, ..layout })
     }
 }

@@ -1,6 +1,7 @@
-//! The part of an image that decides where its containers keep data.
+//! The part of an image that decides where its containers keep data, and whether they can read it.
 
-use jaco_postgres::container::{DATA_VARIABLE, MAJOR_VARIABLE};
+use crate::ServiceName;
+use jaco_postgres::container::{DATA_VARIABLE, MAJOR_VARIABLE, c_library};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -16,6 +17,9 @@ pub struct ImageLayout {
     /// Its `PG_MAJOR`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub postgres_major: Option<String>,
+    /// The C library of its PostgreSQL, such as `musl`, if its variables tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub c_library: Option<String>,
 }
 
 impl ImageLayout {
@@ -31,7 +35,23 @@ impl ImageLayout {
             volumes: paths.filter(|path| path.starts_with('/')).cloned().collect(),
             pgdata: variable(DATA_VARIABLE),
             postgres_major: variable(MAJOR_VARIABLE),
+            c_library: c_library(variable),
         }
+    }
+
+    /// Describes the risk to a service's data if the image `next` has another C library.
+    ///
+    /// PostgreSQL sorts text with that library. An index that was built in another order misses rows,
+    /// and lets duplicates into a unique column.
+    pub fn collation_change(&self, next: &ImageLayout, service: &ServiceName) -> Option<String> {
+        let (old, new) = self.c_library.as_ref().zip(next.c_library.as_ref())?;
+        if old == new {
+            return None;
+        }
+        Some(format!(
+            "{service} goes from {old} to {new}, which may sort text differently; its indexes can \
+             miss rows until you run `REINDEX DATABASE` in each database"
+        ))
     }
 }
 
@@ -47,6 +67,7 @@ mod tests {
             volumes: ["/pg".into()].into(),
             pgdata: Some("/pg/18".into()),
             postgres_major: Some("18".into()),
+            c_library: None,
         };
         assert_eq!(ImageLayout::of_config(&config), expected);
         assert_eq!(ImageLayout::of_config(&json!({ "Volumes": null })), ImageLayout::default());

@@ -27,7 +27,8 @@ pub struct Replica {
     pub waiting: Option<Fault>,
     /// Finished instances, newest last, at most [`Replica::PAST_KEPT`].
     pub past: Vec<Instance>,
-    /// The node on which a restore has put the slot's data since its last placement.
+    /// The node that has the slot's data, if its instances do not tell: that of a restore since its last
+    /// placement, that of its retired volumes, or the removed node of a database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_on: Option<NodeId>,
 }

@@ -39,6 +39,10 @@ pub struct Deployment {
     /// The digests that a person has rolled back and that have not run since, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rolled_back_images: Vec<String>,
+    /// The digest that the last rollback has taken away from an image reference, by that reference. An
+    /// apply that finds the tag still there keeps the image that runs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rejected_images: BTreeMap<String, String>,
     /// Written by the leader, from [`crate::level::SURVIVAL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promise: Option<Promise>,
@@ -63,19 +67,27 @@ pub struct FormerHome {
     pub left_in: Revision,
 }
 
-/// A service that a revision has removed, and whose anonymous volumes stay for its return.
+/// A service that a revision or a deletion has removed, and whose anonymous volumes stay for its return.
+/// A database also has this record for the replicas that it has lost by scaling down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetiredService {
     pub removed_at: WallMs,
     /// The node that has the volumes of each replica.
     pub homes: BTreeMap<ReplicaId, NodeId>,
+    /// The volumes have the files of a known database.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_database: bool,
 }
 
 impl RetiredService {
     pub const DAYS_KEPT: u64 = 7;
 
-    pub fn expires_at(&self) -> WallMs {
-        self.removed_at.after(Millis::secs(RetiredService::DAYS_KEPT * 86_400))
+    /// Returns `None` while it has the volumes of a database, which only a user removes.
+    pub fn expires_at(&self) -> Option<WallMs> {
+        if self.is_database && !self.homes.is_empty() {
+            return None;
+        }
+        Some(self.removed_at.after(Millis::secs(RetiredService::DAYS_KEPT * 86_400)))
     }
 }
 

@@ -23,7 +23,7 @@ pub struct VolumeSpec {
     /// All replicas use one volume, on the node that holds it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
-    /// The project's `standby` or `backup` has set `shared`, which later revisions keep.
+    /// An apply has set `shared` for a file that leaves it open. Later revisions keep it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_by_project: bool,
     /// If set, the volume of a lost node is replaced by an empty one after this delay.

@@ -34,8 +34,8 @@ macro_rules! removal_verb {
             /// the deployments to remove
             #[argh(positional, arg_name = "DEPLOYMENT")]
             deployments: Vec<String>,
-            /// also delete their volumes with the data, and their kept logs; host directories, and
-            /// volumes that JACO has taken over, stay
+            /// also delete their volumes with the data, their secrets and their kept logs; host
+            /// directories, and volumes that JACO has taken over, stay
             #[argh(switch)]
             volumes: bool,
             /// return as soon as the cluster has accepted the change

@@ -162,11 +162,11 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             if let Some(time) = &volume.expires_at {
                 return Some(format!("anonymous, expires {}", short_time(globals, time)));
             }
-            if volume.left_by.is_some() {
-                return Some("anonymous".to_owned());
-            }
             if volume.lost {
                 return Some("node removed".to_owned());
+            }
+            if volume.left_by.is_some() {
+                return Some("anonymous".to_owned());
             }
             if let Some(node) = &volume.moving_to {
                 return Some(format!("moving to {node}"));

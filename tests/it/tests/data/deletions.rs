@@ -20,6 +20,44 @@ fn data_is_given_up_only_on_request() -> Result<()> {
     })
 }
 
+#[test]
+fn a_database_without_volumes_outlasts_its_deletion() -> Result<()> {
+    with_cluster("down", 1, 1, |c| {
+        c.lab().import_postgres()?;
+        let node = c.node(0);
+        store(node, &["secret", "create", "password", "--deployment", "shop"], "hush")?;
+        let db = probe(json!({
+            "image": "postgres:15",
+            "environment": { "POSTGRES_PASSWORD_FILE": "/run/secrets/password" },
+            "secrets": ["password"],
+        }));
+        let secrets = json!({ "password": { "external": true } });
+        let stack = node.deploy("shop", json!({ "services": { "db": db }, "secrets": secrets }))?;
+        // The server that creates the database does not listen on TCP.
+        let runs = |statement: &str| {
+            let script =
+                r#"PGPASSWORD=$(cat /run/secrets/password) psql -h 127.0.0.1 -U postgres -c "$0""#;
+            until_true(statement, TIMEOUT, || {
+                Ok(node.jaco(&["exec", "shop/db", "sh", "-c", script, statement])?.code == Some(0))
+            })
+        };
+        runs("CREATE TABLE orders ()")?;
+
+        let run = node.jaco(&["down", "shop"])?.exits(0)?;
+        ensure!(run.stderr.contains("notice: JACO keeps secret password"), "{run:?}");
+        ensure!(names(&node.ok(&["volume", "ls"])?, |_| true) == ["jaco_shop-db-0_*"]);
+        node.apply(&stack)?;
+        runs("TABLE orders")?;
+
+        node.ok(&["down", "shop"])?;
+        node.ok(&["down", "shop", "--volumes", "--yes"])?;
+        ensure!(node.ok(&["secret", "ls"])? == json!([]));
+        until_true("the anonymous volume to go", TIMEOUT, || {
+            Ok(!node.engine().get("/volumes")?.to_string().contains("jaco_shop-db"))
+        })
+    })
+}
+
 fn store(node: &Node, verb: &[&str], value: &str) -> Result<()> {
     Run::of(node.command(verb).args(["--from-env", "VALUE"]).env("VALUE", value))?
         .exits(0)

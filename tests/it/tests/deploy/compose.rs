@@ -137,6 +137,8 @@ fn versions_roll_and_come_back(c: &Cluster) -> Result<()> {
     ensure!(c.node(0).fails(1, &["secret", "rm", "api-token", "--yes"])?["code"] == "in_use");
     c.node(0).ok(&["delete", "files", "--yes"])?;
     c.node(0).ok(&["secret", "rm", "api-token", "--yes"])?;
+    ensure!(c.node(0).ok(&["config", "ls"])?[0]["name"] == "motd");
+    c.node(0).ok(&["delete", "files", "--volumes", "--yes"])?;
     ensure!(c.node(0).ok(&["config", "ls"])? == json!([]));
     until_true("the anonymous volume to go", TIMEOUT, || {
         Ok(!c.node(other.0).engine().get("/volumes")?.to_string().contains("jaco_files-"))

@@ -3,6 +3,8 @@
 //!
 //! A new type needs a field in [`State`], a row here and an [`Entity`] implementation. A released
 //! row never changes, and rows keep their order, which is that of the sections of a snapshot.
+//!
+//! Long because it is the one list of all types.
 
 mod data;
 mod follow;
@@ -12,7 +14,7 @@ mod settings;
 use crate::record::{AuditLine, Counter, RequestRecord};
 use crate::state_hash::{DigestSum, forget_text, keep_facts};
 use crate::store::{Entity, Stored, Table, Visit, index_insert, index_remove};
-use crate::{LogErasure, ServiceKey, State};
+use crate::{DeletedDeployment, LogErasure, ServiceKey, State};
 use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
@@ -132,6 +134,8 @@ entities! {
         image_follows[DeploymentName] = |follow| follow.deployment.clone();
     LogErasure: 60, "log_erasures", 8,
         log_erasures[DeploymentName] = |erasure| erasure.deployment.clone();
+    DeletedDeployment: 61, "deleted_deployments", 8,
+        deleted_deployments[DeploymentName] = |deleted| deleted.name.clone();
 }
 
 impl Entity for ScopeRecord {}

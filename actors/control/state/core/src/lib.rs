@@ -13,6 +13,7 @@
 
 mod state;
 
+mod deleted_deployment;
 mod entities;
 mod free_blocks;
 mod log_erasure;
@@ -29,6 +30,7 @@ mod snapshot;
 
 pub use apply::deploy::spec_hash::spec_hash;
 pub use apply::{Applied, apply, apply_members, require_scope};
+pub use deleted_deployment::DeletedDeployment;
 pub use free_blocks::FreeBlocks;
 pub use injected_bugs::{InjectedBug, inject_bug, is_injected};
 pub use invariants::Violation;
@@ -43,6 +45,7 @@ pub use rules::cluster::secret_settings::AcmeSettings;
 pub use rules::cluster::work::{
     Work, WorkEntity, containerless_work, disruption_of, operation_work,
 };
+pub use rules::data::anonymous_data::UnusedAnonymous;
 pub use rules::data::auto_promotion::AutoObstacle;
 pub use rules::data::backup_times::backup_retry_at;
 pub use rules::data::data_group::DataGroup;

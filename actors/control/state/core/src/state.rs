@@ -1,5 +1,6 @@
 //! [`State`]: all entities, their indexes and basic lookups.
 
+use crate::deleted_deployment::DeletedDeployment;
 use crate::free_blocks::FreeBlocks;
 use crate::log_erasure::LogErasure;
 use crate::record::{AuditLine, Counter, RequestRecord};
@@ -127,6 +128,8 @@ pub struct State {
     pub cluster_backups: OrdMap<(), Arc<ClusterBackup>>,
     /// The latest deployments that were deleted with their volumes.
     pub log_erasures: OrdMap<DeploymentName, Arc<LogErasure>>,
+    /// The deployments that were deleted without their volumes, while something of them is left.
+    pub deleted_deployments: OrdMap<DeploymentName, Arc<DeletedDeployment>>,
     /// Index: runs by service, oldest first.
     pub(crate) runs_by_service: OrdMap<ServiceKey, OrdSet<(u64, RunId)>>,
     /// Index: the runs that have not ended, oldest first.

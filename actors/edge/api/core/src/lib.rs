@@ -23,6 +23,7 @@ pub mod advice;
 mod approvals;
 mod compile;
 mod decide;
+pub mod deletion;
 pub mod disk;
 pub mod entry;
 pub mod follows;

@@ -1,5 +1,6 @@
 //! The data of services: volumes, their backups and copies, moves and standbys.
 
+pub(crate) mod anonymous_volumes;
 pub(crate) mod moves;
 pub(crate) mod set_aside;
 pub(crate) mod standbys;

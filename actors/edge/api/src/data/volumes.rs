@@ -3,7 +3,7 @@
 //! A host path of a removed node counts as a volume while a replica waits for it.
 
 use crate::cluster::nodes::find_node;
-use crate::data::{standbys, volume_copies};
+use crate::data::{anonymous_volumes, standbys, volume_copies};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field, not_found};
@@ -20,7 +20,7 @@ impl Handle for ListVolumes {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<VolumeView>> {
         let state = api.state()?;
         let mut rows = volume_copies::listed(&state, all(&state));
-        rows.extend(left_anonymous(&state));
+        rows.extend(anonymous_volumes::listed(&state));
         standbys::complete_volumes(&api, &state, &mut rows).await;
         Ok(rows)
     }
@@ -31,7 +31,9 @@ impl Handle for RemoveVolume {
         let prepare = async {
             let state = api.state()?;
             let host = self.query.node.as_deref();
-            check_not_anonymous(&state, &self.name)?;
+            if let Some(removal) = anonymous_volumes::removal(&state, &self.name, host)? {
+                return Ok(removal);
+            }
             let missing = || volume_copies::missing(&state, &self.name, host);
             if let Some(number) = self.query.copy.or_else(missing) {
                 return Ok(volume_copies::removal(&state, &self.name, number, host)?);
@@ -110,40 +112,6 @@ fn all(state: &State) -> impl Iterator<Item = (NodeId, VolumeView)> {
         (lost.node, view)
     });
     volumes.chain(paths)
-}
-
-/// Describes the anonymous volumes that replicas have left. Only their nodes have their full names.
-fn left_anonymous(state: &State) -> Vec<VolumeView> {
-    let mut rows = Vec::new();
-    for deployment in state.deployments.values() {
-        let Some(current) = state.current(&deployment.name) else { continue };
-        for (replica, homes) in &deployment.former_homes {
-            for home in homes.iter().filter(|home| state.nodes.contains_key(&home.node)) {
-                let is_declared = current.spec.services.contains_key(&home.service);
-                let retired =
-                    if is_declared { None } else { deployment.retired.get(&home.service) };
-                rows.push(VolumeView {
-                    name: format!("jaco_{replica}_*"),
-                    deployment: deployment.name.to_string(),
-                    host: host_of(state, &home.node),
-                    driver: "local".to_owned(),
-                    role: CopyRole::Retired,
-                    left_by: Some(replica.to_string()),
-                    expires_at: retired.map(|retired| retired.expires_at().to_string()),
-                    ..VolumeView::default()
-                });
-            }
-        }
-    }
-    rows
-}
-
-fn check_not_anonymous(state: &State, name: &str) -> Result<(), Fault> {
-    if left_anonymous(state).iter().all(|row| row.name != name) {
-        return Ok(());
-    }
-    let message = format!("{name} stands for anonymous volumes, which go only with their service");
-    Err(Fault::new(ErrorCode::Conflict, message))
 }
 
 pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {

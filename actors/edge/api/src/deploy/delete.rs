@@ -6,6 +6,7 @@ use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use crate::server::target::find_deployment;
+use jaco_api_core::deletion::kept_notices;
 use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
 use jaco_endpoints::view::{DeletedView, DirectoryView};
 use jaco_endpoints::{DeleteDeployment, PlanDelete};
@@ -16,7 +17,7 @@ use jaco_model::name::is_deployment_name;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_queries::closed_routes;
 use jaco_reports::nodes_to_clear;
-use jaco_state::{State, host_of};
+use jaco_state::{State, UnusedAnonymous, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -26,8 +27,10 @@ impl Handle for DeleteDeployment {
         let prepare = async {
             let state = api.state()?;
             // A retry without a receipt is recognised by its command, even if the deployment is gone.
-            let deployment = if state.requests.contains_key(&request.id) {
-                DeploymentName::new(name.as_str())
+            let named = DeploymentName::new(name.as_str());
+            let has_remains = query.volumes && state.has_remains(&named);
+            let deployment = if state.requests.contains_key(&request.id) || has_remains {
+                named
             } else if query.volumes && !state.deployments.contains_key(name.as_str()) {
                 return Ok(prepare_erasure(&api, &state, &request, &name).await?);
             } else {
@@ -48,8 +51,11 @@ impl Handle for DeleteDeployment {
 impl Handle for PlanDelete {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<DeletedView> {
         let state = api.state()?;
-        let deployment = find_deployment(&state, &self.name)?;
         let volumes = self.query.volumes;
+        let mut deployment = DeploymentName::new(self.name.as_str());
+        if !volumes || !state.has_remains(&deployment) {
+            deployment = find_deployment(&state, &self.name)?;
+        }
         let view = view(&api, &state, &deployment, volumes);
         let work = api.work_met_by(&[Command::Delete { deployment, volumes }]).await;
         Ok(DeletedView { work, ..view })
@@ -153,22 +159,31 @@ fn view(api: &Api, state: &State, deployment: &DeploymentName, with_volumes: boo
         ..DeletedView::default()
     };
     view.warnings.extend(diverged_warnings(state, deployment));
-    if !with_volumes {
-        view.warnings.extend(numbered_volumes(state, deployment));
-        view.warnings.extend(moved_paths(state, deployment));
-    }
     if with_volumes {
-        let own = state.volumes.values().filter(|volume| volume.deployment == *deployment);
-        let (kept, removed): (Vec<_>, Vec<_>) =
-            own.map(|volume| volumes::view(state, volume)).partition(|volume| volume.adopted);
-        view.volumes_removed = removed.into_iter().map(|volume| volume.name).collect();
-        view.volumes_kept = kept;
+        let is_gone = !state.deployments.contains_key(deployment);
+        let remaining = Vec::from_iter(state.remaining_volumes(deployment));
+        for volume in state.volumes.values().filter(|volume| volume.deployment == *deployment) {
+            let row = volumes::view(state, volume);
+            if row.adopted {
+                view.volumes_kept.push(row);
+            } else if !is_gone || remaining.contains(&&**volume) {
+                view.volumes_removed.push(row.name);
+            }
+        }
+        let mut anonymous = state.unused_anonymous();
+        anonymous.retain(|unused| unused.deployment == deployment);
+        view.volumes_removed.extend(anonymous.iter().map(UnusedAnonymous::name));
         view.directories_kept = directories(state, deployment).into_iter().collect();
-    } else if state.standbys_of(deployment).next().is_some()
-        && let Ok(after) =
-            api.preview(&Command::Delete { deployment: deployment.clone(), volumes: false })
-    {
-        view.warnings.extend(deletion_warnings(state, &after, deployment));
+        return view;
+    }
+    view.warnings.extend(numbered_volumes(state, deployment));
+    view.warnings.extend(moved_paths(state, deployment));
+    let command = Command::Delete { deployment: deployment.clone(), volumes: false };
+    if let Ok(after) = api.preview(&command) {
+        if state.standbys_of(deployment).next().is_some() {
+            view.warnings.extend(deletion_warnings(state, &after, deployment));
+        }
+        view.warnings.extend(kept_notices(&after, deployment));
     }
     view
 }

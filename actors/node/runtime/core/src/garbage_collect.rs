@@ -26,6 +26,7 @@ impl GarbageCollector {
     pub(crate) fn state_changed(&mut self, before: Option<&State>, state: &State, node: &NodeId) {
         self.is_requested |= before.is_none_or(|before| {
             !state.deployments.ptr_eq(&before.deployments)
+                || !state.deleted_deployments.ptr_eq(&before.deleted_deployments)
                 || !state.volumes.ptr_eq(&before.volumes)
                 || state.replicas.len() < before.replicas.len()
                 || !state.has_same_neighbours(before, node)

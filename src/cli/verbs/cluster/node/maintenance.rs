@@ -91,11 +91,14 @@ pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome
             }
             notice(
                 globals,
-                &format!("Moving {replica}, unless a named volume keeps it on {}", verb.host),
+                &format!(
+                    "Moving {replica}, unless a named volume or its database keeps it on {}",
+                    verb.host
+                ),
             );
         } else {
-            let advice = "unless a named volume keeps it there, --apply-now or its next container \
-                          moves it, without its anonymous volumes and host directories";
+            let advice = "unless a named volume or its database keeps it there, --apply-now or its \
+                          next container moves it, without its anonymous volumes and host directories";
             notice(globals, &format!("{replica} no longer fits {}; {advice}", verb.host));
         }
     }

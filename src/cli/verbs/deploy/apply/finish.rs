@@ -78,5 +78,6 @@ fn watch_rollout(
 /// Prints a warning with its hint.
 pub(crate) fn print_warning(globals: &Globals, warning: &Fault) {
     let hint = warning.detail("hint").map(|hint| format!(" ({hint})")).unwrap_or_default();
-    guards::print_warning_line(globals, warning, &format!("warning: {}{hint}", warning.message));
+    let label = if warning.is_notice() { "notice" } else { "warning" };
+    guards::print_warning_line(globals, warning, &format!("{label}: {}{hint}", warning.message));
 }

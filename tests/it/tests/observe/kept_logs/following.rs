@@ -52,8 +52,7 @@ fn after_deletion(node: &Node) -> Result<()> {
     node.ok(&["delete", "shop", "--yes"])?;
     is_whole(&node.jaco(&whole_run)?, &[1203])?;
     is_whole(&node.jaco(&["logs", "shop", "--since", "1h"])?, &[LONG, 101, 102, 103, 104, 105])?;
-    let again = node.jaco(&["delete", "shop", "--volumes", "--yes"])?;
-    ensure!(again.code != Some(0) && again.stderr.contains("kept logs of it"), "{again:?}");
+    node.ok(&["delete", "shop", "--volumes", "--yes"])?;
     until_true("the removal of the logs", TIMEOUT, || {
         Ok(files_below(&kept_directory(node))?.is_empty())
     })

@@ -39,6 +39,9 @@ pub fn nodes_to_clear<'a>(
     if with_volumes {
         let own = state.volumes.values().filter(|volume| volume.deployment == *name);
         nodes.extend(own.filter(|volume| !state.is_adopted(volume)).map(|volume| &volume.node));
+        let anonymous = state.unused_anonymous().into_iter();
+        nodes
+            .extend(anonymous.filter(|unused| unused.deployment == name).map(|unused| unused.node));
     }
     nodes.retain(|node| state.nodes.contains_key(*node));
     nodes

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | of a global service | never; it returns with its node |
 //! | with local volumes on the node | once all of them may be recreated (`recreate`) |
+//! | with a database in anonymous volumes | never |
 //! | that writes to a host directory | if `on_node_loss` sets a grace period |
 //! | with `on_node_loss: wait` | never |
 //! | of a singleton | once its lease has expired; never without a lease |
@@ -32,6 +33,7 @@ use crate::pass::slot_view::SlotView;
 use crate::pass::snapshot::Snapshot;
 use crate::pass::timers::VisitTimers;
 use jaco_model::entity::{Instance, InstanceState, Node, NodeStatus};
+use jaco_model::name::anonymous_volumes;
 use jaco_model::spec::{NodeLossAction, PlacementPolicy, VolumeSpec};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_queries::awaited_promotion;
@@ -160,7 +162,7 @@ fn awaits_down_node(
         let why = if is_down { "which is down" } else { "whose Docker is down" };
         return Some(data_unavailable(node, &data, why));
     }
-    // An anonymous volume alone makes no replica wait, unless it has a standby.
+    // Any other anonymous volume makes no replica wait, unless it has a standby.
     let deployment = &service.deployment.name;
     if let Some(reason) = awaited_promotion(snapshot.state, deployment, service.spec, &slot.slot) {
         return Some(reason);
@@ -193,6 +195,9 @@ fn data_on(
         if is_there && (service.job.is_some() || !may_recreate(snapshot, volume, node, revisit)) {
             return Some(name);
         }
+    }
+    if service.database_home(snapshot.state, slot) == Some(&node.id) {
+        return Some(anonymous_volumes(&slot.id));
     }
     let file = written_files::path_on(snapshot.state, service, &node.id);
     file.or(service.spec.data_directory().map(str::to_owned))

@@ -17,7 +17,7 @@
 use crate::proposal_timer::timestamp;
 use jaco_kit_core::{Mono, Now};
 use jaco_model::command::{DataStep, Step};
-use jaco_model::entity::{DataOperation, DataPhase, DataWork, Deployment, MoveWork};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, MoveWork};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use jaco_queries::{backup_turn_since, next_backup_step};
 use jaco_state::{State, host_of};
@@ -64,6 +64,7 @@ impl Backups {
             && old.volume_copies.ptr_eq(&state.volume_copies)
             && old.standbys.ptr_eq(&state.standbys)
             && old.deployments.ptr_eq(&state.deployments)
+            && old.deleted_deployments.ptr_eq(&state.deleted_deployments)
             && old.replicas.ptr_eq(&state.replicas)
             && old.volumes.ptr_eq(&state.volumes)
             && old.nodes.ptr_eq(&state.nodes)
@@ -118,16 +119,16 @@ fn coming_steps(state: &State) -> Vec<(WallMs, DataStep)> {
                 steps.push((at, DataStep::Expire(copy.key.clone())));
             }
         }
-        steps.extend(state.deployments.values().flat_map(|deployment| expiries(deployment)));
+        steps.extend(expiries(state));
     }
     steps.sort_by_key(|(at, _)| *at);
     steps
 }
 
-fn expiries(deployment: &Deployment) -> impl Iterator<Item = (WallMs, DataStep)> {
-    deployment.retired.iter().map(|(service, retired)| {
-        let deployment = deployment.name.clone();
-        (retired.expires_at(), DataStep::ExpireService { deployment, service: service.clone() })
+fn expiries(state: &State) -> impl Iterator<Item = (WallMs, DataStep)> {
+    state.retired_services().filter_map(|(name, service, retired)| {
+        let step = DataStep::ExpireService { deployment: name.clone(), service: service.clone() };
+        Some((retired.expires_at()?, step))
     })
 }
 

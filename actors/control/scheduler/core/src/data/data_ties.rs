@@ -59,6 +59,8 @@ pub(crate) struct DataTies<'a> {
     pub(crate) written_files: Vec<&'a Volume>,
     pub(crate) has_anonymous_volumes: bool,
     pub(crate) homes: BTreeMap<&'a ReplicaId, Home<'a>>,
+    /// The slots that have a database in anonymous volumes, each with their name and node.
+    pub(crate) databases: BTreeMap<Slot, (String, &'a NodeId)>,
 }
 
 /// The member on which a slot has left its data.
@@ -85,6 +87,7 @@ pub(crate) fn data_ties<'a>(
         written_files: state.written_files_of(&record.spec.name, service),
         has_anonymous_volumes: record.with_anonymous_volumes.contains(&service.name),
         homes: BTreeMap::new(),
+        databases: BTreeMap::new(),
     };
     for (replica, last) in slots {
         let member = |node| member_or_heir(state, node, service, replica);

@@ -10,7 +10,8 @@
 //! | any, and it is a member of the project's group | on the node of that group |
 //! | none, but it writes to a host directory | on its last node, or that of the service that wrote there |
 //! | none, but its data links it to other services | on their node |
-//! | none, but it has anonymous volumes | on its last node, unless down, drained or excluded |
+//! | none, but it has a database in anonymous volumes | on their node |
+//! | none, but it has other anonymous volumes | on its last node, unless down, drained or excluded |
 //! | one on a node down for longer than `recreate` | anywhere, with a new volume; a job waits |
 //! | its own was on a removed node | nowhere, until it is adopted or given up |
 //!
@@ -72,6 +73,7 @@ pub(crate) fn volume_affinity<'a>(
     let directories = directories.filter_map(|(path, holders)| search.of_directory(path, holders));
     let (strict, loose): (Vec<_>, Vec<_>) = volumes
         .chain(directories)
+        .chain(search.of_database())
         .chain(search.of_project())
         .partition(|requirement| requirement.is_strict);
     if let Some(affinity) = search.combine(&strict) {
@@ -157,6 +159,15 @@ impl<'a> Search<'_, 'a> {
             ProjectPlace::Lost(part) => (part.as_str(), Demand::Lost),
         };
         Some(Requirement { name: name.to_owned(), demand, is_strict: true })
+    }
+
+    fn of_database(&self) -> Option<Requirement> {
+        let (name, home) = self.selector.ties.databases.get(self.request.slot)?;
+        let demand = match self.cluster.index_of(home) {
+            Some(node) => Demand::AnyOf(BTreeSet::from([node])),
+            None => Demand::Lost,
+        };
+        Some(Requirement { name: name.clone(), demand, is_strict: true })
     }
 
     fn of_volume(&self, volume: &VolumeSpec) -> Option<Requirement> {

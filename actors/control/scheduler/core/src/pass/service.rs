@@ -5,6 +5,7 @@ use crate::pass::decisions::Rollouts;
 use crate::pass::slot_view::{DesiredSpec, SlotView};
 use crate::placement::requirements::ReplicaDemand;
 use crate::placement::select_node::NodeSelector;
+use jaco_model::NodeId;
 use jaco_model::entity::{Deployment, Replica, RevisionRecord};
 use jaco_model::spec::{JobSpec, ServiceSpec};
 use jaco_state::{ServiceKey, State};
@@ -73,6 +74,15 @@ impl<'a> Service<'a> {
     /// Returns true if `jaco stop` has stopped the service.
     pub(crate) fn is_stopped(&self) -> bool {
         self.deployment.stopped.contains(&self.spec.name)
+    }
+
+    /// Returns the node of the anonymous volumes in which a slot has a database.
+    pub(crate) fn database_home<'s>(
+        &self,
+        state: &'s State,
+        slot: &SlotView<'_>,
+    ) -> Option<&'s NodeId> {
+        state.database_home(&self.deployment.name, &self.spec.name, &slot.id)
     }
 
     pub(crate) fn count_slots(&self, counts: impl Fn(&SlotView<'a>) -> bool) -> u32 {

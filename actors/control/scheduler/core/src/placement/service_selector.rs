@@ -9,6 +9,7 @@ use crate::placement::capacity::{ClusterCapacity, NodeIndex};
 use crate::placement::select_node::NodeSelector;
 use jaco_model::NodeId;
 use jaco_model::entity::Replica;
+use jaco_model::name::anonymous_volumes;
 use jaco_state::{ServiceKey, State};
 use std::collections::BTreeMap;
 
@@ -31,6 +32,9 @@ pub(crate) fn build<'a>(
             for node in slot.active().filter_map(|instance| cluster.index_of(&instance.node)) {
                 selector.count(&slot.slot, node);
             }
+        }
+        if let Some(node) = service.database_home(state, slot) {
+            selector.ties.databases.insert(slot.slot.clone(), (anonymous_volumes(&slot.id), node));
         }
         let home = match selector.ties.homes.get(&slot.id).copied() {
             Some(Home::Restored(node)) => {

@@ -5,6 +5,7 @@
 pub(super) mod conflicts;
 pub(super) mod image;
 pub(super) mod leftovers;
+pub(super) mod remains;
 pub(super) mod report;
 pub(super) mod resource;
 pub(super) mod restart;
@@ -16,7 +17,7 @@ pub(super) mod stop;
 
 use super::cluster::node::invalid;
 use super::data::volume::{self, release_volumes};
-use super::data::{self, data_placement, tied_revisions, upgrades};
+use super::data::{self, data_placement, retired_services, tied_revisions, upgrades};
 use super::traffic::shared_networks;
 use super::{Tx, follow, jobs};
 use crate::{Candidate, being_deleted};
@@ -26,7 +27,7 @@ use jaco_model::entity::{
     TiedRevision,
 };
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, name};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, level, name};
 use revisions::{RevisionContent, create_revision, kept_revisions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -302,6 +303,7 @@ pub(super) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<R
             replaced,
         },
     );
+    revisions::reject_images(tx.state, name, rollback.cause.as_ref());
     jobs::request_for_rollback(tx, name);
     follow::image_follow::note_rollback(tx, name, rollback.cause.as_ref());
     let mut facts = vec![
@@ -363,6 +365,10 @@ pub(super) fn delete(
     name: &DeploymentName,
     volumes: bool,
 ) -> Result<Reply, Fault> {
+    if volumes && tx.state.has_remains(name) {
+        remains::erase(tx, name);
+        return Ok(Reply::Done);
+    }
     let Some(deployment) = tx.state.deployments.get(name) else {
         return Err(tx.unknown_deployment(name));
     };
@@ -374,6 +380,9 @@ pub(super) fn delete(
     let wanted = Some(volumes || deployment.deleting == Some(true));
     if deployment.deleting == wanted {
         return Ok(Reply::Done);
+    }
+    if !volumes && tx.state.feature_level() >= level::DELETED_DEPLOYMENTS {
+        deployment.retired = retired_services::on_deletion(tx.state, &deployment, tx.now);
     }
     deployment.deleting = wanted;
     deployment.updated_at = tx.now;

@@ -3,7 +3,7 @@
 //! The view starts empty, so a new type of entity is hidden until it is added here.
 
 use crate::store::Entity;
-use crate::{AuditLine, State};
+use crate::{AuditLine, DeletedDeployment, State};
 use jaco_model::access::Rights;
 use jaco_model::entity::{
     AcmeOrder, AddressStatus, AuditEvent, BackupTarget, Block, Certificate, ClusterNetwork,
@@ -50,6 +50,7 @@ impl State {
         view.copy_nodes(self, is_own);
         view.copy_entry(self);
         view.copy(self, |deployment: &Deployment| is_own(&deployment.name));
+        view.copy(self, |deleted: &DeletedDeployment| is_own(&deleted.name));
         view.copy(self, |record: &RevisionRecord| is_own(&record.spec.name));
         view.copy(self, |replica: &Replica| is_own(&replica.deployment));
         view.copy(self, |instance: &Instance| is_own(&instance.deployment));

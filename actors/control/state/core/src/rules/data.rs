@@ -1,5 +1,6 @@
 //! The rules for volumes, backups, moves and standbys.
 
+pub(crate) mod anonymous_data;
 pub(crate) mod auto_promotion;
 pub(crate) mod backup_rules;
 pub(crate) mod backup_times;

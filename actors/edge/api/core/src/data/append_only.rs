@@ -4,8 +4,9 @@
 //! and overwrites it at its next snapshot.
 
 use jaco_endpoints::view::Warning;
+use jaco_model::database::has_append_only_file;
 use jaco_model::entity::Volatility;
-use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault};
 use jaco_queries::volatile_data;
 use jaco_state::State;
@@ -15,7 +16,7 @@ pub(super) fn warnings(state: &State, next: &DeploymentSpec) -> Vec<Warning> {
     for found in volatile_data(state, &next.name) {
         let service = found.service;
         if *found.kind != Volatility::NoAppendOnlyFile
-            || !next.services.get(service).is_some_and(turns_it_on)
+            || !next.services.get(service).is_some_and(|new| has_append_only_file(&new.container))
         {
             continue;
         }
@@ -28,10 +29,4 @@ pub(super) fn warnings(state: &State, next: &DeploymentSpec) -> Vec<Warning> {
         warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint));
     }
     warnings
-}
-
-/// The option may also be part of a script for `sh -c`, with its value in quotes.
-fn turns_it_on(service: &ServiceSpec) -> bool {
-    let command = service.container.command.as_deref().unwrap_or_default().join(" ");
-    command.replace(['"', '\''], "").contains("--appendonly yes")
 }

@@ -30,7 +30,7 @@ pub(super) fn check(
         }
         let excluded = members.iter().find(|member| is_newly_excluded(member, node));
         if let Some((_, service)) = excluded
-            && waits_for_node(&group, service)
+            && waits_for_node(state, &group, service)
         {
             findings.warn(WarningKind::UnusedData, [stranded(state, &group, service, node)]);
             continue;
@@ -98,10 +98,12 @@ fn is_newly_excluded((old, new): &Member<'_>, node: &Node) -> bool {
     old.placement.admits(node) && !new.placement.admits(node)
 }
 
-/// A replica with a named volume starts on no other node. Any other replica leaves its data behind.
-fn waits_for_node(group: &DataGroup, service: &ServiceSpec) -> bool {
+/// A replica with a named volume or a database starts on no other node. Any other replica leaves its
+/// data behind.
+fn waits_for_node(state: &State, group: &DataGroup, service: &ServiceSpec) -> bool {
     let has_volume = group.parts.iter().any(|(part, _)| matches!(part.kind, PartKind::Volume(_)));
-    has_volume && service.mode != ServiceMode::Global
+    let has_database = state.has_anonymous_database(&group.key.deployment, &service.name);
+    (has_volume || has_database) && service.mode != ServiceMode::Global
 }
 
 /// The replica goes on running, so nothing else would show that it cannot start again.

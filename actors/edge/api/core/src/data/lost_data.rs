@@ -28,6 +28,11 @@ pub(crate) fn given_up(request: &Request, state: &State) -> Result<GivenUp, Faul
             given_up.push((lost.name, lost.node));
         }
     }
+    for unused in state.unused_anonymous() {
+        if !only_project_paths && unused.is_lost && unused.deployment == deployment {
+            given_up.push((unused.name(), unused.node.clone()));
+        }
+    }
     if !given_up.is_empty() {
         check_scope(&request.requester)?;
     }

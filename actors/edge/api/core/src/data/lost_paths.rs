@@ -13,8 +13,10 @@ pub(super) fn describe(
     deployment: &DeploymentName,
     change: &PathChange,
 ) -> (WarningKind, Warning) {
+    let expires =
+        change.place.is_anonymous() && !state.has_anonymous_database(deployment, &change.service);
     let kind = match change.cause {
-        PathCause::Removal if change.place.is_anonymous() => WarningKind::DeletedData,
+        PathCause::Removal if expires => WarningKind::DeletedData,
         PathCause::Removal => WarningKind::UnusedData,
         PathCause::Mounts(_) | PathCause::Pgdata(_) => WarningKind::EmptyStart,
     };

@@ -23,16 +23,10 @@ fn services(deploy: &str) -> String {
 /// Returns a world in which everything runs on `a`, where no new replica would be placed.
 fn crowded(deploy: &str) -> World {
     let mut world = World::new();
-    manage(&mut world, &["b", "c"], &NodeAction::Cordon);
+    world.manage(&["b", "c"], &NodeAction::Cordon);
     apply(&mut world, &services(deploy));
-    manage(&mut world, &["b", "c"], &NodeAction::Uncordon);
+    world.manage(&["b", "c"], &NodeAction::Uncordon);
     world
-}
-
-fn manage(world: &mut World, nodes: &[&str], action: &NodeAction) {
-    for &node in nodes {
-        world.send(Command::ManageNode { node: node.into(), action: action.clone() }).unwrap();
-    }
 }
 
 /// Also restarts, because a placement alone moves no running replica.
@@ -162,7 +156,7 @@ fn scaling_lists_the_data_that_it_leaves_or_misses() {
     let mut world = crowded("");
     let left = scale(&mut world, 0);
     assert!(left.len() == 1 && left[0].starts_with("unused: "), "{left:?}");
-    manage(&mut world, &["a"], &NodeAction::Cordon);
+    world.manage(&["a"], &NodeAction::Cordon);
     let listed = scale(&mut world, 1);
     assert_eq!(listed, [missed(&world, "")]);
 }
@@ -184,7 +178,7 @@ fn with_command(deploy: &str) -> String {
 
 fn label(world: &mut World, node: &str, value: &str) {
     let set = BTreeMap::from([("db".to_owned(), value.to_owned())]);
-    manage(world, &[node], &NodeAction::Label { set, remove: BTreeSet::new() });
+    world.manage(&[node], &NodeAction::Label { set, remove: BTreeSet::new() });
 }
 
 #[test]
@@ -251,7 +245,7 @@ fn the_volumes_of_an_earlier_stay_are_named() {
     apply(&mut world, &services(""));
     apply(&mut world, &services("replicas: 0"));
     world.set_status("a", NodeStatus::Down);
-    manage(&mut world, &["c"], &NodeAction::Cordon);
+    world.manage(&["c"], &NodeAction::Cordon);
     let listed = roll_back(&mut world);
     let rest = ", which is unavailable; it gets the older volumes of an earlier stay on b";
     assert_eq!(listed, [missed(&world, rest)]);

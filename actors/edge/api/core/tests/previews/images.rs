@@ -20,5 +20,5 @@ pub(crate) fn layout(reference: &str) -> Result<ImageLayout, Fault> {
         _ => (&[], None),
     };
     let volumes = volumes.iter().map(|path| (*path).to_owned()).collect();
-    Ok(ImageLayout { volumes, pgdata: pgdata.map(str::to_owned), postgres_major: None })
+    Ok(ImageLayout { volumes, pgdata: pgdata.map(str::to_owned), ..ImageLayout::default() })
 }

@@ -2,7 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod anonymous_databases;
 mod data_changes;
+mod deletions;
 mod file_systems;
 mod first_start;
 mod former_homes;

@@ -35,7 +35,12 @@ fn layout(reference: &str) -> ImageLayout {
         _ => ("/var/lib/postgresql/data", "/var/lib/postgresql/data".to_owned()),
     };
     let postgres_major = Some(major.to_owned());
-    ImageLayout { volumes: [volume.to_owned()].into(), pgdata: Some(pgdata), postgres_major }
+    ImageLayout {
+        volumes: [volume.to_owned()].into(),
+        pgdata: Some(pgdata),
+        postgres_major,
+        c_library: None,
+    }
 }
 
 impl Site {

@@ -10,7 +10,7 @@ use jaco_endpoints::view::{DocumentsRequest, RollbackRequest};
 use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::access::Rights;
-use jaco_model::command::{Command, DataChange, Reply, VolumeReport};
+use jaco_model::command::{Command, DataChange, NodeAction, Reply, VolumeReport};
 use jaco_model::entity::{Desired, Documents, ImagePin, Instance, InstanceState, Node, NodeStatus};
 use jaco_model::spec::{DeploymentSpec, MountKind, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, WallMs, level};
@@ -127,7 +127,15 @@ impl World {
         options: Options,
         answer: impl Fn(Need, &mut Facts),
     ) -> Result<Decision, Fault> {
-        let compiled = Compiled::new(spec.clone(), Documents::default());
+        self.decide_compiled(Compiled::new(spec.clone(), Documents::default()), options, answer)
+    }
+
+    pub(crate) fn decide_compiled(
+        &self,
+        compiled: Compiled,
+        options: Options,
+        answer: impl Fn(Need, &mut Facts),
+    ) -> Result<Decision, Fault> {
         let request =
             Request { requester: Requester::local(), compiled, project: Arc::default(), options };
         let mut facts = self.facts();
@@ -152,8 +160,44 @@ impl World {
 
     /// Applies `spec` without options, and waits for its rollout.
     pub(crate) fn apply(&mut self, spec: &DeploymentSpec) {
-        let command = self.decide(spec, Options::default()).command;
-        self.send(Command::Apply(Box::new(command))).unwrap();
+        self.commit(&self.decide(spec, Options::default()));
+    }
+
+    pub(crate) fn commit(&mut self, decision: &Decision) {
+        self.send(Command::Apply(Box::new(decision.command.clone()))).unwrap();
+        self.settle();
+    }
+
+    /// Returns a world in which these services run on `a`, where no new replica would be placed.
+    pub(crate) fn crowded(services: &str) -> World {
+        let mut world = World::new();
+        world.manage(&["b", "c"], &NodeAction::Cordon);
+        world.apply(&world.compile(services));
+        world.manage(&["b", "c"], &NodeAction::Uncordon);
+        world
+    }
+
+    pub(crate) fn manage(&mut self, nodes: &[&str], action: &NodeAction) {
+        for &node in nodes {
+            self.send(Command::ManageNode { node: node.into(), action: action.clone() }).unwrap();
+        }
+    }
+
+    /// Deletes the deployment, and waits until it is gone.
+    pub(crate) fn delete(&mut self, volumes: bool) {
+        self.send(Command::Delete { deployment: shop(), volumes }).unwrap();
+        self.settle();
+    }
+
+    /// Returns the node of each instance of a service that is meant to run.
+    pub(crate) fn nodes_of(&self, service: &str) -> Vec<&str> {
+        let instances = self.state.instances_of_service(&(shop(), service.into()));
+        let wanted = instances.filter(|instance| instance.desired == Desired::Run);
+        wanted.map(|instance| instance.node.as_str()).collect()
+    }
+
+    pub(crate) fn pass_days(&mut self, days: u64) {
+        self.wait(Millis::secs(days * 86_400));
         self.settle();
     }
 

@@ -164,7 +164,8 @@ async fn left_anonymous_volumes_are_listed_and_expire_only_without_their_service
             entered_in: Revision(0),
             left_in: Revision(1),
         };
-        let retired = RetiredService { removed_at: WallMs(0), homes: [].into() };
+        let retired =
+            RetiredService { removed_at: WallMs(0), homes: [].into(), is_database: false };
         server.daemon.change(|state| {
             let deployment = Arc::make_mut(state.deployments.get_mut("shop").unwrap());
             deployment.former_homes.insert(replica.into(), vec![home]);

@@ -289,8 +289,11 @@ pub(in crate::apply) fn on_volume_discard(tx: &mut Tx<'_>, volume: &Volume) {
 /// Removes the retired volumes of a deployment that is deleted with its volumes.
 pub(in crate::apply) fn release_retired(tx: &mut Tx<'_>, name: &DeploymentName) {
     let state = &*tx.state;
+    let is_gone = !state.deployments.contains_key(name);
     let retired = select(state, |copy| {
         let is_kept = copy.is_directory()
+            // Another deployment has inherited the copy with its volume.
+            || (is_gone && state.is_volume_declared(&copy.key.name))
             || state.is_adopted_original(copy)
             || state.volumes.contains_key(&(copy.key.name.clone(), copy.key.node.clone()));
         copy.group.deployment == *name && copy.role == Role::Retired && !is_kept

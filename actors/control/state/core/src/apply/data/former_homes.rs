@@ -8,7 +8,7 @@
 use crate::State;
 use crate::apply::Tx;
 use jaco_model::entity::{Deployment, FormerHome, Instance, Replica, RevisionRecord, Slot};
-use jaco_model::{NodeId, Revision, ServiceName, level};
+use jaco_model::{DeploymentName, NodeId, ReplicaId, Revision, ServiceName, level};
 
 /// Records the node of a slot that was just removed.
 pub(in crate::apply) fn after_removal(state: &mut State, replica: &Replica) {
@@ -125,8 +125,24 @@ fn is_open_again(
 }
 
 /// Drops the records of a service whose volumes the nodes remove.
-pub(in crate::apply) fn forget(deployment: &mut Deployment, service: &ServiceName) {
-    deployment.former_homes.retain(|_, homes| homes.iter().all(|home| home.service != *service));
+pub(super) fn forget_service(state: &mut State, name: &DeploymentName, service: &ServiceName) {
+    forget(state, name, |_, homes| homes.iter().any(|home| home.service == *service));
+}
+
+/// Drops the records of a replica whose volumes a user has given up.
+pub(super) fn forget_replica(state: &mut State, name: &DeploymentName, replica: &ReplicaId) {
+    forget(state, name, |id, _| id == replica);
+}
+
+fn forget(
+    state: &mut State,
+    name: &DeploymentName,
+    is_meant: impl Fn(&ReplicaId, &[FormerHome]) -> bool,
+) {
+    let Some(deployment) = state.deployments.get(name) else { return };
+    let mut deployment = Deployment::clone(deployment);
+    deployment.former_homes.retain(|id, homes| !is_meant(id, homes));
+    state.put(deployment);
 }
 
 fn has_anonymous_volumes(state: &State, instance: &Instance) -> bool {

@@ -144,6 +144,7 @@ pub(in crate::apply) fn reconcile(tx: &mut Tx<'_>) {
     standby_changes::reconcile(tx);
     for name in tx.changed.clone() {
         copies::release_anonymous(tx, &name);
+        crate::apply::deploy::remains::release(tx, &name);
         let state = &*tx.state;
         let all = state.data_operations.values();
         let own = all.filter(|operation| operation.group.deployment == name);

@@ -92,6 +92,9 @@ fn mounts_local_data(state: &State, instance: &Instance) -> bool {
     if spec.data_directory().is_some() && state.feature_level() >= level::INDEX_REUSE {
         return true;
     }
+    if state.has_anonymous_database(&instance.deployment, &instance.service) {
+        return true;
+    }
     if state.is_project_member(&instance.deployment, &instance.service)
         && state.mounts_kept_data(instance)
     {

@@ -6,7 +6,8 @@
 
 use super::{
     advance, audit, copies, data_constraints, directories, fail, groups, mounted_volumes,
-    moved_paths, moves, restores, standby_changes, takeovers, tied_revisions, volume,
+    moved_paths, moves, restores, retired_services, standby_changes, takeovers, tied_revisions,
+    volume,
 };
 use crate::apply::Tx;
 use crate::apply::deploy::report::end_instance;
@@ -338,6 +339,7 @@ fn move_slots(
             let replica = Replica { restored_on: Some(node.clone()), ..Replica::clone(replica) };
             tx.state.put(replica);
         }
+        retired_services::after_switch(tx.state, name, &service.name, &slot, node);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Named volumes: their nodes, the slots that own their data, and their removal.
 
-use super::{copies, data_constraints, directories};
+use super::{copies, data_constraints, directories, retired_services};
 use crate::apply::Tx;
 use crate::apply::cluster::node::invalid;
 use crate::{State, host_of};
@@ -253,6 +253,12 @@ pub(in crate::apply) fn remove(
     name: &str,
     node: Option<&NodeId>,
 ) -> Result<Reply, Fault> {
+    if tx.state.feature_level() >= level::DELETED_DEPLOYMENTS
+        && node.is_some_and(|node| retired_services::give_up(tx, name, node))
+    {
+        tx.audit(AuditType::VolumeRemove, &[("volume", name.to_owned())]);
+        return Ok(Reply::Done);
+    }
     let existing = tx.state.volumes_named(name);
     let existing = existing.filter(|volume| node.is_none_or(|node| volume.node == *node));
     let existing: Vec<Arc<Volume>> = existing.cloned().collect();

@@ -57,12 +57,13 @@ fn check_routes(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
 
 /// Rejects a service that would get the anonymous volumes of another deployment's retired one.
 fn check_retired_ids(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
-    for other in state.deployments.values().filter(|other| other.name != spec.name) {
-        for (service, _) in other.retired.iter().filter(|(_, retired)| !retired.homes.is_empty()) {
-            let id = name::replica_id(&other.name, service, 0);
-            if spec.services.keys().any(|own| name::replica_id(&spec.name, own, 0) == id) {
-                return Err(collision(id.as_str(), format!("a retired service of {}", other.name)));
-            }
+    for (other, service, retired) in state.retired_services() {
+        if *other == spec.name || retired.homes.is_empty() {
+            continue;
+        }
+        let id = name::replica_id(other, service, 0);
+        if spec.services.keys().any(|own| name::replica_id(&spec.name, own, 0) == id) {
+            return Err(collision(id.as_str(), format!("a retired service of {other}")));
         }
     }
     Ok(())

@@ -76,15 +76,25 @@ pub(in crate::apply) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Resu
     Ok(Reply::Done)
 }
 
-/// Removes the credentials, secrets and configs that are scoped to a deployment.
-pub(in crate::apply) fn purge(tx: &mut Tx<'_>, name: &DeploymentName) {
+/// Removes the registry credentials that are scoped to a deployment.
+pub(super) fn remove_credentials(tx: &mut Tx<'_>, name: &DeploymentName) {
     for key in
         tx.state.credentials.clone().keys().filter(|key| key.deployment.as_ref() == Some(name))
     {
         image::remove_credential(tx, key);
     }
-    for key in tx.state.objects.clone().keys().filter(|key| key.deployment.as_ref() == Some(name)) {
-        tx.state.take::<Object>(key);
+}
+
+/// Removes some of the secrets and configs that are scoped to a deployment.
+pub(super) fn remove_objects(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    is_meant: impl Fn(&Object) -> bool,
+) {
+    for object in tx.state.objects.clone().values() {
+        if object.key.deployment.as_ref() == Some(name) && is_meant(object) {
+            tx.state.take::<Object>(&object.key);
+        }
     }
 }
 

@@ -5,12 +5,12 @@ use crate::apply::Tx;
 use crate::apply::data::{anonymous_volumes, former_homes, observed_binds, retired_services};
 use crate::apply::jobs::{self, runs};
 use crate::apply::traffic::address;
-use crate::{Counter, ServiceKey, State};
+use crate::{Counter, DeletedDeployment, ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
 };
 use jaco_model::spec::{DeploymentSpec, RouteSpec, ServiceMode};
-use jaco_model::{DeploymentName, Revision, ServiceName, level};
+use jaco_model::{DeploymentName, Fault, Revision, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -61,6 +61,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     let stopped = kept_stopped(tx.state, &record.spec);
     let retired = retired_services::after_revision(tx.state, &record.spec, tx.now);
     let origin = content.origin.or_else(|| deployment.as_ref().map(|d| d.origin.clone()));
+    tx.state.take::<DeletedDeployment>(&name);
     tx.state.put(Deployment {
         name: name.clone(),
         revision: number,
@@ -75,6 +76,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         promise: deployment.as_ref().and_then(|old| old.promise.clone()),
         data_changed_in: deployment.as_ref().and_then(|old| old.data_changed_in),
         first_applied_at: deployment.as_ref().and_then(|old| old.first_applied_at),
+        rejected_images: still_rejected(deployment.as_deref(), &record),
         rolled_back_images: deployment
             .map(|old| old.rolled_back_images.clone())
             .unwrap_or_default(),
@@ -109,6 +111,38 @@ fn record_rolled_back_images(state: &mut State, name: &DeploymentName) {
         let deployment = Deployment { rolled_back_images, ..Deployment::clone(deployment) };
         state.put(deployment);
     }
+}
+
+/// Records the digests that a rollback has just taken away from tags which stay in use. An automatic
+/// rollback blames only the service in its `cause`.
+pub(super) fn reject_images(state: &mut State, name: &DeploymentName, cause: Option<&Fault>) {
+    if state.feature_level() < level::KEPT_IMAGES {
+        return;
+    }
+    let mut deployment = Deployment::clone(&state.deployments[name]);
+    let undone = deployment.previous.and_then(|number| state.revision(name, number));
+    let Some((undone, restored)) = undone.zip(state.current(name)) else { return };
+    let failed_service = cause.and_then(Fault::service);
+    for (service, pin) in &undone.images {
+        let is_taken_away = restored.images.get(service) != Some(pin);
+        if is_taken_away && failed_service.is_none_or(|failed| failed == service.as_str()) {
+            deployment.rejected_images.insert(pin.reference.clone(), pin.digest.clone());
+        }
+    }
+    deployment.rejected_images = still_rejected(Some(&deployment), restored);
+    state.put(deployment);
+}
+
+/// Returns the rejected digests of the references that a revision has, unless it runs them.
+fn still_rejected(
+    deployment: Option<&Deployment>,
+    record: &RevisionRecord,
+) -> BTreeMap<String, String> {
+    let mut rejected = deployment.map(|old| old.rejected_images.clone()).unwrap_or_default();
+    rejected.retain(|reference, digest| {
+        record.images.values().any(|pin| pin.reference == *reference && pin.digest != *digest)
+    });
+    rejected
 }
 
 /// Returns the commit of the revision whose files `content` takes over. An apply brings its own.

@@ -3,9 +3,9 @@
 //! The scheduler worked on an older state, so each step is validated again. A stale step is dropped
 //! without affecting the others, and the next pass corrects it.
 
-use super::leftovers;
 use super::report::end_instance;
 use super::revisions::kept_revisions;
+use super::{leftovers, remains, resource};
 use crate::apply::data::{self, former_homes, retired_services, volume};
 use crate::apply::jobs::runs;
 use crate::apply::traffic::{address, slot_address};
@@ -281,7 +281,9 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
     if tx.state.instances_of(id).next().is_some() {
         return Err(stale(format!("{id} still has an instance")));
     }
-    let Some(replica) = tx.state.take::<Replica>(id) else { return Ok(()) };
+    let Some(replica) = tx.state.replicas.get(id).cloned() else { return Ok(()) };
+    retired_services::before_removal(tx, &replica);
+    tx.state.take::<Replica>(id);
     former_homes::after_removal(tx.state, &replica);
     let is_used_again = tx.state.feature_level() >= level::INDEX_REUSE;
     let key = (replica.deployment.clone(), replica.service.clone());
@@ -382,7 +384,13 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
         return Err(stale(format!("deployment {name} still has replicas")));
     }
     let with_volumes = deployment.deleting == Some(true);
+    let deployment = deployment.clone();
     runs::purge(tx, name)?;
+    if !with_volumes && tx.state.feature_level() >= level::DELETED_DEPLOYMENTS {
+        remains::record(tx, &deployment);
+    } else {
+        resource::remove_objects(tx, name, |_| true);
+    }
     if with_volumes {
         tx.state.erase_logs(name);
     }
@@ -401,7 +409,7 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     }
     address::release_deployment(tx, name);
     slot_address::release(tx, name);
-    super::resource::purge(tx, name);
+    resource::remove_credentials(tx, name);
     events::purged(tx, name);
     tx.mark_changed(name);
     Ok(())

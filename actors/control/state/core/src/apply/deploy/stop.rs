@@ -78,13 +78,14 @@ pub(in crate::apply) fn check_unused(state: &State, volume: &Volume) -> Result<(
 
 /// Rejects the removal of a node that has the data of a stopped replica.
 pub(in crate::apply) fn check_no_data_on(state: &State, node: &Node) -> Result<(), Fault> {
-    let has_directory = |last: &&Instance| {
+    let has_unnamed_data = |last: &&Instance| {
         state.current_specs_of(last).is_some_and(|(_, service)| service.data_directory().is_some())
+            || state.has_anonymous_database(&last.deployment, &last.service)
     };
     let volumes = state.volumes.values().filter(|volume| volume.node == node.id);
     let pinned: BTreeSet<&str> = volumes
         .flat_map(|volume| state.stopped_users(volume))
-        .chain(state.stopped_on(&node.id).filter(has_directory))
+        .chain(state.stopped_on(&node.id).filter(has_unnamed_data))
         .filter(|last| matches!(last.slot, Slot::Index(_)))
         .map(|last| last.id.replica.as_str())
         .collect();

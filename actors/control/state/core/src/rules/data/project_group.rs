@@ -224,7 +224,7 @@ impl State {
 
     /// Returns the node on which a slot has data, or is about to write some. A node on which it has
     /// only run without data does not count.
-    fn data_home<'a>(&'a self, replica: &'a Replica) -> Option<&'a NodeId> {
+    pub(super) fn data_home<'a>(&'a self, replica: &'a Replica) -> Option<&'a NodeId> {
         if let Some(restored) = &replica.restored_on {
             return Some(restored);
         }

@@ -1,10 +1,10 @@
 //! The copies of volumes and host directories that restores have made or replaced.
 
-use crate::{ServiceKey, State};
+use crate::State;
 use jaco_model::data::{DataSource, DataUse, Relation, data_of};
-use jaco_model::entity::{CopyKey, DataWork, Instance, PartKind, RetiredService, Role, VolumeCopy};
+use jaco_model::entity::{CopyKey, DataWork, Instance, PartKind, Role, VolumeCopy};
 use jaco_model::template::Task;
-use jaco_model::{DeploymentName, Millis, NodeId, ReplicaId, ServiceName, WallMs, name};
+use jaco_model::{Millis, NodeId, ReplicaId, WallMs, name};
 
 /// The least time for which a retired copy stays.
 const RETIRED_KEPT: Millis = Millis::secs(7 * 86_400);
@@ -33,22 +33,6 @@ impl State {
             && self
                 .copies_named(name)
                 .any(|copy| copy.key.node == *node && copy.role.is_set_aside())
-    }
-
-    /// Returns true while a service is declared, has replicas, or is retired.
-    pub fn keeps_anonymous_volumes(&self, key: &ServiceKey) -> bool {
-        let (name, service) = key;
-        self.current(name).is_some_and(|record| record.spec.services.contains_key(service))
-            || self.replicas_of(key).next().is_some()
-            || self.retired_service(name, service).is_some()
-    }
-
-    pub fn retired_service(
-        &self,
-        name: &DeploymentName,
-        service: &ServiceName,
-    ) -> Option<&RetiredService> {
-        self.deployments.get(name)?.retired.get(service)
     }
 
     /// Returns the restored anonymous volumes that a slot mounts on a node, each at the target of

@@ -178,7 +178,15 @@ impl<'a> FollowedImage<'a> {
         let layout = |pin: Option<&ImagePin>| self.tag.layouts.get(&pin?.digest);
         let before = mount_tables(spec, |service| layout(images.get(service)));
         let after = mount_tables(spec, |service| layout(pins.get(service).or(images.get(service))));
-        let changes = Vec::from_iter(path_changes(&before, &after).iter().map(ToString::to_string));
+        let mut changes =
+            Vec::from_iter(path_changes(&before, &after).iter().map(ToString::to_string));
+        for (name, pin) in pins {
+            if spec.services.get(name).is_some_and(|service| self.record.has_data(service))
+                && let Some((old, new)) = layout(images.get(name)).zip(layout(Some(pin)))
+            {
+                changes.extend(old.collation_change(new, name));
+            }
+        }
         if changes.is_empty() {
             return None;
         }

@@ -7,6 +7,7 @@
 
 use super::DataUser;
 use crate::{State, host_of};
+use jaco_model::database::Database;
 use jaco_model::entity::{Instance, Slot};
 use jaco_model::spec::{ContainerSpec, DeploymentSpec, RunOptions, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, level, name};
@@ -24,9 +25,8 @@ const SERVERS: [&str; 8] = [
     "valkey-server",
 ];
 
-/// The images that pass leading options on to such a program. The state machine must decide the entries
-/// of older levels as before, so its two of PostgreSQL stay here.
-const SERVER_IMAGES: [&str; 7] =
+/// The known databases below [`level::KNOWN_SERVERS`], whose log entries must be decided as before.
+const EARLIER_IMAGES: [&str; 7] =
     ["mariadb", "mongo", "mysql", "postgis", "postgres", "redis", "valkey"];
 
 impl State {
@@ -107,9 +107,13 @@ fn starts_database(container: &ContainerSpec, feature_level: u32) -> bool {
         path.rsplit('/').next().is_some_and(|last| names.contains(&last))
     };
     match container.entrypoint.iter().chain(&container.command).flatten().next() {
+        // The image of a database passes leading options on to its server.
         Some(word) if word.starts_with('-') => {
+            if feature_level >= level::KNOWN_SERVERS {
+                return Database::of_image(&container.image).is_some();
+            }
             let repository = name::repository(&container.image);
-            is_among(&SERVER_IMAGES, repository)
+            is_among(&EARLIER_IMAGES, repository)
                 || (feature_level >= level::POSTGRES_IMAGES && postgres::is_image(repository))
         }
         Some(program) => is_among(&SERVERS, program),
@@ -137,11 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn the_further_images_of_postgres_count_from_their_level() {
-        let command = Some(vec!["-cfsync=off".to_owned()]);
-        let image = "pgvector/pgvector:pg17".into();
-        let container = ContainerSpec { image, command, ..Default::default() };
-        assert!(starts_database(&container, level::POSTGRES_IMAGES));
-        assert!(!starts_database(&container, level::POSTGRES_IMAGES - 1));
+    fn further_images_count_from_their_level() {
+        for (image, since) in
+            [("pgvector/pgvector:pg17", level::POSTGRES_IMAGES), ("percona", level::KNOWN_SERVERS)]
+        {
+            let command = Some(vec!["--option".to_owned()]);
+            let container = ContainerSpec { image: image.into(), command, ..Default::default() };
+            assert!(starts_database(&container, since), "{image}");
+            assert!(!starts_database(&container, since - 1), "{image}");
+        }
     }
 }

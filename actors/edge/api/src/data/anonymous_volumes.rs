@@ -1,0 +1,84 @@
+//! The anonymous volumes that no replica uses, as `volume ls` and `volume rm` show them.
+
+use crate::data::volumes::select;
+use jaco_endpoints::view::{CopyRole, RemovedVolumeView, VolumeView};
+use jaco_model::command::Command;
+use jaco_model::entity::RetiredService;
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, WallMs, level, name};
+use jaco_state::{State, UnusedAnonymous, host_of};
+
+/// Describes the volumes of retired replicas, and those that replicas have left on former nodes.
+pub(crate) fn listed(state: &State) -> Vec<VolumeView> {
+    let mut rows =
+        Vec::from_iter(state.unused_anonymous().iter().map(|unused| view(state, unused)));
+    for deployment in state.deployments.values() {
+        let Some(current) = state.current(&deployment.name) else { continue };
+        for (replica, homes) in &deployment.former_homes {
+            for home in homes.iter().filter(|home| state.nodes.contains_key(&home.node)) {
+                let is_declared = current.spec.services.contains_key(&home.service);
+                let retired =
+                    if is_declared { None } else { deployment.retired.get(&home.service) };
+                let expires_at = retired.and_then(RetiredService::expires_at);
+                let former = row(state, &deployment.name, replica, &home.node, expires_at);
+                if !rows.iter().any(|row| row.name == former.name && row.host == former.host) {
+                    rows.push(former);
+                }
+            }
+        }
+    }
+    rows.sort_by(|one, other| one.name.cmp(&other.name));
+    rows
+}
+
+pub(crate) fn view(state: &State, unused: &UnusedAnonymous<'_>) -> VolumeView {
+    row(state, unused.deployment, unused.replica, unused.node, unused.expires_at)
+}
+
+fn row(
+    state: &State,
+    deployment: &DeploymentName,
+    replica: &ReplicaId,
+    node: &NodeId,
+    expires_at: Option<WallMs>,
+) -> VolumeView {
+    VolumeView {
+        name: name::anonymous_volumes(replica),
+        deployment: deployment.to_string(),
+        host: host_of(state, node),
+        driver: "local".to_owned(),
+        role: CopyRole::Retired,
+        lost: !state.nodes.contains_key(node),
+        left_by: Some(replica.to_string()),
+        expires_at: expires_at.map(|time| time.to_string()),
+        ..VolumeView::default()
+    }
+}
+
+/// Returns the command that removes the volumes of a listed row, and its response. Returns `None` for
+/// any other name.
+pub(crate) fn removal(
+    state: &State,
+    name: &str,
+    host: Option<&str>,
+) -> Result<Option<(Command, RemovedVolumeView)>, Fault> {
+    if listed(state).iter().all(|row| row.name != name) {
+        return Ok(None);
+    }
+    let all = state.unused_anonymous();
+    let meant = all.iter().find(|unused| unused.name() == name && unused.is_removable());
+    let has_level = state.feature_level() >= level::DELETED_DEPLOYMENTS;
+    let (Some(meant), true) = (meant, has_level) else {
+        let message =
+            format!("{name} stands for anonymous volumes, which go only with their service");
+        return Err(Fault::new(ErrorCode::Conflict, message));
+    };
+    let only = std::iter::once((meant.node.clone(), view(state, meant)));
+    let (node, VolumeView { name, host, lost, .. }) = select(only, name, host, "node")?;
+    // Nodes remove the volumes of a service together, once those of each replica are given up.
+    let is_last = all.iter().all(|other| {
+        other.replica == meant.replica
+            || (other.deployment, other.service) != (meant.deployment, meant.service)
+    });
+    let command = Command::RemoveVolume { name: name.clone(), node: Some(node) };
+    Ok(Some((command, RemovedVolumeView { name, host, data_kept: lost || !is_last, copy: None })))
+}
