@@ -39,9 +39,12 @@ pub struct DocumentsRequest {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ResolveImage {
-    /// At each apply.
+    /// At each apply. A known database keeps its image all the same, and so does a service whose tag
+    /// points to an image that was rolled back.
     #[default]
     Always,
+    /// At each apply, and each service gets the image of its tag. Needs feature level 10.
+    Newest,
     /// Only references that changed.
     Changed,
     /// Never; a new reference is then an error unless the engine has it.
@@ -63,7 +66,8 @@ pub struct ApplyRequest {
     pub no_rollback: bool,
     #[serde(default)]
     pub origin: Origin,
-    /// Allow a second deployment of one project to write to the data of the first.
+    /// Allow a second deployment of one project to write to the data of the first, or several replicas
+    /// of a database to mount one volume.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub share_data: bool,
     /// Give up the written files that the revision replaces, instead of rejecting it.

@@ -133,6 +133,8 @@ pub struct Outcome {
     pub image_ports: Vec<ImagePort>,
     /// The host paths that are mounted for writing under the name of a file, but may be directories.
     pub doubtful_sources: BTreeSet<String>,
+    /// The keys of the volumes that have neither `shared` nor `per_replica` in the file.
+    pub unspecified_volumes: BTreeSet<String>,
     /// The treatment of each field, in source order.
     pub fields: Vec<Field>,
     /// Uses of features that are valid but not implemented: `validate` accepts them and `apply`

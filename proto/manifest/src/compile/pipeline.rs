@@ -40,6 +40,7 @@ fn compile_once(input: &Input<'_>) -> Outcome {
         && cx.errors.is_empty()
     {
         disabled::add(input, spec);
+        outcome.unspecified_volumes = project_data::unspecified_volumes(input, spec);
     }
     finish(cx, input, outcome)
 }

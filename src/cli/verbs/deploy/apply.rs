@@ -57,7 +57,8 @@ with_input_flags! {
         /// you have edited (default: always)
         #[argh(option, arg_name = "WHEN", default = "String::from(\"always\")")]
         resolve_image: String,
-        /// always or missing, as in Compose; the same as --resolve-image always or changed
+        /// always also updates databases, and deploys an image that was rolled back; missing is the
+        /// same as --resolve-image changed
         #[argh(option, arg_name = "WHEN")]
         pull: Option<String>,
         /// also replace the containers that have not changed, and wait even if -d is given
@@ -98,10 +99,7 @@ with_input_flags! {
 
 pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, verb.rebind])?;
-    let resolve_image = match &verb.pull {
-        Some(policy) => pull(policy)?,
-        None => resolve_image(&verb.resolve_image)?,
-    };
+    let resolve_image = resolve_image(&verb.resolve_image, verb.pull.as_deref())?;
     if verb.dry_run {
         return preview(globals, &verb, volumes, resolve_image);
     }
@@ -119,7 +117,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         origin,
         documents: documents(&client, &checked, &verb, volumes, &built)?,
         expect_revision: verb.expect_revision,
-        resolve_image,
+        resolve_image: for_cluster(&client, resolve_image)?,
         no_rollback: verb.no_rollback,
         share_data: false,
         discard_writes: verb.discard_writes,
@@ -174,7 +172,7 @@ fn preview(
     let request = PlanRequest {
         documents: documents(&client, &checked, verb, volumes, &Built::assumed(&checked, &steps))?,
         without_nodes: Vec::new(),
-        resolve_image,
+        resolve_image: for_cluster(&client, resolve_image)?,
         expect_revision: verb.expect_revision,
         no_rollback: verb.no_rollback,
         discard_writes: verb.discard_writes,
@@ -235,7 +233,7 @@ fn show_failed_restores(globals: &Globals, applied: &AppliedView) {
 /// Parses Compose's `--pull`.
 fn pull(policy: &str) -> Result<ResolveImage, Failure> {
     match policy {
-        "always" => Ok(ResolveImage::Always),
+        "always" => Ok(ResolveImage::Newest),
         "missing" => Ok(ResolveImage::Changed),
         _ => {
             Err(Fault::new(ErrorCode::Usage, format!("--pull: {policy} is not always or missing"))
@@ -245,8 +243,21 @@ fn pull(policy: &str) -> Result<ResolveImage, Failure> {
     }
 }
 
-/// Parses `--resolve-image`.
-pub(crate) fn resolve_image(text: &str) -> Result<ResolveImage, Failure> {
+/// Returns the policy that a cluster understands. An older one keeps no image of a tag that has moved.
+pub(crate) fn for_cluster(client: &Client, wanted: ResolveImage) -> Result<ResolveImage, Failure> {
+    if wanted != ResolveImage::Newest {
+        return Ok(wanted);
+    }
+    let features = client.recent_cluster()?.features;
+    let keeps_images = features.is_some_and(|features| features.level >= level::KEPT_IMAGES);
+    Ok(if keeps_images { wanted } else { ResolveImage::Always })
+}
+
+/// Parses `--resolve-image`, or `--pull`, which overrides it.
+pub(crate) fn resolve_image(text: &str, policy: Option<&str>) -> Result<ResolveImage, Failure> {
+    if let Some(policy) = policy {
+        return pull(policy);
+    }
     match text {
         "always" => Ok(ResolveImage::Always),
         "changed" => Ok(ResolveImage::Changed),

@@ -1,7 +1,7 @@
 //! `jaco plan`: previews an apply.
 
 use super::apply::positions::place_in_files;
-use super::apply::{questions, resolve_image};
+use super::apply::{for_cluster, questions, resolve_image};
 use crate::build::{MissingImage, WhenMissing};
 use crate::connect::client::Client;
 use crate::output::{guards, overrides, standbys, work};
@@ -30,6 +30,9 @@ with_input_flags! {
         /// you have edited (default: always)
         #[argh(option, arg_name = "WHEN", default = "String::from(\"always\")")]
         resolve_image: String,
+        /// plan for `jaco apply --pull`
+        #[argh(option, arg_name = "WHEN")]
+        pull: Option<String>,
         /// plan as if this node were gone; may be repeated
         #[argh(option, arg_name = "NODE")]
         without_node: Vec<String>,
@@ -61,10 +64,11 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
     for node in &verb.without_node {
         notice(globals, &format!("This plan assumes that {node} is down."));
     }
+    let resolve_image = resolve_image(&verb.resolve_image, verb.pull.as_deref())?;
     let body = PlanRequest {
         documents: upload::project(&client, &checked, volumes)?,
         without_nodes: verb.without_node,
-        resolve_image: resolve_image(&verb.resolve_image)?,
+        resolve_image: for_cluster(&client, resolve_image)?,
         upgrade_data: verb.upgrade_data,
         ..PlanRequest::default()
     };

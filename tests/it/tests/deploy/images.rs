@@ -355,7 +355,8 @@ fn each_node_runs_the_build_of_its_architecture(c: &mut Cluster) -> Result<()> {
     c.node(0).ok(&["image", "prune", "--all-unused", "--yes"])?;
     c.node(0).ok(&["rollback", "mixed", "--timeout", "60s"])?;
     runs("one")?;
-    c.node(0).ok(&["apply", &stack.path(), "--timeout", "60s"])?;
+    ensure!(c.node(0).ok(&["apply", &stack.path()])?["changed"] == false, "it was rolled back");
+    c.node(0).ok(&["apply", &stack.path(), "--pull", "always", "--timeout", "60s"])?;
     runs("two")
 }
 

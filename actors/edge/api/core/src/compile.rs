@@ -35,6 +35,8 @@ pub struct Compiled {
     pub image_ports: Vec<ImagePort>,
     /// The mounted host paths of which only the nodes can say whether they are files.
     pub doubtful_sources: BTreeSet<String>,
+    /// As in [`Outcome::unspecified_volumes`].
+    pub unspecified_volumes: BTreeSet<String>,
 }
 
 /// The settings under `admission` that the compiler enforces.
@@ -59,6 +61,7 @@ impl Compiled {
             built: BTreeSet::new(),
             image_ports: Vec::new(),
             doubtful_sources: BTreeSet::new(),
+            unspecified_volumes: BTreeSet::new(),
         }
     }
 }
@@ -113,7 +116,7 @@ pub fn compile(
     check_problems(&outcome)?;
     check_route_content(&input, &outcome)?;
 
-    let Outcome { spec, problems, privileged, builds, image_ports, doubtful_sources, .. } = outcome;
+    let Outcome { spec, problems, privileged, builds, image_ports, .. } = outcome;
     let spec = spec.ok_or_else(no_result)?;
     let mut warnings = Vec::new();
     for problem in &problems.warnings {
@@ -123,7 +126,16 @@ pub fn compile(
     warnings.extend(project::warnings(state, &spec, &input.cluster));
     let documents = Documents { compose: storable(&spec, request.compose), jaco: request.jaco };
     let built = builds.into_keys().collect();
-    Ok(Compiled { spec, documents, privileged, warnings, built, image_ports, doubtful_sources })
+    Ok(Compiled {
+        spec,
+        documents,
+        privileged,
+        warnings,
+        built,
+        image_ports,
+        doubtful_sources: outcome.doubtful_sources,
+        unspecified_volumes: outcome.unspecified_volumes,
+    })
 }
 
 /// Rejects a manifest with errors, or else with unsupported features.

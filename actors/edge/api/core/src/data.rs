@@ -16,7 +16,7 @@
 //! | `left_nodes` | finds the data that stays on a node which its service leaves |
 //! | `former_homes` | finds the replicas that move away from their data, or do not get back to it |
 //! | `protection` | finds the backups and standbys that end or get weaker |
-//! | `separate_volumes` | tells of replicas that do not share a volume as under Compose |
+//! | `replica_volumes` | decides whether replicas share a new volume |
 //! | `unknown_postgres` | warns of a version of PostgreSQL that a standby or backup does not support |
 //! | `file_systems` | tells of a host directory that each backup or refresh reads whole |
 //! | `first_start` | tells of a changed variable that a database reads only at its first start |
@@ -46,7 +46,7 @@ mod moved_paths;
 mod project_node;
 mod project_paths;
 mod protection;
-mod separate_volumes;
+mod replica_volumes;
 mod unknown_postgres;
 mod way_back;
 
@@ -69,6 +69,7 @@ pub(crate) use first_start::first_start_notices;
 pub(crate) use left_data::has_data;
 pub(crate) use lost_data::{given_up, loss_warnings};
 pub(crate) use project_node::check as check_project_node;
+pub(crate) use replica_volumes::share_volumes;
 pub(crate) use unknown_postgres::unknown_postgres;
 
 /// Adjusts the volumes and placement in `spec` to the data on the hosts. Returns a warning for each
@@ -180,7 +181,6 @@ pub(crate) fn inspect(
     if let Some(new_mounts) = &new_mounts {
         findings.warn(WarningKind::EmptyStart, new_mounts.warnings(&found));
     }
-    findings.warn(WarningKind::DataAdvice, separate_volumes::warnings(state, spec));
     // An upgrade runs its own server on the data, and the state machine admits no new apply meanwhile.
     if state.operation_before_revision(&spec.name).is_some() {
         return Ok(Writers::default());

@@ -8,7 +8,7 @@
 //! | 2 | pin files to their uploads | |
 //! | 3 | keep the deployed proxies, and the files that differ only in owners | it undoes a part of 2, and later steps compare services with the deployed ones |
 //! | 4 | drop the disabled services beyond the caller's reach | 5 refuses what is left |
-//! | 5 | adopt existing data, and keep services on its nodes | it asks no node before the reach is checked |
+//! | 5 | adopt existing data, keep services on its nodes, and let replicas share new volumes | it asks no node before the reach is checked |
 //! | 6 | drop the disabled services that need the privileged right | it judges the volumes that 5 has adopted, and precedes any request to a registry |
 //! | 7 | give new containers the caller's proxies | the pinned images tell which are new |
 //! | 8 | give routes the ports of their images | it needs the pinned images |
@@ -52,11 +52,12 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     disabled::drop_refused(&mut spec, &mut findings, &|spec| state.check_reach(rights, spec));
 
     let unsearched = data::adopt(request, facts, &mut spec)?;
+    data::share_volumes(request, state, &mut spec, &mut findings);
     let admission = Admission::begin(rights, facts, &mut spec, &mut findings)?;
     let writers = data::inspect(request, facts, &spec, &mut findings)?;
     findings.warn(WarningKind::Unsearched, unsearched);
 
-    let pins = images::pin_for_apply(request, facts, &spec)?;
+    let pins = images::pin_for_apply(request, facts, &spec, &mut findings)?;
     proxies::renew(state, &mut spec, &pins.by_service(), project);
     admission.finish(state, &spec, &pins.by_service())?;
     pins.check_platforms(state, &spec)?;

@@ -1,16 +1,19 @@
 //! The steps about images: their digests, their platforms, and the ports that they expose.
 
 mod image_ports;
+mod moved_tags;
 mod pins;
 mod platform;
 
+use crate::decision::Findings;
 use crate::facts::{Facts, Undecided};
 use crate::request::Request;
-use jaco_endpoints::view::Warning;
+use crate::warning_kind::WarningKind;
+use jaco_endpoints::view::{ResolveImage, Warning};
 use jaco_model::entity::{ImagePin, RevisionRecord};
 use jaco_model::image::{canonical_reference, short_digest};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_model::{ErrorCode, Fault, ServiceName, level};
 use jaco_queries::rolled_back_digests;
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -18,19 +21,27 @@ use std::collections::BTreeMap;
 pub(crate) use image_ports::resolve_ports;
 pub use pins::{Pins, pin};
 
-/// Like [`pin`], with advice for an image that the apply could build.
+/// Like [`pin`], with advice for an image that the apply could build, and without the new images that
+/// only `--pull always` deploys.
 pub(crate) fn pin_for_apply(
     request: &Request,
     facts: &Facts,
     spec: &DeploymentSpec,
+    findings: &mut Findings,
 ) -> Result<Pins, Undecided> {
     let Request { requester, project, options, .. } = request;
-    match pin(facts, &requester.rights, spec, project, options.resolve_image) {
+    let mut pins = match pin(facts, &requester.rights, spec, project, options.resolve_image) {
         Err(Undecided::Refused(fault)) if is_about_a_build(request, &fault) => {
-            Err(fault.with("hint", "`jaco apply --build` builds it").into())
+            return Err(fault.with("hint", "`jaco apply --build` builds it").into());
         }
-        result => result,
+        result => result?,
+    };
+    let state = &*facts.state;
+    if options.resolve_image != ResolveImage::Newest && state.feature_level() >= level::KEPT_IMAGES
+    {
+        findings.warn(WarningKind::Image, moved_tags::keep_deployed(state, spec, &mut pins));
     }
+    Ok(pins)
 }
 
 fn is_about_a_build(request: &Request, fault: &Fault) -> bool {

@@ -19,6 +19,7 @@ pub(crate) enum WarningKind {
     EmptyStart,
     LessProtection,
     RolledBackImage,
+    Collation,
 }
 
 impl WarningKind {
@@ -30,6 +31,7 @@ impl WarningKind {
             WarningKind::EmptyStart => Some("starts_without"),
             WarningKind::LessProtection => Some("less_protected"),
             WarningKind::RolledBackImage => Some("rolled_back_image"),
+            WarningKind::Collation => Some("collation"),
             WarningKind::Manifest
             | WarningKind::Routes
             | WarningKind::Image

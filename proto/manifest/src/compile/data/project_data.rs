@@ -28,6 +28,8 @@ use jaco_model::{ServiceName, level};
 use obstacle::Obstacle;
 use std::collections::BTreeSet;
 
+pub(crate) use shared_volumes::unspecified_volumes;
+
 /// The two keys from one source. `None` means not set.
 #[derive(Debug, Default)]
 pub(crate) struct ProjectKeys {

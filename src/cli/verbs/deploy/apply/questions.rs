@@ -96,8 +96,8 @@ pub fn route_risks(client: &Client, checked: &Checked) -> Vec<String> {
     risks
 }
 
-/// Returns true if the daemon asks whether two deployments of one project may write to the same
-/// data, and the user agrees.
+/// Returns true if the daemon asks whether two deployments of one project, or two replicas of a
+/// database, may write to the same data, and the user agrees.
 pub(super) fn confirm_sharing(globals: &Globals, failure: &Failure) -> Result<bool, Failure> {
     let Some(fault) = failure.fault() else { return Ok(false) };
     if !fault.asks_to_share_data() {

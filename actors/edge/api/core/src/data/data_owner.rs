@@ -125,7 +125,11 @@ impl Writers {
     }
 }
 
+/// The question about the replicas of a database has its own hint.
 pub(crate) fn sharing_question(overlap: &Fault) -> Fault {
+    if overlap.detail("hint").is_some() {
+        return overlap.clone();
+    }
     let hint = "give this deployment data of its own, or delete the other; --yes lets both write";
     overlap.clone().with("hint", hint)
 }

@@ -1,4 +1,5 @@
-//! Reads the images whose `VOLUME` or `PGDATA` may decide whether a path keeps its data.
+//! Reads the images whose `VOLUME` or `PGDATA` may decide whether a path keeps its data, and
+//! compares their C libraries.
 
 use super::changes::NextRevision;
 use crate::decision::Findings;
@@ -22,6 +23,7 @@ pub(super) fn read_tables(
     findings: &mut Findings,
 ) -> Result<[MountTables; 2], Undecided> {
     let [mut old, new] = read(facts, current, next)?;
+    findings.warn(WarningKind::Collation, collation_changes(&old, &new));
     // Without anonymous volumes, the old image can only tell that `PGDATA` has changed.
     old.failures.retain(|name, _| {
         let has_pgdata = new.layouts.get(name).is_some_and(|layout| layout.pgdata.is_some());
@@ -36,6 +38,20 @@ pub(super) fn read_tables(
     let old_layout = |name: &ServiceName| old.layouts.get(name).copied();
     let new_layout = |name: &ServiceName| new.layouts.get(name).copied().or(old_layout(name));
     Ok([mount_tables(&current.spec, old_layout), mount_tables(next.spec, new_layout)])
+}
+
+/// Another major version has its own steps, and an upgrade builds all indexes anew.
+fn collation_changes(old: &Readings<'_>, new: &Readings<'_>) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    for (&service, before) in &old.layouts {
+        if let Some(after) = new.layouts.get(service)
+            && before.postgres_major == after.postgres_major
+            && let Some(message) = before.collation_change(after, service)
+        {
+            warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with_service(service));
+        }
+    }
+    warnings
 }
 
 /// Returns the answers about the images of the current revision, and about those of the new one.

@@ -103,11 +103,16 @@ fn kept<'a>(
     when: ResolveImage,
     caller: &ProjectFiles,
 ) -> Option<&'a ImagePin> {
-    let is_built = caller.images.get(&query.reference).is_some_and(|image| image.built);
-    if when == ResolveImage::Always || is_built {
+    let is_looked_up = matches!(when, ResolveImage::Always | ResolveImage::Newest);
+    if is_looked_up || is_built(caller, &query.reference) {
         return None;
     }
     query.current.as_ref()
+}
+
+/// Returns true if this apply has built the image.
+pub(super) fn is_built(caller: &ProjectFiles, reference: &str) -> bool {
+    caller.images.get(reference).is_some_and(|image| image.built)
 }
 
 fn is_same(one: &ImageQuery, other: &ImageQuery) -> bool {
@@ -144,6 +149,15 @@ impl Pins {
 
     pub fn by_service(&self) -> BTreeMap<ServiceName, ImagePin> {
         self.found.iter().map(|(name, image)| (name.clone(), image.pin.clone())).collect()
+    }
+
+    /// Gives a service another image of the same reference. The registry's login stays, because nodes
+    /// need it for that image too.
+    pub(super) fn replace(&mut self, service: &ServiceName, pin: &ImagePin) {
+        if let Some(found) = self.found.get_mut(service) {
+            found.pin = pin.clone();
+            found.warning = None;
+        }
     }
 
     /// Rejects a built image that none of its service's nodes can run.

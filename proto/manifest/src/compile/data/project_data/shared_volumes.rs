@@ -9,7 +9,7 @@ use jaco_model::data::{Declaration, declared_data};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use std::collections::BTreeSet;
 
-/// Keeps the volumes shared that an earlier revision has made so.
+/// Keeps the volumes shared that an earlier apply has made so, with or without those keys.
 pub(super) fn keep(input: &Input<'_>, spec: &mut DeploymentSpec) {
     let Some(current) = input.cluster.current else { return };
     let mut kept = BTreeSet::new();
@@ -54,6 +54,12 @@ pub(super) fn share(spec: &mut DeploymentSpec, keys: &BTreeSet<String>) {
         volume.shared = true;
         volume.shared_by_project = true;
     }
+}
+
+/// Returns the keys of the volumes for which the file does not say whether replicas share them.
+pub(crate) fn unspecified_volumes(input: &Input<'_>, spec: &DeploymentSpec) -> BTreeSet<String> {
+    let open = spec.volumes.iter().filter(|(key, volume)| is_unspecified(input, key, volume));
+    open.map(|(key, _)| key.clone()).collect()
 }
 
 /// Returns true if the file leaves open whether replicas share a volume. `shared: false` does not.
