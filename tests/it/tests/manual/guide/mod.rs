@@ -8,6 +8,7 @@
 //! - `GUIDE_PAGES=PAGE,PAGE` leaves out all other pages.
 //! - `GUIDE_STOP_BEFORE=PAGE` runs the earlier pages, and then keeps the lab for trials by hand.
 
+mod accepted_files;
 mod coverage;
 mod directions;
 mod excerpt;
