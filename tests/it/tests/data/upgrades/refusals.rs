@@ -86,13 +86,6 @@ const OBSTACLES: [Obstacle; 13] = [
         words: &["the database postgres", "operator_precedence_warning", "RESET"],
     },
     Obstacle {
-        name: "in the trial, a removed option of an access rule",
-        create: &["COPY (SELECT 'hostssl all all all md5 clientcert=1') \
-                   TO PROGRAM 'cat >>pg_hba.conf'"],
-        remove: &["COPY (SELECT WHERE false) TO PROGRAM 'sed -i /clientcert=1/d pg_hba.conf'"],
-        words: &["clientcert", "pg_hba.conf"],
-    },
-    Obstacle {
         name: "in the trial, a missing extension",
         create: &[
             "CREATE EXTENSION pg_trgm",
@@ -123,6 +116,13 @@ const OBSTACLES: [Obstacle; 13] = [
         words: &["trimmed(text) does not exist", "SET search_path"],
     },
     Obstacle {
+        name: "in the trial, a removed option of an access rule",
+        create: &["COPY (SELECT 'hostssl all all all md5 clientcert=1') \
+                   TO PROGRAM 'cat >>pg_hba.conf'"],
+        remove: &["COPY (SELECT WHERE false) TO PROGRAM 'sed -i /clientcert=1/d pg_hba.conf'"],
+        words: &["clientcert", "pg_hba.conf"],
+    },
+    Obstacle {
         name: "in the trial, a function that a dump omits",
         create: &["CREATE FUNCTION pg_catalog.answer() RETURNS int LANGUAGE sql AS 'SELECT 42'"],
         remove: &["DROP FUNCTION pg_catalog.answer"],
@@ -148,6 +148,7 @@ fn an_upgrade_that_cannot_succeed_leaves_all_rows_on_the_old_version() -> Result
         cases.run("a removed argument", shop, |c, shop| removed_argument(c, shop));
         cases.run("a slot that is made during the upgrade", shop, |c, shop| late_slot(c, shop));
         cases.run("a load that fails at a late row", shop, |c, shop| failing_load(c, shop));
+        cases.run("a right that the load adds", shop, |c, shop| changed_right(c, shop));
         cases.run("a cut pipe", shop, |c, shop| cut_pipe(c, shop));
         cases.run("a cancel", shop, |c, shop| cancel(c, shop));
         cases.run_alone("in the trial, a newer security release", "debian", column_versions);
@@ -215,6 +216,24 @@ fn failing_load(c: &Cluster, shop: &Shop) -> Result<()> {
     is_unchanged(c, shop, 13)?;
     shop.sql(c, "DROP FUNCTION sort_key CASCADE")?;
     has_words(&run.stderr, &["tidy(text) does not exist", "PostgreSQL 13"])
+}
+
+/// Only the comparison after the stop can notice it, because a late row causes it in the new server.
+fn changed_right(c: &Cluster, shop: &Shop) -> Result<()> {
+    let statements = "
+        CREATE FUNCTION publish() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+            IF current_setting('server_version_num')::int >= 180000 THEN
+                GRANT SELECT ON public.orders TO PUBLIC;
+            END IF;
+            RETURN true;
+        END $$;
+        CREATE TABLE late (n int CHECK (n <> 459 OR publish()));
+        INSERT INTO late SELECT generate_series(1, 500)";
+    shop.sql(c, statements)?;
+    let run = shop.apply(c, &["--upgrade-data"])?.exits(1)?;
+    is_unchanged(c, shop, 13)?;
+    shop.sql(c, "DROP TABLE late")?;
+    has_words(&run.stderr, &["the rights of the table public.orders in the database shop"])
 }
 
 /// `psql` takes the end of its input for the end of the table, and exits with 0.
