@@ -71,8 +71,11 @@ pub enum Needed {
 
 /// The entries of a data directory. `pg_clog` and `pg_xlog` are from before version 10, whose files
 /// JACO backs up too. [`OPTIONS`] is absent: it is copied, and shows whether a server was started again.
-const ENTRIES: [(&str, InBackup, Needed); 35] = [
+const ENTRIES: [(&str, InBackup, Needed); 37] = [
     (VERSION, InBackup::Copied, Needed::Whole),
+    // The list of cached pages, which `pg_prewarm` rewrites every five minutes.
+    ("autoprewarm.blocks", InBackup::Copied, Needed::Nothing),
+    ("autoprewarm.blocks.tmp", InBackup::Omitted, Needed::Nothing),
     (BACKUP_LABEL, InBackup::Omitted, Needed::Whole),
     ("backup_label.old", InBackup::Copied, Needed::Nothing),
     ("backup_manifest", InBackup::Omitted, Needed::Nothing),
@@ -142,6 +145,20 @@ pub fn is_made_anew_by_upgrade(name: &[u8]) -> bool {
 /// Returns true for a file or directory that each start removes or builds anew, wherever it is.
 pub fn is_temporary(name: &[u8]) -> bool {
     name.starts_with(b"pgsql_tmp") || name.starts_with(b"pg_internal.init")
+}
+
+/// Judges a name in the data directory. Returns true for a log, such as `pgroonga.log` or the usual files of
+/// `pg_ctl -l`, and for the socket and its lock, which a server touches every hour.
+pub fn is_log_or_socket(name: &[u8]) -> bool {
+    name.ends_with(b".log")
+        || matches!(name, b"logfile" | b"serverlog")
+        || name.starts_with(b".s.PGSQL.")
+}
+
+/// Returns true for a file with the default name of the logging collector, in any `log_directory`.
+pub fn is_collected_log(name: &[u8]) -> bool {
+    name.starts_with(b"postgresql-")
+        && [&b".log"[..], b".csv", b".json"].iter().any(|end| name.ends_with(end))
 }
 
 /// Returns true for a file of settings. The WAL has none of their changes.

@@ -74,6 +74,9 @@ impl Database {
         if has_relations(&parent) {
             return files::is_of_extension(name);
         }
+        if files::is_collected_log(name) || (parent == self.data && files::is_log_or_socket(name)) {
+            return false;
+        }
         let is_foreign = |entry: EntryPath| {
             let (Some(parent), Some(name)) = (entry.parent(), entry.name()) else { return false };
             (parent == self.data && !files::is_of_server(name))
@@ -192,5 +195,33 @@ impl Files for Selection<'_> {
 impl std::fmt::Debug for Selection<'_> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_tuple("Selection").field(&self.database).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_and_caches_that_a_server_rewrites_are_not_beyond_the_wal() {
+        let path = |text: &str| EntryPath::new(0, text.as_bytes()).unwrap();
+        let database =
+            Database { data: path("data"), wal: path("data/pg_wal"), tablespaces: Vec::new() };
+        for (name, is_beyond) in [
+            ("autoprewarm.blocks", false),
+            ("autoprewarm.blocks.tmp", false),
+            ("pgroonga.log", false),
+            ("logfile", false),
+            (".s.PGSQL.5432.lock", false),
+            ("logs/postgresql-2027-01-31_120000.csv", false),
+            ("pg_stat_tmp/pgss_query_texts.stat", false),
+            ("pg_stash_advice.tsv", true),
+            ("queue/00000001.log", true),
+            ("base/5/pgrn.log", true),
+            ("postgresql-dump.sql", true),
+            ("postgresql.conf", true),
+        ] {
+            assert_eq!(database.is_beyond_wal(&path(&format!("data/{name}"))), is_beyond, "{name}");
+        }
     }
 }

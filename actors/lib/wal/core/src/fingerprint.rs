@@ -155,6 +155,7 @@ mod tests {
             ("data/postmaster.pid", "1", true),
             ("data/pg_xact/0000", "commits", true),
             ("data/backup_label", "start", true),
+            ("data/autoprewarm.blocks", "pages", true),
             ("fast/PG_15_202209061/5/16385", "rows", true),
             ("log/000000010000000000000002", "log", true),
             ("data/postgresql.auto.conf", "a = 1\n\ninclude_if_exists = 'recovery.signal'\n", true),
