@@ -2,6 +2,7 @@
 
 mod archive;
 mod capture;
+mod clock;
 mod continued;
 mod digest;
 mod dump;
@@ -84,6 +85,7 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
         sizes,
         spares_postgres: true,
         wal: None,
+        clock_offset_ms: clock::offset_ms(daemon)?,
     };
     let snapshot = archive.publish(&point.pass, snapshot(&task, &point, &description))?;
     let damage = Damage { noted, found: std::mem::take(&mut archive.lost_files) };
@@ -172,6 +174,7 @@ mod tests {
                 sizes: Sizes::new(),
                 spares_postgres: true,
                 wal: None,
+                clock_offset_ms: 0,
             };
             let description = serde_json::to_string(&own).ok();
             SnapshotFile { id: id(byte), description, ..SnapshotFile::default() }

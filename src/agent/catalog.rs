@@ -64,6 +64,7 @@ pub(crate) fn read(target: &Opened, losses: Option<&BTreeSet<Id>>) -> Result<Cat
         let mut notes = Notes {
             is_foreign: description.is_none(),
             is_frequent: description.as_ref().is_some_and(Description::is_frequent),
+            clock_offset_ms: description.as_ref().map_or(0, |own| own.clock_offset_ms),
             history: description.and_then(|description| description.history),
             is_damaged: false,
         };

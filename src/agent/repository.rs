@@ -191,6 +191,9 @@ pub(crate) struct Description {
     /// Set if the backup belongs to a history of PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) wal: Option<SavedWal>,
+    /// As in [`jaco_model::catalog::Notes::clock_offset_ms`].
+    #[serde(default)]
+    pub(crate) clock_offset_ms: i64,
 }
 
 /// The WAL that a backup has since the full backup of its history.

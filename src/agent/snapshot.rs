@@ -95,6 +95,13 @@ impl Snapshot {
         Ok((root_of(&file), Description::of(&file)))
     }
 
+    /// Returns the descriptions of all backups in the repository whose snapshots can be read.
+    pub(crate) fn descriptions(&self) -> Result<Vec<Description>, Fault> {
+        let ids = self.repository.list::<SnapshotId>().map_err(fault)?.collect();
+        let files = self.repository.stream_files_list::<SnapshotFile>(ids).map_err(fault)?;
+        Ok(files.flatten().filter_map(|(_, file)| Description::of(&file)).collect())
+    }
+
     /// Gives a directory other entries, which may be those of another backup.
     pub(crate) fn replace_entries(&mut self, directory: &Node, entries: Vec<Node>) {
         self.replaced.extend(directory.subtree.map(|tree| (tree, entries)));

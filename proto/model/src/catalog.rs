@@ -55,6 +55,10 @@ pub struct Notes {
     pub is_damaged: bool,
     /// `backup.every` has made it.
     pub is_frequent: bool,
+    /// The clock of the host that has made it, minus cluster time. It is 0 if they agreed within a
+    /// second, and if the snapshot does not say.
+    #[serde(default)]
+    pub clock_offset_ms: i64,
 }
 
 /// The place of a backup among those before it, as stored in its snapshot.
@@ -83,6 +87,17 @@ impl Catalog {
 
     pub fn notes_of(&self, backup: &Backup) -> Notes {
         self.notes.get(&backup.id).copied().unwrap_or_default()
+    }
+
+    /// Returns the time of a backup by the clock of its host, which is the one that its services read.
+    /// [`Backup::time`] is in cluster time.
+    pub fn host_time(&self, backup: &Backup) -> WallMs {
+        WallMs(backup.time.0.saturating_add_signed(self.notes_of(backup).clock_offset_ms))
+    }
+
+    /// Returns the time after which a backup has no write, whichever of the two clocks a user has read.
+    pub fn latest_time(&self, backup: &Backup) -> WallMs {
+        backup.time.max(self.host_time(backup))
     }
 
     /// Returns the backups without the snapshots that other programs have made of other files.

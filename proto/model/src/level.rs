@@ -378,6 +378,9 @@ pub const HEARTBEAT: u32 = 9;
 /// Enables [`crate::entity::Deployment::first_applied_at`].
 pub const FIRST_APPLY: u32 = 9;
 
+/// Enables a [`crate::entity::Replay`] of the restored backup's own WAL.
+pub const REPLAY_OF_OWN_WAL: u32 = 10;
+
 /// Each node can open a backup for `cp --at` and `run --at`.
 pub const BACKUP_SESSIONS: u32 = 9;
 

@@ -3,8 +3,8 @@
 //! To add a version:
 //!
 //! 1. Add its row to `VERSIONS`, from its header `catalog/pg_control.h`.
-//! 2. Compare its `access/xlog_internal.h` and `utils/pidfile.h` with those of the version before, and
-//!    the exclusions of its `basebackup.c` with [`crate::files`].
+//! 2. Compare its `access/xlog_internal.h`, `access/xact.h` and `utils/pidfile.h` with those of the version
+//!    before, also the values of their flags, and the exclusions of its `basebackup.c` with [`crate::files`].
 //! 3. Add it to the labs of `cargo xtask test --sync` and `--standby`.
 
 /// The supported versions, for messages.
@@ -61,6 +61,13 @@ pub fn of_file(text: &str) -> Option<u32> {
 /// start if a file names it.
 pub fn has_syncfs(major: u32) -> bool {
     major >= 14
+}
+
+/// Returns the flag `XLP_FIRST_IS_OVERWRITE_CONTRECORD` for a WAL page with this `XLOG_PAGE_MAGIC`.
+/// Version 19 has given it the bit of `XLP_BKP_REMOVABLE`, which earlier ones set on most pages.
+pub fn overwrite_flag(page_magic: u16) -> u16 {
+    const MAGIC_OF_18: u16 = 0xD118;
+    if page_magic > MAGIC_OF_18 { 0x4 } else { 0x8 }
 }
 
 /// Returns the timeouts that a session must turn off. A server refuses a login with an unknown one.

@@ -6,18 +6,18 @@
 
 use super::archive::{Archive, Pass};
 use super::capture::Point;
+use super::clock;
 use super::digest::Digest;
 use super::items;
 use super::pause::{Paused, Pausing};
 use super::server_wal::{Server, ServerWal};
 use super::source::{Content, Item};
 use crate::daemon::Daemon;
-use crate::entry::defect;
 use crate::point::{CapturedFile, Listed, Listing, Part, Stat};
 use jaco_model::{Fault, Millis, WallMs};
 use jaco_postgres::files::{ARCHIVE_STATUS, CONTROL};
 use jaco_wal::{Obstacle, WalSpan};
-use jaco_wire::agent::{Answer, BackUpTask, Request};
+use jaco_wire::agent::{BackUpTask, Request};
 use rustic_core::repofile::{Node, SnapshotFile, SnapshotId};
 use rustix::fs::FileType;
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,10 +130,7 @@ impl Continuation<'_, '_> {
     /// The time comes second, so that the WAL has no commit of a later one.
     fn end_of_wal(&self) -> Result<(u64, WallMs), Hindrance> {
         let end = self.wal.with(|copy, source| copy.present_end(source))?;
-        match self.daemon.call(&Request::Now, &[])? {
-            (Answer::Time(time), _) => Ok((end, time)),
-            _ => Err(defect("its daemon has sent no time").into()),
-        }
+        Ok((end, clock::cluster_time(self.daemon)?))
     }
 
     /// Stores the other files with trusted stamps. The last pass must have no other parent than this,

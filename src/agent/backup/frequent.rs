@@ -13,7 +13,7 @@ use super::capture::{self, Earlier, Point};
 use super::continued::{Continuation, Continued, Hindrance};
 use super::maintenance::{self, Damage};
 use super::server_wal::{Server, ServerWal};
-use super::{limit_processors, parent, restorable_contents, snapshot};
+use super::{clock, limit_processors, parent, restorable_contents, snapshot};
 use crate::backend::{Backend, DiskCache};
 use crate::daemon::Daemon;
 use crate::point::Part;
@@ -219,6 +219,7 @@ impl Run<'_> {
             sizes: BTreeMap::new(),
             spares_postgres: true,
             wal,
+            clock_offset_ms: clock::offset_ms(self.daemon)?,
         };
         let file = self.archive.publish(&point.pass, snapshot(self.task, point, &description))?;
         let new = describe(&file);

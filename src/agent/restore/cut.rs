@@ -1,16 +1,16 @@
-//! Takes the PostgreSQL in a backup on to a later second, by WAL that ends there (ADR 0108).
+//! Takes the PostgreSQL in a backup to a given second, by WAL that ends there (ADRs 0108 and 0121).
 //!
-//! The backup's `pg_wal` gets the segments of a later backup of its history, up to the cut, and zeros
-//! after it. The server then needs no recovery target: it replays all that it finds.
+//! The backup's `pg_wal` gets the segments of a backup of its history, up to the cut, and zeros after it.
+//! The server then needs no recovery target: it replays all that it finds.
 
 use super::{Destination, failed, open_directory};
 use crate::backend::locked;
 use crate::repository::SavedWal;
 use crate::snapshot::Snapshot;
 use jaco_model::entity::Replay;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_postgres::files::ARCHIVE_STATUS;
-use jaco_wal::{Segments, check_records, find_cut};
+use jaco_wal::{CutSearch, Segments, WalSpan, check_cut, find_cut};
 use rustic_core::repofile::Node;
 use rustix::fs::{Mode, OFlags, openat};
 use std::fs::File;
@@ -27,13 +27,15 @@ const WINDOW_BYTES: u64 = 16 << 20;
 pub(super) struct Cut {
     pub(super) wal: SavedWal,
     pub(super) last_timeline: u32,
+    until: WallMs,
 }
 
 impl Cut {
     /// Finds the cut, and gives the snapshot with the id `backup` the segments up to it.
     ///
     /// `restored` has the paths in the backup that this task fills. It returns `None` if the server is not
-    /// among them, because a restore has one task for new copies and another for overwritten ones.
+    /// among them, because a restore has one task for new copies and another for overwritten ones. It also
+    /// does so if the backup's own WAL needs no cut.
     pub(super) fn prepare(
         snapshot: &mut Snapshot,
         backup: &str,
@@ -43,17 +45,25 @@ impl Cut {
         let Some(replay) = replay else { return Ok(None) };
         let (own_directory, own) = wal_of(snapshot, backup)?;
         let is_restored = |path: &str| restored.iter().any(|own| Path::new(path).starts_with(own));
-        match (is_restored(&own.data), is_restored(&own.directory)) {
-            (false, false) => return Ok(None),
-            (true, true) => {}
-            _ => return Err(restored_apart()),
+        let has_data = is_restored(&own.data);
+        let has_wal = is_restored(&own.directory);
+        if !has_data && !has_wal {
+            return Ok(None);
         }
         let (later_directory, later) = wal_of(snapshot, &replay.wal_of)?;
         if own.history != later.history || own.span.bytes() > later.span.bytes() {
             return Err(not_continued(&replay.wal_of));
         }
         let mut segments = StoredSegments::of(snapshot, &later_directory)?;
-        let span = find_cut(&mut segments, &own.span, &later.span, replay.until)?;
+        let Replay { until, last_timeline, .. } = *replay;
+        let span = match find_cut(&mut segments, &own.span, &later.span, until)? {
+            CutSearch::Found(_) if replay.wal_of == backup => return Ok(None),
+            CutSearch::Found(span) => span,
+            CutSearch::Passed(_) => cut_before_backup(&mut segments, &own, until)?,
+        };
+        if has_data != has_wal {
+            return Err(restored_apart());
+        }
 
         let up_to_cut = |directory: &Node| {
             let mut entries = snapshot.entries(directory)?;
@@ -66,13 +76,13 @@ impl Cut {
         let kept_marks = up_to_cut(&marks)?;
         snapshot.replace_entries(&own_directory, kept_segments);
         snapshot.replace_entries(&marks, kept_marks);
-        Ok(Some(Cut { wal: SavedWal { span, ..later }, last_timeline: replay.last_timeline }))
+        Ok(Some(Cut { wal: SavedWal { span, ..later }, last_timeline, until }))
     }
 
     /// Checks the records in the repository, for a restore that cannot be undone.
     pub(super) fn check_in(&self, snapshot: &Snapshot) -> Result<(), Fault> {
         let directory = snapshot.find(&self.wal.directory)?;
-        check_records(&mut StoredSegments::of(snapshot, &directory)?, &self.wal.span)
+        check_cut(&mut StoredSegments::of(snapshot, &directory)?, &self.wal.span, self.until)
     }
 
     /// Ends the restored WAL at the cut, and checks the files that the server will read.
@@ -92,7 +102,24 @@ impl Cut {
             last.set_len(size)
         });
         zeroed.map_err(failed("write", &path.join(name)))?;
-        check_records(&mut RestoredSegments { directory, path, last: None }, &self.wal.span)
+        check_cut(&mut RestoredSegments { directory, path, last: None }, &self.wal.span, self.until)
+    }
+}
+
+/// Finds a cut within the WAL of a backup that has later commits, because the server's clock was ahead.
+/// All backups of a history have the data files of its first one, so only that one's WAL must stay.
+fn cut_before_backup(
+    segments: &mut StoredSegments<'_>,
+    own: &SavedWal,
+    until: WallMs,
+) -> Result<WalSpan, Fault> {
+    let all = segments.snapshot.descriptions()?;
+    let of_history = all.iter().filter_map(|description| description.wal.as_ref());
+    let of_history = of_history.filter(|other| other.history == own.history);
+    let first = of_history.min_by_key(|other| other.span.bytes()).unwrap_or(own);
+    match find_cut(segments, &first.span, &own.span, until)? {
+        CutSearch::Found(span) => Ok(span),
+        CutSearch::Passed(earliest) => Err(has_later_commits(until, earliest)),
     }
 }
 
@@ -201,6 +228,17 @@ fn open_in(directory: &File, name: &str, access: OFlags) -> io::Result<File> {
 fn not_continued(id: &str) -> Fault {
     let message = format!("backup {id:.8} lacks the WAL that this restore needs");
     Fault::new(ErrorCode::BackupInvalid, message).with("hint", "choose another time with `--at`")
+}
+
+fn has_later_commits(until: WallMs, earliest: WallMs) -> Fault {
+    let message = format!(
+        "PostgreSQL's clock was ahead, so its last full backup before {until} has later commits"
+    );
+    let hint = format!(
+        "that backup reaches back to --at {earliest}; for older data, give `--at` the id or time of \
+         an earlier one from `jaco volume backups`"
+    );
+    Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
 }
 
 fn restored_apart() -> Fault {

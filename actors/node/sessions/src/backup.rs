@@ -147,7 +147,6 @@ async fn last_output(server: &Process) -> String {
 
 fn server_has_ended(printed: &str) -> Fault {
     let message = format!("PostgreSQL has exited on the files of the backup: {printed}");
-    let hint = "the service's present image must fit the backup; `--entrypoint sh` gives you the \
-                files without a server";
+    let hint = "`--entrypoint sh` gives you the files without a server";
     Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
 }

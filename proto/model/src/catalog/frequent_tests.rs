@@ -9,8 +9,13 @@ const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
-const FREQUENT: Notes =
-    Notes { history: None, is_foreign: false, is_damaged: false, is_frequent: true };
+const FREQUENT: Notes = Notes {
+    history: None,
+    is_foreign: false,
+    is_damaged: false,
+    is_frequent: true,
+    clock_offset_ms: 0,
+};
 
 fn add(catalog: &mut Catalog, time: u64, size: u64, notes: Notes) {
     let kind = PartKind::Volume("data".to_owned());
@@ -138,6 +143,22 @@ fn each_second_of_a_history_can_be_replayed_for_a_week_and_no_other() {
 
     catalog.notes.get_mut(&(50 * MINUTE).to_string()).unwrap().is_damaged = true;
     assert_eq!(replay(&catalog, 49 * MINUTE), None);
+}
+
+#[test]
+fn a_replay_begins_at_a_backup_that_precedes_its_time_by_both_clocks() {
+    for (clock_offset_ms, expected) in [(0, 12), (90_000, 10), (-90_000, 12)] {
+        let mut catalog = Catalog::default();
+        for minute in 10..15 {
+            add(&mut catalog, minute * MINUTE, 100, Notes { clock_offset_ms, ..FREQUENT });
+            let backup = catalog.backups.last().unwrap().clone();
+            catalog.add_to_history(1, &backup.contents.parts[0], 1, &backup);
+        }
+        let (base, _) = catalog.replay_to(WallMs(12 * MINUTE + 1_000), |_| true).unwrap();
+        assert_eq!(base.time.0 / MINUTE, expected, "{clock_offset_ms}");
+        let is_covered = catalog.replay_to(WallMs(15 * MINUTE), |_| true).is_some();
+        assert_eq!(is_covered, clock_offset_ms > 0, "{clock_offset_ms}");
+    }
 }
 
 #[test]

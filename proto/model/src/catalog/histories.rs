@@ -43,13 +43,20 @@ impl Catalog {
         until: WallMs,
         is_wanted: impl Fn(&WalHistory) -> bool,
     ) -> Option<(&Backup, Replay)> {
-        let last_timeline = self.histories.values().map(|history| history.timeline).max()?;
         let wanted = self.covering_histories().filter(|(history, _)| is_wanted(history));
         let replays = wanted.filter_map(|(_, backups)| {
-            let last = backups.last().filter(|last| until < last.time)?;
-            let base = backups.iter().rfind(|backup| backup.time <= until)?;
-            Some((*base, Replay { wal_of: last.id.clone(), until, last_timeline }))
+            let last = backups.last().filter(|last| until < self.latest_time(last))?;
+            let base = backups.iter().rfind(|backup| self.latest_time(backup) <= until)?;
+            Some((*base, self.replay_of(last, until)?))
         });
         replays.last()
+    }
+
+    /// Returns a replay that takes the WAL of `backup` no further than `until`, if it has such WAL.
+    pub fn replay_of(&self, backup: &Backup, until: WallMs) -> Option<Replay> {
+        let histories = || self.histories.values();
+        histories().find(|history| history.backups.contains(&backup.id))?;
+        let last_timeline = histories().map(|history| history.timeline).max()?;
+        Some(Replay { wal_of: backup.id.clone(), until, last_timeline })
     }
 }

@@ -199,10 +199,11 @@ impl RestoreWork {
     }
 }
 
-/// Takes the PostgreSQL in a backup on to a later time.
+/// Ends the WAL of the PostgreSQL in a backup at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replay {
-    /// The id of a later backup of the same history.
+    /// The id of a later backup of the same history. If it is that of the restored backup itself, the
+    /// replay adds nothing, and only leaves out the commits that the server has dated after `until`.
     pub wal_of: String,
     /// The database gets the commits up to this time.
     pub until: WallMs,
@@ -213,7 +214,12 @@ pub struct Replay {
 impl Backup {
     /// Returns the time of the data that a restore of this backup leaves.
     pub fn time_after(&self, replay: Option<&Replay>) -> WallMs {
-        replay.map_or(self.time, |replay| replay.until)
+        self.replayed_until(replay).unwrap_or(self.time)
+    }
+
+    /// Returns the time up to which a replay adds commits to this backup.
+    pub fn replayed_until(&self, replay: Option<&Replay>) -> Option<WallMs> {
+        replay.filter(|replay| replay.wal_of != self.id).map(|replay| replay.until)
     }
 }
 

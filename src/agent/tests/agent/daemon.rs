@@ -136,6 +136,7 @@ impl<H: FnMut(&Request, &[u8]) -> Option<Response>> Session<H> {
                 Answer::Task(Box::new(task.expect("the agent asks once")))
             }
             Request::Pause | Request::Captured => Answer::Time(self.now),
+            Request::Now => Answer::Time(WallMs(jaco_kit::Clock::new().wall().0)),
             Request::Resume => Answer::Held(HELD),
             Request::Finish(result) => {
                 *self.result.lock().expect("no panic") = Some(*result);

@@ -8,7 +8,8 @@
 //! | `unused_backups` | keeps a new data group from starting empty beside its backups |
 //! | `first_restores` | selects the restores of `restore_from` |
 //! | `data_presence` | finds the data that these must leave alone |
-//! | `listing`, `listings`, `restore`, [`restore_node`] | the rules for one restore, which `jaco volume restore` follows too |
+//! | `saved_service` | finds the image and settings that can read a backup |
+//! | `listing`, `listings`, `times`, `restore`, [`restore_node`] | the rules for one restore, which `jaco volume restore` follows too |
 
 mod data_presence;
 mod first_restores;
@@ -18,7 +19,9 @@ mod listing;
 mod listings;
 mod restore;
 pub mod restore_node;
+mod saved_service;
 mod targets;
+mod times;
 mod unused_backups;
 
 use crate::decision::{Findings, settled};
@@ -35,9 +38,11 @@ use jaco_state::{DataGroup, State, host_of};
 pub use listing::Listing;
 pub use listings::{Listings, earlier_keys, replica_of, selection_of};
 pub use restore::{check_access, image_warnings, in_start_order, omissions};
+pub use saved_service::SavedService;
 pub(crate) use targets::node_of_target;
 pub use targets::{find_target, lost_target_warnings, read_only_warning, same_node_warning};
 pub(crate) use targets::{left_repositories, target_warnings};
+pub use times::Selected;
 
 /// Compares the data groups that `command` adds with their backups. Returns the restores to start.
 pub(crate) fn decide_new_groups(

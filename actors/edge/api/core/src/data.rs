@@ -70,7 +70,7 @@ pub(crate) use left_data::has_data;
 pub(crate) use lost_data::{given_up, loss_warnings};
 pub(crate) use project_node::check as check_project_node;
 pub(crate) use replica_volumes::share_volumes;
-pub(crate) use unknown_postgres::unknown_postgres;
+pub(crate) use unknown_postgres::{major_of_image, unknown_postgres};
 
 /// Adjusts the volumes and placement in `spec` to the data on the hosts. Returns a warning for each
 /// node that was not searched.

@@ -219,12 +219,15 @@ impl Handle for ExportVolumeBackup {
         let replica = query.replica.as_deref();
         let target = query.target.as_deref();
         let source = Source::named(&api, &name, &query.service, replica, target)?;
+        // A later state could tell of a backup that the list lacks.
+        let state = api.states.unfiltered();
         let mut found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
         if query.dump {
             found.iter_mut().for_each(|listing| listing.omit_frequent(query.backup.as_deref()));
         }
         let found = source.choose(found, query.backup.as_deref(), query.at)?;
-        let backup = found.select(query.backup.as_deref(), query.at)?;
+        let selected = found.select_with_replay(query.backup.as_deref(), query.at, |_| false)?;
+        let backup = selected.backup;
         let group = &found.group;
         let contents = &backup.contents;
         check_access(&api.states.unfiltered(), &request.caller.rights, group, contents)?;
@@ -241,7 +244,11 @@ impl Handle for ExportVolumeBackup {
         let target = found.target.clone();
         let is_default = query.backup.is_none() && query.at.is_none();
         let mut warnings = found.doubts(backup, is_default);
-        warnings.extend(found.check_time(backup, query.backup.as_deref(), query.at, |_| false)?);
+        warnings.extend(selected.check_time()?);
+        // The last backup may be a frequent one, which a list of dumps lacks.
+        if !query.dump {
+            warnings.extend(selected.outdated(&state, source.key()));
+        }
         let view = ExportView {
             group: group.clone(),
             target,

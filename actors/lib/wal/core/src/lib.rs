@@ -28,6 +28,7 @@
 mod archive;
 mod chain;
 mod control;
+mod cut;
 mod files;
 mod fingerprint;
 mod first_start;
@@ -51,13 +52,14 @@ mod timeline;
 mod wal_copy;
 mod write_wal;
 
+pub use cut::{CutSearch, check_cut, find_cut};
 pub use files::{Pieces, Source};
 pub use fingerprint::fingerprint;
 pub use first_start::{prepare_base_backup, remove_sync_setting};
 pub use geometry::segment_names;
 pub use layout::{Layout, Mount};
 pub use obstacle::Obstacle;
-pub use records::{Segments, check_records, find_cut};
+pub use records::Segments;
 pub use sender::{BATCH_INTERVAL, Batch, Sender};
 pub use store::Store;
 pub use stream::{

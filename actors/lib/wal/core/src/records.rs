@@ -1,26 +1,27 @@
-//! Follows the records of stored WAL, as in PostgreSQL's `xlogreader.c`, to find and check a cut.
+//! Follows the records of stored WAL, as in PostgreSQL's `xlogreader.c`, and reads the times of transactions.
 //!
 //! A recovery ends at the first record that is not valid, and then opens the database without an
 //! error. So a server that lacks a segment starts with old rows, and only this reader can tell.
 //!
-//! The layout of pages, of record headers and of commits is the same in all supported versions.
+//! The layout of pages, of record headers and of transactions is the same in all supported versions. Only
+//! one flag of a page has changed its value.
 
 use crate::WalSpan;
 use crate::geometry::Geometry;
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{ErrorCode, Fault};
+use jaco_postgres::version::overwrite_flag;
 
 /// The headers of the first page of a segment, and of any other.
 const LONG_PAGE_HEADER_BYTES: u64 = 40;
 const PAGE_HEADER_BYTES: u64 = 24;
 
-/// The offsets of `xlp_info` and `xlp_rem_len` in the header of a page.
+/// The offsets of `xlp_magic`, `xlp_info` and `xlp_rem_len` in the header of a page.
+const PAGE_MAGIC: usize = 0;
 const PAGE_FLAGS: usize = 2;
 const PAGE_REMAINDER: usize = 16;
 
 /// The page begins with the rest of a record.
 const CONTINUES: u16 = 0x1;
-/// A crash has cut a record short, and the server has begun a new one in place of its rest.
-const OVERWRITES: u16 = 0x8;
 
 /// The size of `XLogRecord`, and the offsets of its fields after `xl_tot_len`.
 const HEADER_BYTES: usize = 24;
@@ -29,7 +30,7 @@ const INFO: usize = 16;
 const RESOURCE_MANAGER: usize = 17;
 const CHECKSUM: usize = 20;
 
-/// The start of a record that is kept. It has room for the time of a commit.
+/// The start of a record that is kept. It has room for the time of a transaction.
 const HEAD_BYTES: usize = 64;
 
 /// Each record begins at a multiple of this.
@@ -38,7 +39,12 @@ const ALIGNMENT: u64 = 8;
 /// Kinds of records, as their resource manager and the bits of `xl_info` that it owns.
 const SWITCH: (u8, u8) = (0, 0x40);
 const COMMIT: (u8, u8) = (1, 0x00);
+const PREPARE: (u8, u8) = (1, 0x10);
 const COMMIT_PREPARED: (u8, u8) = (1, 0x30);
+const ABORT_PREPARED: (u8, u8) = (1, 0x40);
+
+/// The offset of `prepared_at` in `xl_xact_prepare`. The other records begin with their time.
+const PREPARED_AT: usize = 16;
 
 /// PostgreSQL counts microseconds from the start of the year 2000.
 const EPOCH_MICROS: i64 = 946_684_800_000_000;
@@ -49,41 +55,15 @@ pub trait Segments {
     fn read(&mut self, name: &str, offset: u64, buffer: &mut [u8]) -> Result<bool, Fault>;
 }
 
-/// Returns the WAL with exactly the commits up to `until`. `segments` has the WAL of `later`.
-///
-/// It ends with the last such commit, and not just before the next. A `DROP DATABASE` removes its files
-/// by a record before its commit. It never ends before `earlier`, on whose WAL the data files may depend.
-pub fn find_cut(
-    segments: &mut dyn Segments,
-    earlier: &WalSpan,
-    later: &WalSpan,
-    until: WallMs,
-) -> Result<WalSpan, Fault> {
-    let until_micros = until.0.cast_signed().saturating_mul(1_000) - EPOCH_MICROS;
-    let mut records = Records::begin(segments, later, earlier.last_segment())?;
-    let mut end = earlier.end;
-    while let Some(record) = records.next_record()? {
-        match record.commit_micros {
-            Some(_) if record.end <= earlier.end => {}
-            Some(micros) if micros > until_micros => break,
-            Some(_) => end = record.end,
-            None => {}
-        }
-    }
-    Ok(later.cut_at(end))
-}
-
-/// Fails unless a recovery that is at the start of `span` reaches its end.
-pub fn check_records(segments: &mut dyn Segments, span: &WalSpan) -> Result<(), Fault> {
-    let mut records = Records::begin(segments, span, span.start)?;
-    while records.next_record()?.is_some() {}
-    Ok(())
-}
-
-struct Record {
-    /// The LSN after its last byte.
-    end: u64,
-    commit_micros: Option<i64>,
+/// A record by which a transaction changes what a restored server shows: a commit, a prepare, or the
+/// rollback of a prepared transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct Outcome {
+    /// The LSN of its first byte, and that after its last one.
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+    /// Its time by the server's clock, in microseconds since 1970.
+    pub(crate) micros: i64,
 }
 
 /// The reasons for which no record was read.
@@ -95,7 +75,8 @@ enum Stop {
     Unreadable(Fault),
 }
 
-struct Records<'a> {
+/// A reader of the records of a span.
+pub(crate) struct Records<'a> {
     segments: &'a mut dyn Segments,
     geometry: Geometry,
     /// The end of the span. A record that is not valid counts as damage only if it is all before this.
@@ -110,7 +91,11 @@ struct Records<'a> {
 
 impl<'a> Records<'a> {
     /// Begins at the first record that starts in `segment` or later.
-    fn begin(segments: &'a mut dyn Segments, span: &WalSpan, segment: u64) -> Result<Self, Fault> {
+    pub(crate) fn begin(
+        segments: &'a mut dyn Segments,
+        span: &WalSpan,
+        segment: u64,
+    ) -> Result<Self, Fault> {
         let geometry = span.geometry;
         if !geometry.is_valid() {
             return Err(broken(segment));
@@ -150,11 +135,12 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Returns `None` at the end of the span.
-    fn next_record(&mut self) -> Result<Option<Record>, Fault> {
+    /// Checks the records up to the next outcome. Returns `None` at the end of the span.
+    pub(crate) fn next_outcome(&mut self) -> Result<Option<Outcome>, Fault> {
         loop {
             match self.read() {
-                Ok(record) => return Ok(Some(record)),
+                Ok(Some(outcome)) => return Ok(Some(outcome)),
+                Ok(None) => {}
                 Err(Stop::Overwritten(page)) => self.next = page,
                 Err(Stop::Invalid(lsn)) if lsn > self.end => return Ok(None),
                 Err(Stop::Invalid(_)) => return Err(broken(self.next)),
@@ -163,7 +149,8 @@ impl<'a> Records<'a> {
         }
     }
 
-    fn read(&mut self) -> Result<Record, Stop> {
+    /// Reads one record of any kind.
+    fn read(&mut self) -> Result<Option<Outcome>, Stop> {
         self.load(self.next)?;
         let is_new_page = self.next.is_multiple_of(self.geometry.page_bytes);
         let start = if is_new_page { self.after_header(self.next) } else { self.next };
@@ -178,17 +165,19 @@ impl<'a> Records<'a> {
         }
         let manager = head[RESOURCE_MANAGER];
         let is_switch = (manager, head[INFO] & 0xF0) == SWITCH;
-        // The highest bit of a commit's kind only says that it has further fields.
-        let is_commit = [COMMIT, COMMIT_PREPARED].contains(&(manager, head[INFO] & 0x70));
-        let commit_micros = if is_commit {
-            Some(commit_time(&head[HEADER_BYTES..]).ok_or(Stop::Invalid(start))?)
-        } else {
-            None
-        };
         self.previous = Some(start);
         self.next =
             if is_switch { self.next_segment(end) } else { end.next_multiple_of(ALIGNMENT) };
-        Ok(Record { end, commit_micros })
+        // The highest bit of a transaction's kind only says that it has further fields.
+        let offset = match (manager, head[INFO] & 0x70) {
+            COMMIT | COMMIT_PREPARED | ABORT_PREPARED => 0,
+            PREPARE => PREPARED_AT,
+            _ => return Ok(None),
+        };
+        let time =
+            main_data(&head[HEADER_BYTES..]).and_then(|data| data.get(offset..)?.first_chunk());
+        let since_2000 = i64::from_ne_bytes(*time.ok_or(Stop::Invalid(start))?);
+        Ok(Some(Outcome { start, end, micros: since_2000.saturating_add(EPOCH_MICROS) }))
     }
 
     /// Reads a record across its pages. Returns its first bytes, its true checksum and its end.
@@ -211,7 +200,7 @@ impl<'a> Records<'a> {
                 return Ok((head, checksum, lsn));
             }
             self.load(lsn)?;
-            if self.flags() & OVERWRITES != 0 {
+            if self.is_overwritten() {
                 return Err(Stop::Overwritten(lsn));
             }
             lsn = self.after_header(lsn);
@@ -246,13 +235,23 @@ impl<'a> Records<'a> {
         lsn.next_multiple_of(self.geometry.segment_bytes)
     }
 
-    fn flags(&self) -> u16 {
-        u16::from_ne_bytes([self.page[PAGE_FLAGS], self.page[PAGE_FLAGS + 1]])
+    /// Returns true if a crash has cut a record short, and the present page has a new one in place of
+    /// its rest.
+    fn is_overwritten(&self) -> bool {
+        self.page_field(PAGE_FLAGS) & overwrite_flag(self.page_field(PAGE_MAGIC)) != 0
+    }
+
+    fn page_field(&self, offset: usize) -> u16 {
+        u16::from_ne_bytes([self.page[offset], self.page[offset + 1]])
     }
 
     /// Returns the bytes that a record of an earlier page has from this page on.
     fn remainder(&self) -> u64 {
-        if self.flags() & CONTINUES == 0 { 0 } else { self.number_at(PAGE_REMAINDER as u64).into() }
+        if self.page_field(PAGE_FLAGS) & CONTINUES == 0 {
+            0
+        } else {
+            self.number_at(PAGE_REMAINDER as u64).into()
+        }
     }
 
     /// Returns the four aligned bytes of the present page at an LSN or an offset.
@@ -262,18 +261,17 @@ impl<'a> Records<'a> {
     }
 }
 
-/// Returns the first field of a commit's main data, which follows some tagged headers.
-fn commit_time(mut headers: &[u8]) -> Option<i64> {
+/// Returns the main data of a record without blocks, which follows some tagged headers.
+fn main_data(mut headers: &[u8]) -> Option<&[u8]> {
     const SHORT_DATA: u8 = 255;
     const LONG_DATA: u8 = 254;
     const ORIGIN: u8 = 253;
     const TOP_LEVEL_XID: u8 = 252;
-    let time = |data: Option<&[u8]>| data?.first_chunk().copied().map(i64::from_ne_bytes);
     loop {
         let (tag, rest) = headers.split_first()?;
         headers = match *tag {
-            SHORT_DATA => return time(rest.get(size_of::<u8>()..)),
-            LONG_DATA => return time(rest.get(size_of::<u32>()..)),
+            SHORT_DATA => return rest.get(size_of::<u8>()..),
+            LONG_DATA => return rest.get(size_of::<u32>()..),
             ORIGIN => rest.get(size_of::<u16>()..)?,
             TOP_LEVEL_XID => rest.get(size_of::<u32>()..)?,
             _ => return None,

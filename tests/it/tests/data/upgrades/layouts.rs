@@ -182,6 +182,22 @@ fn way_back_by_backup(c: &Cluster, shop: &mut Shop) -> Result<()> {
     until_true("the second backup", TIMEOUT, || {
         Ok(list(&c.node(0).ok(&["volume", "backups", "backup/db"])?["backups"])?.len() > 1)
     })?;
+    let query = "SELECT current_setting('server_version_num')::int / 10000, count(*) FROM orders";
+    let run = [
+        "run",
+        "-T",
+        "--at",
+        backup,
+        "backup/db",
+        "psql",
+        "-qtAU",
+        "postgres",
+        "-c",
+        query,
+        "shop",
+    ];
+    let found = shop.jaco(c, &run)?.exits(0)?.stdout;
+    expect("the old backup", found.trim(), &format!("13|{}", shop.n_rows))?;
     c.node(0).ok(&["--yes", "volume", "rm", "jaco_backup_postgres", "--copy", "0"])?;
     shop.refuses(c, &["rollback", "--restore-data"], &["jaco volume restore backup/db --at"])?;
     let restore = shop.jaco(c, &["--yes", "volume", "restore", "backup/db", "--at", backup])?;

@@ -108,6 +108,7 @@ fn restore_of(
     let member = only_member(state, group, listing)?;
     let subject = if member.is_some() { &listing.group } else { &group.key };
     findings.warn(WarningKind::DataAdvice, listing.doubts(backup, true));
+    findings.warn(WarningKind::DataAdvice, listing.outdated(state, &group.key, backup));
     let backup = listing.fitted_to(backup, group);
     findings.warn(WarningKind::Image, restore::image_warnings(state, subject, &backup));
     let node = match &group.node {

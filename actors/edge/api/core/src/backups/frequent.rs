@@ -3,18 +3,12 @@
 use super::listing::Listing;
 use super::targets::node_of_target;
 use jaco_endpoints::invalid_field;
-use jaco_endpoints::view::{BackupRangeView, FrequentBackupsView, Warning};
-use jaco_model::catalog::{ALL_FREQUENT_KEPT, Catalog, WalHistory};
-use jaco_model::entity::{Backup, GroupKey, Replay};
+use jaco_endpoints::view::{BackupRangeView, FrequentBackupsView};
+use jaco_model::catalog::{ALL_FREQUENT_KEPT, Catalog};
+use jaco_model::entity::{Backup, GroupKey};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_state::location::Location;
 use jaco_state::{DataGroup, State, host_of};
-
-/// The difference up to which a client's clock may be ahead, or a backup counts as being of a time.
-const TOLERANCE: Millis = Millis::secs(120);
-
-/// The time that a client allows a due backup, before it asks again.
-const BACKUP_LENGTH: Millis = Millis::secs(5);
 
 /// Returns a view for each group of a deployment that has `every`.
 pub fn views(state: &State, name: &DeploymentName) -> Vec<FrequentBackupsView> {
@@ -107,34 +101,15 @@ impl Listing {
         let mut ranges =
             Vec::from_iter(range(hourly, true).into_iter().chain(range(recent, false)));
         for (history, backups) in self.catalog.covering_histories() {
-            let mut times = Vec::from_iter(backups.iter().map(|backup| backup.time));
+            // PostgreSQL dates its commits by the clock of its host.
+            let mut times =
+                Vec::from_iter(backups.iter().map(|backup| self.catalog.host_time(backup)));
             // A replay goes to a whole second, which must not be before the first backup.
-            times[0] = WallMs(times[0].0.next_multiple_of(1_000));
+            times[0] = WallMs(self.catalog.latest_time(backups[0]).0.next_multiple_of(1_000));
             let any_second_of = Some(history.part.service.to_string());
             ranges.extend(range(&times, false).map(|all| BackupRangeView { any_second_of, ..all }));
         }
         ranges
-    }
-
-    /// Like [`Listing::select`]. If a wanted history covers `at`, it returns that history's backup, and
-    /// the replay from there.
-    pub fn select_with_replay(
-        &self,
-        id: Option<&str>,
-        at: Option<u64>,
-        is_wanted: impl Fn(&WalHistory) -> bool,
-    ) -> Result<(&Backup, Option<Replay>), Fault> {
-        let selected = self.select(id, at)?;
-        // Times are shown in seconds, and the data must be that of the time shown.
-        let replay = at.and_then(|at| self.catalog.replay_to(WallMs(at - at % 1_000), is_wanted));
-        let is_chosen_by_id = id.is_some_and(|id| selected.id.starts_with(id));
-        match replay {
-            // A client that has shown a plan names its backup beside the time.
-            Some((base, replay)) if !is_chosen_by_id || base == selected => {
-                Ok((base, Some(replay)))
-            }
-            Some(_) | None => Ok((selected, None)),
-        }
     }
 
     /// Removes the frequent backups, which have no dump. One that `id` names stays, for its error.
@@ -144,71 +119,6 @@ impl Listing {
             let is_frequent = notes.get(&backup.id).is_some_and(|own| own.is_frequent);
             !is_frequent || id.is_some_and(|id| backup.id.starts_with(id))
         });
-    }
-
-    /// Judges the time for which [`Listing::select`] has returned `chosen`. A user of frequent backups
-    /// expects the data of that very minute, so this fails for the future, and warns of a gap.
-    ///
-    /// If `chosen` has the server of a wanted history, the user expects that very second. Then even a
-    /// short gap has a warning, and a time that the next backup will cover is refused until then.
-    pub fn check_time(
-        &self,
-        chosen: &Backup,
-        id: Option<&str>,
-        at: Option<u64>,
-        is_wanted: impl Fn(&WalHistory) -> bool,
-    ) -> Result<Option<Warning>, Fault> {
-        let Some(at) = at.map(WallMs) else { return Ok(None) };
-        let is_chosen_by_id = id.is_some_and(|id| chosen.id.starts_with(id));
-        if is_chosen_by_id || self.frequent().next().is_none() {
-            return Ok(None);
-        }
-        let group = &self.group;
-        if at > self.now.after(TOLERANCE) {
-            let message = format!(
-                "{at} is in the future; the newest backup of {group} is of {}",
-                chosen.time
-            );
-            let hint = "check the time zone, or give an age such as --at 10m";
-            return Err(invalid_field("at", "range", message).with("hint", hint));
-        }
-        let wants_second = self
-            .catalog
-            .histories
-            .values()
-            .any(|history| is_wanted(history) && chosen.contents.parts.contains(&history.part));
-        let tolerance = if wants_second { Millis(0) } else { TOLERANCE };
-        let is_reached_by = |time: WallMs| at.0 / 1_000 <= time.after(tolerance).0 / 1_000;
-        let next = self.catalog.usable().find(|backup| backup.time > chosen.time);
-        let is_current = next.is_none() && self.saved_until.is_some_and(is_reached_by);
-        if is_current || is_reached_by(chosen.time) {
-            return Ok(None);
-        }
-        if wants_second
-            && next.is_none()
-            && let Some(due_at) = self.next_due_at
-        {
-            return Err(self.not_yet_saved(chosen, at, due_at));
-        }
-        let nearest = match next {
-            Some(next) => {
-                format!("the nearest are this one of {}, and one of {}", chosen.time, next.time)
-            }
-            None => format!("the newest is this one of {}", chosen.time),
-        };
-        let message = format!("{group} has no backup of {at}; {nearest}");
-        Ok(Some(Fault::new(ErrorCode::NotFound, message)))
-    }
-
-    /// A restore would end the history, and with it the chance to reach that second.
-    fn not_yet_saved(&self, newest: &Backup, at: WallMs, due_at: WallMs) -> Fault {
-        let message = format!("only the next backup of {} has the commits up to {at}", self.group);
-        let hint = format!("--at {:.8} takes the newest one, of {}", newest.id, newest.time);
-        let wait_ms = due_at.0.saturating_sub(self.now.0) + BACKUP_LENGTH.0;
-        Fault::new(ErrorCode::Conflict, message)
-            .with("hint", hint)
-            .with_retry_after_seconds(wait_ms.div_ceil(1_000))
-            .until_next_backup()
     }
 
     /// Refuses the newest frequent backup as the default of a restore over data that is still there.
@@ -239,7 +149,7 @@ impl Listing {
         Err(invalid_field("at", "required", message).with("hint", hint))
     }
 
-    fn frequent(&self) -> impl Iterator<Item = &Backup> {
+    pub(super) fn frequent(&self) -> impl Iterator<Item = &Backup> {
         self.catalog.backups.iter().filter(|backup| self.catalog.is_frequent(backup))
     }
 }

@@ -4,7 +4,7 @@ use super::frequent::next_due_at;
 use jaco_endpoints::view::Warning;
 use jaco_endpoints::{invalid_field, not_found};
 use jaco_model::catalog::{Catalog, Selection, shrinkage};
-use jaco_model::entity::{Backup, GroupKey, PartKind};
+use jaco_model::entity::{Backup, Coverage, GroupKey, PartKind};
 use jaco_model::prose::list;
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_queries::accepted_backup;
@@ -19,7 +19,7 @@ pub struct Listing {
     /// The id of a backup up to which no size is in doubt.
     pub accepted: Option<String>,
     pub now: WallMs,
-    /// The time up to which the group's node has found its last frequent backup current.
+    /// The time up to which the group's node has found a backup of this list current.
     pub saved_until: Option<WallMs>,
     /// The time of the next frequent backup, unless something keeps it from being made.
     pub next_due_at: Option<WallMs>,
@@ -42,8 +42,13 @@ impl Listing {
         catalog: Catalog,
     ) -> Listing {
         let frequent = state.data_groups.get(&group).and_then(|record| record.frequent.as_ref());
+        // The state describes the present target, and this may be one that the group has left.
+        let is_listed = |coverage: &&Coverage| {
+            catalog.backups.iter().any(|backup| backup.id == coverage.newest.id)
+        };
+        let coverage = frequent.and_then(|frequent| frequent.coverage.as_ref()).filter(is_listed);
         Listing {
-            saved_until: frequent.and_then(|frequent| Some(frequent.coverage.as_ref()?.until)),
+            saved_until: coverage.map(|coverage| coverage.until),
             next_due_at: next_due_at(state, &group, &target, now),
             narrowed_to: Vec::new(),
             accepted: accepted_backup(state, &group, &target).map(str::to_owned),
@@ -99,7 +104,7 @@ impl Listing {
     }
 
     /// Returns the backup whose id begins with `id`, or else the last one up to `at` in
-    /// milliseconds. Without both, it is the latest.
+    /// milliseconds, by cluster time and by the clock of its host. Without both, it is the latest.
     pub fn select(&self, id: Option<&str>, at: Option<u64>) -> Result<&Backup, Fault> {
         if let Some(id) = id {
             let matches = self.catalog.backups.iter().filter(|backup| backup.id.starts_with(id));
@@ -114,9 +119,12 @@ impl Listing {
             return self.latest().ok_or_else(|| self.missing(""));
         };
         // Times are shown in seconds, and a backup's own time must select it.
-        let found = self.catalog.usable().rfind(|backup| backup.time.0 / 1_000 <= at / 1_000);
-        found.ok_or_else(|| {
-            self.missing(&format!(" at or before {}; the oldest is of {}", WallMs(at), oldest.time))
+        let is_in_time =
+            |backup: &&Backup| self.catalog.latest_time(backup).0 / 1_000 <= at / 1_000;
+        self.catalog.usable().rfind(is_in_time).ok_or_else(|| {
+            let time = self.catalog.latest_time(oldest);
+            let clock = if time == oldest.time { "" } else { " by the clock of its host" };
+            self.missing(&format!(" at or before {}; the oldest is of {time}{clock}", WallMs(at)))
         })
     }
 
@@ -172,6 +180,20 @@ impl Listing {
             warnings.extend(self.unreadable());
         }
         warnings
+    }
+
+    /// Warns if `group` has a later backup than all of this list, as after a change of its target.
+    /// `chosen` was selected by default or by a time.
+    pub fn outdated(&self, state: &State, group: &GroupKey, chosen: &Backup) -> Option<Warning> {
+        let time = state.data_groups.get(group)?.newest_backup()?.time;
+        if time <= chosen.time || self.catalog.usable().any(|other| other.time > chosen.time) {
+            return None;
+        }
+        let target = &self.target;
+        let message =
+            format!("target {target} lacks the last backup of {group}, which is of {time}");
+        let hint = "this one is older; `jaco volume restore --target NAME` reads another target";
+        Some(Fault::new(ErrorCode::NotFound, message).with("hint", hint))
     }
 
     pub fn shrunk(&self, backup: &Backup) -> Option<Warning> {

@@ -33,10 +33,15 @@ pub(crate) fn unknown_postgres(after: &State, spec: &DeploymentSpec) -> Vec<Warn
 }
 
 fn unknown_major(service: &ServiceSpec) -> Option<u32> {
-    let image = service.container.image.split('@').next()?;
+    major_of_image(&service.container.image).filter(|major| !is_supported(*major))
+}
+
+/// Returns the major version of PostgreSQL that an image reference names.
+pub(crate) fn major_of_image(reference: &str) -> Option<u32> {
+    let image = reference.split('@').next()?;
     let repository = repository(image);
     let tag = image.strip_prefix(repository)?.strip_prefix(':')?;
-    major_in_tag(repository, tag).filter(|major| !is_supported(*major))
+    major_in_tag(repository, tag)
 }
 
 /// Returns the worst one.

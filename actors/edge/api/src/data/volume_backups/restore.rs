@@ -14,8 +14,8 @@ use jaco_endpoints::view::{OperationView, RestorePlanView, RestoreRequest, Warni
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, DataChange, NewRestore};
-use jaco_model::entity::{Backup, GroupKey, RestoreOptions};
-use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_model::entity::{GroupKey, RestoreOptions};
+use jaco_model::{Fault, ServiceName, level};
 use jaco_queries::Protection;
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
@@ -60,14 +60,15 @@ async fn plan(
     let found = source.choose(found, wanted, request.at)?;
     // The rows of a whole project must not be later than its files.
     let is_service = request.service != GroupKey::PROJECT;
-    let (backup, replay) = found.select_with_replay(wanted, request.at, |_| is_service)?;
-    let backup = backup.clone();
+    let selected = found.select_with_replay(wanted, request.at, |_| is_service)?;
+    let backup = selected.backup.clone();
     check_access(&state, &caller.rights, &found.group, &backup.contents)?;
-    let gap = if replay.is_some() {
-        None
-    } else {
-        found.check_time(&backup, wanted, request.at, |_| is_service)?
-    };
+    let mut doubts = selected.check_time()?;
+    doubts.extend(selected.outdated(&state, source.key()));
+    let commits_until = selected.commits_until();
+    // An older node would date such a restore by the time of its replay, and so run other jobs again.
+    let is_supported = commits_until.is_some() || state.feature_level() >= level::REPLAY_OF_OWN_WAL;
+    let replay = if is_supported { selected.replay } else { None };
     let is_default = wanted.is_none() && request.at.is_none();
     if is_default && request.from.is_none() {
         found.check_default(&state, &group, &backup)?;
@@ -85,15 +86,12 @@ async fn plan(
         target: found.target.clone(),
         node: host_of(&state, &node),
         backup: backup_view(&backup),
-        commits_until: replay.as_ref().map(|replay| replay.until.to_string()),
+        commits_until: commits_until.map(|until| until.to_string()),
         restart: switch::restart_plan(api, &state, &group, data_as_of, request.skip_jobs).await,
         warnings: image_warnings(&state, &subject, &backup),
     };
     view.warnings.extend(restore_node::target_warning(&state, &group, &node));
-    view.warnings.extend(found.doubts(&backup, is_default).into_iter().chain(gap));
-    if is_default {
-        view.warnings.extend(age_warning(&state, source.key(), &found, &backup));
-    }
+    view.warnings.extend(found.doubts(&backup, is_default).into_iter().chain(doubts));
     let new = NewRestore {
         group: group.key.clone(),
         target: found.target,
@@ -183,21 +181,4 @@ fn source(
         return Source::named(api, deployment, service, replica, Some(&own.to));
     }
     source
-}
-
-/// Warns if the target's newest backup is not the group's last one.
-fn age_warning(
-    state: &State,
-    group: &GroupKey,
-    found: &Listing,
-    newest: &Backup,
-) -> Option<Warning> {
-    let target = &found.target;
-    let time = state.data_groups.get(group)?.newest_backup()?.time;
-    if time <= newest.time {
-        return None;
-    }
-    let message = format!("target {target} lacks the last backup of {group}, which is of {time}");
-    let hint = "this one is older; --target NAME reads another target";
-    Some(Fault::new(ErrorCode::NotFound, message).with("hint", hint))
 }

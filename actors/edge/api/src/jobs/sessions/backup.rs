@@ -7,12 +7,12 @@ use crate::data::volume_backups::source::Source;
 use crate::server::context::Api;
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
-use jaco_api_core::backups::{Listing, check_access};
+use jaco_api_core::backups::{Listing, SavedService, check_access};
 use jaco_endpoints::{CopyRequest, Opened, SessionQuery};
 use jaco_model::catalog::{Extraction, SavedMount, WalHistory};
 use jaco_model::command::SessionKind;
 use jaco_model::data::{DataSource, DataUse};
-use jaco_model::entity::{Backup, Node, Part, PartKind, Replay, Slot};
+use jaco_model::entity::{Backup, ImagePin, Node, Part, PartKind, Replay, Slot};
 use jaco_model::level::{self, Feature};
 use jaco_model::spec::{DeploymentSpec, MountKind, ServiceSpec};
 use jaco_model::template::Task;
@@ -45,15 +45,30 @@ pub(super) async fn admit(
     let node = choose_node(&state, &group, query.node.as_deref())?;
 
     let slot = slot.unwrap_or_else(|| group.key.slot.clone());
-    let mounts_in = |parts: &[Part]| mounts_of(&revision.spec, service, &slot, &group, parts);
+    let is_download = matches!(work, Work::Copy(_));
     // Only a server replays, and a download starts none.
     let needs_replay = |history: &WalHistory| {
-        !matches!(work, Work::Copy(_)) && !mounts_in(std::slice::from_ref(&history.part)).is_empty()
+        let part = std::slice::from_ref(&history.part);
+        !is_download && !mounts_of(&revision.spec, service, &slot, &group, part).is_empty()
     };
-    let Choice { found, backup, replay, warnings } =
-        choose_backup(&api, request, query, &group, service, needs_replay).await?;
-    let title = format!("backup {:.8} of {}", backup.id, found.group);
-    let mut mounts = mounts_in(&backup.contents.parts);
+    let mut choice = choose_backup(&api, request, query, &group, service, needs_replay).await?;
+    let mut saved = SavedService::of(&state, &choice.found.group, &name, &choice.backup.contents);
+    if is_download {
+        choice.replay = None;
+        saved = None;
+    }
+    let title = choice.title();
+    let parts = &choice.backup.contents.parts;
+    let earlier = saved.as_ref().and_then(|saved| saved.revision);
+    if let Some(earlier) = earlier {
+        check_run_privilege(&api, &request.caller.rights, &earlier.spec, &name).await?;
+    }
+    let spec = earlier.map_or(&revision.spec, |earlier| &earlier.spec);
+    let service = spec.services.get(&name).ok_or_else(unknown)?;
+    let mut mounts = mounts_of(spec, service, &slot, &group, parts);
+    if saved.is_some() && earlier.is_none() {
+        mount_as_saved(&mut mounts, service, parts);
+    }
     if mounts.is_empty() {
         return Err(lacks_service(&title, service).into());
     }
@@ -63,25 +78,20 @@ pub(super) async fn admit(
         confine(&mut mounts, &Path::new("/").join(path));
     }
 
-    let image = revision.images.get(&name).ok_or_else(unknown)?.for_arch(&node.facts.platform.arch);
-    let replica = ReplicaId::new(format!("{deployment}-{name}-backup-{:.8}", backup.id));
+    let saved_image = saved.as_ref().map(|saved| &saved.image);
+    let image = saved_image.or(revision.images.get(&name)).ok_or_else(unknown)?;
+    let image = image.for_arch(&node.facts.platform.arch);
+    let replica = ReplicaId::new(format!("{deployment}-{name}-backup-{:.8}", choice.backup.id));
     let instance = InstanceId { replica, generation: Generation(1) };
     let unrecorded = record(&api, request, &deployment, &instance, kind).await?;
+    let warnings = choice.warnings.iter().cloned().chain(unrecorded);
     let opened = Opened {
         replica: instance.replica.to_string(),
         instance: instance.to_string(),
         host: node.name.to_string(),
         has_own_data: false,
-        copy: Some(describe(&title, &backup, replay.as_ref())),
-        warning: warnings.into_iter().chain(unrecorded).reduce(|one, next| one + "; " + &next),
-    };
-    let extraction = Extraction {
-        target: found.target,
-        group: found.group,
-        backup: backup.id,
-        replay,
-        id_shift: backup.contents.id_shift,
-        mounts,
+        copy: Some(choice.describe(saved_image)),
+        warning: warnings.reduce(|one, next| one + "; " + &next),
     };
     let copy = KeptCopy {
         node: node.id.clone(),
@@ -90,16 +100,9 @@ pub(super) async fn admit(
         image,
         service: service.container.clone(),
         mounts: Vec::new(),
-        backup: Some(extraction),
+        backup: Some(choice.into_extraction(mounts)),
     };
     Ok(Admitted { api, subject: Subject::Copy(Box::new(copy)), work, opened })
-}
-
-fn describe(title: &str, backup: &Backup, replay: Option<&Replay>) -> String {
-    match replay {
-        Some(replay) => format!("{title}, with the commits up to {}", replay.until),
-        None => format!("{title}, of {}", backup.time),
-    }
 }
 
 /// A backup with its list, and the doubts about it.
@@ -108,6 +111,34 @@ struct Choice {
     backup: Backup,
     replay: Option<Replay>,
     warnings: Vec<String>,
+}
+
+impl Choice {
+    fn title(&self) -> String {
+        format!("backup {:.8} of {}", self.backup.id, self.found.group)
+    }
+
+    /// `saved_image` is set if the session does not have the service's present image.
+    fn describe(&self, saved_image: Option<&ImagePin>) -> String {
+        let title = self.title();
+        let image = saved_image.map(|pin| format!(", using its image {}", pin.reference));
+        let image = image.unwrap_or_default();
+        match self.backup.replayed_until(self.replay.as_ref()) {
+            Some(until) => format!("{title}, with the commits up to {until}{image}"),
+            None => format!("{title}, of {}{image}", self.backup.time),
+        }
+    }
+
+    fn into_extraction(self, mounts: Vec<SavedMount>) -> Extraction {
+        Extraction {
+            target: self.found.target,
+            group: self.found.group,
+            backup: self.backup.id,
+            replay: self.replay,
+            id_shift: self.backup.contents.id_shift,
+            mounts,
+        }
+    }
 }
 
 async fn choose_backup(
@@ -126,13 +157,13 @@ async fn choose_backup(
     let id = query.backup.as_deref();
     let found = source.list(api, &request.caller, deployment, id).await?;
     let found = source.choose(found, id, query.at)?;
-    let (backup, replay) = found.select_with_replay(id, query.at, &needs_replay)?;
-    check_access(&api.states.unfiltered(), &request.caller.rights, &found.group, &backup.contents)?;
-    let mut warnings = found.doubts(backup, false);
-    if replay.is_none() {
-        warnings.extend(found.check_time(backup, id, query.at, needs_replay)?);
-    }
-    let backup = found.fitted_to(backup, group);
+    let selected = found.select_with_replay(id, query.at, needs_replay)?;
+    let contents = &selected.backup.contents;
+    check_access(&api.states.unfiltered(), &request.caller.rights, &found.group, contents)?;
+    let mut warnings = found.doubts(selected.backup, false);
+    warnings.extend(selected.check_time()?);
+    let backup = found.fitted_to(selected.backup, group);
+    let replay = selected.replay;
     let warnings = warnings.into_iter().map(|warning| warning.message).collect();
     Ok(Choice { found, backup, replay, warnings })
 }
@@ -194,6 +225,16 @@ fn mounts_of(
         }
     }
     mounts
+}
+
+/// Gives the mounts the paths that they had at the backup. Since PostgreSQL 18, the official image has its
+/// volume at another one.
+fn mount_as_saved(mounts: &mut [SavedMount], service: &ServiceSpec, saved_parts: &[Part]) {
+    for part in saved_parts.iter().filter(|part| part.service == service.name) {
+        if let Some(mount) = mounts.iter_mut().find(|mount| mount.saved == part.directory()) {
+            mount.target.clone_from(&part.target);
+        }
+    }
 }
 
 /// Returns the relative path at which a part with the source `part` has the data `used`.

@@ -1,6 +1,6 @@
 //! The choice among frequent backups, their ranges, and sessions with a backup.
 
-use super::volume_backups::{SHOP, backup, shop};
+use super::volume_backups::{SHOP, backup, shop, target};
 use crate::tests::Server;
 use crate::tests::jobs::runs;
 use jaco_endpoints::reply::DESCRIPTION;
@@ -9,7 +9,7 @@ use jaco_endpoints::*;
 use jaco_kit::Clock;
 use jaco_model::catalog::{Notes, WalHistory};
 use jaco_model::command::{Command, DataReport};
-use jaco_model::entity::{Coverage, FrequentBackups, LastingFault};
+use jaco_model::entity::{Backup, Coverage, DataWork, FrequentBackups, LastingFault};
 use jaco_model::{ErrorCode, Fault, WallMs};
 
 const MINUTE: u64 = 60_000;
@@ -142,29 +142,33 @@ async fn a_time_in_a_history_is_replayed_to_its_second_unless_another_backup_is_
     assert_eq!(planned(None, end + MINUTE + 1_000).await, ("cc04".to_owned(), None, true));
 }
 
+/// Reports that `newest` has all writes up to `saved_until`.
+fn report(server: &Server, newest: Backup, saved_until: u64, failure: Option<LastingFault>) {
+    let until = WallMs(saved_until);
+    let progress = FrequentBackups {
+        attempted_at: until,
+        stretch: None,
+        coverage: Some(Coverage { oldest: WallMs(0), newest, until, full_backup_cause: None }),
+        failure,
+        maintained_at: None,
+        pruned_at: until,
+        maintenance_fault: None,
+    };
+    let group = server.daemon.state().groups_of(&"shop".into()).into_iter();
+    let group = group.map(|group| group.key).find(|key| key.service.as_str() == "db").unwrap();
+    let report = DataReport::FrequentBackup { group, target: "offsite".into(), progress };
+    let command = Command::ReportData { node: "a".into(), report: Box::new(report) };
+    server.daemon.commit(command).unwrap();
+}
+
 #[actix_web::test]
 async fn a_second_after_the_newest_backup_waits_for_the_next_one_if_that_can_come() {
     let (server, now) = busy_shop().await;
-    runs::apply(&server, &SHOP.replace("to: offsite", "to: offsite, every: 1m")).await;
+    with_every(&server).await;
     add_history(&server, ["cc03", "cc04"]);
     let time = now - 10_000;
     let planned = async |saved_until: u64, failure: Option<LastingFault>| {
-        let until = WallMs(saved_until);
-        let newest = backup("cc04", now - 9 * MINUTE);
-        let progress = FrequentBackups {
-            attempted_at: until,
-            stretch: None,
-            coverage: Some(Coverage { oldest: WallMs(0), newest, until, full_backup_cause: None }),
-            failure,
-            maintained_at: None,
-            pruned_at: until,
-            maintenance_fault: None,
-        };
-        let group = server.daemon.state().groups_of(&"shop".into()).into_iter();
-        let group = group.map(|group| group.key).find(|key| key.service.as_str() == "db").unwrap();
-        let report = DataReport::FrequentBackup { group, target: "offsite".into(), progress };
-        let command = Command::ReportData { node: "a".into(), report: Box::new(report) };
-        server.daemon.commit(command).unwrap();
+        report(&server, backup("cc04", now - 9 * MINUTE), saved_until, failure);
         let view = plan(&server, at(time)).await?;
         Ok::<_, Fault>(view.warnings.iter().any(|warning| warning.code == ErrorCode::NotFound))
     };
@@ -179,4 +183,113 @@ async fn a_second_after_the_newest_backup_waits_for_the_next_one_if_that_can_com
     let failure = LastingFault { since: WallMs(now), fault };
     assert_eq!(planned(now - 20_000, Some(failure)).await, Ok(true));
     assert_eq!(planned(now - 3 * MINUTE, None).await, Ok(true), "it is overdue");
+}
+
+async fn with_every(server: &Server) {
+    runs::apply(server, &SHOP.replace("to: offsite", "to: offsite, every: 1m")).await;
+}
+
+fn set_clock_offset(server: &Server, clock_offset_ms: i64) {
+    let mut notes = server.daemon.backup_notes.lock().unwrap();
+    notes.values_mut().for_each(|notes| notes.clock_offset_ms = clock_offset_ms);
+}
+
+fn has_warning(view: &RestorePlanView, words: &str) -> bool {
+    view.warnings.iter().any(|warning| warning.message.contains(words))
+}
+
+#[actix_web::test]
+async fn a_target_that_the_group_has_left_does_not_pass_for_current() {
+    let (server, now) = busy_shop().await;
+    with_every(&server).await;
+    server.call(target("old", "s3://old")).await.unwrap();
+    // All targets of the test have the same list, which lacks this backup.
+    report(&server, backup("dd01", now - 1_000), now - 1_000, None);
+    let request = RestoreRequest { target: Some("old".into()), ..at(now - MINUTE) };
+    let view = plan(&server, request.clone()).await.unwrap();
+    assert!(has_warning(&view, "has no backup of"), "{view:?}");
+
+    // It had no frequent backups.
+    server.daemon.backup_notes.lock().unwrap().clear();
+    let view = plan(&server, request).await.unwrap();
+    assert!(has_warning(&view, "target old lacks the last backup"), "{view:?}");
+}
+
+#[actix_web::test]
+async fn files_come_from_a_backup_that_precedes_the_time_by_both_clocks() {
+    let (server, now) = busy_shop().await;
+    let time = now - 9 * MINUTE + 10_000;
+    for (offset_ms, id, is_warned) in
+        [(0, "cc04", false), (30_000, "cc03", true), (-90_000, "cc04", false)]
+    {
+        set_clock_offset(&server, offset_ms);
+        let view = plan(&server, at(time)).await.unwrap();
+        assert_eq!((&view.backup.id[..4], has_warning(&view, "30s ahead")), (id, is_warned));
+    }
+}
+
+#[actix_web::test]
+async fn a_replay_needs_wal_up_to_its_time_by_a_clock_that_is_behind() {
+    let (server, now) = busy_shop().await;
+    with_every(&server).await;
+    add_history(&server, ["cc02", "cc04"]);
+    set_clock_offset(&server, -90_000);
+    let end_of_wal = now - 9 * MINUTE - 90_000;
+    let view = plan(&server, at(end_of_wal - 1_000)).await.unwrap();
+    assert!(view.commits_until.is_some() && has_warning(&view, "1m30s behind"), "{view:?}");
+
+    let refusal = plan(&server, at(end_of_wal + 1_000)).await.unwrap_err();
+    assert!(refusal.message.contains("which was behind"), "{refusal:?}");
+    let newest = backup("cc04", now - 9 * MINUTE);
+    report(&server, newest, now - 20_000, None);
+    plan(&server, at(end_of_wal + 1_000)).await.expect("nothing has changed up to then");
+    let refusal = plan(&server, at(now - 100_000)).await.unwrap_err();
+    assert!(refusal.lasts_until_next_backup(), "{refusal:?}");
+    // The server's clock has yet to show this time, so it is from the user's.
+    let refusal = plan(&server, at(now - 10_000)).await.unwrap_err().message;
+    assert!(refusal.ends_with(&format!("--at {}", WallMs(now - 100_000))), "{refusal}");
+}
+
+#[actix_web::test]
+async fn the_newest_backup_is_restored_without_commits_after_the_time() {
+    let (server, now) = busy_shop().await;
+    add_history(&server, ["cc03", "cc04"]);
+    let time = now - 8 * MINUTE;
+    let view = plan(&server, at(time)).await.unwrap();
+    assert_eq!(view.commits_until, None);
+    let body = RestoreRequest { service: "db".into(), backup: Some(view.backup.id), ..at(time) };
+    server.call(RestoreVolumes { name: "shop".into(), body }).await.unwrap();
+    let state = server.daemon.state();
+    let DataWork::Restore(work) = &state.open_operations().next().unwrap().work else { panic!() };
+    let replay = work.replay.as_ref().unwrap();
+    assert_eq!((&replay.wal_of, replay.until), (&work.backup.id, WallMs(time)));
+    assert_eq!(work.data_as_of(), work.backup.time);
+}
+
+#[actix_web::test]
+async fn a_run_has_the_image_of_a_backup_only_if_that_is_of_another_major_version() {
+    let server = shop().await;
+    let describe = async |image: &str| {
+        let mut saved = backup("ee01", 0);
+        saved.contents.image = image.to_owned();
+        saved.contents.image_digest = format!("sha256:{image}");
+        server.daemon.backups.lock().unwrap().insert("shop/db".to_owned(), vec![saved]);
+        let backup = Some("ee01".to_owned());
+        let query = SessionQuery { target: "shop/db".into(), backup, ..Default::default() };
+        let response =
+            server.send(Exec { query, body: Default::default() }.encode()).await.unwrap();
+        let description = response.headers().get(DESCRIPTION).unwrap();
+        let opened = serde_json::from_slice::<Opened>(description.as_bytes()).unwrap();
+        opened.copy.unwrap().split_once("using its image ").map(|(_, image)| image.to_owned())
+    };
+    for image in ["postgres:16", "postgres:18"] {
+        runs::apply(&server, &SHOP.replace("db:1", image)).await;
+    }
+    // The history has no revision with 13.
+    for image in ["postgres:16", "postgres:13"] {
+        assert_eq!(describe(image).await.as_deref(), Some(image));
+    }
+    for image in ["postgres:18", "postgres:18.1", "db:1"] {
+        assert_eq!(describe(image).await, None, "{image}");
+    }
 }

@@ -1,5 +1,6 @@
 //! Frequent backups that continue a real PostgreSQL by its WAL, and restores to a time between them.
 
+mod clocks;
 mod kills;
 mod random_times;
 

@@ -146,7 +146,6 @@ impl Planned {
         let body = RestoreRequest {
             backup: Some(self.plan.backup.id.clone()),
             node: Some(self.plan.node.clone()),
-            at: if self.plan.commits_until.is_some() { self.request.at } else { None },
             ..self.request.clone()
         };
         RestoreVolumes { name: self.deployment.clone(), body }
