@@ -53,6 +53,11 @@ impl DataChange {
             DataChange::Promote(_) => (level::PROMOTIONS, "a promotion"),
             DataChange::PromoteStandby { .. } => return STANDBY,
             DataChange::Move(_) => (level::MOVES, "a move"),
+            DataChange::Restore(NewRestore { backup, replay: Some(replay), .. })
+                if replay.wal_of == backup.id =>
+            {
+                (level::REPLAY_OF_OWN_WAL, "a restore that leaves out a backup's later commits")
+            }
             DataChange::Restore(new) if new.replay.is_some() => {
                 (level::FREQUENT_BACKUPS, "a restore of PostgreSQL to a time between its backups")
             }

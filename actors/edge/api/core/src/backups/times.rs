@@ -81,7 +81,7 @@ impl Selected<'_> {
     /// next backup will cover is refused until then.
     pub fn check_time(&self) -> Result<Vec<Warning>, Fault> {
         let (Some(at), false) = (self.at, self.is_chosen_by_id) else { return Ok(Vec::new()) };
-        let mut warnings = Vec::from_iter(self.wrong_clock(at));
+        let mut warnings = Vec::from_iter(self.wrong_clock(at, self.backup));
         if self.listing.frequent().next().is_some() {
             warnings.extend(self.check_gap(at)?);
         }
@@ -144,8 +144,8 @@ impl Selected<'_> {
     }
 
     /// Only the user knows from which clock the time is.
-    fn wrong_clock(&self, at: WallMs) -> Option<Warning> {
-        let offset_ms = self.clock_offset_ms(self.last_needed());
+    fn wrong_clock(&self, at: WallMs, backup: &Backup) -> Option<Warning> {
+        let offset_ms = self.clock_offset_ms(backup);
         if offset_ms == 0 {
             return None;
         }
@@ -161,7 +161,7 @@ impl Selected<'_> {
     }
 
     fn in_the_future(&self, at: WallMs, newest: &Backup) -> Fault {
-        let (cause, hint) = match self.wrong_clock(at) {
+        let (cause, hint) = match self.wrong_clock(at, newest) {
             Some(warning) => (warning.message, "set that clock, for example with NTP"),
             None => (
                 format!("the newest backup of {} is of {}", self.listing.group, newest.time),

@@ -129,7 +129,8 @@ fn audit_start(tx: &mut Tx<'_>, new: &NewRestore) {
         ("host", host_of(tx.state, &new.node)),
     ];
     facts.extend(new.member.iter().map(|member| ("member", member.to_string())));
-    facts.extend(new.replay.iter().map(|replay| ("until", replay.until.to_string())));
+    let until = new.backup.replayed_until(new.replay.as_ref());
+    facts.extend(until.map(|until| ("until", until.to_string())));
     if new.options.skips_jobs {
         facts.push(("skip_jobs", "true".to_owned()));
     }
