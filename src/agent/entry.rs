@@ -112,6 +112,7 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         Task::StoreWal(work) => refresh::store_wal(daemon, &work).map(Outcome::Standby),
         Task::WalReceiver(task) => wal_receiver::run(daemon, &task).map(done),
         Task::Settle(copies) => refresh::settle(&copies),
+        Task::Clone(task) => refresh::clone_standby(&task).map(Outcome::Standby),
         Task::Measure(directories) => measure::sizes(&directories),
         Task::MeasureRoom(directories) => measure::rooms(&directories),
         Task::Fingerprint(parts) => refresh::fingerprint(&parts).map(Outcome::Fingerprint),

@@ -19,7 +19,7 @@ mod work;
 
 pub(crate) use fingerprint::fingerprint;
 pub(crate) use source_agent::feed;
-pub(crate) use standby_agent::{maintain, settle};
+pub(crate) use standby_agent::{clone_standby, maintain, settle};
 pub(crate) use timeline::request_timeline_after;
 pub(crate) use wal::Replica;
 pub(crate) use wal_store::store_wal;

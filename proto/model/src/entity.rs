@@ -103,7 +103,7 @@ pub use rollout::{Rollout, RolloutState};
 pub use route_ports::RoutePorts;
 pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};
 pub use secret_setting::{SecretKey, SecretSetting, SettingText};
-pub use standby::{Standby, StandbyBoot, StandbyPhase, StandbyPlace};
+pub use standby::{Standby, StandbyBoot, StandbyPhase, StandbyPlace, UncleanBoot};
 pub use sync::{OutOfSync, StandbySync, SyncRecord};
 pub use token::Token;
 pub use upgrade_work::{

@@ -415,6 +415,8 @@ pub const KEPT_IMAGES: u32 = 10;
 
 /// The stored layouts of a followed tag have [`crate::data::ImageLayout::c_library`].
 pub const C_LIBRARIES: u32 = 10;
+/// A node reports an unclean boot, and its standbys are cloned before their next refresh.
+pub const UNCLEAN_BOOTS: u32 = 10;
 
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 7] = [

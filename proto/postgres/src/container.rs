@@ -71,13 +71,6 @@ pub fn c_library(variable: impl Fn(&str) -> Option<String>) -> Option<String> {
     Some(format!("the glibc of Debian {release}"))
 }
 
-/// Returns true for the title of a process that a server starts only after it has replayed its own WAL:
-/// the WAL writer, or in a replica the WAL receiver. Before PostgreSQL 11, their names had a space.
-pub fn follows_recovery(title: &[u8]) -> bool {
-    let title = String::from_utf8_lossy(title).replace(' ', "");
-    title.contains(":walwriter") || title.contains(":walreceiver")
-}
-
 fn last_part(repository: &str) -> &str {
     repository.rsplit_once('/').map_or(repository, |(_, name)| name)
 }
@@ -85,23 +78,6 @@ fn last_part(repository: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_the_wal_writer_or_receiver_shows_the_end_of_a_recovery() {
-        for (title, is_after) in [
-            ("postgres\0-c\0wal_writer_delay=1s\0", false),
-            ("postgres: startup recovering 000000010000000000000003\0", false),
-            ("postgres: checkpointer \0\0", false),
-            ("postgres: background writer \0", false),
-            ("", false),
-            ("postgres: walwriter \0\0", true),
-            ("postgres: 15/main: walwriter \0", true),
-            ("postgres: wal writer process   \0", true),
-            ("postgres: walreceiver streaming 0/3000148\0", true),
-        ] {
-            assert_eq!(follows_recovery(title.as_bytes()), is_after, "{title:?}");
-        }
-    }
 
     #[test]
     fn the_variables_of_the_official_images_name_their_c_library() {

@@ -18,8 +18,8 @@ pub use refresh::{
     DirectoryUse, PassKind, PassProgress, PassResult, ReceiveTask, ReceivedPlace, SendTask,
 };
 pub use standby::{
-    BusyFile, FeedTask, Finding, FormerPrimary, KeptParts, MaintainTask, ScanOrder, ScanReport,
-    StandbyCopies, StandbyNews, StandbyState,
+    BusyFile, CloneTask, FeedTask, Finding, FormerPrimary, KeptParts, MaintainTask, ScanOrder,
+    ScanReport, StandbyCopies, StandbyNews, StandbyState,
 };
 pub use stream::{WalConfirmation, WalFrame, WalReply, WalResume};
 pub use task::{

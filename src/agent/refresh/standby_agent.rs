@@ -1,4 +1,4 @@
-//! Runs [`StandbyAgent`] and [`jaco_standby::settle`] on the real disks of a standby's node.
+//! Runs [`StandbyAgent`], and settles and clones a standby, on the real disks of a standby's node.
 
 use super::copies::Copies;
 use super::histories::Histories;
@@ -12,7 +12,9 @@ use jaco_kit::Stopwatch;
 use jaco_model::{ErrorCode, Fault};
 use jaco_refresh::{Destination, History, HistoryFiles, Inheritance, Step};
 use jaco_standby::{Opened, Settled, StandbyAgent, StandbyDisk, StoredWal};
-use jaco_wire::agent::{IdShifts, MaintainTask, Outcome, Request, StandbyCopies, StandbyState};
+use jaco_wire::agent::{
+    CloneTask, IdShifts, MaintainTask, Outcome, Request, StandbyCopies, StandbyState,
+};
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -99,6 +101,22 @@ fn open_and_settle(standby: &StandbyCopies) -> Result<Outcome, Fault> {
     let Settled { state, has_short_wal } =
         jaco_standby::settle(&mut disk, &mut files, standby.wants_new_timeline)?;
     Ok(if has_short_wal { Outcome::ShortWal(state) } else { Outcome::Standby(state) })
+}
+
+pub(crate) fn clone_standby(task: &CloneTask) -> Result<StandbyState, Fault> {
+    let CloneTask { marks, standby, clones } = task;
+    let work = WorkDirectory::lock(&standby.work)?;
+    if lacks_directory(standby) {
+        return Ok(StandbyState::Damaged(copy_gone()));
+    }
+    change::run(marks)?;
+    let mut disk = Disk::open(standby, work)?;
+    let mut files = WalDirectories::open(&standby.work)?;
+    // A receiver clears the work files that it finds, so it must not be given the standby's.
+    let empty_work = WorkDirectory::lock(&standby.work.join("clone"))?;
+    let mut clones = Copies::open(clones, IdShifts::default(), empty_work)?;
+    let wants_new_timeline = standby.wants_new_timeline;
+    jaco_standby::clone_standby(&mut disk, &mut files, &mut clones, random()?, wants_new_timeline)
 }
 
 struct Disk<'a> {

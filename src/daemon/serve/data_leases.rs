@@ -78,6 +78,9 @@ impl DataLeases {
 
     /// Stops the leased groups unless another daemon follows this one.
     pub(super) async fn stop_unless_restarted(&self, cause: sd_notify::StopCause) {
+        if matches!(cause, sd_notify::StopCause::Shutdown) {
+            self.volumes.plan_host_shutdown();
+        }
         if cause.is_for_good() {
             return self.stop().await;
         }

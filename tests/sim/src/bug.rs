@@ -62,6 +62,8 @@ pub enum Bug {
     Standby(InjectedBug),
     /// A standby takes refreshes from a source that has other data.
     NoHistoryGuard,
+    /// The clone of a standby from before a power cut expires at once.
+    EarlyCloneExpiry,
     /// Only the daemon stops a data group whose lease has expired.
     UnwatchedData,
     /// An old instance is no endpoint any more as soon as its successor is placed.
@@ -106,7 +108,7 @@ pub enum Bug {
     SwitchAsWithdrawal,
 }
 
-const ALL: [(Bug, &str); 54] = [
+const ALL: [(Bug, &str); 55] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -140,6 +142,7 @@ const ALL: [(Bug, &str); 54] = [
     (Bug::Standby(InjectedBug::StarvedHealthCheck), "starved-health-check"),
     (Bug::Standby(InjectedBug::UncomparedWal), "uncompared-wal"),
     (Bug::NoHistoryGuard, "no-history-guard"),
+    (Bug::EarlyCloneExpiry, "early-clone-expiry"),
     (Bug::UnwatchedData, "unwatched-data"),
     (Bug::EarlyHandover, "early-handover"),
     (Bug::EndlessProxy, "endless-proxy"),
@@ -190,7 +193,10 @@ impl Bug {
     pub(crate) fn is_of_standbys(self) -> bool {
         matches!(
             self,
-            Bug::Standby(InjectedBug::LatePointTime) | Bug::NoHistoryGuard | Bug::UnwatchedData
+            Bug::Standby(InjectedBug::LatePointTime)
+                | Bug::NoHistoryGuard
+                | Bug::EarlyCloneExpiry
+                | Bug::UnwatchedData
         )
     }
 
@@ -270,6 +276,7 @@ impl Bug {
             | Bug::EarlyRekey
             | Bug::Standby(_)
             | Bug::NoHistoryGuard
+            | Bug::EarlyCloneExpiry
             | Bug::UnwatchedData
             | Bug::EarlyHandover
             | Bug::UnrecordedData => &[Fault::ContainerEnds],

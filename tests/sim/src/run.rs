@@ -273,6 +273,7 @@ fn inject_core_bug(bug: Option<Bug>) {
         Some(Bug::DrainedBesideRuns) => Some(jaco_state::InjectedBug::DrainedBesideRuns),
         Some(Bug::StoppedBesideSchedules) => Some(jaco_state::InjectedBug::StoppedBesideSchedules),
         Some(Bug::UnnumberedReports) => Some(jaco_state::InjectedBug::SyncReportWithoutNumber),
+        Some(Bug::EarlyCloneExpiry) => Some(jaco_state::InjectedBug::EarlyCloneExpiry),
         Some(Bug::SwitchWithoutRecord) => Some(jaco_state::InjectedBug::SwitchIgnoresSyncRecord),
         _ => None,
     });

@@ -81,6 +81,7 @@ mod tests {
                 is_expired: false,
                 divergence: None,
                 takeover: None,
+                precedes_unclean_boot: false,
             };
             state.volume_copies.insert(key, copy.into());
         }

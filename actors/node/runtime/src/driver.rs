@@ -11,6 +11,7 @@ use crate::jobs::commands::{CommandGuard, Commands};
 use crate::jobs::terminal::TerminalSize;
 use crate::kept_logs::LogStore;
 use crate::lease_watchdog::Watchdog;
+use crate::observe::first_listing::FirstListing;
 use crate::observe::logs::{LogQuery, LogStream};
 use crate::observe::meters::{self, Request};
 use crate::observe::saved_logs::SavedLogs;
@@ -103,6 +104,7 @@ impl DriverHandle {
             files,
             clients: Clients::default(),
             commands: Commands::default(),
+            first_listing: FirstListing::default(),
             holds,
             deliver,
         };
@@ -228,6 +230,10 @@ impl DriverHandle {
         pulled.map_err(|error| PullFault::new(PullReason::Network, error.to_string()))?
     }
 
+    pub fn first_listing(&self) -> &FirstListing {
+        &self.inner.first_listing
+    }
+
     pub(crate) fn files(&self) -> &Files {
         &self.inner.files
     }
@@ -256,6 +262,7 @@ struct Inner {
     log_store: LogStore,
     clients: Clients,
     commands: Commands,
+    first_listing: FirstListing,
     holds: Arc<Holds>,
     deliver: Deliver,
 }
@@ -285,6 +292,7 @@ impl Inner {
                 let mut result = request.await;
                 if let Ok(found) = &mut result {
                     private_output::hide_in_health(&self.files, &mut found.containers).await;
+                    self.first_listing.offer(&found.containers);
                 }
                 Input::Observed { op, result }
             }

@@ -72,6 +72,7 @@ pub use kept_logs::{KeptStream, LineFilter, LogStore, claim_logs, format_time, r
 pub use lease_watchdog::Watchdog;
 pub use locks::CopyLock;
 pub use named_processes::NamedProcess;
+pub use observe::first_listing::FirstListing;
 pub use observe::load_sampler::{HostCounters, LoadSampler};
 pub use observe::logs::{LogError, LogItem, LogLine, LogQuery, LogSource, LogStream};
 pub use observe::shortages::scarce_memory;

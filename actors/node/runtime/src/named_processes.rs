@@ -38,8 +38,6 @@ pub(crate) struct Status {
     pub(crate) pid: u32,
     pub(crate) inner_pid: u32,
     pub(crate) parent: u32,
-    /// Its main thread computes, or waits for a processor or a disk.
-    pub(crate) is_busy: bool,
     name: String,
     uid: u32,
     gid: u32,
@@ -54,7 +52,6 @@ impl Status {
             pid: last_number("Pid:")?,
             inner_pid: last_number("NSpid:")?,
             parent: last_number("PPid:")?,
-            is_busy: field("State:")?.trim_start().starts_with(['R', 'D']),
             name: field("Name:")?.trim().to_owned(),
             uid: last_number("Uid:")?,
             gid: last_number("Gid:")?,
@@ -77,12 +74,6 @@ pub(crate) async fn statuses_in(
     container: String,
     names: &[&str],
 ) -> Result<Vec<Status>, EngineFault> {
-    let mut statuses = all_statuses_in(container).await?;
-    statuses.retain(|status| status.has_name_in(names));
-    Ok(statuses)
-}
-
-pub(crate) async fn all_statuses_in(container: String) -> Result<Vec<Status>, EngineFault> {
     let failed = |reason| EngineFault { op: "find a process", reason, retry: true };
     let search = move || {
         fs::read("/proc/1/cgroup").map_err(|error| {
@@ -95,5 +86,8 @@ pub(crate) async fn all_statuses_in(container: String) -> Result<Vec<Status>, En
         });
         Ok(texts.filter_map(|text| Status::parse(&text)).collect())
     };
-    tokio::task::spawn_blocking(search).await.map_err(|error| failed(error.to_string()))?
+    let searched = tokio::task::spawn_blocking(search).await;
+    let mut statuses: Vec<Status> = searched.map_err(|error| failed(error.to_string()))??;
+    statuses.retain(|status| status.has_name_in(names));
+    Ok(statuses)
 }

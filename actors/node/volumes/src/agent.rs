@@ -227,6 +227,7 @@ fn failure_code(task: &Task) -> ErrorCode {
         | Task::Feed(_)
         | Task::StoreWal(_)
         | Task::Maintain(_)
+        | Task::Clone(_)
         | Task::Settle(_) => ErrorCode::DockerError,
         Task::Measure(_) | Task::MeasureRoom(_) => ErrorCode::MoveFailed,
         Task::List(_)
@@ -249,6 +250,7 @@ fn may_write(task: &Task) -> bool {
             | Task::Extract(_)
             | Task::Receive(_)
             | Task::Maintain(_)
+            | Task::Clone(_)
             | Task::Settle(_)
             | Task::Change(_)
             | Task::Serve { .. }
@@ -267,6 +269,7 @@ fn needs_trusted_attributes(volumes: &Volumes, task: &Task) -> bool {
         | Task::Receive(_)
         | Task::Feed(_)
         | Task::Maintain(_)
+        | Task::Clone(_)
         | Task::Settle(_) => true,
         _ => false,
     }

@@ -37,7 +37,7 @@ impl Volumes {
             never = standbys::work::remove_leftovers(&self) => match never {},
             never = standbys::history::remove_unneeded(&self) => match never {},
             never = standbys::keep_ages(&self) => match never {},
-            never = standbys::unclean_end::note_starts(&self) => match never {},
+            never = standbys::boots::report_unclean(&self) => match never {},
             never = volatility::report(&self) => match never {},
             never = backup::inherited_hooks::pay(&self) => match never {},
             never = backup::frequent::remove_unused_caches(&self) => match never {},

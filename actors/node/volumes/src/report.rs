@@ -95,6 +95,9 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
             let standby = state.standbys.get(group);
             standby.is_none_or(|standby| standby.halted_since.is_some() == *is_halted)
         }
+        DataReport::UncleanBoot { boot_id } => {
+            state.nodes.values().any(|node| node.unclean_boot_id.as_ref() == Some(boot_id))
+        }
         // The marks that follow wait for the state themselves.
         DataReport::Found { .. } => true,
         // One that does not apply never shows, so its sender watches the state.
@@ -157,6 +160,7 @@ fn is_step_shown(state: &State, id: u64, step: &StandbyReport) -> bool {
         StandbyReport::FreshFiles { .. } => {
             standby.sync.held().is_none_or(|record| record.has_fresh_files)
         }
+        StandbyReport::Cloned { .. } | StandbyReport::NotCloned { .. } => !place.awaits_clones(),
         // Each of them ends the place.
         StandbyReport::Diverged { .. } | StandbyReport::Gone | StandbyReport::Unfit => false,
     }

@@ -11,13 +11,13 @@
 //!
 //! `history` has the files that name a source's data, and `halt` reports a source that cannot serve.
 //! `work` settles the copies and removes the work files once they are no standby any more. `age`
-//! passes the age of a standby on to the next daemon. `unclean_end` holds the refreshes back after a
-//! boot of the source.
+//! passes the age of a standby on to the next daemon. `boots` reports an unclean boot of the source.
 //!
 //! With `standby: sync`, the source runs `sync`, which makes commits wait. The
 //! standby's node takes the WAL in `wal_stream`, until `fence` ends that for a promotion.
 
 mod age;
+pub(crate) mod boots;
 mod calls;
 mod copies;
 mod feed;
@@ -30,7 +30,6 @@ mod monitor;
 mod node;
 mod scans;
 mod sync;
-pub(crate) mod unclean_end;
 mod wal_stream;
 pub(crate) mod work;
 
@@ -74,8 +73,7 @@ pub(crate) struct Standbys {
     tidying: tokio::sync::Mutex<()>,
     /// Notified by each stream that has a history in the shared work volume.
     shares_histories: Notify,
-    /// `None` until they have been read.
-    starts: tokio::sync::Mutex<Option<unclean_end::StartRecords>>,
+    boots: boots::Boots,
     sync: sync::SyncGroups,
 }
 

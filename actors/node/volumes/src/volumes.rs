@@ -67,7 +67,7 @@ pub struct Volumes {
     /// The work files of standbys, each with its copies.
     pub(crate) standby_work: Notes,
     pub(crate) standby_ages: Notes,
-    /// The services that have run on this node, for each standby of which it is the source.
+    /// The last boot in which this node was the source of a standby, and its end.
     pub(crate) standby_starts: Notes,
     /// The standbys on this node whose promotion in sync has begun.
     pub(crate) standby_fences: Notes,
@@ -139,6 +139,7 @@ impl Volumes {
         if timeout(CLOSE_TIMEOUT, self.is_closing.closed()).await.is_err() {
             tracing::warn!("a backup of volumes has not ended in time");
         }
+        standbys::boots::note_stop(self).await;
     }
 
     pub(crate) fn state(&self) -> Arc<State> {

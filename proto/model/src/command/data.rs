@@ -244,6 +244,10 @@ pub enum DataReport {
         group: GroupKey,
         is_halted: bool,
     },
+    /// The node's host has booted without an orderly shutdown, so its primaries may be damaged.
+    UncleanBoot {
+        boot_id: String,
+    },
     /// From the primary's node of a group with `sync`.
     Sync {
         group: GroupKey,
@@ -310,6 +314,11 @@ impl DataReport {
                     StandbyReport::Booted { .. } | StandbyReport::Resumed | StandbyReport::Judged { .. },
                 ..
             } => return Feature { level: level::STANDBY_AGES, name: "the age of a standby" },
+            DataReport::UncleanBoot { .. }
+            | DataReport::Standby {
+                step: StandbyReport::Cloned { .. } | StandbyReport::NotCloned { .. },
+                ..
+            } => return Feature { level: level::UNCLEAN_BOOTS, name: "the clone of a standby" },
             DataReport::Sync { .. }
             | DataReport::Checked { .. }
             | DataReport::Standby {

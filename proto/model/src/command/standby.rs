@@ -58,6 +58,10 @@ pub enum StandbyReport {
     WalDamaged,
     /// Its files were fresh at this loss. See [`crate::entity::SyncRecord::has_fresh_files`].
     FreshFiles { lost_since: WallMs },
+    /// The clones of a [`crate::entity::UncleanBoot`] are whole and synced.
+    Cloned { data_as_of: WallMs },
+    /// They cannot be made, and the group has been ready for long enough to go on without them.
+    NotCloned { cause: Fault },
 }
 
 /// A step into or out of sync, from the primary's node. One that does not apply changes nothing.

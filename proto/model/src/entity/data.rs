@@ -246,6 +246,9 @@ pub struct VolumeCopy {
     /// Set from a promotion in sync that has retired it, until it is removed or has another use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub takeover: Option<Takeover>,
+    /// It is the retired clone of a standby, with the data from before a [`super::UncleanBoot`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub precedes_unclean_boot: bool,
 }
 
 /// The evidence that a lost primary has nothing which its standby lacked (ADR 0103).
@@ -366,13 +369,13 @@ impl VolumeCopy {
 pub enum Role {
     /// Containers mount it.
     Primary,
-    /// A restore, a move or the first refresh of a standby writes it.
+    /// A restore, a move, or the first refresh or the cloning of a standby writes it.
     Filling,
     /// It is one whole point of the primary, and refreshes keep it close.
     Standby,
     /// It may have writes that the primary lacks. Only a user removes or promotes it.
     Diverged,
-    /// A restore, promotion or move has replaced it.
+    /// A restore, promotion or move has replaced it, or it has the data from before an unclean boot.
     Retired,
     /// Its node must remove it.
     Removing,

@@ -198,6 +198,9 @@ pub struct Node {
     /// Written by the leader. Unset below feature level 8.
     #[serde(default, skip_serializing_if = "NodePaths::is_unset")]
     pub paths: NodePaths,
+    /// The id of the last unclean boot that it has reported. `None` below feature level 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unclean_boot_id: Option<String>,
 }
 
 /// A host directory that a replica has written to.
@@ -293,6 +296,7 @@ impl Node {
             engine_since: None,
             directories: Vec::new(),
             steadiness: FlapDamping::default(),
+            unclean_boot_id: None,
             drain: None,
             drains_data: false,
             leaving: None,

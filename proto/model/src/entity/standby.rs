@@ -134,6 +134,34 @@ pub struct StandbyPlace {
     /// The copies are the data that a move has left, and the services have not been ready since. They
     /// are the way back, so nothing refreshes them yet.
     pub awaits_ready: bool,
+    /// Set from an unclean boot of the source until the copies have their clones. Nothing refreshes
+    /// them meanwhile. `None` below feature level 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unclean_boot: Option<UncleanBoot>,
+}
+
+impl StandbyPlace {
+    pub const fn awaits_clones(&self) -> bool {
+        self.unclean_boot.is_some()
+    }
+}
+
+/// A boot of a primary's host that has followed no orderly shutdown, so that the primary may be
+/// damaged and its standby may be the last good copy (ADR 0119).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UncleanBoot {
+    pub reported_at: WallMs,
+    /// The `filling` copies that get the standby's data, in the order of [`StandbyPlace::copies`].
+    /// They share one number.
+    pub clones: Vec<CopyKey>,
+}
+
+impl UncleanBoot {
+    /// The time for which a group must have been ready before its clones expire.
+    pub const CLONES_KEPT_FOR: Millis = Millis::secs(86_400);
+
+    /// The time for which a group must have been ready before a standby without clones is refreshed.
+    pub const STANDBY_HELD_FOR: Millis = Millis::secs(600);
 }
 
 /// The progress of a [`StandbyPlace`].

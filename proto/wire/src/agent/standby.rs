@@ -92,6 +92,20 @@ pub struct MaintainTask {
     pub is_whole: bool,
 }
 
+/// Settles a standby as [`super::Task::Settle`] does, and makes other copies on its node equal to it.
+///
+/// It ends with [`super::Outcome::Standby`], and the clones are whole and synced if that is `Whole`.
+/// Repeating the task copies only what is missing.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CloneTask {
+    /// The markers of new volumes, which are written before any file.
+    pub marks: Vec<CopyAction>,
+    /// Its `wants_new_timeline` applies only to the clones, because the standby goes on.
+    pub standby: StandbyCopies,
+    /// One for each place of the standby, with the same part.
+    pub clones: Vec<ReceivedPlace>,
+}
+
 /// The order for one scan of the source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanOrder {

@@ -1,6 +1,8 @@
 //! The tasks of an agent. Each agent performs one. Paths are those inside its container.
 
-use super::{FeedTask, MaintainTask, ReceiveTask, SendTask, StandbyCopies, WalReceiverTask};
+use super::{
+    CloneTask, FeedTask, MaintainTask, ReceiveTask, SendTask, StandbyCopies, WalReceiverTask,
+};
 use jaco_model::catalog::{ExportForm, SavedMount};
 use jaco_model::entity::{Contents, Marker, Part, Replay};
 use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
@@ -38,6 +40,7 @@ pub enum Task {
     /// Prepares a standby for its promotion: waits until its agent has ended, applies or drops its
     /// journal, and syncs. Returns [`super::Outcome::Standby`]. Repeating the task is harmless.
     Settle(StandbyCopies),
+    Clone(CloneTask),
     /// Returns [`super::Outcome::Measured`] for each directory.
     Measure(Vec<PathBuf>),
     /// Like [`Task::Measure`], but reads only the room and the device, and no directory.

@@ -208,7 +208,9 @@ fn begin_attempt(
     if [peer.host, host].iter().any(|host| world.host(*host).engine.mode != Mode::Up) {
         return Ok(None);
     }
-    if !is_granted(may_list(&peer.state, &peer.node, &operation.node, operation.id))? {
+    if !is_granted(may_list(&peer.state, &peer.node, &operation.node, operation.id))?
+        || standbys::awaits_boot_report(world, &peer)
+    {
         return Ok(None);
     }
     transfer.mover.connected(Millis(0));

@@ -1,6 +1,7 @@
 //! The drivers of the real sequencing of standbys, which is in `jaco-standby` and `jaco-volumes-core`.
 //!
 //! ```text
+//! boots         the source's note of its boot
 //! feed          the source's connection, and its report of a halt
 //! scans         the containers and the server that the source's daemon reaches
 //! source_host   the disks and the clocks of the source's agent
@@ -11,6 +12,7 @@
 //! sync          the WAL receiver, and both ends of its stream
 //! ```
 
+mod boots;
 mod feed;
 mod maintenance;
 mod node;
@@ -20,6 +22,7 @@ mod source_host;
 mod standby_disk;
 mod sync;
 
+pub(crate) use boots::awaits_boot_report;
 pub(crate) use feed::{location_of, request_point};
 pub(crate) use maintenance::maintain_standby;
 pub(crate) use node::settle_for_promotion;
@@ -57,6 +60,8 @@ pub(crate) struct Memory {
     feeds: BTreeMap<GroupKey, Feed>,
     /// The epoch of the cluster in which the notes were last compared with the state.
     compared_in: Option<u64>,
+    /// This daemon has read the note of the boot.
+    knows_boot: bool,
     plan: SyncPlan,
     supervisor: Option<Supervisor>,
     wal_store: Option<WalStore>,
@@ -73,6 +78,7 @@ pub(crate) enum Duty {
     Age(u64),
     WalStore,
     Halts,
+    Boot,
     FoundCopies,
     OldPrimaries,
 }
@@ -100,6 +106,7 @@ impl Memory {
 
 /// Takes the steps that run beside the work which the state gives a node.
 pub(crate) fn drive_standby_duties(world: &mut World, host: HostId, state: &State, me: &NodeId) {
+    boots::report_unclean_boot(world, host, state, me);
     feed::drive_feeds(world, host, state, me);
     feed::report_halts(world, host, state, me);
     maintenance::keep_ages(world, host, state, me);

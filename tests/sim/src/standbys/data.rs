@@ -1,7 +1,7 @@
 //! Invariants 251, 252 and 254, and the second half of 257: the writes that each copy has.
 
 use super::versions::{EMPTY, Versions, head};
-use super::{Milestone, Site, count, disk_of};
+use super::{Milestone, Site, count, crashes, disk_of};
 use crate::event::HostId;
 use crate::moves::write_randomly;
 use crate::world::World;
@@ -140,7 +140,7 @@ fn whole_sites(world: &World) -> Vec<Site> {
 }
 
 /// Returns the version that a copy has once its journal is applied, if it is whole.
-fn settled_version(world: &World, site: &Site) -> Option<u64> {
+pub(super) fn settled_version(world: &World, site: &Site) -> Option<u64> {
     let mut disk: Disk = disk_of(world, site)?.clone();
     if world.host(site.host).engine.notes.standby_volumes().any(|name| *name == site.volume) {
         disk.steps_left = None;
@@ -168,6 +168,8 @@ pub(crate) fn note_copy_removal(world: &mut World, key: &CopyKey) {
     let Some(scenario) = &mut world.standbys else { return };
     if scenario.writes.removable.remove(key) || goes_with_node {
         forgive_loss(world);
+        // The copy that was removed may be the clone, whose standby has yet to be refreshed.
+        crashes::release(world);
     }
 }
 

@@ -7,11 +7,13 @@
 //! operator  the commands of a user
 //! versions  the tree of acknowledged writes
 //! data      invariants 251, 252 and 254
+//! crashes   invariant 340
 //! switches  invariants 253 and 255
 //! daemon    both nodes of a standby, around `jaco-volumes-core` and `jaco-standby`
 //! ```
 
 mod bank;
+mod crashes;
 mod daemon;
 mod data;
 mod operator;
@@ -20,10 +22,11 @@ mod story;
 mod switches;
 mod versions;
 
+pub(crate) use crashes::note_power_cut;
 pub(crate) use daemon::{
-    Duty, Memory, Notes, drive_standby_duties, drive_supervisors, drive_wal_stores, location_of,
-    locations, maintain_standby, plan_sync, report_found_copies, settle_after_crash,
-    settle_for_promotion, since_boot,
+    Duty, Memory, Notes, awaits_boot_report, drive_standby_duties, drive_supervisors,
+    drive_wal_stores, location_of, locations, maintain_standby, plan_sync, report_found_copies,
+    settle_after_crash, settle_for_promotion, since_boot,
 };
 pub(crate) use data::{
     check_writes_listed, checking_refresh, forgive_loss, note_copy_removal, write_version,
@@ -90,6 +93,7 @@ pub(crate) struct Standbys {
     play: Play,
     writes: Writes,
     switches: Switches,
+    earlier_data: crashes::EarlierData,
     /// The phases of operations for which it has been decided whether a fault hits them.
     passed_phases: BTreeSet<(u64, DataPhase)>,
     pub(crate) milestones: BTreeMap<Milestone, u64>,
@@ -104,6 +108,8 @@ pub enum Milestone {
     /// A standby's disk has stopped in the middle of a refresh.
     TornRefresh,
     StaleStandby,
+    /// A standby has been cloned after a power cut of its source.
+    StandbyClone,
     /// A standby has refused a source with other data.
     Divergence,
     /// A primary's node has reported that its engine or its data is gone.
@@ -158,7 +164,8 @@ pub enum Milestone {
 }
 
 impl Milestone {
-    pub const OF_STANDBYS: [Milestone; 20] = [
+    pub const OF_STANDBYS: [Milestone; 21] = [
+        Milestone::StandbyClone,
         Milestone::QuiescentPoint,
         Milestone::PausedPoint,
         Milestone::RefreshWithoutLeader,
@@ -268,6 +275,7 @@ impl Standbys {
             play: Play::new(script),
             writes: Writes::default(),
             switches: Switches::default(),
+            earlier_data: crashes::EarlierData::default(),
             passed_phases: BTreeSet::new(),
             milestones: BTreeMap::new(),
         }
@@ -334,6 +342,7 @@ pub(crate) fn advance_standbys(world: &mut World) {
     switches::note_service(world);
     let check = data::check_writes_kept(world).and_then(|()| check_no_needless_lease(world));
     world.require(check);
+    crashes::check_earlier_data_kept(world);
     if world.phase == Phase::Chaos {
         aim_faults(world);
         play::advance_play(world);

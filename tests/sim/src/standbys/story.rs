@@ -150,6 +150,7 @@ impl Story {
         match bug {
             Some(Bug::Standby(InjectedBug::LatePointTime)) => Story::Calm,
             Some(Bug::NoHistoryGuard) => Story::Return(Loss::OldImage),
+            Some(Bug::EarlyCloneExpiry) => Story::Outage(Outage::PowerCut),
             Some(Bug::UnwatchedData) => Story::Outage(Outage::Daemon),
             _ => STORIES[(seed % STORIES.len() as u64) as usize],
         }

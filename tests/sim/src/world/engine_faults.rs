@@ -171,6 +171,7 @@ fn take_engine_down(world: &mut World, host: HostId, time: Micros) {
 }
 
 fn cut_power(world: &mut World, host: HostId) {
+    crate::standbys::note_power_cut(world, host);
     world.kill(host);
     moves::lose_unsynced_files(world, host);
     let now = world.now;

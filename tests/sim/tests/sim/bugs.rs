@@ -27,7 +27,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 40] = [
+const INVARIANTS: [(Bug, &str); 41] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -47,6 +47,7 @@ const INVARIANTS: [(Bug, &str); 40] = [
     (Bug::Standby(InjectedBug::StarvedHealthCheck), "invariant 257"),
     (Bug::Standby(InjectedBug::UncomparedWal), "invariant 252"),
     (Bug::NoHistoryGuard, "invariant 252"),
+    (Bug::EarlyCloneExpiry, "invariant 340"),
     (Bug::UnwatchedData, "invariant 253"),
     (Bug::EarlyHandover, "invariant 127"),
     (Bug::EndlessProxy, "invariant 125"),

@@ -34,6 +34,8 @@ pub enum InjectedBug {
     SyncReportWithoutNumber,
     /// A promotion in sync switches although its record has ended.
     SwitchIgnoresSyncRecord,
+    /// The clones from before an unclean boot expire at once.
+    EarlyCloneExpiry,
 }
 
 thread_local! {

@@ -22,13 +22,16 @@ use jaco_api_core::work::Impact;
 use jaco_endpoints::view::{MovePlanView, MoveRequest, OperationView};
 use jaco_endpoints::{MoveService, PlanMove, PlanMoves};
 use jaco_model::command::{Command, DataChange, NewMove};
-use jaco_model::entity::{DataOperation, MoveOptions, Node};
+use jaco_model::entity::{DataOperation, GroupKey, MoveOptions, Node, Standby, StandbyPlace};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, State};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The number of groups that are measured at a time.
 const MEASURED_AT_ONCE: usize = 4;
+
+const CLONE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Handle for PlanMove {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<MovePlanView> {
@@ -109,6 +112,16 @@ pub(crate) async fn plan_new(
     Wanted::find(api, deployment, request).await?.plan(api, caller).await
 }
 
+/// Lets a move right after an unclean boot succeed, unless the standby is large or has no room.
+async fn until_standby_is_cloned(api: &Api, key: &GroupKey) {
+    let is_being_cloned = |standby: &Standby| {
+        standby.fault.is_none() && standby.whole().is_some_and(StandbyPlace::awaits_clones)
+    };
+    let has_ended =
+        |state: &State| state.standbys.get(key).is_none_or(|standby| !is_being_cloned(standby));
+    api.states.until_within(CLONE_TIMEOUT, has_ended).await;
+}
+
 /// A valid request for a move, with the whole state in which its names were found.
 struct Wanted {
     state: Arc<State>,
@@ -133,6 +146,7 @@ impl Wanted {
         })?;
         let to = to.as_ref().map(|name| find_node(&visible, name).cloned()).transpose()?;
         collect_writes(api, Some(&group.key.deployment)).await;
+        until_standby_is_cloned(api, &group.key).await;
         let state = api.states.unfiltered();
         // The caller's part of the state lacks the data of other deployments.
         let group = state.group(&group.key).unwrap_or(group);

@@ -17,6 +17,7 @@ mod facts;
 mod listener;
 mod subject;
 mod sync;
+mod unclean_boot;
 
 mod chain;
 mod checks;

@@ -13,7 +13,9 @@ use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
 use crate::fixes::{fix_for, fix_of};
 use crate::path::engine_link;
 use crate::subject::Slot;
-use crate::{backup, data_move, failing_route, job, route_port, standby, surroundings};
+use crate::{
+    backup, data_move, failing_route, job, route_port, standby, surroundings, unclean_boot,
+};
 use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::prose::list;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
@@ -104,6 +106,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     }
     failing_route::replica_links(cx.state, &mut chain, instance);
     if is_failing(&verdict) || is_crash_looping(instance, cx.observed.now) {
+        unclean_boot::add(cx, &mut chain, instance);
         surroundings::add(cx, &mut chain, &instance.node);
     }
     if let Some(fault) = assessed.replacement.as_ref().and_then(Verdict::obstacle) {

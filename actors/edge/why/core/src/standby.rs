@@ -154,6 +154,7 @@ fn remedy(
         StandbyHindrance::NotStarted | StandbyHindrance::AwaitsReady => {
             format!("`jaco ps {}` shows the replicas", group.key.deployment)
         }
+        StandbyHindrance::AwaitsClones(_) => "`jaco volume ls` shows that copy".to_owned(),
         // Neither a dump nor another file system shortens the pause for a standby.
         StandbyHindrance::Failed(fault) if fault.code == ErrorCode::PauseTooLong => {
             if group.key.is_project() {

@@ -25,6 +25,7 @@
 
 mod blocks;
 mod change;
+mod clone;
 mod database;
 mod database_stamps;
 mod files;
@@ -49,6 +50,7 @@ mod working_set;
 
 pub use blocks::BLOCK_BYTES;
 pub use change::{Change, Kind, Metadata, Xattr};
+pub use clone::clone_files;
 pub use database::{Database, Selection, data_directory_of, read_untorn};
 pub use database_stamps::DatabaseStamps;
 pub use files::{Destination, Files, OpenFile, Pipe, WorkFile};

@@ -43,5 +43,5 @@ pub use source::{
 };
 pub use standby::{
     Opened, Settled, StandbyAgent, StandbyDisk, StoredWal, WalFiles, WalStoreAgent, WalStoreFiles,
-    settle,
+    clone_standby, settle,
 };

@@ -182,6 +182,39 @@ pub fn settle(
     files: &mut dyn WalFiles,
     wants_new_timeline: bool,
 ) -> Result<Settled, Fault> {
+    let (settled, ledger) = settle_in_place(disk, files)?;
+    if wants_new_timeline && is_one_point(&settled.state) {
+        leave_timeline(disk.unshifted_copies(), &ledger)?;
+    }
+    Ok(settled)
+}
+
+/// Settles the copies, and makes `clones` equal to them if they are one recovery point. The clones
+/// must shift no ids, and the key must be random.
+///
+/// `wants_new_timeline` applies only to the clones, because the standby goes on following its primary.
+pub fn clone_standby(
+    disk: &mut dyn StandbyDisk,
+    files: &mut dyn WalFiles,
+    clones: &mut (dyn Destination + Send),
+    key: [u8; 32],
+    wants_new_timeline: bool,
+) -> Result<StandbyState, Fault> {
+    let (Settled { state, .. }, ledger) = settle_in_place(disk, files)?;
+    if let StandbyState::Whole { .. } = state {
+        jaco_refresh::clone_files(disk.copies(), clones, key)?;
+        if wants_new_timeline {
+            leave_timeline(clones, &ledger)?;
+        }
+    }
+    Ok(state)
+}
+
+/// Performs the steps of [`settle`] after which the copies can still take recovery points.
+fn settle_in_place(
+    disk: &mut dyn StandbyDisk,
+    files: &mut dyn WalFiles,
+) -> Result<(Settled, Ledger), Fault> {
     let inheritance = disk.inheritance()?;
     let mut ledger = Ledger::settle(disk.copies(), inheritance)?;
     let wal = StoredWal::open(files)?;
@@ -189,21 +222,25 @@ pub fn settle(
     if let Some((parts, histories)) = disk.kept_parts() {
         ledger.hand_over(parts, &wal.histories(&ledger), histories)?;
     }
-    if let StandbyState::Filling | StandbyState::Damaged(_) = settled.state {
-        return Ok(settled);
-    }
-    let copies = disk.unshifted_copies();
     // The new primary has no standby yet, so its commits would wait for ever.
-    if files.was_streamed()? && !is_injected(InjectedBug::KeptSyncSetting) {
-        jaco_wal::remove_sync_setting(copies)?;
+    if is_one_point(&settled.state)
+        && files.was_streamed()?
+        && !is_injected(InjectedBug::KeptSyncSetting)
+    {
+        jaco_wal::remove_sync_setting(disk.unshifted_copies())?;
     }
-    if wants_new_timeline {
-        match PointWal::of(&ledger) {
-            PointWal::Streamed(point) => jaco_wal::prepare_base_backup(copies, &point)?,
-            PointWal::Absent | PointWal::Shipped(_) => jaco_wal::request_new_timeline(copies)?,
-        }
+    Ok((settled, ledger))
+}
+
+fn is_one_point(state: &StandbyState) -> bool {
+    matches!(state, StandbyState::Whole { .. } | StandbyState::Diverged { .. })
+}
+
+fn leave_timeline(copies: &mut dyn Destination, ledger: &Ledger) -> Result<(), Fault> {
+    match PointWal::of(ledger) {
+        PointWal::Streamed(point) => jaco_wal::prepare_base_backup(copies, &point),
+        PointWal::Absent | PointWal::Shipped(_) => jaco_wal::request_new_timeline(copies),
     }
-    Ok(settled)
 }
 
 fn ledger_gone() -> Fault {

@@ -321,19 +321,6 @@ pub struct ObservedVolume {
     pub labels: BTreeMap<String, String>,
 }
 
-/// The processes and ports of a running container at one moment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Activity {
-    /// As in [`ContainerFacts::started_at_ms`]. It tells two runs of a container apart.
-    pub started_at_ms: u64,
-    /// The ids of the processes whose main thread computes, or waits for a processor or a disk.
-    pub busy_processes: BTreeSet<u32>,
-    /// It has a PostgreSQL that has yet to replay its own WAL.
-    pub is_postgres_recovering: bool,
-    /// The number of listening TCP ports in its network namespace, with those on loopback.
-    pub n_ports: usize,
-}
-
 /// The result of inspecting a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerFacts {

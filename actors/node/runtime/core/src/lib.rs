@@ -52,9 +52,9 @@ pub use effect::{
 };
 pub use hold::{HeldRuns, HoldKind, HoldNotice, HoldRequest};
 pub use input::{
-    Activity, Connections, ContainerFacts, DaemonPlan, EngineEvent, EngineFacts, EngineFault,
-    ExecOutcome, Health, Input, Observation, ObservedNetwork, ObservedVolume, PortTrial, Processes,
-    PullFault, PullReason,
+    Connections, ContainerFacts, DaemonPlan, EngineEvent, EngineFacts, EngineFault, ExecOutcome,
+    Health, Input, Observation, ObservedNetwork, ObservedVolume, PortTrial, Processes, PullFault,
+    PullReason,
 };
 pub use jaco_manifest::PrivateValues;
 pub use jaco_queries::{SHARE_LABEL, Writer};

@@ -1,6 +1,6 @@
-//! The logs of containers, their activity, and their use of resources.
+//! The logs of containers, their state at the start of the daemon, and their use of resources.
 
-mod activity;
+pub(crate) mod first_listing;
 pub(crate) mod json_log;
 pub(crate) mod load_sampler;
 mod log_api;

@@ -8,7 +8,7 @@
 //! | `frequent` | whether and when it makes the backups of `backup.every` |
 //! | `mover`, `convergence`, `retries`, `room` | the steps of a move on its new node |
 //! | `source` | the answers of a move's old node |
-//! | `standby`, `feed_terms`, `unclean_end` | whether a source may feed its standby, and for how long |
+//! | `standby`, `feed_terms`, `boot_record` | whether a source may feed its standby, and for how long |
 //! | `scans`, `cadence`, `base_backup_cadence` | when that source scans, pauses and takes a base backup |
 //! | `point_request` | how often it tries for a last recovery point |
 //! | `sync`, `relay` | when commits wait for the standby, and where a stream of WAL begins |
@@ -20,6 +20,7 @@
 
 mod age_record;
 mod base_backup_cadence;
+mod boot_record;
 mod cadence;
 mod convergence;
 mod feed_terms;
@@ -40,11 +41,11 @@ mod standby;
 mod standby_node;
 mod sync;
 mod tracker;
-mod unclean_end;
 mod worst_age;
 
 pub use age_record::{AgeDuties, AgeRecord};
 pub use base_backup_cadence::{BaseBackupCadence, WalExtent};
+pub use boot_record::{BootRecord, DaemonStop, is_source};
 pub use cadence::{Cadence, Circumstances, NextScan, Spacing};
 pub use feed_terms::{FeedTerms, cut_wal_within};
 pub use fence::{Fence, PromotionChecks, should_stream};
@@ -74,5 +75,4 @@ pub use sync::{
     synchronized_groups,
 };
 pub use tracker::Tracker;
-pub use unclean_end::{PORT_COUNT_INTERVAL, StartRecord};
 pub use worst_age::WorstAge;

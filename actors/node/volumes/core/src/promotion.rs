@@ -26,7 +26,7 @@
 use crate::standby_node::reported_wal_time;
 use crate::{Fence, PromotionChecks, StandbyNode};
 use jaco_model::command::StandbyReport;
-use jaco_model::entity::DataOperation;
+use jaco_model::entity::{DataOperation, GroupKey};
 use jaco_model::spec::{ContainerSpec, StandbySpec};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_postgres::files::AUTO_SETTINGS;
@@ -50,7 +50,7 @@ pub async fn settle_for_promotion(
         node.store_fence(Fence::at(state)).await?;
     }
     // A server that cannot be given the settings for a new timeline stays on the old one.
-    let wants_new_timeline = reads_own_settings(state, operation);
+    let wants_new_timeline = reads_own_settings(state, &operation.group);
     let settled = node.settle(wants_new_timeline).await?;
     if checks.is_in_sync && settled.has_short_wal {
         node.report(StandbyReport::WalDamaged).await?;
@@ -76,8 +76,8 @@ pub async fn settle_for_promotion(
 
 /// Returns true if PostgreSQL would read the `postgresql.auto.conf` of the copies. Otherwise it would
 /// refuse to start with the signal for a new timeline.
-fn reads_own_settings(state: &State, operation: &DataOperation) -> bool {
-    let Some(group) = state.group(&operation.group) else { return false };
+pub(crate) fn reads_own_settings(state: &State, key: &GroupKey) -> bool {
+    let Some(group) = state.group(key) else { return false };
     let Some(revision) = state.current(&group.key.deployment) else { return false };
     let mut services = group.services.iter().filter_map(|name| revision.spec.services.get(name));
     !services.any(|service| hides_settings(&service.container))

@@ -73,7 +73,7 @@ pub(crate) fn is_outage(code: ErrorCode) -> bool {
     matches!(code, NodeUnreachable | NoLeader | QuorumLost | ClusterUninitialized)
 }
 
-fn is_mishap(code: ErrorCode) -> bool {
+pub(crate) fn is_mishap(code: ErrorCode) -> bool {
     use ErrorCode::{Conflict, DockerError, ImagePullFailed, Internal, TooManyRequests};
     matches!(code, DockerError | ImagePullFailed | Conflict | TooManyRequests | Internal)
 }

@@ -29,10 +29,19 @@ pub fn may_feed(state: &State, me: &NodeId, caller: &NodeId, id: u64) -> Permiss
     if place.node != *caller {
         return Permission::Refused(other_node(id));
     }
+    if place.awaits_clones() {
+        // The caller has work to do first, so it must not wait here.
+        return Permission::Refused(not_cloned());
+    }
     if place.source != *me || !may_refresh(state, standby) {
         return Permission::NotYet;
     }
     Permission::Granted
+}
+
+/// Has the code of an outage, after which the next attempt follows soon.
+fn not_cloned() -> Fault {
+    Fault::new(ErrorCode::NodeUnreachable, "the standby is first kept as a copy")
 }
 
 fn other_node(id: u64) -> Fault {

@@ -1,18 +1,21 @@
 //! [`StandbyNode`], and the steps that such a node takes before each connection to its source.
 //!
 //! The node first checks what it has, because it must know its standby's age also while the source is
-//! lost. It then asks the source which parts the group has. Other parts than the state has recorded
-//! are reported first, so that no volume copy exists without a record.
+//! lost. After an unclean boot of the source, it clones the standby. It then asks the source which parts
+//! the group has. Other parts than the state has recorded are reported first, so that no volume copy
+//! exists without a record.
 //!
 //! As in `jaco-standby`, `async` only marks the waits, and needs no runtime (ADR 0106).
 
+use crate::promotion::reads_own_settings;
+use crate::retries::{is_mishap, is_outage};
 use crate::{Fence, Tracker};
 use jaco_kit_core::Mono;
 use jaco_model::command::StandbyReport;
-use jaco_model::entity::{Part, StandbyPlace};
+use jaco_model::entity::{Part, Standby, StandbyPlace, UncleanBoot};
 use jaco_model::{Fault, WallMs, level};
 use jaco_standby::Settled;
-use jaco_state::State;
+use jaco_state::{State, host_of};
 use jaco_wire::agent::{StandbyNews, StandbyState};
 use std::collections::BTreeSet;
 
@@ -43,6 +46,10 @@ pub trait StandbyNode {
     /// Runs [`jaco_standby::settle`].
     async fn settle(&mut self, wants_new_timeline: bool) -> Result<Settled, Fault>;
 
+    /// Creates the clones that an earlier attempt has not left, and runs
+    /// [`jaco_standby::clone_standby`].
+    async fn clone_copies(&mut self, wants_new_timeline: bool) -> Result<StandbyState, Fault>;
+
     /// Asks the source for its parts, each with the name under which its copies are recorded.
     async fn list_source(&mut self) -> Result<Vec<(String, Part)>, Fault>;
 
@@ -63,9 +70,12 @@ pub enum Preparation {
     Unusable(StandbyState),
 }
 
+/// `state` has the standby and its place, and `now` is cluster time.
 pub async fn prepare_connection(
     node: &mut impl StandbyNode,
-    place: &StandbyPlace,
+    state: &State,
+    (standby, place): (&Standby, &StandbyPlace),
+    now: WallMs,
 ) -> Result<Preparation, Fault> {
     node.until_unfenced().await?;
     if place.phase.is_whole() {
@@ -75,13 +85,17 @@ pub async fn prepare_connection(
         }
         // Only a daemon that has just started lacks the time.
         if node.track(|tracker, _| tracker.as_of.is_none()) {
-            let state = node.settle(false).await?.state;
-            let StandbyState::Whole { time, .. } = state else {
-                return Ok(Preparation::Unusable(state));
+            let found = node.settle(false).await?.state;
+            let StandbyState::Whole { time, .. } = found else {
+                return Ok(Preparation::Unusable(found));
             };
             node.recall_age(time).await;
-            node.track(|tracker, now| tracker.record(&StandbyNews { state, age: None }, now));
+            let news = StandbyNews { state: found, age: None };
+            node.track(|tracker, now| tracker.record(&news, now));
         }
+    }
+    if place.awaits_clones() {
+        return make_clones(node, state, (standby, place), now).await;
     }
 
     let parts = node.list_source().await?;
@@ -109,6 +123,48 @@ pub async fn prepare_connection(
     }
 }
 
+/// Each attempt tries again, so a user who makes room gets the clones.
+async fn make_clones(
+    node: &mut impl StandbyNode,
+    state: &State,
+    (standby, place): (&Standby, &StandbyPlace),
+    now: WallMs,
+) -> Result<Preparation, Fault> {
+    // The primary goes on, so a clone that is promoted must leave its timeline as a standby would.
+    match node.clone_copies(reads_own_settings(state, &standby.group)).await {
+        Ok(StandbyState::Whole { time, .. }) => {
+            Ok(Preparation::Report(StandbyReport::Cloned { data_as_of: time }))
+        }
+        Ok(found) => Ok(Preparation::Unusable(found)),
+        // These pass, and are no reason to give the clones up.
+        Err(fault) if is_outage(fault.code) || is_mishap(fault.code) => Err(fault),
+        Err(cause) if state.standby_held_until(standby).is_some_and(|end| end <= now) => {
+            Ok(Preparation::Report(StandbyReport::NotCloned { cause }))
+        }
+        Err(cause) => {
+            let held = held_without_clones(state, place, &cause);
+            if standby.fault.as_ref().is_some_and(|known| known.code == held.code) {
+                return Err(held);
+            }
+            Ok(Preparation::Report(StandbyReport::Hindered { cause: Some(held) }))
+        }
+    }
+}
+
+fn held_without_clones(state: &State, place: &StandbyPlace, cause: &Fault) -> Fault {
+    let host = host_of(state, &place.node);
+    let message = format!(
+        "{} was not shut down cleanly, and {host} cannot keep a copy of the standby, so that stays \
+         as it is until the services have been ready for {}: {}",
+        host_of(state, &place.source),
+        UncleanBoot::STANDBY_HELD_FOR,
+        cause.message
+    );
+    let hint =
+        format!("the copy is made as soon as it can be; `jaco why disk {host}` shows the room");
+    Fault::new(cause.code, message).with("hint", hint)
+}
+
 /// Returns the report about copies whose agent has ended, or `None` if they are still a standby.
 pub fn report_of_end(state: &State, found: &StandbyState) -> Option<StandbyReport> {
     match *found {
@@ -128,6 +184,7 @@ pub(crate) fn reported_wal_time(state: &State, wal_time: Option<WallMs>) -> Opti
 
 /// Returns false once a connection for this place must end.
 pub fn has_same_copies(state: &State, place: &StandbyPlace) -> bool {
-    crate::standby_at(state, place.id)
-        .is_some_and(|(_, new)| new.source == place.source && new.copies == place.copies)
+    crate::standby_at(state, place.id).is_some_and(|(_, new)| {
+        new.source == place.source && new.copies == place.copies && !new.awaits_clones()
+    })
 }

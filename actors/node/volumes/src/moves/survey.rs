@@ -17,10 +17,6 @@ use jaco_state::{DataGroup, State};
 use jaco_volumes_core::may_list;
 use jaco_wire::agent::{DirectoryUse, Outcome, Task};
 use std::path::Path;
-use std::time::Duration;
-
-/// After a boot, a sound service counts as started a few seconds after it is shown as running.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Answers the API.
 pub(super) async fn measure(volumes: Volumes, key: GroupKey) -> Result<Survey, Fault> {
@@ -70,7 +66,7 @@ pub(super) async fn list(volumes: Volumes, caller: NodeId, id: u64) -> Result<Li
 async fn movable_parts(volumes: &Volumes, key: &GroupKey) -> Result<Vec<Found>, Fault> {
     let me = volumes.member()?;
     // A move overwrites the standby, or replaces it by a copy of the moved data.
-    crate::standbys::unclean_end::wait(volumes, key, START_TIMEOUT).await?;
+    crate::standbys::boots::until_recorded(volumes, key).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let group = recorded_group(&state, key)?;

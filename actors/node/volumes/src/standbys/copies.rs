@@ -2,7 +2,7 @@
 
 use super::work::StandbyWork;
 use super::{changed, history, not_begun};
-use crate::agent::Mounts;
+use crate::agent::{Agent, Mounts, unexpected};
 use crate::copies::{self, filling, recorded_copy};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
@@ -13,7 +13,10 @@ use jaco_runtime::Engine;
 use jaco_standby::Settled;
 use jaco_state::State;
 use jaco_volumes_core::standby_at;
-use jaco_wire::agent::{FormerPrimary, IdShifts, MaintainTask, StandbyCopies, StandbyState, Task};
+use jaco_wire::agent::{
+    CloneTask, FormerPrimary, IdShifts, MaintainTask, Outcome, ReceivedPlace, StandbyCopies,
+    StandbyState, Task,
+};
 
 /// The copies of one standby, as one state has them.
 pub(super) struct Copies<'a> {
@@ -139,6 +142,40 @@ impl<'a> Copies<'a> {
         let mut mounts = Mounts::default();
         let former = self.former(&mut mounts).await?;
         work.settle(self.volumes, self.state, mounts, former, wants_new_timeline).await
+    }
+
+    /// Fills the clones that the standby awaits, and returns the state of its copies.
+    pub(super) async fn clone_with(&self, wants_new_timeline: bool) -> Result<StandbyState, Fault> {
+        let Copies { volumes, engine, state, place, .. } = self;
+        let boot = place.unclean_boot.as_ref().ok_or_else(changed)?;
+        let mut clones = Vec::new();
+        for key in &boot.clones {
+            clones.push(recorded_copy(state, key)?);
+        }
+        copies::check_refreshable(volumes, engine, &self.copies).await?;
+        copies::check_refreshable(volumes, engine, &clones).await?;
+        let new = filling::uncreated(volumes, engine, &clones).await?;
+        let keys = Vec::from_iter(new.iter().map(|clone| &clone.key));
+        filling::check_names(volumes, engine, &keys, Purpose::Standby).await?;
+        for clone in new {
+            filling::create(volumes, engine, state, clone, Purpose::Standby).await?;
+        }
+
+        let mut mounts = Mounts::default();
+        let former = self.former(&mut mounts).await?;
+        let mounted = self.work(None).await?.mount(engine, state, &mut mounts).await?;
+        let standby = StandbyCopies { former, wants_new_timeline, ..mounted };
+        let mut places = Vec::new();
+        for (clone, original) in clones.iter().zip(&self.copies) {
+            let directory = filling::mount(engine, clone, &mut mounts).await?;
+            places.push(ReceivedPlace { part: original.part.clone(), directory });
+        }
+        let marks = copies::marks(engine, &clones, &mut mounts).await?;
+        let task = Task::Clone(CloneTask { marks, standby, clones: places });
+        match Agent::start(volumes, mounts, task).await?.run(None, &()).await? {
+            Outcome::Standby(found) => Ok(found),
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// Returns the work of the standby, once it is written down. Without `from`, the source's shift

@@ -4,7 +4,7 @@
 
 use super::calls::{FeedStandby, SourceParts};
 use super::scans::Scans;
-use super::{changed, history, interrupted, unclean_end};
+use super::{boots, changed, history, interrupted};
 use crate::agent::{Agent, Mounts};
 use crate::moves::mounted_directories::MountedDirectories;
 use crate::moves::pipe::{self, Pipe};
@@ -27,12 +27,9 @@ use tokio::time::timeout;
 /// The wait for a state that grants a request. The standby's node asks again.
 const PERMISSION_TIMEOUT: Duration = Duration::from_secs(20);
 
-const START_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Answers the standby's node before each stream.
 pub(super) async fn list(volumes: Volumes, caller: NodeId, id: u64) -> Result<SourceParts, Fault> {
     let me = permit(&volumes, &caller, id).await?;
-    until_primary_has_started(&volumes, id).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let group = fed_group(&state, id)?;
@@ -54,7 +51,6 @@ pub(super) async fn send(
 ) -> Result<(), Fault> {
     let id = call.standby;
     let me = permit(volumes, caller, id).await?;
-    until_primary_has_started(volumes, id).await?;
     // Both are dropped after the agent has gone, and its hold has been dropped.
     let mut closing = volumes.is_closing.subscribe();
     let mut turn = volumes.standbys.turns.take(id).await;
@@ -157,16 +153,22 @@ fn containers_of(state: &State, id: u64) -> BTreeSet<String> {
 /// Returns this node, once its state makes it the source for `caller`.
 pub(super) async fn permit(volumes: &Volumes, caller: &NodeId, id: u64) -> Result<NodeId, Fault> {
     let me = volumes.member()?;
-    let granted = volumes.permission(|state| may_feed(state, &me, caller, id));
-    let late = |_| interrupted("its state does not allow them at present");
-    timeout(PERMISSION_TIMEOUT, granted).await.map_err(late)??;
+    until_granted(volumes, &me, caller, id).await?;
+    boots::until_recorded(volumes, &fed_group(&volumes.state(), id)?.key).await?;
+    // The state that has an unclean boot withdraws the permission.
+    until_granted(volumes, &me, caller, id).await?;
     Ok(me)
 }
 
-/// Waits for an ordinary start after a boot, so that the standby's node need not back off.
-async fn until_primary_has_started(volumes: &Volumes, id: u64) -> Result<(), Fault> {
-    let key = fed_group(&volumes.state(), id)?.key;
-    unclean_end::wait(volumes, &key, START_TIMEOUT).await
+async fn until_granted(
+    volumes: &Volumes,
+    me: &NodeId,
+    caller: &NodeId,
+    id: u64,
+) -> Result<(), Fault> {
+    let granted = volumes.permission(|state| may_feed(state, me, caller, id));
+    let late = |_| interrupted("its state does not allow them at present");
+    timeout(PERMISSION_TIMEOUT, granted).await.map_err(late)?
 }
 
 fn fed_group(state: &State, id: u64) -> Result<DataGroup, Fault> {

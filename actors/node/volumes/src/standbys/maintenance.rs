@@ -90,12 +90,12 @@ impl Maintenance<'_> {
         let from_here = |fault| naming_this_node(self.volumes, fault);
         let state = self.volumes.state();
         let place = standby_at(&state, self.id).ok_or_else(changed)?.1.clone();
-        drop(state);
         let prepared = tokio::select! {
             biased;
             () = self.until_unwanted() => return Err(changed()),
-            prepared = self.prepare(&place) => prepared.map_err(from_here)?,
+            prepared = self.prepare(&state) => prepared.map_err(from_here)?,
         };
+        drop(state);
         let (agent, pipe) = match prepared {
             Prepared::Started(started) => *started,
             Prepared::Transition(step) => return Ok(step),
@@ -117,13 +117,15 @@ impl Maintenance<'_> {
         }
     }
 
-    async fn prepare(&self, place: &StandbyPlace) -> Result<Prepared, Fault> {
+    async fn prepare(&self, state: &State) -> Result<Prepared, Fault> {
+        let (standby, place) = standby_at(state, self.id).ok_or_else(changed)?;
         if !place.phase.is_whole() {
             // New copies get new work files, which no agent may mount at their removal.
             self.prepared.send_replace(None);
         }
         let mut node = Node::new(self.volumes, self.volumes.state(), self.id);
-        match prepare_connection(&mut node, place).await? {
+        let now = self.volumes.cluster.now();
+        match prepare_connection(&mut node, state, (standby, place), now).await? {
             Preparation::Ready => {}
             Preparation::Report(step) => return Ok(Prepared::Transition(step)),
             Preparation::Unusable(found) => return self.ending(found).map(Prepared::Transition),

@@ -3,12 +3,12 @@
 use super::agents::{Agents, Moment, Side};
 use super::{KEYS, Nodes};
 use crate::daemon::{HELD, TestDaemon};
-use crate::trees::{create_varied, noise};
+use crate::trees::{create_varied, describe, noise, part};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_wire::agent::{
-    FeedTask, Finding, KeptParts, MaintainTask, Outcome, Request, ScanOrder, StandbyCopies,
-    StandbyState, Task,
+    CloneTask, FeedTask, Finding, KeptParts, MaintainTask, Outcome, ReceivedPlace, Request,
+    ScanOrder, StandbyCopies, StandbyState, Task,
 };
 use std::fs;
 use std::process::Command;
@@ -114,6 +114,28 @@ fn quiescent_files_are_copied_and_confirmed_without_a_pause() {
         assert!(agents.peak_bytes(side) < 32 << 20, "{side:?}");
     }
     assert_eq!(nodes.settle(agents), whole(3));
+}
+
+#[test]
+fn a_clone_keeps_the_files_of_a_standby_that_goes_on() {
+    let nodes = Nodes::new();
+    create_varied(&nodes.path("old/data")).unwrap();
+    drop(nodes.fill_standby());
+    let earlier = describe(&nodes.path("old/data")).unwrap();
+    // An earlier agent was killed half-way.
+    fs::create_dir_all(nodes.path("clone/data")).unwrap();
+    fs::write(nodes.path("clone/data/db"), "ol\0").unwrap();
+    let place = |key| ReceivedPlace { part: part(key), directory: nodes.path("clone").join(key) };
+    let clones = KEYS.map(place).into();
+    let task = CloneTask { marks: Vec::new(), standby: nodes.standby_copies(), clones };
+    let outcome = TestDaemon::new().run(Task::Clone(task));
+    assert!(matches!(&outcome, Ok(Outcome::Standby(state)) if *state == whole(1)), "{outcome:?}");
+
+    fs::write(nodes.source("db"), "damaged").unwrap();
+    let agents = nodes.start_standby();
+    assert_eq!(agents.scan(&capturing(2, PAUSE)), Ok(Finding::Captured { held: HELD }));
+    nodes.assert_equal();
+    assert_eq!(describe(&nodes.path("clone/data")).unwrap(), earlier);
 }
 
 #[test]

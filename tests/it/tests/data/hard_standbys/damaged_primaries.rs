@@ -1,21 +1,24 @@
-//! A host returns from a power cut with damaged files. Its databases have no health check, and run for a
-//! while before they find the damage. Their standbys are the last good copies.
+//! A host returns from a power cut with damaged files, which then reach the standbys. The data from
+//! before must stay as copies, whatever the databases do.
 //!
-//! | deployment | until it gives up, it |
+//! | deployment | it |
 //! |---|---|
-//! | `loading` | is a Redis that listens, and is busy with its append-only file |
-//! | `closed` | sleeps in its entrypoint, so that MariaDB has yet to listen |
+//! | `loading` | is a Redis that listens, and is busy with its append-only file until it gives up |
+//! | `closed` | sleeps in its entrypoint, and then has a MariaDB that gives up |
+//! | `sick` | was unhealthy at the power cut, and listens while it checks its SQLite database |
+//! | `silent` | never notices the damage in its SQLite database |
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use jaco_it::data::bank::Bank;
 use jaco_it::data::standbys;
-use jaco_it::{Cluster, now, with_disks};
+use jaco_it::{Cluster, list, now, with_disks};
 use jaco_lab::ledger::Database;
-use jaco_lab::until_true;
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
 use crate::{HOLDER, PRIMARY, THIRD, open, protect, volume_of};
@@ -25,44 +28,70 @@ const LOST_BLOCK: [u8; 4096] = [0; 4096];
 
 /// It keeps Redis busy for as long as a file of some gigabytes does.
 const SLOW_SCRIPT: &str =
-    "local start = redis.call('TIME')[1] while redis.call('TIME')[1] - start < 30 do end";
+    "local start = redis.call('TIME')[1] while redis.call('TIME')[1] - start < 15 do end";
 
 /// The file `slow` delays the server, as a `chown` of many files does on a cold disk.
 const SLOW_ENTRYPOINT: &str =
-    "if [ -e /data/slow ]; then sleep 30; fi; exec /ledger serve /data/db";
+    "if [ -e /data/slow ]; then sleep 15; fi; exec /ledger serve /data/db";
+
+/// The file `slow` makes it check its database beside the server, as a second thread would.
+const LATE_CHECK: &str = "[ -e /data/slow ] || exec /ledger serve /data/db; \
+                          /ledger serve /data/db & sleep 15; /ledger check && wait";
 
 #[test]
-fn databases_that_find_their_damage_late_leave_their_standbys_alone() -> Result<()> {
+fn the_data_from_before_a_power_cut_outlasts_damage_that_is_found_late_or_never() -> Result<()> {
     with_disks("standby-damaged", 3, 3, |c| {
-        Database::Redis.import(c.lab())?;
-        Database::MariaDb.import(c.lab())?;
-        let mut loading = open(c, "loading", Database::Redis)?;
-        let mut closed = open(c, "closed", Database::MariaDb)?;
-        closed.compose["services"]["db"]["command"] = json!(["sh", "-c", SLOW_ENTRYPOINT]);
-        protect(c, &mut closed, "manual", HOLDER)?;
-        protect(c, &mut loading, "manual", HOLDER)?;
-        let redis_files = volume_of(c, &loading)?.join("_data");
-        let mariadb_files = volume_of(c, &closed)?.join("_data");
+        let mut banks = deploy(c)?;
+        let [loading, closed, sick, silent] =
+            banks.each_ref().map(|bank| volume_of(c, bank).map(|volume| volume.join("_data")));
+        c.node(THIRD).jaco(&["exec", "-u", "0", "sick/db", "sh", "-c", ": >/sick"])?.exits(0)?;
+        c.node(THIRD)
+            .replica_until("sick-db-0", standbys::TIMEOUT, |row| row["code"] == "unhealthy")?;
 
         c.lose(PRIMARY)?;
         c.await_down(PRIMARY, THIRD)?;
-        for bank in [&mut loading, &mut closed] {
-            bank.accept_loss(standbys::time(c.node(THIRD), bank)?..now());
+        let mut kept_until = Vec::new();
+        for bank in &banks {
+            kept_until.push(standbys::time(c.node(THIRD), bank)?);
         }
-        damage_redis(&redis_files)?;
-        damage_mariadb(&mariadb_files)?;
+        damage_redis(&loading?)?;
+        damage_mariadb(&closed?)?;
+        damage_sqlite(&sick?)?;
+        damage_sqlite(&silent?)?;
         c.bring_back(PRIMARY)?;
 
-        for (bank, last_words) in [(&loading, "Bad file format"), (&closed, "Aborting")] {
+        for (bank, last_words) in banks.iter().zip(["Bad file format", "Aborting", "Error"]) {
             until_true("the end of the first start", standbys::TIMEOUT, || {
-                Ok(c.node(THIRD).jaco(&["logs", &bank.group()])?.stdout.contains(last_words))
+                let log = c.node(THIRD).jaco(&["logs", &bank.group()])?;
+                Ok(log.stdout.contains(last_words) || log.stderr.contains(last_words))
             })?;
         }
-        for bank in [&loading, &closed] {
-            go_on_from_standby(c, bank).context(bank.name())?;
+        for (bank, kept_until) in banks.iter_mut().zip(kept_until) {
+            return_to_copy(c, bank).context(bank.name())?;
+            bank.accept_loss(kept_until..now());
+            bank.is_whole_on(c, HOLDER).context(bank.name())?;
         }
         Ok(())
     })
+}
+
+fn deploy(c: &Cluster) -> Result<[Bank; 4]> {
+    for database in [Database::Redis, Database::MariaDb, Database::Sqlite] {
+        database.import(c.lab())?;
+    }
+    let loading = open(c, "loading", Database::Redis)?;
+    let mut closed = open(c, "closed", Database::MariaDb)?;
+    closed.compose["services"]["db"]["command"] = json!(["sh", "-c", SLOW_ENTRYPOINT]);
+    let mut sick = open(c, "sick", Database::Sqlite)?;
+    let server = &mut sick.compose["services"]["db"];
+    server["command"] = json!(["sh", "-c", LATE_CHECK]);
+    server["stop_signal"] = json!("SIGKILL");
+    server["healthcheck"] = json!({ "test": "[ ! -e /sick ]", "interval": "3s", "retries": 1 });
+    let mut banks = [loading, closed, sick, open(c, "silent", Database::Sqlite)?];
+    for bank in &mut banks {
+        protect(c, bank, "manual", HOLDER)?;
+    }
+    Ok(banks)
 }
 
 fn damage_redis(files: &Path) -> Result<()> {
@@ -83,12 +112,26 @@ fn damage_mariadb(files: &Path) -> Result<()> {
     Ok(redo_log.write_all(&LOST_BLOCK)?)
 }
 
-fn go_on_from_standby(c: &Cluster, bank: &Bank) -> Result<()> {
-    standbys::await_view(c.node(THIRD), bank, "the reason", |standby| {
-        standby.to_string().contains("db has not finished starting since its host booted")
-    })?;
+/// Zeroes many pages of a table, because the WAL has later versions of some.
+fn damage_sqlite(files: &Path) -> Result<()> {
+    fs::write(files.join("slow"), "")?;
+    let database = File::options().write(true).open(files.join("db/ledger.db"))?;
+    Ok(database.write_all_at(&LOST_BLOCK.repeat(150), 50 * 4096)?)
+}
+
+/// Waits until the standby has the damage, and promotes the copy that the alert names.
+fn return_to_copy(c: &Cluster, bank: &Bank) -> Result<()> {
+    let client = c.node(THIRD);
     let holder = c.node(HOLDER);
-    let copy = standbys::await_copy(holder, bank, "standby")?["copy"].to_string();
-    holder.ok(&["--yes", "promote", &bank.group(), "--copy", &copy, "--node", holder.name()])?;
-    bank.is_whole_on(c, HOLDER)
+    standbys::await_refresh(client, bank)?;
+    let copy = &standbys::await_copy(holder, bank, "retired")?["copy"];
+    let command = format!("promote {} --copy {copy} --node {}", bank.group(), holder.name());
+    if bank.name() != "silent" {
+        until("an alert with the command", standbys::TIMEOUT, || {
+            let status = client.api().get("/v1/status")?;
+            let mut hints = list(&status["problems"])?.iter().map(|problem| &problem["hint"]);
+            Ok(hints.find(|hint| hint.to_string().contains(&format!("`jaco {command}`"))).cloned())
+        })?;
+    }
+    client.ok(&Vec::from_iter(["--yes"].into_iter().chain(command.split(' ')))).map(drop)
 }

@@ -1,12 +1,12 @@
 //! All hosts lose their power, and the primary returns without some of the WAL that it had flushed.
-//! Its standby is then the only copy with each commit, and nothing may overwrite it.
+//! Its standby is then the only copy with each commit, and that data must stay.
 
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::{FileExt, chown};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use jaco_it::Cluster;
 use jaco_it::data::bank::{Bank, first_volume};
 use jaco_it::data::standbys;
@@ -45,7 +45,7 @@ fn a_primary_that_writes_over_its_lost_commits_leaves_its_standby_alone() -> Res
 }
 
 #[test]
-fn a_primary_that_cannot_start_leaves_its_standby_alone() -> Result<()> {
+fn a_primary_that_cannot_start_leaves_a_copy_with_each_commit() -> Result<()> {
     in_sync("sync-lost-checkpoint", |c, bank| {
         query(c, bank, "CHECKPOINT")?;
         let position =
@@ -58,12 +58,7 @@ fn a_primary_that_cannot_start_leaves_its_standby_alone() -> Result<()> {
             let log = c.node(THIRD).jaco(&["logs", &bank.group()])?.stdout;
             Ok(log.contains("could not locate a valid checkpoint record"))
         })?;
-        standbys::await_view(c.node(THIRD), bank, "the reason", |standby| {
-            standby.to_string().contains("db has not finished starting since its host booted")
-        })?;
-        let moved = c.node(THIRD).jaco(&["--yes", "promote", &bank.group()])?;
-        ensure!(moved.stderr.contains("has not finished starting since"), "{}", moved.stderr);
-        let copy = standbys::await_copy(c.node(HOLDER), bank, "standby")?;
+        let copy = standbys::await_copy(c.node(HOLDER), bank, "retired")?;
         go_on_from(c, bank, &copy["copy"].to_string(), &acknowledged)
     })
 }

@@ -1,6 +1,6 @@
 //! The daemon of a standby's source. It starts and ends the source's agents, and reports halts.
 
-use super::maintenance::{boot_id, silent_source};
+use super::maintenance::silent_source;
 use super::scans::Scans;
 use super::source_host::{AgentProcess, Ports};
 use super::{
@@ -8,7 +8,6 @@ use super::{
     report_for, since_boot,
 };
 use crate::bug::Bug;
-use crate::client::listens;
 use crate::engine::Mode;
 use crate::event::HostId;
 use crate::moves::{self, Peer};
@@ -20,7 +19,7 @@ use jaco_model::command::DataReport;
 use jaco_model::entity::{GroupKey, Part, Role, StandbyPlace};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_refresh::{History, Ledger};
-use jaco_runtime_core::{Activity, volume_location};
+use jaco_runtime_core::volume_location;
 use jaco_state::{DataGroup, State};
 use jaco_volumes_core::{FeedTerms, Permission, PointRequest, ScanScheduler, may_feed, standby_at};
 use jaco_wire::agent::FeedTask;
@@ -94,29 +93,6 @@ pub(super) fn find_source(
         }
     }
     Ok(found)
-}
-
-/// Updates the source's `StartRecord`. Returns true while that keeps the standby as it is.
-pub(super) fn awaits_start(world: &mut World, host: HostId, state: &State, key: &GroupKey) -> bool {
-    let Some((place, group)) = state.whole_standby(key).zip(state.group(key)) else { return false };
-    let boot_id = boot_id(world, host);
-    let now = since_boot(world);
-    let engine = &mut world.hosts[host.0].engine;
-    let mut record = engine.notes.starts.remove(&place.id).unwrap_or_default();
-    record.update(state, &group, &boot_id);
-    for instance in record.candidates(state, &group) {
-        let running = engine.by_instance(&instance.id).filter(|facts| facts.running);
-        let activity = running.map(|facts| Activity {
-            started_at_ms: facts.started_at_ms.unwrap_or_default(),
-            n_ports: usize::from(listens(&instance.id.replica)),
-            ..Activity::default()
-        });
-        record.observe(instance, activity.as_ref(), now);
-    }
-    for instance in record.begin_port_count(state, &group, now) {
-        record.note_ports(instance, usize::from(listens(&instance.id.replica)));
-    }
-    engine.notes.starts.entry(place.id).or_insert(record).check(&group).is_err()
 }
 
 /// Starts the agent of a connection, in place of an earlier one. Returns the parts that it reads.
@@ -205,9 +181,6 @@ pub(super) fn drive_feeds(world: &mut World, host: HostId, state: &State, me: &N
     let mut feeds = std::mem::take(&mut memory.feeds);
     for (group, feed) in &mut feeds {
         let Some(mut stream) = feed.stream.take() else { continue };
-        if world.now.is_multiple_of(SECOND) {
-            awaits_start(world, host, state, group);
-        }
         let Err(fault) = drive_stream(world, (state, me), feed, &mut stream) else {
             feed.stream = Some(stream);
             continue;

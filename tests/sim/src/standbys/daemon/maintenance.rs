@@ -21,7 +21,7 @@ use crate::{sites, sync};
 use jaco_kit_core::Mono;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::entity::{GroupKey, Role, Standby, StandbyPlace, VolumeCopy};
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_refresh::memory::Messages;
 use jaco_refresh::{Scope, Step};
 use jaco_standby::{Opened, StandbyAgent, StoredWal, poll_once};
@@ -213,8 +213,9 @@ fn open_stream(world: &mut World, view: View<'_>, held: &mut Held) -> Progress {
     if world.host(view.host).engine.mode != Mode::Up {
         return Ok(None);
     }
+    let now = WallMs(world.true_time());
     let mut node = Node { world, view, tracker: &mut held.tracker };
-    match poll_once(prepare_connection(&mut node, view.place))? {
+    match poll_once(prepare_connection(&mut node, view.state, (view.standby, view.place), now))? {
         Poll::Pending => Ok(None),
         Poll::Ready(Preparation::Report(step)) => Ok(Some(step)),
         Poll::Ready(Preparation::Unusable(found)) => ending(world, view, &found),

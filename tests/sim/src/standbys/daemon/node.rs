@@ -8,16 +8,18 @@ use super::{Duty, changed, interrupted, is_reporting, memory_mut, report_for, si
 use crate::engine::{Engine, Mode, plan_of_copy};
 use crate::event::HostId;
 use crate::moves::{self, gone, is_granted};
+use crate::standbys::{Milestone, count};
 use crate::world::World;
 use jaco_kit_core::Mono;
 use jaco_model::command::{DataReport, StandbyReport};
-use jaco_model::entity::{DataOperation, Part, VolumeCopy, numbered_copy};
+use jaco_model::entity::{DataOperation, Part, Role, VolumeCopy, numbered_copy};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_standby::{Settled, poll_once};
 use jaco_state::State;
 use jaco_volumes_core::{
     Fence, StandbyNode, Tracker, may_feed, primary_lost_since, promoted_standby, standby_at,
 };
+use jaco_wire::agent::StandbyState;
 use std::future::pending;
 use std::task::Poll;
 
@@ -118,12 +120,36 @@ impl StandbyNode for Node<'_> {
         self.engine().settle(&view.copies(), view.place.id, wants_new_timeline)
     }
 
+    async fn clone_copies(&mut self, wants_new_timeline: bool) -> Result<StandbyState, Fault> {
+        let View { host, state, place, .. } = self.view;
+        // The driver asks the leader for a read index.
+        let newest = standby_at(&self.world.ledger.newest, place.id);
+        let boot = newest.and_then(|(_, newest)| newest.unclean_boot.as_ref());
+        let Some(boot) = place.unclean_boot.as_ref().filter(|own| boot == Some(own)) else {
+            return pending().await;
+        };
+        let mut clones = Vec::new();
+        for key in &boot.clones {
+            let clone = state.volume_copies.get(key).ok_or_else(changed)?;
+            create(self.engine(), state, clone)?;
+            if self.engine().marked_role(&clone.location()) != Some(Role::Filling) {
+                return Err(Fault::new(ErrorCode::Conflict, "the clone is marked as whole"));
+            }
+            clones.push(clone.location());
+        }
+        moves::limit_room(self.world, host);
+        let copies = self.view.copies();
+        let found = self.engine().clone_standby(&copies, &clones, place.id, wants_new_timeline)?;
+        count(self.world, Milestone::StandbyClone);
+        Ok(found)
+    }
+
     async fn list_source(&mut self) -> Result<Vec<(String, Part)>, Fault> {
         let View { host, standby, place, .. } = self.view;
         let peer = moves::reach(self.world, host, &place.source).ok_or_else(silent_source)?;
         if self.world.host(peer.host).engine.mode != Mode::Up
             || !is_granted(may_feed(&peer.state, &peer.node, &place.node, place.id))?
-            || super::feed::awaits_start(self.world, peer.host, &peer.state, &standby.group)
+            || super::awaits_boot_report(self.world, &peer)
         {
             return pending().await;
         }

@@ -16,7 +16,7 @@ use jaco_refresh::memory::Disk;
 use jaco_refresh::{Destination, History, Inheritance, WorkFile};
 use jaco_standby::Settled;
 use jaco_state::State;
-use jaco_volumes_core::{AgeRecord, Fence, StartRecord, is_misjudged, needs_settling};
+use jaco_volumes_core::{AgeRecord, BootRecord, Fence, is_misjudged, needs_settling};
 use jaco_wire::agent::StandbyState;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ pub(crate) struct Notes {
     /// By the id of the standby.
     pub(crate) ages: BTreeMap<u64, AgeRecord>,
     pub(super) fences: BTreeMap<u64, Fence>,
-    pub(super) starts: BTreeMap<u64, StartRecord>,
+    pub(crate) boot: Option<BootRecord>,
     /// A WAL receiver has begun to make commits wait, and nothing has released them.
     pub(super) may_commits_wait: bool,
 }
@@ -216,6 +216,24 @@ impl Engine {
             let mut disk = Copies { parts, inheritance, kept: Vec::new() };
             jaco_standby::settle(&mut disk, wal, wants_new_timeline)
         })
+    }
+
+    pub(super) fn clone_standby(
+        &mut self,
+        copies: &[&VolumeCopy],
+        clones: &[String],
+        id: u64,
+        wants_new_timeline: bool,
+    ) -> Result<StandbyState, Fault> {
+        self.open_work(copies, id)?;
+        let inheritance = self.inheritance(copies);
+        let mut filled = self.parts(clones)?.duplicate();
+        let found = self.write_standby(&locations(copies), |parts, wal| {
+            let mut disk = Copies { parts, inheritance, kept: Vec::new() };
+            jaco_standby::clone_standby(&mut disk, wal, &mut filled, [0; 32], wants_new_timeline)
+        });
+        self.files.extend(clones.iter().cloned().zip(filled.disks));
+        found
     }
 
     /// Opens the work files for a move. Copies that another move has left get their histories first.

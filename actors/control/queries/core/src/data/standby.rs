@@ -33,6 +33,7 @@ pub fn may_refresh(state: &State, standby: &Standby) -> bool {
             && !state.copies_of_group(&group).any(is_unmarked)
     };
     !place.awaits_ready
+        && !place.awaits_clones()
         && !is_standby_suspended(state, standby)
         && state.restore_locking_group(&standby.group).is_none()
         && state.group(&standby.group).is_some_and(has_data)

@@ -25,6 +25,8 @@ pub enum StandbyHindrance {
     Paused,
     /// The standby is the way back from a move.
     AwaitsReady,
+    /// The primary's host has had an unclean boot, and the standby is being cloned.
+    AwaitsClones(String),
     /// The leader finds no node, or the standby's node has reported an error.
     Failed(Fault),
 }
@@ -47,6 +49,10 @@ impl fmt::Display for StandbyHindrance {
             StandbyHindrance::AwaitsReady => {
                 f.write_str("it is the data from before the move, until the service is ready")
             }
+            StandbyHindrance::AwaitsClones(source) => write!(
+                f,
+                "{source} was not shut down cleanly, so the standby's data is first kept as a copy"
+            ),
             StandbyHindrance::Failed(fault) => f.write_str(&fault.message),
         }
     }
@@ -84,6 +90,9 @@ pub fn standby_hindrance(
     match place {
         None if group.node.is_none() => Some(StandbyHindrance::NotStarted),
         Some(place) if place.awaits_ready => Some(StandbyHindrance::AwaitsReady),
+        Some(place) if place.awaits_clones() && standby.fault.is_none() => {
+            Some(StandbyHindrance::AwaitsClones(host_of(state, &place.source)))
+        }
         Some(_) | None => standby.fault.clone().map(StandbyHindrance::Failed),
     }
 }

@@ -49,6 +49,8 @@ pub(crate) struct Backups {
     steps: Vec<(WallMs, DataStep)>,
     deadline: Option<Mono>,
     not_before: Mono,
+    /// The state has a copy whose expiry depends on the readiness of its services.
+    awaits_readiness: bool,
 }
 
 impl Backups {
@@ -56,7 +58,7 @@ impl Backups {
         self.deadline
     }
 
-    /// Handles a new state. The reports of instances, which are most changes, cost nothing.
+    /// Handles a new state. The reports of instances, which are most changes, usually cost nothing.
     pub(crate) fn update(&mut self, state: &Arc<State>, now: Now) {
         let old = std::mem::replace(&mut self.state, Arc::clone(state));
         if old.data_groups.ptr_eq(&state.data_groups)
@@ -69,9 +71,11 @@ impl Backups {
             && old.volumes.ptr_eq(&state.volumes)
             && old.nodes.ptr_eq(&state.nodes)
             && old.is_paused() == state.is_paused()
+            && (old.instances.ptr_eq(&state.instances) || !self.awaits_readiness)
         {
             return;
         }
+        self.awaits_readiness = state.volume_copies.values().any(|copy| copy.precedes_unclean_boot);
         self.steps = coming_steps(state);
         self.set_deadline(now);
     }

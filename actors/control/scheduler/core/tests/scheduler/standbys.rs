@@ -11,6 +11,7 @@ mod survival;
 mod sync;
 mod sync_outlook;
 mod takeovers;
+mod unclean_boots;
 mod upgrades;
 
 use crate::world::{World, data, moves, shop, specs, standbys};

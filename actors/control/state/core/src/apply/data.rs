@@ -10,7 +10,7 @@
 //! | `moves` | the start of a move, and its progress up to the switch |
 //! | `upgrades` | the start of an upgrade and of the way back from it, and its progress up to the switch |
 //! | `tied_revisions` | the revision that begins with a switch |
-//! | `standbys` | the place of a standby, and the reports of its node |
+//! | `standbys` | the place of a standby, the reports of its node, and its clones |
 //! | `standby_checks` | which groups cannot have a standby |
 //! | `standby_changes` | the fate of a standby when its group or its nodes change |
 //! | `standby_promotions` | the start of the promotion of a standby, and its end without a switch |

@@ -15,7 +15,7 @@ pub(super) use audited::audited;
 pub(super) use daemon::daemon_restarted;
 pub(super) use data::{
     backup_not_started, backups_forgotten, copy_diverged, copy_kept, data_operation,
-    standby_entered, standby_given_up, sync_entered, sync_left,
+    standby_cloned, standby_entered, standby_given_up, standby_not_cloned, sync_entered, sync_left,
 };
 pub(super) use replica::{instance, instance_ended, unclean_stop, waiting};
 

@@ -79,7 +79,10 @@ impl Entity for VolumeCopy {
 
 impl Entity for Standby {
     fn visit_times(&mut self, visit: Visit<'_>) {
-        self.place.iter_mut().for_each(|place| visit(&mut place.changed_at));
+        if let Some(place) = &mut self.place {
+            visit(&mut place.changed_at);
+            place.unclean_boot.iter_mut().for_each(|boot| visit(&mut boot.reported_at));
+        }
         self.boot.iter_mut().for_each(|boot| visit(&mut boot.reported_at));
         for time in self.evaded_at.iter_mut().chain(&mut self.held_down_at) {
             visit(time);

@@ -29,6 +29,8 @@ impl State {
         }
         let unfinished = self.placed_standbys().filter(|(_, place)| !place.phase.is_whole());
         filling.extend(unfinished.flat_map(|(_, place)| &place.copies));
+        let boots = self.placed_standbys().filter_map(|(_, place)| place.unclean_boot.as_ref());
+        filling.extend(boots.flat_map(|boot| &boot.clones));
         self.check_standbys()?;
         let mut primaries = BTreeSet::new();
         for (key, copy) in &self.volume_copies {

@@ -24,6 +24,7 @@ pub(crate) mod subgroup;
 pub(crate) mod switch_obstacles;
 pub(crate) mod sync;
 mod takeover;
+mod unclean_boot;
 mod upgrade;
 pub(crate) mod volume_copy;
 pub(crate) mod written_file;

@@ -259,6 +259,7 @@ impl World {
             phase: phases.into_iter().find(|known| known.as_str() == phase).expect("a phase"),
             changed_at: WallMs(0),
             awaits_ready: false,
+            unclean_boot: None,
             kept: Vec::new(),
         };
         let key = fixtures::data::group_key("shop", "db", 0);

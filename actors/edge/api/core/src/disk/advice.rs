@@ -164,7 +164,11 @@ impl Adviser<'_> {
                 (Kind::Standby, detail, None)
             }
             Role::Retired => {
-                let cost = "deletes the data from before a restore, move or takeover";
+                let cost = if copy.precedes_unclean_boot {
+                    "deletes the data from before an unclean shutdown"
+                } else {
+                    "deletes the data from before a restore, move or takeover"
+                };
                 (Kind::Copy, "a retired copy; `jaco cp --copy` reads it", losing(remove, cost))
             }
             Role::Diverged => {

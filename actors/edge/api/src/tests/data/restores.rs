@@ -290,6 +290,7 @@ async fn after_a_deletion() -> Server {
         is_expired: false,
         divergence: None,
         takeover: None,
+        precedes_unclean_boot: false,
     };
     server.daemon.change(|state| _ = state.volume_copies.insert(copy.key.clone(), copy.into()));
     server

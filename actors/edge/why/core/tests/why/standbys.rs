@@ -6,7 +6,7 @@ use crate::world::World;
 use jaco_model::command::{
     Command, DataChange, DataReport, DataStep, StandbyReport, StandbyStep, SyncReport,
 };
-use jaco_model::entity::{NodeStatus, OutOfSync, PathTraffic, Role, WritableMount};
+use jaco_model::entity::{InstanceState, NodeStatus, OutOfSync, PathTraffic, Role, WritableMount};
 use jaco_model::spec::{Failover, StandbySpec};
 use jaco_model::view::ProblemKind;
 use jaco_model::{WallMs, level};
@@ -277,4 +277,38 @@ fn a_mount_that_the_standby_lacks_raises_an_alert_after_a_minute() {
     };
     assert_eq!(summary_at(59), None);
     assert_eq!(summary_at(60).unwrap(), "In vault, no standby has /new of db.");
+}
+
+#[test]
+fn the_alert_of_a_service_that_fails_after_an_unclean_boot_leads_to_the_earlier_data() {
+    let mut world = World::new();
+    for line in ["standby manual", "data start", "data volume", "standby on n3", "standby whole"] {
+        world.run(line);
+    }
+    let id = world.state.instances_of(&"vault-db-0".into()).next().unwrap().id.clone();
+    let status = &mut Arc::make_mut(world.state.instances.get_mut(&id).unwrap()).status;
+    status.state = InstanceState::Failed;
+    status.fault = Some(fault("container_exited"));
+    let hint = |world: &World| {
+        let problems =
+            jaco_why::problems(&Arc::new(world.state.clone()), world.state.cluster_time());
+        let alert = problems.into_iter().find(|problem| problem.kind == ProblemKind::ServiceDown);
+        alert.unwrap().hint.unwrap_or_default()
+    };
+    let boot = |world: &mut World, boot_id: &str| {
+        let report = Box::new(DataReport::UncleanBoot { boot_id: boot_id.to_owned() });
+        world.send(Command::ReportData { node: "n2".into(), report });
+    };
+    assert!(!hint(&world).contains("promote"));
+
+    boot(&mut world, "one");
+    let to_standby = "`jaco promote vault/db --copy 1 --node n3` returns to the standby's data";
+    assert!(hint(&world).contains(to_standby), "{}", hint(&world));
+    for boot_id in ["one", "two"] {
+        boot(&mut world, boot_id);
+        world.report_standby(StandbyReport::Cloned { data_as_of: WallMs(1_000) });
+    }
+    let to_clones = "`jaco promote vault/db --copy 2 --node n3` returns to the data of \
+                     1970-01-01T00:00:01Z; copy 3 on n3 is from before a later crash";
+    assert!(hint(&world).contains(to_clones), "{}", hint(&world));
 }

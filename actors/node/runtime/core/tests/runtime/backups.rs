@@ -56,6 +56,7 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
         is_expired: false,
         divergence: None,
         takeover: None,
+        precedes_unclean_boot: false,
     };
     world.engine.volumes.entry(copy.location()).or_default();
     world.state.volume_copies.insert(key, Arc::new(copy));

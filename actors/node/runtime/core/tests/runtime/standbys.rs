@@ -29,6 +29,7 @@ pub(crate) fn record(world: &mut World, phase: &str) {
         },
         changed_at: WallMs(START),
         awaits_ready: false,
+        unclean_boot: None,
         kept: Vec::new(),
     };
     let mut standby = Standby::absent(group.clone(), WallMs(START));

@@ -42,6 +42,7 @@ pub(crate) fn state_after(change: fn(&mut ServiceSpec, &mut ServiceSpec)) -> Sta
         phase: StandbyPhase::Current,
         changed_at: WallMs(0),
         awaits_ready: false,
+        unclean_boot: None,
         kept: Vec::new(),
     };
     let standby = Standby { place: Some(place), ..Standby::absent(group("db"), WallMs(0)) };

@@ -2,6 +2,7 @@
 
 mod age_record;
 mod base_backup_cadence;
+mod boot_record;
 mod brakes;
 mod cadence;
 mod feed_terms;
@@ -15,4 +16,3 @@ mod samples;
 mod source;
 mod standby;
 mod sync;
-mod unclean_end;

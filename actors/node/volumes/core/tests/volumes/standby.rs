@@ -32,13 +32,14 @@ pub(crate) fn standby(phase: StandbyPhase) -> Standby {
         phase,
         changed_at: WallMs(0),
         awaits_ready: false,
+        unclean_boot: None,
         kept: Vec::new(),
     };
     Standby { place: Some(place), ..Standby::absent(group("db"), WallMs(0)) }
 }
 
 /// Returns a cluster of the node `old`, on which `db` is placed.
-fn state_with_standby(operations: &[DataOperation]) -> State {
+pub(crate) fn state_with_standby(operations: &[DataOperation]) -> State {
     let mut database = fixtures::service("db", &[]);
     database.container.mounts.push(fixtures::data::mount("data"));
     let mut shop = fixtures::deployment("shop", &[database]);

@@ -6,8 +6,10 @@ use crate::bug::Bug;
 use crate::engine::Engine;
 use crate::engine::Mode;
 use crate::event::HostId;
+use crate::moves::Peer;
 use crate::moves::{gone, killed};
 use crate::queue::{Micros, SECOND};
+use crate::standbys::awaits_boot_report;
 use crate::standbys::daemon::{
     Duty, changed, check_agent, is_reporting, memory_mut, report_for, since_boot,
 };
@@ -191,7 +193,10 @@ impl WalStore {
         resume: Option<WalResume>,
     ) -> Option<Micros> {
         let (state, node) = active_daemon(world, source)?;
-        if may_feed(&state, &node, &self.place.node, self.place.id) != Permission::Granted {
+        let peer = Peer { host: source, node, state };
+        if may_feed(&peer.state, &peer.node, &self.place.node, self.place.id) != Permission::Granted
+            || awaits_boot_report(world, &peer)
+        {
             return None;
         }
         let relay = Relay::new(self.place.node.clone(), self.place.id, resume, world.now);

@@ -55,6 +55,7 @@ pub(super) fn add_filling(
             is_expired: false,
             divergence: None,
             takeover: None,
+            precedes_unclean_boot: false,
         });
         added.push((saved, key));
     }
@@ -98,6 +99,7 @@ pub(super) fn set_role(tx: &mut Tx<'_>, copy: &VolumeCopy, role: Role) {
             is_marked: false,
             divergence,
             takeover,
+            precedes_unclean_boot: false,
             ..copy.clone()
         });
         tx.mark_changed(&copy.group.deployment);
@@ -157,6 +159,9 @@ fn obstacle_to_removal(state: &State, copy: &VolumeCopy) -> Option<String> {
         {
             let owner = if copy.group.is_project() { "project" } else { "service" };
             Some(format!("is the standby; remove `standby` from the {owner} and apply instead"))
+        }
+        Role::Filling if state.is_unfinished_clone(&copy.key) => {
+            Some("is being filled with the standby's data from before an unclean boot".to_owned())
         }
         Role::Filling => {
             let kind = state.open_operation(&copy.group).map_or("restore", kind_of);

@@ -30,6 +30,7 @@ pub(super) fn record(tx: &mut Tx<'_>, reported: &[FoundCopy]) {
             is_expired: false,
             divergence: None,
             takeover: None,
+            precedes_unclean_boot: false,
         };
         if role == Role::Diverged {
             let host = host_of(tx.state, &copy.key.node);
@@ -61,7 +62,9 @@ fn role_of(state: &State, found: &FoundCopy) -> Option<Role> {
     let Some(known) = state.volume_copies.get(&found.key) else {
         return Some(if is_in_use(state, found) { Role::Primary } else { Role::Diverged });
     };
-    let is_ahead = marker.epoch < known.epoch || (marker.epoch == known.epoch && !known.is_marked);
+    // A `filling` copy is never marked, and a clone has the same epoch when it is whole.
+    let is_unmarked = !known.is_marked && !state.is_unfinished_clone(&found.key);
+    let is_ahead = marker.epoch < known.epoch || (marker.epoch == known.epoch && is_unmarked);
     // The report that it is whole may be on its way.
     let is_newly_whole = (known.role, marker.role) == (Role::Filling, Role::Standby);
     if known.role == marker.role || known.role == Role::Diverged || is_ahead || is_newly_whole {

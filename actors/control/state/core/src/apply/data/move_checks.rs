@@ -46,8 +46,29 @@ impl State {
             let message = format!("{key} cannot move to {host}: it is {}", member.status.as_str());
             return Err(Fault::new(ErrorCode::Unschedulable, message).with_host(host));
         }
+        check_standby_cloned(self, group, node)?;
         switch_checks::check(self, Work::Move, group, &destinations::declared(group), node)
     }
+}
+
+/// Rejects a move that would overwrite the only copy from before an unclean boot.
+fn check_standby_cloned(state: &State, group: &DataGroup, node: &NodeId) -> Result<(), Fault> {
+    let key = &group.key;
+    let place = state.whole_standby(key).filter(|place| place.node == *node);
+    let Some(place) = place.filter(|place| place.awaits_clones()) else { return Ok(()) };
+    let message = format!(
+        "{key} cannot move to its standby yet: {} was not shut down cleanly, and the standby has \
+         the only copy from before that",
+        host_of(state, &place.source)
+    );
+    let number = place.copies.iter().map(|copy| copy.number).max().unwrap_or_default();
+    let hint = format!(
+        "try again once `jaco status {}` no longer shows that; if the files are damaged, `{} --copy \
+         {number}` goes on from the standby's",
+        key.deployment,
+        group.promote_command()
+    );
+    Err(Fault::new(ErrorCode::VolumeWaiting, message).with("hint", hint))
 }
 
 /// Repeats the checks for a move in progress, and returns its group.

@@ -11,7 +11,7 @@ use crate::apply::cluster::node::unknown_node;
 use crate::apply::deploy::schedule::not_found;
 use jaco_model::command::{DataReport, Reply};
 use jaco_model::entity::{DataOperation, DataPhase, Instance};
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, InstanceId, NodeId};
 
 pub(in crate::apply) fn report(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Reply {
     if let Err(fault) = record(tx, node, report) {
@@ -48,6 +48,10 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
             standbys::record_halt(tx, node, group, *is_halted);
             return Ok(());
         }
+        DataReport::UncleanBoot { boot_id } => {
+            standbys::clones::on_unclean_boot(tx, node, boot_id);
+            return Ok(());
+        }
         DataReport::Sync { group, step } => {
             sync::on_report(tx, node, group, step);
             return Ok(());
@@ -63,10 +67,7 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
             return Ok(());
         }
         DataReport::Examined { instance, volatility, replaced_mounts } => {
-            let instance =
-                tx.state.instances.get(instance).ok_or_else(|| not_found("instance", instance))?;
-            check_sender(node, &instance.node)?;
-            let mut instance = Instance::clone(instance);
+            let mut instance = own_instance(tx, node, instance)?;
             instance.status.volatility.clone_from(volatility);
             instance.status.replaced_mounts.clone_from(replaced_mounts);
             tx.state.put(instance);
@@ -144,6 +145,12 @@ fn advance_operation(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataRe
         }
         _ => {}
     }
+}
+
+fn own_instance(tx: &Tx<'_>, sender: &NodeId, id: &InstanceId) -> Result<Instance, Fault> {
+    let instance = tx.state.instances.get(id).ok_or_else(|| not_found("instance", id))?;
+    check_sender(sender, &instance.node)?;
+    Ok(Instance::clone(instance))
 }
 
 fn check_sender(sender: &NodeId, owner: &NodeId) -> Result<(), Fault> {

@@ -132,6 +132,8 @@ fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place:
         release(tx, standby, "its node was removed");
     } else if own.iter().any(|copy| copy.role == Role::Diverged) {
         diverge(tx, standby, "its node has marked it otherwise");
+    } else if standbys::clones::were_found(&state, place) {
+        standbys::clones::end_wait(tx, standby);
     } else if own.len() < place.copies.len() {
         release_damaged(tx, standby, "a part of it is gone");
     } else if group.node.as_ref() == Some(&place.node) {
@@ -253,6 +255,7 @@ fn reverse(tx: &mut Tx<'_>, operation: &DataOperation, work: &MoveWork) {
         phase: StandbyPhase::Current,
         changed_at: now,
         awaits_ready: true,
+        unclean_boot: None,
         kept: Vec::new(),
     };
     // Its node can tell the age only from a refresh, and withdraws the fault then.

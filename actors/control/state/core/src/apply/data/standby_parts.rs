@@ -70,13 +70,14 @@ pub(super) fn listed(state: &State, group: &DataGroup, found: &[Part]) -> Vec<De
     parts
 }
 
-/// Returns false while the volume copies may be the last ones, the way back from a move, or in other
-/// use.
+/// Returns false while the volume copies may be the last ones, the way back from a move or an unclean
+/// boot, or in other use.
 fn may_refill(state: &State, group: &DataGroup, standby: &Standby, place: &StandbyPlace) -> bool {
     group.node.as_ref() == Some(&place.source)
         && state.source_has_data(standby)
         && state.can_act(&place.node)
         && !place.awaits_ready
+        && !place.awaits_clones()
         && !state.open_operations().any(|open| {
             open.takes_standby()
                 && open.group.deployment == group.key.deployment

@@ -9,6 +9,7 @@
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys.rs`.
 
+pub(super) mod clones;
 pub(super) mod hold_down;
 mod switchover;
 
@@ -91,6 +92,7 @@ fn place(tx: &mut Tx<'_>, group: &DataGroup, old: &Standby, node: &NodeId) -> Re
         phase: StandbyPhase::Waiting,
         changed_at: tx.now,
         awaits_ready: false,
+        unclean_boot: None,
         kept: Vec::new(),
     };
     store(tx, Standby { place: Some(place), ..standby });
@@ -163,6 +165,8 @@ pub(super) fn on_report(
         (StandbyReport::Judged { age_fault }, _) => {
             store(tx, Standby { age_fault: age_fault.clone(), ..standby });
         }
+        (StandbyReport::Cloned { data_as_of }, _) => clones::retire(tx, &standby, *data_as_of),
+        (StandbyReport::NotCloned { cause }, _) => clones::go_on_without(tx, &standby, cause),
         (StandbyReport::WalDamaged, _) => sync::leave(tx, &standby.group, OutOfSync::DamagedWal),
         (StandbyReport::FreshFiles { lost_since }, _) => {
             sync::on_fresh_files(tx, &standby.group, *lost_since)
@@ -258,9 +262,11 @@ fn enter(tx: &mut Tx<'_>, standby: &Standby, place: StandbyPlace, phase: Standby
 }
 
 /// Gives up a standby that is replaced or no longer wanted. It is removed unless it may be the last
-/// copy, or is the way back from a move.
+/// copy, or is the way back from a move or an unclean boot.
 pub(super) fn release(tx: &mut Tx<'_>, standby: &Standby, reason: &str) -> Standby {
-    let is_needed = |place: &StandbyPlace| place.awaits_ready || has_missed_return(tx.state, place);
+    let is_needed = |place: &StandbyPlace| {
+        place.awaits_ready || place.awaits_clones() || has_missed_return(tx.state, place)
+    };
     let is_spare =
         tx.state.source_has_data(standby) && !standby.place.as_ref().is_some_and(is_needed);
     give_up(tx, standby, if is_spare { Role::Removing } else { Role::Retired }, reason)
@@ -300,6 +306,7 @@ pub(super) fn diverge(tx: &mut Tx<'_>, standby: &Standby, reason: &str) {
 pub(super) fn give_up(tx: &mut Tx<'_>, standby: &Standby, role: Role, reason: &str) -> Standby {
     let Some(place) = &standby.place else { return standby.clone() };
     set_aside(tx, standby, &place.copies, role);
+    clones::remove_unfinished(tx, place);
     events::standby_given_up(tx, &standby.group, place, reason);
     let absent_since = standby.absent_since.or(Some(tx.now));
     // The primary's node reports a halt, and its end, only for a standby that has a place.

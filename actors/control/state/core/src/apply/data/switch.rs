@@ -246,6 +246,7 @@ fn original(
         is_expired: false,
         divergence: None,
         takeover: None,
+        precedes_unclean_boot: false,
     };
     if !old.is_directory() {
         let volume = state.volumes.get(&(old.key.name.clone(), old.key.node.clone()));

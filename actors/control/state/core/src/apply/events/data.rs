@@ -146,6 +146,32 @@ pub(in crate::apply) fn standby_given_up(
     record_standby(tx, group, place, "standby_ended", &format!("has ended: {reason}"));
 }
 
+/// Records that the copy with this number has a standby's data from before an unclean boot.
+pub(in crate::apply) fn standby_cloned(
+    tx: &mut Tx<'_>,
+    group: &GroupKey,
+    place: &StandbyPlace,
+    number: u32,
+) {
+    let source = host_of(tx.state, &place.source);
+    let news = format!("is kept as copy {number}, because {source} was not shut down cleanly");
+    record_standby(tx, group, place, "standby_cloned", &news);
+}
+
+/// Records that a standby is refreshed after an unclean boot, although it has no clone.
+pub(in crate::apply) fn standby_not_cloned(
+    tx: &mut Tx<'_>,
+    group: &GroupKey,
+    place: &StandbyPlace,
+    cause: &Fault,
+) {
+    let host = host_of(tx.state, &place.node);
+    let message =
+        format!("the standby of {group} on {host} is refreshed without a copy being kept");
+    let event = of_group(tx, group, "standby_not_cloned", message);
+    record(tx, caused_by(ClusterEvent { host: Some(host.as_str().into()), ..event }, Some(cause)));
+}
+
 pub(in crate::apply) fn sync_entered(tx: &mut Tx<'_>, group: &GroupKey) {
     let Some(place) = tx.state.whole_standby(group).cloned() else { return };
     record_standby(tx, group, &place, "standby_in_sync", "is in sync");

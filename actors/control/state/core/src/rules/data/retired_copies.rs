@@ -71,12 +71,14 @@ impl State {
         let mut sets: BTreeMap<_, Vec<&VolumeCopy>> = BTreeMap::new();
         let is_whole = |copy: &&VolumeCopy| copy.role.is_set_aside() || copy.role == Role::Standby;
         for copy in self.copies_of_group(group).filter(is_whole) {
-            sets.entry((copy.data_as_of, &copy.key.node, copy.role.as_str()))
+            // A clone has the time of its standby, and of another clone, until the next refresh.
+            let clone_number = copy.precedes_unclean_boot.then_some(copy.key.number);
+            sets.entry((copy.data_as_of, &copy.key.node, copy.role.as_str(), clone_number))
                 .or_default()
                 .push(copy);
         }
         let sets = sets.into_iter();
-        sets.map(|((retired_at, node, _), copies)| RetiredSet { node, retired_at, copies })
+        sets.map(|((retired_at, node, ..), copies)| RetiredSet { node, retired_at, copies })
             .collect()
     }
 
@@ -218,8 +220,8 @@ impl State {
         if copy.role != Role::Retired {
             return None;
         }
-        if copy.takeover.is_some() {
-            // The new primary stands in for it, and not a backup.
+        if copy.takeover.is_some() || copy.precedes_unclean_boot {
+            // The primary stands in for it, and not a backup.
             return copy.unsaved;
         }
         copy.unsaved.or_else(|| {

@@ -61,6 +61,9 @@ impl State {
         if copy.takeover.is_some() {
             return self.old_primary_expires_at(copy);
         }
+        if copy.precedes_unclean_boot {
+            return self.clone_expires_at(copy);
+        }
         if self.unsaved_files_of(copy).is_some() || self.is_being_promoted(&copy.key) {
             return None;
         }
