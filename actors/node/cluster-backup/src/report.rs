@@ -93,8 +93,7 @@ impl Report {
         for record in state.deployments.keys().filter_map(|name| state.current(name)) {
             let name = &record.spec.name;
             for service in &record.with_anonymous_volumes {
-                if !databases.iter().any(|lost| lost.deployment == name && lost.service == service)
-                {
+                if !state.has_anonymous_database(name, service) {
                     starts_empty.push(format!("{name}/{service}"));
                 }
             }

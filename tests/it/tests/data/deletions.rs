@@ -1,7 +1,7 @@
 //! Data outlives the loss of a seal key, the deletion of a deployment and the removal of its host.
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
+use jaco_it::{Cluster, IMAGE, Node, Run, Stack, probe, with_cluster};
 use jaco_lab::until_true;
 use serde_json::{Value, json};
 use std::fs;
@@ -165,7 +165,11 @@ fn a_host_that_returns(c: &mut Cluster) -> Result<()> {
     let mounts = |volumes: Value| probe(json!({ "volumes": volumes }));
     let mut each = mounts(json!(["each:/data"]));
     each["deploy"]["replicas"] = json!(2);
+    for node in c.nodes() {
+        node.host().run_docker(&["tag", IMAGE, "mariadb:11"])?;
+    }
     let services = json!({
+        "db": probe(json!({ "image": "mariadb:11", "volumes": ["/var/lib/mysql"] })),
         "named": mounts(json!(["named:/data", "/anonymous"])),
         "adopted": mounts(json!(["old:/data"])),
         "each": each,
@@ -181,28 +185,29 @@ fn a_host_that_returns(c: &mut Cluster) -> Result<()> {
     c.node(0).ok(&["node", "cordon", "node-1"])?;
     c.node(0).ok(&["apply", &stack.path(), "--adopt-volumes"])?;
     c.node(0).ok(&["node", "uncordon", "node-1"])?;
-    let before = anonymous_volume(c.node(1))?;
+    let before = anonymous_volumes(c.node(1))?;
 
     c.node(0).ok(&["node", "remove", "node-2", "--force", "--yes"])?;
     c.node_mut(1).restart_after_removal()?;
     let row =
         c.node(0).replica_until("home-path-0", TIMEOUT, |row| row["code"] == "volume_waiting")?;
     ensure!(row.to_string().contains("jaco volume adopt /srv/uploads"), "{row}");
+    c.node(0).replica_until("home-db-0", TIMEOUT, |row| row["code"] == "volume_waiting")?;
     c.node(1).host().run_docker(&["volume", "rm", "jaco_home_moved", "jaco_home_wiped"])?;
     c.join(1, 0)?;
     for (service, nodes) in
-        [("named", &[1][..]), ("adopted", &[1]), ("each", &[1, 1]), ("path", &[1])]
+        [("named", &[1][..]), ("db", &[1]), ("adopted", &[1]), ("each", &[1, 1]), ("path", &[1])]
     {
         until_true(service, TIMEOUT, || Ok(c.nodes_running("home", service)? == nodes))?;
     }
-    ensure!(anonymous_volume(c.node(1))? == before, "the anonymous volume was made anew");
+    ensure!(anonymous_volumes(c.node(1))? == before, "an anonymous volume was made anew");
     let lost = c.node(0).ok(&["volume", "ls"])?;
     ensure!(
         names(&lost, |volume| volume["lost"] == true) == ["jaco_home_moved", "jaco_home_wiped"],
         "{lost}"
     );
     ensure!(lost[1]["in_use_by"] == json!(["home-each-0.g2"]), "{lost}");
-    ensure!(c.containers("home")?.len() == 5, "a replica has started without its data");
+    ensure!(c.containers("home")?.len() == 6, "a replica has started without its data");
 
     let adopt = ["volume", "adopt", "jaco_home_moved", "--node", "node-1"];
     ensure!(c.node(1).fails(1, &adopt)?["code"] == "not_found");
@@ -213,18 +218,19 @@ fn a_host_that_returns(c: &mut Cluster) -> Result<()> {
         applied["warnings"].to_string().contains("jaco_home_wiped of the removed"),
         "{applied}"
     );
-    ensure!(c.nodes_running("home", "moved")? == [0] && c.containers("home")?.len() == 7);
+    ensure!(c.nodes_running("home", "moved")? == [0] && c.containers("home")?.len() == 8);
     Ok(())
 }
 
-/// Returns the engine's description of the anonymous volume, which includes the time of creation.
-fn anonymous_volume(node: &Node) -> Result<Value> {
+/// Returns the engine's descriptions of the anonymous volumes, which include the time of creation.
+fn anonymous_volumes(node: &Node) -> Result<Vec<Value>> {
     let listed = node.engine().get("/volumes")?;
-    let mut volumes = listed["Volumes"].as_array().into_iter().flatten();
-    volumes
-        .find(|volume| volume["Labels"]["jaco.service"] == "named")
-        .cloned()
-        .context("no anonymous volume")
+    let of_service = |service: &&str| {
+        let mut volumes = listed["Volumes"].as_array().into_iter().flatten();
+        let found = volumes.find(|volume| volume["Labels"]["jaco.service"] == *service);
+        found.cloned().with_context(|| format!("{service} has no anonymous volume"))
+    };
+    ["db", "named"].iter().map(of_service).collect()
 }
 
 fn names(volumes: &Value, is_wanted: impl Fn(&Value) -> bool) -> Vec<&str> {

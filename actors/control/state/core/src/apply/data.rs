@@ -148,7 +148,7 @@ pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
         let fault = Fault::new(ErrorCode::NodeLost, format!("{host} was removed"));
         fail(tx, operation, fault.with_host(host));
     }
-    retired_services::remove_node(tx, node);
+    lost_data::bind_databases(tx, node);
     copies::remove_node(tx, node);
 }
 

@@ -1,9 +1,10 @@
 //! A known database never leaves its anonymous volumes by itself, whereas a cache does.
 
 use crate::world::{World, shop};
-use jaco_model::ErrorCode;
-use jaco_model::command::{Command, NodeAction, RestartTarget};
-use jaco_model::entity::{Drain, Leaving, NodeStatus};
+use jaco_model::command::{Command, JoinNode, NodeAction, RestartTarget};
+use jaco_model::data::DataSource;
+use jaco_model::entity::{Drain, Leaving, NodeStatus, Part, PartKind, WritableMount};
+use jaco_model::{ErrorCode, WallMs};
 use std::sync::Arc;
 
 const DB: &str = "app: {image: app}, db: {image: 'postgres:15'}";
@@ -17,6 +18,22 @@ fn waiting_reason(world: &World) -> String {
 fn lose_a(world: &mut World) {
     world.set_status("a", NodeStatus::Down);
     world.pass_days(1);
+}
+
+/// Lets `a` report the volume of the database, and returns its name.
+fn report_mount(world: &mut World) -> String {
+    let target = "/var/lib/postgresql/data".to_owned();
+    let part = Part { kind: PartKind::Anonymous, service: "db".into(), target, replica: 0 };
+    let name = DataSource::Anonymous("shop-db-0".into()).copy_name(&part);
+    let instance = world.state.instances_of(&"shop-db-0".into()).next().unwrap();
+    let status = &instance.status;
+    let mut report =
+        jaco_fixtures::instance_report(instance.id.clone(), status.state, status.since);
+    report.has_anonymous_volumes = true;
+    report.mounts = vec![WritableMount { target: part.target, source: name.clone() }];
+    let report = Command::Report { node: "a".into(), instances: vec![report], volumes: Vec::new() };
+    world.send(report).unwrap();
+    name
 }
 
 fn remove_a(world: &mut World) {
@@ -100,6 +117,7 @@ fn it_also_waits_after_it_was_removed_scaled_down_or_deleted() {
 fn it_waits_for_a_removed_node_until_its_volumes_are_given_up() {
     for is_deleted_meanwhile in [false, true] {
         let mut world = World::crowded(DB);
+        report_mount(&mut world);
         remove_a(&mut world);
         if is_deleted_meanwhile {
             world.delete(false);
@@ -111,6 +129,26 @@ fn it_waits_for_a_removed_node_until_its_volumes_are_given_up() {
         world.send(Command::RemoveVolume { name, node: Some("a".into()) }).unwrap();
         world.settle();
         assert_eq!(world.nodes_of("db").len(), 1);
-        assert!(world.state.unused_anonymous().is_empty());
+        assert!(world.state.unused_anonymous().is_empty() && world.state.volume_copies.is_empty());
     }
+}
+
+#[test]
+fn a_host_that_joins_under_the_old_name_must_have_the_volume() {
+    let mut world = World::crowded(DB);
+    let volume = report_mount(&mut world);
+    remove_a(&mut world);
+    let secret_hash = "1".repeat(64);
+    let expires_at = WallMs(world.state.cluster_time().0 + 3_600_000);
+    world.send(Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at }).unwrap();
+    let mut node = jaco_fixtures::node("again", "a", 9);
+    node.facts.version = env!("CARGO_PKG_VERSION").to_owned();
+    let join = JoinNode { key_digest: secret_hash.clone(), secret_hash, node };
+    world.send(Command::JoinNode(Box::new(join))).unwrap();
+    world.set_status("again", NodeStatus::Ready);
+    world.settle();
+
+    assert_eq!(world.nodes_of("db"), ["again"]);
+    let required = world.state.restored_anonymous(&"shop-db-0".into(), &"again".into());
+    assert_eq!(Vec::from_iter(required.iter().map(|copy| copy.location())), [volume]);
 }

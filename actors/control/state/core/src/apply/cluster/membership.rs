@@ -10,7 +10,7 @@
 
 use super::node::{invalid, unknown_node};
 use crate::apply::Tx;
-use crate::apply::data::{directories, pinned, volume};
+use crate::apply::data::{directories, lost_data, pinned, volume};
 use crate::apply::deploy::report::end_instance;
 use crate::apply::deploy::restart;
 use crate::apply::traffic::address;
@@ -114,6 +114,7 @@ pub(in crate::apply) fn join(tx: &mut Tx<'_>, join: &JoinNode) -> Result<Reply, 
     let used = Some(JoinTokenUse { at: tx.now, key_digest, node: id.clone() });
     tx.state.put(JoinToken { used, ..token.as_ref().clone() });
     tx.state.put(member);
+    lost_data::return_databases(tx, &id);
     tx.events.push(Event::NodeChanged(id.clone()));
     let facts = [("host", node.name.to_string()), ("address", node.facts.address.clone())];
     tx.audit(AuditType::NodeJoin, &facts);

@@ -50,6 +50,7 @@ pub(in crate::apply) fn restore(tx: &mut Tx<'_>, restore: &Restore) -> Result<Re
     remove_all_nodes(tx)?;
     let mesh_address = address::free_mesh_address(tx)?;
     tx.state.put(Node { mesh_address, joined_at: tx.now, ..restore.node.clone() });
+    crate::apply::data::lost_data::return_databases(tx, &restore.node.id);
     restore_content(tx, restore);
     crate::apply::follow::pause_after_restore(tx);
     for hash in tx.state.join_tokens.clone().keys() {

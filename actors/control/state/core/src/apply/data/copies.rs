@@ -308,14 +308,19 @@ pub(in crate::apply) fn release_retired(tx: &mut Tx<'_>, name: &DeploymentName) 
     }
 }
 
-/// Removes the anonymous volumes that are no longer kept, as nodes do with the originals.
+/// Removes the anonymous volumes that are no longer kept, as nodes do with the originals. Also drops
+/// those on a removed node for which no database waits any longer.
 pub(super) fn release_anonymous(tx: &mut Tx<'_>, name: &DeploymentName) {
     let state = &*tx.state;
     let unused = select(state, |copy| {
         let service = &copy.part.service;
-        copy.group.deployment == *name
-            && copy.part.kind == PartKind::Anonymous
-            && matches!(copy.role, Role::Primary | Role::Retired)
+        if copy.group.deployment != *name || copy.part.kind != PartKind::Anonymous {
+            return false;
+        }
+        if !state.nodes.contains_key(&copy.key.node) {
+            return !state.is_at_database_home(copy);
+        }
+        matches!(copy.role, Role::Primary | Role::Retired)
             && !state.keeps_anonymous_volumes(&(name.clone(), service.clone()))
     });
     for copy in &unused {
@@ -334,7 +339,7 @@ pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let state = &*tx.state;
     let gone = select(state, |copy| {
         let is_lost = (copy.role == Role::Primary || copy.role.is_set_aside())
-            && copy.part.kind != PartKind::Anonymous
+            && (copy.part.kind != PartKind::Anonymous || state.is_at_database_home(copy))
             && state.primary_copy(&copy.key.name, node).is_some();
         copy.key.node == *node && !is_lost
     });

@@ -101,19 +101,6 @@ pub(super) fn after_switch(
     });
 }
 
-/// Binds the databases on a node that is being removed to that node, so that none starts empty.
-pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
-    for replica in tx.state.replicas.clone().values() {
-        let Replica { id, deployment, service, slot: Slot::Index(_), .. } = &**replica else {
-            continue;
-        };
-        if tx.state.database_home(deployment, service, id) == Some(node) {
-            tx.state.put(Replica { restored_on: Some(node.clone()), ..Replica::clone(replica) });
-            tx.mark_changed(deployment);
-        }
-    }
-}
-
 /// Returns the services of `spec` that come back to anonymous volumes.
 pub(in crate::apply) fn returning(state: &State, spec: &DeploymentSpec) -> Vec<ServiceName> {
     let returns = |service: &&ServiceName| {

@@ -8,7 +8,7 @@
 use crate::{ServiceKey, State};
 use jaco_model::data::keeps_anonymous_volumes;
 use jaco_model::database::Database;
-use jaco_model::entity::{Replica, RetiredService};
+use jaco_model::entity::{Replica, RetiredService, VolumeCopy};
 use jaco_model::{DeploymentName, NodeId, ReplicaId, ServiceName, WallMs, level, name};
 use std::collections::BTreeMap;
 
@@ -110,6 +110,17 @@ impl State {
             }
         };
         Some(self.returned_or_same(home))
+    }
+
+    /// Returns true if the replica of an anonymous volume's copy is a database on the node of that copy,
+    /// or was one there when it was retired.
+    pub(crate) fn is_at_database_home(&self, copy: &VolumeCopy) -> bool {
+        let deployment = &copy.group.deployment;
+        let service = &copy.part.service;
+        let id = name::replica_in(deployment, service, &copy.slot());
+        let retired = self.retired_service(deployment, service).filter(|old| old.is_database);
+        let home = self.database_home(deployment, service, &id);
+        home.or_else(|| retired?.homes.get(&id)) == Some(&copy.key.node)
     }
 
     /// Returns the new id of a removed host that has joined again, and otherwise `node`.
