@@ -64,7 +64,8 @@ const WORDS: &[(&str, &str)] = &[
         "no_leader entry_down node_lost recovery_late node_unfit path_broken engine_down \
          service_down \
          route_failing restore_failed rollout_failed disk_full oom_killed clock_skew entry_degraded \
-         heartbeat_failing certificate_expiring job_failed job_overdue follow_stuck standby_stale \
+         heartbeat_failing certificate_missing certificate_expiring \
+         job_failed job_overdue follow_stuck standby_stale \
          standby_not_in_sync protection_lost data_unprotected data_diverged \
          backup_failed backup_overdue backup_shrank backup_maintenance_failed image_outdated \
          service_degraded",

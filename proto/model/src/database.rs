@@ -3,8 +3,9 @@
 //! Several defaults are stricter for such a service, because a mistake there costs data. The state
 //! machine decides by this list, so a new name needs a feature level.
 
+use crate::ServiceName;
 use crate::name::repository;
-use crate::spec::{ContainerSpec, MountKind};
+use crate::spec::{ContainerSpec, DeploymentSpec, MountKind, NetworkMode, PortSpec, Protocol};
 use jaco_postgres::container::DATA_VARIABLE;
 use jaco_postgres::first_start::HOME;
 use std::path::Path;
@@ -159,6 +160,34 @@ fn program_of(command: &str) -> Option<&str> {
 pub fn has_append_only_file(container: &ContainerSpec) -> bool {
     let command = container.command.as_deref().unwrap_or_default().join(" ");
     command.replace(['"', '\''], "").contains("--appendonly yes")
+}
+
+impl DeploymentSpec {
+    /// Returns true if a port of `service` is published and leads to a known database: the service
+    /// itself, or one that has joined its network namespace.
+    pub fn publishes_database(&self, service: &ServiceName, port: &PortSpec) -> bool {
+        let joined = NetworkMode::Service(service.clone());
+        let mut listeners = self
+            .services
+            .values()
+            .filter(|other| other.name == *service || other.container.network_mode == joined);
+        port.published.is_some()
+            && port.protocol == Protocol::Tcp
+            && listeners.any(|other| is_database_port(&other.container, port.target))
+    }
+}
+
+/// Each server has its own way to move its port, as in `--port=6380` or `PGPORT=5433`. So a number
+/// counts if it stands in the command, or in a variable that is about a port.
+fn is_database_port(container: &ContainerSpec, port: u16) -> bool {
+    let Some(database) = Database::of_image(&container.image) else { return false };
+    let arguments = container.entrypoint.iter().chain(&container.command).flatten();
+    let variables = container.environment.iter().filter(|(name, value)| {
+        [name, value].iter().any(|text| text.to_ascii_lowercase().contains("port"))
+    });
+    let texts = arguments.chain(variables.map(|(_, value)| value));
+    let mut numbers = texts.flat_map(|text| text.split(|letter: char| !letter.is_ascii_digit()));
+    database.ports().contains(&port) || numbers.any(|number| number.parse() == Ok(port))
 }
 
 #[cfg(test)]

@@ -418,6 +418,19 @@ pub const C_LIBRARIES: u32 = 10;
 /// A node reports an unclean boot, and its standbys are cloned before their next refresh.
 pub const UNCLEAN_BOOTS: u32 = 10;
 
+/// An automatic rollback keeps the stricter access rules, and no rollback undoes the rotation of a
+/// secret along with other changes.
+pub const STRICT_ROLLBACKS: u32 = 10;
+
+/// Enables [`crate::spec::PortOptions::is_private`].
+pub const PRIVATE_PORTS: u32 = 10;
+
+/// The default `Host` of an HTTP probe is that of a route to its service.
+pub const PROBE_HOSTS: u32 = 10;
+
+/// Enables [`crate::view::ProblemKind::CertificateMissing`].
+pub const MISSING_CERTIFICATES: u32 = 10;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 7] = [
     ((0, 1, 0), 1),
@@ -520,6 +533,7 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     let has_fixed_start_limit = services().any(|service| service.is_start_limit_fixed);
     // Ordered by descending level, so the first match is the strictest.
     let features = [
+        (services().any(has_private_port), PRIVATE_PORTS, "a private port"),
         (apply.upgrade.is_some(), DATA_UPGRADES, "an upgrade of data"),
         (has_observed_bind, OBSERVED_BINDS, "a finding about a host path"),
         (has_kept_out, OBSERVED_BINDS, "a list of the services with `data: separate`"),
@@ -567,6 +581,10 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     features
         .into_iter()
         .find_map(|(is_used, level, name)| is_used.then_some(Feature { level, name }))
+}
+
+fn has_private_port(service: &crate::spec::ServiceSpec) -> bool {
+    service.ports.iter().any(|port| port.options.is_private)
 }
 
 fn uses_sync(spec: &crate::spec::DeploymentSpec) -> bool {

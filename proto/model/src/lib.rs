@@ -28,6 +28,7 @@ pub mod level;
 pub mod load;
 pub mod name;
 pub mod pem_bundle;
+pub mod private_network;
 pub mod prose;
 pub mod spec;
 pub mod suggest;

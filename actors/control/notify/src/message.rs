@@ -130,6 +130,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::ClockSkew => "Clock skew",
         ProblemKind::EntryDegraded => "Entry degraded",
         ProblemKind::HeartbeatFailing => "Heartbeat failing",
+        ProblemKind::CertificateMissing => "Certificate missing",
         ProblemKind::CertificateExpiring => "Certificate expiring",
         ProblemKind::JobFailed => "Job failed",
         ProblemKind::JobOverdue => "Job overdue",

@@ -17,6 +17,7 @@ mod network;
 mod privilege;
 mod project_data;
 mod route;
+mod route_access;
 mod secret;
 mod standby;
 mod storage;
@@ -48,10 +49,11 @@ pub use network::{
 pub use privilege::{TMPFS_DEFAULTS, TMPFS_OPTIONS, is_free_bind, privileged_volume_field};
 pub use project_data::ProjectData;
 pub use route::{
-    AccessLog, BasicAuth, Challenge, HeaderRules, HostHeader, LbPolicy, LoadBalancing, Maintenance,
-    RateKey, RateLimit, Redirect, RouteOptions, RouteSpec, RouteTarget, RouteTimeouts, SameSite,
-    Sticky, TlsMode, UpstreamProtocol, hidden_wildcard,
+    AccessLog, Challenge, HeaderRules, HostHeader, LbPolicy, LoadBalancing, Maintenance, Redirect,
+    RouteOptions, RouteSpec, RouteTarget, RouteTimeouts, SameSite, Sticky, TlsMode,
+    UpstreamProtocol, hidden_wildcard,
 };
+pub use route_access::{BasicAuth, RateKey, RateLimit};
 pub use secret::SecretText;
 pub use standby::{Failover, StandbySpec};
 pub(crate) use storage::is_file_target;

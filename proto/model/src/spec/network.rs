@@ -116,12 +116,16 @@ impl PortSpec {
 
     /// Returns true if the ingress or the DNS responder listens on the same port.
     pub fn is_shared(&self) -> bool {
-        let is_everywhere = self.host_ip.is_none_or(|ip| ip.is_unspecified());
-        self.is_fallback() || (self.published == Some(Self::DNS) && is_everywhere)
+        self.is_fallback() || (self.published == Some(Self::DNS) && self.only_address().is_none())
+    }
+
+    /// Returns the address to which the port is bound, or `None` if it listens on all.
+    pub fn only_address(&self) -> Option<Ipv4Addr> {
+        self.host_ip.filter(|address| !address.is_unspecified())
     }
 }
 
-/// Load balancing options of a published port.
+/// The options of a published port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortOptions {
     /// Send the client's address to the service in a PROXY protocol header.
@@ -136,6 +140,10 @@ pub struct PortOptions {
     /// `None` prefers a ready replica on the same node.
     #[serde(default)]
     pub lb: Option<PortPolicy>,
+    /// True if the port admits only clients from [`crate::private_network::NETWORKS`]. No key of a
+    /// manifest sets it: it is the default for the port of a database.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_private: bool,
 }
 
 impl PortOptions {

@@ -6,7 +6,7 @@
 //! - paths are absolute or empty, and have no trailing slash if they match by segments;
 //! - header names are valid and in lower case.
 
-use super::ForwardAuth;
+use super::{BasicAuth, ForwardAuth, RateLimit};
 use crate::{DeploymentName, Millis, ServiceName};
 use ipnet::IpNet;
 use serde::de::Error;
@@ -34,11 +34,38 @@ pub struct RouteSpec {
 }
 
 impl RouteSpec {
-    /// Returns true if visitors get the maintenance page. A 403 without a service is no maintenance:
-    /// routes from labels block a path with it.
+    /// Returns true if visitors get the maintenance page.
     pub fn is_in_maintenance(&self) -> bool {
+        self.options.maintenance.is_some() && !self.is_blocked()
+    }
+
+    /// Returns true for a 403 without a service, with which routes from labels block a path.
+    pub fn is_blocked(&self) -> bool {
         let page = self.options.maintenance.as_ref();
-        page.is_some_and(|page| self.target.is_some() || page.status != 403)
+        self.target.is_none() && page.is_some_and(|page| page.status == 403)
+    }
+
+    /// Returns the service that gets the requests.
+    pub fn service(&self) -> Option<&ServiceName> {
+        self.target.as_ref().map(|target| &target.service)
+    }
+
+    /// Returns true if both routes have the same domain and path.
+    pub fn has_address_of(&self, other: &RouteSpec) -> bool {
+        self.domain == other.domain && self.path == other.path
+    }
+
+    /// Returns paths that the route matches, one for each way in which it does: its own path, one
+    /// below it, and a longer name. They tell the values of `path_match` apart, and no other route
+    /// has them, because they end in `*`.
+    pub fn sample_paths(&self) -> impl Iterator<Item = String> {
+        let paths = ["", "/*", "*"].into_iter().map(|rest| format!("{}{rest}", self.path));
+        paths.filter(|path| self.matches(path))
+    }
+
+    /// Returns true if the route takes `path`, unless one with a longer path does.
+    pub fn matches(&self, path: &str) -> bool {
+        self.path.is_empty() || self.options.covers(&self.path, path)
     }
 }
 
@@ -125,7 +152,8 @@ pub struct RouteOptions {
     pub matches_exactly: bool,
     /// Redirect to HTTPS with 308 once the domain has a certificate.
     pub https_redirect: bool,
-    /// Respond with 503 instead of serving plain HTTP until the first certificate is issued.
+    /// Respond with 503 instead of serving plain HTTP until the first certificate is issued. It is
+    /// the default with `basic_auth`.
     pub tls_pending_refuse: bool,
     /// Forward HTTP-01 requests for unknown tokens to the service.
     pub acme_passthrough: bool,
@@ -242,53 +270,6 @@ impl Default for RouteOptions {
             access_log: None,
             error_pages: BTreeMap::new(),
         }
-    }
-}
-
-/// A token bucket per key and node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RateLimit {
-    /// Requests per `per`.
-    pub requests: u32,
-    pub per: Millis,
-    /// Bucket capacity.
-    pub burst: u32,
-    pub key: RateKey,
-}
-
-/// The attribute that groups requests into buckets.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", tag = "kind", content = "name")]
-pub enum RateKey {
-    /// One bucket per client address.
-    Ip,
-    /// One bucket per value of this header.
-    Header(String),
-    /// One bucket for the whole route.
-    Route,
-}
-
-/// HTTP basic authentication for a route.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BasicAuth {
-    pub realm: String,
-    /// Password hashes (bcrypt, argon2id or a legacy form) by user name.
-    pub users: BTreeMap<String, String>,
-    /// Forward the `Authorization` header to the service.
-    pub forward: bool,
-    /// Forward CORS preflights, which never carry credentials, to the service.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub forward_preflights: bool,
-}
-
-impl BasicAuth {
-    /// Returns true for the apr1 and SHA-1 hashes of `htpasswd`.
-    pub fn is_legacy_hash(hash: &str) -> bool {
-        hash.starts_with("$apr1$") || hash.starts_with("{SHA}")
-    }
-
-    pub fn has_legacy_hash(&self) -> bool {
-        self.users.values().any(|hash| BasicAuth::is_legacy_hash(hash))
     }
 }
 

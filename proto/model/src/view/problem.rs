@@ -57,6 +57,8 @@ pub enum ProblemKind {
     EntryDegraded,
     /// The last call of the heartbeat's URL has failed.
     HeartbeatFailing,
+    /// A domain with `tls: auto` has waited for its first certificate for 10 minutes.
+    CertificateMissing,
     CertificateExpiring,
     JobFailed,
     JobOverdue,
@@ -104,6 +106,7 @@ impl ProblemKind {
             ProblemKind::ClockSkew => "clock_skew",
             ProblemKind::EntryDegraded => "entry_degraded",
             ProblemKind::HeartbeatFailing => "heartbeat_failing",
+            ProblemKind::CertificateMissing => "certificate_missing",
             ProblemKind::CertificateExpiring => "certificate_expiring",
             ProblemKind::JobFailed => "job_failed",
             ProblemKind::JobOverdue => "job_overdue",

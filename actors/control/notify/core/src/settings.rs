@@ -60,6 +60,7 @@ impl Delays {
             ProblemKind::NodeUnfit | ProblemKind::ClockSkew => (10, 10),
             // These are listed only after a wait of their own.
             ProblemKind::RecoveryLate
+            | ProblemKind::CertificateMissing
             | ProblemKind::ProtectionLost
             | ProblemKind::StandbyNotInSync => (10, 10),
             ProblemKind::ServiceDown | ProblemKind::RouteFailing | ProblemKind::ServiceDegraded => {

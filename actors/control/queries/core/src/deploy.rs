@@ -2,5 +2,6 @@
 
 pub(crate) mod content;
 pub(crate) mod given_up;
+pub(crate) mod same_program;
 pub(crate) mod services;
 pub(crate) mod serving;

@@ -49,6 +49,7 @@ pub use data::volatile::{Volatile, volatile_data};
 pub use data::writers::{SHARE_LABEL, Writer};
 pub use deploy::content::{content_of_every_node, earlier_versions, live_content};
 pub use deploy::given_up::{given_up_instances, was_given_up};
+pub use deploy::same_program::is_update_of_same_program;
 pub use deploy::services::{namespace_owner, scale_overrides, stopped_services, task_of};
 pub use deploy::serving::{
     asks_to_survive, interrupted_services, is_serving, lasting_services, rescheduling_delay,
@@ -70,7 +71,7 @@ pub use traffic::freed_ports::freed_ports;
 pub use traffic::maintenance::{maintenance_notice, maintenance_warnings};
 pub use traffic::preference::{Preference, preference_of};
 pub use traffic::reachability::{ReachProbe, reach_proof};
-pub use traffic::route::route_of_path;
+pub use traffic::rollback_access::{kept_access_warnings, rollback_guard_warnings};
 pub use traffic::route_changes::{
     ask_to_drop_guards, check_guards_kept, closed_routes, guard_warnings, route_changes,
 };

@@ -11,7 +11,7 @@ pub(crate) mod lost_guards;
 pub(crate) mod maintenance;
 pub(crate) mod preference;
 pub(crate) mod reachability;
-pub(crate) mod route;
+pub(crate) mod rollback_access;
 pub(crate) mod route_changes;
 pub(crate) mod route_ports;
 pub(crate) mod slot_address;

@@ -84,7 +84,8 @@ pub use rules::traffic::acme_budget::order_allowed_at;
 pub use rules::traffic::address::all_host_addresses;
 pub use rules::traffic::entry_settings::{entry_address_taken_by, unusable_entry_address};
 pub use rules::traffic::route::{
-    DeploymentRoute, domain_owner, routed_specs, routes_of_host, select_by_host,
+    DeploymentRoute, domain_owner, route_for, route_of_path, routed_specs, routes_of_host,
+    select_by_host,
 };
 pub use rules::traffic::wildcard::{Wildcard, Wildcards};
 pub use snapshot::{Section, SnapshotError};

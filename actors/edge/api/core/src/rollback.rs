@@ -19,7 +19,6 @@ use jaco_queries::earlier_versions;
 use jaco_reports::rollback_warnings;
 use jaco_state::{Candidate, State};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// The result of [`decide`], with fields like those of [`crate::Decision`].
 #[derive(Clone, Debug)]
@@ -61,7 +60,8 @@ pub fn decide(
     let rebinds = false;
     data::check_project_node(state, &restored.spec, rebinds)?;
     if !request.drop_guards {
-        let guard_warnings = jaco_queries::guard_warnings(state, &current.spec, &restored.spec);
+        let guard_warnings =
+            jaco_queries::rollback_guard_warnings(state, &current.spec, &restored.spec);
         decision.objections.extend(jaco_queries::check_guards_kept(&guard_warnings).err());
     }
     decision.warnings.extend(earlier_version_warnings(&after, deployment));
@@ -92,15 +92,18 @@ pub fn plan(
     requester: &Requester,
     decision: &Decision,
     facts: &Facts,
-) -> Result<(Arc<RevisionRecord>, PreviewView), Fault> {
+) -> Result<(RevisionRecord, PreviewView), Fault> {
     let state = &*facts.state;
     let deployment = &decision.command.deployment;
     // The plan is that of the revision, which begins after the data has returned.
     let command = Command::Rollback(Rollback { restore_data: None, ..decision.command.clone() });
     let sender = if requester.rights.deploys(deployment) { requester } else { &Requester::local() };
-    let (_, reply) = facts.try_command(sender, command.clone())?;
+    let (after, reply) = facts.try_command(sender, command.clone())?;
     let Reply::Revised { restored: Some(number), .. } = reply else { return Err(no_revision()) };
-    let restored = state.revision(deployment, number).ok_or_else(no_revision)?;
+    let record = state.revision(deployment, number).ok_or_else(no_revision)?;
+    // Its secrets may have been rotated since.
+    let spec = after.current(deployment).ok_or_else(no_revision)?.spec.clone();
+    let restored = RevisionRecord { spec, ..RevisionRecord::clone(record) };
 
     let mut plan = simulate(state, &restored.spec, &[command], &Scenario::default())?;
     // Only an apply starts stopped services.
@@ -109,7 +112,7 @@ pub fn plan(
     let objections = decision.objections.to_vec();
     let project_data = crate::plan::project_data(state, &restored.spec);
     let preview = PreviewView { plan, objections, project_data, ..PreviewView::default() };
-    Ok((restored.clone(), preview))
+    Ok((restored, preview))
 }
 
 /// Warns of each external secret and config that the current revision has taken back to an earlier

@@ -18,9 +18,9 @@ use jaco_model::prose::list;
 use jaco_model::spec::{DeploymentSpec, ForwardAuth, RouteSpec};
 use jaco_model::suggest::closest;
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
-use jaco_queries::route_of_path;
 use jaco_state::{
-    DeploymentRoute, Verdict, assess, domain_owner, routed_specs, routes_of_host, stopped_fault,
+    DeploymentRoute, Verdict, assess, domain_owner, route_of_path, routed_specs, routes_of_host,
+    stopped_fault,
 };
 use jaco_views::{SubjectKind, WhyView};
 

@@ -234,5 +234,6 @@ fn options(cx: &mut Context, fields: &Fields<'_>, protocol: Protocol) -> PortOpt
         max_connections: fields.count(cx, "max_connections", 1),
         idle_timeout: idle.and_then(|item| item.duration_in(cx, Millis::secs(1)..=max)),
         lb: fields.choice(cx, "lb", &policies),
+        is_private: false,
     }
 }

@@ -44,7 +44,7 @@ fn warning(problem: &ProblemRow) -> Check {
             named("engine").on_host(&problem.subject)
         }
         ProblemCode::NodeUnfit | ProblemCode::ClockSkew => named("host").on_host(&problem.subject),
-        ProblemCode::CertificateExpiring => named("certificates"),
+        ProblemCode::CertificateMissing | ProblemCode::CertificateExpiring => named("certificates"),
         ProblemCode::BackupFailed
         | ProblemCode::BackupOverdue
         | ProblemCode::BackupShrank

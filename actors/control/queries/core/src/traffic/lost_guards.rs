@@ -6,15 +6,15 @@
 //! | a route goes, and a wider one takes its requests | `/admin` is removed beside `/` |
 //! | a new route takes requests from a guarded one | an open `/api` below a guarded `/` |
 //! | a service that was guarded everywhere gets an open way in | a second domain, a published port |
+//! | a private port becomes public, and the file does not ask for it | a database gets an image of another name |
 //!
 //! Users, addresses and limits that change within a guard are ordinary edits. Tested in
 //! `route_changes.rs`.
 
-use super::route::route_of_path;
 use ipnet::IpNet;
 use jaco_model::ServiceName;
 use jaco_model::spec::{DeploymentSpec, ForwardAuth, PortSpec, Protocol, RouteOptions, RouteSpec};
-use jaco_state::{DeploymentRoute, select_by_host};
+use jaco_state::route_for;
 
 /// The guards that decide who gets in.
 const ACCESS_GUARDS: [&str; 3] = ["ip_allow", "basic_auth", "forward_auth"];
@@ -25,13 +25,12 @@ pub(crate) fn lost_guards(before: &DeploymentSpec, after: &DeploymentSpec) -> Ve
     let mut found: Vec<String> = guarded.filter_map(|old| of_old_route(old, after)).collect();
     found.extend(after.routes.iter().filter_map(|new| of_new_route(before, new)));
     for service in after.services.values() {
-        found.extend(service.ports.iter().filter_map(|port| of_port(before, &service.name, port)));
+        for port in &service.ports {
+            found.extend(of_port(before, &service.name, port));
+            found.extend(of_private_port(before, port));
+        }
     }
     found
-}
-
-pub(crate) fn has_same_address(a: &RouteSpec, b: &RouteSpec) -> bool {
-    (&a.domain, &a.path) == (&b.domain, &b.path)
 }
 
 fn is_guarded(route: &RouteSpec) -> bool {
@@ -40,12 +39,12 @@ fn is_guarded(route: &RouteSpec) -> bool {
 
 /// Traces the requests of a guarded route into the new spec.
 fn of_old_route(old: &RouteSpec, after: &DeploymentSpec) -> Option<String> {
-    // Three paths tell the values of `path_match` apart. No route has a `*` in its path.
-    for (rest, place) in [("", ""), ("/*", " below it"), ("*", " for longer names")] {
-        let path = format!("{}{rest}", old.path);
-        if !old.path.is_empty() && !old.options.covers(&old.path, &path) {
-            continue;
-        }
+    for path in old.sample_paths() {
+        let place = match &path[old.path.len()..] {
+            "" => "",
+            "/*" => " below it",
+            _ => " for longer names",
+        };
         let Some(new) = route_for(after, &old.domain, &path) else { continue };
         let lost = missing(old, new);
         if !lost.is_empty() {
@@ -57,18 +56,18 @@ fn of_old_route(old: &RouteSpec, after: &DeploymentSpec) -> Option<String> {
 
 /// Compares a route with the one that had its requests, or else with all routes to its service.
 fn of_new_route(before: &DeploymentSpec, new: &RouteSpec) -> Option<String> {
-    let service = service_of(new)?;
+    let service = new.service()?;
     let address = format!("{}{}", new.domain, new.path);
     match route_for(before, &new.domain, &new.path) {
-        Some(old) if service_of(old) == Some(service) => {
+        Some(old) if old.service() == Some(service) => {
             let lost = missing(old, new);
-            if lost.is_empty() || has_same_address(old, new) {
+            if lost.is_empty() || old.has_address_of(new) {
                 return None;
             }
             Some(format!("{address} loses {}", lost.join(" and ")))
         }
         Some(_) | None => {
-            let earlier = before.routes.iter().filter(|old| service_of(old) == Some(service));
+            let earlier = before.routes.iter().filter(|old| old.service() == Some(service));
             let mut lacking = common_guards(&earlier.collect::<Vec<_>>());
             lacking.retain(|guard| !has_guard(&new.options, guard));
             bypass(&address, service, &lacking)
@@ -95,6 +94,19 @@ fn of_port(before: &DeploymentSpec, service: &ServiceName, port: &PortSpec) -> O
     bypass(&format!("the published port {}", port.published?), service, &guards)
 }
 
+/// Reports a port that was private, and is open to all although it still names no address.
+fn of_private_port(before: &DeploymentSpec, port: &PortSpec) -> Option<String> {
+    let published = port.published?;
+    if port.host_ip.is_some() || port.options.is_private {
+        return None;
+    }
+    let mut earlier = before.services.values().flat_map(|service| &service.ports);
+    let was_private = earlier.any(|old| {
+        old.options.is_private && old.published == port.published && old.protocol == port.protocol
+    });
+    was_private.then(|| format!("port {published} was private, and is opened to the internet"))
+}
+
 fn bypass(way: &str, service: &ServiceName, guards: &[&str]) -> Option<String> {
     if guards.is_empty() {
         return None;
@@ -110,18 +122,9 @@ fn common_guards(routes: &[&RouteSpec]) -> Vec<&'static str> {
     ACCESS_GUARDS.into_iter().filter(is_common).collect()
 }
 
-fn route_for<'a>(spec: &'a DeploymentSpec, host: &str, path: &str) -> Option<&'a RouteSpec> {
-    let all: Vec<DeploymentRoute<'_>> = spec.routes.iter().map(|route| (spec, route)).collect();
-    route_of_path(&select_by_host(&all, host), path).map(|(_, route)| route)
-}
-
-fn service_of(route: &RouteSpec) -> Option<&ServiceName> {
-    route.target.as_ref().map(|target| &target.service)
-}
-
 /// Names the protections of `old` that `new` lacks, if it leads to the same place.
 fn missing(old: &RouteSpec, new: &RouteSpec) -> Vec<String> {
-    if new.target.is_none() || (service_of(old) != service_of(new) && !has_same_address(old, new)) {
+    if new.target.is_none() || (old.service() != new.service() && !old.has_address_of(new)) {
         return Vec::new();
     }
     let (old, new) = (&old.options, &new.options);

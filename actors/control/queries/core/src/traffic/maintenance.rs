@@ -1,7 +1,6 @@
 //! Tells of the maintenance pages that a change switches on or off. The page is part of a revision,
 //! so a change that is about something else can switch it too.
 
-use super::lost_guards::has_same_address;
 use jaco_model::prose::list;
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
 use jaco_model::{ErrorCode, Fault};
@@ -29,7 +28,7 @@ pub(crate) fn ends_maintenance(before: &[RouteSpec], route: &RouteSpec) -> bool 
 }
 
 fn has_maintenance_at(routes: &[RouteSpec], route: &RouteSpec) -> bool {
-    routes.iter().any(|other| has_same_address(other, route) && other.is_in_maintenance())
+    routes.iter().any(|other| other.has_address_of(route) && other.is_in_maintenance())
 }
 
 fn ending(change: &str, before: &DeploymentSpec, after: &DeploymentSpec) -> Option<Warning> {

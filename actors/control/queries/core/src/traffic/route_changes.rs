@@ -1,6 +1,6 @@
 //! Describes how a new spec changes routes, and warns where it opens or closes one.
 
-use super::lost_guards::{has_same_address, lost_guards};
+use super::lost_guards::lost_guards;
 use super::maintenance::ends_maintenance;
 use jaco_model::entity::NodeStatus;
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
@@ -33,13 +33,13 @@ pub fn route_changes(before: Option<&DeploymentSpec>, after: &DeploymentSpec) ->
     };
     let mut changes = Vec::new();
     for new in &after.routes {
-        match before.iter().find(|old| has_same_address(old, new)) {
+        match before.iter().find(|old| old.has_address_of(new)) {
             Some(old) if old == new => {}
             Some(_) => changes.push(change(RouteAction::Change, new)),
             None => changes.push(change(RouteAction::Add, new)),
         }
     }
-    let is_removed = |old: &&RouteSpec| !after.routes.iter().any(|new| has_same_address(old, new));
+    let is_removed = |old: &&RouteSpec| !after.routes.iter().any(|new| old.has_address_of(new));
     changes.extend(before.iter().filter(is_removed).map(|old| change(RouteAction::Remove, old)));
     changes
 }
@@ -101,11 +101,11 @@ pub fn closed_routes(
     warnings
 }
 
-fn lost_guard(message: String) -> Warning {
+pub(super) fn lost_guard(message: String) -> Warning {
     Fault::new(ErrorCode::ValidationFailed, message).with_lost_guard()
 }
 
-fn warning(reason: &str, message: String) -> Warning {
+pub(super) fn warning(reason: &str, message: String) -> Warning {
     Fault::new(ErrorCode::ValidationFailed, message).with("reason", reason)
 }
 

@@ -3,7 +3,9 @@
 use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};
 use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
-use jaco_queries::{closed_routes, guard_warnings, maintenance_warnings};
+use jaco_queries::{
+    closed_routes, kept_access_warnings, maintenance_warnings, rollback_guard_warnings,
+};
 use jaco_state::State;
 use jaco_views::{Exemption, Warning};
 
@@ -21,9 +23,9 @@ pub fn rollback_warnings(
         .deployments
         .get(name)
         .and_then(|deployment| state.revision(name, deployment.previous?));
-    let mut warnings = Vec::new();
+    let mut warnings = kept_access_warnings(state, current);
     if let Some(undone) = undone {
-        warnings.extend(guard_warnings(state, &undone.spec, &current.spec));
+        warnings.extend(rollback_guard_warnings(state, &undone.spec, &current.spec));
         warnings.extend(maintenance_warnings(&undone.spec, &current.spec));
         warnings.extend(closed_routes(state, &undone.spec, Some(&current.spec), is_visible));
     }

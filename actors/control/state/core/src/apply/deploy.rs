@@ -20,7 +20,7 @@ use super::data::volume::{self, release_volumes};
 use super::data::{self, data_placement, retired_services, tied_revisions, upgrades};
 use super::traffic::shared_networks;
 use super::{Tx, follow, jobs};
-use crate::{Candidate, being_deleted};
+use crate::{Candidate, State, being_deleted};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{
     AuditType, Deployment, Follow, ImageFollow, ImagePin, RevisionRecord, RevisionStatus,
@@ -269,6 +269,8 @@ pub(super) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<R
         let restored = Some(failed);
         return Ok(Reply::Revised { revision: failed, previous, changed: false, restored });
     }
+    let target =
+        RevisionRecord { spec: tx.state.with_rotated_secrets(&target), ..(*target).clone() };
     tx.state.check_restored_reach(tx.rights(), &target)?;
     // An automatic rollback has no token, and so has the right.
     check_privileges(tx, &target.spec, &target.images)?;
@@ -285,7 +287,7 @@ pub(super) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<R
         target.spec.clone()
     } else {
         let placed = data_placement::keep_with_data(tx.state, &target);
-        data::project_members::keep_on_one_node(tx.state, placed)
+        keep_access_rules(tx.state, data::project_members::keep_on_one_node(tx.state, placed))
     };
     // Only an automatic rollback has a cause.
     let replaced = match rollback.cause {
@@ -325,6 +327,17 @@ pub(super) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<R
     }
     let restored = Some(target.number);
     Ok(Reply::Revised { revision, previous: Some(failed), changed: true, restored })
+}
+
+/// Restricts the spec of an automatic rollback by the access rules of the failed revision. A person
+/// who rolls back is asked about them instead.
+fn keep_access_rules(state: &State, restored: Arc<DeploymentSpec>) -> Arc<DeploymentSpec> {
+    match state.current(&restored.name) {
+        Some(failed) if state.feature_level() >= level::STRICT_ROLLBACKS => {
+            Arc::new(state.with_stricter_access(&restored, &failed.spec))
+        }
+        Some(_) | None => restored,
+    }
 }
 
 /// Returns the requested revision, or else the one that `State::revision_before` finds.

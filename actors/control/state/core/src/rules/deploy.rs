@@ -11,4 +11,5 @@ pub(crate) mod instances;
 pub(crate) mod lease;
 pub(crate) mod resource;
 pub(crate) mod retirement;
+pub(crate) mod rotation;
 pub(crate) mod stopped;

@@ -9,4 +9,5 @@ pub(crate) mod entry_settings;
 pub(crate) mod forward_auth;
 pub(crate) mod route;
 pub(crate) mod slot_address;
+pub(crate) mod stricter_access;
 pub(crate) mod wildcard;

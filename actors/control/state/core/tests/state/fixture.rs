@@ -1,10 +1,12 @@
 //! Builders for specs, commands and envelopes, and the test harness.
 
 use jaco_fixtures as fixtures;
-use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, JoinNode, Reply};
+use jaco_model::command::{
+    ApplyDeployment, Command, Envelope, InitCluster, JoinNode, Reply, Rollback,
+};
 use jaco_model::entity::{InstanceState, Ipam, Node, NodeStatus};
 use jaco_model::spec::{NetworkSpec, ServiceMode, ServiceSpec};
-use jaco_model::{Fault, InstanceId, Millis, NodeId, WallMs};
+use jaco_model::{Fault, InstanceId, Millis, NodeId, Revision, WallMs};
 use jaco_state::{Applied, State};
 
 pub(crate) use jaco_fixtures::{START, add_replica as add, instance_report, place, schedule};
@@ -40,6 +42,18 @@ pub(crate) fn apply_request(deployment: &str, services: Vec<ServiceSpec>) -> App
 
 pub(crate) fn apply_command(deployment: &str, services: Vec<ServiceSpec>) -> Command {
     Command::Apply(Box::new(apply_request(deployment, services)))
+}
+
+/// Builds a rollback of `shop`. One with a cause is automatic.
+pub(crate) fn rollback(to: Option<u64>, cause: Option<Fault>) -> Command {
+    Command::Rollback(Rollback {
+        deployment: "shop".into(),
+        to: to.map(Revision),
+        cause,
+        discard_writes: false,
+        restore_data: None,
+        expected_revision: None,
+    })
 }
 
 pub(crate) fn instance(text: &str) -> InstanceId {

@@ -16,6 +16,7 @@ mod limits;
 mod log_erasures;
 mod properties;
 mod resources;
+mod rotations;
 mod runs;
 mod script;
 mod snapshot;

@@ -3,15 +3,15 @@
 use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
 use jaco_model::WallMs;
-use jaco_model::command::{Command, KeyringChange, ResourceChange, Rollback};
+use jaco_model::command::{Command, KeyringChange, ResourceChange};
 use jaco_model::entity::{ClusterNetwork, Credential, CredentialKey, ObjectKey, StoredImage};
 use jaco_model::spec::{FileMount, FileSource, ObjectKind, ObjectRef};
-use jaco_model::{DeploymentName, ErrorCode, Revision, level};
+use jaco_model::{DeploymentName, ErrorCode, level};
 use jaco_queries::{earlier_versions, live_content};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
-fn key(deployment: Option<&str>) -> ObjectKey {
+pub(crate) fn key(deployment: Option<&str>) -> ObjectKey {
     ObjectKey {
         kind: ObjectKind::Secret,
         name: "token".to_owned(),
@@ -129,17 +129,7 @@ fn a_rollback_restores_an_earlier_version_unless_it_was_revoked() {
         let (key, content) = (key(None), content.into());
         change(&mut harness, ResourceChange::RotateObject { key, content, roll: true, revoke })
             .unwrap();
-        let (deployment, to) = (DeploymentName::from("shop"), Some(Revision(1)));
-        harness
-            .run(Command::Rollback(Rollback {
-                deployment,
-                to,
-                cause: None,
-                discard_writes: false,
-                restore_data: None,
-                expected_revision: None,
-            }))
-            .unwrap();
+        harness.run(fixture::rollback(Some(1), None)).unwrap();
         harness.state.clone()
     };
     let seen = |state: &State| {

@@ -284,8 +284,7 @@ fn published(spec: &DeploymentSpec) -> impl Iterator<Item = (&ServiceSpec, &Port
 /// them on different nodes.
 fn ports_conflict(a: &PortSpec, b: &PortSpec) -> bool {
     let both_placed = a.mode == PortMode::Host && b.mode == PortMode::Host;
-    let address = |port: &PortSpec| port.host_ip.filter(|ip| !ip.is_unspecified());
-    let overlap = match (address(a), address(b)) {
+    let overlap = match (a.only_address(), b.only_address()) {
         (Some(a), Some(b)) => a == b,
         (None, _) | (_, None) => true,
     };

@@ -28,7 +28,7 @@ struct Canonical<'a> {
     probe: &'a Option<ProbeSpec>,
     networks: BTreeMap<&'a str, NetworkSpec>,
     volumes: BTreeMap<&'a str, &'a VolumeSpec>,
-    ports: Vec<&'a PortSpec>,
+    ports: Vec<PortSpec>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     image_variants: &'a BTreeMap<String, String>,
 }
@@ -59,7 +59,7 @@ pub fn spec_hash(
             .map(|(key, network)| (key, NetworkSpec { shared: Sharing::Nobody, ..network.clone() }))
             .collect(),
         volumes: definitions(volumes, &deployment.volumes),
-        ports: service.ports.iter().filter(|port| is_engine_port(port)).collect(),
+        ports: service.ports.iter().filter_map(engine_port).collect(),
     };
     // `cluster init` has validated the key.
     let key = hex::decode(key).unwrap_or_default();
@@ -89,7 +89,13 @@ fn definitions<'a, T>(
     names.filter_map(|name| all.get_key_value(name)).map(|(k, v)| (k.as_str(), v)).collect()
 }
 
-/// Returns true if the engine publishes the port. The ingress serves the other published ports.
-fn is_engine_port(port: &PortSpec) -> bool {
-    port.published.is_some() && port.mode == PortMode::Host
+/// Returns a port as the engine publishes it, or `None` if it does not. The ingress serves the other
+/// published ports, and the firewall decides which clients get in.
+fn engine_port(port: &PortSpec) -> Option<PortSpec> {
+    if port.published.is_none() || port.mode != PortMode::Host {
+        return None;
+    }
+    let mut port = port.clone();
+    port.options.is_private = false;
+    Some(port)
 }

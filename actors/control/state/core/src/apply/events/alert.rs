@@ -36,7 +36,7 @@ fn record_alert(tx: &mut Tx<'_>, incident: &Incident, ts: WallMs, to: &str, mess
         incident: Some(incident.id.clone()),
         ..event(tx, EventType::Alert, to, message)
     };
-    if *kind == ProblemKind::CertificateExpiring {
+    if matches!(kind, ProblemKind::CertificateMissing | ProblemKind::CertificateExpiring) {
         event.domain = Some(subject.clone());
     } else if deployment.is_some() {
         event.service = service_named(subject);

@@ -14,7 +14,7 @@ use jaco_model::entity::{
     RolloutState,
 };
 use jaco_model::spec::{ServiceMode, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -110,18 +110,24 @@ impl State {
         (undone.status == RevisionStatus::RolledBack && is_untouched).then_some(undone)
     }
 
-    /// Returns the newest earlier revision that was not rolled back and differs from the current
+    /// Returns the newest earlier revision that was not rolled back and would change the current
     /// one. This keeps a manual rollback from restoring a revision that has just failed.
     pub(crate) fn revision_before(&self, name: &DeploymentName) -> Option<&RevisionRecord> {
         let current = self.current(name)?;
         let earlier = (name.clone(), Revision(0))..(name.clone(), current.number);
+        // The revision that the current one has restored may differ by the access rules that were kept.
+        let is_restored = |record: &RevisionRecord| {
+            self.feature_level() >= level::STRICT_ROLLBACKS
+                && current.restored_from == Some(record.number)
+        };
         let is_other = |record: &&RevisionRecord| {
             record.status != RevisionStatus::RolledBack
-                && (&record.spec, &record.images, &record.documents)
+                && !is_restored(record)
+                && (&self.with_rotated_secrets(record), &record.images, &record.documents)
                     != (&current.spec, &current.images, &current.documents)
         };
         let records = self.revisions.range(earlier).map(|(_, record)| record.as_ref());
-        records.filter(is_other).max_by_key(|record| record.number)
+        records.rev().find(is_other)
     }
 
     /// Returns the advice for a paused rollout. It names a rollback only if that would restore a

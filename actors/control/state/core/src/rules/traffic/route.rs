@@ -1,4 +1,4 @@
-//! Route lookup by host, and domain ownership.
+//! Route lookup by host and path, and domain ownership.
 
 use crate::State;
 use jaco_model::name::{ANY_HOST, is_under_wildcard};
@@ -39,4 +39,51 @@ pub fn select_by_host<'a>(routes: &[DeploymentRoute<'a>], host: &str) -> Vec<Dep
         return wild;
     }
     all().filter(|(_, route)| route.domain == ANY_HOST).collect()
+}
+
+/// Returns the matching route with the longest path prefix.
+pub fn route_of_path<'a>(
+    routes: &[DeploymentRoute<'a>],
+    path: &str,
+) -> Option<DeploymentRoute<'a>> {
+    let fitting = routes.iter().filter(|(_, route)| route.matches(path));
+    fitting.max_by_key(|(_, route)| route.path.len()).copied()
+}
+
+/// Returns the route of one deployment that takes a request.
+pub fn route_for<'a>(spec: &'a DeploymentSpec, host: &str, path: &str) -> Option<&'a RouteSpec> {
+    route_of_path(&own_routes_of_host(spec, host), path).map(|(_, route)| route)
+}
+
+/// Like [`routes_of_host`], within one deployment.
+pub(crate) fn own_routes_of_host<'a>(
+    spec: &'a DeploymentSpec,
+    host: &str,
+) -> Vec<DeploymentRoute<'a>> {
+    select_by_host(&Vec::from_iter(spec.routes.iter().map(|route| (spec, route))), host)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_fixtures as fixtures;
+    use jaco_model::spec::TlsMode;
+
+    fn spec(paths: &[&str]) -> DeploymentSpec {
+        let routes = paths.iter().map(|path| fixtures::route("shop.test", path, TlsMode::Auto));
+        DeploymentSpec { routes: routes.collect(), ..fixtures::deployment("shop", &[]) }
+    }
+
+    #[test]
+    fn the_longest_prefix_at_a_segment_boundary_wins() {
+        let spec = spec(&["", "/api", "/api/v2"]);
+        let routes: Vec<DeploymentRoute<'_>> =
+            spec.routes.iter().map(|route| (&spec, route)).collect();
+        let path = |asked| route_of_path(&routes, asked).map(|(_, route)| route.path.as_str());
+        assert_eq!(path("/"), Some(""));
+        assert_eq!(path("/apix"), Some(""));
+        assert_eq!(path("/api"), Some("/api"));
+        assert_eq!(path("/api/v2/x"), Some("/api/v2"));
+        assert_eq!(route_of_path(&routes[1..], "/x"), None);
+    }
 }

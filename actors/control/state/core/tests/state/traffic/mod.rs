@@ -7,3 +7,4 @@ pub(crate) mod entry;
 mod entry_properties;
 mod pool_growth;
 pub(crate) mod slot_addresses;
+mod stricter_access;
