@@ -100,6 +100,12 @@ groups:
         annotations:
           summary: Docker's disk on {{ $labels.subject }} is nearly full.
           command: jaco why node {{ $labels.subject }}
+      - alert: JacoCertificateMissing
+        expr: cluster:jaco_alarm:max{code="certificate_missing"}
+        labels: {severity: warning}
+        annotations:
+          summary: The domain {{ $labels.subject }} has got no certificate.
+          command: jaco why cert {{ $labels.subject }}
       - alert: JacoCertificateExpiring
         expr: cluster:jaco_alarm:max{code="certificate_expiring"}
         for: 15m

@@ -45,7 +45,7 @@ export function worstTone(problems) {
 
 /** @param {Problem} problem */
 function addressOf({ kind, subject, deployment }) {
-  if (kind === "certificate_expiring") return to.routes(subject);
+  if (kind.startsWith("certificate_")) return to.routes(subject);
   if (kind === "entry_down" || kind === "heartbeat_failing") return "#/nodes";
   if (kind === "disk_full") return to.disk(subject);
   if (!deployment) return to.node(subject);

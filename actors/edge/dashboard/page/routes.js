@@ -57,7 +57,7 @@ export function routesView(overview) {
   });
   return [
     heading("Routes and certificates", { actions: search("Filter") }),
-    problems(overview.problems.filter((it) => it.kind === "certificate_expiring")),
+    problems(overview.problems.filter((it) => it.kind.startsWith("certificate_"))),
     section(
       "Routes",
       list,

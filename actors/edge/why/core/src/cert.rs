@@ -163,7 +163,7 @@ fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
         rate_limit_links(cx, chain, domain);
         if row.order.is_none() && chain.is_intact() {
             let detail = "no order has started yet; the leader starts one within a minute";
-            let fix = "try again shortly; plain HTTP is served in the meantime";
+            let fix = "try again shortly";
             chain.add("order", "state", broken("pending", detail, fix));
         }
         return;
@@ -179,6 +179,19 @@ fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
     if is_due || has_failed {
         rate_limit_links(cx, chain, domain);
     }
+}
+
+/// Returns the link of a domain that has long waited for its first certificate. It names no time
+/// and no count, so that the alert stays the same from one attempt to the next.
+pub(crate) fn missing_link(cx: Context<'_>, domain: &str) -> Link {
+    let row = certificate(cx.state, domain);
+    let Some(error) = row.last_error else {
+        let fix = "check that `acme_enabled` is true and that no rate limit holds the order; or \
+                   give the route a certificate of your own, or `tls: off`";
+        return broken("pending", "no order for it has ended", fix);
+    };
+    let class = row.class.as_deref().unwrap_or("refused");
+    broken(code_of(class), format!("the last attempt failed: {error}"), fix_for(class, domain))
 }
 
 /// Returns the link of an automatic certificate that exists.

@@ -3,6 +3,7 @@
 //! `status`, `doctor`, the dashboard, the alerts and the metric `jaco_alarm` all use this list.
 
 mod causes;
+mod certificates;
 mod cluster_backup;
 mod ending;
 mod forecast;
@@ -25,16 +26,14 @@ pub use workload::{Cause, cause_of};
 use crate::chain::{Chain, Link};
 use crate::checks::Context;
 use crate::facts::Observations;
-use crate::{broken_path, cert, diverged, entry, follow, node};
+use crate::{broken_path, diverged, entry, follow, node};
 use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
-use jaco_model::pem_bundle::PemBundle;
 use jaco_model::prose::list;
-use jaco_model::spec::TlsMode;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, Fault, NodeId, WallMs, failed_check};
-use jaco_queries::{quorum_lost, serving_wildcard};
-use jaco_reports::{certificates, entry_problem};
-use jaco_state::{State, Wildcards, acme_domains, routed_specs};
+use jaco_queries::quorum_lost;
+use jaco_reports::entry_problem;
+use jaco_state::State;
 use jaco_views::{SubjectKind, WhyView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,6 +68,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
         search.failing_routes();
         search.cluster_backup();
         search.heartbeat();
+        search.missing_certificates();
         search.automatic_certificates();
         search.custom_certificates();
     }
@@ -235,50 +235,6 @@ impl Search<'_> {
         let Some(stuck) = follows.iter().find(|follow| follow.stuck) else { return };
         let view = conclude(&format!("{name} cannot follow "), follow::link(stuck));
         self.add(ProblemKind::FollowStuck, (name.as_str(), Some(name)), name.as_str(), view);
-    }
-
-    fn automatic_certificates(&mut self) {
-        let state = self.cx.state;
-        let now = self.cx.observed.now;
-        let mut rows = certificates(state);
-        rows.retain(|row| row.alarm(now).is_some());
-        if rows.is_empty() {
-            return;
-        }
-        let wanted = acme_domains(state);
-        let wildcards = Wildcards::of(state);
-        for row in &rows {
-            let Some(owner) = wanted.get(&row.domain).map(|claim| &claim.owner) else { continue };
-            if serving_wildcard(&wildcards, state, &row.domain, owner).is_none() {
-                self.certificate(&row.domain, owner, cert::issued_link(row, now));
-            }
-        }
-    }
-
-    fn custom_certificates(&mut self) {
-        let now = self.cx.observed.now;
-        for spec in routed_specs(self.cx.state) {
-            for route in &spec.routes {
-                let TlsMode::Own(secret) = &route.tls else { continue };
-                let bundle = spec.secrets.get(secret).map(|pem| PemBundle::read(pem.reveal()));
-                let Some(Ok(PemBundle { leaf, .. })) = bundle else { continue };
-                // A short-lived certificate is always within 30 days of its end.
-                let life = leaf.not_after.0.saturating_sub(leaf.not_before.0);
-                let link = cert::custom_expiry_link(secret, leaf.not_after, now);
-                if link.is_err() && leaf.not_after.0.saturating_sub(now.0) <= life / 3 {
-                    self.certificate(&route.domain, &spec.name, link);
-                }
-            }
-        }
-    }
-
-    fn certificate(&mut self, domain: &str, owner: &DeploymentName, link: Link) {
-        // The dashboard's domain belongs to no deployment.
-        let owner = Some(owner).filter(|name| self.cx.state.deployments.contains_key(*name));
-        let quote = if domain.contains('*') { "'" } else { "" };
-        let question = format!("cert {quote}{domain}{quote}");
-        let view = conclude(&format!("the certificate of {domain} must be renewed: "), link);
-        self.add(ProblemKind::CertificateExpiring, (domain, owner), &question, view);
     }
 
     /// Adds a problem, unless the subject has one of this kind. `view` answers `jaco why <question>`.

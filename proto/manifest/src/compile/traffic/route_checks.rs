@@ -10,7 +10,7 @@ use crate::compile::decode::context::{Context, Location, Spanned};
 use crate::compile::deploy::dependency_graph::unknown_service;
 use crate::compile::deploy::secrets_configs::{Declared, Kind};
 use crate::compile::deploy::service_index::Services;
-use jaco_model::spec::{NetworkMode, RouteSpec, RouteTarget, UpstreamProtocol};
+use jaco_model::spec::{NetworkMode, RouteSpec, RouteTarget, TlsMode, UpstreamProtocol};
 use jaco_model::{ErrorCode, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,6 +63,11 @@ pub(crate) fn check(
         for (status, config) in &route.pages {
             let page = secrets.page(cx, objects, config);
             spec.options.error_pages.extend(page.map(|page| (*status, page)));
+        }
+        // A browser would send the password in plain text until the first certificate is there.
+        let has_password = spec.options.basic_auth.is_some();
+        if has_password && spec.tls == TlsMode::Auto && !route.written.contains_key("tls_pending") {
+            spec.options.tls_pending_refuse = true;
         }
         route_warnings::check(cx, route, &spec);
         specs.push(spec);

@@ -132,7 +132,8 @@ pub(crate) const ROUTE: Schema = Schema {
             "tls_pending",
             "`serve`, `refuse`",
             "`serve`",
-            "serves plain HTTP, or responds with 503, until the first certificate is issued",
+            "serves plain HTTP, or responds with 503, until the first certificate is issued; \
+             `basic_auth` changes the default to `refuse`",
         ),
         option(
             "upstream_protocol",

@@ -83,14 +83,15 @@ fn certificates(rows: &Answer<Vec<CertificateView>>, problems: &mut Problems) ->
         Ok(rows) => rows,
         Err(cause) => return vec![Check::not_checked("certificates", cause)],
     };
-    let kind = ProblemCode::CertificateExpiring;
+    let kinds = [ProblemCode::CertificateMissing, ProblemCode::CertificateExpiring];
     let mut bad = Vec::new();
     for row in rows {
         if let Some(check) = certificate(row) {
-            bad.push(problems.show_in(check, &kind, Some(row.domain.as_str())));
+            let domain = Some(row.domain.as_str());
+            bad.push(kinds.iter().fold(check, |check, kind| problems.show_in(check, kind, domain)));
         }
     }
-    if !rows.is_empty() && bad.is_empty() && !problems.has(&kind) {
+    if !rows.is_empty() && bad.is_empty() && !kinds.iter().any(|kind| problems.has(kind)) {
         vec![Check::ok("certificates", format!("{} without errors", rows.len()))]
     } else {
         bad

@@ -147,6 +147,18 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoEngineDiskFull",alertstate="firing",severity="warning",code="disk_full",subject="a"}', value: 1}
+  - name: JacoCertificateMissing
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="certificate_missing",subject="example.com",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="certificate_missing",subject="example.com",instance="b"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="certificate_missing",subject="example.com",instance="c"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoCertificateMissing",alertstate="firing",severity="warning",code="certificate_missing",subject="example.com"}', value: 1}
   - name: JacoCertificateExpiring
     interval: 1m
     input_series:

@@ -23,7 +23,9 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
         (ProblemKind::RecoveryLate, _) => "no longer delays a deployment beyond the forecast",
         (ProblemKind::EntryDown, _) => of_entry(state, subject)?,
         (ProblemKind::HeartbeatFailing, _) => heartbeat::outcome(state)?,
-        (ProblemKind::CertificateExpiring, _) => of_certificate(state, subject)?,
+        (ProblemKind::CertificateMissing | ProblemKind::CertificateExpiring, _) => {
+            of_certificate(state, subject)?
+        }
         _ if cluster_backup::is_about(problem) => cluster_backup::outcome(state)?,
         // These include the backups on a node's own schedule.
         _ if problem.deployment.is_none() => of_node(state, problem)?,

@@ -10,7 +10,7 @@ use jaco_model::entity::{
 use jaco_model::exit::{Exit, MemoryKill, MemoryLimit};
 use jaco_model::spec::{SecretText, TlsMode};
 use jaco_model::view::Problem;
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, WallMs, level};
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +49,9 @@ impl World {
         let now = self.state.cluster_time();
         match *words {
             ["later", seconds] => self.set_time(now.0 + 1_000 * seconds.parse::<u64>().unwrap()),
+            ["newest", "level"] => {
+                Arc::make_mut(self.state.cluster.as_mut().unwrap()).feature_level = level::NEWEST;
+            }
             ["today"] => self.set_time(TODAY),
             ["crash", replica] => self.crash(replica, Exit::with_code(1)),
             ["crash", replica, "memory"] => self.crash(replica, MEMORY_KILL),
