@@ -75,7 +75,7 @@ fn pick_retired(
     }
     if let ReplicaHealth::Failed(_) = slot.health {
         // Stopping the new instance could interrupt a data migration.
-        return if may_be_migrating(&service.record.spec, service.spec, new) {
+        return if may_be_migrating(state, &service.record.spec, service.spec, new) {
             Retire::Neither
         } else {
             Retire::New

@@ -297,7 +297,8 @@ fn has_migration(state: &State, service: &Service<'_>) -> bool {
     let Service { deployment, record, .. } = *service;
     record.spec.services.values().any(|spec| {
         state.instances_of_service(&(deployment.name.clone(), spec.name.clone())).any(|instance| {
-            instance.revision == record.number && may_be_migrating(&record.spec, spec, instance)
+            instance.revision == record.number
+                && may_be_migrating(state, &record.spec, spec, instance)
         })
     })
 }

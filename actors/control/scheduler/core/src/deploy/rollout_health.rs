@@ -19,7 +19,7 @@ use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
 use jaco_model::error::PullReason;
 use jaco_model::spec::{DeploymentSpec, RestartCondition, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_queries::listens_elsewhere;
+use jaco_queries::{is_update_of_same_program, listens_elsewhere};
 use jaco_state::State;
 use std::time::Duration;
 
@@ -177,9 +177,10 @@ pub(crate) fn was_ready_for(status: &InstanceStatus, monitor: Millis) -> bool {
     false
 }
 
-/// Returns true if an instance with data is running, has not crashed and is not ready yet. It may
+/// Returns true if a new version with data is running, has not crashed and is not ready yet. It may
 /// be migrating its data to a format that the old version cannot read.
 pub(crate) fn may_be_migrating(
+    state: &State,
     spec: &DeploymentSpec,
     service: &ServiceSpec,
     instance: &Instance,
@@ -189,6 +190,7 @@ pub(crate) fn may_be_migrating(
         && has_started(status)
         && status.restarts == 0
         && !has_failed_only_routes(status)
+        && !is_update_of_same_program(state, instance)
 }
 
 /// Returns true if the program is past its start and its limit, but out of the proxy's reach.

@@ -136,6 +136,46 @@ fn a_working_route_that_moves_to_a_closed_port_of_another_service_is_rolled_back
     }
 }
 
+/// Takes a stop-first update to the start of the new instance.
+fn stop_the_old_instance(world: &mut World) {
+    for _ in 0..2 {
+        let old = world.state.instances.values().next().unwrap().clone();
+        let new = world.state.instances.values().next_back().unwrap().id.clone();
+        if old.desired == Desired::Stop {
+            world.report(&old.id, InstanceState::Stopped, None, 0);
+        } else {
+            world.report(&new, InstanceState::Pending, None, 0);
+        }
+        world.pass();
+    }
+}
+
+#[test]
+fn an_update_with_data_is_rolled_back_if_it_has_nothing_to_migrate() {
+    let unchanged = "web volume=data file=1";
+    for (update, command, end) in [
+        ("web volume=data file=1 env=debug:1", None, RolloutState::Aborted),
+        ("web volume=data file=1 secret=token", None, RolloutState::Aborted),
+        ("web volume=data file=1 image=2", None, RolloutState::Paused),
+        (unchanged, Some(vec!["migrate".to_owned()]), RolloutState::Paused),
+        ("web volume=data file=2", None, RolloutState::Paused),
+        ("web volume=data volume=older file=1", None, RolloutState::Paused),
+    ] {
+        let mut world = World::new(1);
+        apply(&mut world, unchanged, &[]);
+        world.converge();
+        let mut spec = spec(update, &[]);
+        spec.services.get_mut("web").unwrap().container.command = command;
+        world.advance(Duration::from_secs(1));
+        world.apply(spec).unwrap();
+        world.pass();
+        stop_the_old_instance(&mut world);
+        let timeout = Fault::new(ErrorCode::StartTimeout, "not ready");
+        report(&mut world, RoutePorts::default(), Some(timeout));
+        assert_eq!(rollout(&world), end, "{update}");
+    }
+}
+
 #[test]
 fn an_update_with_data_is_rolled_back_only_if_its_start_is_over() {
     for (listener, passes_checks, end) in [
@@ -147,16 +187,7 @@ fn an_update_with_data_is_rolled_back_only_if_its_start_is_over() {
         apply(&mut world, "web volume=data", &[80]);
         world.converge();
         apply(&mut world, "web volume=data image=2", &[80]);
-        for _ in 0..2 {
-            let old = world.state.instances.values().next().unwrap().clone();
-            let new = world.state.instances.values().next_back().unwrap().id.clone();
-            if old.desired == Desired::Stop {
-                world.report(&old.id, InstanceState::Stopped, None, 0);
-            } else {
-                world.report(&new, InstanceState::Pending, None, 0);
-            }
-            world.pass();
-        }
+        stop_the_old_instance(&mut world);
         let result = RoutePorts { passes_checks, ..found(&[], &[80], listener) };
         report(&mut world, result, Some(Fault::new(ErrorCode::StartTimeout, "not ready")));
         assert_eq!(rollout(&world), end, "{listener}");

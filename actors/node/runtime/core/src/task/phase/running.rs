@@ -11,7 +11,7 @@ use jaco_model::ErrorCode;
 use jaco_model::data::may_migrate;
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
-use jaco_queries::listens_elsewhere;
+use jaco_queries::{is_update_of_same_program, listens_elsewhere};
 
 const LEFT_RUNNING: &str = "it is left running, because it may be migrating or recovering its data; see `jaco logs`, \
      and raise `start_limit` if it needs more time";
@@ -111,7 +111,10 @@ impl Running {
             return Some(attempts.fail(fault, assignment, cx));
         }
         *is_overdue = true;
-        if health.route_ports().is_some_and(listens_elsewhere) {
+        // In these cases the scheduler rolls back, so the hint would not be true for long.
+        if health.route_ports().is_some_and(listens_elsewhere)
+            || is_update_of_same_program(cx.state, assignment.instance())
+        {
             attempts.set_fault(fault);
         } else {
             attempts.set_fault(fault.with("hint", left_running(assignment, cx)));
