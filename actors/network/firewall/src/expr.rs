@@ -30,6 +30,10 @@ const META_PROTOCOL: u32 = 16;
 /// `enum nft_ct_keys`.
 const CT_STATE: u32 = 0;
 const CT_STATUS: u32 = 2;
+const CT_DESTINATION_PORT: u32 = 12;
+
+/// `IP_CT_DIR_ORIGINAL`, the direction from the client to the server.
+const CT_ORIGINAL: u8 = 0;
 
 /// `enum nft_payload_bases`.
 const NETWORK: u32 = 1;
@@ -94,7 +98,12 @@ fn fill(data: &mut Body, expr: &Expr) {
             data.number(1, encode_register(*to)).number(2, base_number(*base));
             data.number(3, *offset).number(4, *len);
         }
-        Expr::Ct { key, to } => _ = data.number(1, encode_register(*to)).number(2, ct_number(*key)),
+        Expr::Ct { key, to } => {
+            data.number(1, encode_register(*to)).number(2, ct_number(*key));
+            if *key == CtKey::OriginalPort {
+                data.bytes(3, &[CT_ORIGINAL]);
+            }
+        }
         Expr::Mask { at, mask } => write_bitwise(data, *at, mask, &vec![0; mask.len()]),
         // The kernel computes `(x & mask) ^ xor`, so OR is `(x & !bits) ^ bits`.
         Expr::SetBits { at, bits } => write_bitwise(data, *at, &inverted(bits), bits),
@@ -174,7 +183,8 @@ fn decode(name: &str, data: &[u8]) -> Option<Expr> {
         "payload" => read_payload(&mut fields)?,
         "nat" => read_nat(&mut fields)?,
         "ct" => {
-            Expr::Ct { to: decode_register(fields.number(1)?)?, key: ct_key(fields.number(2)?)? }
+            let key = ct_key(fields.number(2)?, fields.bytes(3))?;
+            Expr::Ct { to: decode_register(fields.number(1)?)?, key }
         }
         "bitwise" => read_bitwise(&mut fields)?,
         "cmp" => {
@@ -336,13 +346,15 @@ fn ct_number(key: CtKey) -> u32 {
     match key {
         CtKey::State => CT_STATE,
         CtKey::Status => CT_STATUS,
+        CtKey::OriginalPort => CT_DESTINATION_PORT,
     }
 }
 
-fn ct_key(number: u32) -> Option<CtKey> {
-    match number {
-        CT_STATE => Some(CtKey::State),
-        CT_STATUS => Some(CtKey::Status),
+fn ct_key(number: u32, direction: Option<&[u8]>) -> Option<CtKey> {
+    match (number, direction) {
+        (CT_STATE, None) => Some(CtKey::State),
+        (CT_STATUS, None) => Some(CtKey::Status),
+        (CT_DESTINATION_PORT, Some([CT_ORIGINAL])) => Some(CtKey::OriginalPort),
         _ => None,
     }
 }

@@ -7,12 +7,12 @@ use super::deploy::resolve_service::{self, Declarations};
 use super::deploy::service::{self, Draft};
 use super::deploy::service_index::Services;
 use super::deploy::service_options::Options;
-use super::deploy::{dependency_graph, secrets_configs, templates};
+use super::deploy::{dependency_graph, probe_host, secrets_configs, templates};
 use super::jobs::{disabled, job, schedule};
 use super::top_level::{self, TopLevel};
 use super::traffic::dns_providers::Provider;
 use super::traffic::route_secrets::RouteSecrets;
-use super::traffic::{networks, port_checks, route_checks, route_labels};
+use super::traffic::{database_ports, networks, port_checks, route_checks, route_labels};
 use super::{Build, Input, Outcome, follow_image};
 use crate::{Problem, Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
@@ -113,6 +113,8 @@ pub(crate) fn compile_documents(
         project_data: None,
         name,
     };
+    database_ports::restrict(cx, &input.cluster, &services, &mut spec);
+    probe_host::fill_in(&input.cluster, &mut spec);
     project_data::resolve(cx, input, &keys, &mut spec, &services);
     pins.apply(cx, input, &drafts, &mut spec);
     follow_image::check(cx, input, &spec, &services);

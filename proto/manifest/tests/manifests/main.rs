@@ -15,6 +15,7 @@ mod notices;
 mod placement;
 mod project_data;
 mod project_paths;
+mod safe_defaults;
 mod saved_files;
 mod shared_paths;
 mod standbys;

@@ -1,5 +1,6 @@
 //! Updates of databases, workers and clustered services, and the report of a failed apply.
 
+use std::io::Write;
 use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::Duration;
@@ -18,6 +19,7 @@ fn databases_workers_and_members_are_updated() -> Result<()> {
         a_database_serves_until_its_successor_is_prepared(node)?;
         requests_are_held_while_the_only_replica_is_replaced(node)?;
         a_late_starter_with_data_is_left_running(node)?;
+        a_wrong_probe_is_rolled_back_and_the_new_password_stays(node)?;
         a_worker_is_signalled_once_although_the_daemon_restarts(node)?;
         a_failed_revision_keeps_its_reason_and_log_tail(node)
     })
@@ -85,11 +87,12 @@ fn requests_are_held_while_the_only_replica_is_replaced(node: &Node) -> Result<(
     load.succeeds()
 }
 
-/// The replica may be migrating its data, so the rollout pauses and later resumes automatically.
+/// With a new command the replica may be migrating its data, so the rollout pauses and later resumes automatically.
 fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
     let stack = node.deploy("late", compose(json!({})))?;
     let ready = json!({ "http": { "port": 8080, "path": "/ready" } });
     stack.write(compose(json!({
+        "command": ["serve"],
         "environment": { "PROBE_READY_AFTER_MS": "5000" },
         "x-jaco": { "probe": ready, "start_limit": "2s" },
     })))?;
@@ -103,6 +106,25 @@ fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
         status["deployments"][0]["revision"] == 2 && status["replicas"][0]["restart_count"] == 0,
         "{status:#}"
     );
+    Ok(())
+}
+
+/// The probe asks for a page that quotes its headers, and expects another status.
+fn a_wrong_probe_is_rolled_back_and_the_new_password_stays(node: &Node) -> Result<()> {
+    let mut route = json!({ "domain": "wiki.test", "port": 8080, "tls": "off" });
+    let stack = node.deploy("wiki", compose(json!({ "x-jaco": { "routes": [route] } })))?;
+    route["basic_auth"] = json!({ "users": { "ann": "{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=" } });
+    let wrong = json!({ "http": { "port": 8080, "path": "/headers", "status": 204 } });
+    let options = json!({ "routes": [route], "probe": wrong, "start_limit": "3s" });
+    stack.write(compose(json!({ "x-jaco": options })))?;
+    let text = node.jaco(&["apply", &stack.path()])?.exits(4)?.stderr;
+    ensure!(text.contains("keeps the failed revision's basic_auth of wiki.test"), "{text}");
+    ensure!(text.contains("host: wiki.test"), "{text}");
+
+    let mut visitor = TcpStream::connect((node.host().address(), 80))?;
+    visitor.write_all(b"GET / HTTP/1.0\r\nHost: wiki.test\r\n\r\n")?;
+    let response = std::io::read_to_string(visitor)?;
+    ensure!(response.split(' ').nth(1) == Some("401"), "{response}");
     Ok(())
 }
 

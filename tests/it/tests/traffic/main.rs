@@ -2,6 +2,7 @@
 
 mod changes_under_load;
 mod continuity;
+mod database_ports;
 mod dns;
 mod entry;
 mod hetzner;

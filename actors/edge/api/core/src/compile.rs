@@ -11,7 +11,7 @@ use jaco_model::access::Rights;
 use jaco_model::client_address::ClientOption;
 use jaco_model::entity::Documents;
 use jaco_model::spec::{DeploymentSpec, PortMode, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
 use jaco_state::{State, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -231,6 +231,30 @@ fn without_secrets(compose: &str) -> Option<String> {
     Some(jaco_manifest::emit(&document))
 }
 
+/// Corrects the client's notice about the port of a database, which assumes the newest feature level.
+pub(crate) fn open_database_notices(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
+    let mut notices = Vec::new();
+    if state.feature_level() >= level::PRIVATE_PORTS {
+        return notices;
+    }
+    for (name, service) in &spec.services {
+        for port in service.ports.iter().filter(|port| port.host_ip.is_none()) {
+            if let Some(published) = port.published
+                && spec.publishes_database(name, port)
+            {
+                let message = format!(
+                    "services.{name}: port {published} stays open to the internet until an apply \
+                     at feature level {}; bind it to 127.0.0.1 or another private address",
+                    level::PRIVATE_PORTS
+                );
+                let fault = Fault::new(ErrorCode::VersionSkew, message).with_service(name);
+                notices.push(fault.marked_as_notice());
+            }
+        }
+    }
+    notices
+}
+
 /// Warns about services that see their clients under a private address, which defeats their IP
 /// allow lists.
 pub(crate) fn client_address_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
@@ -245,7 +269,10 @@ fn client_address_warning(
 ) -> Option<Warning> {
     for port in &service.ports {
         let Some(published) = port.published else { continue };
-        if port.mode != PortMode::Ingress || port.options.proxy_protocol.is_some() {
+        // All clients of a private port have a private address anyway.
+        let options = &port.options;
+        if port.mode != PortMode::Ingress || options.proxy_protocol.is_some() || options.is_private
+        {
             continue;
         }
         let reason = match spec.hides_clients(service, port) {

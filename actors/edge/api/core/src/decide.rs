@@ -65,6 +65,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     findings.warn(WarningKind::Image, pins.warnings());
 
     findings.warn(WarningKind::Routes, compile::client_address_warnings(state, &spec));
+    findings.warn(WarningKind::Routes, compile::open_database_notices(state, &spec));
     findings.warn(WarningKind::Routes, jaco_state::budget_warnings(state, &spec, facts.now));
     findings.warn(WarningKind::DataAdvice, backups::target_warnings(state, &spec));
     findings.warn(WarningKind::DataAdvice, backups::left_repositories(state, &spec));

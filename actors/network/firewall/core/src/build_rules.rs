@@ -28,7 +28,7 @@ const PROBE_PORT: u16 = 7001;
 pub(crate) const METADATA: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
 
 /// Drop reasons. Each has a named counter.
-pub(crate) const REASONS: [&str; 11] = [
+pub(crate) const REASONS: [&str; 12] = [
     "control",
     "cross_scope",
     "fence",
@@ -38,6 +38,7 @@ pub(crate) const REASONS: [&str; 11] = [
     "invalid",
     "leak",
     "metadata",
+    "public",
     "spoof",
     "v6",
 ];
@@ -121,6 +122,9 @@ fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
         // Without a tag, each translation of a local container's packet may be that of a slot address.
         rules.push(inside().bridge(In).redirected().drop("cross_scope"));
     }
+    // The engine has already replaced the published port by that of the container.
+    let published = RuleBuilder::ipv4().bridge(Out).redirected();
+    rules.push(to_private_port(published, KeyPart::OriginalPort).public_ipv4().drop("public"));
     // Any other DNAT belongs to a port that the engine has published.
     rules.push(RuleBuilder::ipv4().bridge(Out).redirected().accept());
     rules.push(inside().drop("cross_scope"));
@@ -149,7 +153,12 @@ fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     rules
 }
 
-/// Filters traffic to this host from containers and from the mesh.
+/// Matches a packet from outside to one of [`Policy::private_tcp`].
+fn to_private_port(rule: RuleBuilder, port: KeyPart) -> RuleBuilder {
+    rule.not_ours(In).not_loopback(In).protocol(TCP).in_set(&[port], sets::PRIVATE_TCP)
+}
+
+/// Filters traffic to this host from containers and from the mesh, and to its private ports.
 fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     let bridge = || RuleBuilder::ipv4().bridge(In);
     let own = [KeyPart::InName, KeyPart::Address(Destination)];
@@ -188,6 +197,9 @@ fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
             .not_loopback(In)
             .within(Destination, policy.pool)
             .drop("foreign_in"),
+        // These reach a container in the host's network, or Docker's proxy, which serves IPv6.
+        to_private_port(RuleBuilder::ipv4(), KeyPart::Port).public_ipv4().drop("public"),
+        to_private_port(RuleBuilder::ipv6(), KeyPart::Port).public_ipv6().drop("public"),
     ]);
     rules
 }

@@ -4,7 +4,7 @@ use crate::expr::{AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Verdi
 use crate::types::{Chain, ChainKind, Field, Hook, Rule, Ruleset, Set};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 impl fmt::Display for Ruleset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -71,8 +71,7 @@ fn format_expr(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<S
         Expr::Payload { base, offset, len, to } => {
             loaded.insert(to.0, payload_name(*base, *offset, *len));
         }
-        Expr::Ct { key: CtKey::State, to } => _ = loaded.insert(to.0, "ct state".to_owned()),
-        Expr::Ct { key: CtKey::Status, to } => _ = loaded.insert(to.0, "ct status".to_owned()),
+        Expr::Ct { key, to } => _ = loaded.insert(to.0, ct_name(*key).to_owned()),
         Expr::Mask { at, mask } => {
             let name = describe(loaded, at.0);
             let text = format!("{name} & {}", value_text(&name, mask));
@@ -124,10 +123,18 @@ fn meta_name(key: MetaKey) -> &'static str {
     }
 }
 
+fn ct_name(key: CtKey) -> &'static str {
+    match key {
+        CtKey::State => "ct state",
+        CtKey::Status => "ct status",
+        CtKey::OriginalPort => "ct original port",
+    }
+}
+
 fn payload_name(base: HeaderBase, offset: u32, len: u32) -> String {
     match (base, offset, len) {
         (HeaderBase::Network, 0, 2) => "dscp".to_owned(),
-        (HeaderBase::Network, 12, 4) => "source".to_owned(),
+        (HeaderBase::Network, 12, 4) | (HeaderBase::Network, 8, 16) => "source".to_owned(),
         (HeaderBase::Network, 16, 4) => "destination".to_owned(),
         (HeaderBase::Network, 0, 1) => "version and length".to_owned(),
         (HeaderBase::Network, 20, 4) => "option".to_owned(),
@@ -150,6 +157,9 @@ fn value_text(name: &str, value: &[u8]) -> String {
         }
         (Some("source" | "destination" | "client"), &[a, b, c, d]) => {
             Ipv4Addr::new(a, b, c, d).to_string()
+        }
+        (Some("source"), bytes) if let Ok(octets) = <[u8; 16]>::try_from(bytes) => {
+            Ipv6Addr::from(octets).to_string()
         }
         (Some("ct"), &[a, b, c, d]) => format!("{:#x}", u32::from_ne_bytes([a, b, c, d])),
         (Some("family"), [2]) => "IPv4".to_owned(),

@@ -30,13 +30,15 @@ pub enum HeaderBase {
     Transport,
 }
 
-/// The value that a `ct` expression loads: 4 bytes in host byte order.
+/// The value that a `ct` expression loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CtKey {
-    /// The state bit of the packet.
+    /// The state bit of the packet, 4 bytes in host byte order.
     State,
-    /// The status bits of its connection.
+    /// The status bits of its connection, in the same form.
     Status,
+    /// The port to which the client has connected, before any DNAT, 2 bytes in network byte order.
+    OriginalPort,
 }
 
 /// A comparison operator.

@@ -41,6 +41,9 @@ pub struct Policy {
     pub published_tcp: BTreeSet<u16>,
     /// Published UDP ports.
     pub published_udp: BTreeSet<u16>,
+    /// TCP ports that admit only private addresses, and that the ingress does not serve: the engine
+    /// publishes them, or a container in the host's network listens on them.
+    pub private_tcp: BTreeSet<u16>,
     /// Ports of this host, TCP and UDP, that containers may reach.
     pub host_ports: BTreeSet<u16>,
     /// Ports of nodes, TCP and UDP, that containers must not reach.
@@ -90,6 +93,7 @@ impl Policy {
             node_addresses: BTreeSet::new(),
             published_tcp: BTreeSet::new(),
             published_udp: BTreeSet::new(),
+            private_tcp: BTreeSet::new(),
             host_ports: BTreeSet::new(),
             control_ports: BTreeSet::new(),
             block_metadata: false,

@@ -5,7 +5,7 @@ use crate::prefix::Prefix;
 use crate::settings::Options;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, InstanceState, Node, Scope};
-use jaco_model::spec::{PortMode, PortSpec, Protocol};
+use jaco_model::spec::{NetworkMode, PortMode, PortSpec, Protocol};
 use jaco_queries::{LocalAddresses, addresses_by_scope, is_reachable};
 use jaco_state::{State, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,6 +67,7 @@ pub(crate) fn policy(
             .collect(),
         published_tcp: &published(Protocol::Tcp) | &options.ingress_ports,
         published_udp: published(Protocol::Udp),
+        private_tcp: private_ports(state, me),
         host_ports: options.host_ports.clone(),
         control_ports: options.control_ports.clone(),
         block_metadata: options.block_metadata,
@@ -98,6 +99,32 @@ fn published(state: &State, me: &NodeId, protocol: Protocol) -> BTreeSet<u16> {
     let direct =
         local.flat_map(|(_, service)| &service.ports).filter(|port| port.mode == PortMode::Host);
     balanced.chain(direct).filter(is_open).filter_map(|port| port.published).collect()
+}
+
+/// Returns the ports for [`Policy::private_tcp`].
+fn private_ports(state: &State, me: &NodeId) -> BTreeSet<u16> {
+    let mut private = BTreeSet::new();
+    for instance in state.instances_on(me) {
+        let Some(service) = state.spec_of(instance) else { continue };
+        // A port becomes private without a new container, so the current revision counts. The
+        // container's own one still does for a port that the current one has dropped.
+        let current = state.current(&instance.deployment);
+        let current = current.and_then(|record| record.spec.services.get(&instance.service));
+        for own in service.ports.iter().filter(|port| port.protocol == Protocol::Tcp) {
+            let is_same =
+                |port: &&PortSpec| port.published == own.published && port.protocol == own.protocol;
+            let wanted = current.and_then(|current| current.ports.iter().find(is_same));
+            if !wanted.unwrap_or(own).options.is_private {
+                continue;
+            }
+            if service.container.network_mode == NetworkMode::Host {
+                private.insert(own.target);
+            } else if own.mode == PortMode::Host {
+                private.extend(own.published);
+            }
+        }
+    }
+    private
 }
 
 /// Policy entries for containers in several networks. See the fields of [`Policy`].

@@ -3,8 +3,10 @@
 use crate::Prefix;
 use crate::expr::{AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Register, Verdict};
 use crate::types::{Rule, interface_key};
+use ipnet::IpNet;
 use jaco_model::client_address::{self, ClientOption};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
+use jaco_model::private_network;
 
 /// IANA protocol numbers.
 pub(crate) const ICMP: u8 = 1;
@@ -23,9 +25,10 @@ const CT_RELATED: u32 = 4;
 /// `IPS_DST_NAT` of linux/netfilter/nf_conntrack_common.h.
 const CT_STATUS_DNAT: u32 = 1 << 5;
 
-/// Header fields as (header, offset, length): RFC 791, RFC 9293, RFC 768, RFC 792.
+/// Header fields as (header, offset, length): RFC 791, RFC 8200, RFC 9293, RFC 768, RFC 792.
 const SOURCE: (HeaderBase, u32, u32) = (HeaderBase::Network, 12, 4);
 const DESTINATION: (HeaderBase, u32, u32) = (HeaderBase::Network, 16, 4);
+const SOURCE_IPV6: (HeaderBase, u32, u32) = (HeaderBase::Network, 8, 16);
 const DESTINATION_PORT: (HeaderBase, u32, u32) = (HeaderBase::Transport, 2, 2);
 const ICMP_TYPE: (HeaderBase, u32, u32) = (HeaderBase::Transport, 0, 1);
 const TCP_FLAGS: (HeaderBase, u32, u32) = (HeaderBase::Transport, 13, 1);
@@ -65,6 +68,8 @@ pub(crate) enum KeyPart {
     Block(AddressField, u8),
     /// The destination port.
     Port,
+    /// The destination port before any DNAT.
+    OriginalPort,
 }
 
 /// Builds a rule. All matches must hold for its action to run.
@@ -133,6 +138,25 @@ impl RuleBuilder {
     /// Matches if the address is outside `prefix`.
     pub(crate) fn outside(self, end: AddressField, prefix: Prefix) -> RuleBuilder {
         self.address(address_field(end), prefix, Compare::NotEqual)
+    }
+
+    /// Matches an IPv4 packet whose source is in no private network.
+    pub(crate) fn public_ipv4(self) -> RuleBuilder {
+        private_network::NETWORKS.into_iter().fold(self, |rule, network| match network {
+            IpNet::V4(network) => rule.outside(AddressField::Source, network.into()),
+            IpNet::V6(_) => rule,
+        })
+    }
+
+    /// Matches an IPv6 packet whose source is in no private network.
+    pub(crate) fn public_ipv6(self) -> RuleBuilder {
+        private_network::NETWORKS.into_iter().fold(self, |rule, network| match network {
+            IpNet::V4(_) => rule,
+            IpNet::V6(network) => rule
+                .payload(SOURCE_IPV6, FIRST)
+                .with(Expr::Mask { at: FIRST, mask: network.netmask().octets().to_vec() })
+                .compare(Compare::NotEqual, network.network().octets().to_vec()),
+        })
     }
 
     fn address(self, field: (HeaderBase, u32, u32), prefix: Prefix, with: Compare) -> RuleBuilder {
@@ -221,6 +245,7 @@ impl RuleBuilder {
                     self.0.push(Expr::Mask { at, mask: mask.octets().to_vec() });
                 }
                 KeyPart::Port => self = self.payload(DESTINATION_PORT, at),
+                KeyPart::OriginalPort => self.0.push(Expr::Ct { key: CtKey::OriginalPort, to: at }),
             }
         }
 

@@ -14,6 +14,7 @@ pub(crate) const BRIDGE_GW: &str = "bridge_gw";
 pub const PUBLISHED_TCP: &str = "published_tcp";
 /// Name of the set of published UDP ports.
 pub const PUBLISHED_UDP: &str = "published_udp";
+pub(crate) const PRIVATE_TCP: &str = "private_tcp";
 pub(crate) const HOST_PORTS: &str = "host_ports";
 
 pub(crate) const SLOT_TARGETS: &str = "slot_targets";
@@ -97,6 +98,7 @@ pub(crate) fn build(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
         |from: &BTreeSet<u16>| from.iter().map(|port| port.to_be_bytes().to_vec()).collect();
     add(CONTROL_PORTS, &[Field::Port], ports(&policy.control_ports));
     add(HOST_PORTS, &[Field::Port], ports(&policy.host_ports));
+    add(PRIVATE_TCP, &[Field::Port], ports(&policy.private_tcp));
     add(PUBLISHED_TCP, &[Field::Port], ports(&policy.published_tcp));
     add(PUBLISHED_UDP, &[Field::Port], ports(&policy.published_udp));
     sets

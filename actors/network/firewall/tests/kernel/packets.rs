@@ -1,13 +1,14 @@
 //! Tests that send real packets and check the verdicts and drop reasons.
 
 use crate::fixture::policy;
-use crate::namespace::nft;
+use crate::namespace::{TIMEOUT, nft};
 use crate::shell::TestShell;
 use crate::sync_driver::SyncDriver;
 use crate::topology::{Topology, echo};
+use jaco_firewall::drop_counters;
 use jaco_firewall_core::{FlowFilter, ruleset};
 use nix::sys::socket::{getsockopt, sockopt::TcpMaxSeg};
-use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 const A: &str = "10.81.0.2";
@@ -75,6 +76,44 @@ fn packets_go_where_the_policy_says() {
             [reason.to_owned()],
             "{source} to {to}"
         );
+    }
+}
+
+#[test]
+fn a_private_port_admits_only_private_addresses() {
+    let topology = Topology::new();
+    let Topology { host, a, outside, .. } = &topology;
+    // A client takes its source address from the network of the address that it connects to.
+    for (network, suffix) in
+        [("203.0.113.", "/24"), ("2001:db8::", "/64 nodad"), ("fd00::", "/64 nodad")]
+    {
+        host.ip(&format!("address add {network}1{suffix} dev eth0"));
+        outside.ip(&format!("address add {network}9{suffix} dev eth0"));
+    }
+    let _container = a.run(|| TcpListener::bind("0.0.0.0:5432").unwrap());
+    let _docker_proxy = host.run(|| TcpListener::bind("[::]:15432").unwrap());
+    let _host_network = host.run(|| TcpListener::bind("0.0.0.0:6379").unwrap());
+    host.run(|| {
+        // As Docker publishes one port of a container twice.
+        nft("add table ip engine");
+        nft("add chain ip engine pre { type nat hook prerouting priority -100; }");
+        nft("add rule ip engine pre tcp dport { 15432, 25432 } dnat to 10.81.0.2:5432");
+        let mut policy = policy();
+        policy.private_tcp = [6379, 15432].into();
+        SyncDriver::new().write(&ruleset(&policy)).unwrap();
+    });
+    let connects = |to: &str, limit| {
+        let to: SocketAddr = to.parse().unwrap();
+        outside.run(move || TcpStream::connect_timeout(&to, limit).is_ok())
+    };
+    for to in ["192.168.7.1:15432", "[fd00::1]:15432", "192.168.7.1:6379", "203.0.113.1:25432"] {
+        assert!(connects(to, TIMEOUT), "{to}");
+    }
+    for to in ["203.0.113.1:15432", "[2001:db8::1]:15432", "203.0.113.1:6379"] {
+        let dropped = || host.run(|| drop_counters().unwrap()["public"].packets);
+        let before = dropped();
+        assert!(!connects(to, Duration::from_millis(1_500)), "{to}");
+        assert!(dropped() > before, "{to}");
     }
 }
 

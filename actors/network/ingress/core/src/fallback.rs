@@ -6,8 +6,8 @@
 
 use crate::listeners::{ListenKey, ListenKind};
 use crate::table::{PortTarget, Route, RouteConfig, Table, VirtualHost};
-use jaco_model::Millis;
 use jaco_model::spec::{PortSpec, Protocol, RouteOptions, RouteTarget, TlsMode, UpstreamProtocol};
+use jaco_model::{Millis, private_network};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
@@ -54,6 +54,9 @@ impl VirtualHost {
         let mut options = RouteOptions::default();
         options.timeouts.response = Millis(0);
         options.timeouts.read = options.timeouts.stream_idle;
+        if port.options.is_private {
+            options.ip_allow = private_network::NETWORKS.to_vec();
+        }
         let target = RouteTarget {
             service: port.service.clone(),
             port: port.port,

@@ -8,6 +8,7 @@ use crate::request::canonical_route_path;
 use crate::route_watch::ProbeMode;
 use crate::routes::HostRoutes;
 use jaco_model::client_address::ClientOption;
+use jaco_model::private_network;
 use jaco_model::spec::{
     EntryAddress, PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode, UpstreamProtocol,
 };
@@ -234,6 +235,11 @@ pub struct PortTarget {
 }
 
 impl PortTarget {
+    /// Returns false for a client from the internet at a private port.
+    pub fn admits(&self, client: IpAddr) -> bool {
+        !self.options.is_private || private_network::is_private(client)
+    }
+
     /// Returns the IPv4 option that passes a client's address to `endpoint`. It is empty if the
     /// replica is to see the node's address.
     pub fn client_option(&self, client: IpAddr, endpoint: &Endpoint) -> Vec<u8> {

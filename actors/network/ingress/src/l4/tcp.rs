@@ -104,6 +104,12 @@ async fn proxy_connection(
     let ConnectionAddrs { client: peer, local } = addrs;
     let counters = listener.counters.clone();
 
+    // Before the wait, whose places are limited.
+    if listener.target().is_some_and(|(target, _)| !target.admits(peer.ip())) {
+        add(&counters.refused, 1);
+        listener.log_drop("the port of a database admits only private addresses");
+        return reset(&client);
+    }
     hold_while(|| listener.target().is_some_and(|(_, service)| service.awaits_successor)).await;
     let Some((target, service)) = listener.target() else {
         add(&counters.no_upstream, 1);

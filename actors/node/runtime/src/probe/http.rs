@@ -45,9 +45,12 @@ async fn send(
 fn request(probe: &HttpProbe) -> Result<Request<Empty<Bytes>>, hyper::http::Error> {
     let mut request = Request::builder()
         .uri(&probe.path)
-        .header(HOST, &probe.host)
         .header(USER_AGENT, "jaco-probe")
         .header(CONNECTION, "close");
+    // A server must answer 400 to a request with two of them (RFC 9112, 3.2).
+    if !probe.headers.keys().any(|name| name.eq_ignore_ascii_case(HOST.as_str())) {
+        request = request.header(HOST, &probe.host);
+    }
     for (name, value) in &probe.headers {
         request = request.header(name, value);
     }

@@ -11,6 +11,7 @@ mod depends_on;
 pub(crate) mod deploy_section;
 mod healthcheck;
 mod probe;
+pub(crate) mod probe_host;
 pub(crate) mod resolve_service;
 mod resources;
 pub(crate) mod secrets_configs;

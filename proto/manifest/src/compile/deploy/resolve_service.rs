@@ -10,11 +10,10 @@ use crate::compile::jobs::job;
 use crate::compile::traffic::networks;
 use jaco_model::spec::{
     FailureAction, Mount, MountKind, NetworkAttachment, NetworkMode, NetworkSpec, NodeLossAction,
-    NodeLossPolicy, Placement, PlacementPolicy, PortMode, ProbeCheck, ProbeSpec, RestartCondition,
-    RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy, VolumeSpec,
-    default_start_limit,
+    NodeLossPolicy, Placement, PlacementPolicy, PortMode, RestartCondition, RestartPolicy,
+    ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy, VolumeSpec, default_start_limit,
 };
-use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Millis};
 use std::collections::BTreeMap;
 
 const DRAIN_TIMEOUT: Millis = Millis::secs(30);
@@ -59,7 +58,7 @@ pub(crate) fn resolve(
     let mut container = draft.container.clone();
     container.mounts = mounts;
     container.networks = attachments(cx, draft, declarations);
-    let probe = options.probe.as_ref().map(|probe| with_default_host(probe, &draft.name));
+    let probe = options.probe.clone();
     let update = policy(draft, &draft.deploy.update, &traits, FailureAction::Rollback);
     let rollback = policy(draft, &draft.deploy.rollback, &traits, FailureAction::Pause);
     check_orders(cx, draft, &traits);
@@ -340,19 +339,6 @@ fn check_orders(cx: &mut Context, draft: &Draft, traits: &ServiceTraits) {
             cx.fail(&order.location, Reason::Conflict, message);
         }
     }
-}
-
-/// Defaults the `Host` header of HTTP probes to the service name.
-fn with_default_host(probe: &ProbeSpec, service: &ServiceName) -> ProbeSpec {
-    let mut probe = probe.clone();
-    for probe in [&mut probe.readiness, &mut probe.liveness].into_iter().flatten() {
-        if let ProbeCheck::Http(http) = &mut probe.check
-            && http.host.is_empty()
-        {
-            http.host = service.as_str().to_owned();
-        }
-    }
-    probe
 }
 
 fn attachments(

@@ -1,6 +1,7 @@
 //! The ways to a service: networks, ports, routes and their DNS providers, and the labels of other
 //! proxies.
 
+pub(crate) mod database_ports;
 pub(crate) mod dns_providers;
 mod domain;
 pub(crate) mod networks;

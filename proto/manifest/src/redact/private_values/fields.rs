@@ -42,6 +42,10 @@ pub(super) fn collect(service: &ServiceSpec, deployment: &DeploymentSpec) -> Col
     for name in deployment.services.keys().chain([name]) {
         values.show(name.as_str());
     }
+    // A probe sends one of these as its host, and a program that rejects it quotes it.
+    for route in &deployment.routes {
+        values.show(&route.domain);
+    }
     values.add_map(labels);
     add_container(&mut values, container);
     if let Some(probes) = probe {

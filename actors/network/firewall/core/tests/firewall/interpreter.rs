@@ -86,7 +86,7 @@ fn eval_rule(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict
                 let len = *len as usize;
                 put(&mut registers, to.0, bytes.get(from..from + len)?);
             }
-            Expr::Ct { key, to } => put(&mut registers, to.0, &ct(packet, *key).to_ne_bytes()),
+            Expr::Ct { key, to } => put(&mut registers, to.0, &ct(packet, *key)),
             Expr::Mask { at, mask } => {
                 let from = usize::from(at.0) * 4;
                 registers[from..].iter_mut().zip(mask).for_each(|(byte, mask)| *byte &= mask);
@@ -149,18 +149,16 @@ fn header(packet: &Packet, base: HeaderBase) -> Vec<u8> {
     }
 }
 
-fn ct(packet: &Packet, key: CtKey) -> u32 {
-    match (key, packet.ct) {
-        (CtKey::Status, _) => {
-            if packet.redirected {
-                32
-            } else {
-                0
-            }
-        }
+fn ct(packet: &Packet, key: CtKey) -> Vec<u8> {
+    let bits: u32 = match (key, packet.ct) {
+        // In the packets of these tests, DNAT has changed only the address.
+        (CtKey::OriginalPort, _) => return packet.port.to_be_bytes().to_vec(),
+        (CtKey::Status, _) if packet.redirected => 32,
+        (CtKey::Status, _) => 0,
         (CtKey::State, Ct::Invalid) => 1,
         (CtKey::State, Ct::Established) => 2,
         (CtKey::State, Ct::Related) => 4,
         (CtKey::State, Ct::New) => 8,
-    }
+    };
+    bits.to_ne_bytes().to_vec()
 }

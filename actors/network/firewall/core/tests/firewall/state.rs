@@ -194,6 +194,28 @@ fn ports_that_are_published_at_the_nodes_address_are_open_to_containers() {
     assert_eq!(table.open_ports(), [[].into(), [8080, 8082].into(), [8081].into()]);
 }
 
+#[test]
+fn a_port_of_the_engine_becomes_private_without_a_new_container() {
+    let with_ports = |is_private| {
+        let Command::Apply(mut apply) = apply_command() else { panic!("not an apply") };
+        for (published, mode) in [(15432, PortMode::Host), (25432, PortMode::Ingress)] {
+            let mut port = PortSpec { mode, ..fixtures::port(5432, Some(published)) };
+            port.options.is_private = is_private;
+            apply.spec.services.values_mut().for_each(|service| service.ports.push(port.clone()));
+        }
+        Command::Apply(apply)
+    };
+    let mut state = state(vec![init(Some(Ipam::default())), with_ports(false), place()]);
+    assert!(policy_of(state.clone()).unwrap().private_tcp.is_empty());
+    let hashes = state.current(&"shop".into()).unwrap().hashes.clone();
+
+    Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::PRIVATE_PORTS;
+    let envelope = fixtures::envelope(4, fixtures::START + 4, "local", with_ports(true));
+    jaco_state::apply(&mut state, 4, &envelope).result.unwrap();
+    assert_eq!(state.current(&"shop".into()).unwrap().hashes, hashes);
+    assert_eq!(policy_of(state).unwrap().private_tcp, [15432].into());
+}
+
 /// Returns a state whose only instance ran on `node`, and the state after it has ended as `end`.
 fn before_and_after(node: &str, end: InstanceState) -> [State; 2] {
     let mut before = state(vec![init(Some(Ipam::default())), apply_command(), place()]);
