@@ -131,7 +131,7 @@ fn versions_roll_and_come_back(c: &Cluster) -> Result<()> {
     ensure!(c.node(2).ok(&["secret", "rotate", "api-token", &value])?["version"] == 2);
     sees("twotwokept")?;
     c.node(2).ok(&["rollback", "files", "--to", "1"])?;
-    sees("oneonekept")?;
+    sees("onetwokept")?;
     ensure!(find(c, "files/other")? == other, "it mounts nothing that changed");
 
     ensure!(c.node(0).fails(1, &["secret", "rm", "api-token", "--yes"])?["code"] == "in_use");
