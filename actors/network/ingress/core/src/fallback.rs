@@ -84,3 +84,35 @@ impl VirtualHost {
 fn vhost_name(key: ListenKey) -> String {
     format!("*@{}", key.address)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::header_values::is_ip_allowed;
+    use jaco_model::spec::PortOptions;
+
+    #[test]
+    fn a_private_port_80_admits_the_same_clients_as_any_other_port() {
+        let key = ListenKey { kind: TCP, address: (Ipv4Addr::UNSPECIFIED, PortSpec::HTTP).into() };
+        for (is_private, client, wanted) in [
+            (true, "192.168.0.9", true),
+            (true, "fd00::9", true),
+            (true, "203.0.113.9", false),
+            (true, "2001:db8::9", false),
+            (false, "203.0.113.9", true),
+        ] {
+            let target = PortTarget {
+                deployment: "shop".into(),
+                service: "db".into(),
+                port: 5984,
+                options: PortOptions { is_private, ..PortOptions::default() },
+                shows_client: true,
+            };
+            let client = client.parse().unwrap();
+            let host = VirtualHost::of_fallback(key, &target).unwrap();
+            let options = &host.routes.iter().next().unwrap().spec.options;
+            assert_eq!(is_ip_allowed(&options.ip_allow, &[], client), wanted, "{client}");
+            assert_eq!(target.admits(client), wanted, "{client}");
+        }
+    }
+}

@@ -4,7 +4,8 @@ use crate::testing::TestDaemon;
 use crate::tests::Server;
 use jaco_endpoints::view::{AppliedView, ApplyRequest, DocumentsRequest, RollbackRequest};
 use jaco_endpoints::{Apply, PlanRollback, Rollback};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
+use std::sync::Arc;
 
 const SSO: &str = "{services: {auth: {image: auth, networks: [auth]}}, \
                    networks: {auth: {x-jaco: {shared: true}}}}";
@@ -88,4 +89,54 @@ async fn a_rollback_that_closes_an_auth_service_names_only_routes_that_the_calle
         let expected = format!("{route} gets 503: it can no longer ask its auth service sso/auth");
         assert_eq!(messages, [expected]);
     }
+}
+
+fn database(image: &str, port: &str) -> Apply {
+    apply("wiki", &format!("services: {{db: {{image: {image}, ports: ['{port}']}}}}"), false)
+}
+
+#[actix_web::test]
+async fn a_rollback_asks_before_it_brings_back_a_password_or_opens_a_port() {
+    let password = |hash| format!(", basic_auth: {{users: {{ann: '{{SHA}}{hash}'}}}}");
+    let leaked = password("qUqP5cyxm6YcTAhz05Hph5gvu9M=");
+    let renewed = password("W6ph5Mm5Pz8GgiULbPgzG37mj9g=");
+    for (earlier, later, loosened) in [
+        (
+            wiki("web", &leaked, false),
+            wiki("web", &renewed, false),
+            "basic_auth of wiki.example.com",
+        ),
+        (
+            database("redis", "0.0.0.0:6379:6379"),
+            database("redis", "6379:6379"),
+            "restriction of port 6379 of db",
+        ),
+    ] {
+        let socket = Server::of(TestDaemon::member_of(&["a"]));
+        socket.call(earlier).await.unwrap();
+        socket.call(later).await.unwrap();
+        let fault = socket.call(rollback(None, false)).await.unwrap_err();
+        assert_eq!(fault.message, format!("the rollback loosens {loosened}"));
+        assert_eq!(socket.call(rollback(None, true)).await.unwrap().restored_revision, Some(1));
+    }
+}
+
+#[actix_web::test]
+async fn a_private_port_is_opened_by_an_address_and_not_by_another_image() {
+    let socket = Server::of(TestDaemon::member_of(&["a"]));
+    socket.call(database("redis", "6379:6379")).await.unwrap();
+    let fault = socket.call(database("my-cache", "6379:6379")).await.unwrap_err();
+    assert_eq!(fault.message, "port 6379 was private, and is opened to the internet");
+    socket.call(database("my-cache", "0.0.0.0:6379:6379")).await.unwrap();
+}
+
+#[actix_web::test]
+async fn a_cluster_that_cannot_make_a_port_private_says_so() {
+    let socket = Server::of(TestDaemon::member_of(&["a"]));
+    socket.daemon.change(|state| {
+        Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = level::PRIVATE_PORTS - 1;
+    });
+    let warnings = socket.call(database("redis", "6379:6379")).await.unwrap().warnings;
+    let notice = warnings.iter().find(|warning| warning.code == ErrorCode::VersionSkew).unwrap();
+    assert!(notice.is_notice() && notice.message.contains("port 6379 stays open"), "{notice:?}");
 }
