@@ -30,7 +30,7 @@ with_input_flags! {
         /// you have edited (default: always)
         #[argh(option, arg_name = "WHEN", default = "String::from(\"always\")")]
         resolve_image: String,
-        /// plan for `jaco apply --pull`
+        /// plan for an apply with this flag: always or missing
         #[argh(option, arg_name = "WHEN")]
         pull: Option<String>,
         /// plan as if this node were gone; may be repeated

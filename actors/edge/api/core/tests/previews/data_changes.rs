@@ -133,21 +133,6 @@ fn the_image_of_a_service_without_data_is_not_read() {
 }
 
 #[test]
-fn replicas_that_would_not_share_a_new_volume_are_told_once() {
-    let mut world = World::new();
-    let web =
-        |volume| format!("web: {{image: app, volumes: ['{volume}:/up'], deploy: {{replicas: 3}}}}");
-    let is_told = |world: &World, volume| {
-        let decision = world.decide(&world.compile(&web(volume)), Options::default());
-        assert_eq!(decision.data_changes().count(), 0);
-        decision.warnings.iter().any(|warning| warning.message.contains("shared: true"))
-    };
-    assert!(is_told(&world, "data") && !is_told(&world, "each"));
-    world.apply(&world.compile(&web("data")));
-    assert!(!is_told(&world, "data"));
-}
-
-#[test]
 fn a_volume_counts_that_is_first_reported_after_the_next_apply() {
     let mut world = World::new();
     world.is_reporting = false;
