@@ -156,6 +156,11 @@ fn a_rule_stays_with_its_requests_when_the_routes_are_divided_differently() {
         ("a.test web", "a.test web, a.test/admin api users=ann:1", admin),
         ("a.test web", "a.test web, a.test/.git 403", "a.test web, a.test/.git 403"),
         ("a.test web", webhook, webhook),
+        (
+            "*.test/x web",
+            "a.test web users=ann:1",
+            "*.test/x web users=ann:1, a.test/x web users=ann:1",
+        ),
         ("a.test web", "a.test web, a.test/new api, b.test api users=ann:1", "a.test web"),
         ("a.test web", "b.test web users=ann:1", "a.test web users=ann:1"),
         ("a.test web", "b.test web", "a.test web"),

@@ -15,13 +15,17 @@ pub(super) fn restrict(spec: &mut DeploymentSpec, later: &DeploymentSpec) {
     // A wildcard of `later` may serve a domain that has routes of its own in `spec`.
     let mut later = later.clone();
     for route in &spec.routes {
-        separate_domain(&mut later, &route.domain);
+        later.routes.extend(wildcard_copies(&later, &route.domain));
     }
     let later = &later;
     for route in &later.routes {
+        let copies = wildcard_copies(spec, &route.domain);
+        if copies.iter().any(|copy| restricted(copy, spec, later) != *copy) {
+            spec.routes.extend(copies);
+        }
         if is_stricter(route, later, spec) || is_exception(route, spec, later) {
-            separate_domain(spec, &route.domain);
-            separate_path(spec, route, later);
+            spec.routes.extend(wildcard_copies(spec, &route.domain));
+            separate_path(spec, route);
         }
     }
     spec.routes = spec.routes.iter().map(|route| restricted(route, spec, later)).collect();
@@ -59,23 +63,24 @@ fn counterparts<'a>(
     paths.filter_map(|path| route_for(other, &route.domain, &path))
 }
 
-/// Gives a domain its own copies of the wildcard's routes that serve it. All of them are needed,
-/// because a domain with one route of its own uses none of the wildcard's.
-fn separate_domain(spec: &mut DeploymentSpec, domain: &str) {
+/// Returns a copy for `domain` of each route of the wildcard that serves it. A domain needs all or none
+/// of them, because with one route of its own it uses none of the wildcard's.
+fn wildcard_copies(spec: &DeploymentSpec, domain: &str) -> Vec<RouteSpec> {
     let serving = own_routes_of_host(spec, domain).into_iter().map(|(_, route)| route);
     let wildcards = serving.filter(|route| route.domain != domain);
     let copy = |route: &RouteSpec| RouteSpec { domain: domain.to_owned(), ..route.clone() };
-    let copies = Vec::from_iter(wildcards.map(copy));
-    spec.routes.extend(copies);
+    wildcards.map(copy).collect()
 }
 
-/// Makes sure that one route of `spec` takes all requests of `part`, which is a route of `later`, and
+/// Makes sure that one route of `spec` takes all requests of `part`, which is a later route, and
 /// no others if possible.
-fn separate_path(spec: &mut DeploymentSpec, part: &RouteSpec, later: &DeploymentSpec) {
+fn separate_path(spec: &mut DeploymentSpec, part: &RouteSpec) {
     if let Some(index) = spec.routes.iter().position(|route| route.has_address_of(part)) {
         // A domain has only one route for a path. It must match as much as `part`, and so needs the
         // rules of the routes from which it takes requests.
-        let mut same = counterparts(part, later, spec)
+        let takers = part.sample_paths().filter_map(|path| route_for(spec, &part.domain, &path));
+        let mut same = takers
+            .filter(|other| other.path.len() < part.path.len())
             .fold(spec.routes[index].clone(), |same, other| restricted_by(&same, other));
         same.options.matches_characters |= part.options.matches_characters;
         same.options.matches_exactly &= part.options.matches_exactly;
