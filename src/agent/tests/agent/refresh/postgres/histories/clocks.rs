@@ -66,8 +66,10 @@ fn a_backup_that_has_later_commits_is_cut_unless_it_is_the_full_one() {
 #[test]
 fn a_prepared_transaction_is_there_from_its_prepare_to_its_rollback() {
     let site = Site::new(Version::Debian, "");
+    // A lock on `t` would keep the check of its index waiting.
+    site.server.sql(&["CREATE TABLE orders (id int)"]);
     site.back_up();
-    site.server.sql(&["BEGIN", "INSERT INTO t VALUES (2)", "PREPARE TRANSACTION 'order'"]);
+    site.server.sql(&["BEGIN", "INSERT INTO orders VALUES (2)", "PREPARE TRANSACTION 'order'"]);
     let prepared = WallMs(now().0 + 1);
     site.server.sql(&["SELECT pg_sleep(0.01)", "ROLLBACK PREPARED 'order'"]);
     let rolled_back = WallMs(now().0 + 1);
