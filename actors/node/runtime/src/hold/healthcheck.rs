@@ -32,7 +32,7 @@ impl Engine {
         let Some(response) = self.find_container(container).await? else { return Ok(None) };
         let Some(probe) = response.config.as_ref().and_then(healthcheck) else { return Ok(None) };
         let facts = container_facts(response);
-        if !facts.running || facts.paused || facts.health != Health::Suspended {
+        if !facts.running || facts.paused || !is_undecided(facts.health, facts.failing_streak) {
             return Ok(None);
         }
         let started_at = facts.started_at_ms.map(WallMs);
@@ -46,4 +46,10 @@ impl DriverHandle {
         let Probe { check: command, timeout, .. } = check.probe.clone();
         self.probe(command, timeout, &check.container).await.is_ok()
     }
+}
+
+/// With `retries: 1`, the engine decides by one failure. The runtime core excuses that one after a hold,
+/// which may have cut the check short. So pauses must leave the engine time for a second.
+fn is_undecided(health: Health, failing_streak: u32) -> bool {
+    health == Health::Suspended || (health == Health::Unhealthy && failing_streak < 2)
 }

@@ -10,14 +10,15 @@ use serde_json::{Value, json};
 
 const PORT: u16 = 18_080;
 
-/// The next frequent backup finds the failure within a minute, and Docker then needs its interval.
-const NOTICED_WITHIN: Duration = Duration::from_secs(240);
+/// A scheduled backup pauses once more within a minute. Docker then needs two runs of the check, and the
+/// daemon inspects the container within a third interval.
+const NOTICED_WITHIN: Duration = Duration::from_mins(6);
 
 #[test]
 fn frequent_backups_do_not_hide_a_sick_service() -> Result<()> {
     with_node("sick-frequent", |node| {
         let backup = json!({ "to": "offsite", "every": "1m" });
-        fall_sick_between_pauses(node, &backup, "75s")?;
+        fall_sick_between_pauses(node, &backup, 1)?;
         while_writing(node, "the reason for the missing backups", || {
             let reason = "none is made now: the next pause waits for the healthcheck of web";
             Ok(node.jaco(&["status"])?.stdout.contains(reason))
@@ -29,13 +30,13 @@ fn frequent_backups_do_not_hide_a_sick_service() -> Result<()> {
 #[test]
 fn a_dense_schedule_of_backups_does_not_hide_a_sick_service() -> Result<()> {
     with_node("sick-schedule", |node| {
-        let backup = json!({ "to": "offsite", "schedule": "*/5 * * * * *" });
-        fall_sick_between_pauses(node, &backup, "30s")?;
+        let backup = json!({ "to": "offsite", "schedule": "* * * * *" });
+        fall_sick_between_pauses(node, &backup, 2)?;
         await_notice(node)
     })
 }
 
-fn fall_sick_between_pauses(node: &Node, backup: &Value, interval: &str) -> Result<()> {
+fn fall_sick_between_pauses(node: &Node, backup: &Value, retries: u32) -> Result<()> {
     let target = node.host().data_dir().join("target");
     fs::create_dir(&target)?;
     let url = format!("dir://{}{}", node.name(), target.display());
@@ -43,7 +44,7 @@ fn fall_sick_between_pauses(node: &Node, backup: &Value, interval: &str) -> Resu
     let web = checked(json!({
         "ports": [format!("{PORT}:8080")],
         "volumes": ["data:/data"],
-        "healthcheck": { "interval": interval, "retries": 1 },
+        "healthcheck": { "interval": "75s", "retries": retries },
         "x-jaco": { "backup": backup },
     }));
     node.deploy("shop", json!({ "services": { "web": web }, "volumes": { "data": {} } }))?;
