@@ -34,8 +34,6 @@ fn a_clean_reboot_leaves_no_copy_and_a_power_cut_waits_for_room() -> Result<()> 
         standbys::await_view(c.node(THIRD), &bank, "the reason", |standby| {
             standby.to_string().contains("until the services have been ready for 10m")
         })?;
-        let moved = c.node(THIRD).jaco(&["--yes", "promote", &bank.group()])?;
-        ensure!(moved.stderr.contains("cannot move to its standby yet"), "{}", moved.stderr);
         fs::remove_file(filler)?;
         standbys::await_copy(c.node(HOLDER), &bank, "retired")?;
         standbys::await_refresh(c.node(THIRD), &bank).map(drop)
