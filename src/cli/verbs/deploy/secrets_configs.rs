@@ -37,7 +37,7 @@ pub(crate) struct Create {
     /// take the value from this environment variable
     #[argh(option, arg_name = "VARIABLE")]
     from_env: Option<String>,
-    /// let only this deployment use it, and delete it together with the deployment
+    /// let only this deployment use it, and delete it together with its data
     #[argh(option, arg_name = "NAME")]
     deployment: Option<String>,
     /// add this label; may be repeated
