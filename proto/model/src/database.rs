@@ -43,6 +43,9 @@ impl Database {
             "mariadb" | "mysql" | "mysql-server" | "percona" | "percona-server" => {
                 Some(Database::MySql)
             }
+            // `jaco_postgres` lists only the images from whose tags it reads a version.
+            "citus" | "paradedb" | "pgautoupgrade" | "pgvecto-rs" | "timescaledb-ha"
+            | "vchord-postgres" => Some(Database::Postgres),
             "keydb" | "redis" | "redis-stack" | "redis-stack-server" | "valkey" => {
                 Some(Database::Redis)
             }
@@ -203,6 +206,8 @@ mod tests {
             ("registry.example.com:5000/mariadb", Some(Database::MySql)),
             ("bitnami/mongodb:8.0", Some(Database::MongoDb)),
             ("valkey/valkey:8-alpine", Some(Database::Redis)),
+            ("tensorchord/pgvecto-rs:pg14-v0.2.0", Some(Database::Postgres)),
+            ("timescale/timescaledb-ha:pg17", Some(Database::Postgres)),
             ("mongo-express", None),
             ("postgres/shop:1", None),
             ("shop:postgres", None),
