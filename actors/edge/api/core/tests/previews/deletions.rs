@@ -6,6 +6,7 @@ use jaco_model::command::{Command, ResourceChange};
 use jaco_model::entity::{Credential, CredentialKey, ObjectKey};
 use jaco_model::spec::ObjectKind;
 use jaco_model::{ErrorCode, Millis, WallMs};
+use jaco_state::UnusedAnonymous;
 use std::collections::BTreeMap;
 
 const SITE: &str = "app: {image: app}, cache: {image: 'redis:7'}, db: {image: 'postgres:15'}";
@@ -154,4 +155,29 @@ fn the_deletion_says_what_stays() {
     assert_eq!(notices(SITE), expected);
     let without_data = ["shop has no data, so JACO deletes secret password with it"];
     assert_eq!(notices("app: {image: app}"), without_data);
+}
+
+#[test]
+fn the_anonymous_volume_that_a_named_one_replaces_stays_listed() {
+    let unused = |world: &World| {
+        Vec::from_iter(world.state.unused_anonymous().iter().map(UnusedAnonymous::name))
+    };
+    let anonymous = "db: {image: 'postgres:15'}";
+    let named = "db: {image: 'postgres:15', volumes: ['data:/var/lib/postgresql/data']}";
+    for is_deleted_first in [true, false] {
+        let mut world = World::crowded(anonymous);
+        if is_deleted_first {
+            world.delete(false);
+        }
+        world.apply(&world.compile(named));
+        assert_eq!(world.nodes_of("db"), ["a"]);
+        world.pass_days(8);
+        assert_eq!(unused(&world), ["jaco_shop-db-0_*"]);
+        world.delete(false);
+        world.pass_days(8);
+        assert_eq!(unused(&world), ["jaco_shop-db-0_*"]);
+        world.apply(&world.compile(anonymous));
+        assert_eq!(world.nodes_of("db"), ["a"]);
+        assert_eq!(unused(&world), [""; 0]);
+    }
 }

@@ -7,6 +7,7 @@ use super::former_homes;
 use crate::apply::Tx;
 use crate::apply::deploy::schedule::stale;
 use crate::{DeletedDeployment, State, UnusedAnonymous};
+use jaco_model::database::Database;
 use jaco_model::entity::{Deployment, Replica, RetiredService, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::DeploymentSpec;
@@ -16,13 +17,20 @@ use std::collections::BTreeMap;
 type RetiredServices = BTreeMap<ServiceName, RetiredService>;
 
 /// Returns the retired services of a deployment whose next revision has `spec`. A first revision has
-/// those of a deleted deployment of its name.
+/// those of a deleted deployment of its name. A database that gives up its anonymous volumes, as for
+/// a named one, is retired too.
 pub(in crate::apply) fn after_revision(
     state: &State,
     spec: &DeploymentSpec,
     now: WallMs,
 ) -> RetiredServices {
-    retire(state, &spec.name, now, |service| !spec.services.contains_key(service))
+    let is_leaving = |service: &ServiceName| {
+        spec.services.get(service).is_none_or(|next| {
+            state.has_anonymous_database(&spec.name, service)
+                && !Database::uses_anonymous_volumes(&next.container)
+        })
+    };
+    retire(state, &spec.name, now, is_leaving)
 }
 
 /// Returns the retired services of a deployment that is deleted without its volumes.
@@ -92,6 +100,10 @@ pub(super) fn after_switch(
     slot: &Slot,
     node: &NodeId,
 ) {
+    // A switch takes along only the volumes that are mounted.
+    if state.has_left_database(name, service) {
+        return;
+    }
     change(state, name, |retired| {
         if let Some(database) = retired.get_mut(service).filter(|retired| retired.is_database)
             && let Some(home) = database.homes.get_mut(&replica_in(name, service, slot))
@@ -113,7 +125,8 @@ pub(in crate::apply) fn returning(state: &State, spec: &DeploymentSpec) -> Vec<S
 }
 
 /// Returns the node on which a new replica has retired volumes. From then on, the replica's own
-/// record says where they are. Only a database waits for a node that was removed.
+/// record says where they are. Only a database waits for a node that was removed. One that mounts
+/// other data now is not tied to these volumes, which stay retired.
 pub(in crate::apply) fn take_home(
     state: &mut State,
     name: &DeploymentName,
@@ -121,6 +134,9 @@ pub(in crate::apply) fn take_home(
     replica: &ReplicaId,
 ) -> Option<NodeId> {
     let home = state.retired_service(name, service)?.homes.get(replica)?.clone();
+    if state.has_left_database(name, service) {
+        return None;
+    }
     forget_home(state, name, service, replica);
     if state.nodes.contains_key(&home) || state.has_anonymous_database(name, service) {
         return Some(home);

@@ -12,7 +12,7 @@ use jaco_model::entity::{Replica, RetiredService, VolumeCopy};
 use jaco_model::{DeploymentName, NodeId, ReplicaId, ServiceName, WallMs, level, name};
 use std::collections::BTreeMap;
 
-/// The anonymous volumes of a replica that is gone, or that cannot reach them.
+/// The anonymous volumes of a replica that is gone, cannot reach them, or mounts other data instead.
 #[derive(Clone, Copy, Debug)]
 pub struct UnusedAnonymous<'a> {
     pub deployment: &'a DeploymentName,
@@ -91,6 +91,12 @@ impl State {
             && Database::uses_anonymous_volumes(&spec.container)
     }
 
+    /// Returns true if a retired database has volumes that its service, as it is now, does not use.
+    pub(crate) fn has_left_database(&self, name: &DeploymentName, service: &ServiceName) -> bool {
+        self.retired_service(name, service).is_some_and(|retired| retired.is_database)
+            && !self.has_anonymous_database(name, service)
+    }
+
     /// Returns the only node on which a slot of such a service may run. It may be a removed one.
     pub fn database_home(
         &self,
@@ -128,7 +134,8 @@ impl State {
         self.returned_node(node).map_or(node, |returned| &returned.id)
     }
 
-    /// Returns the volumes of retired replicas, and those of databases on removed nodes.
+    /// Returns the volumes of retired replicas, and those of databases that are on removed nodes or no
+    /// longer mounted.
     pub fn unused_anonymous(&self) -> Vec<UnusedAnonymous<'_>> {
         let mut unused = Vec::new();
         for (deployment, service, retired) in self.retired_services() {
@@ -137,7 +144,10 @@ impl State {
             for (replica, home) in &retired.homes {
                 let node = self.returned_or_same(home);
                 let is_lost = !self.nodes.contains_key(node);
-                if !self.replicas.contains_key(replica) && (retired.is_database || !is_lost) {
+                let is_unused = !self.replicas.contains_key(replica)
+                    || (retired.is_database
+                        && self.database_home(deployment, service, replica) != Some(node));
+                if is_unused && (retired.is_database || !is_lost) {
                     unused.push(UnusedAnonymous {
                         deployment,
                         service,

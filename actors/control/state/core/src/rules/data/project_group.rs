@@ -14,7 +14,10 @@ use crate::State;
 use jaco_model::data::{
     self, DataSource, declared_parts, keeps_anonymous_volumes, parts_of, project_members,
 };
-use jaco_model::entity::{Desired, GroupKey, GroupOwner, Instance, Part, Replica, Slot};
+use jaco_model::database::Database;
+use jaco_model::entity::{
+    Desired, GroupKey, GroupOwner, Instance, Part, Replica, RetiredService, Slot,
+};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec, StandbySpec};
 use jaco_model::template::Task;
@@ -280,7 +283,11 @@ impl State {
         let home = match self.replicas.get(&id) {
             Some(replica) => self.data_home(replica),
             None => {
-                self.retired_service(&spec.name, &service.name).and_then(|old| old.homes.get(&id))
+                let is_used = |old: &&RetiredService| {
+                    !old.is_database || Database::uses_anonymous_volumes(&service.container)
+                };
+                let retired = self.retired_service(&spec.name, &service.name);
+                retired.filter(is_used).and_then(|old| old.homes.get(&id))
             }
         };
         let is_known = |source: &DataSource| {
