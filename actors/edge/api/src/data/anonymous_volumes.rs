@@ -7,8 +7,31 @@ use jaco_model::entity::RetiredService;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, WallMs, level, name};
 use jaco_state::{State, UnusedAnonymous, host_of};
 
+/// Adds the rows of [`listed`]. Each replaces the rows of the primaries that it stands for, which a
+/// restore, a move or a promotion has recorded.
+pub(crate) fn add_to(state: &State, rows: &mut Vec<VolumeView>) {
+    for mut pattern in listed(state) {
+        let is_same_data = |row: &mut VolumeView| {
+            row.role == CopyRole::Primary
+                && (&row.deployment, &row.host) == (&pattern.deployment, &pattern.host)
+                && row.name.starts_with(pattern.name.trim_end_matches('*'))
+        };
+        let primaries = Vec::from_iter(rows.extract_if(.., is_same_data));
+        if let Some(primary) = primaries.first() {
+            pattern.role = CopyRole::Primary;
+            pattern.copy = primary.copy;
+            pattern.data_as_of.clone_from(&primary.data_as_of);
+            pattern.last_backup.clone_from(&primary.last_backup);
+        }
+        if let [only] = primaries.as_slice() {
+            pattern.location.clone_from(&only.location);
+        }
+        rows.push(pattern);
+    }
+}
+
 /// Describes the volumes of retired replicas, and those that replicas have left on former nodes.
-pub(crate) fn listed(state: &State) -> Vec<VolumeView> {
+fn listed(state: &State) -> Vec<VolumeView> {
     let mut rows =
         Vec::from_iter(state.unused_anonymous().iter().map(|unused| view(state, unused)));
     for deployment in state.deployments.values() {
@@ -19,7 +42,12 @@ pub(crate) fn listed(state: &State) -> Vec<VolumeView> {
                 let retired =
                     if is_declared { None } else { deployment.retired.get(&home.service) };
                 let expires_at = retired.and_then(RetiredService::expires_at);
-                let former = row(state, &deployment.name, replica, &home.node, expires_at);
+                let mut former = row(state, &deployment.name, replica, &home.node, expires_at);
+                let has_newer_data =
+                    state.replicas.contains_key(replica) || homes.last() != Some(home);
+                if has_newer_data {
+                    former.role = CopyRole::Retired;
+                }
                 if !rows.iter().any(|row| row.name == former.name && row.host == former.host) {
                     rows.push(former);
                 }
@@ -30,7 +58,7 @@ pub(crate) fn listed(state: &State) -> Vec<VolumeView> {
     rows
 }
 
-pub(crate) fn view(state: &State, unused: &UnusedAnonymous<'_>) -> VolumeView {
+fn view(state: &State, unused: &UnusedAnonymous<'_>) -> VolumeView {
     row(state, unused.deployment, unused.replica, unused.node, unused.expires_at)
 }
 
@@ -46,12 +74,22 @@ fn row(
         deployment: deployment.to_string(),
         host: host_of(state, node),
         driver: "local".to_owned(),
-        role: CopyRole::Retired,
+        role: CopyRole::Primary,
         lost: !state.nodes.contains_key(node),
         left_by: Some(replica.to_string()),
         expires_at: expires_at.map(|time| time.to_string()),
         ..VolumeView::default()
     }
+}
+
+/// Rejects the number of a copy for a listed row, which can be removed only as a whole.
+pub(crate) fn check_not_pattern(state: &State, name: &str) -> Result<(), Fault> {
+    if listed(state).iter().all(|row| row.name != name) {
+        return Ok(());
+    }
+    let message = format!("{name} stands for all anonymous volumes of a replica, not for a copy");
+    let hint = "with --copy, give the full name that `jaco volume ls` shows for the retired copy";
+    Err(Fault::new(ErrorCode::Conflict, message).with("hint", hint))
 }
 
 /// Returns the command that removes the volumes of a listed row, and its response. Returns `None` for

@@ -201,6 +201,22 @@ pub(crate) fn removal(
     Ok((command(change), RemovedVolumeView { name, host, data_kept, copy: Some(number) }))
 }
 
+/// Rejects the removal of a primary that was selected by its number.
+pub(crate) fn check_not_primary(state: &State, removed: &RemovedVolumeView) -> Result<(), Fault> {
+    let RemovedVolumeView { name, host, .. } = removed;
+    let is_meant =
+        |copy: &&VolumeCopy| Some(copy.key.number) == removed.copy && copy.role == Role::Primary;
+    let Some(primary) = copies_on(state, name, Some(host)).into_iter().find(is_meant) else {
+        return Ok(());
+    };
+    let message = format!(
+        "copy {} of \"{name}\" is the primary; --copy removes only a retired or diverged copy",
+        primary.key.number
+    );
+    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "copy").with_name(name);
+    Err(fault.with("hint", "`jaco volume ls` shows the copies and their roles"))
+}
+
 /// Returns the number of a missing primary that no record of a volume stands for, as with an
 /// anonymous one. Its replica's error names only the volume.
 pub(crate) fn missing(state: &State, name: &str, host: Option<&str>) -> Option<u32> {
@@ -216,16 +232,16 @@ fn copies_on<'a>(state: &'a State, name: &str, host: Option<&str>) -> Vec<&'a Vo
     state.copies_named(name).filter(|copy| is_on_host(&copy.key.node)).collect()
 }
 
-/// Returns the number of a host directory's primary, for a name that no volume has. If the name has
-/// only other copies, the error names them; without any it is `unknown`.
-pub(crate) fn directory(
+/// Returns the number of the primary for a name that no volume has, such as a host directory. If the
+/// name has only other copies, the error names them; without any it is `unknown`.
+pub(crate) fn primary(
     state: &State,
     name: &str,
     host: Option<&str>,
     unknown: Fault,
 ) -> Result<u32, Fault> {
     let copies = copies_on(state, name, host);
-    let primaries = copies.iter().filter(|copy| copy.is_directory() && copy.role == Role::Primary);
+    let primaries = copies.iter().filter(|copy| copy.role == Role::Primary);
     let primaries = primaries.map(|copy| (copy.key.node.clone(), view(state, copy)));
     match select(primaries, name, host, "node") {
         Ok((_, view)) => return Ok(view.copy),

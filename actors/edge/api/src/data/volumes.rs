@@ -20,7 +20,7 @@ impl Handle for ListVolumes {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<VolumeView>> {
         let state = api.state()?;
         let mut rows = volume_copies::listed(&state, all(&state));
-        rows.extend(anonymous_volumes::listed(&state));
+        anonymous_volumes::add_to(&state, &mut rows);
         standbys::complete_volumes(&api, &state, &mut rows).await;
         Ok(rows)
     }
@@ -31,16 +31,21 @@ impl Handle for RemoveVolume {
         let prepare = async {
             let state = api.state()?;
             let host = self.query.node.as_deref();
+            if let Some(number) = self.query.copy {
+                anonymous_volumes::check_not_pattern(&state, &self.name)?;
+                let (command, view) = volume_copies::removal(&state, &self.name, number, host)?;
+                volume_copies::check_not_primary(&state, &view)?;
+                return Ok((command, view));
+            }
             if let Some(removal) = anonymous_volumes::removal(&state, &self.name, host)? {
                 return Ok(removal);
             }
-            let missing = || volume_copies::missing(&state, &self.name, host);
-            if let Some(number) = self.query.copy.or_else(missing) {
+            if let Some(number) = volume_copies::missing(&state, &self.name, host) {
                 return Ok(volume_copies::removal(&state, &self.name, number, host)?);
             }
             let (node, view) = match select(all(&state), &self.name, host, "node") {
                 Err(fault) if fault.code == ErrorCode::NotFound => {
-                    let number = volume_copies::directory(&state, &self.name, host, fault)?;
+                    let number = volume_copies::primary(&state, &self.name, host, fault)?;
                     return Ok(volume_copies::removal(&state, &self.name, number, host)?);
                 }
                 selected => selected?,

@@ -12,7 +12,8 @@ use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{CopyRole, NodeView, RemovedVolumeView, VolumeView};
 use jaco_endpoints::{ListNodes, ListVolumes, RemoveVolume, VolumeQuery};
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::data::DataSource;
+use jaco_model::{ErrorCode, Fault, Millis, prose};
 
 const PACE: Pace = Pace::every_ms(100);
 
@@ -85,8 +86,8 @@ fn warn_of_postponement(globals: &Globals, host: &str) {
     );
 }
 
-/// Describes the data for the question, so that a wrong number or node stands out. The text is empty
-/// unless the arguments select exactly one row.
+/// Describes the data for the question, so that a wrong number or node stands out, and names the copies
+/// that go with it. The text is empty unless the arguments select exactly one row.
 fn role_and_node(verb: &Rm, volumes: &[VolumeView]) -> String {
     let is_meant = |volume: &&VolumeView| {
         volume.name == verb.name
@@ -95,9 +96,42 @@ fn role_and_node(verb: &Rm, volumes: &[VolumeView]) -> String {
     };
     let meant: Vec<&VolumeView> = volumes.iter().filter(is_meant).collect();
     match meant.as_slice() {
-        [volume] => format!(" ({}, on {})", volume.role, volume.host),
+        [volume] => {
+            format!(" ({}, on {}){}", volume.role, volume.host, also_removed(volume, volumes))
+        }
         _ => String::new(),
     }
+}
+
+/// Names the retired copies that go with a primary, as the end of the question.
+fn also_removed(primary: &VolumeView, volumes: &[VolumeView]) -> String {
+    let copies = volumes.iter().filter(|copy| goes_with(copy, primary));
+    let names = Vec::from_iter(
+        copies.map(|copy| format!("copy {} of {} on {}", copy.copy, copy.name, copy.host)),
+    );
+    if names.is_empty() {
+        return String::new();
+    }
+    // A replica that waits for a removed node keeps its copies on the other nodes.
+    let condition =
+        if primary.lost && primary.left_by.is_some() { ", if its service is gone," } else { "" };
+    format!(" and{condition} in the retired {}", prose::list(&names))
+}
+
+fn goes_with(copy: &VolumeView, primary: &VolumeView) -> bool {
+    if primary.role != CopyRole::Primary || copy.role != CopyRole::Retired {
+        return false;
+    }
+    if primary.left_by.is_some() {
+        return copy.deployment == primary.deployment
+            && copy.name.starts_with(primary.name.trim_end_matches('*'));
+    }
+    // A volume in use can be removed only if it has vanished.
+    let is_only_record = primary.adopted
+        || primary.lost
+        || !primary.in_use_by.is_empty()
+        || DataSource::parse(&primary.name).is_directory();
+    !is_only_record && (&copy.name, &copy.host) == (&primary.name, &primary.host)
 }
 
 fn await_node(
@@ -158,6 +192,31 @@ mod tests {
         assert_eq!(described(&["data"]), " (primary, on a)");
         assert_eq!(described(&["data", "--copy", "2"]), " (standby, on b)");
         assert_eq!(described(&["data", "--copy", "2", "--node", "a"]), "");
+    }
+
+    #[test]
+    fn the_question_names_the_copies_that_go_too() {
+        let row = |name: &str, role: CopyRole, host: &str| VolumeView {
+            name: name.into(),
+            host: host.into(),
+            role,
+            left_by: name.ends_with('*').then(|| "db-0".into()),
+            ..VolumeView::default()
+        };
+        let volumes = [
+            row("data", CopyRole::Primary, "a"),
+            row("data", CopyRole::Retired, "a"),
+            row("data", CopyRole::Retired, "b"),
+            row("db-0_*", CopyRole::Primary, "a"),
+            row("db-0_c6", CopyRole::Retired, "b"),
+            row("db-0_c6", CopyRole::Diverged, "c"),
+        ];
+        let described = |name| role_and_node(&Rm::from_args(&["rm"], &[name]).unwrap(), &volumes);
+        assert_eq!(described("data"), " (primary, on a) and in the retired copy 0 of data on a");
+        assert_eq!(
+            described("db-0_*"),
+            " (primary, on a) and in the retired copy 0 of db-0_c6 on b"
+        );
     }
 
     #[test]

@@ -178,3 +178,39 @@ async fn left_anonymous_volumes_are_listed_and_expire_only_without_their_service
     let after_a_week = WallMs(7 * 86_400_000).to_string();
     assert_eq!(left, [("jaco_shop-db-1_*", None), ("jaco_shop-gone-1_*", Some(after_a_week))]);
 }
+
+#[actix_web::test]
+async fn kept_anonymous_data_has_one_row_and_no_number_removes_it() {
+    let server = shop().await;
+    let mut name = String::new();
+    for (number, role) in [(0, Role::Retired), (1, Role::Primary)] {
+        let mut copy = jaco_fixtures::data::directory_copy(&"a".into(), "", number, role);
+        (copy.part.kind, copy.part.service) = (PartKind::Anonymous, "gone".into());
+        name = DataSource::Anonymous("shop-gone-0".into()).copy_name(&copy.part);
+        copy.key.name.clone_from(&name);
+        server.daemon.change(|state| {
+            state.volume_copies.insert(copy.key.clone(), Arc::new(copy));
+        });
+    }
+    let homes = [("shop-gone-0".into(), "a".into())].into();
+    let retired = RetiredService { removed_at: WallMs(0), homes, is_database: true };
+    server.daemon.change(|state| {
+        let deployment = Arc::make_mut(state.deployments.get_mut("shop").unwrap());
+        deployment.retired.insert("gone".into(), retired);
+    });
+    let pattern = "jaco_shop-gone-0_*";
+    let volumes = server.call(ListVolumes {}).await.unwrap();
+    let rows = volumes.iter().filter(|row| row.name.starts_with("jaco_shop-gone-0_"));
+    let rows = Vec::from_iter(rows.map(|row| (row.name.as_str(), row.copy, row.role.clone())));
+    assert_eq!(rows, [(&*name, 0, CopyRole::Retired), (pattern, 1, CopyRole::Primary)]);
+
+    let remove = |name: &str, number| RemoveVolume {
+        name: name.to_owned(),
+        query: VolumeQuery { node: None, copy: Some(number) },
+    };
+    assert_eq!(server.refusal(remove(pattern, 0)).await, ErrorCode::Conflict);
+    assert_eq!(server.refusal(remove(pattern, 1)).await, ErrorCode::Conflict);
+    let refusal = server.call(remove(&name, 1)).await.unwrap_err();
+    assert!(refusal.message.contains("is the primary"), "{refusal}");
+    assert_eq!(server.call(remove(&name, 0)).await.unwrap().copy, Some(0));
+}
