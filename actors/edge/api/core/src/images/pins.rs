@@ -4,18 +4,20 @@ use super::platform;
 use crate::facts::{Facts, FoundImage, ImageQuery, Need, Undecided};
 use jaco_endpoints::view::{EngineImage, ProjectFiles, ResolveImage, Warning};
 use jaco_model::access::Rights;
-use jaco_model::entity::ImagePin;
+use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName, level};
 use jaco_state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The image of each service.
 #[derive(Clone, Debug)]
 pub struct Pins {
     found: BTreeMap<ServiceName, FoundImage>,
+    /// The services that keep their deployed image, whatever their tag points to.
+    keeping: BTreeSet<ServiceName>,
     /// The caller's images and credentials.
     pub caller: Arc<ProjectFiles>,
 }
@@ -115,6 +117,15 @@ pub(super) fn is_built(caller: &ProjectFiles, reference: &str) -> bool {
     caller.images.get(reference).is_some_and(|image| image.built)
 }
 
+/// Returns true if a look-up has fallen back to the current pin, while the cluster's tag points to
+/// another image.
+fn is_fallback(state: &State, query: &ImageQuery, answer: &FoundImage) -> bool {
+    let tagged = state.image_by_reference(&query.reference);
+    answer.warning.is_some()
+        && query.current.as_ref() == Some(&answer.pin)
+        && tagged.is_some_and(|tagged| tagged.digest != answer.pin.digest)
+}
+
 fn is_same(one: &ImageQuery, other: &ImageQuery) -> bool {
     one.reference == other.reference && one.policy == other.policy && one.platform == other.platform
 }
@@ -129,14 +140,21 @@ impl Pins {
         caller: Arc<ProjectFiles>,
     ) -> Pins {
         let mut found = BTreeMap::new();
+        let mut keeping = BTreeSet::new();
+        let fallbacks = answers.iter().filter(|(query, answer)| is_fallback(state, query, answer));
+        let fallbacks = Vec::from_iter(fallbacks.map(|(_, answer)| answer.pin.clone()));
         for (name, service) in &spec.services {
             let query = query(state, spec, service, when);
             if let Some(pin) = kept(&query, when, &caller) {
                 found.insert(name.clone(), pin.clone().into());
+                keeping.insert(name.clone());
                 continue;
             }
             let answer = answers.iter_mut().find(|(asked, _)| is_same(asked, &query));
             let Some((_, answer)) = answer else { continue };
+            if fallbacks.contains(&answer.pin) {
+                keeping.insert(name.clone());
+            }
             // Only the first service carries the warning and the credential.
             let mut image = std::mem::replace(answer, answer.pin.clone().into());
             if image.pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
@@ -144,7 +162,7 @@ impl Pins {
             }
             found.insert(name.clone(), image);
         }
-        Pins { found, caller }
+        Pins { found, keeping, caller }
     }
 
     pub fn by_service(&self) -> BTreeMap<ServiceName, ImagePin> {
@@ -157,6 +175,7 @@ impl Pins {
         if let Some(found) = self.found.get_mut(service) {
             found.pin = pin.clone();
             found.warning = None;
+            self.keeping.insert(service.clone());
         }
     }
 
@@ -193,6 +212,28 @@ impl Pins {
             }
         }
         shared
+    }
+
+    /// Returns the record to write for the cluster's `copy` of a service's image, if one is needed.
+    ///
+    /// A record takes its references from other images, and then outranks all earlier builds. So that
+    /// of a kept image has none.
+    pub fn to_record(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        copy: StoredImage,
+    ) -> Option<StoredImage> {
+        if !self.keeping.contains(service) {
+            return Some(copy);
+        }
+        let stored = state.images.get(&copy.digest);
+        let is_recorded = stored.is_some_and(|stored| stored.content == copy.content);
+        // The image of a deleted deployment is recorded again, which delays its removal.
+        if is_recorded && !state.image_users(&copy.digest).is_empty() {
+            return None;
+        }
+        Some(StoredImage { references: BTreeSet::new(), ..copy })
     }
 
     /// Turns the failure to store an image into a warning, if this node or a registry still has it.
@@ -371,7 +412,7 @@ mod tests {
     fn a_failed_copy_stops_the_apply_if_only_the_caller_has_the_image() {
         let content = [("uploaded".to_owned(), "id".into())].into();
         let caller = Arc::new(ProjectFiles { content, ..ProjectFiles::default() });
-        let pins = Pins { found: BTreeMap::new(), caller };
+        let pins = Pins { found: BTreeMap::new(), keeping: BTreeSet::new(), caller };
         for (digest, code, goes_on) in [
             ("built", ErrorCode::StorageLow, true),
             ("built", ErrorCode::NotFound, false),

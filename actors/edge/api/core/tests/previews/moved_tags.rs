@@ -1,12 +1,13 @@
 //! A tag that has moved replaces no database, and brings back no image that was rolled back.
 
 use crate::world::{World, answer, shop};
-use jaco_api_core::{Decision, Facts, Need, Options};
+use jaco_api_core::{Decision, Facts, FoundImage, Need, Options};
 use jaco_endpoints::view::{ResolveImage, RollbackRequest};
-use jaco_model::command::{Command, Rollback};
+use jaco_model::command::{Command, ResourceChange, Rollback};
 use jaco_model::data::ImageLayout;
-use jaco_model::entity::ImagePin;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::entity::{ImagePin, StoredImage};
+use jaco_model::image::canonical_reference;
+use jaco_model::{ContentId, ErrorCode, Fault, WallMs, level};
 
 const DB: &str = "db: {image: 'postgres:15', volumes: ['data:/var/lib/postgresql/data']}";
 const APPS: &str = "api: {image: api}, web: {image: web}";
@@ -41,6 +42,36 @@ fn apply(world: &mut World, services: &str, version: u32) -> Decision {
     let decision = decide(world, services, version, ResolveImage::Always);
     world.commit(&decision);
     decision
+}
+
+/// Records a copy of each image of a decision, and commits the decision.
+fn store_and_commit(world: &mut World, decision: &Decision) {
+    for (service, found) in decision.pins.to_share(level::NEWEST, &decision.command.spec) {
+        let copy = StoredImage {
+            references: [canonical_reference(&found.pin.reference)].into(),
+            content: ContentId::new(&found.pin.digest),
+            digest: found.pin.digest,
+            local: false,
+            size: 0,
+            arch: String::new(),
+            pushed: false,
+            stored_at: WallMs(0),
+            deployment: None,
+        };
+        if let Some(record) = decision.pins.to_record(&world.state, &service.name, copy) {
+            world.send(ResourceChange::StoreImage(record).into()).unwrap();
+        }
+    }
+    world.commit(decision);
+}
+
+fn apply_and_store(world: &mut World, services: &str, version: u32, when: ResolveImage) {
+    let decision = decide(world, services, version, when);
+    store_and_commit(world, &decision);
+}
+
+fn tagged<'a>(world: &'a World, reference: &str) -> Option<&'a str> {
+    world.state.image_by_reference(reference).map(|image| image.digest.as_str())
 }
 
 fn digests(decision: &Decision) -> Vec<&str> {
@@ -107,6 +138,51 @@ fn an_image_that_was_rolled_back_returns_only_on_request() {
     assert_eq!(digests(&asked), ["api@2", "web@2"]);
     world.commit(&asked);
     assert!(world.state.deployments[&shop()].rejected_images.is_empty());
+}
+
+#[test]
+fn an_image_that_is_kept_after_a_rollback_does_not_take_its_tag_back() {
+    let mut world = World::new();
+    apply_and_store(&mut world, APPS, 1, ResolveImage::Always);
+    apply_and_store(&mut world, APPS, 2, ResolveImage::Always);
+    world.roll_back();
+    let stored = world.state.images.clone();
+    for when in [ResolveImage::Always, ResolveImage::Changed, ResolveImage::Never] {
+        apply_and_store(&mut world, APPS, 2, when);
+        assert_eq!(tagged(&world, "web"), Some("web@2"), "{when:?}");
+    }
+    let outage = |need: Need, facts: &mut Facts| match need {
+        Need::Images(queries) => {
+            for query in queries {
+                let warning = Some("the registry does not answer".to_owned());
+                let found = FoundImage { warning, ..query.current.clone().unwrap().into() };
+                facts.images.insert(query, Ok(found));
+            }
+        }
+        other => answer(other, facts),
+    };
+    let options = Options { resolve_image: ResolveImage::Always, ..Options::default() };
+    let decision = world.try_decide_by(&world.compile(APPS), options, outage).unwrap();
+    store_and_commit(&mut world, &decision);
+    assert!(world.state.images == stored);
+}
+
+#[test]
+fn a_kept_database_image_is_stored_without_its_tag() {
+    let mut world = World::new();
+    apply(&mut world, DB, 1);
+    apply_and_store(&mut world, DB, 2, ResolveImage::Always);
+    assert!(world.state.images.contains_key("postgres15@1"));
+    assert_eq!(tagged(&world, "postgres:15"), None);
+
+    world.delete(false);
+    world.pass_days(30);
+    apply_and_store(&mut world, &format!("{DB}, web: {{image: web}}"), 2, ResolveImage::Always);
+    assert!(world.state.images.contains_key("postgres15@1"));
+    assert_eq!(tagged(&world, "postgres:15"), None);
+
+    apply_and_store(&mut world, DB, 2, ResolveImage::Newest);
+    assert_eq!(tagged(&world, "postgres:15"), Some("postgres15@2"));
 }
 
 #[test]

@@ -74,7 +74,9 @@ pub(super) async fn share_images(
         };
         match kept {
             Ok(None) => continue,
-            Ok(Some(stored)) => {
+            Ok(Some(copy)) => {
+                let record = pins.to_record(&*cluster.state()?, &service.name, copy);
+                let Some(stored) = record else { continue };
                 cluster.propose_extra(request, ResourceChange::StoreImage(stored).into()).await?;
             }
             Err(fault) => warnings.push(pins.tolerate(&service.name, &image.pin, fault)?),
