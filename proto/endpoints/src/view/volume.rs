@@ -41,6 +41,9 @@ pub struct VolumeView {
     /// The copy is a retired standby. Its data may be newer than `data_as_of`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub former_standby: bool,
+    /// For a retired standby: the latest time from which it may have writes. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_until: Option<String>,
     /// The copy is a retired primary whose standby has taken over with each acknowledged commit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replaced_in_sync: bool,

@@ -152,6 +152,12 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             Some(age) if globals.width().is_some() => Some(standbys::ago(age)),
             // The time of its retirement would make it look newer than the primary.
             None if volume.replaced_in_sync => None,
+            // An earlier time would make it look like a copy from before a damage.
+            None if let Some(until) = &volume.data_until => {
+                let bound = if globals.width().is_some() { "up to " } else { "" };
+                Some(format!("{bound}{}", short_time(globals, until)))
+            }
+            // A daemon of 0.9.0 sends only the lower bound.
             None if volume.former_standby && globals.width().is_some() => {
                 Some(format!("{} or later", short_time(globals, volume.data_as_of.as_ref()?)))
             }
@@ -182,6 +188,10 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             }
             if volume.replaced_in_sync {
                 return Some("replaced, no commit lost".to_owned());
+            }
+            if volume.data_until.is_some() {
+                let earliest = short_time(globals, volume.data_as_of.as_ref()?);
+                return Some(format!("former standby, {earliest} or later"));
             }
             if volume.former_standby {
                 return Some("former standby, may be newer".to_owned());

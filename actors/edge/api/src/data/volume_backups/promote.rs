@@ -10,6 +10,7 @@
 use super::{command, gaps, groups, switch};
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
+use crate::data::volume_copies::data_until;
 use crate::data::{moves, set_aside, standbys};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
@@ -186,6 +187,9 @@ impl<'a> Wanted<'a> {
             warnings.extend(switch::excluded_warnings(&started, group));
             warnings.extend(switch::standby_warning(&started, group));
         }
+        let taken = work.copies.iter().filter_map(|key| state.volume_copies.get(key));
+        let until = taken.filter_map(|copy| data_until(copy)).max();
+        warnings.extend(until.map(|until| former_standby_warning(work, until)));
         if work.lost.is_none() {
             warnings.extend(lost_node_warning(state, group));
         }
@@ -194,7 +198,7 @@ impl<'a> Wanted<'a> {
             services: group.services.iter().map(ToString::to_string).collect(),
             node: host_of(state, &operation.node),
             copies: copies.map(|copy| copy.location()).collect(),
-            data_as_of: data_as_of.map(|time| time.to_string()).unwrap_or_default(),
+            data_as_of: until.or(data_as_of).map(|time| time.to_string()).unwrap_or_default(),
             is_move: false,
             lost: work.lost.as_ref().map(|lost| lost_view(state, lost)),
             in_sync: work.sync_record.is_some(),
@@ -211,6 +215,14 @@ impl<'a> Wanted<'a> {
         }
         standbys::read(api, self.state.standbys.get(&self.group.key)?).await?.as_of
     }
+}
+
+fn former_standby_warning(work: &PromoteWork, until: WallMs) -> Warning {
+    let message = format!(
+        "copy {} is a former standby, whose data is from some time between {} and {until}",
+        work.number, work.data_as_of
+    );
+    Fault::new(ErrorCode::ValidationFailed, message)
 }
 
 /// Rejects a change that the cluster is too old for. A preview of the state does not check that.

@@ -4,6 +4,7 @@ use super::choice::only_service;
 use super::{Admitted, Subject, check_run_privilege, record};
 use crate::cluster::nodes::find_node;
 use crate::data::set_aside;
+use crate::data::volume_copies::data_until;
 use crate::server::context::Api;
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
@@ -104,7 +105,11 @@ pub(super) fn service_of(
 fn describe(state: &State, set: &RetiredSet<'_>, title: &str) -> String {
     let role = if set.has_role(Role::Diverged) { Role::Diverged } else { Role::Retired };
     let host = host_of(state, set.node);
-    format!("the {} {title} on {host}, of about {}", role.as_str(), set.retired_at)
+    let time = match set.copies.iter().copied().filter_map(data_until).max() {
+        Some(until) => format!("a former standby with writes up to {until} at the latest"),
+        None => format!("of about {}", set.retired_at),
+    };
+    format!("the {} {title} on {host}, {time}", role.as_str())
 }
 
 fn check_readable(state: &State, set: &RetiredSet<'_>, title: &str) -> Result<(), Fault> {

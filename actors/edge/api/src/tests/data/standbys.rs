@@ -149,6 +149,12 @@ async fn a_retired_standby_is_announced_and_listed_as_one() {
     report_standby(&server, StandbyReport::Unfit);
     let volumes = server.call(ListVolumes {}).await.unwrap();
     assert_eq!(Vec::from_iter(volumes.iter().map(|volume| volume.former_standby)), [false, true]);
+    assert_eq!(volumes[0].data_until, None);
+    let until = volumes[1].data_until.clone().unwrap();
+    assert_ne!(volumes[1].data_as_of.as_ref(), Some(&until));
+    let state = server.daemon.state();
+    let retired = state.volume_copies.values().find(|copy| copy.is_former_standby()).unwrap();
+    assert_eq!(until, retired.changed_at.to_string());
 }
 
 #[actix_web::test]
