@@ -17,7 +17,7 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::{Clock, doubled};
-use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
+use jaco_model::entity::{Deployment, RevisionStatus};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_reports::{Goal, awaits_route_rollout, route_port_warnings, unawaited_notices};
 use jaco_state::State;
@@ -337,15 +337,7 @@ impl Watcher {
         if deployment.revision != self.revision {
             return self.superseded(state, deployment);
         }
-        let rollouts = state.rollouts.values();
-        let mut paused = rollouts.filter(|rollout| {
-            rollout.deployment == self.name
-                && rollout.to == self.revision
-                && rollout.state == RolloutState::Paused
-                && !deployment.stopped.contains(&rollout.service)
-                && self.service.as_ref().is_none_or(|wanted| *wanted == rollout.service)
-        });
-        Some(failure::paused(deployment, paused.next()?))
+        Some(failure::paused(deployment, self.goal().paused_rollout(state)?))
     }
 
     /// Handles a newer revision. A rollback is followed to its end; another apply is a conflict.

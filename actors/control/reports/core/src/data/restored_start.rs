@@ -1,7 +1,7 @@
 //! Judges the start of services on restored or moved data, which no rollout watches.
 
-use jaco_model::entity::{DataOperation, DataPhase, DataWork, Instance};
-use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, Desired, Instance, Rollout};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, ServiceName};
 use jaco_state::{Assessment, DataGroup, State, Verdict, assess, assess_instance};
 
 /// The time after a restore in which a failure counts as its consequence.
@@ -17,18 +17,49 @@ pub(crate) fn failing_replica<'a>(
     name: &DeploymentName,
     service: Option<&ServiceName>,
 ) -> Option<(Assessment<'a>, &'a DataOperation)> {
-    let is_recent = |operation: &&DataOperation| {
+    recent_switches(state, name, service)
+        .find_map(|(group, operation)| Some((failing_in(state, &group, operation)?, operation)))
+}
+
+/// Returns true if a recent switch has replaced the container whose failure has paused a rollout, and
+/// has left no replica to update. That rollout completes once the new containers are ready.
+pub(crate) fn is_paused_by_replaced(state: &State, rollout: &Rollout) -> bool {
+    let Rollout { deployment, service, .. } = rollout;
+    // The switch itself resumes the rollout of a job that it repeats.
+    if state.job(deployment, service).is_some() {
+        return false;
+    }
+    let blamed = rollout.reason.as_ref().and_then(Fault::instance);
+    let keeps_pause = |assessed: Assessment<'_>| {
+        assessed.instance.is_some_and(|instance| {
+            let is_blamed = blamed.is_some_and(|id| id == instance.id.to_string());
+            instance.desired == Desired::Run && (is_blamed || !assessed.is_up_to_date)
+        })
+    };
+    let mut switches = recent_switches(state, deployment, Some(service));
+    let key = (deployment.clone(), service.clone());
+    switches.any(|(_, operation)| operation.changed_at >= rollout.started_at)
+        && !state.replicas_of(&key).map(|replica| assess(state, replica)).any(keeps_pause)
+}
+
+/// Returns the operations that have just replaced data of `service`, or of any, the latest first.
+fn recent_switches<'a>(
+    state: &'a State,
+    name: &DeploymentName,
+    service: Option<&ServiceName>,
+) -> impl Iterator<Item = (DataGroup, &'a DataOperation)> {
+    let is_recent = move |operation: &&DataOperation| {
         (&operation.group.deployment, operation.phase) == (name, DataPhase::Succeeded)
             && operation.replaces_data()
             && state.cluster_time().0 <= operation.changed_at.0.saturating_add(WATCHED_FOR.0)
     };
-    let mut recent = state.data_operations.values().rev().map(AsRef::as_ref).filter(is_recent);
-    recent.find_map(|operation| {
+    let recent = state.data_operations.values().rev().map(AsRef::as_ref).filter(is_recent);
+    recent.filter_map(move |operation| {
         let group = state.group_affected_by(operation)?;
         if service.is_some_and(|name| !group.services.contains(name)) {
             return None;
         }
-        Some((failing_in(state, &group, operation)?, operation))
+        Some((group, operation))
     })
 }
 

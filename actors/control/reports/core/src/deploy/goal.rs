@@ -2,8 +2,8 @@
 
 use super::converged::{is_converged, is_service_converged};
 use super::deleted::{deletion_obstacle, is_deleted};
-use crate::data::restored_start::{failing_replica, rollback_after_restore};
-use jaco_model::entity::{InstanceState, RolloutState};
+use crate::data::restored_start::{failing_replica, is_paused_by_replaced, rollback_after_restore};
+use jaco_model::entity::{InstanceState, Rollout, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{
@@ -57,6 +57,20 @@ impl Goal<'_> {
             }
             WaitFor::Deleted => false,
         }
+    }
+
+    /// Returns a paused rollout of the current revision that waits for a user. A failure from before
+    /// a switch of the data does not count, because the new containers are judged in its place.
+    pub fn paused_rollout<'s>(&self, state: &'s State) -> Option<&'s Rollout> {
+        let deployment = state.deployments.get(self.deployment)?;
+        state.rollouts.values().map(AsRef::as_ref).find(|rollout: &&Rollout| {
+            rollout.deployment == deployment.name
+                && rollout.to == deployment.revision
+                && rollout.state == RolloutState::Paused
+                && !deployment.stopped.contains(&rollout.service)
+                && self.service.is_none_or(|wanted| *wanted == rollout.service)
+                && !is_paused_by_replaced(state, rollout)
+        })
     }
 
     /// Returns the error of a replica that keeps the goal out of reach until a user acts.

@@ -1,12 +1,14 @@
 //! Tests of the clones that keep a standby's data from before an unclean boot of its source.
 
 use super::{Cluster, MANUAL};
-use crate::world::{fault, shop};
+use crate::world::{data, fault, shop};
 use jaco_fixtures::data::{self as fixtures, group_key};
 use jaco_model::WallMs;
 use jaco_model::command::{Command, DataReport, FoundCopy, StandbyReport};
 use jaco_model::entity::{DataPhase, InstanceState, Marker, Role};
 use jaco_queries::may_refresh;
+use jaco_reports::Goal;
+use jaco_views::WaitFor;
 use std::sync::Arc;
 
 const DAY: u64 = 86_400;
@@ -33,6 +35,18 @@ impl Cluster {
     fn is_refreshed(&self) -> bool {
         let state = &self.world.state;
         state.standbys.values().all(|standby| may_refresh(state, standby))
+    }
+
+    /// Runs the leader and the nodes until an instance of `revision` exists.
+    fn start_until_placed(&mut self, revision: u64) {
+        for _ in 0..20 {
+            self.world.pass();
+            if self.world.state.instances.values().any(|new| new.revision.0 == revision) {
+                return;
+            }
+            self.world.simulate_nodes();
+        }
+        panic!("revision {revision} is not placed");
     }
 
     /// Lets the database fail and recover, and changes nothing else in the state.
@@ -99,6 +113,39 @@ fn a_host_that_keeps_crashing_leaves_the_two_oldest_clones_and_the_newest() {
     let state = &cluster.world.state;
     let primary = state.primary_copy("jaco_shop_data", &cluster.world.node_id("b")).unwrap();
     assert_eq!((primary.key.number, primary.precedes_unclean_boot), (2, false));
+}
+
+#[test]
+fn the_wait_after_a_promotion_ignores_a_rollout_that_the_damage_has_paused() {
+    let mut cluster = Cluster::protected(MANUAL);
+    cluster.boot_and_clone("one");
+    cluster.apply("db volume=data standby=manual image=2 on_failure=pause");
+    cluster.start_until_placed(2);
+    let id = cluster.world.state.instances.keys().next_back().unwrap().clone();
+    cluster.world.report(&id, InstanceState::Failed, Some(fault("container_exited", None)), 3);
+    cluster.wait(60);
+    let deployment = shop();
+    let service = "db".into();
+    let goal =
+        Goal { deployment: &deployment, service: Some(&service), condition: WaitFor::Active };
+    assert!(goal.paused_rollout(&cluster.world.state).is_some());
+
+    assert_eq!(cluster.data("promote db 2"), "");
+    for _ in 0..20 {
+        if cluster.last_phase() != DataPhase::Succeeded {
+            cluster.world.converge();
+            data::work(&mut cluster.world, false);
+        }
+    }
+    assert_eq!(cluster.last_phase(), DataPhase::Succeeded);
+    for _ in 0..3 {
+        assert_eq!(goal.paused_rollout(&cluster.world.state), None);
+        assert_eq!(goal.failure(&cluster.world.state), None);
+        cluster.world.pass();
+        cluster.world.simulate_nodes();
+    }
+    cluster.wait(60);
+    assert!(goal.is_reached(&cluster.world.state));
 }
 
 #[test]
