@@ -4,7 +4,9 @@
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::replica::{broken_by, in_progress, is_failing, stopped};
-use crate::{backup, failing_route, follow, job, maintenance, route, route_port, surroundings};
+use crate::{
+    backup, failing_route, follow, job, maintenance, route, route_port, surroundings, unclean_boot,
+};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
@@ -49,6 +51,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
         chain.add(service.name.as_str(), "state", link);
     }
     backup::upgrade_link(cx, &mut chain, name);
+    unclean_boot::add_for_deployment(cx, &mut chain, name);
     if let Some(node) = node {
         surroundings::add(cx, &mut chain, node);
     }

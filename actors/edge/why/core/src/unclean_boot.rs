@@ -4,8 +4,11 @@
 
 use crate::chain::{BrokenLink, Chain};
 use crate::checks::Context;
+use crate::crash_loop::is_crash_looping;
+use crate::replica::is_failing;
+use jaco_model::DeploymentName;
 use jaco_model::entity::{Instance, Role};
-use jaco_state::{DataGroup, RetiredSet, State};
+use jaco_state::{DataGroup, RetiredSet, State, assess};
 
 /// The name of the step, and the code of its link.
 const STEP: &str = "unclean_boot";
@@ -14,6 +17,19 @@ const STEP: &str = "unclean_boot";
 pub(crate) fn add(cx: Context<'_>, chain: &mut Chain, instance: &Instance) {
     if let Some(link) = link(cx, instance) {
         chain.add_suspect(STEP, "state", Err(link));
+    }
+}
+
+/// Adds the link of the first failing replica that has one. Another service may lead the chain, because
+/// it fails without its database.
+pub(crate) fn add_for_deployment(cx: Context<'_>, chain: &mut Chain, name: &DeploymentName) {
+    let replicas = cx.state.replicas.values().filter(|replica| replica.deployment == *name);
+    for assessed in replicas.map(|replica| assess(cx.state, replica)) {
+        if let Some(instance) = assessed.instance
+            && (is_failing(&assessed.verdict) || is_crash_looping(instance, cx.observed.now))
+        {
+            add(cx, chain, instance);
+        }
     }
 }
 

@@ -311,4 +311,8 @@ fn the_alert_of_a_service_that_fails_after_an_unclean_boot_leads_to_the_earlier_
     let to_clones = "`jaco promote vault/db --copy 2 --node n3` returns to the data of \
                      1970-01-01T00:00:01Z; copy 3 on n3 is from before a later crash";
     assert!(hint(&world).contains(to_clones), "{}", hint(&world));
+    for subject in ["vault", "vault/db"] {
+        let explanation = why(&world, subject);
+        assert!(explanation.contains(to_clones), "{explanation}");
+    }
 }
