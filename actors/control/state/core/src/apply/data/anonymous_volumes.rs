@@ -8,6 +8,7 @@
 //!
 //! Tested by the scheduler's `tests/scheduler/project_groups/observed.rs`.
 
+use super::retired_services;
 use crate::apply::Tx;
 use crate::{ServiceKey, State};
 use jaco_model::entity::{Instance, RevisionRecord};
@@ -77,7 +78,15 @@ fn has_run_apart(state: &State, instance: &Instance) -> bool {
 /// Takes a service off the list if its update to an image without volumes is complete.
 pub(in crate::apply) fn forget_if_gone(tx: &mut Tx<'_>, key: &ServiceKey) {
     let (name, service) = key;
-    for number in revisions_without_volumes(tx.state, key) {
+    let revisions = revisions_without_volumes(tx.state, key);
+    if revisions.is_empty() {
+        return;
+    }
+    // The volumes of a database stay on their node, and this list was their only trace.
+    for replica in Vec::from_iter(tx.state.replicas_of(key).cloned()) {
+        retired_services::before_removal(tx, &replica);
+    }
+    for number in revisions {
         let Some(record) = tx.state.revision(name, number) else { continue };
         let mut record = RevisionRecord::clone(record);
         record.with_anonymous_volumes.remove(service);

@@ -80,7 +80,8 @@ fn retire(
     retired
 }
 
-/// Records the node of a database's slot that is about to be removed, as by scaling down.
+/// Records the node of a database's slot that is about to be removed, as by scaling down, or that no
+/// longer mounts its anonymous volumes.
 pub(in crate::apply) fn before_removal(tx: &mut Tx<'_>, replica: &Replica) {
     let Replica { id, deployment, service, slot: Slot::Index(_), .. } = replica else { return };
     let Some(node) = tx.state.database_home(deployment, service, id).cloned() else { return };
