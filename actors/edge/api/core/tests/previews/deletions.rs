@@ -157,6 +157,17 @@ fn the_deletion_says_what_stays() {
     assert_eq!(notices("app: {image: app}"), without_data);
 }
 
+/// Lets `a` report that the container of the database has no anonymous volume.
+fn report_container(world: &mut World) {
+    let instance = world.state.instances_of(&"shop-db-0".into()).next().unwrap();
+    let status = &instance.status;
+    let mut report =
+        jaco_fixtures::instance_report(instance.id.clone(), status.state, status.since);
+    report.container_id = Some("container".into());
+    let report = Command::Report { node: "a".into(), instances: vec![report], volumes: Vec::new() };
+    world.send(report).unwrap();
+}
+
 #[test]
 fn the_anonymous_volume_that_a_named_one_replaces_stays_listed() {
     let unused = |world: &World| {
@@ -170,6 +181,7 @@ fn the_anonymous_volume_that_a_named_one_replaces_stays_listed() {
             world.delete(false);
         }
         world.apply(&world.compile(named));
+        report_container(&mut world);
         assert_eq!(world.nodes_of("db"), ["a"]);
         world.pass_days(8);
         assert_eq!(unused(&world), ["jaco_shop-db-0_*"]);
