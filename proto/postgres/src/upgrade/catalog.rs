@@ -13,6 +13,9 @@ pub const QUERY: &str = concat!(include_str!("sql/objects.sql"), include_str!("s
 /// A setting or a function may contain a password, so no value leaves the server.
 pub type Object = (String, BTreeMap<String, String>);
 
+/// The aspect of an index or the like that an extension has made, and that its new version may lack.
+const FROM_EXTENSION: &str = "from an extension";
+
 /// The facts about all objects of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
@@ -43,9 +46,10 @@ impl Catalog {
 
     /// Fails with the first fact that the `new` server lacks.
     pub fn check_carried_to(&self, new: &Catalog) -> Result<(), Obstacle> {
-        let Some(Fact { object, aspect, .. }) = self.facts.difference(&new.facts).next() else {
-            return Ok(());
-        };
+        let marks = self.facts.iter().filter(|fact| fact.aspect == FROM_EXTENSION);
+        let optional = BTreeSet::from_iter(marks.map(|fact| &fact.object));
+        let lost = self.facts.difference(&new.facts).find(|fact| !optional.contains(&fact.object));
+        let Some(Fact { object, aspect, .. }) = lost else { return Ok(()) };
         let finding = if new.facts.iter().any(|fact| fact.object == *object) {
             format!("a dump does not carry the {aspect} of the {object}")
         } else {
@@ -85,6 +89,15 @@ mod tests {
         ] {
             assert!(finding(&old, new).unwrap().ends_with(end), "{new}");
         }
+    }
+
+    #[test]
+    fn an_extension_may_drop_its_own_index_but_not_that_of_a_user() {
+        let mut old = catalog("own:definition:1 added:definition:1");
+        old.add(vec![("own".to_owned(), [(FROM_EXTENSION.to_owned(), String::new())].into())]);
+        assert_eq!(finding(&old, "added:definition:1"), None);
+        assert!(finding(&old, "own:definition:1").unwrap().ends_with("carry the added"));
+        assert!(QUERY.contains(&format!("'{FROM_EXTENSION}'")));
     }
 
     #[test]

@@ -66,7 +66,17 @@ setting (classid, objid, aspect, value) AS (
     SELECT 'pg_database'::regclass, setdatabase, coalesce(' of the role ' || rolname, ''), unnest(setconfig)
     FROM pg_db_role_setting LEFT JOIN pg_roles ON pg_roles.oid = setrole
 ),
+-- The parts that an extension has given its own tables, and that its new version may lack. No catalog says
+-- so, but they are from a transaction that has created or updated an extension.
+scripted AS (
+    SELECT part.classid, part.objid
+    FROM pg_depend part JOIN provided ON (refclassid, refobjid) = (provided.classid, provided.objid)
+    WHERE deptype = 'a' AND part.xmin::text IN (
+        SELECT xmin::text FROM pg_depend WHERE deptype = 'e' UNION SELECT xmin::text FROM pg_extension)
+),
 aspect (classid, objid, objsubid, aspect, value) AS (
+    SELECT classid, objid, 0, 'from an extension', '' FROM scripted
+    UNION ALL
     SELECT classid, objid, 0, 'definition', definition FROM definition
     UNION ALL
     SELECT classid, objid, objsubid, 'owner', pg_get_userbyid(coalesce(privileged.owner, ownership.owner, 10))

@@ -29,6 +29,9 @@ provided AS (
     SELECT tableoid, oid FROM pg_tablespace
 ),
 -- The objects that a dump rightly does not recreate as they are, with all that belongs to them.
+--
+-- The indexes, triggers, rules and constraints of a provided table are not exempt, because a dump omits
+-- those that a user has added.
 exempt AS (
     SELECT * FROM implicit
     UNION
@@ -43,7 +46,7 @@ exempt AS (
     UNION
     SELECT part.classid, part.objid
     FROM exempt JOIN pg_depend part ON (refclassid, refobjid) = (exempt.classid, exempt.objid)
-    WHERE deptype IN ('a', 'i')
+    WHERE deptype = 'i' OR (deptype = 'a' AND (exempt.classid, exempt.objid) NOT IN (SELECT * FROM provided))
 ),
 -- The table has no row for an object of the first superuser.
 ownership AS (

@@ -7,6 +7,9 @@ adopted AS (
     UNION
     -- Before version 15, a dump treats it as one of initdb's.
     SELECT tableoid, oid FROM pg_namespace WHERE nspname = 'public'
+    UNION
+    -- The new version of an extension may open the schema that it is in, as PostGIS does with `topology`.
+    SELECT 'pg_namespace'::regclass::oid, extnamespace FROM pg_extension WHERE extnamespace >= 16384
     EXCEPT
     SELECT * FROM implicit
 ),
@@ -39,7 +42,7 @@ change (step, statement) AS (
     SELECT 3, format('REVOKE %s ON %s FROM PUBLIC', privilege, target)
     FROM granted JOIN (VALUES ('n', 'USAGE'), ('n', 'CREATE'), ('r', 'SELECT')) usual (letter, privilege)
          ON kind::text = letter
-    WHERE identity ~ '^(public$|information_schema($|\.))' AND (acl IS NOT NULL OR kind = 'n') AND NOT EXISTS (
+    WHERE (kind = 'n' OR (identity ~ '^information_schema\.' AND acl IS NOT NULL)) AND NOT EXISTS (
         SELECT FROM aclexplode(acl) WHERE grantee = 0 AND privilege_type = privilege)
 ),
 statement (step, statement) AS (

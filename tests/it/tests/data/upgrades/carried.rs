@@ -7,7 +7,7 @@ use std::env;
 use anyhow::{Context, Result, ensure};
 use jaco_it::Cluster;
 use jaco_it::data::upgrades::Shop;
-use jaco_lab::applications::StockPostgres::{V13, V18};
+use jaco_lab::applications::StockPostgres::{self, V13, V18};
 use serde_json::json;
 
 use crate::cases::{expect, with_cases};
@@ -29,6 +29,7 @@ fn an_upgrade_carries_owners_rights_settings_and_libraries() -> Result<()> {
         cases.run_alone("random owners, rights and settings", "seeded", seeded_catalog);
         cases.run_alone("a volume that others share", "shared", shared_volume);
         cases.run_alone("libraries that an entrypoint preloads", "preloading", preloaded_libraries);
+        cases.run_alone("an extension whose new version differs", "maps", changed_extension);
         Ok(())
     })
 }
@@ -101,4 +102,36 @@ fn preloaded_libraries(c: &Cluster, shop: &mut Shop) -> Result<()> {
     shop.db()["entrypoint"] = entrypoint("pg_stat_statements");
     shop.upgrade(c, V18)?;
     expect("the view", &shop.sql(c, "TABLE calls")?, "t")
+}
+
+/// From 3.1 to 3.6, PostGIS has dropped constraints of its tables, and has opened one of its schemas to
+/// all roles. Neither may refuse the upgrade, whereas a user's index on such a table would be lost.
+fn changed_extension(c: &Cluster, shop: &mut Shop) -> Result<()> {
+    mount_extension(c, shop, V13, "CREATE TABLE zones (n int CHECK (n > 0));")?;
+    shop.open(c, V13)?;
+    shop.sql(c, "CREATE EXTENSION maps")?;
+    shop.sql(c, "CREATE INDEX by_number ON geo.zones (n)")?;
+
+    let script = "CREATE TABLE zones (n int); GRANT USAGE ON SCHEMA geo TO PUBLIC;";
+    mount_extension(c, shop, V18, script)?;
+    shop.set_image(V18);
+    shop.refuses(c, &["apply", "--upgrade-data"], &["index geo.by_number in the database shop"])?;
+    shop.sql(c, "DROP INDEX geo.by_number")?;
+    shop.upgrade(c, V18)?;
+    let is_open = shop.sql(c, "SELECT has_schema_privilege('public', 'geo', 'USAGE')")?;
+    expect("the right to use the schema", &is_open, "f")
+}
+
+/// Gives the server of an image the extension `maps`, in a version with this script.
+fn mount_extension(c: &Cluster, shop: &mut Shop, image: StockPostgres, script: &str) -> Result<()> {
+    let major = image.major();
+    let control = format!("default_version = '{major}'\nschema = geo\n");
+    let mut mounts = vec![json!(null)];
+    for (name, text) in [("maps.control", &*control), (&format!("maps--{major}.sql"), script)] {
+        shop.write(c, name, text)?;
+        mounts
+            .push(json!(format!("./{name}:/usr/lib/postgresql/{major}/share/extension/{name}:ro")));
+    }
+    shop.db()["volumes"] = json!(mounts);
+    Ok(())
 }

@@ -28,7 +28,7 @@ struct Obstacle {
     words: &'static [&'static str],
 }
 
-const OBSTACLES: [Obstacle; 13] = [
+const OBSTACLES: [Obstacle; 14] = [
     Obstacle {
         name: "a closed database",
         create: &["CREATE DATABASE attic ALLOW_CONNECTIONS false"],
@@ -127,6 +127,15 @@ const OBSTACLES: [Obstacle; 13] = [
         create: &["CREATE FUNCTION pg_catalog.answer() RETURNS int LANGUAGE sql AS 'SELECT 42'"],
         remove: &["DROP FUNCTION pg_catalog.answer"],
         words: &["function pg_catalog.answer() in the database shop"],
+    },
+    Obstacle {
+        name: "in the trial, a rule on the view of an extension",
+        create: &[
+            "CREATE EXTENSION pg_stat_statements",
+            "CREATE RULE quiet AS ON INSERT TO pg_stat_statements DO INSTEAD NOTHING",
+        ],
+        remove: &["DROP EXTENSION pg_stat_statements"],
+        words: &["rule quiet on public.pg_stat_statements in the database shop"],
     },
 ];
 
