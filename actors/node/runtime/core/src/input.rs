@@ -244,6 +244,14 @@ pub enum Health {
     Suspended,
 }
 
+impl Health {
+    /// Returns true if a single failure has made a container unhealthy, as it does with `retries: 1`.
+    /// After a hold that is no verdict, because the hold may have cut the check short.
+    pub fn rests_on_one_failure(self, failing_streak: u32) -> bool {
+        self == Health::Unhealthy && failing_streak < 2
+    }
+}
+
 /// The engine's version and the capabilities of its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineFacts {

@@ -48,8 +48,7 @@ impl DriverHandle {
     }
 }
 
-/// With `retries: 1`, the engine decides by one failure. The runtime core excuses that one after a hold,
-/// which may have cut the check short. So pauses must leave the engine time for a second.
+/// The runtime core excuses a single failure after a hold, so pauses must leave time for a second.
 fn is_undecided(health: Health, failing_streak: u32) -> bool {
-    health == Health::Suspended || (health == Health::Unhealthy && failing_streak < 2)
+    health == Health::Suspended || health.rests_on_one_failure(failing_streak)
 }

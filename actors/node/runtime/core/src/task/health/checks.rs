@@ -234,7 +234,7 @@ impl Checks {
         match self.hold {
             Hold::None => false,
             Hold::Held => health == Health::Unhealthy,
-            Hold::Released => health == Health::Unhealthy && streak < 2,
+            Hold::Released => health.rests_on_one_failure(streak),
         }
     }
 
