@@ -77,6 +77,10 @@ pub struct RetiredService {
     /// The volumes have the files of a known database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_database: bool,
+    /// The paths of the volumes and host directories with which that database has last run, if it has not
+    /// used its anonymous volumes then. It does not return to them while it has all these mounts.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub replaced_at: BTreeSet<String>,
 }
 
 impl RetiredService {

@@ -8,6 +8,7 @@ use jaco_model::spec::ObjectKind;
 use jaco_model::{ErrorCode, Millis, WallMs};
 use jaco_state::UnusedAnonymous;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 const SITE: &str = "app: {image: app}, cache: {image: 'redis:7'}, db: {image: 'postgres:15'}";
 const NAMED: &str = "db: {image: app, volumes: ['data:/data']}";
@@ -192,4 +193,22 @@ fn the_anonymous_volume_that_a_named_one_replaces_stays_listed() {
         assert_eq!(world.nodes_of("db"), ["a"]);
         assert_eq!(unused(&world), [""; 0]);
     }
+}
+
+#[test]
+fn a_replaced_volume_does_not_hold_a_database_whose_named_one_has_moved() {
+    let named = "db: {image: 'postgres:15', volumes: ['data:/var/lib/postgresql/data']}";
+    let mut world = World::crowded("db: {image: 'postgres:15'}");
+    world.apply(&world.compile(named));
+    report_container(&mut world);
+    world.delete(false);
+    let name = "jaco_shop_data".to_owned();
+    let mut volume = world.state.volumes.remove(&(name.clone(), "a".into())).unwrap();
+    Arc::make_mut(&mut volume).node = "b".into();
+    world.state.volumes.insert((name, "b".into()), volume);
+
+    world.apply(&world.compile(named));
+    assert_eq!(world.nodes_of("db"), ["b"]);
+    let unused = world.state.unused_anonymous();
+    assert_eq!(Vec::from_iter(unused.iter().map(|unused| unused.node.as_str())), ["a"]);
 }

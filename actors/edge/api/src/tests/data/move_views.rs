@@ -164,8 +164,12 @@ async fn left_anonymous_volumes_are_listed_and_expire_only_without_their_service
             entered_in: Revision(0),
             left_in: Revision(1),
         };
-        let retired =
-            RetiredService { removed_at: WallMs(0), homes: [].into(), is_database: false };
+        let retired = RetiredService {
+            removed_at: WallMs(0),
+            homes: [].into(),
+            is_database: false,
+            replaced_at: [].into(),
+        };
         server.daemon.change(|state| {
             let deployment = Arc::make_mut(state.deployments.get_mut("shop").unwrap());
             deployment.former_homes.insert(replica.into(), vec![home]);
@@ -193,7 +197,8 @@ async fn kept_anonymous_data_has_one_row_and_no_number_removes_it() {
         });
     }
     let homes = [("shop-gone-0".into(), "a".into())].into();
-    let retired = RetiredService { removed_at: WallMs(0), homes, is_database: true };
+    let retired =
+        RetiredService { removed_at: WallMs(0), homes, is_database: true, replaced_at: [].into() };
     server.daemon.change(|state| {
         let deployment = Arc::make_mut(state.deployments.get_mut("shop").unwrap());
         deployment.retired.insert("gone".into(), retired);

@@ -84,7 +84,7 @@ pub(in crate::apply) fn forget_if_gone(tx: &mut Tx<'_>, key: &ServiceKey) {
     }
     // The volumes of a database stay on their node, and this list was their only trace.
     for replica in Vec::from_iter(tx.state.replicas_of(key).cloned()) {
-        retired_services::before_removal(tx, &replica);
+        retired_services::record_database_home(tx, &replica);
     }
     for number in revisions {
         let Some(record) = tx.state.revision(name, number) else { continue };

@@ -10,9 +10,9 @@ use crate::{DeletedDeployment, State, UnusedAnonymous};
 use jaco_model::database::Database;
 use jaco_model::entity::{Deployment, Replica, RetiredService, Slot};
 use jaco_model::name::replica_in;
-use jaco_model::spec::DeploymentSpec;
+use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceSpec};
 use jaco_model::{DeploymentName, Fault, NodeId, ReplicaId, ServiceName, WallMs, level};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 type RetiredServices = BTreeMap<ServiceName, RetiredService>;
 
@@ -64,7 +64,7 @@ fn retire(
     if state.feature_level() < level::RETIRED_SERVICES {
         return retired;
     }
-    for service in current.spec.services.keys().filter(|service| is_leaving(service)) {
+    for (service, spec) in current.spec.services.iter().filter(|(service, _)| is_leaving(service)) {
         let earlier = retired.remove(service);
         let is_database = state.has_anonymous_database(name, service)
             || earlier.as_ref().is_some_and(|earlier| earlier.expires_at().is_none());
@@ -75,21 +75,34 @@ fn retire(
                 homes.extend(home.map(|node| (replica.id.clone(), node.clone())));
             }
         }
-        retired.insert(service.clone(), RetiredService { removed_at: now, homes, is_database });
+        let has_left = state.has_left_database(name, service);
+        let replaced_at = if has_left { paths_of_declared_data(spec) } else { BTreeSet::new() };
+        let record = RetiredService { removed_at: now, homes, is_database, replaced_at };
+        retired.insert(service.clone(), record);
     }
     retired
 }
 
+fn paths_of_declared_data(service: &ServiceSpec) -> BTreeSet<String> {
+    let may_have_data = |mount: &&Mount| {
+        !mount.read_only && matches!(mount.kind, MountKind::Volume { .. } | MountKind::Bind { .. })
+    };
+    let mounts = service.container.mounts.iter().filter(may_have_data);
+    mounts.map(|mount| mount.target.clone()).collect()
+}
+
 /// Records the node of a database's slot that is about to be removed, as by scaling down, or that no
 /// longer mounts its anonymous volumes.
-pub(in crate::apply) fn before_removal(tx: &mut Tx<'_>, replica: &Replica) {
+pub(in crate::apply) fn record_database_home(tx: &mut Tx<'_>, replica: &Replica) {
     let Replica { id, deployment, service, slot: Slot::Index(_), .. } = replica else { return };
     let Some(node) = tx.state.database_home(deployment, service, id).cloned() else { return };
     let removed_at = tx.now;
     change(tx.state, deployment, |retired| {
         let mut homes = retired.remove(service).map(|earlier| earlier.homes).unwrap_or_default();
         homes.insert(id.clone(), node);
-        retired.insert(service.clone(), RetiredService { removed_at, homes, is_database: true });
+        let replaced_at = BTreeSet::new();
+        let record = RetiredService { removed_at, homes, is_database: true, replaced_at };
+        retired.insert(service.clone(), record);
     });
 }
 
@@ -116,13 +129,16 @@ pub(super) fn after_switch(
 
 /// Returns the services of `spec` that come back to anonymous volumes.
 pub(in crate::apply) fn returning(state: &State, spec: &DeploymentSpec) -> Vec<ServiceName> {
-    let returns = |service: &&ServiceName| {
-        let retired = state.retired_service(&spec.name, service);
-        !state.declares_service(&spec.name, service)
-            && !spec.services[*service].has_explicit_start_first()
-            && retired.is_some_and(|retired| !retired.homes.is_empty())
+    let returns = |service: &&ServiceSpec| {
+        let Some(retired) = state.retired_service(&spec.name, &service.name) else { return false };
+        let is_still_replaced = !retired.replaced_at.is_empty()
+            && retired.replaced_at.is_subset(&paths_of_declared_data(service));
+        !state.declares_service(&spec.name, &service.name)
+            && !service.has_explicit_start_first()
+            && !retired.homes.is_empty()
+            && !is_still_replaced
     };
-    spec.services.keys().filter(returns).cloned().collect()
+    spec.services.values().filter(returns).map(|service| service.name.clone()).collect()
 }
 
 /// Returns the node on which a new replica has retired volumes. From then on, the replica's own

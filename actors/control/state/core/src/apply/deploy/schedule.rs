@@ -282,7 +282,7 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
         return Err(stale(format!("{id} still has an instance")));
     }
     let Some(replica) = tx.state.replicas.get(id).cloned() else { return Ok(()) };
-    retired_services::before_removal(tx, &replica);
+    retired_services::record_database_home(tx, &replica);
     tx.state.take::<Replica>(id);
     former_homes::after_removal(tx.state, &replica);
     let is_used_again = tx.state.feature_level() >= level::INDEX_REUSE;
