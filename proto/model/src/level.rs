@@ -431,6 +431,9 @@ pub const PROBE_HOSTS: u32 = 10;
 /// Enables [`crate::view::ProblemKind::CertificateMissing`].
 pub const MISSING_CERTIFICATES: u32 = 10;
 
+/// The event for the promotion of a retired standby has both bounds of its time.
+pub const TIMES_OF_FORMER_STANDBYS: u32 = 10;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 7] = [
     ((0, 1, 0), 1),

@@ -357,6 +357,21 @@ impl VolumeCopy {
         self.role == Role::Retired && self.data_as_of < self.changed_at
     }
 
+    /// Returns the latest time from which a retired standby may have writes. Its `data_as_of` is only a
+    /// lower bound, because the state does not record refreshes. Other copies have an exact time.
+    pub fn data_until(&self) -> Option<WallMs> {
+        let is_exact = self.precedes_unclean_boot || self.takeover.is_some();
+        (self.is_former_standby() && !is_exact).then_some(self.changed_at)
+    }
+
+    /// Words the time of its data. A lower bound alone would pass for that of a copy from before a damage.
+    pub fn data_time(&self) -> String {
+        match self.data_until() {
+            Some(until) => format!("some time between {} and {until}", self.data_as_of),
+            None => self.data_as_of.to_string(),
+        }
+    }
+
     /// Returns true for a host directory, also if a named volume binds it.
     pub fn is_directory(&self) -> bool {
         self.key.source().is_directory()

@@ -167,7 +167,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
 pub(crate) fn with_copy(view: VolumeView, copy: &VolumeCopy) -> VolumeView {
     // Only its node has the time of a standby.
     let data_as_of = (copy.role != Role::Standby).then(|| copy.data_as_of.to_string());
-    let data_until = data_until(copy).map(|time| time.to_string());
+    let data_until = copy.data_until().map(|time| time.to_string());
     VolumeView {
         copy: copy.key.number,
         role: copy.role.into(),
@@ -179,13 +179,6 @@ pub(crate) fn with_copy(view: VolumeView, copy: &VolumeCopy) -> VolumeView {
         replaced_in_sync: copy.role == Role::Retired && copy.takeover.is_some(),
         ..view
     }
-}
-
-/// Returns the latest time from which a retired standby may have writes. Its `data_as_of` is only a
-/// lower bound, because the state does not record refreshes. Other copies have an exact time.
-pub(crate) fn data_until(copy: &VolumeCopy) -> Option<WallMs> {
-    let is_exact = copy.precedes_unclean_boot || copy.takeover.is_some();
-    (copy.is_former_standby() && !is_exact).then_some(copy.changed_at)
 }
 
 /// Returns the command that removes one copy, and its response.

@@ -66,7 +66,7 @@ pub(super) fn decide<'a>(
         return Err(no_copy(&facts.state, target, mismatch).into());
     };
     let Mismatch { service, next_version, .. } = mismatch;
-    let time = copy.data_as_of;
+    let time = copy.data_time();
     if !request.restore_data {
         let hint = format!("--restore-data also takes its data back, to {time}");
         findings.objections.push(refusal(target, mismatch).with("hint", hint));

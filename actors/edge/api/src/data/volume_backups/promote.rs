@@ -10,7 +10,6 @@
 use super::{command, gaps, groups, switch};
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
-use crate::data::volume_copies::data_until;
 use crate::data::{moves, set_aside, standbys};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
@@ -188,7 +187,7 @@ impl<'a> Wanted<'a> {
             warnings.extend(switch::standby_warning(&started, group));
         }
         let taken = work.copies.iter().filter_map(|key| state.volume_copies.get(key));
-        let until = taken.filter_map(|copy| data_until(copy)).max();
+        let until = taken.filter_map(|copy| copy.data_until()).max();
         warnings.extend(until.map(|until| former_standby_warning(work, until)));
         if work.lost.is_none() {
             warnings.extend(lost_node_warning(state, group));

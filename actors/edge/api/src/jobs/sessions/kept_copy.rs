@@ -4,7 +4,6 @@ use super::choice::only_service;
 use super::{Admitted, Subject, check_run_privilege, record};
 use crate::cluster::nodes::find_node;
 use crate::data::set_aside;
-use crate::data::volume_copies::data_until;
 use crate::server::context::Api;
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
@@ -105,7 +104,7 @@ pub(super) fn service_of(
 fn describe(state: &State, set: &RetiredSet<'_>, title: &str) -> String {
     let role = if set.has_role(Role::Diverged) { Role::Diverged } else { Role::Retired };
     let host = host_of(state, set.node);
-    let time = match set.copies.iter().copied().filter_map(data_until).max() {
+    let time = match set.copies.iter().filter_map(|copy| copy.data_until()).max() {
         Some(until) => format!("a former standby with writes up to {until} at the latest"),
         None => format!("of about {}", set.retired_at),
     };

@@ -155,6 +155,10 @@ async fn a_retired_standby_is_announced_and_listed_as_one() {
     let state = server.daemon.state();
     let retired = state.volume_copies.values().find(|copy| copy.is_former_standby()).unwrap();
     assert_eq!(until, retired.changed_at.to_string());
+    let group = state.group(&retired.group).unwrap();
+    let hint =
+        state.find_retired_set(&group, 9, None).unwrap_err().detail("hint").unwrap().to_owned();
+    assert!(hint.contains(&format!("between {} and {until}", retired.data_as_of)), "{hint}");
 }
 
 #[actix_web::test]

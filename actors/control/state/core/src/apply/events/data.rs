@@ -2,8 +2,8 @@
 
 use super::{caused_by, event, record};
 use crate::apply::Tx;
-use crate::host_of;
 use crate::rules::data::data_operation::kind_of;
+use crate::{State, host_of};
 use jaco_model::Fault;
 use jaco_model::catalog::enumerate;
 use jaco_model::entity::{
@@ -50,8 +50,9 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
             "promoted",
             format!("standby of {group} on {host} promoted, as of {}", work.data_as_of),
         ),
-        (DataPhase::Waiting, DataWork::Promote(PromoteWork { number, data_as_of, .. })) => {
-            ("promoting", format!("promoting copy {number} of {group}, as of {data_as_of}"))
+        (DataPhase::Waiting, DataWork::Promote(work)) => {
+            let time = time_of_copies(tx.state, work);
+            ("promoting", format!("promoting copy {} of {group}, as of {time}", work.number))
         }
         (DataPhase::Succeeded, DataWork::Promote(PromoteWork { number, .. })) => {
             ("promoted", format!("copy {number} of {group} promoted"))
@@ -181,6 +182,19 @@ pub(in crate::apply) fn sync_left(tx: &mut Tx<'_>, group: &GroupKey, reason: &Ou
     let message = format!("{group} is no longer in sync: {reason}");
     let event = of_group(tx, group, "standby_not_in_sync", message);
     record(tx, event);
+}
+
+fn time_of_copies(state: &State, work: &PromoteWork) -> String {
+    let copies = work.copies.iter().filter_map(|key| state.volume_copies.get(key));
+    match copies.max_by_key(|copy| copy.data_until()) {
+        Some(latest)
+            if latest.data_until().is_some()
+                && state.feature_level() >= jaco_model::level::TIMES_OF_FORMER_STANDBYS =>
+        {
+            latest.data_time()
+        }
+        _ => work.data_as_of.to_string(),
+    }
 }
 
 fn record_standby(tx: &mut Tx<'_>, group: &GroupKey, place: &StandbyPlace, to: &str, news: &str) {

@@ -36,6 +36,12 @@ impl RetiredSet<'_> {
         self.copies.iter().all(|copy| copy.role == role)
     }
 
+    /// Words the time of its data, as [`VolumeCopy::data_time`] does.
+    pub(crate) fn data_time(&self) -> String {
+        let latest = self.copies.iter().max_by_key(|copy| copy.data_until());
+        latest.map_or_else(|| self.retired_at.to_string(), |copy| copy.data_time())
+    }
+
     fn has_number(&self, number: u32) -> bool {
         self.copies.iter().any(|copy| copy.key.number == number)
     }
@@ -177,7 +183,7 @@ impl State {
             if set.has_role(Role::Standby) {
                 return format!("{copy}, the standby");
             }
-            format!("{copy}, of {}", set.retired_at)
+            format!("{copy}, of {}", set.data_time())
         };
         let others = Vec::from_iter(self.retired_sets(group).iter().map(describe));
         let hint = if others.is_empty() {

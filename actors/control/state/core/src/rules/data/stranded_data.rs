@@ -71,7 +71,7 @@ impl State {
         })?;
         let number = set.number();
         let host = host_of(self, set.node);
-        let copy = format!("copy {number} on {host} has its data of {}", set.retired_at);
+        let copy = format!("copy {number} on {host} has its data of {}", set.data_time());
         let command = format!("{} --copy {number} --node {host}", group.promote_command());
         Some(match self.lacking_part(group, &set) {
             None => format!("{copy}, and `{command}` starts it there"),
