@@ -10,6 +10,7 @@ mod laptop;
 mod lifecycle;
 mod refusals;
 mod rolling_updates;
+mod safe_defaults;
 mod stopping;
 mod up;
 mod updates;

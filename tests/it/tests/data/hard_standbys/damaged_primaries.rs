@@ -6,6 +6,7 @@
 //! | `loading` | is a Redis that listens, and is busy with its append-only file until it gives up |
 //! | `closed` | sleeps in its entrypoint, and then has a MariaDB that gives up |
 //! | `sick` | was unhealthy at the power cut, and listens while it checks its SQLite database |
+//! | `starting` | does the same, but had yet to pass its first healthcheck |
 //! | `silent` | never notices the damage in its SQLite database |
 
 use std::fs::{self, File};
@@ -19,7 +20,7 @@ use jaco_it::data::standbys;
 use jaco_it::{Cluster, list, now, with_disks};
 use jaco_lab::ledger::Database;
 use jaco_lab::{until, until_true};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{HOLDER, PRIMARY, THIRD, open, protect, volume_of};
 
@@ -42,11 +43,12 @@ const LATE_CHECK: &str = "[ -e /data/slow ] || exec /ledger serve /data/db; \
 fn the_data_from_before_a_power_cut_outlasts_damage_that_is_found_late_or_never() -> Result<()> {
     with_disks("standby-damaged", 3, 3, |c| {
         let mut banks = deploy(c)?;
-        let [loading, closed, sick, silent] =
+        let [loading, closed, sick, starting, silent] =
             banks.each_ref().map(|bank| volume_of(c, bank).map(|volume| volume.join("_data")));
         c.node(THIRD).jaco(&["exec", "-u", "0", "sick/db", "sh", "-c", ": >/sick"])?.exits(0)?;
         c.node(THIRD)
             .replica_until("sick-db-0", standbys::TIMEOUT, |row| row["code"] == "unhealthy")?;
+        restart_without_becoming_ready(c)?;
 
         c.lose(PRIMARY)?;
         c.await_down(PRIMARY, THIRD)?;
@@ -57,10 +59,12 @@ fn the_data_from_before_a_power_cut_outlasts_damage_that_is_found_late_or_never(
         damage_redis(&loading?)?;
         damage_mariadb(&closed?)?;
         damage_sqlite(&sick?)?;
+        damage_sqlite(&starting?)?;
         damage_sqlite(&silent?)?;
         c.bring_back(PRIMARY)?;
 
-        for (bank, last_words) in banks.iter().zip(["Bad file format", "Aborting", "Error"]) {
+        let last_words = ["Bad file format", "Aborting", "Error", "Error"];
+        for (bank, last_words) in banks.iter().zip(last_words) {
             until_true("the end of the first start", standbys::TIMEOUT, || {
                 let log = c.node(THIRD).jaco(&["logs", &bank.group()])?;
                 Ok(log.stdout.contains(last_words) || log.stderr.contains(last_words))
@@ -75,23 +79,43 @@ fn the_data_from_before_a_power_cut_outlasts_damage_that_is_found_late_or_never(
     })
 }
 
-fn deploy(c: &Cluster) -> Result<[Bank; 4]> {
+fn deploy(c: &Cluster) -> Result<[Bank; 5]> {
     for database in [Database::Redis, Database::MariaDb, Database::Sqlite] {
         database.import(c.lab())?;
     }
     let loading = open(c, "loading", Database::Redis)?;
     let mut closed = open(c, "closed", Database::MariaDb)?;
     closed.compose["services"]["db"]["command"] = json!(["sh", "-c", SLOW_ENTRYPOINT]);
-    let mut sick = open(c, "sick", Database::Sqlite)?;
-    let server = &mut sick.compose["services"]["db"];
-    server["command"] = json!(["sh", "-c", LATE_CHECK]);
-    server["stop_signal"] = json!("SIGKILL");
-    server["healthcheck"] = json!({ "test": "[ ! -e /sick ]", "interval": "3s", "retries": 1 });
-    let mut banks = [loading, closed, sick, open(c, "silent", Database::Sqlite)?];
+    let sick = open_with_late_check(c, "sick", "0s")?;
+    let starting = open_with_late_check(c, "starting", "1h")?;
+    let mut banks = [loading, closed, sick, starting, open(c, "silent", Database::Sqlite)?];
     for bank in &mut banks {
         protect(c, bank, "manual", HOLDER)?;
     }
     Ok(banks)
+}
+
+/// Its healthcheck fails while the container has the file `/sick`.
+fn open_with_late_check(c: &Cluster, name: &'static str, start_period: &str) -> Result<Bank> {
+    let mut bank = open(c, name, Database::Sqlite)?;
+    let server = &mut bank.compose["services"]["db"];
+    server["command"] = json!(["sh", "-c", LATE_CHECK]);
+    server["stop_signal"] = json!("SIGKILL");
+    server["healthcheck"] = json!({
+        "test": "[ ! -e /sick ]",
+        "interval": "3s",
+        "retries": 1,
+        "start_period": start_period,
+    });
+    Ok(bank)
+}
+
+fn restart_without_becoming_ready(c: &Cluster) -> Result<()> {
+    let container = c.node(PRIMARY).container("starting", "db")?.id;
+    c.node(THIRD).jaco(&["exec", "-u", "0", "starting/db", "sh", "-c", ": >/sick"])?.exits(0)?;
+    c.node(PRIMARY).host().run_docker(&["restart", &container])?;
+    let is_starting = |row: &Value| row["state"] == "starting";
+    c.node(THIRD).replica_until("starting-db-0", standbys::TIMEOUT, is_starting).map(drop)
 }
 
 fn damage_redis(files: &Path) -> Result<()> {

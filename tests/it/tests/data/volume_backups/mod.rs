@@ -2,6 +2,7 @@
 
 mod bad_days;
 mod database;
+mod exact_times;
 mod frequent;
 mod healthchecks;
 mod members;

@@ -2,7 +2,7 @@
 # of conda-forge, the newest last. Without any, the image has Debian's server.
 # shellcheck shell=bash
 PROGRAMS=(initdb pg_controldata pg_ctl pg_dump pg_dumpall pg_isready postgres psql vacuumdb)
-MODULES=(amcheck dict_snowball plpgsql pg_stat_statements pg_trgm pgoutput libpqwalreceiver utf8_and_iso8859_1 vector)
+MODULES=(amcheck dict_snowball plpgsql pg_prewarm pg_stat_statements pg_trgm pgoutput libpqwalreceiver utf8_and_iso8859_1 vector)
 
 # Copies an installation to the place where it was made, because its programs seek their files there.
 conda_server() (
