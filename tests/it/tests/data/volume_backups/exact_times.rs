@@ -109,7 +109,7 @@ fn open(c: &Cluster, shop: &mut Shop) -> Result<()> {
     shop.open(c, V18)?;
     shop.db()["x-jaco"] = json!({ "backup": { "to": "offsite", "every": "1m" } });
     shop.apply(c, &[])?.exits(0)?;
-    await_backup_after(c, shop, WallMs(0))
+    await_writing(c, shop, "a history", || Ok(!histories(c.node(0))?.is_empty()))
 }
 
 /// Returns a second of the server's clock that follows all that was done, and precedes all that will be.
@@ -120,15 +120,24 @@ fn time_between_events(c: &Cluster, shop: &Shop) -> Result<WallMs> {
     Ok(WallMs(seconds * 1_000))
 }
 
-/// Waits for a backup after a time of the cluster. It writes WAL without a commit, because a
-/// server that does not change would get no backup.
+/// `time` is one of the cluster.
 fn await_backup_after(c: &Cluster, shop: &Shop, time: WallMs) -> Result<()> {
-    until_every("a later backup", TIMEOUT, POLL_INTERVAL, || {
-        shop.sql(c, "SELECT pg_logical_emit_message(false, 'lab', ''), pg_switch_wal()")?;
-        let mut ends = ranges(c.node(0))?.into_iter().filter_map(|range| time_of(&range["to"]));
-        Ok(ends.find(|end| *end > time))
+    await_writing(c, shop, "a later backup", || {
+        Ok(ranges(c.node(0))?.iter().any(|range| time_of(&range["to"]) > Some(time)))
     })
-    .map(drop)
+}
+
+/// Writes WAL without a commit meanwhile, because a server that does not change would get no backup.
+fn await_writing(
+    c: &Cluster,
+    shop: &Shop,
+    what: &str,
+    is_met: impl Fn() -> Result<bool>,
+) -> Result<()> {
+    until_every(what, TIMEOUT, POLL_INTERVAL, || {
+        shop.sql(c, "SELECT pg_logical_emit_message(false, 'lab', ''), pg_switch_wal()")?;
+        Ok(is_met()?.then_some(()))
+    })
 }
 
 /// Returns the beginning of each range in which any second can be restored.
