@@ -9,7 +9,7 @@ use super::{AGENT_LABEL, SERVER_ROLE};
 use crate::driver::DriverHandle;
 use crate::engine::Engine;
 use crate::process::{NotStarted, Process, ProcessSpec, failed};
-use bollard::models::{ContainerCreateBody, Mount};
+use bollard::models::{ContainerCreateBody, Mount, MountType};
 use jaco_kit::task;
 use jaco_model::DeploymentName;
 use jaco_model::spec::ContainerSpec;
@@ -37,6 +37,9 @@ pub struct ServerPlan<'a> {
     pub first_process: Vec<String>,
     pub writable: Vec<CopyMount>,
     pub read_only: Vec<CopyMount>,
+    /// Puts a tmpfs in the place of each `VOLUME` of the image. The engine would make an anonymous volume
+    /// there, which nothing could attribute to JACO if a power cut undid its removal.
+    pub hides_image_volumes: bool,
     /// It writes to a primary. No service then starts on that before the container has ended.
     pub writes_primary: bool,
     /// A running server whose socket its commands need. It gets that server's user and PID namespace.
@@ -73,7 +76,11 @@ impl ServerContainer {
         copy_container::require_volumes(engine, &plan.read_only).await?;
         let writable = |mount| Mount { read_only: Some(false), ..copy_container::read_only(mount) };
         let read_only = plan.read_only.iter().map(copy_container::read_only);
-        let mounts = plan.writable.iter().map(writable).chain(read_only).collect();
+        let mut mounts = Vec::from_iter(plan.writable.iter().map(writable).chain(read_only));
+        if plan.hides_image_volumes {
+            let paths = engine.volumes_of_image(&plan.image).await?;
+            mounts.extend(paths.into_iter().flatten().map(tmpfs));
+        }
 
         let mut base = copy_container::confined(plan.image, service.security.userns_host);
         if writes_primary {
@@ -115,6 +122,10 @@ impl ServerContainer {
         let (_, first_process) = self.running.as_ref().expect("it is not being dropped");
         complete(first_process, &[]).await
     }
+}
+
+fn tmpfs(target: String) -> Mount {
+    Mount { typ: Some(MountType::TMPFS), target: Some(target), ..Mount::default() }
 }
 
 impl Drop for ServerContainer {

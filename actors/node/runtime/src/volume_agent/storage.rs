@@ -63,7 +63,15 @@ impl Engine {
         &self,
         image: &ImagePin,
     ) -> Result<Option<BTreeSet<String>>, EngineFault> {
-        let found = self.inspect_pinned(&image.exact_name()).await;
+        self.volumes_of_image(&image.exact_name()).await
+    }
+
+    /// Like [`Engine::image_volumes`], for the engine's name of an image.
+    pub(super) async fn volumes_of_image(
+        &self,
+        name: &str,
+    ) -> Result<Option<BTreeSet<String>>, EngineFault> {
+        let found = self.inspect_pinned(name).await;
         let failed = |reason| EngineFault { op: "inspect image", reason, retry: true };
         Ok(found.map_err(|fault| failed(fault.message))?.map(|(_, image)| {
             let paths = ImageLayout::of_config(&image["Config"]).volumes;

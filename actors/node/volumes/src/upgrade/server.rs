@@ -86,6 +86,7 @@ impl<'a> Version<'a> {
             first_process: commands::hold(&self.directory.path()),
             writable: vec![mount(upgrade.sockets.name(), commands::SOCKETS)],
             read_only: Vec::new(),
+            hides_image_volumes: true,
             writes_primary: false,
             client_of: None,
         }
@@ -104,6 +105,8 @@ impl<'a> Version<'a> {
         plan.user = Some(owner.to_owned());
         plan.writable.push(mount(&self.location, &self.directory.mount));
         plan.read_only = self.other_mounts(upgrade).await?;
+        // The server may need files that the image has there.
+        plan.hides_image_volumes = false;
         plan.writes_primary = self.side == Side::Old;
         let container = ServerContainer::start(upgrade.volumes.driver()?, &upgrade.engine, plan);
         let container = container.await.map_err(engine_fault)?;
