@@ -70,12 +70,14 @@ fn the_list_of_pg_prewarm_ends_no_history() -> Result<()> {
         let mut shop = Shop::new("shop");
         shop.db()["command"] = json!(["-c", "shared_preload_libraries=pg_prewarm"]);
         open(c, &mut shop)?;
-        let begun = histories(c.node(0))?;
         shop.sql(c, "CREATE EXTENSION pg_prewarm; SELECT autoprewarm_dump_now()")?;
         let time = time_between_events(c, &shop)?;
         await_backup_after(c, &shop, time)?;
-        let now = histories(c.node(0))?;
-        ensure!(now == begun, "the histories began at {begun:?}, and now at {now:?}");
+        let ends = ends_of_histories(c.node(0))?;
+        ensure!(
+            matches!(ends[..], [end] if end > time),
+            "the histories end at {ends:?}, not after {time:?}"
+        );
         Ok(())
     })
 }
@@ -109,7 +111,7 @@ fn open(c: &Cluster, shop: &mut Shop) -> Result<()> {
     shop.open(c, V18)?;
     shop.db()["x-jaco"] = json!({ "backup": { "to": "offsite", "every": "1m" } });
     shop.apply(c, &[])?.exits(0)?;
-    await_writing(c, shop, "a history", || Ok(!histories(c.node(0))?.is_empty()))
+    await_writing(c, shop, "a history", || Ok(!ends_of_histories(c.node(0))?.is_empty()))
 }
 
 /// Returns a second of the server's clock that follows all that was done, and precedes all that will be.
@@ -140,11 +142,11 @@ fn await_writing(
     })
 }
 
-/// Returns the beginning of each range in which any second can be restored.
-fn histories(node: &Node) -> Result<Vec<WallMs>> {
+/// Returns the end of each range in which any second can be restored.
+fn ends_of_histories(node: &Node) -> Result<Vec<WallMs>> {
     let mut all = ranges(node)?;
     all.retain(|range| range["any_second_of"].is_string());
-    all.iter().map(|range| time_of(&range["from"]).context("no time")).collect()
+    all.iter().map(|range| time_of(&range["to"]).context("no time")).collect()
 }
 
 fn ranges(node: &Node) -> Result<Vec<Value>> {
