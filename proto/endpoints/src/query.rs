@@ -165,6 +165,10 @@ pub struct ExportQuery {
     pub backup: Option<String>,
     /// Selects the last backup up to this time, in milliseconds since the Unix epoch.
     pub at: Option<u64>,
+    /// True if `at` is in cluster time, as when it stems from an age. Otherwise it may have been read
+    /// from the clock of the data's host. Needs feature level 10.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub cluster_time: bool,
     /// Return the dump, although the backup has files too.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub dump: bool,

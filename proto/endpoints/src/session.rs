@@ -29,6 +29,10 @@ pub struct SessionQuery {
     /// Like `backup`, with the last one up to this time, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<u64>,
+    /// True if `at` is in cluster time, as when it stems from an age. Otherwise it may have been read
+    /// from the clock of the data's host. Needs feature level 10.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub cluster_time: bool,
     /// The node of `copy`, if several have that number, or the node that fetches the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,

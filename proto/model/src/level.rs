@@ -381,6 +381,9 @@ pub const FIRST_APPLY: u32 = 9;
 /// Enables a [`crate::entity::Replay`] of the restored backup's own WAL.
 pub const REPLAY_OF_OWN_WAL: u32 = 10;
 
+/// Every node takes a request for the data of a time that is marked as cluster time.
+pub const CLUSTER_TIMES: u32 = 10;
+
 /// Each node can open a backup for `cp --at` and `run --at`.
 pub const BACKUP_SESSIONS: u32 = 9;
 

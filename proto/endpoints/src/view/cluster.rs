@@ -106,6 +106,9 @@ pub struct ClusterView {
     pub leader: Option<String>,
     /// The last applied log index.
     pub raft_index: u64,
+    /// The cluster time of this reply, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
     /// The reason why this node cannot open the content store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_error: Option<jaco_model::Fault>,

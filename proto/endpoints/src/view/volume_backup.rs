@@ -103,6 +103,10 @@ pub struct RestoreRequest {
     /// Selects the last backup up to this time, in milliseconds since the Unix epoch. If frequent
     /// backups have the WAL of that second, the service's PostgreSQL gets the commits up to it.
     pub at: Option<u64>,
+    /// True if `at` is in cluster time, as when it stems from an age. Otherwise it may have been read
+    /// from the clock of the data's host. Needs feature level 10.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub cluster_time: bool,
     /// The node of the restored data. Defaults to the one that has the data now.
     pub node: Option<String>,
     /// Do not run the jobs again whose work the backup lacks.

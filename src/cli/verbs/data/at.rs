@@ -1,7 +1,12 @@
 //! The flag `--at`, which names a backup by its id or by a time.
 
 use crate::Failure;
+use crate::connect::client::Client;
 use crate::time::{now, parse_time_flag};
+use jaco_endpoints::GetCluster;
+use jaco_endpoints::view::ClusterView;
+use jaco_manifest::parse_duration;
+use jaco_model::{WallMs, level};
 
 /// A shorter word that is also a time, such as `30d`, is no id.
 const SHORT_ID_DIGITS: usize = 8;
@@ -13,15 +18,31 @@ pub(crate) struct At {
     pub(crate) id: Option<String>,
     /// Milliseconds since 1970.
     pub(crate) time: Option<u64>,
+    /// True if `time` is known to be cluster time, and so was not read from a service's clock.
+    pub(crate) is_cluster_time: bool,
 }
 
 impl At {
-    pub(crate) fn parse(flag: Option<&str>) -> Result<At, Failure> {
-        match flag {
-            Some(text) => parse_at(text, now()),
-            None => Ok(At::default()),
+    /// An age counts back from the cluster's present time, because this machine's clock may be wrong.
+    /// It becomes a time once, so that it means the same in a plan, after a question and in a retry.
+    pub(crate) fn resolve(client: &Client, flag: Option<&str>) -> Result<At, Failure> {
+        let Some(text) = flag else { return Ok(At::default()) };
+        if parse_duration(text).is_some()
+            && let Some(cluster_now) = cluster_time(&client.call(GetCluster {})?)
+        {
+            return Ok(At { is_cluster_time: true, ..parse_at(text, cluster_now)? });
         }
+        parse_at(text, now())
     }
+}
+
+/// Returns `None` if some node might not understand a request in cluster time.
+fn cluster_time(cluster: &ClusterView) -> Option<u64> {
+    let level = cluster.features.as_ref()?.level;
+    if level < level::CLUSTER_TIMES {
+        return None;
+    }
+    Some(WallMs::parse_rfc3339(cluster.time.as_deref()?)?.0)
 }
 
 /// Returns the flag by which `cp` or `run` gets earlier data instead of that in use, if any.
@@ -41,9 +62,9 @@ fn parse_at(text: &str, now: u64) -> Result<At, Failure> {
     let is_hex = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let id = Some(text.to_ascii_lowercase());
     match parse_time_flag("--at", Some(text), now) {
-        Ok(time) if is_hex && text.len() >= SHORT_ID_DIGITS => Ok(At { id, time }),
-        Ok(time) => Ok(At { id: None, time }),
-        Err(_) if is_hex => Ok(At { id, time: None }),
+        Ok(time) if is_hex && text.len() >= SHORT_ID_DIGITS => Ok(At { id, time, ..At::default() }),
+        Ok(time) => Ok(At { id: None, time, ..At::default() }),
+        Err(_) if is_hex => Ok(At { id, time: None, ..At::default() }),
         Err(failure) => Err(failure),
     }
 }
@@ -55,11 +76,18 @@ mod tests {
     #[test]
     fn at_is_an_id_or_a_time_or_both() {
         let at = |text| parse_at(text, 10_000_000).ok();
-        let time = |time| Some(At { id: None, time: Some(time) });
+        let time = |time| Some(At { id: None, time: Some(time), ..At::default() });
         assert_eq!(at("1h"), time(6_400_000));
         assert_eq!(at("1970-01-01T00:01"), time(60_000));
-        assert_eq!(at("AB12cd"), Some(At { id: Some("ab12cd".to_owned()), time: None }));
-        let both = At { id: Some("1769860800".to_owned()), time: Some(1_769_860_800_000) };
+        assert_eq!(
+            at("AB12cd"),
+            Some(At { id: Some("ab12cd".to_owned()), time: None, ..At::default() })
+        );
+        let both = At {
+            id: Some("1769860800".to_owned()),
+            time: Some(1_769_860_800_000),
+            ..At::default()
+        };
         assert_eq!(at("1769860800"), Some(both));
         assert_eq!(at("30d"), time(0));
         assert_eq!((at("yesterday"), at("")), (None, None));

@@ -80,8 +80,8 @@ pub(crate) fn run(globals: &Globals, verb: &Cp) -> Outcome {
     if flag_of_past.is_none() && verb.node.is_some() {
         return Err(Failure::usage("--node needs --copy or --at"));
     }
-    let at = At::parse(verb.at.as_deref())?;
     let client = Client::new(globals)?;
+    let at = At::resolve(&client, verb.at.as_deref())?;
     let target = project::target(globals, &client, Some(target))?;
     let query = SessionQuery {
         target,
@@ -89,6 +89,7 @@ pub(crate) fn run(globals: &Globals, verb: &Cp) -> Outcome {
         copy: verb.copy,
         backup: at.id,
         at: at.time,
+        cluster_time: at.is_cluster_time,
         node: verb.node.clone(),
         ready: false,
     };

@@ -163,7 +163,7 @@ fn run_on_past(
             "{flag} does not work with --detach, --image or --timeout"
         )));
     }
-    let at = At::parse(verb.at.as_deref())?;
+    let at = At::resolve(client, verb.at.as_deref())?;
     let (deployment, service) = resolve(globals, client, &verb.service)?;
     let query = SessionQuery {
         target: format!("{deployment}/{service}"),
@@ -171,6 +171,7 @@ fn run_on_past(
         copy: verb.copy,
         backup: at.id,
         at: at.time,
+        cluster_time: at.is_cluster_time,
         node: verb.node,
         ready: false,
     };

@@ -76,6 +76,7 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         initialized: true,
         leader: leader.map(|node| jaco_state::host_of(&state, node)),
         raft_index: state.applied_index,
+        time: Some(rfc3339(api.backend.cluster_time())),
         key_error,
         address_error: api.address_error(),
         rekey_warning: jaco_api_core::rekey::unfinished(&state),

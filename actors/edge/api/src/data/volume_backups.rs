@@ -27,7 +27,7 @@ use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field, not_found};
 use crate::server::stream::Downloading;
 use futures_util::{StreamExt, TryStreamExt};
-use jaco_api_core::backups::{Listing, Listings, check_access, forecast, same_node_warning};
+use jaco_api_core::backups::{At, Listing, Listings, check_access, forecast, same_node_warning};
 use jaco_endpoints::view::{
     AcknowledgedView, ExportView, OperationView, VolumeBackupView, VolumeBackupsView,
 };
@@ -225,8 +225,9 @@ impl Handle for ExportVolumeBackup {
         if query.dump {
             found.iter_mut().for_each(|listing| listing.omit_frequent(query.backup.as_deref()));
         }
-        let found = source.choose(found, query.backup.as_deref(), query.at)?;
-        let selected = found.select_with_replay(query.backup.as_deref(), query.at, |_| false)?;
+        let at = At::of_request(query.at, query.cluster_time);
+        let found = source.choose(found, query.backup.as_deref(), at)?;
+        let selected = found.select_with_replay(query.backup.as_deref(), at, |_| false)?;
         let backup = selected.backup;
         let group = &found.group;
         let contents = &backup.contents;

@@ -44,9 +44,17 @@ pub(super) fn run(
 ) -> Outcome {
     let Export { choice, file, dump } = *flags;
     let Group { deployment, service, replica } = only_group(globals, subject, choice)?;
-    let at = At::parse(choice.at)?;
+    let at = At::resolve(client, choice.at)?;
     let target = choice.target.map(str::to_owned);
-    let query = ExportQuery { service, replica, target, backup: at.id, at: at.time, dump };
+    let query = ExportQuery {
+        service,
+        replica,
+        target,
+        backup: at.id,
+        at: at.time,
+        cluster_time: at.is_cluster_time,
+        dump,
+    };
     write(globals, client, deployment, query, file)
 }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::data::upgrades::Shop;
 use jaco_it::{Cluster, Node, pause, unix_ms, with_cluster};
 use jaco_lab::applications::StockPostgres::V18;
-use jaco_lab::{Program, until_every};
+use jaco_lab::{Program, output, until_every};
 use jaco_model::WallMs;
 use serde_json::{Value, json};
 
@@ -43,6 +43,31 @@ fn a_time_from_a_database_whose_clock_is_ahead_has_no_later_commit() -> Result<(
         await_backup_after(c, &shop, time)?;
         let n_rows = read_at(c, time, "SELECT count(*) FROM orders")?;
         ensure!(n_rows == shop.n_rows.to_string(), "{time} has {n_rows} rows");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs micromamba"]
+fn an_age_does_not_depend_on_the_clock_of_the_client() -> Result<()> {
+    with_cluster("client-clock", 1, 1, |c| {
+        let library = Program::fetch("faketime", "faketime")?.plug_ins("faketime");
+        let mut shop = Shop::new("shop");
+        open(c, &mut shop)?;
+        let time = time_between_events(c, &shop)?;
+        // An age ends when the command starts, which takes a moment.
+        await_backup_after(c, &shop, WallMs(time.0 + 30_000))?;
+        shop.sql(c, "DELETE FROM orders WHERE n <= 77")?;
+        await_backup_after(c, &shop, WallMs(unix_ms()))?;
+
+        let command = format!(
+            r#"LD_PRELOAD={} FAKETIME=+1h FAKETIME_DONT_FAKE_MONOTONIC=1 "$JACO" run -T --at {}s \
+               shop/db psql -qtAU postgres -d shop -c 'SELECT count(*) FROM orders'"#,
+            library.join("libfaketime.so.1").display(),
+            (unix_ms() - time.0) / 1_000
+        );
+        let n_rows = output(&mut c.node(0).bash(&command)?)?;
+        ensure!(n_rows.trim() == shop.n_rows.to_string(), "{time} has {n_rows} rows");
         Ok(())
     })
 }

@@ -1,6 +1,7 @@
 //! [`Listing`]: selects a backup among those of a repository, and says what speaks against it.
 
 use super::frequent::next_due_at;
+use super::times::At;
 use jaco_endpoints::view::Warning;
 use jaco_endpoints::{invalid_field, not_found};
 use jaco_model::catalog::{Catalog, Selection, shrinkage};
@@ -103,9 +104,9 @@ impl Listing {
         self.catalog.latest(self.now, |backup| !backup.contents.parts.is_empty())
     }
 
-    /// Returns the backup whose id begins with `id`, or else the last one up to `at` in
-    /// milliseconds, by cluster time and by the clock of its host. Without both, it is the latest.
-    pub fn select(&self, id: Option<&str>, at: Option<u64>) -> Result<&Backup, Fault> {
+    /// Returns the backup whose id begins with `id`, or else the last one up to `at`. Without
+    /// both, it is the latest.
+    pub fn select(&self, id: Option<&str>, at: Option<At>) -> Result<&Backup, Fault> {
         if let Some(id) = id {
             let matches = self.catalog.backups.iter().filter(|backup| backup.id.starts_with(id));
             match Vec::from_iter(matches).as_slice() {
@@ -118,13 +119,15 @@ impl Listing {
         let (Some(at), Some(oldest)) = (at, self.catalog.usable().next()) else {
             return self.latest().ok_or_else(|| self.missing(""));
         };
+        let time_of = |backup: &Backup| {
+            if at.is_cluster_time { backup.time } else { self.catalog.latest_time(backup) }
+        };
         // Times are shown in seconds, and a backup's own time must select it.
-        let is_in_time =
-            |backup: &&Backup| self.catalog.latest_time(backup).0 / 1_000 <= at / 1_000;
+        let is_in_time = |backup: &&Backup| time_of(backup).0 / 1_000 <= at.time.0 / 1_000;
         self.catalog.usable().rfind(is_in_time).ok_or_else(|| {
-            let time = self.catalog.latest_time(oldest);
+            let time = time_of(oldest);
             let clock = if time == oldest.time { "" } else { " by the clock of its host" };
-            self.missing(&format!(" at or before {}; the oldest is of {time}{clock}", WallMs(at)))
+            self.missing(&format!(" at or before {}; the oldest is of {time}{clock}", at.time))
         })
     }
 

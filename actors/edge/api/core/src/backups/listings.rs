@@ -4,6 +4,7 @@
 //! numbers its backups by itself, so only times compare those of two.
 
 use super::listing::{Listing, ambiguous};
+use super::times::At;
 use jaco_endpoints::not_found;
 use jaco_model::catalog::Selection;
 use jaco_model::entity::{Backup, GroupKey, Part, PartKind, Slot};
@@ -27,7 +28,7 @@ impl Listings {
     }
 
     /// Returns the list in which [`Listing::select`] finds the backup, or else the group's own.
-    pub fn choose(self, id: Option<&str>, at: Option<u64>) -> Result<Listing, Fault> {
+    pub fn choose(self, id: Option<&str>, at: Option<At>) -> Result<Listing, Fault> {
         let by_time = self.position_of_latest(|listing| listing.select(None, at).ok());
         let position = self.position_of_id(id)?.or(by_time);
         Ok(self.take(position))
@@ -35,7 +36,7 @@ impl Listings {
 
     /// Like [`Listings::choose`], for all data of a project's group. The backup of a single service
     /// is chosen only by its id.
-    pub fn choose_whole(mut self, id: Option<&str>, at: Option<u64>) -> Result<Listing, Fault> {
+    pub fn choose_whole(mut self, id: Option<&str>, at: Option<At>) -> Result<Listing, Fault> {
         if let Some(position) = self.position_of_id(id)? {
             return Ok(self.take(Some(position)));
         }

@@ -2,7 +2,8 @@
 //!
 //! A backup is dated in cluster time, but a user may have read the time from a service, and PostgreSQL
 //! dates its commits by its host's clock. So files come from a backup that precedes the time by both
-//! clocks, and the second of a replay is one of the host's clock.
+//! clocks, and the second of a replay is one of the host's clock. Only a time that is known to be cluster
+//! time, such as an age, is converted to that clock.
 
 use super::listing::Listing;
 use jaco_endpoints::invalid_field;
@@ -18,6 +19,20 @@ const TOLERANCE: Millis = Millis::secs(120);
 /// The time that a client allows a due backup, before it asks again.
 const BACKUP_LENGTH: Millis = Millis::secs(5);
 
+/// The time whose data a request asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct At {
+    pub time: WallMs,
+    /// If false, the time may be one of the clock of the data's host.
+    pub is_cluster_time: bool,
+}
+
+impl At {
+    pub fn of_request(at: Option<u64>, is_cluster_time: bool) -> Option<At> {
+        at.map(|at| At { time: WallMs(at), is_cluster_time })
+    }
+}
+
 /// The data of a list that a request gets.
 #[derive(Debug)]
 pub struct Selected<'a> {
@@ -25,7 +40,7 @@ pub struct Selected<'a> {
     pub backup: &'a Backup,
     /// Set if a time was given, and the backup has WAL that might go beyond it or can lead to it.
     pub replay: Option<Replay>,
-    at: Option<WallMs>,
+    at: Option<At>,
     is_chosen_by_id: bool,
     /// The backup has the server of a wanted history, so the user expects that very second.
     wants_second: bool,
@@ -37,14 +52,15 @@ impl Listing {
     pub fn select_with_replay(
         &self,
         id: Option<&str>,
-        at: Option<u64>,
+        at: Option<At>,
         is_wanted: impl Fn(&WalHistory) -> bool,
     ) -> Result<Selected<'_>, Fault> {
         let mut backup = self.select(id, at)?;
         let is_chosen_by_id = id.is_some_and(|id| backup.id.starts_with(id));
         let mut replay = None;
         // Times are shown in seconds, and the data must be that of the time shown.
-        if let Some(until) = at.map(|at| WallMs(at - at % 1_000)) {
+        if let Some(on_host) = at.map(|at| self.on_clock_of_host(at)) {
+            let until = WallMs(on_host.0 - on_host.0 % 1_000);
             match self.catalog.replay_to(until, &is_wanted) {
                 // A client that has shown a plan names its backup beside the time.
                 Some((base, onward)) if !is_chosen_by_id || base == backup => {
@@ -63,8 +79,28 @@ impl Listing {
         }
         let mut wanted = self.catalog.histories.values().filter(|history| is_wanted(history));
         let wants_second = wanted.any(|history| backup.contents.parts.contains(&history.part));
-        let at = at.map(WallMs);
         Ok(Selected { listing: self, backup, replay, at, is_chosen_by_id, wants_second })
+    }
+
+    /// If the clock was changed around that time, this returns the earlier of its two readings, so
+    /// that no later commit is taken.
+    fn on_clock_of_host(&self, at: At) -> WallMs {
+        if !at.is_cluster_time {
+            return at.time;
+        }
+        let (least_ms, _) = self.clock_offsets_ms(at.time);
+        WallMs(at.time.0.saturating_add_signed(least_ms))
+    }
+
+    /// Returns the lesser and the greater clock offset of the backups before and after a cluster time.
+    fn clock_offsets_ms(&self, time: WallMs) -> (i64, i64) {
+        let before = self.catalog.usable().rfind(|backup| backup.time <= time);
+        let after = self.catalog.usable().find(|backup| backup.time > time);
+        let offset_ms = |backup: Option<&Backup>| {
+            backup.map_or(0, |backup| self.catalog.notes_of(backup).clock_offset_ms)
+        };
+        let (first, second) = (offset_ms(before.or(after)), offset_ms(after.or(before)));
+        (first.min(second), first.max(second))
     }
 }
 
@@ -81,9 +117,10 @@ impl Selected<'_> {
     /// next backup will cover is refused until then.
     pub fn check_time(&self) -> Result<Vec<Warning>, Fault> {
         let (Some(at), false) = (self.at, self.is_chosen_by_id) else { return Ok(Vec::new()) };
-        let mut warnings = Vec::from_iter(self.wrong_clock(at, self.backup));
+        let mut warnings = Vec::from_iter(self.wrong_clock(at.time, self.backup));
+        warnings.extend(self.changed_clock(at));
         if self.listing.frequent().next().is_some() {
-            warnings.extend(self.check_gap(at)?);
+            warnings.extend(self.check_gap(at.time)?);
         }
         Ok(warnings)
     }
@@ -139,6 +176,9 @@ impl Selected<'_> {
 
     /// Returns the offset from cluster time of the clock by which the requested time is read.
     fn clock_offset_ms(&self, backup: &Backup) -> i64 {
+        if self.at.is_some_and(|at| at.is_cluster_time) {
+            return 0;
+        }
         let offset_ms = self.listing.catalog.notes_of(backup).clock_offset_ms;
         if self.wants_second { offset_ms } else { offset_ms.max(0) }
     }
@@ -156,6 +196,21 @@ impl Selected<'_> {
              that clock; if you mean cluster time, give --at {}",
             self.listing.group,
             WallMs(at.0.saturating_add_signed(offset_ms))
+        );
+        Some(Fault::new(ErrorCode::ClockSkew, message))
+    }
+
+    /// The backups do not tell whether the clock was changed before or after the requested time.
+    fn changed_clock(&self, at: At) -> Option<Warning> {
+        let (least_ms, greatest_ms) = self.listing.clock_offsets_ms(at.time);
+        let change = Millis::secs(greatest_ms.abs_diff(least_ms) / 1_000);
+        if !at.is_cluster_time || self.replay.is_none() || change <= Millis::secs(1) {
+            return None;
+        }
+        let message = format!(
+            "the clock of the host of {} was changed by {change} between the backups before and \
+             after {}, so the last commits before that time may be missing",
+            self.listing.group, at.time
         );
         Some(Fault::new(ErrorCode::ClockSkew, message))
     }
@@ -186,10 +241,14 @@ impl Selected<'_> {
     /// A replay promises all commits up to its time.
     fn ends_too_early(&self, last: &Backup, at: WallMs) -> Fault {
         let Listing { group, catalog, .. } = self.listing;
-        let message = format!(
-            "the WAL of {group} ends before {at}, at {} by PostgreSQL's clock, which was behind",
-            catalog.host_time(last)
-        );
+        let message = if self.clock_offset_ms(last) == 0 {
+            format!("the WAL of {group} ends before {at}, at {}", last.time)
+        } else {
+            format!(
+                "the WAL of {group} ends before {at}, at {} by PostgreSQL's clock, which was behind",
+                catalog.host_time(last)
+            )
+        };
         let hint = format!("--at {:.8} takes all commits up to then", last.id);
         invalid_field("at", "range", message).with("hint", hint)
     }

@@ -8,7 +8,7 @@ use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
 use jaco_api_core::backups::{
-    Listing, check_access, image_warnings, omissions, restore_node, selection_of,
+    At, Listing, check_access, image_warnings, omissions, restore_node, selection_of,
 };
 use jaco_endpoints::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
@@ -57,10 +57,11 @@ async fn plan(
     let node = restore_node::select(&state, &group, named)?;
     let wanted = request.backup.as_deref();
     let found = source.list(api, caller, &group.key.deployment, wanted).await?;
-    let found = source.choose(found, wanted, request.at)?;
+    let at = At::of_request(request.at, request.cluster_time);
+    let found = source.choose(found, wanted, at)?;
     // The rows of a whole project must not be later than its files.
     let is_service = request.service != GroupKey::PROJECT;
-    let selected = found.select_with_replay(wanted, request.at, |_| is_service)?;
+    let selected = found.select_with_replay(wanted, at, |_| is_service)?;
     let backup = selected.backup.clone();
     check_access(&state, &caller.rights, &found.group, &backup.contents)?;
     let mut doubts = selected.check_time()?;

@@ -5,7 +5,7 @@ use crate::access::caller::Caller;
 use crate::server::cluster_handle::Cluster;
 use crate::server::response::{ApiResult, rfc3339};
 use jaco_api_core::backups::{
-    Listing, Listings, earlier_keys, find_target, replica_of, selection_of,
+    At, Listing, Listings, earlier_keys, find_target, replica_of, selection_of,
 };
 use jaco_endpoints::view::VolumeBackupView;
 use jaco_model::catalog::{Catalog, Selection};
@@ -153,7 +153,7 @@ impl Source {
         &self,
         listings: Listings,
         id: Option<&str>,
-        at: Option<u64>,
+        at: Option<At>,
     ) -> Result<Listing, Fault> {
         let listings = self.narrow(listings);
         if self.selection.is_some() {

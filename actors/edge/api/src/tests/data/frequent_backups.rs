@@ -250,6 +250,52 @@ async fn a_replay_needs_wal_up_to_its_time_by_a_clock_that_is_behind() {
     assert!(refusal.ends_with(&format!("--at {}", WallMs(now - 100_000))), "{refusal}");
 }
 
+fn in_cluster_time(time: u64) -> RestoreRequest {
+    RestoreRequest { cluster_time: true, ..at(time) }
+}
+
+#[actix_web::test]
+async fn an_age_is_the_same_instant_whatever_the_clock_of_the_host_has_shown() {
+    let (server, now) = busy_shop().await;
+    let after_the_last = now - 9 * MINUTE + 10_000;
+    for offset_ms in [0, 3_600_000, -3_600_000] {
+        set_clock_offset(&server, offset_ms);
+        let view = plan(&server, in_cluster_time(after_the_last)).await.unwrap();
+        assert_eq!((&view.backup.id[..4], has_warning(&view, "clock")), ("cc04", false));
+    }
+
+    with_every(&server).await;
+    add_history(&server, ["cc02", "cc04"]);
+    let time = now - 20 * MINUTE;
+    for offset_ms in [0, 3_600_000, -3_600_000] {
+        set_clock_offset(&server, offset_ms);
+        let view = plan(&server, in_cluster_time(time)).await.unwrap();
+        let by_postgres = WallMs(time.saturating_add_signed(offset_ms)).to_string();
+        assert_eq!(view.commits_until, Some(by_postgres));
+        assert!(!has_warning(&view, "clock") && !has_warning(&view, "no backup"), "{view:?}");
+
+        report(&server, backup("cc04", now - 9 * MINUTE), now - 20_000, None);
+        let refusal = plan(&server, in_cluster_time(now - 10_000)).await.unwrap_err();
+        assert!(refusal.lasts_until_next_backup(), "{refusal:?}");
+    }
+}
+
+#[actix_web::test]
+async fn an_age_at_which_the_clock_was_changed_gets_no_later_commit() {
+    let (server, now) = busy_shop().await;
+    add_history(&server, ["cc02", "cc04"]);
+    let time = now - 20 * MINUTE;
+    for (ahead, other) in [("cc02", "cc03"), ("cc03", "cc02")] {
+        for (id, offset_ms) in [(ahead, 90_000), (other, 0)] {
+            let mut notes = server.daemon.backup_notes.lock().unwrap();
+            notes.get_mut(&backup(id, 0).id).unwrap().clock_offset_ms = offset_ms;
+        }
+        let view = plan(&server, in_cluster_time(time)).await.unwrap();
+        assert_eq!(view.commits_until, Some(WallMs(time).to_string()));
+        assert!(has_warning(&view, "was changed by 1m30s"), "{view:?}");
+    }
+}
+
 #[actix_web::test]
 async fn the_newest_backup_is_restored_without_commits_after_the_time() {
     let (server, now) = busy_shop().await;

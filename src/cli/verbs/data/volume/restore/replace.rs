@@ -43,7 +43,7 @@ pub(super) fn run(
     subject: Subject,
     flags: &Replace<'_>,
 ) -> Outcome {
-    let at = At::parse(flags.choice.at)?;
+    let at = At::resolve(client, flags.choice.at)?;
     let limit = parse_timeout(flags.timeout.unwrap_or(START_MAX))?;
     require_terminal_or_yes(globals, "volume restore")?;
 
@@ -173,6 +173,7 @@ fn request(group: &Group, from: Option<&str>, flags: &Replace<'_>, at: &At) -> R
         target: flags.choice.target.map(str::to_owned),
         backup: at.id.clone(),
         at: at.time,
+        cluster_time: at.is_cluster_time,
         node: flags.node.map(str::to_owned),
         skip_jobs: flags.skip_jobs,
         overwrite: flags.overwrite,
