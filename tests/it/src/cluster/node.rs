@@ -300,6 +300,14 @@ impl Node {
         output(command.args(["client", "get", url]))
     }
 
+    /// Returns the status with which the proxy answers a visitor of `domain` over plain HTTP.
+    pub fn status_over_http(&self, domain: &str) -> Result<String> {
+        let mut visitor = TcpStream::connect((self.host().address(), 80))?;
+        write!(visitor, "GET / HTTP/1.0\r\nHost: {domain}\r\n\r\n")?;
+        let response = std::io::read_to_string(visitor)?;
+        Ok(response.split(' ').nth(1).context("no status")?.to_owned())
+    }
+
     /// Dials an echo server from inside the host. A missing echo shows only in the exit code.
     pub fn dial(&self, protocol: &str, address: &str) -> Result<Run> {
         let mut command = self.host().command(&self.probe);

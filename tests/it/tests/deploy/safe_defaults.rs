@@ -1,8 +1,6 @@
 //! A compose file without further keys loses no data and opens no door in ordinary use.
 
 use std::fs;
-use std::io::Write;
-use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -82,7 +80,7 @@ fn the_rollback_of_a_failed_update_keeps_its_password() -> Result<()> {
         crashing["services"]["web"]["command"] = json!(["job", "1", "1"]);
         stack.write(crashing)?;
         node.jaco(&["apply", &stack.path()])?.exits(4)?;
-        let status = status_over_http(node)?;
+        let status = node.status_over_http(DOMAIN)?;
         ensure!(status == "401", "a visitor without a password gets {status}");
         Ok(())
     })
@@ -96,7 +94,7 @@ fn no_password_is_asked_for_before_the_first_certificate() -> Result<()> {
             "shop",
             site(&json!({ "domain": DOMAIN, "port": 8080, "basic_auth": password() })),
         )?;
-        let status = status_over_http(node)?;
+        let status = node.status_over_http(DOMAIN)?;
         ensure!(status == "503", "a visitor over plain HTTP gets {status}");
         Ok(())
     })
@@ -108,13 +106,6 @@ fn site(route: &Value) -> Value {
 
 fn password() -> Value {
     json!({ "users": { "ann": "{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=" } })
-}
-
-fn status_over_http(node: &Node) -> Result<String> {
-    let mut visitor = TcpStream::connect((node.host().address(), 80))?;
-    write!(visitor, "GET / HTTP/1.0\r\nHost: {DOMAIN}\r\n\r\n")?;
-    let response = std::io::read_to_string(visitor)?;
-    Ok(response.split(' ').nth(1).context("no status")?.to_owned())
 }
 
 #[test]

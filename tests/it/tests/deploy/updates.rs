@@ -1,6 +1,5 @@
 //! Updates of databases, workers and clustered services, and the report of a failed apply.
 
-use std::io::Write;
 use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::Duration;
@@ -121,10 +120,8 @@ fn a_wrong_probe_is_rolled_back_and_the_new_password_stays(node: &Node) -> Resul
     ensure!(text.contains("keeps the failed revision's basic_auth of wiki.test"), "{text}");
     ensure!(text.contains("host: wiki.test"), "{text}");
 
-    let mut visitor = TcpStream::connect((node.host().address(), 80))?;
-    visitor.write_all(b"GET / HTTP/1.0\r\nHost: wiki.test\r\n\r\n")?;
-    let response = std::io::read_to_string(visitor)?;
-    ensure!(response.split(' ').nth(1) == Some("401"), "{response}");
+    let status = node.status_over_http("wiki.test")?;
+    ensure!(status == "401", "a visitor without a password gets {status}");
     Ok(())
 }
 

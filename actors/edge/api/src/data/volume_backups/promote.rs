@@ -186,9 +186,8 @@ impl<'a> Wanted<'a> {
             warnings.extend(switch::excluded_warnings(&started, group));
             warnings.extend(switch::standby_warning(&started, group));
         }
-        let taken = work.copies.iter().filter_map(|key| state.volume_copies.get(key));
-        let until = taken.filter_map(|copy| copy.data_until()).max();
-        warnings.extend(until.map(|until| former_standby_warning(work, until)));
+        warnings.extend(former_standby_warning(state, work));
+        let until = state.former_standby_of(work).and_then(|copy| copy.data_until());
         if work.lost.is_none() {
             warnings.extend(lost_node_warning(state, group));
         }
@@ -216,12 +215,10 @@ impl<'a> Wanted<'a> {
     }
 }
 
-fn former_standby_warning(work: &PromoteWork, until: WallMs) -> Warning {
-    let message = format!(
-        "copy {} is a former standby, whose data is from some time between {} and {until}",
-        work.number, work.data_as_of
-    );
-    Fault::new(ErrorCode::ValidationFailed, message)
+fn former_standby_warning(state: &State, work: &PromoteWork) -> Option<Warning> {
+    let time = state.former_standby_of(work)?.data_time();
+    let message = format!("copy {} is a former standby, whose data is from {time}", work.number);
+    Some(Fault::new(ErrorCode::ValidationFailed, message))
 }
 
 /// Rejects a change that the cluster is too old for. A preview of the state does not check that.

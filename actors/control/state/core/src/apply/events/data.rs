@@ -185,14 +185,9 @@ pub(in crate::apply) fn sync_left(tx: &mut Tx<'_>, group: &GroupKey, reason: &Ou
 }
 
 fn time_of_copies(state: &State, work: &PromoteWork) -> String {
-    let copies = work.copies.iter().filter_map(|key| state.volume_copies.get(key));
-    match copies.max_by_key(|copy| copy.data_until()) {
-        Some(latest)
-            if latest.data_until().is_some()
-                && state.feature_level() >= jaco_model::level::TIMES_OF_FORMER_STANDBYS =>
-        {
-            latest.data_time()
-        }
+    let has_bounds = state.feature_level() >= jaco_model::level::TIMES_OF_FORMER_STANDBYS;
+    match state.former_standby_of(work) {
+        Some(copy) if has_bounds => copy.data_time(),
         _ => work.data_as_of.to_string(),
     }
 }

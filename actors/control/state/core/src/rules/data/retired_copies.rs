@@ -10,7 +10,7 @@ use super::data_group::DataGroup;
 use crate::State;
 use crate::rules::deploy::instances::host_of;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{Part, PartKind, Role, Slot, Unsaved, VolumeCopy};
+use jaco_model::entity::{Part, PartKind, PromoteWork, Role, Slot, Unsaved, VolumeCopy};
 use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +72,13 @@ impl DataGroup {
 }
 
 impl State {
+    /// Returns the latest of the copies that a promotion takes whose time has only bounds.
+    pub fn former_standby_of(&self, work: &PromoteWork) -> Option<&VolumeCopy> {
+        let taken = work.copies.iter().filter_map(|key| self.volume_copies.get(key));
+        let latest = taken.max_by_key(|copy| copy.data_until())?;
+        latest.data_until().and(Some(latest))
+    }
+
     /// Returns the sets of a group's retired, diverged and standby copies, oldest first.
     pub fn retired_sets(&self, group: &DataGroup) -> Vec<RetiredSet<'_>> {
         let mut sets: BTreeMap<_, Vec<&VolumeCopy>> = BTreeMap::new();
