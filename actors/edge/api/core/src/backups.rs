@@ -42,8 +42,7 @@ pub use saved_service::SavedService;
 pub(crate) use targets::node_of_target;
 pub use targets::{find_target, lost_target_warnings, read_only_warning, same_node_warning};
 pub(crate) use targets::{left_repositories, target_warnings};
-pub use times::At;
-pub use times::Selected;
+pub use times::{At, Selected};
 
 /// Compares the data groups that `command` adds with their backups. Returns the restores to start.
 pub(crate) fn decide_new_groups(

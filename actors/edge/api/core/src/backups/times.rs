@@ -202,9 +202,12 @@ impl Selected<'_> {
 
     /// The backups do not tell whether the clock was changed before or after the requested time.
     fn changed_clock(&self, at: At) -> Option<Warning> {
+        if !at.is_cluster_time || self.replay.is_none() {
+            return None;
+        }
         let (least_ms, greatest_ms) = self.listing.clock_offsets_ms(at.time);
         let change = Millis::secs(greatest_ms.abs_diff(least_ms) / 1_000);
-        if !at.is_cluster_time || self.replay.is_none() || change <= Millis::secs(1) {
+        if change <= Millis::secs(1) {
             return None;
         }
         let message = format!(

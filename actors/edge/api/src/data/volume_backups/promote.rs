@@ -20,7 +20,9 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{PlanPromotion, Promote};
 use jaco_model::command::{Command, DataChange, NewPromotion};
-use jaco_model::entity::{CopyKey, LostPrimary, NodeStatus, PromoteWork, PromotionKind};
+use jaco_model::entity::{
+    CopyKey, LostPrimary, NodeStatus, PromoteWork, PromotionKind, VolumeCopy,
+};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_queries::Protection;
 use jaco_reports::{SyncHindrance, sync_hindrance};
@@ -186,8 +188,9 @@ impl<'a> Wanted<'a> {
             warnings.extend(switch::excluded_warnings(&started, group));
             warnings.extend(switch::standby_warning(&started, group));
         }
-        warnings.extend(former_standby_warning(state, work));
-        let until = state.former_standby_of(work).and_then(|copy| copy.data_until());
+        let former_standby = state.former_standby_of(work);
+        warnings.extend(former_standby.map(|copy| former_standby_warning(work, copy)));
+        let until = former_standby.and_then(VolumeCopy::data_until);
         if work.lost.is_none() {
             warnings.extend(lost_node_warning(state, group));
         }
@@ -215,10 +218,10 @@ impl<'a> Wanted<'a> {
     }
 }
 
-fn former_standby_warning(state: &State, work: &PromoteWork) -> Option<Warning> {
-    let time = state.former_standby_of(work)?.data_time();
+fn former_standby_warning(work: &PromoteWork, copy: &VolumeCopy) -> Warning {
+    let time = copy.data_time();
     let message = format!("copy {} is a former standby, whose data is from {time}", work.number);
-    Some(Fault::new(ErrorCode::ValidationFailed, message))
+    Fault::new(ErrorCode::ValidationFailed, message)
 }
 
 /// Rejects a change that the cluster is too old for. A preview of the state does not check that.
