@@ -140,7 +140,7 @@ impl Hub {
             let input = match reply {
                 Ok(Ping(heartbeat)) => {
                     hub.observe_heartbeat(&to, &heartbeat);
-                    jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat }
+                    jaco_liveness_core::Input::ProbeSucceeded { op, from: to, heartbeat }
                 }
                 Err(_) => jaco_liveness_core::Input::ProbeFailed { op },
             };

@@ -199,13 +199,11 @@ fn refuse_call(world: &mut World, by: HostId, caller: Incarnation, op: OpId, cal
 
 fn probe_answered(world: &mut World, from: HostId, host: HostId, op: OpId, word: Heartbeat) {
     let now = world.clock(host);
-    let peer = world.host(from).node.clone();
-    if let (Some(peer), Some(process)) = (peer, world.process_mut(host)) {
+    let Some(peer) = world.host(from).node.clone() else { return };
+    if let Some(process) = world.process_mut(host) {
         let steps = process.member.heartbeat_received(now, &peer, &word);
         world.run_steps(host, now, steps);
     }
-    world.deliver(
-        host,
-        Delivery::Liveness(jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat: word }),
-    );
+    let input = jaco_liveness_core::Input::ProbeSucceeded { op, from: peer, heartbeat: word };
+    world.deliver(host, Delivery::Liveness(input));
 }

@@ -4,12 +4,15 @@
 //! are due, and finally reports changed suspects and proposes liveness changes. While there is a
 //! peer, a probe is always scheduled, so no other timer is needed. A single node has no timer.
 //!
+//! A voter probes all nodes, so a step must not visit them all, or its cost would be quadratic.
+//!
 //! Tested in `tests/liveness/single_core.rs` and by the scripts in `tests/testdata/`.
 
 use crate::failure_detector::FailureDetector;
 use crate::heartbeat::SUSPECTS_MAX;
 use crate::observers::Membership;
-use crate::probes::Paths;
+use crate::paths::Paths;
+use crate::probes::Probes;
 use crate::proposals::Proposals;
 use crate::reports::Reports;
 use crate::stall::StallDetector;
@@ -32,6 +35,7 @@ pub struct LivenessCore {
     is_leaving: bool,
     witness: Witness,
     membership: Membership,
+    probes: Probes,
     paths: Paths,
     reports: Reports,
     stall: StallDetector,
@@ -57,7 +61,8 @@ impl LivenessCore {
             is_leaving: false,
             witness: Witness::default(),
             membership: Membership::new(me),
-            paths: Paths::new(seed),
+            probes: Probes::new(seed),
+            paths: Paths::default(),
             reports: Reports::default(),
             stall: StallDetector::default(),
             reported_suspects: BTreeSet::new(),
@@ -71,11 +76,14 @@ impl LivenessCore {
     /// Returns this node's heartbeat as of the last step.
     pub fn heartbeat(&self) -> Heartbeat {
         let stalled = self.stall.worst(self.now, &self.settings);
+        let detector = self.detector();
+        let suspects = || self.paths.suspects().take(SUSPECTS_MAX);
         Heartbeat {
             epoch: self.membership.own().map_or(0, |own| own.peer.epoch),
-            impaired: self.is_impaired(),
+            impaired: detector.is_impaired(),
             pausing: self.is_pausing(),
-            suspects: self.paths.suspects().take(SUSPECTS_MAX).cloned().collect(),
+            suspects: suspects().cloned().collect(),
+            silent: suspects().filter(|peer| detector.is_silent(peer)).cloned().collect(),
             applied_index: self.applied,
             stalled_ms: u32::try_from(stalled.as_millis()).unwrap_or(u32::MAX),
             leaving: self.is_leaving,
@@ -99,37 +107,28 @@ impl LivenessCore {
         peers.collect()
     }
 
-    /// Returns true if this node's observations are unreliable, because it stalled or is cut off.
-    pub fn is_impaired(&self) -> bool {
-        let detector = self.detector(false);
-        self.stall.is_recent(self.now, &self.settings)
-            || self.paths.is_cut_off(|peer| detector.is_in_grace_period(peer), &self.settings)
-    }
-
     fn is_pausing(&self) -> bool {
         self.pausing_since.is_some_and(|since| self.now.since(since) <= self.settings.pause_max)
     }
 
-    fn detector(&self, impaired: bool) -> FailureDetector<'_> {
+    fn detector(&self) -> FailureDetector<'_> {
         FailureDetector {
             now: self.now,
             settings: &self.settings,
             membership: &self.membership,
+            targets: self.probes.targets(),
             paths: &self.paths,
             reports: &self.reports,
             witness: &self.witness,
-            impaired,
+            has_stalled: self.stall.is_recent(self.now, &self.settings),
         }
     }
 
-    /// Advances time: discards observations after a stall, and fails the probes that timed out.
+    /// Advances time: notes a stall, and fails the probes that timed out.
     fn advance_time(&mut self, now: Mono) {
-        let late = self.stall.record(now, self.paths.deadline(), &self.settings);
+        self.stall.record(now, self.probes.deadline(), &self.settings);
         self.now = now;
-        if late {
-            self.paths.discard_observations(now);
-        }
-        for peer in self.paths.expire(now) {
+        for peer in self.probes.expire(now) {
             self.record_failure(&peer);
         }
     }
@@ -150,18 +149,12 @@ impl LivenessCore {
             Input::WitnessProbed { is_reached } => {
                 self.witness.record(self.now, is_reached, self.paths.any_fails())
             }
-            Input::ProbeSucceeded { op, heartbeat } => {
-                if let Some(peer) = self.paths.complete_probe(op) {
-                    self.paths.succeeded(self.now, &peer, self.applied);
-                    if heartbeat.pausing || heartbeat.leaving {
-                        // A peer that is about to stop must not count as recovering.
-                        self.paths.reset_streak(&peer);
-                    }
-                    self.record_heartbeat(peer, heartbeat);
-                }
+            Input::ProbeSucceeded { op, from, heartbeat } => {
+                self.probes.complete(op);
+                self.record_reply(from, heartbeat);
             }
             Input::ProbeFailed { op } => {
-                if let Some(peer) = self.paths.complete_probe(op) {
+                if let Some(peer) = self.probes.complete(op) {
                     self.record_failure(&peer);
                 }
             }
@@ -193,7 +186,8 @@ impl LivenessCore {
 
     fn retarget(&mut self) {
         let targets = self.membership.targets(self.leading_since.is_some());
-        self.paths.retarget(self.now, targets, &self.settings);
+        self.paths.retain(&targets);
+        self.probes.retarget(self.now, targets, &self.settings);
     }
 
     /// Sends the heartbeat to all peers immediately, because this node may stop before its next
@@ -211,14 +205,32 @@ impl LivenessCore {
         self.reports.record(self.now, from, heartbeat, &self.membership, &self.settings);
     }
 
+    /// A late reply counts in full: the peer is slow, or this node is, but both are alive.
+    fn record_reply(&mut self, from: NodeId, heartbeat: Heartbeat) {
+        if self.probes.targets().contains(&from) {
+            self.paths.succeeded(self.now, &from, self.applied);
+        }
+        if heartbeat.pausing || heartbeat.leaving {
+            // A peer that is about to stop must not count as recovering.
+            self.paths.reset_streak(&from);
+        }
+        self.record_heartbeat(from, heartbeat);
+    }
+
     fn record_failure(&mut self, peer: &NodeId) {
-        let in_grace_period = self.detector(false).is_in_grace_period(peer);
-        self.paths.failed(self.now, peer, in_grace_period, &self.settings);
+        if self.detector().is_in_grace_period(peer) {
+            return self.paths.excuse(peer);
+        }
+        self.paths.failed(self.now, peer, &self.settings);
+        // Otherwise, when this node's network is back, the peers that reconnect last would be silent.
+        if self.detector().all_paths_fail(self.settings.failures_min) {
+            self.paths.restart_outages(self.now);
+        }
     }
 
     /// Appends the probes that are due, a changed set of suspects and the leader's proposals.
     fn finish_step(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
-        let due = self.paths.send_due(self.now, &mut self.ops, &self.settings);
+        let due = self.probes.send_due(self.now, &mut self.ops, &self.settings);
         if !due.is_empty() {
             let heartbeat = self.heartbeat();
             let probe = |(op, peer)| Effect::Probe { op, peer, heartbeat: heartbeat.clone() };
@@ -230,7 +242,7 @@ impl LivenessCore {
             leads_two,
             leads_two && self.paths.any_fails(),
         ));
-        let detector = self.detector(self.is_impaired());
+        let detector = self.detector();
         let suspects = detector.suspects();
         let restarting = detector.restarting();
         let decisions = self.decisions(detector);
@@ -259,7 +271,10 @@ impl LivenessCore {
     fn decisions(&self, detector: FailureDetector<'_>) -> Vec<(NodeId, bool, u64, Vec<NodeName>)> {
         let Some(since) = self.leading_since else { return Vec::new() };
         let mut decisions = Vec::new();
-        for member in self.membership.peers().chain(self.membership.own()) {
+        let in_question =
+            self.paths.suspects().chain(self.reports.leaving()).chain(self.membership.down());
+        let in_question = BTreeSet::from_iter(in_question);
+        for member in in_question.into_iter().filter_map(|node| self.membership.get(node)) {
             let peer = &member.peer;
             let is_own = peer.node == *self.membership.me();
             let evidence = if !self.proposals.can_propose(self.now, &peer.node) {
@@ -290,7 +305,7 @@ impl Core for LivenessCore {
         self.finish_step(effects)
     }
 
-    /// Failure detection visits every peer, so it runs once for the whole batch of inputs.
+    /// Failure detection runs once for the whole batch of inputs.
     fn step_all(&mut self, now: Now, inputs: Vec<Input>) -> Vec<Effect> {
         self.advance_time(now.mono);
         let effects = inputs.into_iter().flat_map(|input| self.handle_input(input)).collect();
@@ -303,14 +318,15 @@ impl Core for LivenessCore {
     }
 
     fn deadline(&self) -> Option<Mono> {
-        self.paths.deadline()
+        self.probes.deadline()
     }
 
     fn check_invariants(&self) {
-        self.paths.check(&self.settings);
         let leads = self.leading_since.is_some();
         debug_assert!(leads || self.proposals.is_idle(), "a follower declared something");
-        debug_assert!(!self.paths.contains(self.membership.me()), "a node probes itself");
+        let targets = self.probes.targets();
+        debug_assert!(!targets.contains(self.membership.me()), "a node probes itself");
+        debug_assert!(self.paths.suspects().all(|peer| targets.contains(peer)), "a stale path");
         debug_assert!(
             self.reported_suspects.iter().all(|peer| self.membership.is_peer(peer)),
             "{:?}",

@@ -7,7 +7,7 @@ use jaco_model::command::Command;
 use std::collections::BTreeSet;
 
 /// An instruction for the shell. `Probe` and `Propose` each produce exactly one input with their
-/// `op`. The core ignores a probe's result after the timeout of 400 ms.
+/// `op`. The core times probes out by itself, and takes a late reply as a sign of life.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Send a heartbeat to a peer. The result is `ProbeSucceeded` or `ProbeFailed`.

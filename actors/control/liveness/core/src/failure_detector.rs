@@ -1,11 +1,16 @@
 //! Combines the reports of all observers to decide whether a node is suspect, down or up again.
 //!
-//! Tested in `tests/liveness/detection_times.rs` and `tests/liveness/single_core.rs`.
+//! A node is down once a quorum of its observers, with the leader among them, agrees on either:
+//!
+//! - It has been *suspect* for 1.5 s. An observer that has just stalled has no vote on this.
+//! - It is *silent*. Every observer votes, so recurring stalls cannot put it off (ADR 0128).
+//!
+//! Tested in `tests/liveness/`: `detection_times.rs`, `stalls.rs` and `single_core.rs`.
 
 use crate::Settings;
 use crate::observers::{Member, Membership};
-use crate::probes::Paths;
-use crate::reports::Reports;
+use crate::paths::Paths;
+use crate::reports::{Report, Reports};
 use crate::witness::Witness;
 use jaco_kit_core::Mono;
 use jaco_model::entity::FlapDamping;
@@ -19,14 +24,16 @@ pub(crate) struct FailureDetector<'a> {
     pub(crate) now: Mono,
     pub(crate) settings: &'a Settings,
     pub(crate) membership: &'a Membership,
+    /// The peers that this node probes.
+    pub(crate) targets: &'a BTreeSet<NodeId>,
     pub(crate) paths: &'a Paths,
     pub(crate) reports: &'a Reports,
     pub(crate) witness: &'a Witness,
-    /// This node's own observations are ignored.
-    pub(crate) impaired: bool,
+    /// This node has stalled within `impaired_for`.
+    pub(crate) has_stalled: bool,
 }
 
-/// The votes on one node, from those observers that are not impaired and have a fresh report.
+/// The votes on one node, from those observers that have one.
 #[derive(Debug, Default)]
 struct Tally<'a> {
     counted: usize,
@@ -40,16 +47,50 @@ impl Tally<'_> {
     }
 }
 
+fn tally<'a>(
+    observers: impl Iterator<Item = &'a NodeId>,
+    vote: impl Fn(&NodeId) -> Option<bool>,
+) -> Tally<'a> {
+    let mut tally = Tally::default();
+    for observer in observers {
+        let Some(suspects) = vote(observer) else { continue };
+        tally.counted += 1;
+        if suspects {
+            tally.suspecting.push(observer);
+        }
+    }
+    tally
+}
+
 impl<'a> FailureDetector<'a> {
     /// Returns the peers that this node or a quorum of observers cannot reach. A failing local path
     /// is enough, regardless of other reports.
     pub(crate) fn suspects(&self) -> BTreeSet<NodeId> {
         let own: BTreeSet<&NodeId> = self.paths.suspects().collect();
         let named: BTreeSet<&NodeId> = self.reports.suspects().chain(own.iter().copied()).collect();
-        let suspect =
-            |of: &&NodeId| own.contains(*of) || self.tally(of, Duration::ZERO, false).is_quorum();
+        let suspect = |of: &&NodeId| {
+            let vote = |observer: &NodeId| self.vote_on_suspicion(observer, of, Duration::ZERO);
+            own.contains(*of) || tally(self.membership.observers_of(of), vote).is_quorum()
+        };
         let peers = named.into_iter().filter(|of| self.membership.is_peer(of));
         peers.filter(suspect).cloned().collect()
+    }
+
+    /// Returns true if a peer has not replied to this node for so long that no stall explains it.
+    pub(crate) fn is_silent(&self, peer: &NodeId) -> bool {
+        self.has_failed_for(peer, self.settings.silent_after) && !self.is_cut_off()
+    }
+
+    /// Returns true if this node's suspicions are unreliable, because it stalled or is cut off.
+    pub(crate) fn is_impaired(&self) -> bool {
+        self.has_stalled || self.is_cut_off()
+    }
+
+    /// Returns true if there are at least two paths and each has failed this often, which suggests
+    /// a local fault. Peers in a grace period are not counted.
+    pub(crate) fn all_paths_fail(&self, failures: u32) -> bool {
+        let counted = || self.targets.iter().filter(|peer| !self.is_in_grace_period(peer));
+        counted().all(|peer| self.paths.failures(peer) >= failures) && counted().count() >= 2
     }
 
     /// Returns the peers that have announced a restart, until they are back or overdue.
@@ -62,34 +103,26 @@ impl<'a> FailureDetector<'a> {
     /// Call only on the leader, whose own probes of the node must fail too.
     pub(crate) fn confirm_down(&self, of: &'a NodeId) -> Option<Vec<NodeName>> {
         // A node that announces its own shutdown needs no confirmation.
-        if self.has_fresh_report(of) && self.reports.get(of)?.leaving {
+        if self.fresh_report(of).is_some_and(|report| report.leaving) {
             return Some(self.names([of]));
         }
-        let path = self.paths.get(of)?;
-        path.suspect_since()?;
+        self.paths.suspect_since(of)?;
         if !self.may_decide() {
             return None;
         }
         if self.membership.len() == 2 {
-            // There is no second observer, so wait longer and consult the witness.
-            let failing = path
-                .failing_since()
-                .filter(|since| self.now.since(*since) >= self.settings.confirm_alone_after);
-            if self.witness.indicates_isolation(self.now) {
-                return None;
-            }
-            return failing.map(|_| self.names([self.membership.me()]));
+            return self.is_down_alone(of).then(|| self.names([self.membership.me()]));
         }
-        let tally = self.tally(of, self.settings.confirm_after, true);
-        let agreed = tally.is_quorum() && tally.suspecting.contains(&self.membership.me());
-        agreed.then(|| self.names(tally.suspecting))
+        let confirm_after = self.settings.confirm_after;
+        self.agreement(of, |observer| self.vote_on_suspicion(observer, of, confirm_after))
+            .or_else(|| self.agreement(of, |observer| self.vote_on_silence(observer, of)))
     }
 
     /// Returns the evidence if a down node replies steadily and has caught up with the log.
     pub(crate) fn confirm_up(&self, member: &Member) -> Option<Vec<NodeName>> {
         let node = &member.peer.node;
-        let streak = self.paths.get(node)?.streak()?;
-        let report = self.reports.get(node)?;
+        let streak = self.paths.streak(node)?;
+        let report = self.fresh_report(node)?;
         let recover_after = if member.peer.is_held_down {
             FlapDamping::STEADY_AFTER.std()
         } else {
@@ -119,43 +152,68 @@ impl<'a> FailureDetector<'a> {
         pausing || joining
     }
 
-    /// Returns false if this node is impaired or lacks fresh heartbeats from a majority of voters,
+    /// Returns false if this node is cut off or lacks fresh heartbeats from a majority of voters,
     /// because it may then have lost leadership.
     fn may_decide(&self) -> bool {
         let is_reachable =
-            |node: &NodeId| *node == *self.membership.me() || self.has_fresh_report(node);
-        !self.impaired && self.membership.is_majority(is_reachable)
+            |node: &NodeId| node == self.membership.me() || self.fresh_report(node).is_some();
+        !self.is_cut_off() && self.membership.is_majority(is_reachable)
     }
 
-    fn has_fresh_report(&self, node: &NodeId) -> bool {
-        self.reports.get(node).is_some_and(|report| report.is_fresh(self.now, self.settings))
+    fn is_cut_off(&self) -> bool {
+        self.all_paths_fail(self.settings.isolated_after)
     }
 
-    /// Counts the observers of a node and collects those that have suspected it for `at_least`.
-    fn tally(&self, of: &NodeId, at_least: Duration, as_leader: bool) -> Tally<'a> {
+    fn has_failed_for(&self, peer: &NodeId, time: Duration) -> bool {
+        self.paths.has_failed_for(self.now, peer, time, self.settings)
+    }
+
+    fn fresh_report(&self, node: &NodeId) -> Option<&'a Report> {
+        self.reports.get(node).filter(|report| report.is_fresh(self.now, self.settings))
+    }
+
+    /// With two nodes there is no second observer, so wait longer and consult the witness.
+    fn is_down_alone(&self, of: &NodeId) -> bool {
+        let Settings { silent_after, confirm_alone_after, .. } = *self.settings;
+        let wait = if self.has_stalled { silent_after } else { confirm_alone_after };
+        self.has_failed_for(of, wait) && !self.witness.indicates_isolation(self.now)
+    }
+
+    /// Returns the observers that vote against a node, if they are a quorum with the leader in it.
+    fn agreement(
+        &self,
+        of: &NodeId,
+        vote: impl Fn(&NodeId) -> Option<bool>,
+    ) -> Option<Vec<NodeName>> {
         let me = self.membership.me();
-        let mut tally = Tally::default();
         // The leader probes every node, so its vote counts even if it is not an assigned observer.
-        let leader = (as_leader && !self.membership.observes(me, of)).then_some(me);
-        for observer in self.membership.observers_of(of).chain(leader) {
-            let since = if observer == me {
-                if self.impaired {
-                    None
-                } else {
-                    self.paths.get(of).map(|path| path.suspect_since())
-                }
-            } else {
-                let report = self.reports.get(observer).filter(|report| !report.impaired);
-                let report = report.filter(|report| report.is_fresh(self.now, self.settings));
-                report.map(|report| report.suspects_since(of))
-            };
-            let Some(since) = since else { continue };
-            tally.counted += 1;
-            if since.is_some_and(|since| self.now.since(since) >= at_least) {
-                tally.suspecting.push(observer);
-            }
+        let leader = (!self.membership.observes(me, of)).then_some(me);
+        let tally = tally(self.membership.observers_of(of).chain(leader), vote);
+        (tally.is_quorum() && tally.suspecting.contains(&me)).then(|| self.names(tally.suspecting))
+    }
+
+    /// Tells whether an observer has suspected a node for `at_least`. An impaired one has no vote.
+    fn vote_on_suspicion(
+        &self,
+        observer: &NodeId,
+        of: &NodeId,
+        at_least: Duration,
+    ) -> Option<bool> {
+        let since = if observer == self.membership.me() {
+            (!self.is_impaired()).then(|| self.paths.suspect_since(of))?
+        } else {
+            self.fresh_report(observer).filter(|report| !report.impaired)?.suspects_since(of)
+        };
+        Some(since.is_some_and(|since| self.now.since(since) >= at_least))
+    }
+
+    /// Tells whether a node is silent for an observer. Each observer times that itself, so neither
+    /// an election nor a gap in the heartbeats restarts the wait.
+    fn vote_on_silence(&self, observer: &NodeId, of: &NodeId) -> Option<bool> {
+        if observer == self.membership.me() {
+            return Some(self.is_silent(of));
         }
-        tally
+        Some(self.fresh_report(observer)?.silent.contains(of))
     }
 
     fn names(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<NodeName> {

@@ -23,12 +23,15 @@ pub(crate) const SUSPECTS_MAX: usize = 64;
 pub struct Heartbeat {
     /// The sender's liveness epoch, according to its own state.
     pub epoch: u64,
-    /// The sender's observations are unreliable.
+    /// The sender has stalled or is cut off, so `suspects` is no reason to declare a node down.
     pub impaired: bool,
     /// The sender is about to restart.
     pub pausing: bool,
     /// Peers that failed the sender's last probes; at most 64.
     pub suspects: BTreeSet<NodeId>,
+    /// The suspects that have not replied for so long that no stall explains it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub silent: BTreeSet<NodeId>,
     /// The last log index that the sender has applied.
     pub applied_index: u64,
     /// The log index of the table that the sender's proxy has; set only while that lacks an ACME

@@ -19,9 +19,9 @@ pub enum Input {
     Leaving,
     /// Result of [`crate::Effect::ProbeWitness`].
     WitnessProbed { is_reached: bool },
-    /// A peer replied to a probe with its heartbeat.
-    ProbeSucceeded { op: OpId, heartbeat: Heartbeat },
-    /// A probe failed before its timeout, for example because the connection was refused.
+    /// A peer replied to a probe with its heartbeat, possibly after the timeout.
+    ProbeSucceeded { op: OpId, from: NodeId, heartbeat: Heartbeat },
+    /// A probe failed, for example because the connection was refused.
     ProbeFailed { op: OpId },
     /// A peer probed this node. The caller replies with [`crate::LivenessCore::heartbeat`].
     ProbeReceived {

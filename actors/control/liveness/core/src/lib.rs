@@ -25,6 +25,7 @@ mod view;
 
 mod observers;
 
+mod paths;
 mod probes;
 mod reports;
 mod stall;

@@ -15,6 +15,9 @@ pub(crate) struct Membership {
     observers: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Peers that this node probes only to reach `targets_min`, without being their observer.
     extra: BTreeSet<NodeId>,
+    /// Kept apart, so that handling a probe need not visit every member.
+    voters: BTreeSet<NodeId>,
+    down: BTreeSet<NodeId>,
 }
 
 /// A cluster member and its join time.
@@ -27,9 +30,14 @@ pub(crate) struct Member {
 
 impl Membership {
     pub(crate) fn new(me: NodeId) -> Membership {
-        let members = BTreeMap::new();
-        let observers = BTreeMap::new();
-        Membership { me, members, observers, extra: BTreeSet::new() }
+        Membership {
+            me,
+            members: BTreeMap::new(),
+            observers: BTreeMap::new(),
+            extra: BTreeSet::new(),
+            voters: BTreeSet::new(),
+            down: BTreeSet::new(),
+        }
     }
 
     /// Replaces the members and returns those that were declared down since the previous list.
@@ -66,9 +74,16 @@ impl Membership {
         }
         changed.extend(before.into_keys());
         if !changed.is_empty() {
+            self.voters = self.select(|peer| peer.voter);
+            self.down = self.select(|peer| peer.is_down);
             self.assign_observers(&changed, settings);
         }
         newly_down
+    }
+
+    fn select(&self, is_wanted: impl Fn(&Peer) -> bool) -> BTreeSet<NodeId> {
+        let wanted = self.members.iter().filter(|(_, member)| is_wanted(&member.peer));
+        wanted.map(|(node, _)| node.clone()).collect()
     }
 
     /// Chooses the observers of each member.
@@ -138,6 +153,11 @@ impl Membership {
         self.members.values().filter(|member| member.peer.node != self.me)
     }
 
+    /// Returns the members that are declared down, which may include this node.
+    pub(crate) fn down(&self) -> impl Iterator<Item = &NodeId> {
+        self.down.iter()
+    }
+
     /// Returns true if `node` is a member other than this node.
     pub(crate) fn is_peer(&self, node: &NodeId) -> bool {
         *node != self.me && self.members.contains_key(node)
@@ -149,9 +169,7 @@ impl Membership {
 
     /// Returns true if `is_reachable` holds for a majority of the voters.
     pub(crate) fn is_majority(&self, is_reachable: impl Fn(&NodeId) -> bool) -> bool {
-        let voters = || self.members.values().filter(|member| member.peer.voter);
-        let reachable = voters().filter(|member| is_reachable(&member.peer.node)).count();
-        reachable * 2 > voters().count()
+        self.voters.iter().filter(|voter| is_reachable(voter)).count() * 2 > self.voters.len()
     }
 }
 

@@ -4,7 +4,7 @@ use crate::observers::Membership;
 use crate::{Heartbeat, Settings};
 use jaco_kit_core::Mono;
 use jaco_model::NodeId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// For this long after a restart announcement, a heartbeat without `pausing` may be an older one
@@ -15,6 +15,8 @@ const REORDER_WINDOW: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     by_peer: BTreeMap<NodeId, Report>,
+    /// The peers whose reports name a suspect or announce a stop. Normally there are none.
+    notable: BTreeSet<NodeId>,
 }
 
 /// The state derived from one peer's heartbeats.
@@ -23,11 +25,12 @@ pub(crate) struct Report {
     pub(crate) received_at: Mono,
     /// The peer's liveness epoch, according to its own state.
     pub(crate) epoch: u64,
-    /// The peer's observations are unreliable.
+    /// The peer has stalled or is cut off.
     pub(crate) impaired: bool,
     pub(crate) applied_index: u64,
     /// The peer's host is shutting down.
     pub(crate) leaving: bool,
+    pub(crate) silent: BTreeSet<NodeId>,
     pausing_since: Option<Mono>,
     suspects: BTreeMap<NodeId, Mono>,
 }
@@ -83,15 +86,22 @@ impl Reports {
             impaired: heartbeat.impaired,
             applied_index: heartbeat.applied_index,
             leaving: heartbeat.leaving,
+            silent: heartbeat.silent,
             pausing_since,
             suspects: suspects.collect(),
         };
+        if report.leaving || report.pausing_since.is_some() || !report.suspects.is_empty() {
+            self.notable.insert(from.clone());
+        } else {
+            self.notable.remove(&from);
+        }
         self.by_peer.insert(from, report);
     }
 
     /// Removes all data about nodes that are no longer members.
     pub(crate) fn retain(&mut self, membership: &Membership) {
         self.by_peer.retain(|peer, _| membership.is_peer(peer));
+        self.notable.retain(|peer| membership.is_peer(peer));
         for report in self.by_peer.values_mut() {
             report.suspects.retain(|of, _| membership.get(of).is_some());
         }
@@ -103,13 +113,21 @@ impl Reports {
 
     /// Returns the peers whose announced restart is within its grace period.
     pub(crate) fn pausing(&self, now: Mono, settings: &Settings) -> impl Iterator<Item = &NodeId> {
-        let pausing =
-            self.by_peer.iter().filter(move |(_, report)| report.is_pausing(now, settings));
+        let pausing = self.notable().filter(move |(_, report)| report.is_pausing(now, settings));
         pausing.map(|(peer, _)| peer)
+    }
+
+    /// Returns the peers that have announced the shutdown of their host.
+    pub(crate) fn leaving(&self) -> impl Iterator<Item = &NodeId> {
+        self.notable().filter(|(_, report)| report.leaving).map(|(peer, _)| peer)
     }
 
     /// Returns the suspects of all reports, with duplicates.
     pub(crate) fn suspects(&self) -> impl Iterator<Item = &NodeId> {
-        self.by_peer.values().flat_map(|report| report.suspects.keys())
+        self.notable().flat_map(|(_, report)| report.suspects.keys())
+    }
+
+    fn notable(&self) -> impl Iterator<Item = (&NodeId, &Report)> {
+        self.notable.iter().filter_map(|peer| self.by_peer.get_key_value(peer))
     }
 }

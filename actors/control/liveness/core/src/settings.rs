@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Settings {
     /// Time between two probes of one peer; longer than `probe_timeout`.
     pub probe_every: Duration,
-    /// A probe without a reply within this time has failed.
+    /// A probe without a reply within this time has failed. A later reply still counts.
     pub probe_timeout: Duration,
     /// Consecutive failed probes after which a peer is suspect.
     pub suspect_after: u32,
@@ -17,6 +17,10 @@ pub struct Settings {
     pub confirm_after: Duration,
     /// Replaces `confirm_after` in a two-node cluster; counted from the first failure.
     pub confirm_alone_after: Duration,
+    /// Time without a reply after which a peer is silent. Impaired observers can report that too.
+    pub silent_after: Duration,
+    /// Consecutive failed probes that `confirm_alone_after` and `silent_after` also require.
+    pub failures_min: u32,
     /// Age after which a heartbeat is ignored.
     pub heartbeat_ttl: Duration,
     /// A timer that fires later than this is a stall and makes the node impaired.
@@ -27,7 +31,7 @@ pub struct Settings {
     pub pause_max: Duration,
     /// Grace period of a new member until its first heartbeat.
     pub join_grace: Duration,
-    /// Time for which a down node must reply to every probe before it is declared up.
+    /// Time for which a down node must reply and not be suspect before it is declared up.
     pub recover_after: Duration,
     /// Time between the end of one proposal about a node and the next.
     pub retry_after: Duration,
@@ -48,6 +52,8 @@ impl Default for Settings {
             isolated_after: 2,
             confirm_after: Duration::from_millis(1_500),
             confirm_alone_after: Duration::from_secs(5),
+            silent_after: Duration::from_secs(10),
+            failures_min: 8,
             heartbeat_ttl: Duration::from_secs(2),
             late_after: Duration::from_millis(250),
             impaired_for: Duration::from_secs(2),

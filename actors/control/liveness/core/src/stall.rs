@@ -1,5 +1,5 @@
-//! Detects stalls of this process from late timers. A process that was stopped or starved must not
-//! blame its peers, whose replies may have arrived in time.
+//! Detects stalls of this process from late timers. What has stopped or starved it may also hold
+//! up its peers, so they get more time before they are declared down.
 
 use crate::Settings;
 use jaco_kit_core::Mono;
@@ -13,22 +13,15 @@ pub(crate) struct StallDetector {
 }
 
 impl StallDetector {
-    /// Records by how much a deadline was missed. Returns true if that counts as a stall.
-    pub(crate) fn record(
-        &mut self,
-        now: Mono,
-        deadline: Option<Mono>,
-        settings: &Settings,
-    ) -> bool {
+    /// Records by how much a deadline was missed.
+    pub(crate) fn record(&mut self, now: Mono, deadline: Option<Mono>, settings: &Settings) {
         let late = deadline.map_or(Duration::ZERO, |deadline| now.since(deadline));
         if late > Duration::ZERO && late >= self.worst(now, settings) {
             self.worst = Some((late, now));
         }
-        let too_late = late > settings.late_after;
-        if too_late {
+        if late > settings.late_after {
             self.late = Some(now);
         }
-        too_late
     }
 
     /// Returns true if there was a stall within `impaired_for`.

@@ -64,8 +64,8 @@ pub struct Ping(pub Heartbeat);
 
 impl Call for Ping {
     const METHOD: Method = Method::Ping;
-    /// Matches the longest time that the liveness core waits for a reply.
-    const TIMEOUT: Duration = Duration::from_millis(400);
+    /// Far above the timeout of the liveness core, for which a late reply is a sign of life.
+    const TIMEOUT: Duration = Duration::from_secs(10);
     type Reply = Ping;
 }
 

@@ -14,6 +14,7 @@ fn any_heartbeat(rng: &mut Rng) -> Heartbeat {
         impaired: rng.below(4) == 0,
         pausing: rng.below(8) == 0,
         suspects: suspects.map(|_| id(rng.index(12))).collect(),
+        silent: [id(rng.index(12))].into(),
         applied_index: if rng.below(20) == 0 { u64::MAX } else { rng.below(9) },
         stalled_ms: u32::MAX,
         checkpoint: None,
@@ -43,7 +44,9 @@ fn any_input(rng: &mut Rng) -> Input {
         4 => Input::Proposed { op, result: Ok(()) },
         5 => Input::Proposed { op, result: Err(Fault::new(ErrorCode::NoLeader, "no")) },
         6 => Input::ProbeFailed { op },
-        7 | 8 => Input::ProbeSucceeded { op, heartbeat: any_heartbeat(rng) },
+        7 | 8 => {
+            Input::ProbeSucceeded { op, from: id(rng.index(12)), heartbeat: any_heartbeat(rng) }
+        }
         _ => Input::ProbeReceived { from: id(rng.index(12)), heartbeat: any_heartbeat(rng) },
     }
 }

@@ -130,7 +130,7 @@ proptest! {
         world.run(15_000);
         let by_it = world.proposed.iter().filter(|(_, by, ..)| *by == 0);
         prop_assert_eq!(by_it.count(), 0, "{:#?}", world.lines);
-        prop_assert!(world.nodes[0].core.as_ref().unwrap().is_impaired());
+        prop_assert!(world.nodes[0].core.as_ref().unwrap().heartbeat().impaired);
         prop_assert_eq!(world.declared.len(), 1, "the others go on: {:#?}", world.lines);
         prop_assert_eq!(world.declared[0].node, 0);
     }

@@ -11,4 +11,5 @@ mod network;
 mod raft;
 mod random_faults;
 mod single_core;
+mod stalls;
 mod world;

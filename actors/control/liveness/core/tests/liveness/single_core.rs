@@ -1,6 +1,6 @@
 //! Tests of a single core: late and unknown replies, observer quorums and proposals.
 
-use jaco_kit_core::{Core, Mono, Now, OpId, Restart, Wall};
+use jaco_kit_core::{Core, Mono, Now, Restart, Wall};
 use jaco_liveness_core::{Effect, Heartbeat, Input, LivenessCore, Peer, Settings};
 use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
@@ -46,19 +46,6 @@ fn run_without_replies(core: &mut LivenessCore, until: u64) -> Vec<(u64, Effect)
     emitted
 }
 
-/// Returns the time, operation and peer of the first probe.
-fn first_probe(core: &mut LivenessCore) -> (u64, OpId, NodeId) {
-    let deadline = core.deadline().unwrap();
-    match core.wake(at(deadline.0)).first() {
-        Some(Effect::Probe { op, peer, .. }) => (deadline.0, *op, peer.clone()),
-        other => panic!("{other:?}"),
-    }
-}
-
-fn contact(core: &LivenessCore, peer: &NodeId) -> Option<Mono> {
-    core.view()[peer].last_contact
-}
-
 /// Runs the core until `until`; each peer replies at once or not at all. Returns the proposals.
 fn run_with_replies(
     core: &mut LivenessCore,
@@ -73,11 +60,9 @@ fn run_with_replies(
             match effect {
                 Effect::ProbeWitness | Effect::WitnessMissing(_) => {}
                 Effect::Probe { op, peer, .. } => {
-                    let peer = (0..99).find(|n| id(*n) == peer).unwrap();
-                    if let Some(heartbeat) = reply(peer) {
-                        effects.extend(
-                            core.step(at(deadline.0), Input::ProbeSucceeded { op, heartbeat }),
-                        );
+                    if let Some(heartbeat) = reply((0..99).find(|n| id(*n) == peer).unwrap()) {
+                        let input = Input::ProbeSucceeded { op, from: peer, heartbeat };
+                        effects.extend(core.step(at(deadline.0), input));
                     }
                 }
                 Effect::Propose { command, .. } => commands.push(command),
@@ -170,29 +155,44 @@ fn replies_before_going_down_do_not_count_towards_recovery() {
     assert_eq!(run_with_replies(&mut core, 61_500, |_| Some(heartbeat.clone())).len(), 1);
 }
 
-#[test]
-fn a_reply_after_the_timeout_is_ignored() {
-    let mut early = core(3, 3);
-    let (sent, op, peer) = first_probe(&mut early);
-    run_without_replies(&mut early, sent + 399);
-    early.step(at(sent + 399), Input::ProbeSucceeded { op, heartbeat: Heartbeat::default() });
-    assert_eq!(contact(&early, &peer), Some(Mono(sent + 399)));
-
-    let mut late = core(3, 3);
-    let (sent, op, peer) = first_probe(&mut late);
-    run_without_replies(&mut late, sent + 399);
-    late.step(at(sent + 400), Input::ProbeSucceeded { op, heartbeat: Heartbeat::default() });
-    assert_eq!(contact(&late, &peer), None);
+/// Returns true if the leader of five nodes declares the last one down. It cannot reach that node,
+/// and the other three are impaired.
+fn is_declared_by_silence(n_silent: usize) -> bool {
+    let mut core = core(5, 5);
+    core.step(at(0), Input::Leadership(true));
+    let reply = |peer| {
+        let silent = (peer <= n_silent).then(|| id(4)).into_iter().collect();
+        let suspects = [id(4)].into();
+        (peer < 4).then(|| Heartbeat { impaired: true, suspects, silent, ..Heartbeat::default() })
+    };
+    assert!(run_with_replies(&mut core, 10_000, reply).is_empty());
+    !run_with_replies(&mut core, 12_000, reply).is_empty()
 }
 
 #[test]
-fn a_reply_counts_once() {
-    let mut core = core(3, 3);
-    let (sent, op, peer) = first_probe(&mut core);
-    core.step(at(sent + 10), Input::ProbeSucceeded { op, heartbeat: Heartbeat::default() });
-    core.step(at(sent + 20), Input::ProbeSucceeded { op, heartbeat: Heartbeat::default() });
-    core.step(at(sent + 30), Input::ProbeFailed { op });
-    assert_eq!(contact(&core, &peer), Some(Mono(sent + 10)));
+fn impaired_observers_count_only_for_a_node_that_is_silent() {
+    assert!(!is_declared_by_silence(0));
+    assert!(is_declared_by_silence(1));
+}
+
+#[test]
+fn one_long_stall_makes_no_peer_silent() {
+    let mut core = core(2, 1);
+    run_without_replies(&mut core, 2_000);
+    core.wake(at(60_000));
+    assert!(core.heartbeat().silent.is_empty());
+    run_without_replies(&mut core, 63_000);
+    assert_eq!(core.heartbeat().silent, [id(1)].into());
+}
+
+#[test]
+fn a_reply_after_the_timeout_ends_a_suspicion() {
+    let mut core = core(2, 1);
+    let first = core.wake(at(core.deadline().unwrap().0));
+    let [Effect::Probe { op, .. }] = first[..] else { panic!("{first:?}") };
+    run_without_replies(&mut core, 3_000);
+    let reply = Input::ProbeSucceeded { op, from: id(1), heartbeat: Heartbeat::default() };
+    assert_eq!(core.step(at(3_000), reply), [Effect::Suspects([].into())]);
 }
 
 #[test]
@@ -284,10 +284,11 @@ fn a_rebuilt_core_withdraws_the_suspects_of_its_predecessor_once_it_has_probed()
         let mut effects = core.wake(at(now));
         while let Some(effect) = effects.pop() {
             match effect {
-                Effect::Probe { op, .. } => {
+                Effect::Probe { op, peer: from, .. } => {
                     assert_eq!(op.0 >> 32, 1, "an id of the new epoch");
                     let heartbeat = Heartbeat::default();
-                    effects.extend(core.step(at(now), Input::ProbeSucceeded { op, heartbeat }));
+                    effects
+                        .extend(core.step(at(now), Input::ProbeSucceeded { op, from, heartbeat }));
                 }
                 Effect::Suspects(suspects) => reports.push((now >= 3_000, suspects.len())),
                 _ => {}

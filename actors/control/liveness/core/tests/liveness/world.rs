@@ -255,7 +255,10 @@ impl World {
             self.step(to, Input::ProbeReceived { from: id, heartbeat });
         }
         let input = match &self.nodes[to].core {
-            Some(core) => Input::ProbeSucceeded { op, heartbeat: core.heartbeat() },
+            Some(core) => {
+                let from = self.nodes[to].id.clone();
+                Input::ProbeSucceeded { op, from, heartbeat: core.heartbeat() }
+            }
             None if self.nodes[to].refuses => Input::ProbeFailed { op },
             None => return,
         };
