@@ -22,7 +22,7 @@ pub(crate) struct AcmeState {
     /// The term in which the core may order; `None` also while the cluster is paused.
     orders_in: Option<u64>,
     /// The index up to which each peer serves the tokens, from its last heartbeat.
-    applied: BTreeMap<NodeId, u64>,
+    pub(crate) applied: BTreeMap<NodeId, u64>,
     /// The index of the table that this node's proxy has confirmed.
     proxy_index: Option<u64>,
 }
@@ -89,7 +89,6 @@ impl EffectRouter {
     ) -> Option<Step> {
         let served = heartbeat.proxy_index.unwrap_or(heartbeat.applied_index);
         self.certificates.applied.insert(from.clone(), served);
-        self.certificates.applied.retain(|node, _| self.state.nodes.contains_key(node));
         if self.certificates.term.is_none() || self.state.acme_orders.is_empty() {
             return None;
         }

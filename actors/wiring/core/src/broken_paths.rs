@@ -10,9 +10,7 @@ use jaco_liveness_core::health::PathJudge;
 use jaco_model::command::Command;
 use jaco_model::entity::Node;
 use jaco_model::{NodeId, level};
-use jaco_netmesh_core::PathCondition;
 use jaco_queries::{avoided_nodes, broken_paths, ends_to_avoid, has_better_leader};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The time between two attempts of a leader to give way. Each one blocks proposals for a moment.
@@ -28,13 +26,6 @@ pub(crate) struct PathState {
 }
 
 impl EffectRouter {
-    /// Returns the peers for [`Heartbeat::mesh_failures`].
-    pub(crate) fn mesh_failures(&self) -> BTreeSet<NodeId> {
-        let paths = self.network.mesh.iter().flat_map(|view| &view.paths);
-        let failing = paths.filter(|path| path.condition != PathCondition::Ok);
-        failing.map(|path| path.node.clone()).collect()
-    }
-
     /// Records the failed probes of a peer, or of this node.
     pub(crate) fn observe_paths(&mut self, now: Now, node: &NodeId, heartbeat: &Heartbeat) {
         if self.leads {

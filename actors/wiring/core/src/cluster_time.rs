@@ -87,7 +87,7 @@ pub(crate) struct ClusterClock {
     /// Forces a correction at the time when the local clock starts to vote.
     wake_at: Option<Mono>,
     /// The peers' clock readings and their arrival times.
-    others: BTreeMap<NodeId, (Mono, ClockReading)>,
+    pub(crate) others: BTreeMap<NodeId, (Mono, ClockReading)>,
 }
 
 impl ClusterClock {
@@ -262,7 +262,6 @@ impl EffectRouter {
         reading: Option<ClockReading>,
     ) {
         self.clock.observe_peer(now, from, reading);
-        self.clock.others.retain(|node, _| self.state.nodes.contains_key(node));
     }
 
     /// Observes the state's timestamp after the state has changed.
@@ -276,8 +275,7 @@ impl EffectRouter {
 
     /// Corrects cluster time. The leader proposes `SetClockBack` if the state's time is far ahead.
     pub(crate) fn correct_clock(&mut self, now: Now) -> Vec<Step> {
-        let voters = self.state.nodes.values().filter(|node| node.voter).map(|node| &node.id);
-        let voters: Vec<&NodeId> = voters.collect();
+        let voters: Vec<&NodeId> = self.voters.iter().collect();
         let may_set_back = self.may_set_back();
         self.clock.correct(now, &self.me.node, &voters, may_set_back);
         let to = self.clock.read(now.mono);

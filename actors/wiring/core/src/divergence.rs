@@ -14,7 +14,7 @@ const CHECKPOINT_INTERVAL: u64 = 1_024;
 pub(crate) struct Checkpoints {
     pub(crate) local: Option<Checkpoint>,
     /// From each peer's last heartbeat.
-    others: BTreeMap<NodeId, Checkpoint>,
+    pub(crate) others: BTreeMap<NodeId, Checkpoint>,
     /// The index for which a difference was reported.
     reported: u64,
 }
@@ -45,8 +45,11 @@ impl EffectRouter {
     pub(crate) fn compare_checkpoint(&mut self, from: &NodeId, heartbeat: &Heartbeat) -> Vec<Step> {
         let Some(theirs) = &heartbeat.checkpoint else { return Vec::new() };
         self.checkpoints.others.insert(from.clone(), theirs.clone());
-        self.checkpoints.others.retain(|node, _| self.state.nodes.contains_key(node));
         let Some(local) = &self.checkpoints.local else { return Vec::new() };
+        // A peer that differs brings on the count with each of its heartbeats.
+        if theirs == local {
+            return Vec::new();
+        }
         let at_index = |other: &&Checkpoint| other.index == local.index;
         let mut same = 1_usize;
         let mut counts = BTreeMap::<&str, usize>::new();

@@ -23,7 +23,7 @@ impl EffectRouter {
             load: self.fresh_load(now),
             key: self.unlisted_key(),
             defects: self.own_defects(),
-            mesh_failures: self.mesh_failures(),
+            mesh_failures: self.network.mesh_failures.clone(),
             ..heartbeat
         }
     }
@@ -45,6 +45,17 @@ impl EffectRouter {
         steps.extend(self.resume_sync_without_leader(from, heartbeat));
         steps.extend(heartbeat.load.as_deref().map(|load| send_load(from, load)));
         steps
+    }
+
+    /// Brings all that is kept about the members in line with the state. Doing that for each heartbeat
+    /// would make a voter's work grow with the square of the nodes.
+    pub(crate) fn update_members(&mut self) {
+        let nodes = &self.state.nodes;
+        self.voters =
+            nodes.values().filter(|node| node.voter).map(|node| node.id.clone()).collect();
+        self.clock.others.retain(|node, _| nodes.contains_key(node));
+        self.checkpoints.others.retain(|node, _| nodes.contains_key(node));
+        self.certificates.applied.retain(|node, _| nodes.contains_key(node));
     }
 
     /// Passes a local load sample to the scheduler and stores it for heartbeats.

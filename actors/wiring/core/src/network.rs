@@ -8,11 +8,12 @@ use jaco_firewall_core::{Isolation, Reason, Report};
 use jaco_kit_core::Now;
 use jaco_model::command::{Command, NodeEvent};
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault};
-use jaco_netmesh_core::MeshView;
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_netmesh_core::{MeshView, PathCondition};
 use jaco_queries::LocalAddresses;
 use jaco_runtime_core::Condition;
 use jaco_state::State;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Routing state for the network cores.
@@ -27,7 +28,9 @@ pub(crate) struct NetworkState {
     /// True if this node runs a mesh, even without peers.
     expects_mesh: bool,
     /// Mesh status; `None` until the first report.
-    pub(crate) mesh: Option<Arc<MeshView>>,
+    mesh: Option<Arc<MeshView>>,
+    /// The peers whose paths fail in `mesh`, which each heartbeat lists.
+    pub(crate) mesh_failures: BTreeSet<NodeId>,
     /// The isolation status last sent to the runtime.
     sent_isolation: Option<Result<(), Fault>>,
 }
@@ -102,6 +105,8 @@ impl EffectRouter {
         let mut steps = Vec::new();
         if let jaco_netmesh_core::Effect::PublishStatus(view) = &effect {
             self.network.mesh = Some(view.clone());
+            let failing = view.paths.iter().filter(|path| path.condition != PathCondition::Ok);
+            self.network.mesh_failures = failing.map(|path| path.node.clone()).collect();
             // The runtime needs the MTU before it is allowed to start containers.
             steps.extend(Self::send_mesh_status(view));
             steps.extend(self.update_isolation());
@@ -118,6 +123,7 @@ impl EffectRouter {
     /// Records that no mesh can be set up on this host.
     pub fn mesh_failed(&mut self, why: String) -> Vec<Step> {
         self.network.mesh = Some(Arc::new(MeshView { fault: Some(why), ..MeshView::default() }));
+        self.network.mesh_failures.clear();
         self.update_isolation().into_iter().collect()
     }
 

@@ -62,6 +62,8 @@ pub struct EffectRouter {
     applied_term: u64,
     /// The member list of the raft group at the last applied entry.
     pub(crate) members: Members,
+    /// The nodes that vote according to the state.
+    pub(crate) voters: Vec<NodeId>,
     pub(crate) ops: OpIds,
     pub(crate) pending: BTreeMap<OpId, Origin>,
     /// Replies from the leader, by log index, held until that index is applied locally.
@@ -119,11 +121,12 @@ impl EffectRouter {
         } else {
             CatchUp::Requesting { in_flight: false, at: now.mono.plus(LEADER_WAIT) }
         };
-        EffectRouter {
+        let mut router = EffectRouter {
             me,
             state,
             applied_term: term,
             members,
+            voters: Vec::new(),
             ops: OpIds::default(),
             pending: BTreeMap::new(),
             held_replies: BTreeMap::new(),
@@ -152,7 +155,9 @@ impl EffectRouter {
             keys: BTreeMap::new(),
             load: None,
             reports_entries: false,
-        }
+        };
+        router.update_members();
+        router
     }
 
     /// Returns true if the state may be published: it has all writes acknowledged before startup,
@@ -353,6 +358,7 @@ impl EffectRouter {
             Ok(state) => {
                 self.state = state;
                 self.members = members;
+                self.update_members();
                 self.update_cluster_clock(now);
                 let mut steps = self.try_finish_catch_up();
                 // Completing the catch-up already publishes everything.
@@ -410,6 +416,7 @@ impl EffectRouter {
                 replies.extend(self.reply(origin, index, result));
             }
         }
+        self.update_members();
         self.update_cluster_clock(now);
         steps.push(self.send_view());
         steps.extend(self.publish_members_after(&events));

@@ -33,6 +33,8 @@ pub(super) struct Shared {
     pub(super) stream_runtime: Handle,
     /// All members except this node.
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
+    /// The same peers. A leader looks up each of them on each tick.
+    by_raft_id: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// The local addresses at which a member has connected.
     pub(super) reached: Mutex<BTreeSet<SocketAddr>>,
     /// Notified on every roster change.
@@ -75,6 +77,7 @@ impl Shared {
             runtime,
             stream_runtime,
             peers: Mutex::default(),
+            by_raft_id: Mutex::default(),
             reached: Mutex::default(),
             changes: watch::Sender::new(()),
             incoming: Limiter::new(usize::MAX),
@@ -100,6 +103,7 @@ impl Shared {
                 peers.insert(entry.node.clone(), self.start_peer(entry));
             }
         }
+        *lock(&self.by_raft_id) = peers.values().map(|peer| (peer.raft_id, peer.clone())).collect();
         drop(peers);
         self.changes.send_replace(());
     }
@@ -119,6 +123,7 @@ impl Shared {
     /// Stops all outgoing traffic.
     pub(super) fn retire_all(&self) {
         let peers = std::mem::take(&mut *lock(&self.peers));
+        lock(&self.by_raft_id).clear();
         for peer in peers.values() {
             peer.retire();
         }
@@ -129,7 +134,7 @@ impl Shared {
     }
 
     pub(super) fn peer_by_raft_id(&self, raft_id: u64) -> Option<Arc<Peer>> {
-        lock(&self.peers).values().find(|peer| peer.raft_id == raft_id).cloned()
+        lock(&self.by_raft_id).get(&raft_id).cloned()
     }
 
     pub(super) fn record_contact(&self, node: &NodeId) {

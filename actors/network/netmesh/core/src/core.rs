@@ -58,6 +58,8 @@ pub struct NetmeshCore {
     retry_at: Option<Mono>,
     backoff: Backoff,
     monitors: BTreeMap<PublicKey, PathMonitor>,
+    /// The key of the peer with each mesh address.
+    keys: BTreeMap<Ipv4Addr, PublicKey>,
     suspected: BTreeSet<NodeId>,
     may_be_stale: bool,
     listening: Option<Ipv4Addr>,
@@ -99,6 +101,7 @@ impl NetmeshCore {
             retry_at: None,
             backoff,
             monitors: BTreeMap::new(),
+            keys: BTreeMap::new(),
             suspected: BTreeSet::new(),
             may_be_stale: false,
             listening: None,
@@ -135,6 +138,7 @@ impl NetmeshCore {
             }
             monitor.peer = peer.clone();
         }
+        self.keys = desired.peers.iter().map(|(key, peer)| (peer.address, *key)).collect();
         self.desired = Some(desired);
         self.is_due = true;
         self.rounds = 0;
@@ -302,7 +306,7 @@ impl NetmeshCore {
         repairs.notices.into_iter().filter(is_new).map(Effect::Notify).collect()
     }
 
-    /// Starts all work that is due and publishes the status. Runs after every input and wake-up.
+    /// Starts all work that is due and publishes the status. Runs after every change and wake-up.
     fn run_due_work(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
         if self.probe_at.is_some_and(|at| at <= now.mono) {
@@ -370,20 +374,39 @@ impl NetmeshCore {
         Some(Effect::PublishStatus(self.published.clone()))
     }
 
-    fn on_probe(&mut self, now: Mono, from: Ipv4Addr, probe: &Probe) -> Option<Effect> {
-        let before = self.mtu();
-        let monitor = self.monitors.values_mut().find(|monitor| monitor.peer.address == from)?;
+    /// Every peer sends probes, so one that changes nothing must not visit the other paths. What time
+    /// alone changes in their status is published with the next round of probes.
+    fn on_probe(&mut self, now: Now, from: Ipv4Addr, probe: &Probe) -> Vec<Effect> {
+        let monitor = self.keys.get(&from).and_then(|key| self.monitors.get_mut(key));
+        let Some(monitor) = monitor else { return Vec::new() };
         let old_limit = monitor.mtu_limit();
-        monitor.on_probe(now, probe, self.sequence);
-        let mtu = monitor.mtu_limit();
-        if mtu == old_limit {
-            return None;
+        monitor.on_probe(now.mono, probe, self.sequence);
+        let (limit, view) = (monitor.mtu_limit(), monitor.view(now.mono));
+        if limit == old_limit && self.is_published(&view) {
+            return Vec::new();
         }
-        self.is_due = true;
-        // A burst of loss looks like a limit, so the first trial follows soon.
-        self.trial_at = now.plus(OBSERVE_INTERVAL);
-        let node = monitor.peer.node.clone();
-        (mtu < before).then_some(Effect::Notify(Notice::MtuLowered { node, mtu }))
+        let mut effects = Vec::new();
+        if limit != old_limit {
+            self.is_due = true;
+            // A burst of loss looks like a limit, so the first trial follows soon.
+            self.trial_at = now.mono.plus(OBSERVE_INTERVAL);
+        }
+        if limit < old_limit && self.is_lowest_limit(from, limit) {
+            effects.push(Effect::Notify(Notice::MtuLowered { node: view.node, mtu: limit }));
+        }
+        effects.extend(self.run_due_work(now));
+        effects
+    }
+
+    fn is_published(&self, view: &PathView) -> bool {
+        let paths = &self.published.paths;
+        paths.binary_search_by(|path| path.node.cmp(&view.node)).is_ok_and(|at| paths[at] == *view)
+    }
+
+    /// Returns true if the path to `peer` alone holds the MTU down to `limit`.
+    fn is_lowest_limit(&self, peer: Ipv4Addr, limit: u16) -> bool {
+        let mut others = self.monitors.values().filter(|monitor| monitor.peer.address != peer);
+        limit < self.mtu_ceiling() && others.all(|monitor| limit < monitor.mtu_limit())
     }
 }
 
@@ -426,7 +449,7 @@ impl Core for NetmeshCore {
             // The result of an operation that is no longer awaited.
             Input::Observed { .. } | Input::Applied { .. } => {}
             Input::Listening { op, result } => self.on_listening(now.mono, op, result),
-            Input::Probed { from, probe } => effects.extend(self.on_probe(now.mono, from, &probe)),
+            Input::Probed { from, probe } => return self.on_probe(now, from, &probe),
         }
         effects.extend(self.run_due_work(now));
         effects
