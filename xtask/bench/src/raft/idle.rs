@@ -44,6 +44,8 @@ pub(crate) struct Usage {
     pub(crate) entries_per_minute: f64,
     pub(crate) memory_mb: f64,
     pub(crate) cpu_percent: f64,
+    /// The CPU time of each daemon in percent of a core, in the order of the hosts.
+    pub(crate) cpu_percents: Vec<f64>,
 }
 
 impl Usage {
@@ -55,11 +57,13 @@ impl Usage {
         sleep(time);
         let entries = (jaco.node(0).raft_index()? - index) as f64;
         let used = cpu()?.into_iter().zip(cpu_before).map(|(after, before)| after - before);
+        let cpu_percents = Vec::from_iter(used.map(|used| used / time.as_secs_f64() * 100.0));
         let rss = jaco.pids().into_iter().map(rss_mb).collect::<Result<Vec<_>>>()?;
         Ok(Usage {
             entries_per_minute: entries / time.as_secs_f64() * 60.0,
             memory_mb: rss.into_iter().fold(0.0, f64::max),
-            cpu_percent: used.fold(0.0, f64::max) / time.as_secs_f64() * 100.0,
+            cpu_percent: cpu_percents.iter().copied().fold(0.0, f64::max),
+            cpu_percents,
         })
     }
 }
