@@ -67,6 +67,9 @@ pub(crate) struct Sim {
     /// run the scenario of a PostgreSQL whose commits wait for its standby
     #[argh(switch)]
     sync: bool,
+    /// run the scenario of a host that is lost while the other daemons keep stalling
+    #[argh(switch)]
+    stalls: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -106,6 +109,7 @@ impl Sim {
             ("--networks", self.networks),
             ("--sites", self.sites),
             ("--sync", self.sync),
+            ("--stalls", self.stalls),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),

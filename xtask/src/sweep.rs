@@ -16,7 +16,7 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 13] = [
+const SCENARIOS: [&[&str]; 14] = [
     &[],
     &["--rescue"],
     &["--schedules"],
@@ -30,6 +30,7 @@ const SCENARIOS: [&[&str]; 13] = [
     &["--networks"],
     &["--sites"],
     &["--sync"],
+    &["--stalls"],
 ];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.

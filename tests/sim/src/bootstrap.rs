@@ -13,6 +13,7 @@ use crate::random::Random;
 use crate::requests;
 use crate::schedules::Schedules;
 use crate::sites::Sites;
+use crate::stalls::Stalls;
 use crate::standbys::Standbys;
 use crate::sync::SyncScenario;
 use crate::work::Workload;
@@ -94,7 +95,8 @@ pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
     for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(setting) {
         apply_directly(world, &mut state, command)?;
     }
-    if let Some(command) = world.networks.as_ref().map(|scenario| scenario.site.first_command()) {
+    let site = world.networks.as_ref().map(|scenario| scenario.site.first_command());
+    if let Some(command) = site.or(world.stalls.as_ref().map(Stalls::first_command)) {
         apply_directly(world, &mut state, command)?;
     }
     let trust = world.rekeys.as_mut().map(|scenario| scenario.first_commands(&nodes));
@@ -164,9 +166,9 @@ fn bootstrap_commands(world: &mut World, nodes: &[Node]) -> Vec<Command> {
         commands.push(Command::JoinNode(Box::new(join)));
     }
     // The checks of these deployments do not hold with two lineages, when all clocks jump, or when
-    // restores move data. The entry and the networks need none.
+    // restores move data. The entry, the networks and the stalls need none.
     let moves_data = backups::switches_copies(world) || world.work.is_some();
-    let needs_none = world.entry.is_some() || world.networks.is_some();
+    let needs_none = world.entry.is_some() || world.networks.is_some() || world.stalls.is_some();
     if world.rescue.is_some() || world.schedules.is_some() || moves_data || needs_none {
         return commands;
     }

@@ -106,9 +106,11 @@ pub enum Bug {
     SwitchWithoutRecord,
     /// A source takes the switch for the withdrawal of its record.
     SwitchAsWithdrawal,
+    /// No peer counts as silent, so only observers that have not stalled can declare a node down.
+    NeverSilent,
 }
 
-const ALL: [(Bug, &str); 55] = [
+const ALL: [(Bug, &str); 56] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -164,6 +166,7 @@ const ALL: [(Bug, &str); 55] = [
     (Bug::UnnumberedReports, "unnumbered-reports"),
     (Bug::SwitchWithoutRecord, "switch-without-record"),
     (Bug::SwitchAsWithdrawal, "switch-as-withdrawal"),
+    (Bug::NeverSilent, "never-silent"),
 ];
 
 impl Bug {
@@ -296,6 +299,7 @@ impl Bug {
             | Bug::UnnumberedReports
             | Bug::SwitchWithoutRecord
             | Bug::SwitchAsWithdrawal
+            | Bug::NeverSilent
             | Bug::ManualSurvival
             | Bug::ForgottenRepositories => &[],
         }

@@ -61,6 +61,7 @@ impl Cores {
         raft_id: u64,
         host: Host,
         runtime: jaco_runtime_core::Settings,
+        liveness: jaco_liveness_core::Settings,
         entry: EntrySetup,
         seed: u64,
     ) -> Cores {
@@ -76,7 +77,7 @@ impl Cores {
             withheld_from_follow: Some(false),
             raft: Shell::essential(raft),
             scheduler: Shell::restarting(move || Scheduler::new(Default::default(), seed)),
-            liveness: shell(me(), move |me| LivenessCore::new(me, Default::default(), seed)),
+            liveness: shell(me(), move |me| LivenessCore::new(me, liveness.clone(), seed)),
             membership: Shell::restarting(move || MembershipCore::new(raft_id)),
             acme: shell(me(), |me| AcmeCore::new(acme(me))),
             runtime: Shell::restarting(move || {

@@ -5,8 +5,8 @@
 use argh::FromArgs;
 use jaco_sim::{
     BACKUP_SEEDS, Bug, Detail, ENTRY_SEEDS, MOVE_SEEDS, Milestone, NETWORK_SEEDS, Outcome,
-    REKEY_SEEDS, RESCUE_SEEDS, SCHEDULE_SEEDS, SITE_SEEDS, STANDBY_SEEDS, SYNC_SEEDS, Sweep,
-    UNFIT_SEEDS, WORK_SEEDS, replay, run, sweep,
+    REKEY_SEEDS, RESCUE_SEEDS, SCHEDULE_SEEDS, SITE_SEEDS, STALL_SEEDS, STANDBY_SEEDS, SYNC_SEEDS,
+    Sweep, UNFIT_SEEDS, WORK_SEEDS, replay, run, sweep,
 };
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -64,6 +64,9 @@ struct Args {
     /// run the scenario of a PostgreSQL with `standby: sync`, from seed 14000000000 on
     #[argh(switch)]
     sync: bool,
+    /// run the scenario of a lost host and recurring stalls, from seed 15000000000 on
+    #[argh(switch)]
+    stalls: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -127,6 +130,7 @@ struct Sums {
     stranded: u64,
     listed: u64,
     milestones: BTreeMap<Milestone, u64>,
+    down_after_ms: Vec<u64>,
     shown: Duration,
 }
 
@@ -139,6 +143,7 @@ impl Sums {
         self.virtual_ms += outcome.length_ms;
         self.stranded += outcome.stranded;
         self.listed += outcome.listed;
+        self.down_after_ms.extend(outcome.down_after_ms);
         for (milestone, count) in &outcome.milestones {
             *self.milestones.entry(*milestone).or_default() += count;
         }
@@ -171,6 +176,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         Args { networks: true, .. } => NETWORK_SEEDS.start,
         Args { sites: true, .. } => SITE_SEEDS.start,
         Args { sync: true, .. } => SYNC_SEEDS.start,
+        Args { stalls: true, .. } => STALL_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };
@@ -185,7 +191,12 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
     if let Some(first) = failures.first() {
         println!("\n{}", replay(first.seed, bug));
     }
-    let Ok(sums) = sums.lock() else { return ExitCode::FAILURE };
+    let Ok(mut sums) = sums.lock() else { return ExitCode::FAILURE };
+    sums.down_after_ms.sort_unstable();
+    if let Some(longest) = sums.down_after_ms.last() {
+        let median = sums.down_after_ms[sums.down_after_ms.len() / 2];
+        println!("lost hosts were down after {median} ms in the median, and {longest} ms at most");
+    }
     if !sums.milestones.is_empty() {
         println!("{:?}", sums.milestones);
     }

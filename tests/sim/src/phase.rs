@@ -18,6 +18,7 @@ use crate::requests::{Owner, RequestKind, start_request};
 use crate::rescue::{advance_rescue, check_rescue};
 use crate::schedules::advance_schedules;
 use crate::sites::{self, advance_sites};
+use crate::stalls::advance_stalls;
 use crate::standbys::{self, advance_standbys};
 use crate::sync::advance_sync;
 use crate::unfit::advance_unfit;
@@ -125,6 +126,7 @@ pub(crate) fn tick(world: &mut World) {
     advance_sync(world);
     advance_entry(world);
     advance_networks(world);
+    advance_stalls(world);
     check_words(world);
     let has_writers = world.moves.is_some()
         || world.standbys.is_some()
@@ -133,7 +135,8 @@ pub(crate) fn tick(world: &mut World) {
     let has_own_work = world.schedules.is_some()
         || world.work.is_some()
         || world.entry.is_some()
-        || world.networks.is_some();
+        || world.networks.is_some()
+        || world.stalls.is_some();
     if !has_own_work && !has_writers {
         data_moves::move_data(world);
         end_hopeless_processes(world);

@@ -11,6 +11,7 @@ use crate::rekeys::{REKEY_SEEDS, RekeyTally, Rekeys};
 use crate::rescue::{RESCUE_SEEDS, Rescue};
 use crate::schedules::{SCHEDULE_SEEDS, Schedules};
 use crate::sites::Sites;
+use crate::stalls::{STALL_SEEDS, Stalls};
 use crate::standbys::{Milestone, STANDBY_SEEDS, Standbys};
 use crate::sync::SyncScenario;
 use crate::trace::Detail;
@@ -55,6 +56,8 @@ pub struct Outcome {
     pub moves: MoveTally,
     pub entry: EntryTally,
     pub networks: NetworkTally,
+    /// In the scenario of stalls, the time from the loss of the host until it was declared down.
+    pub down_after_ms: Option<u64>,
     /// The events of the scenarios of standbys, sites and sync, each with its number.
     pub milestones: BTreeMap<Milestone, u64>,
     /// The drains, stops and deletions that were asked for while work of a kind went on.
@@ -124,6 +127,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         rekeys: world.rekeys.map(|scenario| scenario.finish(&ledger.newest)).unwrap_or_default(),
         entry: world.entry.map(|scenario| scenario.tally).unwrap_or_default(),
         networks: world.networks.map(|scenario| scenario.tally).unwrap_or_default(),
+        down_after_ms: world.stalls.and_then(|scenario| Some(scenario.down_after? / 1_000)),
         milestones: milestones.unwrap_or_default(),
         met: world.work.map(|workload| workload.met).unwrap_or_default(),
         failure: violation.map(|what| Failure { what, lines }),
@@ -160,6 +164,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         moves: MoveTally::default(),
         entry: EntryTally::default(),
         networks: NetworkTally::default(),
+        down_after_ms: None,
         milestones: BTreeMap::new(),
         met: BTreeSet::new(),
         failure,
@@ -207,16 +212,20 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let plan = plan.with_networks(networks.as_ref());
     let sites = Sites::draw(seed, bug, &mut random);
     let plan = plan.with_sites(sites.as_ref(), &mut random);
+    let has_stalls = STALL_SEEDS.contains(&seed) || bug == Some(Bug::NeverSilent);
+    let stalls = has_stalls.then(|| Stalls::new(seed, &mut random));
+    let plan = plan.with_stalls(stalls.as_ref());
     // These scenarios use commands of the newest level.
     let has_data =
         has_backups || has_work || has_moves || has_standbys || sites.is_some() || sync.is_some();
-    let is_newest = has_data || has_entry || has_rekeys || has_networks || unfit.is_some();
+    let is_newest =
+        has_data || has_entry || has_rekeys || has_networks || has_stalls || unfit.is_some();
     let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
     let is_upgrading = seed.is_multiple_of(4) && bug.is_none() && !is_newest;
     let plan = if is_upgrading { plan.at_released_level() } else { plan };
-    let mut world = World {
+    let world = World {
         now: schedules.as_ref().map_or(0, |scenario| scenario.begins),
         rescue,
         schedules,
@@ -230,8 +239,13 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         entry,
         rekeys,
         networks,
+        stalls,
         ..World::new(plan, random, detail)
     };
+    start(world, seed)
+}
+
+fn start(mut world: World, seed: u64) -> Result<World, String> {
     trace_scenario(&mut world, seed);
     bootstrap::bootstrap(&mut world)?;
     phase::begin(&mut world);
@@ -253,6 +267,9 @@ fn trace_scenario(world: &mut World, seed: u64) {
         world.trace.note(0, &[], || format!("{scenario:?}"));
     }
     if let Some(scenario) = &world.networks {
+        world.trace.note(0, &[], || format!("{scenario:?}"));
+    }
+    if let Some(scenario) = &world.stalls {
         world.trace.note(0, &[], || format!("{scenario:?}"));
     }
 }

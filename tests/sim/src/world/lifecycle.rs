@@ -191,6 +191,7 @@ fn process(world: &mut World, now: Now, disk: &Disk, node: NodeId) -> Result<Pro
             disk.raft_id,
             runtime_host(world, &node),
             runtime_settings(world),
+            liveness_settings(world),
             entry_setup(world, world.host_of(&node)),
             world.random.next(),
         ),
@@ -245,6 +246,14 @@ fn runtime_settings(world: &World) -> Settings {
         retry: (Duration::from_millis(500), Duration::from_secs(10)),
         ..Settings::default()
     }
+}
+
+fn liveness_settings(world: &World) -> jaco_liveness_core::Settings {
+    let mut settings = jaco_liveness_core::Settings::default();
+    if world.plan.bug == Some(crate::bug::Bug::NeverSilent) {
+        settings.silent_after = Duration::MAX;
+    }
+    settings
 }
 
 fn starts_unfiltered(world: &World) -> bool {

@@ -51,6 +51,7 @@ use crate::requests::{self, Requests, request_arrives, request_expires};
 use crate::rescue::Rescue;
 use crate::schedules::Schedules;
 use crate::sites::Sites;
+use crate::stalls::Stalls;
 use crate::standbys::Standbys;
 use crate::sync::SyncScenario;
 use crate::trace::{Detail, Trace};
@@ -103,6 +104,8 @@ pub(crate) struct World {
     pub(crate) entry: Option<EntryScenario>,
     /// Set in the scenario of networks.
     pub(crate) networks: Option<Networks>,
+    /// Set in the scenario of stalls.
+    pub(crate) stalls: Option<Stalls>,
     pub(crate) link: Link,
     pub(crate) commands: Commands,
     pub(crate) zone: Zone,
@@ -160,6 +163,7 @@ impl World {
             sync: None,
             entry: None,
             networks: None,
+            stalls: None,
             link: Link::default(),
             commands: Commands::default(),
             zone: Zone::default(),

@@ -4,4 +4,5 @@ mod bugs;
 mod cells;
 mod entry;
 mod seeds;
+mod stalls;
 mod unfit;
