@@ -105,7 +105,10 @@ impl Paths {
 
     /// Returns the streak of a peer, unless a probe has failed since its last reply.
     pub(crate) fn streak(&self, peer: &NodeId) -> Option<SuccessStreak> {
-        self.streaks.get(peer).copied().filter(|_| !self.outages.contains_key(peer))
+        if self.outages.contains_key(peer) {
+            return None;
+        }
+        self.streaks.get(peer).copied()
     }
 
     /// Returns true if the last probe of any peer failed.
