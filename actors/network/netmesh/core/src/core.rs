@@ -382,7 +382,8 @@ impl NetmeshCore {
         let old_limit = monitor.mtu_limit();
         monitor.on_probe(now.mono, probe, self.sequence);
         let (limit, view) = (monitor.mtu_limit(), monitor.view(now.mono));
-        if limit == old_limit && self.is_published(&view) {
+        let is_timer_due = self.deadline().is_some_and(|at| at <= now.mono);
+        if limit == old_limit && self.is_published(&view) && !is_timer_due {
             return Vec::new();
         }
         let mut effects = Vec::new();
