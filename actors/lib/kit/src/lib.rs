@@ -39,6 +39,7 @@ pub use shell::{DriverFailed, EffectDriver, Shell};
 pub use short_path::with_short_path;
 pub use supervisor::Supervisor;
 pub use tls::{
-    ClientCertPolicy, PolicyVerifier, ServerCertPolicy, crypto_provider, unverified_tls,
+    ClientCertPolicy, PolicyVerifier, ServerCertPolicy, crypto_provider, server_crypto_provider,
+    unverified_tls,
 };
 pub use user_namespace::is_in_user_namespace;

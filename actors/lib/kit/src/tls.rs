@@ -8,7 +8,9 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{ClientConfig, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{
+    ClientConfig, DigitallySignedStruct, DistinguishedName, Error, NamedGroup, SignatureScheme,
+};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -19,6 +21,16 @@ pub fn crypto_provider() -> CryptoProvider {
     // A client sends a key share only for its first group. The default is P-384, which is slow, and
     // costs a further round trip with a server that lacks it, such as JACO's own proxy.
     CryptoProvider { kx_groups: vec![X25519, SECP256R1, SECP384R1], ..ring::default_provider() }
+}
+
+/// Like [`crypto_provider`], without P-384, for JACO's own servers.
+///
+/// A rustls server picks P-384 whenever both sides have it, whatever the order of its groups. Clients
+/// send no key share for it at first, so each handshake would need a `HelloRetryRequest`.
+pub fn server_crypto_provider() -> CryptoProvider {
+    let mut provider = crypto_provider();
+    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    provider
 }
 
 /// Decides which server certificates a client accepts.

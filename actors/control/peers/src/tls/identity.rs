@@ -162,7 +162,8 @@ fn no_root() -> Error {
     Error::Tls(CertificateError::UnknownIssuer.into())
 }
 
-/// Returns the crypto provider for all TLS in this crate.
+/// Returns the crypto provider for all TLS in this crate. Its clients dial only other nodes, so they
+/// need no more groups than its servers.
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(jaco_kit::crypto_provider())
+    Arc::new(jaco_kit::server_crypto_provider())
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
 mod admission;
+mod handshakes;
 mod hostile;
 mod join;
 mod keys;

@@ -7,7 +7,6 @@ use super::session_tickets::Ticketer;
 use arc_swap::ArcSwap;
 use jaco_ingress_core::{NameIndex, Named, ServedCertificate, Table, VirtualHost};
 use jaco_kit::Clock;
-use rustls::crypto::ring::kx_group;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -93,8 +92,7 @@ impl CertificateResolver {
         self: &Arc<Self>,
         tickets: &Arc<Ticketer>,
     ) -> Result<Arc<rustls::ServerConfig>, rustls::Error> {
-        let mut provider = jaco_kit::crypto_provider();
-        provider.kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
+        let provider = jaco_kit::server_crypto_provider();
         let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
