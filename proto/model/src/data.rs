@@ -17,9 +17,11 @@
 
 mod copy_obstacle;
 mod file_systems;
+mod group_index;
 mod groups;
 mod image_layout;
 mod mount_table;
+mod mounted_data;
 mod path_changes;
 mod paths;
 mod project;
@@ -29,15 +31,19 @@ mod uses;
 
 pub use copy_obstacle::CopyObstacle;
 pub use file_systems::TrustedFileSystem;
-pub use groups::{groups, linked_services, linked_to, rivals_of_backup};
+pub use group_index::GroupIndex;
+pub use groups::{
+    Link, connected_services, groups, linked_services, linked_to, links_among, rivals_of_backup,
+};
 pub use image_layout::ImageLayout;
 pub use mount_table::{MountTable, Place};
+pub use mounted_data::MountedData;
 pub use path_changes::{MountTables, PathCause, PathChange, mount_tables, path_changes};
 pub use paths::{PathType, UntrustedDirectory, holds_data, is_broad, is_specific_data};
 pub use project::{keeps_anonymous_volumes, may_join_project, project_members};
 pub use relation::{Relation, shares_data};
 pub use source::DataSource;
 pub use uses::{
-    DataUse, Declaration, Storage, data_of, declared_data, declared_parts, is_mounted, may_migrate,
-    mounts_any, part_at, parts_of,
+    DataUse, Declaration, Storage, data_of, declared_data, declared_parts, may_migrate, mounts_any,
+    part_at, parts_of,
 };

@@ -23,6 +23,7 @@ pub mod failed_check;
 pub mod http_date;
 pub mod id;
 pub mod image;
+pub mod indexed;
 pub mod lease;
 pub mod level;
 pub mod load;

@@ -85,6 +85,12 @@ pub fn is_under_wildcard(name: &str, wildcard: &str) -> bool {
     parent.is_some_and(|parent| wildcard.strip_prefix("*.") == Some(parent))
 }
 
+/// Returns the one wildcard that `name` can be [under](is_under_wildcard).
+pub fn wildcard_above(name: &str) -> Option<String> {
+    let wildcard = format!("*.{}", name.split_once('.')?.1);
+    is_under_wildcard(name, &wildcard).then_some(wildcard)
+}
+
 /// Returns the name of a domain's DNS-01 record (RFC 8555 §8.4). A wildcard uses the same name as
 /// its parent domain.
 pub fn challenge_name(domain: &str) -> String {

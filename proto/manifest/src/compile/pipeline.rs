@@ -102,10 +102,10 @@ pub(crate) fn compile_documents(
     check_names(cx, &name, &services);
     let mut spec = DeploymentSpec {
         networks: used_networks(declared, &specs),
-        services: specs,
+        services: specs.into(),
         volumes,
         history: overlay.history.or(extension.history),
-        routes,
+        routes: routes.into(),
         acme_email: overlay.acme_email.take().or(extension.acme_email.take()),
         acme_dns,
         secrets: secrets.used,

@@ -6,7 +6,7 @@ use crate::ReplicaId;
 use crate::entity::Part;
 
 /// A piece of data. Each node can have its own piece of the same name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DataSource {
     /// A volume of the engine. `name` lacks the number of a copy.
     Volume { name: String, is_external: bool },

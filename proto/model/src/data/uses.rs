@@ -98,12 +98,6 @@ pub fn mounts_any(spec: &DeploymentSpec, task: Task<'_>, parts: &[(Part, DataSou
     data_of(spec, task).iter().any(|used| parts.iter().any(|(_, source)| used.reaches(source)))
 }
 
-/// Returns true if the first slot of some service mounts the data, if only to read it.
-pub fn is_mounted(spec: &DeploymentSpec, source: &DataSource) -> bool {
-    let mut uses = spec.services.values().flat_map(|service| declared_data(spec, service));
-    uses.any(|used| used.reaches(source))
-}
-
 /// Returns true if a new version of the service may change its data so that the old one cannot read
 /// it. With the project's keys, an explicit `start-first` on shared volumes declares that both can
 /// use the data at once.

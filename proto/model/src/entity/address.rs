@@ -87,8 +87,7 @@ impl DeploymentSpec {
     /// Returns true if the service, or a sidecar in its network namespace, may change its routing
     /// table. A VPN client does so and can then reach only its own bridge, not slot addresses.
     pub fn manages_routes(&self, service: &ServiceSpec) -> bool {
-        let shares = |other: &&ServiceSpec| matches!(&other.container.network_mode, NetworkMode::Service(host) if *host == service.name);
-        self.services.values().filter(shares).chain([service]).any(|member| {
+        self.services.sidecars_of(&service.name).chain([service]).any(|member| {
             let security = &member.container.security;
             security.privileged
                 || security.cap_add.iter().any(|name| name == "NET_ADMIN" || name == "ALL")

@@ -1,6 +1,7 @@
 //! Deployments, their retained revisions, and volumes.
 
-use crate::data::{DataSource, ImageLayout, MountTable};
+use crate::data::{DataSource, GroupIndex, ImageLayout, MountTable};
+use crate::indexed::Derived;
 use crate::spec::{DeploymentSpec, ServiceSpec, UpdateOrder};
 use crate::{
     DeploymentName, Fault, Identity, Millis, NodeId, ReplicaId, Revision, ServiceName, WallMs,
@@ -165,6 +166,9 @@ pub struct RevisionRecord {
     /// The git commit that has its files, if a follow has applied or compared them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
+    /// Follows from `spec` and `with_anonymous_volumes`. Change those only in a clone of the record.
+    #[serde(skip)]
+    pub group_index: Derived<GroupIndex>,
 }
 
 impl RevisionRecord {

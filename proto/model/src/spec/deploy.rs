@@ -2,8 +2,8 @@
 
 use super::{
     BackupSpec, BoundPath, Capture, ContainerSpec, DnsProvider, FileMount, FollowImage, Isolation,
-    JobSpec, Mount, MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, ProjectData,
-    RouteSpec, Schedule, SecretText, StandbySpec, VolumeSpec,
+    JobSpec, Mount, MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, ProjectData, Routes,
+    Schedule, SecretText, Services, StandbySpec, VolumeSpec,
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub const REPLICAS_MAX: u32 = 1_000_000;
 pub struct DeploymentSpec {
     pub name: DeploymentName,
     /// Enabled services by name.
-    pub services: BTreeMap<ServiceName, ServiceSpec>,
+    pub services: Services,
     /// Networks by compose key; `_default` is present when a service uses it.
     pub networks: BTreeMap<String, NetworkSpec>,
     /// Named volumes by compose key.
@@ -27,7 +27,7 @@ pub struct DeploymentSpec {
     pub history: Option<u32>,
     /// Routes by domain and path, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub routes: Vec<RouteSpec>,
+    pub routes: Routes,
     /// Contact address of the ACME account; `None` uses the cluster's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acme_email: Option<String>,

@@ -1,8 +1,6 @@
 //! Work that ends: jobs, schedules, and the spec of a run beside the replicas.
 
-use super::{
-    Condition, DeploymentSpec, Healthcheck, HealthcheckTest, RestartCondition, ServiceSpec,
-};
+use super::{DeploymentSpec, Healthcheck, HealthcheckTest, RestartCondition, ServiceSpec};
 use crate::Millis;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -99,13 +97,7 @@ impl DeploymentSpec {
     /// Returns the job settings of a service that is declared as a job, or that another one waits
     /// for with `service_completed_successfully`.
     pub fn job(&self, service: &ServiceSpec) -> Option<JobSpec> {
-        let is_awaited = || {
-            self.services.values().flat_map(|other| &other.depends_on).any(|dependency| {
-                dependency.service == service.name
-                    && dependency.condition == Condition::ServiceCompletedSuccessfully
-            })
-        };
-        service.job.or_else(|| is_awaited().then(JobSpec::default))
+        service.job.or_else(|| self.services.is_awaited(&service.name).then(JobSpec::default))
     }
 
     /// Returns true for a job without a backup, whose anonymous volumes are only scratch space.

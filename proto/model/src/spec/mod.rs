@@ -12,6 +12,7 @@ mod file;
 mod follow_image;
 mod forward_auth;
 mod health;
+mod indexes;
 mod job;
 mod network;
 mod privilege;
@@ -41,6 +42,7 @@ pub use health::{
     Healthcheck, HealthcheckTest, HttpProbe, Probe, ProbeCheck, ProbeSpec, check_limit,
     default_start_limit,
 };
+pub use indexes::{RouteIndex, Routes, ServiceIndex, Services};
 pub use job::{Concurrency, JobSpec, RunOptions, Schedule};
 pub use network::{
     NetworkAttachment, NetworkMode, NetworkSpec, PortMode, PortOptions, PortPolicy, PortSpec,

@@ -50,6 +50,13 @@ impl RouteSpec {
         self.target.as_ref().map(|target| &target.service)
     }
 
+    /// Returns the route's target, and its `forward_auth` if that is in the same deployment.
+    pub fn upstreams(&self) -> [Option<(&ServiceName, u16)>; 2] {
+        let target = self.target.as_ref().map(|target| (&target.service, target.port));
+        let auth = self.options.forward_auth.as_ref().filter(|auth| auth.deployment.is_none());
+        [target, auth.map(|auth| (&auth.service, auth.port))]
+    }
+
     /// Returns true if both routes have the same domain and path.
     pub fn has_address_of(&self, other: &RouteSpec) -> bool {
         self.domain == other.domain && self.path == other.path

@@ -33,7 +33,7 @@ pub(crate) fn apply(
             networks: [("_default".to_owned(), NetworkSpec::default())].into(),
             volumes: BTreeMap::new(),
             history: Some(3),
-            routes: Vec::new(),
+            routes: Vec::new().into(),
             acme_email: None,
             disabled: Default::default(),
             project_data: None,

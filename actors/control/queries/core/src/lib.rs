@@ -77,7 +77,7 @@ pub use traffic::route_changes::{
 };
 pub use traffic::route_ports::{
     closed_route_fault, has_sidecar, inherited_route_ports, judged_ports, listens_elsewhere,
-    lost_route_ports, may_listen_later, route_upstreams, routed_ports, unreachable_by_routes,
+    lost_route_ports, may_listen_later, routed_ports, unreachable_by_routes,
 };
 pub use traffic::slot_address::{LocalAddresses, addresses_by_scope, is_reachable, slot_targets};
 pub use traffic::ticket_secret::{TicketSecret, ticket_secret};

@@ -34,6 +34,7 @@ use jaco_model::entity::{PartKind, Role, Slot};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, name};
 use jaco_state::{DataGroup, State, host_of};
+use std::collections::BTreeSet;
 
 pub use listing::Listing;
 pub use listings::{Listings, earlier_keys, replica_of, selection_of};
@@ -77,14 +78,15 @@ fn query(group: &DataGroup, target: &str, purpose: ListPurpose) -> BackupQuery {
 /// Returns the services of each data group that has no backup. The volumes of an image count once
 /// the service has run.
 pub(crate) fn services_without_backup(state: &State, spec: &DeploymentSpec) -> Vec<Vec<String>> {
-    let declared = linked_services(spec);
+    let declared = BTreeSet::from_iter(linked_services(spec).into_iter().map(|all| &all[0].name));
     let current = state.current(&spec.name);
     let has_anonymous_volumes = |service: &&ServiceSpec| {
         current.is_some_and(|record| record.with_anonymous_volumes.contains(&service.name))
     };
     let mut groups = Vec::new();
     for services in data::groups(spec) {
-        let has_data = declared.contains(&services) || services.iter().any(has_anonymous_volumes);
+        let has_data =
+            declared.contains(&services[0].name) || services.iter().any(has_anonymous_volumes);
         let is_scratch = services.iter().all(|service| has_only_scratch_data(spec, service));
         let is_saved = |service: &&ServiceSpec| {
             let by_project = spec.project_data.as_ref().is_some_and(|project| {

@@ -11,7 +11,7 @@ use jaco_model::{ErrorCode, Fault};
 pub(crate) fn resolve(spec: &mut DeploymentSpec, known: &[String]) -> Result<(), Fault> {
     let own: Vec<String> = spec.acme_dns.keys().cloned().collect();
     let all: Vec<String> = own.iter().chain(known).cloned().collect();
-    for route in &mut spec.routes {
+    for route in &mut *spec.routes {
         let Challenge::Dns(name) = &mut route.challenge else { continue };
         let eligible = if name.is_empty() && !own.is_empty() { &own } else { &all };
         let message = match eligible.as_slice() {
@@ -45,7 +45,7 @@ mod tests {
     fn spec(provider: &str) -> DeploymentSpec {
         let challenge = Challenge::Dns(provider.to_owned());
         let route = RouteSpec { challenge, ..fixtures::route("*.a.example", "", TlsMode::Auto) };
-        DeploymentSpec { routes: vec![route], ..fixtures::deployment("shop", &[]) }
+        DeploymentSpec { routes: [route].into(), ..fixtures::deployment("shop", &[]) }
     }
 
     fn provider() -> DnsProvider {

@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn a_guest_is_warned_if_its_host_hides_the_wildcard() {
         let routing = |name, domain, path| DeploymentSpec {
-            routes: vec![fixtures::route(domain, path, TlsMode::Off)],
+            routes: [fixtures::route(domain, path, TlsMode::Off)].into(),
             ..fixtures::deployment(name, &[])
         };
         let guest = |path| routing("guest", "a.example.com", path);

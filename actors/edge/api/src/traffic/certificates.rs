@@ -249,7 +249,7 @@ mod tests {
             ..fixtures::route(domain, "", TlsMode::Auto)
         };
         let routes = vec![route("*.shop.test"), route("a.shop.test")];
-        let spec = DeploymentSpec { routes, ..fixtures::deployment("shop", &[]) };
+        let spec = DeploymentSpec { routes: routes.into(), ..fixtures::deployment("shop", &[]) };
         let cluster = ClusterMeta {
             cluster_id: ClusterId::from("c"),
             name: "home".to_owned(),

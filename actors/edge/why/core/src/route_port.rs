@@ -6,7 +6,7 @@ use crate::replica::{broken_by, in_progress};
 use jaco_model::entity::{Desired, Instance, RoutePorts};
 use jaco_model::spec::RouteSpec;
 use jaco_model::{DeploymentName, ServiceName};
-use jaco_queries::{closed_route_fault, may_listen_later, route_upstreams, unreachable_by_routes};
+use jaco_queries::{closed_route_fault, may_listen_later, unreachable_by_routes};
 use jaco_state::{State, Verdict, assess_instance};
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ pub(crate) fn links(state: &State, chain: &mut Chain, name: &DeploymentName, rou
         if options.maintenance.is_some() || options.redirect.is_some() {
             continue;
         }
-        upstreams.extend(route_upstreams(route).into_iter().flatten());
+        upstreams.extend(route.upstreams().into_iter().flatten());
     }
     for (service, port) in upstreams {
         let key = (name.clone(), service.clone());

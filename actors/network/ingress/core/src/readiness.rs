@@ -254,7 +254,7 @@ mod tests {
             |name: &str| NetworkSpec { external: Some(name.to_owned()), ..NetworkSpec::default() };
         let mut shop = fixtures::deployment("shop", &[fixtures::service("web", &["own", "sql"])]);
         shop.networks.insert("sql".to_owned(), external("data/sql"));
-        shop.routes = fixtures::routes_to_ports("web", &[80]);
+        shop.routes = fixtures::routes_to_ports("web", &[80]).into();
         shop.routes[0].options.forward_auth =
             Some(Box::new(fixtures::forward_auth("login", "gate")));
         let services = [fixtures::service("db", &["sql"]), fixtures::service("report", &[])];

@@ -15,7 +15,7 @@ fn nothing_is_written_that_an_older_member_would_not_understand() {
         ..RouteOptions::default()
     };
     let route = RouteSpec { options, ..fixtures::route("a.test", "", TlsMode::Off) };
-    let spec = DeploymentSpec { routes: vec![route], ..fixtures::deployment("shop", &[]) };
+    let spec = DeploymentSpec { routes: [route].into(), ..fixtures::deployment("shop", &[]) };
     let mut world = World::new();
     world.run(50);
     let index = world.router.state().applied_index;
@@ -30,7 +30,7 @@ fn nothing_is_written_that_an_older_member_would_not_understand() {
 fn a_guard_is_refused_while_a_member_could_ignore_it() {
     let mut route = fixtures::route("a.test", "", TlsMode::Off);
     route.options.forward_auth = Some(Box::new(fixtures::forward_auth("sso", "auth")));
-    let spec = DeploymentSpec { routes: vec![route], ..fixtures::deployment("shop", &[]) };
+    let spec = DeploymentSpec { routes: [route].into(), ..fixtures::deployment("shop", &[]) };
     let mut world = World::at_level(5);
     world.run(50);
     world.submit(1, 11, fixtures::apply(spec));

@@ -12,7 +12,7 @@ use jaco_model::spec::{DeploymentSpec, HostHeader, Probe, ProbeCheck, RouteSpec,
 /// Gives a host to each HTTP probe that has none: that of a route, or else the service's name.
 pub(crate) fn fill_in(cluster: &ClusterContext<'_>, spec: &mut DeploymentSpec) {
     let routes: &[RouteSpec] = if cluster.level >= level::PROBE_HOSTS { &spec.routes } else { &[] };
-    for (name, service) in &mut spec.services {
+    for (name, service) in &mut *spec.services {
         let Some(probes) = &mut service.probe else { continue };
         let deployed = cluster.current.and_then(|current| current.services.get(name));
         let own_routes =

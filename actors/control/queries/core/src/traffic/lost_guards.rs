@@ -24,10 +24,12 @@ pub(crate) fn lost_guards(before: &DeploymentSpec, after: &DeploymentSpec) -> Ve
     let guarded = before.routes.iter().filter(|old| is_guarded(old));
     let mut found: Vec<String> = guarded.filter_map(|old| of_old_route(old, after)).collect();
     found.extend(after.routes.iter().filter_map(|new| of_new_route(before, new)));
+    let earlier_ports = before.services.values().flat_map(|service| &service.ports);
+    let private = Vec::from_iter(earlier_ports.filter(|old| old.options.is_private));
     for service in after.services.values() {
         for port in &service.ports {
             found.extend(of_port(before, &service.name, port));
-            found.extend(of_private_port(before, port));
+            found.extend(of_private_port(&private, port));
         }
     }
     found
@@ -67,7 +69,7 @@ fn of_new_route(before: &DeploymentSpec, new: &RouteSpec) -> Option<String> {
             Some(format!("{address} loses {}", lost.join(" and ")))
         }
         Some(_) | None => {
-            let earlier = before.routes.iter().filter(|old| old.service() == Some(service));
+            let earlier = before.routes.to_service(service);
             let mut lacking = common_guards(&earlier.collect::<Vec<_>>());
             lacking.retain(|guard| !has_guard(&new.options, guard));
             bypass(&address, service, &lacking)
@@ -86,24 +88,21 @@ fn of_port(before: &DeploymentSpec, service: &ServiceName, port: &PortSpec) -> O
     if !is_open(port) || before.services.get(service)?.ports.iter().any(is_open) {
         return None;
     }
-    let leads_there = |route: &&RouteSpec| {
-        let target = route.target.as_ref();
-        target.is_some_and(|target| target.service == *service && target.port == port.target)
-    };
-    let guards = common_guards(&before.routes.iter().filter(leads_there).collect::<Vec<_>>());
+    let leads_there =
+        |route: &&RouteSpec| route.target.as_ref().is_some_and(|target| target.port == port.target);
+    let routes = before.routes.to_service(service).filter(leads_there);
+    let guards = common_guards(&routes.collect::<Vec<_>>());
     bypass(&format!("the published port {}", port.published?), service, &guards)
 }
 
 /// Reports a port that was private, and is open to all although it still names no address.
-fn of_private_port(before: &DeploymentSpec, port: &PortSpec) -> Option<String> {
+fn of_private_port(private: &[&PortSpec], port: &PortSpec) -> Option<String> {
     let published = port.published?;
     if port.host_ip.is_some() || port.options.is_private {
         return None;
     }
-    let mut earlier = before.services.values().flat_map(|service| &service.ports);
-    let was_private = earlier.any(|old| {
-        old.options.is_private && old.published == port.published && old.protocol == port.protocol
-    });
+    let was_private =
+        private.iter().any(|old| old.published == port.published && old.protocol == port.protocol);
     was_private.then(|| format!("port {published} was private, and is opened to the internet"))
 }
 

@@ -2,7 +2,7 @@
 //! so a change that is about something else can switch it too.
 
 use jaco_model::prose::list;
-use jaco_model::spec::{DeploymentSpec, RouteSpec};
+use jaco_model::spec::{DeploymentSpec, RouteSpec, Routes};
 use jaco_model::{ErrorCode, Fault};
 use jaco_views::Warning;
 
@@ -23,12 +23,12 @@ pub fn maintenance_warnings(undone: &DeploymentSpec, restored: &DeploymentSpec) 
 }
 
 /// Returns true if `route` takes the place of a maintenance page in `before`.
-pub(crate) fn ends_maintenance(before: &[RouteSpec], route: &RouteSpec) -> bool {
+pub(crate) fn ends_maintenance(before: &Routes, route: &RouteSpec) -> bool {
     !route.is_in_maintenance() && has_maintenance_at(before, route)
 }
 
-fn has_maintenance_at(routes: &[RouteSpec], route: &RouteSpec) -> bool {
-    routes.iter().any(|other| other.has_address_of(route) && other.is_in_maintenance())
+fn has_maintenance_at(routes: &Routes, route: &RouteSpec) -> bool {
+    routes.at_address_of(route).is_some_and(RouteSpec::is_in_maintenance)
 }
 
 fn ending(change: &str, before: &DeploymentSpec, after: &DeploymentSpec) -> Option<Warning> {

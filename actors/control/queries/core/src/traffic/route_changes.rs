@@ -3,7 +3,7 @@
 use super::lost_guards::lost_guards;
 use super::maintenance::ends_maintenance;
 use jaco_model::entity::NodeStatus;
-use jaco_model::spec::{DeploymentSpec, RouteSpec};
+use jaco_model::spec::{DeploymentSpec, RouteSpec, Routes};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::{State, routed_specs};
 use jaco_views::{RouteAction, RouteChange, Warning};
@@ -23,7 +23,8 @@ pub fn ask_to_drop_guards(messages: &[String]) -> Fault {
 
 /// Lists the routes that `after` adds, changes and removes.
 pub fn route_changes(before: Option<&DeploymentSpec>, after: &DeploymentSpec) -> Vec<RouteChange> {
-    let before = before.map_or(&[][..], |spec| &spec.routes);
+    let none = Routes::default();
+    let before = before.map_or(&none, |spec| &spec.routes);
     let change = |action: RouteAction, route: &RouteSpec| RouteChange {
         action,
         domain: route.domain.clone(),
@@ -33,13 +34,13 @@ pub fn route_changes(before: Option<&DeploymentSpec>, after: &DeploymentSpec) ->
     };
     let mut changes = Vec::new();
     for new in &after.routes {
-        match before.iter().find(|old| old.has_address_of(new)) {
+        match before.at_address_of(new) {
             Some(old) if old == new => {}
             Some(_) => changes.push(change(RouteAction::Change, new)),
             None => changes.push(change(RouteAction::Add, new)),
         }
     }
-    let is_removed = |old: &&RouteSpec| !after.routes.iter().any(|new| old.has_address_of(new));
+    let is_removed = |old: &&RouteSpec| after.routes.at_address_of(old).is_none();
     changes.extend(before.iter().filter(is_removed).map(|old| change(RouteAction::Remove, old)));
     changes
 }
@@ -137,7 +138,7 @@ mod tests {
             route
         };
         let routes = routes.split(',').filter(|text| !text.is_empty()).map(route).collect();
-        DeploymentSpec { routes, ..fixtures::deployment("shop", &[]) }
+        DeploymentSpec { routes: routes.into(), ..fixtures::deployment("shop", &[]) }
     }
 
     /// Parses `SERVICE/PATH`.

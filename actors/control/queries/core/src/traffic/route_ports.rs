@@ -2,14 +2,18 @@
 //! visitors. Nodes and the scheduler decide by them (ADR 0086).
 
 use jaco_model::entity::{Instance, RoutePorts};
-use jaco_model::spec::{DeploymentSpec, NetworkMode, RouteSpec, ServiceSpec};
+use jaco_model::spec::{DeploymentSpec, NetworkMode, RouteSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::State;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Returns the ports to which the proxy sends requests, as a route's target or its `forward_auth`.
 pub fn routed_ports(spec: &DeploymentSpec, service: &ServiceName) -> BTreeSet<u16> {
-    spec.routes.iter().flat_map(|route| ports_of(route, service)).flatten().collect()
+    spec.routes
+        .with_upstream(service)
+        .flat_map(|route| ports_of(route, service))
+        .flatten()
+        .collect()
 }
 
 /// Returns the ports by which a service is judged: its own, or those of the service whose only
@@ -21,7 +25,7 @@ pub fn judged_ports(spec: &DeploymentSpec, service: &ServiceName) -> BTreeSet<u1
 /// Returns true if another service shares its network. That one starts only after this one is
 /// ready, and may be the one that opens the port.
 pub fn has_sidecar(spec: &DeploymentSpec, service: &ServiceName) -> bool {
-    sidecars(spec, service).next().is_some()
+    spec.services.sidecars_of(service).len() > 0
 }
 
 /// Returns the closed ports whose visitors were served under `earlier`, on the ports `was_open`.
@@ -60,7 +64,7 @@ pub fn inherited_route_ports(
     let service = routed_service(current, service);
     let mut inherited = BTreeSet::new();
     for (old, route) in counterparts(earlier, current, service) {
-        for (old_upstream, port) in route_upstreams(old).into_iter().zip(ports_of(route, service)) {
+        for (old_upstream, port) in old.upstreams().into_iter().zip(ports_of(route, service)) {
             if let Some((other, old_port)) = old_upstream
                 && other != service
                 && has_served(state, current, other, old_port)
@@ -90,15 +94,8 @@ fn counterparts<'a>(
     current: &'a DeploymentSpec,
     service: &ServiceName,
 ) -> Vec<(&'a RouteSpec, &'a RouteSpec)> {
-    let own = current.routes.iter().filter(|route| ports_of(route, service) != [None, None]);
-    let by_name: BTreeMap<_, _> = own.map(|route| ((&route.domain, &route.path), route)).collect();
-    let mut pairs = Vec::new();
-    for old in &earlier.routes {
-        if let Some(&route) = by_name.get(&(&old.domain, &old.path)) {
-            pairs.push((old, route));
-        }
-    }
-    pairs
+    let own = current.routes.with_upstream(service);
+    own.filter_map(|route| Some((earlier.routes.at_address_of(route)?, route))).collect()
 }
 
 /// Returns true if the program has finished its start, and listens in the wrong place: on a closed
@@ -166,31 +163,16 @@ fn join(values: impl IntoIterator<Item = impl ToString>) -> String {
 
 /// Returns the ports of the route's target and of its `forward_auth`, if they are the service's.
 fn ports_of(route: &RouteSpec, service: &ServiceName) -> [Option<u16>; 2] {
-    route_upstreams(route).map(|upstream| {
+    route.upstreams().map(|upstream| {
         let (name, port) = upstream?;
         (name == service).then_some(port)
     })
 }
 
-/// Returns the route's target, and its `forward_auth` if that is in the same deployment.
-pub fn route_upstreams(route: &RouteSpec) -> [Option<(&ServiceName, u16)>; 2] {
-    let target = route.target.as_ref().map(|target| (&target.service, target.port));
-    let auth = route.options.forward_auth.as_ref().filter(|auth| auth.deployment.is_none());
-    [target, auth.map(|auth| (&auth.service, auth.port))]
-}
-
 /// Of several sidecars none is judged, since the one that opens the port may wait for the others.
 fn routed_service<'a>(spec: &'a DeploymentSpec, service: &'a ServiceName) -> &'a ServiceName {
     match spec.services.get(service).map(|own| &own.container.network_mode) {
-        Some(NetworkMode::Service(host)) if sidecars(spec, host).count() == 1 => host,
+        Some(NetworkMode::Service(host)) if spec.services.sidecars_of(host).len() == 1 => host,
         _ => service,
     }
-}
-
-fn sidecars<'a>(
-    spec: &'a DeploymentSpec,
-    service: &ServiceName,
-) -> impl Iterator<Item = &'a ServiceSpec> {
-    let as_sidecar = NetworkMode::Service(service.clone());
-    spec.services.values().filter(move |other| other.container.network_mode == as_sidecar)
 }

@@ -9,7 +9,7 @@ use crate::pass::service::Service;
 use crate::pass::slot_view::SlotView;
 use crate::pass::snapshot::Snapshot;
 use jaco_model::entity::{Instance, Node};
-use jaco_model::spec::{NetworkMode, PlacementPolicy, ServiceSpec, UpdateOrder};
+use jaco_model::spec::{NetworkMode, PlacementPolicy, UpdateOrder};
 use jaco_model::{Millis, WallMs};
 
 /// Time for which a service is not moved after a failed move.
@@ -51,7 +51,6 @@ pub(crate) fn has_failed_move(slot: &SlotView<'_>, current: &Instance, at: WallM
 pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
     let spec = service.spec;
     let demand = service.demand();
-    let joins = |other: &ServiceSpec| other.namespace_owners().contains(&spec.name);
     // A move is always start-first.
     spec.update.order == UpdateOrder::StartFirst
         && spec.placement.policy != PlacementPolicy::Global
@@ -64,7 +63,7 @@ pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
         && demand.ports().is_empty()
         && spec.data_directory().is_none()
         && spec.namespace_owners().is_empty()
-        && !service.record.spec.services.values().any(joins)
+        && !service.record.spec.services.is_namespace_owner(&spec.name)
 }
 
 /// Returns true if the instance has data in a written file or an undeclared volume.

@@ -2,14 +2,14 @@
 //!
 //! Tested by `tests/scheduler/project_groups.rs`.
 
-use crate::pass::service::Service;
 use crate::placement::capacity::{ClusterCapacity, NodeIndex};
 use crate::placement::filter;
 use crate::placement::requirements::Resources;
+use jaco_model::entity::Deployment;
 use jaco_model::spec::ServiceSpec;
 use jaco_state::location::Location;
-use jaco_state::{DataGroup, ServiceKey, State};
-use std::collections::{BTreeMap, BTreeSet};
+use jaco_state::{DataGroup, State};
+use std::collections::BTreeSet;
 
 /// The demand of a project's group on each of its members.
 #[derive(Debug)]
@@ -23,42 +23,54 @@ pub(crate) enum ProjectPlace {
     Lost(String),
 }
 
-/// Returns `None` for a service that is no member. `placed_on` has the placements of this pass.
-pub(crate) fn project_place(
-    state: &State,
-    cluster: &ClusterCapacity<'_>,
-    placed_on: &BTreeMap<ServiceKey, NodeIndex>,
-    service: &Service<'_>,
-) -> Option<ProjectPlace> {
-    let name = &service.deployment.name;
-    let group = state.project_group(name)?;
-    if !group.services.contains(&service.spec.name) {
-        return None;
+/// All that the place of a project's group depends on in the state. It is found once for all members.
+#[derive(Debug)]
+pub(crate) struct ProjectDemand {
+    pub(crate) group: DataGroup,
+    /// The nodes that meet the constraints of all members.
+    suitable: BTreeSet<NodeIndex>,
+    reservations: Resources,
+}
+
+impl ProjectDemand {
+    pub(crate) fn of(
+        state: &State,
+        cluster: &ClusterCapacity<'_>,
+        deployment: &Deployment,
+    ) -> Option<ProjectDemand> {
+        let members = state.project_members(&deployment.name);
+        Some(ProjectDemand {
+            group: state.project_group(&deployment.name)?,
+            suitable: cluster.nodes_admitting(&members),
+            reservations: reservations(state, deployment, &members),
+        })
     }
-    let placed =
-        group.services.iter().find_map(|member| placed_on.get(&(name.clone(), member.clone())));
-    let located = group.node.as_ref().and_then(|node| cluster.index_of(node));
-    if let Some(node) = located.or(placed.copied()) {
-        return Some(ProjectPlace::On(node));
-    }
-    let members = state.project_members(name);
-    let suits_all = |index: &NodeIndex| {
-        let node = cluster.nodes()[*index].node;
-        members.iter().all(|member| filter::check_constraints(node, member).is_none())
-    };
-    match &group.location {
-        Location::Lost(_) => lost_part(state, &group).map(ProjectPlace::Lost),
-        Location::Ambiguous(nodes) => {
-            let all = BTreeSet::from_iter(nodes.iter().filter_map(|node| cluster.index_of(node)));
-            match Vec::from_iter(all.iter().copied().filter(suits_all))[..] {
-                [only] => Some(ProjectPlace::On(only)),
-                _ => Some(ProjectPlace::Undecided(all)),
-            }
+
+    /// `placed` is the node on which this pass has placed a member.
+    pub(crate) fn place(
+        &self,
+        state: &State,
+        cluster: &ClusterCapacity<'_>,
+        placed: Option<NodeIndex>,
+    ) -> Option<ProjectPlace> {
+        let located = self.group.node.as_ref().and_then(|node| cluster.index_of(node));
+        if let Some(node) = located.or(placed) {
+            return Some(ProjectPlace::On(node));
         }
-        Location::On(_) | Location::Missing(_) | Location::Nowhere => {
-            let suitable = (0..cluster.nodes().len()).filter(suits_all).collect();
-            let wanted = reservations(state, service, &members);
-            Some(ProjectPlace::Open(with_room(cluster, suitable, &wanted)))
+        match &self.group.location {
+            Location::Lost(_) => lost_part(state, &self.group).map(ProjectPlace::Lost),
+            Location::Ambiguous(nodes) => {
+                let all =
+                    BTreeSet::from_iter(nodes.iter().filter_map(|node| cluster.index_of(node)));
+                match Vec::from_iter(&all & &self.suitable)[..] {
+                    [only] => Some(ProjectPlace::On(only)),
+                    _ => Some(ProjectPlace::Undecided(all)),
+                }
+            }
+            Location::On(_) | Location::Missing(_) | Location::Nowhere => {
+                let nodes = with_room(cluster, self.suitable.clone(), &self.reservations);
+                Some(ProjectPlace::Open(nodes))
+            }
         }
     }
 }
@@ -70,11 +82,11 @@ fn lost_part(state: &State, group: &DataGroup) -> Option<String> {
     Some(source.copy_name(part))
 }
 
-fn reservations(state: &State, service: &Service<'_>, members: &[&ServiceSpec]) -> Resources {
+fn reservations(state: &State, deployment: &Deployment, members: &[&ServiceSpec]) -> Resources {
     let mut total = Resources::default();
     for member in members {
         let each = Resources::of(member);
-        for _ in 0..state.wanted_replicas(service.deployment, member).unwrap_or(0) {
+        for _ in 0..state.wanted_replicas(deployment, member).unwrap_or(0) {
             total.add(&each);
         }
     }

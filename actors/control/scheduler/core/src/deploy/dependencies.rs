@@ -9,29 +9,39 @@ use jaco_model::entity::{
 use jaco_model::spec::{Dependency, DeploymentSpec, ServiceSpec};
 use jaco_model::{Fault, ServiceName, WallMs};
 use jaco_state::{State, Verdict, assess, dependency_met};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Sorts the services topologically, breaking ties by name. Validation rejects cycles; services in
-/// a cycle would come last.
+/// Sorts the services by the length of their longest chain of prerequisites, and then by name.
+/// Validation rejects cycles; services in a cycle would come last.
 pub(crate) fn topological_order(deployment: &DeploymentSpec) -> Vec<&ServiceSpec> {
-    let mut rest: Vec<&ServiceSpec> = deployment.services.values().collect();
-    let mut waiting: BTreeSet<&ServiceName> = deployment.services.keys().collect();
-    let mut ordered = Vec::new();
-    loop {
-        let (ready, blocked): (Vec<_>, Vec<_>) = rest
-            .into_iter()
-            .partition(|spec| !spec.prerequisites().any(|name| waiting.contains(name)));
-        if ready.is_empty() {
-            ordered.extend(blocked);
-            return ordered;
+    let services = &deployment.services;
+    let mut dependents: BTreeMap<&ServiceName, Vec<&ServiceSpec>> = BTreeMap::new();
+    let mut n_awaited: BTreeMap<&ServiceName, usize> = BTreeMap::new();
+    for spec in services.values() {
+        for name in spec.prerequisites().filter(|name| services.contains_key(*name)) {
+            dependents.entry(name).or_default().push(spec);
+            *n_awaited.entry(&spec.name).or_default() += 1;
         }
-        for spec in &ready {
-            waiting.remove(&spec.name);
-        }
-        ordered.extend(ready);
-        rest = blocked;
     }
+    let mut ordered = Vec::new();
+    let mut ready =
+        Vec::from_iter(services.values().filter(|spec| !n_awaited.contains_key(&spec.name)));
+    while !ready.is_empty() {
+        let mut next = Vec::new();
+        for dependent in ready.iter().filter_map(|spec| dependents.get(&spec.name)).flatten() {
+            let n_left = n_awaited.entry(&dependent.name).or_default();
+            *n_left -= 1;
+            if *n_left == 0 {
+                next.push(*dependent);
+            }
+        }
+        next.sort_by_key(|spec| &spec.name);
+        ordered.append(&mut ready);
+        ready = next;
+    }
+    ordered.extend(services.values().filter(|spec| n_awaited.get(&spec.name) > Some(&0)));
+    ordered
 }
 
 /// Returns true if `service` depends directly on `other`, and so must stop first.

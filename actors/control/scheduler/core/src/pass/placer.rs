@@ -8,16 +8,17 @@ use crate::pass::service::Service;
 use crate::pass::slot_view::SlotView;
 use crate::pass::snapshot::Snapshot;
 use crate::pass::waiting_reasons;
+use crate::placement::allocations::Claims;
 use crate::placement::capacity::{ClusterCapacity, NodeIndex};
 use crate::placement::filter::Freed;
+use crate::placement::group_places::GroupPlaces;
 use crate::placement::requirements::Resources;
 use crate::placement::select_node::{NodeSelector, PlacementRequest};
 use crate::placement::service_selector;
 use jaco_model::command::Step;
 use jaco_model::entity::{Instance, RolloutState, Slot};
-use jaco_model::{ErrorCode, Fault, Generation, Revision, ServiceName};
-use jaco_state::{ServiceKey, State};
-use std::collections::BTreeMap;
+use jaco_model::{ErrorCode, Fault, Generation, ReplicaId, Revision, ServiceName};
+use jaco_state::State;
 
 /// The free capacity of the cluster, less the placements of this pass.
 #[derive(Debug)]
@@ -25,8 +26,7 @@ pub(crate) struct Placer<'a> {
     snapshot: Snapshot<'a>,
     /// Built lazily, because many passes place nothing.
     cluster: Option<ClusterCapacity<'a>>,
-    /// The node on which this pass last placed an instance of each service.
-    placed_on: BTreeMap<ServiceKey, NodeIndex>,
+    groups: GroupPlaces<'a>,
     /// A slot of the current deployment found the address pool exhausted.
     lacks_addresses: bool,
 }
@@ -42,7 +42,7 @@ pub(crate) enum OldInstance {
 
 impl<'a> Placer<'a> {
     pub(crate) fn new(snapshot: Snapshot<'a>) -> Placer<'a> {
-        Placer { snapshot, cluster: None, placed_on: BTreeMap::new(), lacks_addresses: false }
+        Placer { snapshot, cluster: None, groups: GroupPlaces::default(), lacks_addresses: false }
     }
 
     /// Selects the node for the next instance of a slot, or returns the waiting reason.
@@ -106,9 +106,15 @@ impl<'a> Placer<'a> {
             let slot = &service.slots[index];
             selector.count(&slot.slot, node);
             selector.settle_project(node);
-            placer.cluster().place(node, &selector.claims, &slot.id, &slot.slot);
+            placer.occupy(node, &selector.claims, &slot.id, &slot.slot);
         });
-        self.placed_on.insert(service.key.clone(), node);
+        self.groups.add_placement(self.snapshot.state, &service.key, node);
+    }
+
+    /// Takes the resources, volumes and addresses of a new instance or run.
+    pub(crate) fn occupy(&mut self, node: NodeIndex, claims: &Claims, id: &ReplicaId, slot: &Slot) {
+        self.cluster().place(node, claims, id, slot);
+        self.groups.add_volumes(claims.volumes(slot), node);
     }
 
     /// Places an instance in an empty slot, or returns the waiting reason.
@@ -141,7 +147,7 @@ impl<'a> Placer<'a> {
 
     pub(crate) fn new_selector(&mut self, service: &Service<'a>) -> NodeSelector<'a> {
         let cluster = self.cluster.get_or_insert_with(|| ClusterCapacity::build(self.snapshot));
-        service_selector::build(self.snapshot.state, cluster, &self.placed_on, service)
+        service_selector::build(self.snapshot.state, cluster, &mut self.groups, service)
     }
 
     /// Lends the service's node selector to `action`, building it on first use.

@@ -10,6 +10,7 @@ use crate::placement::address_filter::{AddressAllocator, AddressDemand};
 use crate::placement::allocations::{Allocations, Claims, NodeAllocation};
 use crate::placement::filter::{self, Reason};
 use jaco_model::entity::{Node, Scope, Slot, Volume};
+use jaco_model::spec::ServiceSpec;
 use jaco_model::{NodeId, NodeName, ReplicaId, WallMs};
 use jaco_state::State;
 use std::borrow::Cow;
@@ -130,6 +131,15 @@ impl<'a> ClusterCapacity<'a> {
 
     pub(crate) fn nodes(&self) -> &[NodeCapacity<'a>] {
         &self.nodes
+    }
+
+    /// Returns the nodes that meet the constraints of all these services.
+    pub(crate) fn nodes_admitting(&self, services: &[&ServiceSpec]) -> BTreeSet<NodeIndex> {
+        let admits_all = |index: &NodeIndex| {
+            let node = self.nodes[*index].node;
+            services.iter().all(|service| filter::check_constraints(node, service).is_none())
+        };
+        (0..self.nodes.len()).filter(admits_all).collect()
     }
 
     /// Iterates over all nodes in ascending order of instance count.

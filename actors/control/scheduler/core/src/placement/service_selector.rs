@@ -1,29 +1,26 @@
 //! Builds the node selector of a service: locates its data, and records the node of each slot.
 
-use crate::data::data_handover;
 use crate::data::data_ties::{Home, data_ties};
-use crate::data::project_place::project_place;
 use crate::pass::service::Service;
 use crate::pass::slot_view::SlotView;
-use crate::placement::capacity::{ClusterCapacity, NodeIndex};
+use crate::placement::capacity::ClusterCapacity;
+use crate::placement::group_places::GroupPlaces;
 use crate::placement::select_node::NodeSelector;
 use jaco_model::NodeId;
 use jaco_model::entity::Replica;
 use jaco_model::name::anonymous_volumes;
-use jaco_state::{ServiceKey, State};
-use std::collections::BTreeMap;
+use jaco_state::State;
 
-/// Builds the selector. `placed_on` has the node on which this pass last placed each service.
 pub(crate) fn build<'a>(
     state: &'a State,
     cluster: &ClusterCapacity<'a>,
-    placed_on: &BTreeMap<ServiceKey, NodeIndex>,
+    groups: &mut GroupPlaces<'a>,
     service: &Service<'a>,
 ) -> NodeSelector<'a> {
     let slots = || service.slots.iter().chain(&service.surplus);
     let mut selector = NodeSelector::new(cluster, service.demand(), service.n_wanted);
-    selector.linked = data_handover::linked_nodes(state, cluster, placed_on, service);
-    selector.project = project_place(state, cluster, placed_on, service);
+    selector.linked = groups.linked_nodes(state, cluster, service);
+    selector.project = groups.project_place(state, cluster, service);
     selector.ties =
         data_ties(state, service.record, service.spec, slots().filter_map(with_last_node));
     let retired = state.retired_service(&service.record.spec.name, &service.spec.name);

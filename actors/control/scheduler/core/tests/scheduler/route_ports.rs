@@ -26,7 +26,7 @@ fn spec(services: &str, ports: &[u16]) -> DeploymentSpec {
     for service in services.split("; ") {
         specs::add(&mut spec, service);
     }
-    spec.routes = fixtures::routes_to_ports("web", ports);
+    spec.routes = fixtures::routes_to_ports("web", ports).into();
     spec
 }
 
@@ -127,7 +127,7 @@ fn a_working_route_that_moves_to_a_closed_port_of_another_service_is_rolled_back
         world.converge();
         world.advance(Duration::from_secs(1));
         let routes = fixtures::routes_to_ports("app", &[80]);
-        world.apply(DeploymentSpec { routes, ..spec(after, &[]) }).unwrap();
+        world.apply(DeploymentSpec { routes: routes.into(), ..spec(after, &[]) }).unwrap();
         world.pass();
         report_for(&mut world, "app", new.clone(), None);
         world.converge();

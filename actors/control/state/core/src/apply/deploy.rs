@@ -5,6 +5,7 @@
 pub(super) mod conflicts;
 pub(super) mod image;
 pub(super) mod leftovers;
+mod name_index;
 pub(super) mod remains;
 pub(super) mod report;
 pub(super) mod resource;

@@ -41,7 +41,7 @@ fn an_apply_says_that_it_begins_or_ends_a_maintenance() {
     let page = Maintenance { status: 503, retry_after: Millis(0), body: None, allow: Vec::new() };
     for (maintenance, words) in [(Some(page), "begin maintenance"), (None, "end maintenance")] {
         let mut spec = fixtures::deployment("shop", &[service("web", 1)]);
-        spec.routes = fixtures::routes_to_ports("web", &[80]);
+        spec.routes = fixtures::routes_to_ports("web", &[80]).into();
         spec.routes[0].options.maintenance = maintenance;
         harness.run(fixtures::apply(spec)).unwrap();
         let applied = harness.state.events.values().rfind(|event| event.to == "applied");

@@ -24,7 +24,8 @@ pub(crate) fn target_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warni
     if let Some((member, backup)) = members.first().zip(spec.project_backup()) {
         backups.push((project.to_string(), &member.name, backup));
     }
-    for service in spec.services.values().filter(|service| !members.contains(service)) {
+    let members = BTreeSet::from_iter(members.iter().map(|member| &member.name));
+    for service in spec.services.values().filter(|service| !members.contains(&service.name)) {
         let group = format!("{}/{}", spec.name, service.name);
         backups.extend(service.backup.as_deref().map(|backup| (group, &service.name, backup)));
     }

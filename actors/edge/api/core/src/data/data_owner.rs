@@ -42,6 +42,7 @@ impl Writers {
         found: &Found<'_>,
     ) -> Result<Writers, Fault> {
         let mut writers = Writers::default();
+        let names = LookupNames::of(spec);
         let present: Vec<_> =
             found.iter().map(|(node, inventory)| all_writers(state, node, inventory)).collect();
         for service in spec.services.values() {
@@ -53,7 +54,7 @@ impl Writers {
                 }
                 for slot in &slots(spec, service, node) {
                     let user = DataUser { spec, service, slot };
-                    let container = planned_container(user, inventory);
+                    let container = planned_container(user, &names, inventory);
                     let claim = Claim {
                         state,
                         node: &node.id,
@@ -137,10 +138,11 @@ pub(crate) fn sharing_question(overlap: &Fault) -> Fault {
 /// Returns the question to the nodes, which is empty if no service writes data.
 pub(super) fn request(state: &State, spec: &DeploymentSpec) -> InventoryRequest {
     let mut request = InventoryRequest::default();
+    let names = LookupNames::of(spec);
     for service in spec.services.values() {
         for slot in state.nodes.values().flat_map(|node| slots(spec, service, node)) {
             let mounts = DataUser { spec, service, slot: &slot }.mounts();
-            request.sources.extend(mounts.iter().map(|mount| lookup_name(spec, mount)));
+            request.sources.extend(mounts.iter().map(|mount| names.of_mount(mount)));
         }
         if state.nodes.len() > 1 {
             let directories = service.container.mounts.iter().filter_map(Mount::host_directory);
@@ -165,20 +167,37 @@ fn slots(spec: &DeploymentSpec, service: &ServiceSpec, node: &Node) -> Vec<Slot>
     (0..replicas.min(limit)).map(Slot::Index).collect()
 }
 
-/// Returns the source of a mount, or the directory that its volume binds, since that volume may not
-/// exist yet.
-fn lookup_name(spec: &DeploymentSpec, mount: &DataMount) -> String {
-    let volume = spec.volumes.values().find(|volume| volume.name == mount.source);
-    let option = |key| volume?.driver_opts.get(key).map(String::as_str);
-    bound_device(option("o"), option("device")).map_or_else(|| mount.source.clone(), normalise_path)
+/// The names by which nodes look up the data of mounts.
+struct LookupNames<'a> {
+    /// The directories that volumes bind, by the names of those volumes.
+    devices: BTreeMap<&'a str, String>,
 }
 
-fn planned_container(user: DataUser<'_>, inventory: &Inventory) -> Writer {
+impl<'a> LookupNames<'a> {
+    fn of(spec: &'a DeploymentSpec) -> LookupNames<'a> {
+        let mut devices = BTreeMap::new();
+        for volume in spec.volumes.values() {
+            let option = |key| volume.driver_opts.get(key).map(String::as_str);
+            if let Some(device) = bound_device(option("o"), option("device")) {
+                devices.insert(volume.name.as_str(), normalise_path(device));
+            }
+        }
+        LookupNames { devices }
+    }
+
+    /// Returns the source of a mount, or the directory that its volume binds, since that volume may
+    /// not exist yet.
+    fn of_mount(&self, mount: &DataMount) -> String {
+        self.devices.get(mount.source.as_str()).unwrap_or(&mount.source).clone()
+    }
+}
+
+fn planned_container(user: DataUser<'_>, names: &LookupNames<'_>, inventory: &Inventory) -> Writer {
     let mut mounts = user.mounts();
     // An older daemon resolves nothing, and a newer one omits sockets.
     if let Some(real_paths) = &inventory.real_paths {
         mounts.retain_mut(|mount| {
-            let Some(real) = real_paths.get(&lookup_name(user.spec, mount)) else { return false };
+            let Some(real) = real_paths.get(&names.of_mount(mount)) else { return false };
             mount.real.clone_from(real);
             true
         });

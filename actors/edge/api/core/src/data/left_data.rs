@@ -9,7 +9,7 @@
 
 use crate::inventory::{Found, Inventory, InventoryRequest, LeftVolume};
 use jaco_endpoints::view::{ProjectFiles, Warning};
-use jaco_model::data::{DataSource, declared_parts, is_mounted};
+use jaco_model::data::{DataSource, MountedData, declared_parts};
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName, name};
@@ -25,6 +25,8 @@ pub(super) struct NewMounts<'a> {
     project: &'a ProjectFiles,
     /// The volumes and directories that only new services mount.
     added: Vec<(Part, DataSource)>,
+    /// The data of `spec`.
+    mounted: MountedData<'a>,
 }
 
 impl<'a> NewMounts<'a> {
@@ -38,7 +40,8 @@ impl<'a> NewMounts<'a> {
             return None;
         }
         let current = state.current(&spec.name).map(|record| &*record.spec);
-        Some(NewMounts { state, current, spec, project, added: added_parts(spec, current) })
+        let added = added_parts(spec, current);
+        Some(NewMounts { state, current, spec, project, added, mounted: MountedData::of(spec) })
     }
 
     /// Adds the questions to the nodes. An apply that adds no service has none.
@@ -138,7 +141,7 @@ impl<'a> NewMounts<'a> {
                 sources.push(DataSource::Directory(directory.path.clone()));
             }
         }
-        sources.retain(|source| !is_mounted(self.spec, source));
+        sources.retain(|source| !self.mounted.has(source));
         sources
     }
 
@@ -149,7 +152,7 @@ impl<'a> NewMounts<'a> {
         let source = DataSource::Volume { name: volume.name.clone(), is_external: false };
         self.current.is_none()
             && (has_same_key || !self.spec.volumes.contains_key(key))
-            && !is_mounted(self.spec, &source)
+            && !self.mounted.has(&source)
             && self.state.volumes_named(&volume.name).next().is_none()
     }
 
@@ -164,13 +167,13 @@ impl<'a> NewMounts<'a> {
 
 /// Returns the named volumes and directories of new services that `current` does not mount.
 fn added_parts(spec: &DeploymentSpec, current: Option<&DeploymentSpec>) -> Vec<(Part, DataSource)> {
-    let mut parts: Vec<(Part, DataSource)> = Vec::new();
+    let deployed = current.map(MountedData::of).unwrap_or_default();
+    let mut sources = BTreeSet::new();
+    let mut parts = Vec::new();
     for (part, source) in spec.services.values().flat_map(|service| declared_parts(spec, service)) {
-        let is_known = parts.iter().any(|(_, known)| *known == source)
-            || current.is_some_and(|current| {
-                current.services.contains_key(&part.service) || is_mounted(current, &source)
-            });
-        if part.kind != PartKind::Anonymous && !is_known {
+        let is_known = current.is_some_and(|current| current.services.contains_key(&part.service))
+            || deployed.has(&source);
+        if part.kind != PartKind::Anonymous && !is_known && sources.insert(source.clone()) {
             parts.push((part, source));
         }
     }

@@ -9,7 +9,7 @@ use jaco_model::name::replica_in;
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ReplicaId, data, level};
 use jaco_state::{DataGroup, State};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// With `is_start_meant`, the user has asked for a start on other data. The replicas in `listed`
 /// have their line already.
@@ -79,10 +79,10 @@ fn unused_by_members(
     node: &Node,
 ) -> Vec<Warning> {
     let runs = |service: &ServiceSpec| service.mode != ServiceMode::Replicated { replicas: 0 };
+    let by_name = BTreeMap::from_iter(members.iter().map(|member| (&member.0.name, member)));
     let mut warnings = Vec::new();
     for linked in data::groups(current) {
-        let is_linked = |(old, _): &&Member<'_>| linked.iter().any(|own| own.name == old.name);
-        let own = Vec::from_iter(members.iter().filter(is_linked));
+        let own = Vec::from_iter(linked.iter().filter_map(|service| by_name.get(&service.name)));
         if own.iter().any(|(old, _)| runs(old)) && !own.iter().any(|(_, new)| runs(new)) {
             let message = format!(
                 "with fewer replicas, the data of {}/{} on {} is unused",

@@ -5,14 +5,12 @@
 
 use crate::backups::forecast::is_lower;
 use jaco_endpoints::view::Warning;
-use jaco_model::data::{
-    DataSource, DataUse, declared_data, declared_parts, groups, project_members,
-};
+use jaco_model::data::{DataSource, MountedData, declared_parts, groups};
 use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec, StandbySpec};
 use jaco_model::timetable::Timetable;
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The times of a schedule that are compared: a week of hourly ones.
 const TIMES_COMPARED: usize = 7 * 24;
@@ -66,21 +64,22 @@ pub(super) fn warnings(
     spec: &DeploymentSpec,
     now: WallMs,
 ) -> Vec<Warning> {
-    let members = project_members(&current.spec, &current.with_anonymous_volumes);
+    let n_members = current.project_members().len();
+    let next = NextProtection::of(spec);
     let mut warnings = Vec::new();
-    for group in groups(&current.spec) {
+    for group in current.groups() {
         let service = &group[0].name;
-        let is_member = members.iter().any(|member| member.name == *service);
+        let is_member = current.is_project_member(service);
         let has_keys = group.iter().any(|own| own.backup.is_some() || own.standby.is_some());
         if !is_member && !has_keys {
             continue;
         }
         let old = Protection::of(&current.spec, &group);
         let mut losses = BTreeSet::new();
-        for new in successors(current, &group, spec) {
-            losses.extend(backup_losses(&old, &new, now));
-            losses.extend(standby_losses(&old, &new));
-            let leaves_others = is_member && new.owner.is_some() && members.len() > group.len();
+        for new in next.successors(current, &group) {
+            losses.extend(backup_losses(&old, new, now));
+            losses.extend(standby_losses(&old, new));
+            let leaves_others = is_member && new.owner.is_some() && n_members > group.len();
             if leaves_others && (new.backup.is_some() || new.standby.is_some()) {
                 losses.insert("copies the project's other data at another instant than that");
             }
@@ -93,54 +92,60 @@ pub(super) fn warnings(
     warnings
 }
 
-/// Returns the protection that `spec` gives to each piece of the data of a group.
-fn successors<'a>(
-    current: &RevisionRecord,
-    group: &[&ServiceSpec],
-    spec: &'a DeploymentSpec,
-) -> Vec<Protection<'a>> {
-    let new_groups = groups(spec);
-    let mut successors = Vec::new();
-    for member in group {
-        let own_group =
-            new_groups.iter().find(|new| new.iter().any(|other| other.name == member.name));
-        let own = own_group.map(|new| Protection::of(spec, new)).unwrap_or_default();
-        let parts = declared_parts(&current.spec, member);
-        // A backup without parts has a dump.
-        let has_unlisted_data = current.with_anonymous_volumes.contains(&member.name)
-            || (parts.is_empty() && group.len() == 1);
-        // A new name keeps the protection. The list has its own entry for the anonymous volumes.
-        let is_renamed = own_group.is_none()
-            && parts.iter().any(|(_, source)| protection_of(source, spec, &new_groups).is_some());
-        if has_unlisted_data && !is_renamed {
-            successors.push(own.clone());
-        }
-        for (_, source) in &parts {
-            successors
-                .push(protection_of(source, spec, &new_groups).unwrap_or_else(|| own.clone()));
-        }
-    }
-    successors
+/// The protection that the next revision gives to its data.
+struct NextProtection<'a> {
+    mounted: MountedData<'a>,
+    /// In the order of the groups.
+    of_groups: Vec<Protection<'a>>,
+    /// The position of each service's group.
+    positions: BTreeMap<&'a ServiceName, usize>,
+    none: Protection<'a>,
 }
 
-/// Returns `None` if no service mounts the data by name. Data that is only read has no protection.
-fn protection_of<'a>(
-    source: &DataSource,
-    spec: &'a DeploymentSpec,
-    groups: &[Vec<&'a ServiceSpec>],
-) -> Option<Protection<'a>> {
-    let mut found = None;
-    for group in groups {
-        let uses = group.iter().flat_map(|service| declared_data(spec, service));
-        let reaching = Vec::from_iter(uses.filter(|used| used.reaches(source)));
-        if reaching.iter().any(DataUse::is_part) {
-            return Some(Protection::of(spec, group));
+impl<'a> NextProtection<'a> {
+    fn of(spec: &'a DeploymentSpec) -> NextProtection<'a> {
+        let mut of_groups = Vec::new();
+        let mut positions = BTreeMap::new();
+        for group in groups(spec) {
+            positions.extend(group.iter().map(|&service| (&service.name, of_groups.len())));
+            of_groups.push(Protection::of(spec, &group));
         }
-        if !reaching.is_empty() {
-            found = Some(Protection::default());
+        let mounted = MountedData::of(spec);
+        NextProtection { mounted, of_groups, positions, none: Protection::default() }
+    }
+
+    /// Returns the protection of each piece of the data of a current group.
+    fn successors(&self, current: &RevisionRecord, group: &[&ServiceSpec]) -> Vec<&Protection<'a>> {
+        let mut by_source = BTreeMap::new();
+        let mut successors = Vec::new();
+        for member in group {
+            let position = self.positions.get(&member.name);
+            let own = position.map_or(&self.none, |position| &self.of_groups[*position]);
+            let mut of_parts = Vec::new();
+            for (_, source) in declared_parts(&current.spec, member) {
+                of_parts.push(*by_source.entry(source).or_insert_with_key(|key| self.of_data(key)));
+            }
+            // A backup without parts has a dump.
+            let has_unlisted_data = current.with_anonymous_volumes.contains(&member.name)
+                || (of_parts.is_empty() && group.len() == 1);
+            // A new name keeps the protection. The list has its own entry for the anonymous volumes.
+            let is_renamed = position.is_none() && of_parts.iter().any(Option::is_some);
+            if has_unlisted_data && !is_renamed {
+                successors.push(own);
+            }
+            successors.extend(of_parts.into_iter().map(|found| found.unwrap_or(own)));
+        }
+        successors
+    }
+
+    /// Returns `None` if no service mounts the data by name. Data that is only read has no protection.
+    fn of_data(&self, source: &DataSource) -> Option<&Protection<'a>> {
+        let parts = self.mounted.reaching(source).filter(|used| used.is_part());
+        match parts.filter_map(|used| self.positions.get(&used.service.name)).min() {
+            Some(position) => Some(&self.of_groups[*position]),
+            None => self.mounted.has(source).then_some(&self.none),
         }
     }
-    found
 }
 
 /// Each loss completes "this revision … of GROUP".

@@ -19,7 +19,7 @@ use jaco_model::database::Database;
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortMode, ServiceMode, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, level, prose};
 use jaco_state::{State, eligible_nodes};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A volume that the deployment has yet to use, and the services that would mount it.
 struct NewVolume<'a> {
@@ -38,9 +38,16 @@ pub(crate) fn share_volumes(
     findings: &mut Findings,
 ) {
     let unspecified = &request.compiled.unspecified_volumes;
-    let mut shared = Vec::new();
-    for key in unspecified {
-        let Some(volume) = NewVolume::of(state, spec, unspecified, key) else { continue };
+    let current = state.current(&spec.name);
+    let deployed = current.map(|record| users_by_volume(&record.spec)).unwrap_or_default();
+    let mut users = users_by_volume(spec);
+    let mut shared = BTreeSet::new();
+    for key in unspecified.iter().filter(|key| !deployed.contains_key(key.as_str())) {
+        let users = users.remove(key.as_str()).unwrap_or_default();
+        let volume = NewVolume { state, spec, unspecified, key, users };
+        if !volume.needs_decision() {
+            continue;
+        }
         if let Some(question) = volume.database_question() {
             if !request.options.share_data {
                 findings.objections.push(question.clone());
@@ -50,39 +57,37 @@ pub(crate) fn share_volumes(
             // The project's standby or backup has decided.
         } else if volume.can_be_shared() {
             findings.warn(WarningKind::DataAdvice, volume.shared_notice());
-            shared.push(key);
+            shared.insert(key);
         } else {
             findings.warn(WarningKind::DataAdvice, volume.separate_warnings());
         }
     }
-    for (_, volume) in spec.volumes.iter_mut().filter(|(key, _)| shared.contains(key)) {
+    for (_, volume) in spec.volumes.iter_mut().filter(|(key, _)| shared.contains(*key)) {
         volume.shared = true;
         volume.shared_by_project = true;
     }
 }
 
+/// Returns the services that mount each volume, by its key.
+fn users_by_volume(spec: &DeploymentSpec) -> BTreeMap<&str, Vec<&ServiceSpec>> {
+    let mut users: BTreeMap<&str, Vec<&ServiceSpec>> = BTreeMap::new();
+    for service in spec.services.values() {
+        for key in BTreeSet::from_iter(service.mounted_volumes()) {
+            users.entry(key).or_default().push(service);
+        }
+    }
+    users
+}
+
 impl<'a> NewVolume<'a> {
-    /// Returns `None` unless a service writes to it, and one with several replicas mounts it.
-    fn of(
-        state: &'a State,
-        spec: &'a DeploymentSpec,
-        unspecified: &'a BTreeSet<String>,
-        key: &'a str,
-    ) -> Option<NewVolume<'a>> {
-        let declared = spec.volumes.get(key)?;
-        let mounts = |service: &ServiceSpec| service.mounted_volumes().any(|own| own == key);
-        let current = state.current(&spec.name);
-        let is_deployed = current.is_some_and(|record| record.spec.services.values().any(mounts));
-        if is_deployed || declared.external || declared.has_device() {
-            return None;
-        }
-        let users = Vec::from_iter(spec.services.values().filter(|service| mounts(service)));
-        let volume = NewVolume { state, spec, unspecified, key, users };
-        let is_written = volume.users.iter().any(|service| volume.is_written_by(service));
-        if !is_written || volume.replicated().next().is_none() || volume.is_on_several_nodes(key) {
-            return None;
-        }
-        Some(volume)
+    /// Returns true if a service writes to it, and one with several replicas mounts it.
+    fn needs_decision(&self) -> bool {
+        let Some(declared) = self.spec.volumes.get(self.key) else { return false };
+        !declared.external
+            && !declared.has_device()
+            && self.users.iter().any(|service| self.is_written_by(service))
+            && self.replicated().next().is_some()
+            && !self.is_on_several_nodes(self.key)
     }
 
     fn replicated(&self) -> impl Iterator<Item = &'a ServiceSpec> {

@@ -133,7 +133,7 @@ impl World {
 
     fn listen_on_loopback(&mut self, replica: &str) {
         self.change_revision("shop", |record| {
-            Arc::make_mut(&mut record.spec).routes = fixtures::routes_to_ports("web", &[80]);
+            Arc::make_mut(&mut record.spec).routes = fixtures::routes_to_ports("web", &[80]).into();
         });
         let mut instance =
             Instance::clone(self.state.instances_of(&replica.into()).next().unwrap());

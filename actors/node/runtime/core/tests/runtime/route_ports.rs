@@ -28,7 +28,7 @@ impl Site {
         let services = format!("web limit=20 restart=no {options}");
         let services = Vec::from_iter(services.split("; ").map(fixture::service));
         let Command::Apply(mut request) = fixture::apply(&services) else { panic!("no apply") };
-        request.spec.routes = jaco_fixtures::routes_to_ports("web", ports);
+        request.spec.routes = jaco_fixtures::routes_to_ports("web", ports).into();
         self.0.world.write(Command::Apply(request));
     }
 

@@ -5,9 +5,10 @@
 
 use super::obstacle::replicas_of;
 use crate::compile::{ClusterContext, Input};
+use crate::node::Node;
 use jaco_model::data::{Declaration, declared_data};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Keeps the volumes shared that an earlier apply has made so, with or without those keys.
 pub(super) fn keep(input: &Input<'_>, spec: &mut DeploymentSpec) {
@@ -58,13 +59,19 @@ pub(super) fn share(spec: &mut DeploymentSpec, keys: &BTreeSet<String>) {
 
 /// Returns the keys of the volumes for which the file does not say whether replicas share them.
 pub(crate) fn unspecified_volumes(input: &Input<'_>, spec: &DeploymentSpec) -> BTreeSet<String> {
-    let open = spec.volumes.iter().filter(|(key, volume)| is_unspecified(input, key, volume));
+    let entries = input.compose.get("volumes").map(Node::entries).unwrap_or_default();
+    let declared = BTreeMap::from_iter(entries.iter().map(|entry| (&entry.key, &entry.value)));
+    let volumes = spec.volumes.iter();
+    let open = volumes.filter(|(key, volume)| is_left_open(declared.get(key).copied(), volume));
     open.map(|(key, _)| key.clone()).collect()
 }
 
-/// Returns true if the file leaves open whether replicas share a volume. `shared: false` does not.
 fn is_unspecified(input: &Input<'_>, key: &str, volume: &VolumeSpec) -> bool {
-    let declared = input.compose.get("volumes").and_then(|volumes| volumes.get(key));
+    is_left_open(input.compose.get("volumes").and_then(|volumes| volumes.get(key)), volume)
+}
+
+/// Returns true if the file leaves open whether replicas share a volume. `shared: false` does not.
+fn is_left_open(declared: Option<&Node>, volume: &VolumeSpec) -> bool {
     let written = declared.and_then(|declared| declared.get("x-jaco")?.get("shared")?.text());
     written.is_none() && !volume.per_replica
 }

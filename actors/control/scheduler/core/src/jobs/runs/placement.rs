@@ -106,8 +106,9 @@ fn reserve<'a>(
             Ok(node) if matches!(choice, Choice::Responsive) && cluster.nodes()[node].is_silent => {
             }
             Ok(node) => {
-                cluster.place(node, &selector.claims, &ReplicaId::new(run.id.as_str()), &slot);
-                return Ok(Destination { node: cluster.nodes()[node].node.id.clone(), slot });
+                let id = cluster.nodes()[node].node.id.clone();
+                placer.occupy(node, &selector.claims, &ReplicaId::new(run.id.as_str()), &slot);
+                return Ok(Destination { node: id, slot });
             }
             Err(reason) => first_reason = first_reason.or(Some(reason)),
         }

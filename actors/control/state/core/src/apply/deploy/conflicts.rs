@@ -4,6 +4,7 @@
 //! resources can get the same name. Rejecting such pairs here lets all other code treat names as
 //! unique.
 
+use super::name_index::NameIndex;
 use crate::apply::cluster::node::invalid;
 use crate::apply::traffic::domains;
 use crate::{ServiceKey, State};
@@ -11,8 +12,8 @@ use jaco_model::entity::{Desired, RevisionRecord, Volume};
 use jaco_model::spec::{
     DeploymentSpec, PortMode, PortSpec, Protocol, ServiceMode, ServiceSpec, VolumeSpec,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, level, name};
-use std::collections::BTreeSet;
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, level, name};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks `spec` against itself and all other deployments, including old revisions that still run.
 pub(in crate::apply) fn check(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
@@ -88,9 +89,12 @@ fn network_names(spec: &DeploymentSpec) -> impl Iterator<Item = String> {
 }
 
 fn check_volumes(spec: &DeploymentSpec, other: &DeploymentSpec) -> Result<(), Fault> {
+    let mut names = NameIndex::joined_by('_');
+    for theirs in other.volumes.values().filter(|volume| !volume.external) {
+        names.insert(theirs.name.clone(), theirs);
+    }
     for ours in spec.volumes.values().filter(|volume| !volume.external) {
-        let mut theirs = other.volumes.values().filter(|volume| !volume.external);
-        if theirs.any(|theirs| volumes_collide(ours, theirs)) {
+        if names.related_to(&ours.name).any(|(_, theirs)| volumes_collide(ours, theirs)) {
             return Err(collision(&ours.name, &other.name));
         }
     }
@@ -98,11 +102,12 @@ fn check_volumes(spec: &DeploymentSpec, other: &DeploymentSpec) -> Result<(), Fa
 }
 
 fn check_duplicate_volumes(spec: &DeploymentSpec) -> Result<(), Fault> {
-    let own: Vec<_> = spec.volumes.iter().filter(|(_, volume)| !volume.external).collect();
-    for (i, (key, volume)) in own.iter().enumerate() {
-        if own[..i].iter().any(|(_, other)| volumes_collide(volume, other)) {
+    let mut earlier: NameIndex<&VolumeSpec> = NameIndex::joined_by('_');
+    for (key, volume) in spec.volumes.iter().filter(|(_, volume)| !volume.external) {
+        if earlier.related_to(&volume.name).any(|(_, other)| volumes_collide(volume, other)) {
             return Err(collision(&volume.name, format!("another volume than \"{key}\"")));
         }
+        earlier.insert(volume.name.clone(), volume);
     }
     Ok(())
 }
@@ -127,8 +132,9 @@ fn check_existing_volumes(state: &State, spec: &DeploymentSpec) -> Result<(), Fa
         let same_name = |existing: &&Volume| {
             existing.name == volume.name || is_indexed_name(volume, &existing.name)
         };
-        let all_existing = state.volumes.values().map(|existing| existing.as_ref());
-        for existing in all_existing.filter(same_name) {
+        let from_name = state.volumes.range((volume.name.clone(), NodeId::new(""))..);
+        let with_prefix = from_name.take_while(|((name, _), _)| name.starts_with(&volume.name));
+        for existing in with_prefix.map(|(_, existing)| existing.as_ref()).filter(same_name) {
             check_existing_volume(state, spec, (key, volume), existing)?;
         }
     }
@@ -207,15 +213,18 @@ fn check_replica_ids(
     spec: &DeploymentSpec,
     other: &DeploymentSpec,
 ) -> Result<(), Fault> {
+    let mut prefixes = NameIndex::joined_by('-');
+    for theirs in other.services.values() {
+        prefixes.insert(prefix(other, theirs), theirs);
+    }
     for ours in spec.services.values() {
-        for theirs in other.services.values() {
+        let our_prefix = prefix(spec, ours);
+        for (their_prefix, theirs) in prefixes.related_to(&our_prefix) {
             if spec.name == other.name && ours.name == theirs.name {
                 continue;
             }
-            let our_prefix = prefix(spec, ours);
-            let their_prefix = prefix(other, theirs);
-            if ids_collide(state, (&our_prefix, ours), (&their_prefix, theirs))
-                || ids_collide(state, (&their_prefix, theirs), (&our_prefix, ours))
+            if ids_collide(state, (&our_prefix, ours), (their_prefix, theirs))
+                || ids_collide(state, (their_prefix, theirs), (&our_prefix, ours))
             {
                 return Err(collision(&our_prefix, format!("{}/{}", other.name, theirs.name)));
             }
@@ -256,23 +265,36 @@ fn ids_collide(
 }
 
 fn check_ports(spec: &DeploymentSpec, other: &DeploymentSpec) -> Result<(), Fault> {
-    for (_, port) in published(spec) {
-        if let Some((owner, _)) = published(other).find(|(_, theirs)| ports_conflict(port, theirs))
-        {
-            return Err(port_conflict(port, &(other.name.clone(), owner.name.clone())));
-        }
+    let mut taken = TakenPorts::default();
+    published(other).for_each(|(owner, port)| taken.add(owner, port));
+    published(spec).try_for_each(|(_, port)| taken.check(port, &other.name))
+}
+
+fn check_duplicate_ports(spec: &DeploymentSpec) -> Result<(), Fault> {
+    let mut taken = TakenPorts::default();
+    for (owner, port) in published(spec) {
+        taken.check(port, &spec.name)?;
+        taken.add(owner, port);
     }
     Ok(())
 }
 
-fn check_duplicate_ports(spec: &DeploymentSpec) -> Result<(), Fault> {
-    let own: Vec<_> = published(spec).collect();
-    for (i, (_, port)) in own.iter().enumerate() {
-        if let Some((owner, _)) = own[..i].iter().find(|(_, other)| ports_conflict(port, other)) {
-            return Err(port_conflict(port, &(spec.name.clone(), owner.name.clone())));
+/// The ports of one deployment, by their published numbers.
+#[derive(Default)]
+struct TakenPorts<'a>(BTreeMap<Option<u16>, Vec<(&'a ServiceSpec, &'a PortSpec)>>);
+
+impl<'a> TakenPorts<'a> {
+    fn add(&mut self, owner: &'a ServiceSpec, port: &'a PortSpec) {
+        self.0.entry(port.published).or_default().push((owner, port));
+    }
+
+    fn check(&self, port: &PortSpec, deployment: &DeploymentName) -> Result<(), Fault> {
+        let mut same_number = self.0.get(&port.published).into_iter().flatten();
+        match same_number.find(|(_, taken)| ports_conflict(port, taken)) {
+            Some((owner, _)) => Err(port_conflict(port, &(deployment.clone(), owner.name.clone()))),
+            None => Ok(()),
         }
     }
-    Ok(())
 }
 
 fn published(spec: &DeploymentSpec) -> impl Iterator<Item = (&ServiceSpec, &PortSpec)> {

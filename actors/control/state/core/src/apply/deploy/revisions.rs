@@ -9,6 +9,7 @@ use crate::{Counter, DeletedDeployment, ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
 };
+use jaco_model::indexed::Derived;
 use jaco_model::spec::{DeploymentSpec, RouteSpec, ServiceMode};
 use jaco_model::{DeploymentName, Fault, Revision, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,6 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     crate::apply::data::groups::on_revision(tx, &content.spec);
     crate::apply::data::moves::on_new_images(tx, &content.spec, &content.images);
     let hashes = hashes(tx.state, &content.spec, &content.images);
-    let keeps_user = tx.state.feature_level() >= level::REVISION_USERS;
     let mut record = RevisionRecord {
         number,
         summary: summary(tx.state.feature_level(), current.as_deref(), &content, &hashes),
@@ -49,11 +49,12 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         hashes,
         applied_at: tx.now,
         identity: tx.identity.clone(),
-        os_user: if keeps_user { tx.os_user.map(str::to_owned) } else { None },
+        os_user: recorded_user(tx),
         status: RevisionStatus::Active,
         restored_from: content.restored_from,
         failure: None,
         skipped_jobs: BTreeSet::new(),
+        group_index: Derived::default(),
     };
     record.with_anonymous_volumes.extend(retired_services::returning(tx.state, &record.spec));
     record.skipped_jobs = jobs::skipped(tx.state, &record, content.origin.is_some());
@@ -98,6 +99,11 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     crate::apply::follow::image_follow::on_revision(tx, &name, current.as_deref());
     tx.mark_changed(&name);
     number
+}
+
+fn recorded_user(tx: &Tx<'_>) -> Option<String> {
+    let keeps_user = tx.state.feature_level() >= level::REVISION_USERS;
+    if keeps_user { tx.os_user.map(str::to_owned) } else { None }
 }
 
 /// Keeps what the history tells of rollbacks, since the history is short.

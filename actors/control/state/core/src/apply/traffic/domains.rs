@@ -81,7 +81,7 @@ mod tests {
     }
 
     fn deployment(name: &str, routes: Vec<RouteSpec>) -> DeploymentSpec {
-        DeploymentSpec { routes, ..fixtures::deployment(name, &[]) }
+        DeploymentSpec { routes: routes.into(), ..fixtures::deployment(name, &[]) }
     }
 
     fn rejection(ours: RouteSpec, held: &[RouteSpec], theirs: RouteSpec) -> Option<ErrorCode> {

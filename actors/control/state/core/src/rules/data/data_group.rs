@@ -14,7 +14,7 @@
 use super::location::{Location, Seeker};
 use crate::State;
 use crate::rules::deploy::eligible::eligible_nodes;
-use jaco_model::data::{self, DataSource, DataUse, Relation, declared_data, parts_of};
+use jaco_model::data::{DataSource, DataUse, declared_data, parts_of};
 use jaco_model::entity::{GroupKey, GroupOwner, Instance, Part, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{
@@ -23,6 +23,7 @@ use jaco_model::spec::{
 use jaco_model::template::Task;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 /// Bounds the work for the slots that a mistyped replica count has yet to create.
 const FUTURE_SLOTS_MAX: usize = 1_000;
@@ -52,7 +53,9 @@ impl State {
     /// Returns the groups of a deployment, or none while it is being deleted.
     pub fn groups_of(&self, deployment: &DeploymentName) -> Vec<DataGroup> {
         let mut groups = Vec::from_iter(self.project_group(deployment));
-        groups.extend(self.groups_where(deployment, |_| true));
+        for services in self.current(deployment).into_iter().flat_map(|record| record.groups()) {
+            groups.extend(self.groups_of_linked(deployment, &services));
+        }
         groups
     }
 
@@ -60,7 +63,11 @@ impl State {
         let groups = match key.owner() {
             GroupOwner::Project => Vec::from_iter(self.project_group(&key.deployment)),
             GroupOwner::Service(name) => {
-                self.groups_where(&key.deployment, |all| all[0].name == *name)
+                let services = self.current(&key.deployment)?.group_with(name);
+                if services.first()?.name != *name {
+                    return None;
+                }
+                self.groups_of_linked(&key.deployment, &services)
             }
         };
         groups.into_iter().find(|group| group.key == *key)
@@ -74,14 +81,14 @@ impl State {
         service: &ServiceName,
         slot: Option<&Slot>,
     ) -> Result<DataGroup, Fault> {
-        if let Some(project) = self.project_group(deployment)
-            && (*service == project.key.service || project.services.contains(service))
-        {
+        let is_of_project = GroupOwner::named(service) == GroupOwner::Project
+            || self.is_project_member(deployment, service);
+        if is_of_project && let Some(project) = self.project_group(deployment) {
             return Ok(project);
         }
         let (spec, own) = self.live_service(deployment, service)?;
-        let has_service = |all: &[&ServiceSpec]| all.iter().any(|member| member.name == *service);
-        let mut groups = self.groups_where(deployment, has_service);
+        let linked = self.current(deployment).map(|record| record.group_with(service));
+        let mut groups = self.groups_of_linked(deployment, &linked.unwrap_or_default());
         let name = format!("{deployment}/{service}");
         let position = match (slot, groups.len()) {
             (_, 0) => {
@@ -137,12 +144,8 @@ impl State {
         self.current(name).map(|record| &*record.spec)
     }
 
-    /// Returns groups of the services that are no members of the project's group.
-    fn groups_where(
-        &self,
-        name: &DeploymentName,
-        is_meant: impl Fn(&[&ServiceSpec]) -> bool,
-    ) -> Vec<DataGroup> {
+    /// Returns the groups of linked services: none if they have no data, or are in the project's group.
+    fn groups_of_linked(&self, name: &DeploymentName, services: &[&ServiceSpec]) -> Vec<DataGroup> {
         let Some((spec, record)) = self.live_spec(name).zip(self.current(name)) else {
             return Vec::new();
         };
@@ -152,11 +155,10 @@ impl State {
                 || service.standby.is_some()
                 || declared_data(spec, service).iter().any(DataUse::is_part)
         };
-        let mut linked = data::groups(spec);
-        let members = self.project_members(name);
-        linked.retain(|services| members.iter().all(|member| member.name != services[0].name));
-        linked.retain(|services| is_meant(services) && services.iter().any(has_data));
-        linked.iter().flat_map(|services| self.split_by_slot(spec, services)).collect()
+        if !services.iter().any(has_data) || record.is_project_member(&services[0].name) {
+            return Vec::new();
+        }
+        self.split_by_slot(spec, services)
     }
 
     fn split_by_slot(&self, spec: &DeploymentSpec, services: &[&ServiceSpec]) -> Vec<DataGroup> {
@@ -293,12 +295,16 @@ impl Split {
 
 /// Keeps one part for each volume, and of nested directories the outermost.
 pub(super) fn distinct(all: &[(Part, DataSource)]) -> Vec<(Part, DataSource)> {
+    let directories: BTreeSet<&Path> =
+        all.iter().filter_map(|(_, source)| source.directory()).map(Path::new).collect();
+    let mut seen = BTreeSet::new();
     let mut kept = Vec::new();
-    for (position, (part, own)) in all.iter().enumerate() {
+    for (part, own) in all {
         // The anonymous volumes of a replica have one source, and differ by their targets.
-        let is_repeated =
-            !own.is_anonymous() && all[..position].iter().any(|(_, earlier)| earlier == own);
-        let is_inside = all.iter().any(|(_, other)| own.relation_to(other) == Relation::Inside);
+        let is_repeated = !own.is_anonymous() && !seen.insert(own);
+        let is_inside = own.directory().is_some_and(|path| {
+            Path::new(path).ancestors().skip(1).any(|outer| directories.contains(outer))
+        });
         if !is_repeated && !is_inside {
             kept.push((part.clone(), own.clone()));
         }

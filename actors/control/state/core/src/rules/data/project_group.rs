@@ -12,7 +12,7 @@ use super::data_group::{DataGroup, distinct};
 use super::location::{Location, Seeker};
 use crate::State;
 use jaco_model::data::{
-    self, DataSource, declared_parts, keeps_anonymous_volumes, parts_of, project_members,
+    DataSource, MountedData, declared_parts, keeps_anonymous_volumes, parts_of, project_members,
 };
 use jaco_model::database::Database;
 use jaco_model::entity::{
@@ -27,12 +27,11 @@ use std::collections::{BTreeMap, BTreeSet};
 impl State {
     /// Returns the members of a deployment's project group, or none if it has no such group.
     pub fn project_members(&self, name: &DeploymentName) -> Vec<&ServiceSpec> {
-        let Some(record) = self.current(name) else { return Vec::new() };
-        project_members(&record.spec, &record.with_anonymous_volumes)
+        self.current(name).map(|record| record.project_members()).unwrap_or_default()
     }
 
     pub fn is_project_member(&self, name: &DeploymentName, service: &ServiceName) -> bool {
-        self.project_members(name).iter().any(|member| member.name == *service)
+        self.current(name).is_some_and(|record| record.is_project_member(service))
     }
 
     /// Returns the services for which an owner stands: the members of a project, or the one service.
@@ -80,7 +79,10 @@ impl State {
         {
             return spec.project_data.as_ref()?.standby.as_ref();
         }
-        linked_with(spec, service).into_iter().find_map(|linked| linked.standby.as_ref())
+        self.current(name)?
+            .group_with(service)
+            .into_iter()
+            .find_map(|linked| linked.standby.as_ref())
     }
 
     /// Like [`State::standby_spec_of`]. The project's backup lacks the commands of its members.
@@ -95,7 +97,10 @@ impl State {
         {
             return spec.project_data.as_ref()?.backup.as_ref();
         }
-        linked_with(spec, service).into_iter().find_map(|linked| linked.backup.as_deref())
+        self.current(name)?
+            .group_with(service)
+            .into_iter()
+            .find_map(|linked| linked.backup.as_deref())
     }
 
     /// Returns `None` without the project's keys, and while no service has data.
@@ -262,9 +267,12 @@ impl State {
         spec: &DeploymentSpec,
     ) -> BTreeMap<NodeId, BTreeSet<ServiceName>> {
         let mut nodes: BTreeMap<NodeId, BTreeSet<ServiceName>> = BTreeMap::new();
-        for service in self.project_members_of(spec) {
+        let members = self.project_members_of(spec);
+        let current = self.live_spec(&spec.name).filter(|_| !members.is_empty());
+        let known = current.map(MountedData::of).unwrap_or_default();
+        for service in members {
             for slot in self.slots_of(spec, service) {
-                for node in self.nodes_of_slot(spec, service, &slot) {
+                for node in self.nodes_of_slot(spec, service, &slot, &known) {
                     nodes.entry(node).or_default().insert(service.name.clone());
                 }
             }
@@ -272,12 +280,14 @@ impl State {
         nodes
     }
 
-    /// Returns the nodes that have data which a slot of `spec` would mount.
+    /// Returns the nodes that have data which a slot of `spec` would mount. `known` is the data of
+    /// the current revision.
     fn nodes_of_slot(
         &self,
         spec: &DeploymentSpec,
         service: &ServiceSpec,
         slot: &Slot,
+        known: &MountedData<'_>,
     ) -> Vec<NodeId> {
         let id = replica_in(&spec.name, &service.name, slot);
         let home = match self.replicas.get(&id) {
@@ -290,21 +300,18 @@ impl State {
                 retired.filter(is_used).and_then(|old| old.homes.get(&id))
             }
         };
-        let is_known = |source: &DataSource| {
-            self.live_spec(&spec.name).is_some_and(|current| data::is_mounted(current, source))
-        };
         let mut has_data_at_home = self.has_anonymous_volumes(&spec.name, &service.name)
             && keeps_anonymous_volumes(spec, service);
         let mut nodes = Vec::new();
         for (_, source) in parts_of(spec, Task::of_slot(spec, service, slot)) {
             // The records of a new directory are those of other deployments.
-            if source.is_directory() && !is_known(&source) {
+            if source.is_directory() && !known.has(&source) {
                 continue;
             }
             match (Seeker { slot, home, is_exclusive: true }).choose(&self.records_of(&source)) {
                 Location::On(node) => nodes.push(node),
                 // A replica that is placed creates its data before its node reports that.
-                _ => has_data_at_home |= is_known(&source),
+                _ => has_data_at_home |= known.has(&source),
             }
         }
         if has_data_at_home {
@@ -323,11 +330,6 @@ pub(crate) fn has_started(instance: &Instance) -> bool {
 fn has_kept_parts(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
     let mut parts = declared_parts(spec, service).into_iter();
     parts.any(|(_, source)| !source.is_anonymous() || keeps_anonymous_volumes(spec, service))
-}
-
-fn linked_with<'a>(spec: &'a DeploymentSpec, name: &ServiceName) -> Vec<&'a ServiceSpec> {
-    let mut groups = data::groups(spec).into_iter();
-    groups.find(|linked| linked.iter().any(|service| service.name == *name)).unwrap_or_default()
 }
 
 /// Returns `postgres` if a member has it, and otherwise the longest pause.

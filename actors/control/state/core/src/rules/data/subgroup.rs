@@ -16,9 +16,10 @@ impl State {
         if group.key.is_project()
             && group.services.contains(member)
             && let Some(spec) = self.live_spec(&group.key.deployment)
+            && let Some(record) = self.current(&group.key.deployment)
             && let Some(service) = spec.services.get(member)
         {
-            let linked = linked_to(spec, service, |own, other| own.links(other));
+            let linked = linked_to(spec, service, record.group_with(member).into_iter());
             let services = Vec::from_iter(linked.iter().map(|service| service.name.clone()));
             subgroup.parts.retain(|(part, _)| services.contains(&part.service));
             subgroup.member_backups.retain(|service, _| services.contains(service));

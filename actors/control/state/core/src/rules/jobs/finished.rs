@@ -39,11 +39,10 @@ impl State {
     pub fn is_server(&self, instance: &Instance) -> bool {
         let Some((spec, service)) = self.specs_of(instance) else { return false };
         let healthcheck = service.container.healthcheck.as_ref();
-        let mut targets = spec.routes.iter().filter_map(|route| route.target.as_ref());
         let is_declared = service.probe.is_some()
             || healthcheck.is_some_and(|check| check.test != HealthcheckTest::Disabled)
             || service.ports.iter().any(|port| port.published.is_some())
-            || targets.any(|target| target.service == service.name);
+            || spec.routes.to_service(&service.name).next().is_some();
         let status = &instance.status;
         let has_served = !status.listening.is_empty() || (is_declared && status.was_ready());
         has_served

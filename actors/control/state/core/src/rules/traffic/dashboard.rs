@@ -55,11 +55,11 @@ pub(crate) fn spec_of(settings: &BTreeMap<String, String>) -> Option<Arc<Deploym
     };
     Some(Arc::new(DeploymentSpec {
         name: DeploymentSpec::DASHBOARD.0.into(),
-        services: BTreeMap::new(),
+        services: BTreeMap::new().into(),
         networks: BTreeMap::new(),
         volumes: BTreeMap::new(),
         history: None,
-        routes: vec![route],
+        routes: [route].into(),
         acme_email: None,
         project_data: None,
         acme_dns: BTreeMap::new(),

@@ -1,8 +1,9 @@
 //! Route lookup by host and path, and domain ownership.
 
 use crate::State;
-use jaco_model::name::{ANY_HOST, is_under_wildcard};
+use jaco_model::name::{ANY_HOST, is_under_wildcard, wildcard_above};
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
+use std::collections::BTreeSet;
 
 /// A route with its deployment.
 pub type DeploymentRoute<'a> = (&'a DeploymentSpec, &'a RouteSpec);
@@ -60,7 +61,10 @@ pub(crate) fn own_routes_of_host<'a>(
     spec: &'a DeploymentSpec,
     host: &str,
 ) -> Vec<DeploymentRoute<'a>> {
-    select_by_host(&Vec::from_iter(spec.routes.iter().map(|route| (spec, route))), host)
+    let wildcard = wildcard_above(host);
+    let domains = BTreeSet::from_iter([host, ANY_HOST].into_iter().chain(wildcard.as_deref()));
+    let candidates = domains.into_iter().flat_map(|domain| spec.routes.of_domain(domain));
+    select_by_host(&Vec::from_iter(candidates.map(|route| (spec, route))), host)
 }
 
 #[cfg(test)]

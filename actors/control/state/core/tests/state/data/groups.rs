@@ -5,11 +5,13 @@
 use crate::data::backups::{World, back_up, spec, with};
 use jaco_fixtures::data::{backup_spec, mount};
 use jaco_fixtures::{self as fixtures, bind};
-use jaco_model::data::DataSource;
+use jaco_model::data::{self, DataSource};
 use jaco_model::entity::Slot;
-use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode};
+use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::DataGroup;
+use proptest::prelude::*;
+use std::collections::BTreeSet;
 
 /// Describes each group as `key: services: sources`.
 fn groups(spec: DeploymentSpec) -> Vec<String> {
@@ -129,4 +131,45 @@ fn a_group_has_one_backup() {
     let spec = with(with(spec, "app", back_up), "db", back_up);
     let fault = World::new().0.run(fixtures::apply(spec)).unwrap_err();
     assert_eq!((fault.code, fault.detail("service")), (ErrorCode::ValidationFailed, Some("db")));
+}
+
+/// Volumes, and directories that are nested, broad, of the system, or named by a template.
+fn any_mount() -> impl Strategy<Value = Mount> {
+    let sources = "a b c / /srv /srv/a /srv/a/b /srv/a/c /srv/a/b/c /srv/ab /run/a /run/media/a /data \
+                   /data/0 /data/1 /data/{{.Task.Slot}} /data/{{.Task.ID}} /data/a.sock";
+    let source = prop::sample::select(Vec::from_iter(sources.split(' ')));
+    (source, any::<bool>()).prop_map(|(source, read_only)| {
+        let plain = if source.starts_with('/') { bind(source) } else { mount(source) };
+        Mount { read_only, ..plain }
+    })
+}
+
+proptest! {
+    #[test]
+    fn the_groups_are_those_that_a_comparison_of_all_mounts_finds(
+        mounts in prop::collection::vec(prop::collection::vec(any_mount(), 0..3), 1..9),
+    ) {
+        let services = Vec::from_iter("s t u v w x y z".split(' ').zip(mounts));
+        let spec = spec("shop", &services);
+        let names = |group: Vec<&ServiceSpec>| {
+            BTreeSet::from_iter(group.into_iter().map(|service| service.name.clone()))
+        };
+        let searched = |service| names(data::linked_to(&spec, service, spec.services.values()));
+        let expected = BTreeSet::from_iter(spec.services.values().map(searched));
+        let found = Vec::from_iter(data::groups(&spec).into_iter().map(names));
+        prop_assert_eq!(found, Vec::from_iter(expected));
+    }
+
+    #[test]
+    fn the_mounts_that_reach_some_data_are_those_that_a_search_finds(
+        mounts in prop::collection::vec(any_mount(), 0..9),
+        wanted in any_mount(),
+    ) {
+        let other = spec("shop", &[("web", vec![wanted])]);
+        let source = &data::declared_data(&other, &other.services["web"])[0].source;
+        let spec = spec("shop", &[("db", mounts)]);
+        let all = data::declared_data(&spec, &spec.services["db"]);
+        let n_expected = all.iter().filter(|used| used.reaches(source)).count();
+        prop_assert_eq!(data::MountedData::of(&spec).reaching(source).count(), n_expected);
+    }
 }

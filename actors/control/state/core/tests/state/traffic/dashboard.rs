@@ -30,7 +30,7 @@ fn set(key: &str, value: &str) -> Command {
 
 fn route(domain: &str) -> Command {
     let mut request = fixture::apply_request("shop", vec![fixture::service("web", 1)]);
-    request.spec.routes = vec![fixtures::route(domain, "/shop", TlsMode::Off)];
+    request.spec.routes = [fixtures::route(domain, "/shop", TlsMode::Off)].into();
     Command::Apply(Box::new(request))
 }
 

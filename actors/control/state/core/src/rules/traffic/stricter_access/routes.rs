@@ -15,7 +15,8 @@ pub(super) fn restrict(spec: &mut DeploymentSpec, later: &DeploymentSpec) {
     // A wildcard of `later` may serve a domain that has routes of its own in `spec`.
     let mut later = later.clone();
     for route in &spec.routes {
-        later.routes.extend(wildcard_copies(&later, &route.domain));
+        let copies = wildcard_copies(&later, &route.domain);
+        later.routes.extend(copies);
     }
     let later = &later;
     for route in &later.routes {
@@ -24,7 +25,8 @@ pub(super) fn restrict(spec: &mut DeploymentSpec, later: &DeploymentSpec) {
             spec.routes.extend(copies);
         }
         if is_stricter(route, later, spec) || is_exception(route, spec, later) {
-            spec.routes.extend(wildcard_copies(spec, &route.domain));
+            let copies = wildcard_copies(spec, &route.domain);
+            spec.routes.extend(copies);
             separate_path(spec, route);
         }
     }
