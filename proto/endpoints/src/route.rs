@@ -31,9 +31,11 @@ pub struct Route {
     pub status: u16,
     /// The media type of a reply that is not a stream.
     pub media_type: &'static str,
-    /// The request may move gigabytes or wait for a backup target, so a client waits as long as the daemon
-    /// is alive.
+    /// The request may move gigabytes, wait for a backup target or simulate a long rollout, so a
+    /// client waits as long as the daemon is alive.
     pub is_slow: bool,
+    /// A slow request that changes nothing. The daemon drops it when its client leaves.
+    pub is_preview: bool,
     /// The body is one line, after which the request goes on with the frames of a session.
     pub is_session: bool,
 }
@@ -46,6 +48,7 @@ pub(crate) const fn get(path: &'static str, access: Access) -> Route {
         status: 200,
         media_type: "application/json",
         is_slow: false,
+        is_preview: false,
         is_session: false,
     }
 }
@@ -70,6 +73,10 @@ impl Route {
 
     pub(crate) const fn slow(self) -> Route {
         Route { is_slow: true, ..self }
+    }
+
+    pub(crate) const fn preview(self) -> Route {
+        Route { is_preview: true, ..self.slow() }
     }
 
     pub(crate) const fn media_type(self, media_type: &'static str) -> Route {

@@ -33,7 +33,7 @@ endpoints! {
         = post("/v1/deployments", Operate).slow(), on Deployment(body.documents.name);
     /// Previews an apply.
     Plan { body: PlanRequest } -> Json<PreviewView>
-        = post("/v1/plan", Documents), on Deployment(body.documents.name);
+        = post("/v1/plan", Documents).preview(), on Deployment(body.documents.name);
     /// Shows one revision of a deployment, with its documents.
     GetDeployment { path: name, query: DeploymentQuery } -> Json<DeploymentView>
         = get("/v1/deployments/{name}", Documents), on Deployment(name);
@@ -45,7 +45,7 @@ endpoints! {
         = delete("/v1/deployments/{name}", Operate).accepted(), on Deployment(name);
     /// Previews the removal of a deployment.
     PlanDelete { path: name, query: DeleteQuery } -> Json<DeletedView>
-        = get("/v1/deployments/{name}/delete/plan", Documents), on Deployment(name);
+        = get("/v1/deployments/{name}/delete/plan", Documents).preview(), on Deployment(name);
     /// Lists the retained revisions, newest first.
     GetHistory { path: name } -> Json<Vec<RevisionView>>
         = get("/v1/deployments/{name}/history", Read), on Deployment(name);
@@ -57,10 +57,10 @@ endpoints! {
         = get("/v1/deployments/{name}/addresses", Read), on Deployment(name);
     /// Restores an earlier revision as a new one.
     Rollback { path: name, body: RollbackRequest } -> Json<AppliedView>
-        = post("/v1/deployments/{name}/rollback", Operate), on Deployment(name);
+        = post("/v1/deployments/{name}/rollback", Operate).slow(), on Deployment(name);
     /// Previews a rollback.
     PlanRollback { path: name, query: RollbackRequest } -> Json<RollbackPreviewView>
-        = get("/v1/deployments/{name}/rollback/plan", Read), on Deployment(name);
+        = get("/v1/deployments/{name}/rollback/plan", Read).preview(), on Deployment(name);
     /// Overrides the replica counts of the files.
     Scale { path: name, body: ScaleRequest } -> Json<ScaledView>
         = post("/v1/deployments/{name}/scale", Operate), on Deployment(name);
@@ -154,7 +154,7 @@ endpoints! {
         = post("/v1/restart", Operate), on Target(body.target);
     /// Lists the changes to data that a restart would make, and restarts nothing.
     PlanRestart { body: RestartRequest } -> Json<RestartedView>
-        = post("/v1/restart/plan", Operate), on Target(body.target);
+        = post("/v1/restart/plan", Operate).preview(), on Target(body.target);
     /// Streams log lines, merged over replicas.
     GetLogs { query: LogsQuery } -> Lines<LogItem> = get("/v1/logs", Read), on Visible;
     /// Streams the logs of several targets, with the positions from which a client can resume.
@@ -250,14 +250,14 @@ endpoints! {
         = post("/v1/nodes/{name}/remove", Admin).accepted();
     /// Previews the removal of a node.
     PlanNodeRemoval { path: name, query: RemoveNodeRequest } -> Json<RemovedNodeView>
-        = get("/v1/nodes/{name}/remove/plan", Admin);
+        = get("/v1/nodes/{name}/remove/plan", Admin).preview();
     /// Stops placing new replicas on a node.
     CordonNode { path: name } -> Json<NodeView> = post("/v1/nodes/{name}/cordon", Admin);
     /// Allows new replicas on a node again, and ends a drain.
     UncordonNode { path: name } -> Json<NodeView> = post("/v1/nodes/{name}/uncordon", Admin);
     /// Previews a drain: checks it, and with `with_data` measures the data and chooses its nodes.
     PlanDrain { path: name, body: DrainNodeRequest } -> Json<DrainPlanView>
-        = post("/v1/nodes/{name}/drain/plan", Admin).slow();
+        = post("/v1/nodes/{name}/drain/plan", Admin).preview();
     /// Starts moving the replicas off a node, and with `with_data` also its data.
     DrainNode { path: name, body: DrainNodeRequest } -> Json<NodeView>
         = post("/v1/nodes/{name}/drain", Admin).slow();
@@ -338,23 +338,23 @@ endpoints! {
         = post("/v1/deployments/{name}/backups/acknowledge", Operate), on Deployment(name);
     /// Previews a restore.
     PlanRestore { path: name, body: RestoreRequest } -> Json<RestorePlanView>
-        = post("/v1/deployments/{name}/restores/plan", Documents).slow(), on Deployment(name);
+        = post("/v1/deployments/{name}/restores/plan", Documents).preview(), on Deployment(name);
     /// Starts replacing the data of a group by a backup. The replaced copy stays.
     RestoreVolumes { path: name, body: RestoreRequest } -> Json<OperationView>
         = post("/v1/deployments/{name}/restores", Operate).slow().accepted(), on Deployment(name);
     /// Previews a promotion.
     PlanPromotion { path: name, body: PromoteRequest } -> Json<PromotionPlanView>
-        = post("/v1/deployments/{name}/promotions/plan", Documents).slow(), on Deployment(name);
+        = post("/v1/deployments/{name}/promotions/plan", Documents).preview(), on Deployment(name);
     /// Starts replacing the data of a group by its standby or another copy. The replaced copy stays.
     /// Without a copy, and with the primary up, it starts a move to the node of the standby.
     Promote { path: name, body: PromoteRequest } -> Json<OperationView>
         = post("/v1/deployments/{name}/promotions", Operate).slow().accepted(), on Deployment(name);
     /// Previews a move: checks it, and measures the data.
     PlanMove { path: name, body: MoveRequest } -> Json<MovePlanView>
-        = post("/v1/deployments/{name}/moves/plan", Documents).slow(), on Deployment(name);
+        = post("/v1/deployments/{name}/moves/plan", Documents).preview(), on Deployment(name);
     /// Previews several moves, and fails unless the nodes have room for all of them together.
     PlanMoves { path: name, body: MovesRequest } -> Json<Vec<MovePlanView>>
-        = post("/v1/deployments/{name}/moves/plans", Documents).slow(), on Deployment(name);
+        = post("/v1/deployments/{name}/moves/plans", Documents).preview(), on Deployment(name);
     /// Starts moving the services that share data to another node, with that data. Returns the move
     /// in progress if there is one, and an ended one with the id 0 if the data is on that node.
     MoveService { path: name, body: MoveRequest } -> Json<OperationView>

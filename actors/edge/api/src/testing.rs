@@ -3,6 +3,7 @@
 //!
 //! Long because the daemon answers every call of the backend.
 
+mod gate;
 mod link;
 mod logs;
 
@@ -10,6 +11,7 @@ use crate::server::backend::{
     Backend, BoxFuture, ByteStream, DataSizes, Membership, PeerReachability, StandbyReading,
 };
 use crate::server::cluster_handle::{Cluster, NodeConfig};
+use gate::Gate;
 use jaco_api_core::disk::{DiskReport, Measurement, Occupant};
 use jaco_api_core::standbys::sync::SyncReading;
 use jaco_content::Store;
@@ -79,6 +81,8 @@ pub(crate) struct TestDaemon {
     pub(crate) rings: Mutex<BTreeMap<NodeId, UsageStore<Vec<u8>>>>,
     pub(crate) logs: Arc<TestLogs>,
     pub(crate) disks: Mutex<Disks>,
+    pub(crate) image_lookups: Gate,
+    pub(crate) proposals: Gate,
     /// The number of consistent reads.
     pub(crate) reads: AtomicUsize,
 }
@@ -128,6 +132,8 @@ impl TestDaemon {
             rings: Mutex::default(),
             logs: Arc::default(),
             disks: Mutex::default(),
+            image_lookups: Gate::default(),
+            proposals: Gate::default(),
             reads: AtomicUsize::default(),
         })
     }
@@ -400,7 +406,8 @@ impl Backend for TestDaemon {
     }
 
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>> {
-        Box::pin(ready(self.link.apply(&envelope)))
+        let link = self.link.clone();
+        self.proposals.pass(move || link.apply(&envelope))
     }
 
     fn resolve_image(
@@ -410,7 +417,8 @@ impl Backend for TestDaemon {
         Lookup { reference, .. }: Lookup,
         _: Arc<ProjectFiles>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>> {
-        Box::pin(ready(Ok(ImagePin::registry(&reference, format!("sha256:{reference}")).into())))
+        let pin = ImagePin::registry(&reference, format!("sha256:{reference}"));
+        self.image_lookups.pass(|| Ok(pin.into()))
     }
 
     fn image_layout(

@@ -34,6 +34,7 @@ pub use data::move_room::check_move;
 pub use data::standby_place::standby_node;
 pub use effect::Effect;
 pub use input::{Dirty, Input};
+pub use preview::cancellation::Cancellation;
 pub use preview::outlook::{FailoverObstacle, FailoverOutlook};
 pub use preview::spec_diff::changed_container_fields;
 pub use preview::survival::{Survey, settled, survey, survey_of, survival_without};

@@ -16,6 +16,7 @@ use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::{ContentId, DeploymentName, Fault, NodeId, RequestId, ServiceName, WallMs};
 use jaco_postgres::Major;
 use jaco_postgres::upgrade::survey::Survey;
+use jaco_scheduler::Cancellation;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -43,6 +44,8 @@ pub struct Facts {
     /// `None` if the directory has no data of PostgreSQL.
     pub versions: Answers<VersionQuery, Result<Option<Major>, Fault>>,
     pub surveys: Answers<SurveyQuery, Result<Survey, Fault>>,
+    /// Set when nobody waits for the decision, which may then be incomplete.
+    pub cancellation: Cancellation,
 }
 
 /// The reason why a function has returned no decision.

@@ -69,6 +69,7 @@ pub use history::describe_changes;
 pub use inventory::{
     ComposeVolume, Inventories, Inventory, InventoryRequest, LeftVolume, LogDrivers, Search,
 };
+pub use jaco_scheduler::Cancellation;
 pub use plan::{Scenario, plan};
 pub use privilege::drop_host_claim;
 pub use project::{Home, is_on_host};

@@ -8,17 +8,18 @@ use jaco_endpoints::view::{
 use jaco_model::command::{Command, RestartTarget};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, Fault, NodeName, ServiceName};
-use jaco_scheduler::preview_commands;
+use jaco_scheduler::{Cancellation, preview_commands};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
 /// The assumptions of a plan beyond the apply itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Scenario {
     /// Nodes to treat as down.
     pub without_nodes: BTreeSet<NodeName>,
     /// The caller then restarts each service of which the apply has kept a container.
     pub force_recreate: bool,
+    pub cancellation: Cancellation,
 }
 
 /// Returns the effect of `decision`, once its objections are settled.
@@ -63,15 +64,16 @@ pub(crate) fn simulate(
     commands: &[Command],
     scenario: &Scenario,
 ) -> Result<PlanView, Fault> {
-    let mut plan = preview_commands(state, &spec.name, commands, &scenario.without_nodes)?;
-    if plan.to_revision == plan.from_revision && *scenario == Scenario::default() {
-        omit_unrelated_moves(state, &spec.name, &mut plan)?;
+    let Scenario { without_nodes, force_recreate, cancellation } = scenario;
+    let mut plan = preview_commands(state, &spec.name, commands, without_nodes, cancellation)?;
+    if plan.to_revision == plan.from_revision && without_nodes.is_empty() && !force_recreate {
+        omit_unrelated_moves(state, &spec.name, &mut plan, cancellation)?;
     }
     let current = state.current(&spec.name).map(|record| &*record.spec);
     plan.routes = jaco_queries::route_changes(current, spec);
     plan.uploads = files::changed_uploads(current, spec);
     plan.without_backup = backups::services_without_backup(state, spec);
-    move_hints::add(state, spec, &scenario.without_nodes, &mut plan);
+    move_hints::add(state, spec, without_nodes, &mut plan);
     Ok(plan)
 }
 
@@ -81,11 +83,12 @@ fn omit_unrelated_moves(
     state: &State,
     name: &DeploymentName,
     plan: &mut PlanView,
+    cancellation: &Cancellation,
 ) -> Result<(), Fault> {
     if !plan.changes.iter().any(is_move) {
         return Ok(());
     }
-    let unprompted = preview_commands(state, name, &[], &BTreeSet::new())?.changes;
+    let unprompted = preview_commands(state, name, &[], &BTreeSet::new(), cancellation)?.changes;
     let moved: BTreeSet<&str> =
         unprompted.iter().filter(|change| is_move(change)).map(|change| &*change.replica).collect();
     for change in &mut plan.changes {

@@ -105,7 +105,8 @@ pub fn plan(
     let spec = after.current(deployment).ok_or_else(no_revision)?.spec.clone();
     let restored = RevisionRecord { spec, ..RevisionRecord::clone(record) };
 
-    let mut plan = simulate(state, &restored.spec, &[command], &Scenario::default())?;
+    let scenario = Scenario { cancellation: facts.cancellation.clone(), ..Scenario::default() };
+    let mut plan = simulate(state, &restored.spec, &[command], &scenario)?;
     // Only an apply starts stopped services.
     plan.started.clear();
     plan.warnings.extend(decision.warnings.iter().cloned());

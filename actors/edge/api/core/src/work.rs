@@ -15,6 +15,7 @@ use jaco_model::work::{Disruption, OpenSession, Outcome, Report, WorkKind};
 use jaco_model::{DeploymentName, NodeId, ServiceName};
 use jaco_queries::{entry_wait, obstacle_to_entry_move, obstacle_to_move, work_on};
 use jaco_reports::describe_work;
+use jaco_scheduler::Cancellation;
 use jaco_state::{DataGroup, State, Work, WorkEntity, disruption_of, host_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -113,7 +114,7 @@ impl Impact {
     }
 
     /// Returns the work that the command names, given the sessions on [`Impact::nodes`].
-    pub fn work(&self, sessions: &[OpenSession]) -> Vec<WorkView> {
+    pub fn work(&self, sessions: &[OpenSession], cancellation: &Cancellation) -> Vec<WorkView> {
         let is_named = |work: &Work<'_>| {
             let has_ended = work.run().is_some_and(|run| run.state.has_ended());
             work.kind.rule(self.disruption).report == Report::Named && !has_ended
@@ -128,7 +129,8 @@ impl Impact {
         }
         let mut changes = Changes::default();
         if let Scope::Changes(deployments, commands) = &self.scope {
-            changes = Changes::simulate(&self.before, &self.after, deployments, commands);
+            changes =
+                Changes::simulate(&self.before, &self.after, deployments, commands, cancellation);
             met.retain(|work| changes.meet(&self.before, work));
         }
         let named = met.iter().filter(|work| is_named(work));

@@ -1,8 +1,8 @@
 //! Names the work that a request meets. [`Impact`] decides; this module adds the sessions, which
 //! only their nodes know.
 
-use crate::deploy::apply::compute;
 use crate::server::cluster_handle::Cluster;
+use crate::server::compute::compute_cancellable;
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use futures_util::future::join_all;
@@ -25,7 +25,8 @@ impl Cluster {
         let mut work = Vec::new();
         let prepare = Box::pin(async {
             let (command, response) = prepare.await?;
-            work = self.work_met_by(slice::from_ref(&command)).await;
+            let met = self.work_met_by(slice::from_ref(&command));
+            work = request.client.unless_gone(met).await.unwrap_or_default();
             Ok((command, response))
         });
         let (reply, response) = self.write(request, prepare).await?;
@@ -35,7 +36,8 @@ impl Cluster {
     /// Returns the work that commands would meet, or none if the first would be rejected.
     pub(crate) async fn work_met_by(&self, commands: &[Command]) -> Vec<WorkView> {
         let before = self.states.unfiltered();
-        let after = commands.first().and_then(|first| self.checked_preview(first).ok());
+        let Some(first) = commands.first() else { return Vec::new() };
+        let after = self.computed_preview(first).await;
         match after.and_then(|after| Impact::of(before, after, commands)) {
             Some(impact) => self.work_in(impact).await,
             None => Vec::new(),
@@ -47,7 +49,8 @@ impl Cluster {
         let reachable = &impact.nodes() - &suspects;
         let calls = reachable.iter().map(|node| self.backend.open_sessions(node));
         let sessions = join_all(calls).await.concat();
-        let mut work = compute(move || impact.work(&sessions)).await.unwrap_or_default();
+        let met = compute_cancellable(move |cancellation| impact.work(&sessions, &cancellation));
+        let mut work = met.await.unwrap_or_default();
         work.retain(|view| self.states.shows(&DeploymentName::new(&view.deployment)));
         work
     }

@@ -21,6 +21,7 @@ use crate::deploy::deployments::applied;
 use crate::jobs::schedules;
 use crate::observe::survival;
 use crate::server::cluster_handle::Cluster;
+use crate::server::compute::{compute, dry_run};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiError, ApiResult};
@@ -35,14 +36,11 @@ use jaco_endpoints::{Apply, Plan};
 use jaco_model::command::{Command, RestartTarget};
 use jaco_model::entity::{DataOperation, ImagePin};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision};
+use jaco_model::{DeploymentName, Fault, NodeName, Revision};
 use jaco_reports::deletion_obstacle;
 use jaco_state::{State, being_deleted};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
-
-/// Limits the computations that run at once. Each may have a copy of the state, or large documents.
-static COMPUTATIONS: Semaphore = Semaphore::const_new(4);
 
 impl Handle for Apply {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
@@ -90,8 +88,9 @@ async fn apply(
     let prepare = async {
         cluster.require_majority().await?;
         check_not_deleting(&*cluster.state()?, &name)?;
-        let (facts, decision) =
-            gather::decide(cluster, &request.caller, wanted.documents, options, Goal::Act).await?;
+        let decide = gather::decide(cluster, &request.caller, wanted.documents, options, Goal::Act);
+        // Once it has begun to act, an apply goes on without its client.
+        let (facts, decision) = request.client.unless_gone(Box::pin(decide)).await??;
         decision.objections.check()?;
         let (command, mut staged) = act::stage(cluster, &request, &facts.state, decision).await?;
         let Staged(warnings, ..) = &mut staged;
@@ -144,22 +143,21 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
         upgrade_data: wanted.upgrade_data,
         ..Options::default()
     };
-    let scenario = Scenario {
-        without_nodes: wanted.without_nodes.into_iter().map(NodeName::new).collect(),
-        force_recreate: wanted.force_recreate,
-    };
+    let without_nodes = BTreeSet::from_iter(wanted.without_nodes.into_iter().map(NodeName::new));
+    let force_recreate = wanted.force_recreate;
     let (facts, decision) =
         gather::decide(cluster, caller, wanted.documents, options, Goal::Preview).await?;
     let command = decision.settled_command();
     let ended_promises = cluster.ended_promises(&command, &caller.rights).await;
-    let survival = survival::planned(cluster, &command, scenario.without_nodes.clone()).await;
+    let survival = survival::planned(cluster, &command, without_nodes.clone()).await;
     let mut commands = vec![command];
-    if scenario.force_recreate {
+    if force_recreate {
         let target = RestartTarget::Deployment { deployment: decision.command.spec.name.clone() };
         commands.push(Command::Restart { target, in_place: false });
     }
     let work = cluster.work_met_by(&commands).await;
-    let preview = compute(move || {
+    let preview = dry_run(move |cancellation| {
+        let scenario = Scenario { without_nodes, force_recreate, cancellation };
         let spec = &decision.command.spec;
         let mut preview = jaco_api_core::plan(&facts.state, &decision, &scenario)?;
         preview.plan.schedules = schedules::planned(&facts.state, spec, facts.cluster_time);
@@ -203,17 +201,6 @@ pub(crate) async fn pin_alone(
     act::share_images(cluster, request, &spec, &pins, warnings).await?;
     warnings.extend(pins.availability_warnings(&*cluster.state()?, &spec));
     Ok(pins.by_service().into_values().next())
-}
-
-/// Runs a long computation on a thread of its own. A panic in it fails only the caller.
-pub(crate) async fn compute<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Fault> {
-    let permit = COMPUTATIONS.acquire().await;
-    let computed = tokio::task::spawn_blocking(move || (work(), permit)).await;
-    computed.map(|(value, _)| value).map_err(|_| {
-        Fault::new(ErrorCode::Internal, "the request has hit a bug; see the daemon's log")
-    })
 }
 
 /// Returns the first restores of a deployment that are in progress, or that `request` has started.

@@ -3,8 +3,9 @@
 //! `apply.rs`, `rollback.rs`, `stop.rs`, `delete.rs` and `wait.rs` have the others.
 
 use crate::data::volume_backups::operations;
-use crate::deploy::apply::{compute, gather};
+use crate::deploy::apply::gather;
 use crate::server::cluster_handle::Cluster;
+use crate::server::compute::compute;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};

@@ -1,6 +1,7 @@
 //! Handlers for `/v1/replicas` and `/v1/restart`.
 
-use crate::deploy::apply::{compute, gather};
+use crate::deploy::apply::gather;
+use crate::server::compute::compute;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiError, ApiResult, not_found, rfc3339, unexpected_reply};

@@ -1,11 +1,11 @@
 //! Handlers that perform and preview a rollback, from one [`rollback::decide`].
 
 use crate::access::caller::Caller;
-use crate::deploy::apply::compute;
 use crate::deploy::apply::gather::{self, Gatherer, Goal};
 use crate::deploy::deployments::{applied, revision};
 use crate::deploy::files;
 use crate::jobs::schedules;
+use crate::server::compute::dry_run;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
@@ -21,8 +21,8 @@ impl Handle for Rollback {
         let started_at = api.now();
         let request = request.with_body(&self.body);
         let prepare = async {
-            let (_, decision) =
-                decide(&api, &request.caller, &self.name, &self.body, Goal::Act).await?;
+            let decide = decide(&api, &request.caller, &self.name, &self.body, Goal::Act);
+            let (_, decision) = request.client.unless_gone(Box::pin(decide)).await??;
             decision.objections.check()?;
             let deployment = decision.command.deployment.clone();
             Ok((Command::Rollback(decision.command), (deployment, decision.warnings)))
@@ -43,8 +43,10 @@ impl Handle for PlanRollback {
         let state = facts.state.clone();
         let work = api.work_met_by(&[Command::Rollback(decision.command.clone())]).await;
         let requester = request.caller.requester();
-        let (restored, mut preview) =
-            compute(move || rollback::plan(&requester, &decision, &facts)).await??;
+        let planned = dry_run(move |cancellation| {
+            rollback::plan(&requester, &decision, &Facts { cancellation, ..facts })
+        });
+        let (restored, mut preview) = planned.await??;
         preview.work = work;
         preview.plan.warnings.extend(schedules::removals(&state, &restored.spec));
         Ok(RollbackPreviewView { restored: revision(&state, &restored), preview })

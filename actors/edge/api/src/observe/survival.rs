@@ -3,8 +3,8 @@
 //! A small cluster gets the verdicts of its present state. A large one gets recent ones, so that
 //! surveys take a bounded share of a core and delay no request for long.
 
-use crate::deploy::apply::compute;
 use crate::server::cluster_handle::Cluster;
+use crate::server::compute::{compute, dry_run};
 use jaco_api_core::survival::{self, Stakes, Survey, is_small};
 use jaco_endpoints::view::{DeploymentRow, SurvivalView, Warning};
 use jaco_kit::{Stopwatch, task};
@@ -127,8 +127,8 @@ pub(crate) async fn planned(
     }
     let name = apply.spec.name.clone();
     let before = cluster.states.unfiltered();
-    let after = cluster.checked_preview(command).ok()?;
-    compute(move || survival::planned(&before, &after, &name, &absent)).await.ok()?
+    let after = cluster.computed_preview(command).await?;
+    dry_run(move |_| survival::planned(&before, &after, &name, &absent)).await.ok()?
 }
 
 impl Cluster {
@@ -136,7 +136,7 @@ impl Cluster {
     pub(crate) async fn ended_promises(&self, command: &Command, rights: &Rights) -> Vec<Warning> {
         let before = self.states.unfiltered();
         let Some(stakes) = Stakes::of(&before, command) else { return Vec::new() };
-        let Ok(after) = self.checked_preview(command) else { return Vec::new() };
+        let Some(after) = self.computed_preview(command).await else { return Vec::new() };
         let work = compute(move || stakes.warnings(&before, &after));
         let Ok(Ok(mut ended)) = timeout(WARNINGS_WAIT_MAX, work).await else { return Vec::new() };
         ended.retain(|(name, _)| rights.reads(name));

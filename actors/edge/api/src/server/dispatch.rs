@@ -9,6 +9,7 @@ use crate::access::caller::Caller;
 use crate::jobs::sessions::read_first_line;
 use crate::observe::metrics::Timing;
 use crate::server::context::{Api, Handle};
+use crate::server::hangup::ClientWatch;
 use crate::server::request::{RequestContext, read_body};
 use crate::server::response::{ApiResult, Respond};
 use actix_web::web::{self, Payload, ServiceConfig};
@@ -56,6 +57,9 @@ impl Router<'_> {
             async move {
                 let (request, context) = accept(route, caller, &http, payload).await?;
                 let api = Arc::new(api.for_caller(context.caller.rights.clone()));
+                if route.is_slow {
+                    return dispatch_watched(dispatch, api, request, context, http).await;
+                }
                 dispatch(api, request, context, http).await
             }
             .inspect(move |response| timing.record(response))
@@ -78,6 +82,28 @@ fn dispatch<E: Handle>(
             call.handle(api, context).await.map_err(|error| confine_error(&rights, error))?;
         Ok(E::Reply::respond(output, E::ROUTE, &http))
     })
+}
+
+/// Watches for the client to leave. A preview is then dropped. Any other handler goes on, unless it
+/// asks [`RequestContext::client`].
+async fn dispatch_watched(
+    dispatch: Dispatch,
+    api: Arc<Api>,
+    request: Request,
+    context: RequestContext,
+    http: HttpRequest,
+) -> Response {
+    let (client, watching) = ClientWatch::of(&http);
+    let is_preview = request.route.is_preview;
+    let response =
+        dispatch(api, request, RequestContext { client: client.clone(), ..context }, http);
+    let response =
+        async { if is_preview { client.unless_gone(response).await? } else { response.await } };
+    tokio::select! {
+        biased;
+        response = response => response,
+        never = watching => never,
+    }
 }
 
 /// Finds the caller and checks the endpoint's class, then reads the request.

@@ -1,4 +1,4 @@
-//! Detects that the client of a streamed response is gone.
+//! Detects that the client of a streamed response or of a slow request is gone.
 //!
 //! actix notices a closed connection only when it writes, so a silent stream would keep its peer
 //! streams and engine connections. actix could instead abort at the end of the client's input, but
@@ -6,12 +6,15 @@
 
 use actix_web::HttpRequest;
 use actix_web::rt::net::{TcpStream, UnixStream};
+use jaco_api_core::Cancellation;
 use jaco_kit::descriptors::Purpose;
+use jaco_model::Fault;
 use std::any::Any;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::rc::Rc;
 use tokio::io::Interest;
+use tokio::sync::watch;
 
 /// A duplicate of a connection's socket.
 #[derive(Clone, Debug)]
@@ -68,6 +71,34 @@ pub(crate) fn hangup(http: &HttpRequest) -> impl Future<Output = ()> + use<> {
     }
 }
 
+/// Tells a handler that its client is gone. The default never does.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ClientWatch(Option<watch::Receiver<()>>);
+
+impl ClientWatch {
+    /// Returns a watch, and the future that must be polled for it to work. That never completes.
+    pub(crate) fn of(http: &HttpRequest) -> (ClientWatch, impl Future<Output = !> + use<>) {
+        let (connected, receiver) = watch::channel(());
+        let hangup = hangup(http);
+        let watching = async move {
+            hangup.await;
+            drop(connected);
+            std::future::pending().await
+        };
+        (ClientWatch(Some(receiver)), watching)
+    }
+
+    /// Drops `work` when the client leaves, so `work` must have no change in progress at any wait.
+    pub(crate) async fn unless_gone<T>(&self, work: impl Future<Output = T>) -> Result<T, Fault> {
+        let Some(mut connected) = self.0.clone() else { return Ok(work.await) };
+        tokio::select! {
+            biased;
+            _ = connected.changed() => Err(Cancellation::fault()),
+            output = work => Ok(output),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -78,7 +109,6 @@ mod tests {
     use std::os::unix::net::{self, SocketAddr, UnixListener};
     use std::time::Duration;
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-    use tokio::sync::watch;
 
     #[actix_web::test]
     async fn a_silent_stream_survives_a_half_close_and_ends_with_its_client() {

@@ -9,6 +9,7 @@ use crate::server::cluster_handle::Cluster;
 use crate::server::context::Api;
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
+use jaco_kit::task;
 use jaco_model::command::{Command, Envelope, Receipt, Reply};
 use jaco_model::{ErrorCode, Fault, RequestId, WallMs, level};
 use jaco_state::{RequestRecord, State};
@@ -72,22 +73,34 @@ impl Cluster {
     /// Returns the state as `command` would leave it, so that a response which describes the result
     /// is known beforehand. A rejected command leaves it unchanged.
     pub(crate) fn preview(&self, command: &Command) -> ApiResult<State> {
-        Ok(self.simulate(command)?.0)
+        Ok(self.simulation(command)?().0)
     }
 
     /// Like [`Cluster::preview`], but fails if the command would be rejected.
     pub(crate) fn checked_preview(&self, command: &Command) -> ApiResult<State> {
-        let (state, result) = self.simulate(command)?;
+        let (state, result) = self.simulation(command)?();
         Ok(result.map(|_| state)?)
     }
 
-    fn simulate(&self, command: &Command) -> ApiResult<(State, Result<Reply, Fault>)> {
+    /// Like [`Cluster::checked_preview`], on another thread, for a command of any size.
+    pub(crate) async fn computed_preview(&self, command: &Command) -> Option<State> {
+        let (state, result) = task::blocking(self.simulation(command).ok()?).await;
+        result.is_ok().then_some(state)
+    }
+
+    /// Returns a function that applies `command` to a copy of the present state.
+    fn simulation(
+        &self,
+        command: &Command,
+    ) -> ApiResult<impl FnOnce() -> (State, Result<Reply, Fault>) + use<>> {
         let mut state = State::clone(&*self.unfiltered().state()?);
         let index = state.applied_index + 1;
         let request = RequestContext::new(Caller::local())?;
         let envelope = self.envelope(&request, command.clone());
-        let result = jaco_state::apply(&mut state, index, &envelope).result;
-        Ok((state, result))
+        Ok(move || {
+            let result = jaco_state::apply(&mut state, index, &envelope).result;
+            (state, result)
+        })
     }
 
     fn first_outcome<T: DeserializeOwned>(

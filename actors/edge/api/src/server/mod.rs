@@ -3,6 +3,7 @@
 
 pub(crate) mod backend;
 pub(crate) mod cluster_handle;
+pub(crate) mod compute;
 pub(crate) mod context;
 pub(crate) mod dispatch;
 pub(crate) mod hangup;

@@ -1,6 +1,7 @@
 //! Extracts the caller, the idempotency key and the body from a request.
 
 use crate::access::caller::Caller;
+use crate::server::hangup::ClientWatch;
 use crate::server::traces::RequestTrace;
 use actix_web::HttpRequest;
 use actix_web::http::header::HeaderValue;
@@ -19,12 +20,14 @@ pub(crate) struct RequestContext {
     /// Tells a retry from another request with the same key; `None` without a key.
     pub(crate) digest: Option<String>,
     pub(crate) trace: Option<RequestTrace>,
+    pub(crate) client: ClientWatch,
 }
 
 impl RequestContext {
     /// Creates the context of a request that has no key.
     pub(crate) fn new(caller: Caller) -> Result<RequestContext, Fault> {
-        Ok(RequestContext { caller, id: random_id()?, digest: None, trace: None })
+        let client = ClientWatch::default();
+        Ok(RequestContext { caller, id: random_id()?, digest: None, trace: None, client })
     }
 
     pub(crate) fn of(
@@ -40,7 +43,9 @@ impl RequestContext {
         };
         let digest = digest_of(&(http.method().as_str(), http.path(), http.query_string()));
         let token = caller.token.clone();
-        let request = RequestContext { caller, id: parse_key(key)?, digest: Some(digest), trace };
+        let id = parse_key(key)?;
+        let client = ClientWatch::default();
+        let request = RequestContext { caller, id, digest: Some(digest), trace, client };
         // Each token has its own keys, so that it cannot get or block the reply to another caller.
         Ok(match token {
             Some(token) => request.with_hashed_id(token.as_str()),

@@ -6,6 +6,7 @@
 //! `nodes` plays the nodes, `promotions` the loss of one, and `spec_diff` names what has changed.
 //! `survival` judges the loss of each node with the same parts.
 
+pub(crate) mod cancellation;
 pub(crate) mod changes;
 pub(crate) mod nodes;
 pub(crate) mod outlook;
@@ -17,6 +18,7 @@ use crate::Settings;
 use crate::pass::plan;
 use crate::pass::timers::LocalState;
 use crate::placement::allocations::Allocations;
+use cancellation::Cancellation;
 use jaco_kit_core::{Mono, Now, Wall};
 use jaco_model::command::{ApplyDeployment, Command, Step};
 use jaco_model::entity::{Desired, Instance};
@@ -48,15 +50,18 @@ pub struct Preview {
 /// Returns the error with which the real apply would be rejected.
 pub fn preview(state: &State, preview: &Preview) -> Result<PlanView, Fault> {
     let command = Command::Apply(Box::new(preview.request.clone()));
-    preview_commands(state, &preview.request.spec.name, &[command], &preview.without_nodes)
+    let name = &preview.request.spec.name;
+    preview_commands(state, name, &[command], &preview.without_nodes, &Cancellation::default())
 }
 
-/// Like [`preview`], for any commands to the deployment `name`.
+/// Like [`preview`], for any commands to the deployment `name`. A rollout can take a pass for each
+/// service, so `cancellation` is checked before each pass.
 pub fn preview_commands(
     state: &State,
     name: &DeploymentName,
     commands: &[Command],
     without_nodes: &BTreeSet<NodeName>,
+    cancellation: &Cancellation,
 ) -> Result<PlanView, Fault> {
     let before = state.deployments.get(name).map_or(Revision(0), |deployment| deployment.revision);
     let mut dry_run = DryRun::of(state, name);
@@ -71,7 +76,7 @@ pub fn preview_commands(
     for group in promotions.iter().filter_map(Promotion::automatic_group) {
         promotions::begin(&mut dry_run.state, group)?;
     }
-    dry_run.run();
+    dry_run.run(cancellation)?;
     let mut plan = dry_run.report(state, before);
     promotions::add(&mut plan, promotions);
     Ok(plan)
@@ -105,7 +110,7 @@ impl DryRun {
         changes::send(&mut self.state, command)
     }
 
-    fn run(&mut self) {
+    fn run(&mut self, cancellation: &Cancellation) -> Result<(), Fault> {
         let mut allocations = Allocations::default();
         let mut local = LocalState::default();
         let names = [self.name.clone()];
@@ -117,6 +122,7 @@ impl DryRun {
             ..Settings::default()
         };
         for _ in 0..PASSES_MAX {
+            cancellation.check()?;
             let now = Now { mono: Mono(self.now), wall: Wall(self.now) };
             allocations.update(&self.state);
             let plan =
@@ -139,9 +145,10 @@ impl DryRun {
             }
             match wake {
                 Some(at) if at.0 > self.now => self.now = at.0,
-                Some(_) | None => return,
+                Some(_) | None => break,
             }
         }
+        Ok(())
     }
 
     /// Returns the services with a ready replica that is not about to stop.

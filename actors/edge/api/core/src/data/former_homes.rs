@@ -41,7 +41,8 @@ pub(super) fn check(
     } else {
         None
     };
-    let Ok(plan) = preview_commands(state, name, &[command], &BTreeSet::new()) else {
+    let Ok(plan) = preview_commands(state, name, &[command], &BTreeSet::new(), &facts.cancellation)
+    else {
         return listed;
     };
     for replica in replicas {

@@ -8,7 +8,7 @@ use jaco_model::entity::{GroupKey, GroupOwner, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::work::WorkKind;
 use jaco_model::{DeploymentName, ReplicaId, ServiceName};
-use jaco_scheduler::preview_commands;
+use jaco_scheduler::{Cancellation, preview_commands};
 use jaco_state::{ServiceKey, State, Work};
 use std::collections::BTreeSet;
 
@@ -32,6 +32,7 @@ impl Changes {
         after: &State,
         deployments: &[DeploymentName],
         commands: &[Command],
+        cancellation: &Cancellation,
     ) -> Changes {
         let mut changes = Changes::default();
         for name in deployments {
@@ -45,7 +46,8 @@ impl Changes {
                     changes.interrupt(before, instance.id.replica.clone());
                 }
             }
-            let Ok(plan) = preview_commands(before, name, commands, &BTreeSet::new()) else {
+            let Ok(plan) = preview_commands(before, name, commands, &BTreeSet::new(), cancellation)
+            else {
                 continue;
             };
             for change in plan.changes {

@@ -21,7 +21,7 @@ mod retired_services;
 mod upgrades;
 mod world;
 
-use jaco_api_core::{Options, Scenario, plan};
+use jaco_api_core::{Cancellation, Options, Scenario, plan};
 use jaco_fixtures as fixtures;
 use jaco_model::Millis;
 use jaco_model::entity::NodeStatus;
@@ -75,4 +75,14 @@ fn a_forced_recreation_replaces_the_kept_replicas_and_creates_the_others() {
     let forced = Scenario { force_recreate: true, ..Scenario::default() };
     assert_eq!(actions(&world, &web(2), &forced), ["recreate"; 2]);
     assert_eq!(actions(&world, &web(3), &forced), ["recreate", "recreate", "create"]);
+}
+
+#[test]
+fn a_cancelled_plan_runs_no_further_pass() {
+    let world = World::new();
+    let decision = world.decide(&web(3), Options::default());
+    let scenario = Scenario::default();
+    plan(&world.state, &decision, &scenario).unwrap();
+    scenario.cancellation.cancel();
+    assert_eq!(plan(&world.state, &decision, &scenario).unwrap_err(), Cancellation::fault());
 }

@@ -1,11 +1,11 @@
 //! Gathers the facts of a decision. All the reads of an apply are here, and none of its rules.
 
-use super::compute;
 use crate::access::caller::Caller;
 use crate::data::volume_backups::source::Source;
 use crate::deploy::files;
 use crate::server::backend::Membership;
 use crate::server::cluster_handle::Cluster;
+use crate::server::compute::{compute, compute_cancellable};
 use crate::server::response::{ApiError, ApiResult};
 use crate::traffic::custom_certificate;
 use futures_util::future::join_all;
@@ -34,7 +34,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 const FORECAST_TIMEOUT: Duration = Duration::from_secs(15);
 /// A person's apply waits this long for the images that may keep their data elsewhere.
 const PULL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Replaces each of these limits in a preview, whose caller waits for 15 s.
+/// Replaces each of these limits in a preview, which a person waits for.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
 /// The longest delay of a rollback by the nodes that have its images.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -214,7 +214,11 @@ impl<'a> Gatherer<'a> {
         loop {
             let decide = decide.clone();
             let outcome;
-            (outcome, facts) = compute(move || (decide(&facts), facts)).await?;
+            let decided = compute_cancellable(move |cancellation| {
+                let facts = Facts { cancellation, ..facts };
+                (decide(&facts), facts)
+            });
+            (outcome, facts) = decided.await?;
             match outcome {
                 Ok(decision) => return Ok((facts, decision)),
                 Err(Undecided::Refused(fault)) => return Err(fault),

@@ -392,16 +392,6 @@ fn scripts() {
 }
 
 #[tokio::test]
-async fn a_computation_runs_on_another_thread_and_its_panic_fails_only_its_caller() {
-    // More panics than there are permits.
-    for _ in 0..8 {
-        let fault = compute(|| -> u8 { panic!("a bug") }).await.unwrap_err();
-        assert_eq!(fault.code, ErrorCode::Internal);
-    }
-    assert_ne!(compute(|| std::thread::current().id()).await, Ok(std::thread::current().id()));
-}
-
-#[tokio::test]
 async fn a_plan_of_an_unchanged_project_has_no_new_revision_at_either_level() {
     let mut world = World::new(&["a", "b"]);
     world.documents.project = Some(ProjectFiles::default());

@@ -1,5 +1,6 @@
 //! Tests of applies, rollouts and what they need.
 
+mod abandoned;
 mod deployments;
 mod failed_rollouts;
 mod history;
