@@ -185,8 +185,8 @@ impl Iterator for Metered<'_> {
 /// files.
 pub(crate) fn decode(bytes: &[u8], file: FileId) -> Result<Cow<'_, str>, Problem> {
     if bytes.len() > MAX_BYTES {
-        let message = format!("file of {} bytes; the limit is 4 MiB", bytes.len());
-        return Err(syntax(position(file, 1, 0), message));
+        // Only the start of such a file was read, so its size is unknown.
+        return Err(syntax(position(file, 1, 0), "the file is larger than 4 MiB"));
     }
     jaco_text::decode(bytes).map_err(|error| {
         syntax(position(file, error.line, error.column - 1), error.cause.to_string())

@@ -107,7 +107,7 @@ fn binary_input_is_rejected() {
     assert_eq!(error(b"a: 1\nb: \xff\n"), "f:2:4: not UTF-8 text; save the file as UTF-8");
     assert_eq!(error(b"a: 1\nb: \0\n"), "f:2:4: binary file: it has a NUL byte");
     assert_eq!(error(b"\x7fELF\x02\x01\x01\0"), "f:1:8: binary file: it has a NUL byte");
-    assert!(error(&vec![b'a'; MAX_BYTES + 1]).contains("the limit is 4 MiB"));
+    assert!(error(&vec![b'a'; MAX_BYTES + 1]).ends_with("the file is larger than 4 MiB"));
 }
 
 /// Release 0.8.0 accepts these files. The parser rejects them from its version 0.6 on.

@@ -25,7 +25,8 @@ use crate::privilege::Admission;
 use crate::request::Request;
 use crate::warning_kind::WarningKind;
 use crate::{
-    backups, compile, data, disabled, dns_provider, files, kept_files, project, proxies, standbys,
+    argument_limits, backups, compile, data, disabled, dns_provider, files, kept_files, project,
+    proxies, standbys,
 };
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
@@ -42,6 +43,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     let mut spec = compiled.spec.clone();
     let mut findings = Findings::default();
     findings.warn(WarningKind::Manifest, compiled.warnings.clone());
+    findings.warn(WarningKind::Manifest, argument_limits::check(state, &spec)?);
 
     dns_provider::resolve(&mut spec, &facts.dns_providers)?;
     files::pin(state, &mut spec, project)?;

@@ -41,6 +41,7 @@ pub mod survival;
 pub mod work;
 
 // The steps of `decide`.
+mod argument_limits;
 pub mod backups;
 mod data;
 mod disabled;
@@ -57,6 +58,7 @@ mod wildcards;
 mod testing;
 
 pub use approvals::Approved;
+pub use argument_limits::Program;
 pub use compile::{AdmissionRules, Compiled, Rejection, compile, without_credentials};
 pub use data::{restart_warnings, scale_warnings};
 pub use decide::decide;

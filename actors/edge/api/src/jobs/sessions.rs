@@ -13,7 +13,10 @@ pub(crate) use relay::read_first_line;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
-use jaco_endpoints::{CopyFiles, CopyRequest, Exec, ForwardPorts, Opened, SessionQuery};
+use jaco_api_core::Program;
+use jaco_endpoints::{
+    CopyFiles, CopyRequest, Exec, ExecRequest, ForwardPorts, Opened, SessionQuery,
+};
 use jaco_model::command::{Command, SessionKind};
 use jaco_model::entity::Instance;
 use jaco_model::spec::MountKind;
@@ -51,9 +54,18 @@ impl Handle for Exec {
             let fault = Fault::new(ErrorCode::PrivilegedRequired, message).with("needs", "token");
             return Err(fault.into());
         }
+        check_sizes(&*api.state()?, &self.body)?;
         let kind = if self.body.image.is_some() { SessionKind::Debug } else { SessionKind::Exec };
         admit(api, &request, &self.query, kind, Work::Exec(self.body, rights)).await
     }
+}
+
+fn check_sizes(state: &State, exec: &ExecRequest) -> Result<(), Fault> {
+    let program = Program::default()
+        .with_arguments("entrypoint", exec.entrypoint.as_deref().unwrap_or_default())
+        .with_arguments("command", &exec.command)
+        .with_variables(exec.environment.iter().filter_map(|variable| variable.split_once('=')));
+    program.check(state.nodes.values().map(AsRef::as_ref))
 }
 
 impl Handle for CopyFiles {

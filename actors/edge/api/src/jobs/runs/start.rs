@@ -10,6 +10,7 @@ use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use crate::server::target::find_deployment;
+use jaco_api_core::Program;
 use jaco_endpoints::StartRun;
 use jaco_endpoints::view::{RunRequest, RunView, Warning};
 use jaco_model::command::{Command, NewRun, RunChange};
@@ -45,6 +46,8 @@ async fn prepare(
     let service = service.ok_or_else(|| unknown_service(&state, record, &wanted.service))?;
     let node = wanted.node.map(|host| find_node(&state, &host)).transpose()?;
     check_run_privilege(api, rights, &record.spec, &service.name).await?;
+    let nodes = state.nodes.values().map(AsRef::as_ref);
+    Program::of_container(&service.for_run(&options).container).check(nodes)?;
     let down = service
         .depends_on
         .iter()
