@@ -15,6 +15,7 @@ mod bare;
 mod charts;
 mod cluster;
 mod compare;
+mod growth;
 mod images;
 mod ingress;
 mod measure;
@@ -55,6 +56,7 @@ enum Suite {
     Charts(charts::Charts),
     Cluster(cluster::Cluster),
     Compare(compare::Compare),
+    Growth(growth::Growth),
     Images(images::Images),
     Ingress(ingress::Ingress),
     Raft(raft::Raft),
@@ -70,6 +72,7 @@ impl Suite {
             Suite::Charts(suite) => suite.jaco.as_deref(),
             Suite::Cluster(suite) => suite.jaco.as_deref(),
             Suite::Compare(suite) => suite.jaco.as_deref(),
+            Suite::Growth(suite) => suite.jaco.as_deref(),
             Suite::Images(suite) => suite.jaco.as_deref(),
             Suite::Ingress(suite) => suite.jaco.as_deref(),
             Suite::Raft(suite) => suite.jaco.as_deref(),
@@ -94,6 +97,7 @@ fn run(Bench { write, suite }: Bench) -> Result<ExitCode> {
         Suite::Charts(suite) => suite.run(recorded),
         Suite::Cluster(suite) => suite.run(recorded),
         Suite::Compare(suite) => suite.run(recorded),
+        Suite::Growth(suite) => suite.run(recorded),
         Suite::Images(suite) => suite.run(recorded),
         Suite::Ingress(suite) => suite.run(recorded),
         Suite::Raft(suite) => suite.run(recorded),

@@ -143,14 +143,24 @@ fn field_mb(pid: u32, file: &str, what: &str) -> Result<f64> {
     Ok(kib.with_context(|| format!("no {what}"))? * 1_024.0 / 1e6)
 }
 
-/// CPU time that a process has used, in seconds; clock ticks are hundredths on Linux.
+/// CPU time that a process has used, in seconds.
 pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
+    stat_seconds(pid, 11)
+}
+
+/// CPU time of the children that this process has waited for, in seconds.
+pub(crate) fn children_cpu_seconds() -> Result<f64> {
+    stat_seconds(std::process::id(), 13)
+}
+
+/// Adds a user time and the system time that follows it. Clock ticks are hundredths on Linux.
+fn stat_seconds(pid: u32, user_field: usize) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     // The command name may contain spaces, so fields are counted from its closing parenthesis.
     let (_, fields) = stat.rsplit_once(") ").context("unexpected /proc/PID/stat")?;
     let fields: Vec<&str> = fields.split(' ').collect();
     let ticks = |index: usize| fields.get(index).and_then(|field| field.parse::<f64>().ok());
-    let (user, system) = (ticks(11), ticks(12));
+    let (user, system) = (ticks(user_field), ticks(user_field + 1));
     Ok((user.context("no utime")? + system.context("no stime")?) / 100.0)
 }
 
