@@ -26,7 +26,7 @@ mod switches;
 
 use super::act::check_unchanged;
 use super::gather::{self, Goal};
-use super::{apply, compute, plan};
+use super::{apply, plan};
 use crate::access::caller::Caller;
 use crate::server::request::RequestContext;
 use crate::testing::TestDaemon;
