@@ -129,12 +129,14 @@ impl WallMs {
 
 /// Parses exactly three numbers separated by `separator`.
 fn numbers(text: &str, separator: char) -> Option<[u64; 3]> {
-    let mut parts = text.split(separator).map(|part| {
-        let digits = !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-        digits.then(|| part.parse().ok()).flatten()
-    });
+    let mut parts = text.split(separator).map(number);
     let three = [parts.next()??, parts.next()??, parts.next()??];
     parts.next().is_none().then_some(three)
+}
+
+/// Parses digits. Unlike [`str::parse`], it takes no sign.
+fn number(text: &str) -> Option<u64> {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
 }
 
 /// Parses `Z`, `+02:00` or `-05:30` into seconds east of UTC.
@@ -142,11 +144,14 @@ fn zone_seconds(zone: &str) -> Option<i64> {
     if matches!(zone, "Z" | "z") {
         return Some(0);
     }
-    let (sign, rest) = zone.split_at_checked(1)?;
+    let (sign, rest) = zone.split_at_checked(1).filter(|(sign, _)| matches!(*sign, "+" | "-"))?;
     let (hours, minutes) = rest.split_once(':')?;
-    let secs = u32::from(hours.parse::<u16>().ok()?) * 3_600
-        + u32::from(minutes.parse::<u16>().ok()?) * 60;
-    Some(if sign == "-" { -i64::from(secs) } else { i64::from(secs) })
+    let (hours, minutes) = (number(hours)?, number(minutes)?);
+    if hours >= 24 || minutes >= 60 {
+        return None;
+    }
+    let secs = i64::try_from(hours * 3_600 + minutes * 60).ok()?;
+    Some(if sign == "-" { -secs } else { secs })
 }
 
 #[cfg(test)]
@@ -181,6 +186,7 @@ mod tests {
             ("2026-11-23T09:09:19.999123456Z", 1_795_424_959_999),
             ("2026-11-23T11:09:19+02:00", 1_795_424_959_000),
             ("2026-11-23T03:39:19.5-05:30", 1_795_424_959_500),
+            ("2026-11-24T09:08:19+23:59", 1_795_424_959_000),
             ("2000-2-28 23:59:60z", 951_782_400_000),
             ("9999-12-31T23:59:59Z", 253_402_300_799_000),
         ] {
@@ -190,6 +196,11 @@ mod tests {
             "2026-02-29T00:00:00Z",
             "2026-01-01",
             "2026-01-01T25:00:00Z",
+            "2026-01-01T00:00:00+25:00",
+            "2026-01-01T00:00:00-24:00",
+            "2026-01-01T00:00:00+01:60",
+            "2026-01-01T00:00:00++1:00",
+            "2026-01-01T00:00:00Z01:00",
             "1969-12-31T23:59:59Z",
             "10000-01-01T00:00:00Z",
             "2026-13-01T00:00:00Z",
