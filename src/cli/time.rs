@@ -134,6 +134,17 @@ pub(crate) fn format_relative(at: &str, now: u64) -> String {
     }
 }
 
+/// Like [`format_relative`], for the age of a backup. It is rounded up, so that no backup seems newer
+/// than it is. A unit is used from two of it on, which keeps the error below half of the age.
+pub(crate) fn format_age(at: &str, now: u64) -> String {
+    let Some(age) = parse(at).and_then(|at| now.checked_sub(at)) else {
+        return format_relative(at, now);
+    };
+    let units = [("d", DAY), ("h", HOUR), ("m", MINUTE)];
+    let (unit, size) = units.into_iter().find(|(_, size)| age >= 2 * size).unwrap_or(("s", SECOND));
+    format!("{}{unit} ago", age.div_ceil(size))
+}
+
 /// Formats the time from one timestamp to another, or else to `now`: `8s`, `1m30s`, `2h5m`.
 pub(crate) fn format_span(from: &str, until: Option<&str>, now: u64) -> Option<String> {
     Some(format_length(until.map_or(Some(now), parse)?.saturating_sub(parse(from)?)))
@@ -200,6 +211,9 @@ mod tests {
         {
             assert_eq!(at(text), None, "{text}");
         }
+        for text in ["2026-01-31T12:00+25:00", "2026-01-31+25", "2026-01-31 12:00 +0160"] {
+            assert_eq!(at(text), None, "{text}");
+        }
     }
 
     #[test]
@@ -227,5 +241,19 @@ mod tests {
         }
         assert_eq!(format_relative("1970-01-01T01:00:00Z", 0), "in 1h");
         assert_eq!(format_relative(since, 120_000), "2m ago");
+    }
+
+    #[test]
+    fn a_backup_never_seems_newer_than_it_is() {
+        for (now, text) in [
+            (500, "1s ago"),
+            (119 * SECOND, "119s ago"),
+            (2 * MINUTE + 1, "3m ago"),
+            (47 * HOUR, "47h ago"),
+            (2 * DAY, "2d ago"),
+        ] {
+            assert_eq!(format_age("1970-01-01T00:00:00Z", now), text);
+        }
+        assert_eq!(format_age("1970-01-01T01:00:00Z", 0), "in 1h");
     }
 }

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// A number of bytes. It is displayed rounded, in decimal units: `512 B`, `48 MB`, `1.3 GB`.
+/// A number of bytes. It is displayed rounded: `512 B`, `48 MiB`, `1.3 GiB`. The units are binary, as
+/// in compose files, `df -h` and the dashboard, so that one size has the same number everywhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ByteSize(pub u64);
 
@@ -33,7 +34,7 @@ impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bytes = u128::from(self.0);
         let mut unit_size = 1_u128;
-        for unit in ["B", "kB", "MB", "GB", "TB", "PB", "EB"] {
+        for unit in ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"] {
             let tenths = (bytes * 10 + unit_size / 2) / unit_size;
             let whole = (bytes + unit_size / 2) / unit_size;
             if unit_size > 1 && tenths < 100 {
@@ -42,7 +43,7 @@ impl fmt::Display for ByteSize {
             if whole < 1_000 {
                 return write!(f, "{whole} {unit}");
             }
-            unit_size *= 1_000;
+            unit_size *= 1_024;
         }
         write!(f, "{bytes} B")
     }
@@ -57,13 +58,14 @@ mod tests {
         for (bytes, text) in [
             (0, "0 B"),
             (999, "999 B"),
-            (1_000, "1.0 kB"),
-            (9_949, "9.9 kB"),
-            (9_950, "10 kB"),
-            (999_499, "999 kB"),
-            (999_500, "1.0 MB"),
-            (1_260_000_000, "1.3 GB"),
-            (u64::MAX, "18 EB"),
+            (1_000, "1.0 KiB"),
+            (10_188, "9.9 KiB"),
+            (10_189, "10 KiB"),
+            (1_023_487, "999 KiB"),
+            (1_023_488, "1.0 MiB"),
+            (512 << 20, "512 MiB"),
+            (74_000_000_000, "69 GiB"),
+            (u64::MAX, "16 EiB"),
         ] {
             assert_eq!(ByteSize(bytes).to_string(), text);
         }

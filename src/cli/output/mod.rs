@@ -207,6 +207,14 @@ pub(crate) fn short_time(globals: &Globals, time: &str) -> String {
     crate::time::format_relative(time, crate::time::now())
 }
 
+/// Like [`short_time`], for the time of a backup or a copy, whose age is rounded up.
+pub(crate) fn data_age(globals: &Globals, time: &str) -> String {
+    if globals.width().is_none() {
+        return time.to_owned();
+    }
+    crate::time::format_age(time, crate::time::now())
+}
+
 /// Replaces line breaks and other control characters, which would break a layout, with spaces.
 pub(crate) fn one_line(text: &str) -> String {
     text.split(char::is_control).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")

@@ -11,7 +11,7 @@ use jaco_archive::{Excludes, Survey};
 use jaco_endpoints::view::{DocumentsRequest, ProjectFiles, VolumeChoice};
 use jaco_manifest::node::Node;
 use jaco_manifest::{Loaded, Problem, Reason, Upload, UploadSource};
-use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
+use jaco_model::{ByteSize, ContentId, ErrorCode, Fault, WallMs};
 use std::collections::BTreeSet;
 use std::io::{self, Cursor};
 use std::path::Path;
@@ -75,10 +75,10 @@ pub(crate) fn missing_image(
     // Each image is uploaded at most once, which bounds the retries.
     let image = project.images.get(name).filter(|image| !project.content.contains_key(&image.id));
     let Some(image) = image else { return Err(failure) };
-    let megabytes = image.size / 1_000_000;
+    let size = ByteSize(image.size);
     notice(
         globals,
-        &format!("Sending {name} ({megabytes} MB; parts that the cluster already has are skipped)"),
+        &format!("Sending {name} ({size}; parts that the cluster already has are skipped)"),
     );
     let archive = Docker { client, host: None }.upload(image)?;
     project.content.insert(image.id.clone(), archive);

@@ -5,7 +5,7 @@ use super::system::{INSTALLED, System};
 use crate::Failure;
 use crate::connect::ssh::printable;
 use crate::release::{Binary, does_not_run, packaged_fault};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ByteSize, ErrorCode, Fault};
 use jaco_release::Version;
 
 /// The remedy for a binary that is too old.
@@ -68,9 +68,9 @@ impl Program {
             binary.check_version(&installed.version)?;
             return Ok(installed);
         }
-        let megabytes = binary.bytes.len().div_ceil(1_000_000);
+        let size = ByteSize(binary.bytes.len() as u64);
         let part = if binary.version.is_some() { "the binary of " } else { "" };
-        say(&format!("copying {part}{} ({megabytes} MB)", binary.name));
+        say(&format!("copying {part}{} ({size})", binary.name));
         Program::copy(session, binary, &checksum)
     }
 

@@ -301,7 +301,7 @@ mod tests {
             size: 1_300_000_000,
             ..MovePlanView::default()
         };
-        assert_eq!(preview(&plan), "shop/db: 1.3 GB from a to b\n  data: 1.3 GB\n");
+        assert_eq!(preview(&plan), "shop/db: 1.2 GiB from a to b\n  data: 1.2 GiB\n");
         assert_eq!(preview(&MovePlanView { to: "a".into(), ..plan }), "shop/db is already on a\n");
     }
 

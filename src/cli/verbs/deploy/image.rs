@@ -10,7 +10,7 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{EngineImage, ImageView, PruneRequest, PushRequest};
 use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
 use jaco_model::name::repository;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ByteSize, ErrorCode, Fault};
 use std::io::{self, IsTerminal};
 
 /// send images to the cluster without a registry
@@ -182,7 +182,7 @@ fn prune(globals: &Globals, client: &Client, verb: &Prune) -> Result<(), Failure
     let action = if verb.dry_run { "Would remove" } else { "Removed" };
     let lines = removed.removed.iter().map(|digest| format!("{action} {digest}\n"));
     show(globals, &removed, || {
-        lines.chain([format!("Total: {}\n", megabytes(removed.freed_bytes))]).collect()
+        lines.chain([format!("Total: {}\n", ByteSize(removed.freed_bytes))]).collect()
     });
     Ok(())
 }
@@ -191,13 +191,9 @@ fn list(globals: &Globals, rows: &[ImageView]) {
     let table = Table::of(rows)
         .column("REFERENCE", |image| &image.reference)
         .column("DIGEST", |image| short_id(globals, image.digest.trim_start_matches("sha256:")))
-        .column("SIZE", |image| megabytes(image.size_bytes))
+        .column("SIZE", |image| ByteSize(image.size_bytes))
         .column("NODES", |image| image.nodes.join(","))
         .column("USED_BY", |image| image.used_by.join(","))
         .whole("REFERENCE");
     show(globals, &rows, || table.fit(globals.width()));
-}
-
-fn megabytes(bytes: u64) -> String {
-    format!("{:.1} MB", bytes as f64 / 1e6)
 }

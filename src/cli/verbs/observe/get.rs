@@ -8,7 +8,7 @@ mod route;
 use super::ps::{row_name, state_cell};
 use crate::connect::client::Client;
 use crate::output::standbys;
-use crate::output::{Table, key_values, short_image, short_time, show, state};
+use crate::output::{Table, data_age, key_values, short_image, short_time, show, state};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::CopyRole;
@@ -159,11 +159,11 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             }
             // A daemon of 0.9.0 sends only the lower bound.
             None if volume.former_standby && globals.width().is_some() => {
-                Some(format!("{} or later", short_time(globals, volume.data_as_of.as_ref()?)))
+                Some(format!("{} or later", data_age(globals, volume.data_as_of.as_ref()?)))
             }
-            Some(_) | None => Some(short_time(globals, volume.data_as_of.as_ref()?)),
+            Some(_) | None => Some(data_age(globals, volume.data_as_of.as_ref()?)),
         })
-        .optional("LAST_BACKUP", |volume| Some(short_time(globals, volume.last_backup.as_ref()?)))
+        .optional("LAST_BACKUP", |volume| Some(data_age(globals, volume.last_backup.as_ref()?)))
         .optional("NOTE", |volume| {
             if let Some(time) = &volume.expires_at {
                 return Some(format!("anonymous, expires {}", short_time(globals, time)));
@@ -190,7 +190,7 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
                 return Some("replaced, no commit lost".to_owned());
             }
             if volume.data_until.is_some() {
-                let earliest = short_time(globals, volume.data_as_of.as_ref()?);
+                let earliest = data_age(globals, volume.data_as_of.as_ref()?);
                 return Some(format!("former standby, {earliest} or later"));
             }
             if volume.former_standby {

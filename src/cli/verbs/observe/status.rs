@@ -4,7 +4,8 @@ use super::ps::{row_name, state_cell};
 use crate::connect::client::Client;
 use crate::connect::stream::read_items;
 use crate::output::{
-    Table, notice, one_line, paragraphs, print, screen, short_id, short_time, show, state, yaml,
+    Table, data_age, notice, one_line, paragraphs, print, screen, short_id, short_time, show,
+    state, yaml,
 };
 use crate::wait::{self, failed_revision};
 use crate::{Format, Globals, Outcome, project};
@@ -221,7 +222,7 @@ fn backups(globals: &Globals, rows: &[BackupRow]) -> String {
     let table = Table::of(rows)
         .column("HOST", |backup| &backup.host)
         .column("SCHEDULE", |backup| &backup.schedule)
-        .optional("LAST_SUCCESS", |backup| Some(short_time(globals, backup.last_success.as_ref()?)))
+        .optional("LAST_SUCCESS", |backup| Some(data_age(globals, backup.last_success.as_ref()?)))
         .optional("ERROR", |backup| backup.error.as_ref());
     // Scripts may look for the short title.
     let title = if globals.width().is_some() { "Backups of the cluster" } else { "Backups" };

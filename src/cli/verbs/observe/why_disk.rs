@@ -10,9 +10,9 @@ use jaco_model::ByteSize;
 
 /// Further and smaller items are summed up in one line.
 const ITEMS_MAX: usize = 15;
-const BYTES_MIN: u64 = 1_000_000;
+const BYTES_MIN: u64 = 1 << 20;
 /// The width of a size, with the sign of a lower bound.
-const SIZE_WIDTH: usize = 8;
+const SIZE_WIDTH: usize = 9;
 
 pub(crate) fn run(globals: &Globals, client: &Client, node: &str) -> Outcome {
     let view = client.call(GetDisk { name: node.to_owned() });
@@ -134,16 +134,16 @@ mod tests {
             not_measured: vec!["directory /mnt: it hangs".to_owned()],
             partial: true,
         };
-        let expected = "/ on n1: 92 % full, 850 MB of 10 GB free
-  970 MB  container old
-          its purpose
-          $ docker rm old  # on n1
-          Caution: this deletes its files.
-> 4.0 kB  directory /srv/a b
-          It is larger: the count did not end.
-          its purpose
-  9.0 kB  1 smaller item, which `-o json` lists
-  8.0 GB  unexplained: all that is not of your deployments
+        let expected = "/ on n1: 92 % full, 811 MiB of 9.3 GiB free
+  925 MiB  container old
+           its purpose
+           $ docker rm old  # on n1
+           Caution: this deletes its files.
+> 3.9 KiB  directory /srv/a b
+           It is larger: the count did not end.
+           its purpose
+  8.8 KiB  1 smaller item, which `-o json` lists
+  7.5 GiB  unexplained: all that is not of your deployments
 
 Not measured:
   directory /mnt: it hangs

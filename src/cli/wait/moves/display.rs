@@ -181,7 +181,7 @@ fn bar(progress: MoveProgressView) -> String {
     progress_bar(progress.done_bytes, progress.total_bytes)
 }
 
-/// Formats a pass, such as `585 MB of 1.3 GB, 112 MB/s, 7s left`. Files may grow during a pass.
+/// Formats a pass, such as `585 MB of 1.2 GiB, 107 MiB/s, 7s left`. Files may grow during a pass.
 pub(super) fn amounts(progress: MoveProgressView) -> String {
     let MoveProgressView { pass, done_bytes, total_bytes, bytes_per_second } = progress;
     let total_bytes = total_bytes.max(done_bytes);
@@ -238,12 +238,12 @@ mod tests {
         assert_eq!(
             copying().on_terminal(),
             "  shop/db: copying the data to node-3\n  \
-             [==========          ] 650 MB of 1.3 GB, 112 MB/s, 6s left\n"
+             [==========          ] 620 MiB of 1.2 GiB, 107 MiB/s, 6s left\n"
         );
         let waiting = MoveView { waiting_for: Some("the rollout of db".into()), ..close() };
         assert_eq!(
             report(OperationPhase::Filling, waiting).on_terminal(),
-            "shop/db: 1.3 GB to node-3, about 6s of downtime\n  \
+            "shop/db: 1.2 GiB to node-3, about 6s of downtime\n  \
              shop/db: waiting for the rollout of db\n"
         );
     }
@@ -270,9 +270,9 @@ mod tests {
         assert_eq!(amounts(unchanged), "nothing to send so far, pass 3");
         let grown = MoveProgressView { pass: 2, done_bytes: 2_000_000_000, ..HALF };
         assert_eq!(bar(grown), "[====================]");
-        assert_eq!(amounts(grown), "2.0 GB of 2.0 GB, 112 MB/s, 1s left, pass 2");
+        assert_eq!(amounts(grown), "1.9 GiB of 1.9 GiB, 107 MiB/s, 1s left, pass 2");
         let crawling = MoveProgressView { total_bytes: u64::MAX, bytes_per_second: 1, ..HALF };
-        assert!(amounts(crawling).starts_with("650 MB of 18 EB, 1 B/s, "));
+        assert!(amounts(crawling).starts_with("620 MiB of 16 EiB, 1 B/s, "));
     }
 
     #[test]
@@ -281,7 +281,7 @@ mod tests {
         let mut pipe = Pipe::new(start);
         let polls = (0..3_600).map(|second| start + Duration::from_secs(second));
         let lines = Vec::from_iter(polls.flat_map(|now| pipe.new_lines(copying(), now)));
-        assert_eq!(lines[1], "  650 MB of 1.3 GB, 112 MB/s, 6s left");
+        assert_eq!(lines[1], "  620 MiB of 1.2 GiB, 107 MiB/s, 6s left");
         assert_eq!(lines.len(), 16, "{lines:#?}");
     }
 
@@ -291,7 +291,7 @@ mod tests {
         let mut pipe = Pipe::new(now);
         assert_eq!(
             pipe.new_lines(report(OperationPhase::Switched, close()), now),
-            ["shop/db: 1.3 GB to node-3, about 6s of downtime", "  shop/db: switched to node-3"]
+            ["shop/db: 1.2 GiB to node-3, about 6s of downtime", "  shop/db: switched to node-3"]
         );
         assert!(pipe.new_lines(report(OperationPhase::Succeeded, close()), now).is_empty());
     }

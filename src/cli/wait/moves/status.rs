@@ -58,7 +58,7 @@ mod tests {
             section(&[DeploymentRow { moves, ..DeploymentRow::default() }]),
             "
 Moves:
-shop/db from a to b: copying the data to b; 650 MB of 1.3 GB, 112 MB/s, 6s left
+shop/db from a to b: copying the data to b; 620 MiB of 1.2 GiB, 107 MiB/s, 6s left
 shop/cache from a to b: waiting for an earlier move from a
 shop/files from a to b: failed: b is full (make room)
 "

@@ -86,12 +86,7 @@ impl fmt::Display for PullProgress {
         if self.layers_total > 0 {
             write!(f, "{}/{} layers, ", self.layers_done, self.layers_total)?;
         }
-        write!(
-            f,
-            "{}/{} MB",
-            self.bytes_done / 1_000_000,
-            self.bytes_total.max(self.bytes_done) / 1_000_000
-        )
+        write!(f, "{}/{} MiB", self.bytes_done >> 20, self.bytes_total.max(self.bytes_done) >> 20)
     }
 }
 

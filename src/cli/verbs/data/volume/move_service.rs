@@ -291,7 +291,7 @@ mod tests {
         };
         assert_eq!(
             question(&plan, &MoveRequest::default()),
-            "Move shop/db with 48 MB of data from a to b? After the copying, this stops db and \
+            "Move shop/db with 46 MiB of data from a to b? After the copying, this stops db and \
              exporter for up to 1m. The old copy stays on a."
         );
     }

@@ -206,7 +206,7 @@ fn the_question_has_the_downtime_and_the_upgrade_leaves_no_data_behind() {
     let question = site.apply(NEW, Options { accept_switch: false, ..accepted() }).unwrap_err();
     assert!(question.asks_to_accept_switch() && question.message.ends_with("a fresh archive"));
     assert!(
-        question.message.starts_with("shop/db stops for about 1m40s while 1.0 GB"),
+        question.message.starts_with("shop/db stops for about 1m40s while 954 MiB"),
         "{question}"
     );
 

@@ -120,8 +120,8 @@ async fn the_room_of_all_groups_counts_together_and_the_largest_chooses_first() 
 
     server.call(CordonNode { name: "b".into() }).await.unwrap();
     let refusal = server.call(drain(with_data())).await.unwrap_err();
-    let lacking = "shop/db cannot move to c: beside the other data that moves there, 1.0 GB of room \
-                   is lacking for its 1.0 GB";
+    let lacking = "shop/db cannot move to c: beside the other data that moves there, 954 MiB of room \
+                   is lacking for its 954 MiB";
     assert_eq!(refusal.detail("nodes").unwrap().lines().last(), Some(lacking));
 }
 
@@ -168,7 +168,7 @@ async fn a_drain_or_removal_without_the_data_names_it_with_its_sizes() {
     for request in [drain(DrainNodeRequest::default()).encode(), preview.encode(), removal.encode()]
     {
         let refusal = server.send(request).await.unwrap_err();
-        assert_eq!(refusal.detail("data"), Some("shop/db (1.0 GB)\nshop/files (size unknown)"));
+        assert_eq!(refusal.detail("data"), Some("shop/db (954 MiB)\nshop/files (size unknown)"));
         assert!(refusal.detail("hint").unwrap().contains("jaco node drain a --with-data"));
     }
 }
