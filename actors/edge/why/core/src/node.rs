@@ -20,6 +20,7 @@ pub(crate) const BACKUP_GRACE: Millis = Millis::secs(2 * 3_600);
 const MONTH: Millis = Millis::secs(31 * 86_400);
 
 const PROXY_FAILING: &str = "proxy_failing";
+const WITNESS_MISSING: &str = "witness_missing";
 /// Many images are this large.
 const CONTENT_ROOM_LOW: u64 = 1_000_000_000;
 
@@ -86,6 +87,13 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     // Raft stops when it cannot write, and would hide that cause with its remedy.
     let has_bad_disk = node.has_defect(Defect::DiskFailing);
     cx.children_links(&mut chain, |child| !(has_bad_disk && child == "raft"));
+    if node.has_condition(WITNESS_MISSING) {
+        let detail = "if the two nodes lose contact, this one cannot tell which of them is cut off; \
+                      add a third node, or set `witness: [HOST:PORT]` in jacod.yaml";
+        chain.add("witness", "state", Ok(detail.to_owned()));
+        chain.warn_if(true);
+        return chain.end(format!("{host} works, but reaches no witness"));
+    }
     chain.end(format!("{host} is healthy"))
 }
 
@@ -218,7 +226,7 @@ pub(crate) fn faulty_conditions(node: &Node) -> Vec<&String> {
     let is_fault = |word: &&String| {
         !matches!(
             word.as_str(),
-            "port_in_use" | Node::DISK_PRESSURE | PROXY_FAILING | "witness_missing"
+            "port_in_use" | Node::DISK_PRESSURE | PROXY_FAILING | WITNESS_MISSING
         )
     };
     node.facts.conditions.iter().filter(is_fault).collect()
