@@ -151,6 +151,18 @@ pub struct BackupsQuery {
     pub target: Option<String>,
 }
 
+/// Selects the data of a deployed service, and a time to which it might be restored.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecoveryPointsQuery {
+    /// A service, or `@project` for all data of a project's group.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    pub replica: Option<String>,
+    /// In milliseconds since the Unix epoch.
+    pub at: Option<u64>,
+}
+
 /// Selects a backup of a data group, and its form.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

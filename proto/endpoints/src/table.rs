@@ -321,6 +321,10 @@ endpoints! {
     /// Lists the backups of a data group in a target. The deployment need not exist.
     ListVolumeBackups { path: name, query: BackupsQuery } -> Json<VolumeBackupsView>
         = get("/v1/deployments/{name}/backups", Documents).slow(), on Deployment(name);
+    /// Lists the times to which a service's data can be restored, and says what a restore to one
+    /// time would bring back.
+    GetRecoveryPoints { path: name, query: RecoveryPointsQuery } -> Json<RecoveryPointsView>
+        = get("/v1/deployments/{name}/recovery-points", Read).slow(), on Deployment(name);
     /// Reads all data of a group's backups, and lists them with the damage found.
     CheckVolumeBackups { path: name, body: BackupsQuery } -> Json<VolumeBackupsView>
         = post("/v1/deployments/{name}/backups/check", Operate).slow(), on Deployment(name);

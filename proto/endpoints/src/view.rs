@@ -31,6 +31,7 @@ mod overview;
 mod problem_row;
 mod proxy;
 mod recovery;
+mod recovery_points;
 mod rekey;
 mod replica;
 mod resource;
@@ -86,6 +87,7 @@ pub use recovery::{
     BackupImages, BackupRequest, BackupRow, BackupView, ResumedView, UploadBackupRequest,
     UploadedBackupView,
 };
+pub use recovery_points::{RecoveryPointView, RecoveryPointsView};
 pub use rekey::{
     RekeyMember, RekeyPlanView, RekeyProgress, RekeyRemoval, RekeyRequest, RekeyStep, RekeyView,
 };

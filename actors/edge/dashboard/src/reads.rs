@@ -16,6 +16,8 @@ const READS: &[Route] = &[
     api::GetStats::ROUTE,
     api::GetUsage::ROUTE,
     api::ListAddresses::ROUTE,
+    api::ListDataGroups::ROUTE,
+    api::GetRecoveryPoints::ROUTE,
     api::Why::ROUTE,
     api::ListEvents::ROUTE,
     api::StreamLogs::ROUTE,

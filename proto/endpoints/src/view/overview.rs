@@ -62,6 +62,9 @@ pub struct OverviewGroup {
     /// The target of its backups; omitted if the manifest asks for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
+    /// The node whose directory is that target, so that the backups may be lost with the hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_node: Option<String>,
     /// The time of the newest backup that this cluster has made. RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<String>,
@@ -88,6 +91,9 @@ pub struct OverviewService {
     pub name: String,
     pub image: String,
     pub mode: ServiceMode,
+    /// The memory limit of each replica; omitted without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_limit_bytes: Option<u64>,
     /// In the order of their slots. During a rollout a slot can have two instances.
     pub replicas: Vec<OverviewReplica>,
 }

@@ -40,8 +40,9 @@ pub use listing::Listing;
 pub use listings::{Listings, earlier_keys, replica_of, selection_of};
 pub use restore::{check_access, image_warnings, in_start_order, omissions};
 pub use saved_service::SavedService;
-pub(crate) use targets::node_of_target;
-pub use targets::{find_target, lost_target_warnings, read_only_warning, same_node_warning};
+pub use targets::{
+    find_target, lost_target_warnings, node_of_target, read_only_warning, same_node_warning,
+};
 pub(crate) use targets::{left_repositories, target_warnings};
 pub use times::{At, Selected};
 

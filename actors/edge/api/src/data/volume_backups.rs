@@ -5,6 +5,7 @@
 //! | `targets` | the places that hold backups |
 //! | `groups` | the data group that a request names |
 //! | `source` | the repository that a request reads |
+//! | `recovery_points` | the times to which a restore can go |
 //! | `restore` | the plan and the start of a restore |
 //! | `promote` | the plan and the start of a promotion |
 //! | `switch` | the consequences of both, for their plans |
@@ -16,6 +17,7 @@ pub(crate) mod gaps;
 pub(crate) mod groups;
 pub(crate) mod operations;
 mod promote;
+mod recovery_points;
 mod restore;
 pub(crate) mod source;
 mod switch;

@@ -1,7 +1,7 @@
 //! Admits sessions with containers: chooses the instance, checks the right, and records the caller.
 
 mod attach;
-mod backup;
+pub(crate) mod backup;
 mod choice;
 mod kept_copy;
 mod privilege;

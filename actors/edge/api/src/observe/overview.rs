@@ -17,13 +17,14 @@ use crate::server::stream::{POLL_EVERY, Watched, line};
 use crate::server::target::Target;
 use actix_web::web::Bytes;
 use futures_util::{StreamExt, stream};
-use jaco_api_core::backups::is_scratch_space;
+use jaco_api_core::backups::{is_scratch_space, node_of_target};
 use jaco_endpoints::GetOverview;
 use jaco_endpoints::view::{
     NodeCondition, OperationKind, OverviewBackup, OverviewDeployment, OverviewGroup, OverviewNode,
     OverviewReplica, OverviewService, OverviewView, ServiceMode,
 };
 use jaco_model::entity::{ClusterMeta, Deployment, PartKind};
+use jaco_model::spec::ServiceSpec;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::{DataGroup, State};
 use jaco_why::PortReport;
@@ -203,6 +204,7 @@ fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> Ove
         name: spec.name.to_string(),
         image: spec.container.image.clone(),
         mode: ServiceMode::from(spec),
+        memory_limit_bytes: memory_limit(spec),
         replicas: Vec::new(),
     }));
     for row in replicas::rows(state, Some(&Target::Deployment(deployment.name.clone())), false) {
@@ -213,6 +215,7 @@ fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> Ove
                 name: row.service,
                 image: row.image,
                 mode: ServiceMode::Replicated,
+                memory_limit_bytes: None,
                 replicas: Vec::new(),
             };
             services.insert(at, removed);
@@ -237,6 +240,12 @@ fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> Ove
     OverviewDeployment { status: deployment_row(state, deployment, ports), services, data, follows }
 }
 
+fn memory_limit(service: &ServiceSpec) -> Option<u64> {
+    let bytes = u64::try_from(service.container.resources.memory?).ok()?;
+    // To Docker, 0 means no limit.
+    if bytes == 0 { None } else { Some(bytes) }
+}
+
 fn group(state: &State, group: &DataGroup) -> OverviewGroup {
     let last = state.data_groups.get(&group.key).and_then(|record| record.newest_backup());
     let operation = state.open_operation(&group.key);
@@ -244,10 +253,12 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
         PartKind::Volume(key) => key.clone(),
         PartKind::Anonymous | PartKind::Directory => part.target.clone(),
     });
+    let target = group.backup.as_ref().map(|backup| backup.to.as_str());
     OverviewGroup {
         name: group.key.to_string(),
         parts: parts.collect(),
-        target: group.backup.as_ref().map(|backup| backup.to.clone()),
+        target: target.map(str::to_owned),
+        target_node: target.and_then(|target| node_of_target(state, target)).map(str::to_owned),
         last_backup: last.map(|backup| backup.time.to_string()),
         last_size: last.map(|backup| backup.size),
         next_backup: jaco_reports::next_backup(state, group).map(|time| time.to_string()),

@@ -98,7 +98,7 @@ pub fn read_only_warning(name: &str) -> Warning {
 }
 
 /// Returns the name of the node that has a `dir://` target.
-pub(crate) fn node_of_target<'a>(state: &'a State, target: &str) -> Option<&'a str> {
+pub fn node_of_target<'a>(state: &'a State, target: &str) -> Option<&'a str> {
     let (host, _) =
         state.backup_targets.get(target)?.url.strip_prefix("dir://")?.split_once('/')?;
     Some(host)

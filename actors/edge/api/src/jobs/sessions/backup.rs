@@ -188,7 +188,7 @@ fn choose_node<'a>(
 }
 
 /// Returns the service's mounts whose files these parts have. All others are left out.
-fn mounts_of(
+pub(crate) fn mounts_of(
     spec: &DeploymentSpec,
     service: &ServiceSpec,
     slot: &Slot,

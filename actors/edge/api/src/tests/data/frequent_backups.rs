@@ -142,6 +142,56 @@ async fn a_time_in_a_history_is_replayed_to_its_second_unless_another_backup_is_
     assert_eq!(planned(None, end + MINUTE + 1_000).await, ("cc04".to_owned(), None, true));
 }
 
+async fn recovery_points(server: &Server, at: Option<u64>) -> RecoveryPointsView {
+    let query = RecoveryPointsQuery { service: "db".into(), replica: None, at };
+    server.call(GetRecoveryPoints { name: "shop".into(), query }).await.unwrap()
+}
+
+#[actix_web::test]
+async fn the_recovery_point_of_a_time_is_that_of_a_restore() {
+    let (server, now) = busy_shop().await;
+    add_history(&server, ["cc02", "cc03"]);
+    let ages = [100_000_000, 400, 300, 250, 200, 100, 10, 9, 1];
+    let times = ages.map(|age| now.saturating_sub(age * MINUTE));
+    let mut outcomes = Vec::new();
+    for time in times.into_iter().chain([now + 60 * MINUTE]) {
+        let chosen = recovery_points(&server, Some(time)).await.chosen.unwrap();
+        match plan(&server, at(time)).await {
+            Ok(plan) => {
+                assert_eq!(chosen.backup, Some(plan.backup.time));
+                assert_eq!(chosen.commits_until, plan.commits_until);
+                assert_eq!(chosen.paths, ["/data"]);
+                assert!(chosen.warnings.iter().all(|warning| plan.warnings.contains(warning)));
+            }
+            Err(refusal) => assert_eq!(chosen.refusal.as_ref().unwrap().message, refusal.message),
+        }
+        outcomes.push(match chosen {
+            RecoveryPointView { refusal: Some(_), .. } => "refused",
+            RecoveryPointView { commits_until: Some(_), .. } => "replay",
+            RecoveryPointView { warnings, .. } if warnings.is_empty() => "backup",
+            _ => "gap",
+        });
+    }
+    assert_eq!(
+        outcomes.join(" "),
+        "refused gap backup gap backup replay backup backup gap refused"
+    );
+}
+
+#[actix_web::test]
+async fn each_listed_recovery_point_gets_the_data_of_its_own_time() {
+    let (server, _) = busy_shop().await;
+    let damaged = Notes { is_damaged: true, ..Notes::default() };
+    server.daemon.backup_notes.lock().unwrap().insert(backup("aa11", 0).id, damaged);
+    let view = recovery_points(&server, None).await;
+    assert_eq!((view.backups.len(), view.ranges.len(), view.warnings.len()), (2, 2, 1));
+    let ends = view.ranges.into_iter().flat_map(|range| [range.from, range.to]);
+    for time in view.backups.into_iter().chain(ends) {
+        let at = WallMs::parse_rfc3339(&time).unwrap().0;
+        assert_eq!(recovery_points(&server, Some(at)).await.chosen.unwrap().backup, Some(time));
+    }
+}
+
 /// Reports that `newest` has all writes up to `saved_until`.
 fn report(server: &Server, newest: Backup, saved_until: u64, failure: Option<LastingFault>) {
     let until = WallMs(saved_until);
@@ -175,6 +225,8 @@ async fn a_second_after_the_newest_backup_waits_for_the_next_one_if_that_can_com
     let refusal = planned(now - 20_000, None).await.unwrap_err();
     assert!(refusal.lasts_until_next_backup() && refusal.retry_after_seconds().is_some());
     assert!(refusal.detail("hint").unwrap().starts_with("--at cc040000"), "{refusal:?}");
+    let chosen = recovery_points(&server, Some(time)).await.chosen.unwrap();
+    assert!(chosen.awaits_next_backup && chosen.refusal.is_none(), "{chosen:?}");
     let named = RestoreRequest { backup: Some("cc04".into()), ..Default::default() };
     plan(&server, named).await.unwrap();
 

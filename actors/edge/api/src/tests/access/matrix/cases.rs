@@ -136,6 +136,7 @@ pub(super) const CASES: &[Case] = &[
     ("RemoveConfig", Deploy, "key", "deployment=$", ""),
     ("BackUpVolumes", Deploy, "$", "", GROUP),
     ("ListVolumeBackups", Deploy, "$", "service=web", ""),
+    ("GetRecoveryPoints", Observe, "$", "service=web&at=1000", ""),
     ("CheckVolumeBackups", Deploy, "$", "", GROUP),
     ("ExportVolumeBackup", Deploy, "$", "service=web&target=offsite", ""),
     ("CancelVolumeBackup", Deploy, "$", "", GROUP),
