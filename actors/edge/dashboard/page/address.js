@@ -21,13 +21,13 @@ export function filter(name) {
 }
 
 /**
- * Returns a filter that is a time: Unix milliseconds, or a date and time in the browser's zone.
+ * Returns a filter that is a time. It is in Unix milliseconds, so that a link means the same in each
+ * time zone.
  * @param {string} name
  */
 export function time(name) {
   const text = filter(name);
-  const ms = new Date(/^\d+$/.test(text) ? Number(text) : text).getTime();
-  return Number.isNaN(ms) ? undefined : Math.max(ms, 0);
+  return /^\d{1,14}$/.test(text) ? Number(text) : undefined;
 }
 
 /**
@@ -65,6 +65,8 @@ export const to = {
   deployment: (name, service) => withQuery(`#/deployments/${segment(name)}`, { service }),
   /** @type {(name: string) => string} */
   history: (name) => `#/deployments/${segment(name)}/history`,
+  /** @type {(name: string, data?: string) => string} */
+  backups: (name, data) => withQuery(`#/deployments/${segment(name)}/backups`, { data }),
   /** @type {(id: string) => string} */
   replica: (id) => `#/replicas/${segment(id)}`,
   /** @type {(name: string) => string} */

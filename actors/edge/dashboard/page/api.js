@@ -95,10 +95,11 @@ async function send(path, signal, body) {
 /**
  * @param {string} path
  * @param {AbortSignal} signal
+ * @param {number} [timeoutMs]
  * @returns {Promise<unknown>}
  */
-export async function get(path, signal) {
-  const limited = AbortSignal.any([signal, AbortSignal.timeout(REQUEST_TIMEOUT_MS)]);
+export async function get(path, signal, timeoutMs = REQUEST_TIMEOUT_MS) {
+  const limited = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
   return (await send(path, limited)).json();
 }
 

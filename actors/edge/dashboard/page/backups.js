@@ -1,40 +1,66 @@
 // The data groups of a deployment, each with its last backup, and the backup of the cluster.
 
 /** @import { OverviewGroup, OverviewView } from "jaco-api" */
+import { to } from "./address.js";
 import { h } from "./dom.js";
-import { bytes, duration } from "./format.js";
-import { ago, badge, facts, note, prose, section } from "./parts.js";
+import { bytes, duration, relative } from "./format.js";
+import { ago, backupTime, badge, exactly, facts, link, note, prose, section } from "./parts.js";
+import { groupArgument } from "./standbys.js";
 import { table } from "./table.js";
 
 /** @param {OverviewGroup[]} groups */
 export function backups(groups) {
   if (groups.length === 0) return null;
-  const hasFrequent = groups.some((it) => it.frequent);
   const list = table(groups, (it) => it.name, {
-    Data: (it) => [it.name, note(it.parts.join(", "))],
-    "Last backup": lastBackup,
-    ...(hasFrequent ? { "Can go back": range } : {}),
-    "Next backup": (it) => ago(it.next_backup),
-    Target: (it) => it.target,
-    "In progress": (it) => it.phase && [badge(it.phase, "busy"), note(it.operation)],
+    Data: ({ name, parts, last_size }) => [
+      groupArgument(name),
+      note(parts.join(", "), last_size ? ` · ${bytes(last_size)}` : null),
+    ],
+    "Saved until": savedUntil,
+    "Way back": wayBack,
+    "Next backup": nextBackup,
+    Target: targetOf,
   });
   return section("Backups", list);
 }
 
-/** @param {OverviewGroup} group */
-function lastBackup({ target, last_backup, last_size }) {
-  const last = last_backup && [ago(last_backup), note(bytes(last_size ?? 0))];
-  if (target) return last || "none yet";
-  return [last, badge("not backed up", "warn"), note(prose("Add `x-jaco: {backup: {to: NAME}}`."))];
+/**
+ * A frequent backup that finds no change stores nothing, so the last stored one may be older.
+ * @param {OverviewGroup} group
+ */
+function savedUntil({ target, frequent, last_backup }) {
+  const times = [frequent?.saved_until, last_backup].filter((it) => typeof it === "string");
+  const latest = times.sort().at(-1);
+  return latest ? backupTime(latest) : target && "no backup yet";
 }
 
 /** @param {OverviewGroup} group */
-function range({ frequent }) {
-  if (!frequent) return null;
-  const { oldest, saved_until, obstacle, every_ms, stretched_to_ms } = frequent;
-  const times = oldest ? ["from ", ago(oldest), " to ", ago(saved_until)] : "none yet";
-  if (obstacle) return [times, badge("interrupted", "warn"), note(prose(obstacle.message))];
-  return [times, note(`every ${duration(stretched_to_ms ?? every_ms)}`)];
+function wayBack({ name, target, frequent }) {
+  if (!target) {
+    return [badge("not backed up", "warn"), note(prose("Add `x-jaco: {backup: {to: NAME}}`."))];
+  }
+  const [deployment = "", data] = name.split("/");
+  return [
+    link(to.backups(deployment, data), "Choose a time"),
+    frequent?.oldest && note("from ", exactly(frequent.oldest), " on"),
+  ];
+}
+
+/** @param {OverviewGroup} group */
+function nextBackup({ frequent, next_backup, operation, phase }) {
+  const progress = phase && [badge(phase, "busy"), note(operation)];
+  if (!frequent) return progress || ago(next_backup);
+  const { obstacle, every_ms, stretched_to_ms } = frequent;
+  const interval = obstacle
+    ? [badge("interrupted", "warn"), note(prose(obstacle.message))]
+    : `every ${duration(stretched_to_ms ?? every_ms, Math.ceil)}`;
+  const scheduled = next_backup && note(`and a scheduled one ${relative(next_backup)}`);
+  return progress || [interval, !obstacle && scheduled];
+}
+
+/** @param {OverviewGroup} group */
+export function targetOf({ target, target_node }) {
+  return [target, target_node && note("a directory of ", link(to.node(target_node), target_node))];
 }
 
 /** @param {OverviewView} overview */
@@ -50,7 +76,9 @@ export function clusterBackup({ backup }) {
     ),
   );
   const details = facts({
-    "Last backup": ago(backup.last_backup) ?? badge("not backed up", "warn"),
+    "Last backup": backup.last_backup
+      ? backupTime(backup.last_backup)
+      : badge("not backed up", "warn"),
     Schedule: schedules.length > 0 ? schedules : "none",
   });
   return section("Cluster backup", details);

@@ -50,7 +50,7 @@ export function deploymentView(overview, name) {
     problems(own, overview),
     h("div", { class: addressList && "board" }, serviceList, addressList),
     follows(deployment.follows),
-    serviceCharts("Use", { deployment: name }, filter("service")),
+    serviceCharts("Use", overview, { deployment: name }, filter("service")),
     requests(name),
     replicaTable({ deployment: name }, overview),
     standbys(status.standbys),
@@ -98,11 +98,12 @@ function requests(deployment) {
 }
 
 /** @param {OverviewDeployment} deployment */
-export function deploymentHeading({ status }) {
+export function deploymentHeading({ status, data }) {
   const { name, running, wanted, applied_revision } = status;
   const tabs = Object.entries({
     Replicas: to.deployment(name),
     History: to.history(name),
+    ...(data && { Backups: to.backups(name) }),
     Logs: to.logs(name),
     Events: to.events(name),
     Jobs: to.jobs(name),

@@ -106,6 +106,17 @@ function update(element, { attributes, children }, before) {
 }
 
 /**
+ * Returns the text of a description.
+ * @param {Child} child
+ * @returns {string}
+ */
+export function textOf(child) {
+  if (child === false || child === null || child === undefined) return "";
+  if (typeof child !== "object") return String(child);
+  return Array.from("tag" in child ? child.children : child, textOf).join("");
+}
+
+/**
  * Has screen readers speak a sentence at their next pause.
  * @param {string} sentence
  */

@@ -1,13 +1,13 @@
 // The changes in the cluster, newest first: as they happen, or within a range of time.
 
 /** @import { EventPage, EventView, Fault, OverviewView } from "jaco-api" */
-/** @import { Child } from "./dom.js" */
 /** @import { Resource } from "./live.js" */
-import { filter, filtered, matches, time, to } from "./address.js";
+/** @import { Columns } from "./table.js" */
+import { filter, time, to } from "./address.js";
 import { lines, withQuery } from "./api.js";
 import { h } from "./dom.js";
-import { clock, localSecond, sentence, shell, words } from "./format.js";
-import { drawNow, keep, redraw, sustain } from "./live.js";
+import { clock, sentence, shell, words } from "./format.js";
+import { keep, redraw, sustain } from "./live.js";
 import { flagsOf } from "./log-selection.js";
 import {
   ago,
@@ -21,7 +21,8 @@ import {
   prose,
   section,
 } from "./parts.js";
-import { anyOf, choice, paged, search, table } from "./table.js";
+import { anyOf, choice, matching, paged, search, table } from "./table.js";
+import { timeField, timeForm } from "./time-form.js";
 
 /** As many as the cluster keeps. */
 const KEPT_EVENTS = 6000;
@@ -110,48 +111,26 @@ export function targets({ deployments }) {
   ]);
 }
 
-/** @param {Range} range */
-function rangeForm({ since, until }) {
-  /** @type {(name: string, label: string, ms: number | undefined) => Child} */
-  const field = (name, label, ms) => {
-    const input = h("input", { name, type: "datetime-local", step: 1, initial: localSecond(ms) });
-    return h("label", {}, label, input);
-  };
-  return h(
-    "form",
-    { id: "selection", "aria-label": "Range of time", onsubmit: submitRange },
-    field("since", "From", since),
-    field("until", "To", until),
-    h("button", { type: "submit" }, "Show"),
-    note(`Times are in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}`),
-  );
-}
-
-/** @param {Event} event */
-function submitRange(event) {
-  event.preventDefault();
-  const entered = new FormData(/** @type {HTMLFormElement} */ (event.target));
-  /** @param {string} name */
-  const ms = (name) => Date.parse(String(entered.get(name))) || "";
-  history.pushState({}, "", filtered({ since: ms("since"), until: ms("until") }));
-  drawNow();
-}
+/** @type {Columns<EventView>} */
+const COLUMNS = {
+  Time: (it) => h("time", { datetime: it.ts, title: it.ts }, clock(it.ts)),
+  Subject: subject,
+  Type: (it) => it.type,
+  State: (it) => badge(it.to),
+  Node: (it) => it.deployment && it.host,
+  Message: (it) => it.message !== it.to && prose(it.message),
+};
 
 /** @param {EventView[]} events */
 function eventList(events) {
-  const { rows, pager } = paged(
-    events.filter((it) => matches(it.replica, it.deployment, it.host, it.to, it.message)),
-  );
+  /** @param {EventView} event */
+  const names = ({ deployment, service, to }) => [
+    service ? `${deployment}/${service}` : deployment,
+    to,
+  ];
+  const { rows, pager } = paged(matching(events, COLUMNS, names));
   if (rows.length === 0) return empty(events.length > 0 ? "No event matches" : "No events");
-  const list = table(rows, (it) => it.id, {
-    Time: (it) => h("time", { datetime: it.ts, title: it.ts }, clock(it.ts)),
-    Subject: subject,
-    Type: (it) => it.type,
-    State: (it) => badge(it.to),
-    Node: (it) => it.deployment && it.host,
-    Message: (it) => it.message !== it.to && prose(it.message),
-  });
-  return [list, pager];
+  return [table(rows, (it) => it.id, COLUMNS), pager];
 }
 
 /** @param {OverviewView} overview */
@@ -165,11 +144,12 @@ export function eventsView(overview) {
     choice("target", "Deployment or service", anyOf("All deployments", targets(overview))),
     choice("type", "Type", anyOf("All types", TYPES)),
   ];
+  const form = timeForm("Range of time", [timeField("since", "From"), timeField("until", "To")]);
   const rangeFlags = flagsOf({ ...range, grep: undefined });
   const selectors = [type && shell`--type ${type}`, shell`${target}`].filter(Boolean);
   return [
     heading("Events", { actions: filters }),
-    h("div.panel", {}, rangeForm(range), gap, loaded(feed, eventList)),
+    h("div.panel", {}, form, gap, loaded(feed, eventList)),
     commands({
       "List them": rangeFlags.length > 0 && ["jaco events", ...rangeFlags, ...selectors].join(" "),
       "Follow them": ["jaco events -f", ...selectors].join(" "),

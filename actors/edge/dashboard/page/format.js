@@ -6,6 +6,7 @@ const TIME_UNITS = [
   ["h", 3600],
   ["min", 60],
 ];
+const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const MINUTES = new Intl.DateTimeFormat("en-GB", { timeStyle: "short" });
 const DATE = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
@@ -18,31 +19,48 @@ export function count(number, noun) {
   return `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
 }
 
-/** @param {number} number */
+/**
+ * Formats a size as the daemon and the command line do: in binary units, with at most three digits.
+ * @param {number} number
+ */
 export function bytes(number) {
-  // What would be rounded to 1024 of a unit is 1.0 of the next.
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, number * (1024 / 1023.5))) / 10));
+  let power = 0;
+  while (power < BYTE_UNITS.length - 1 && number / 1024 ** power >= 999.5) power++;
   const value = number / 1024 ** power;
-  const unit = ["B", "KiB", "MiB", "GiB", "TiB"][power] ?? "";
-  return `${value.toFixed(power > 0 && value < 10 ? 1 : 0)} ${unit}`;
+  return `${value.toFixed(power > 0 && value < 9.95 ? 1 : 0)} ${BYTE_UNITS[power]}`;
 }
 
-/** @param {number} ms */
-export function duration(ms) {
+/**
+ * Formats a length of time in the largest unit of which it has two.
+ * @param {number} ms
+ * @param {(value: number) => number} [round] `Math.ceil` for a loss or a wait, so that it never seems
+ *   smaller than it is.
+ */
+export function duration(ms, round = Math.floor) {
   const seconds = Math.abs(ms) / 1000;
   if (seconds < 1) return "< 1 s";
-  const [unit, size] = TIME_UNITS.find(([, size]) => seconds >= 1.5 * size) ?? ["s", 1];
-  return `${Math.round(seconds / size)} ${unit}`;
+  const [unit, size] = TIME_UNITS.find(([, size]) => seconds >= 2 * size) ?? ["s", 1];
+  return `${round(seconds / size)} ${unit}`;
 }
 
 /**
  * Formats the distance from now, such as `5 min ago` or `in 3 d`.
  * @param {string} time RFC 3339.
+ * @param {(value: number) => number} [round]
  */
-export function relative(time) {
+export function relative(time, round) {
   const ms = Date.parse(time) - Date.now();
   if (Math.abs(ms) < 10_000) return "just now";
-  return ms < 0 ? `${duration(ms)} ago` : `in ${duration(ms)}`;
+  return ms < 0 ? `${duration(ms, round)} ago` : `in ${duration(ms, round)}`;
+}
+
+/**
+ * Formats a local time with its year and its second.
+ * @param {string | number} time
+ */
+export function fullTime(time) {
+  const date = new Date(time);
+  return `${DATE.format(date)} ${date.getFullYear()} ${CLOCK.format(date)}`;
 }
 
 /**
@@ -112,4 +130,17 @@ export function localSecond(ms) {
   if (ms === undefined) return "";
   const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return local.toJSON()?.slice(0, "2026-01-31T12:00:00".length) ?? "";
+}
+
+/**
+ * Formats a time for a command: with the digits that the page shows, and their offset from UTC, so
+ * that it means the same on each machine.
+ * @param {number} ms
+ */
+export function withOffset(ms) {
+  const minutes = -new Date(ms).getTimezoneOffset();
+  if (minutes === 0) return `${localSecond(ms)}Z`;
+  const digits = (/** @type {number} */ number) => String(Math.floor(number)).padStart(2, "0");
+  const offset = `${digits(Math.abs(minutes) / 60)}:${digits(Math.abs(minutes) % 60)}`;
+  return `${localSecond(ms)}${minutes > 0 ? "+" : "-"}${offset}`;
 }

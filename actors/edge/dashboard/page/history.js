@@ -31,6 +31,7 @@ export function historyView(overview, name) {
   const named = (/** @type {string} */ key) => all.find((it) => `${it.revision}` === filter(key));
   const to = named("to") ?? all[0];
   const from = named("from") ?? (to && all[all.indexOf(to) + 1]);
+  const earlier = to && wayBack(all, to);
   const list = loaded(history, () => revisions(all, to));
   return [
     deploymentHeading(deployment),
@@ -44,9 +45,32 @@ export function historyView(overview, name) {
       "With the hidden values":
         from && to && shell`jaco diff ${name}@${from.revision} ${name}@${to.revision}`,
       "Compare with this directory": "jaco diff",
-      "Go back": from && !from.failure && shell`jaco rollback --to ${from.revision} ${name}`,
+      [`Go back to revision ${earlier?.revision}`]:
+        earlier && shell`jaco rollback --to ${earlier.revision} ${name}`,
     }),
   ];
+}
+
+/**
+ * Returns the revision that the user has selected, or for the current one the last that nothing
+ * speaks against.
+ * @param {RevisionView[]} all Newest first.
+ * @param {RevisionView} selected
+ */
+export function wayBack(all, selected) {
+  /** @param {RevisionView} revision */
+  const hasFailed = ({ failure, state }) =>
+    Boolean(failure) || state === "failed" || state === "rolled_back";
+  if (selected !== all[0]) return hasFailed(selected) ? undefined : selected;
+  // The way back has just been taken, and the revision before it is the one that was left.
+  if (selected.restored_from && !hasFailed(selected)) return undefined;
+  /** @param {RevisionView} it */
+  const wasUndone = (it) =>
+    all.some(
+      ({ revision, restored_from }) =>
+        restored_from && restored_from < it.revision && it.revision < revision,
+    );
+  return all.slice(1).find((it) => !hasFailed(it) && !wasUndone(it));
 }
 
 /**

@@ -2,7 +2,8 @@
 
 /** @import { OverviewView, RunView, ScheduleView } from "jaco-api" */
 /** @import { Resource } from "./live.js" */
-import { filter, matches, to } from "./address.js";
+/** @import { Columns } from "./table.js" */
+import { filter, to } from "./address.js";
 import { withQuery } from "./api.js";
 import { h } from "./dom.js";
 import { duration, shell } from "./format.js";
@@ -20,7 +21,7 @@ import {
   section,
 } from "./parts.js";
 import { problems } from "./problems.js";
-import { anyOf, choice, paged, search, table } from "./table.js";
+import { anyOf, choice, matching, paged, search, table } from "./table.js";
 
 /** @param {OverviewView} overview */
 export function jobsView(overview) {
@@ -33,7 +34,7 @@ export function jobsView(overview) {
     read(withQuery("/v1/runs", { deployment }), pace)
   );
   const names = overview.deployments.map((it) => it.status.name);
-  const first = schedules.data?.find((it) => matches(it.schedule))?.schedule;
+  const first = matching(schedules.data ?? [], SCHEDULE_COLUMNS)[0]?.schedule;
   const failing = overview.problems.filter((it) => it.kind.startsWith("job_"));
   const whose = choice("deployment", "Deployment", anyOf("All deployments", names));
   return [
@@ -49,39 +50,41 @@ export function jobsView(overview) {
   ];
 }
 
+/** @type {Columns<ScheduleView>} */
+const SCHEDULE_COLUMNS = {
+  Schedule: (it) => it.schedule,
+  "Last run": ({ last, problem }) => [
+    last ? [badge(last.state), ago(last.finished_at ?? last.created_at)] : "none yet",
+    problem && note(prose(problem.message)),
+  ],
+  "Next run": (it) => (it.paused ? badge("paused") : ago(it.next[0])),
+  Times: (it) => [h("code", {}, it.expression), ` ${it.timezone}`],
+};
+
 /** @param {ScheduleView[]} all */
 function scheduleTable(all) {
   if (all.length === 0) return empty("No schedules", "Give a service a `schedule` or `cron`.");
-  const rows = all.filter((it) => matches(it.schedule));
+  const rows = matching(all, SCHEDULE_COLUMNS);
   if (rows.length === 0) return empty("No schedule matches");
-  return table(rows, (it) => it.schedule, {
-    Schedule: (it) => it.schedule,
-    "Last run": ({ last, problem }) => [
-      last ? [badge(last.state), ago(last.finished_at ?? last.created_at)] : "none yet",
-      problem && note(prose(problem.message)),
-    ],
-    "Next run": (it) => (it.paused ? badge("paused") : ago(it.next[0])),
-    Times: (it) => [h("code", {}, it.expression), ` ${it.timezone}`],
-  });
+  return table(rows, (it) => it.schedule, SCHEDULE_COLUMNS);
 }
+
+/** @type {Columns<RunView>} */
+const RUN_COLUMNS = {
+  Run: (it) => [it.run, note(it.schedule ?? `${it.deployment}/${it.service}`)],
+  State: (it) => [badge(it.state), it.message && note(prose(it.message))],
+  Trigger: (it) => it.trigger,
+  Started: (it) => ago(it.started_at ?? it.created_at),
+  Duration: ({ started_at: start, finished_at: end, ended }) =>
+    start && (end ?? !ended) && duration((end ? Date.parse(end) : Date.now()) - Date.parse(start)),
+  Node: (it) => it.host && link(to.node(it.host), it.host),
+  Output: (it) =>
+    it.instance && h("a", { href: to.logs(it.run), "aria-label": `Log of ${it.run}` }, "Log"),
+};
 
 /** @param {RunView[]} all */
 function runTable(all) {
-  const matching = all.filter((it) => matches(it.run, it.schedule, it.state));
-  const { rows, pager } = paged(matching.reverse());
+  const { rows, pager } = paged(matching(all, RUN_COLUMNS).toReversed());
   if (rows.length === 0) return empty(all.length > 0 ? "No run matches" : "No runs yet");
-  const list = table(rows, (it) => it.run, {
-    Run: (it) => [it.run, note(it.schedule ?? `${it.deployment}/${it.service}`)],
-    State: (it) => [badge(it.state), it.message && note(prose(it.message))],
-    Trigger: (it) => it.trigger,
-    Started: (it) => ago(it.started_at ?? it.created_at),
-    Duration: ({ started_at: start, finished_at: end, ended }) =>
-      start &&
-      (end ?? !ended) &&
-      duration((end ? Date.parse(end) : Date.now()) - Date.parse(start)),
-    Node: (it) => it.host && link(to.node(it.host), it.host),
-    Output: (it) =>
-      it.instance && h("a", { href: to.logs(it.run), "aria-label": `Log of ${it.run}` }, "Log"),
-  });
-  return [list, pager];
+  return [table(rows, (it) => it.run, RUN_COLUMNS), pager];
 }

@@ -2,6 +2,7 @@
 
 /** @import { OverviewView } from "jaco-api" */
 /** @import { Tree } from "./dom.js" */
+/** @import { Selection } from "./log-selection.js" */
 /** @import { Line, Log } from "./log-stream.js" */
 import { filter, filtered } from "./address.js";
 import { announce, h } from "./dom.js";
@@ -68,7 +69,7 @@ export function logsView(overview) {
         onscroll: (/** @type {Event} */ event) => scrolled(reader, event),
       },
       all.map((line) => draw(line, pattern, line === reader.current)),
-      all.length === 0 && empty(reader.log.hasEnded ? "The log is empty" : "No lines yet"),
+      all.length === 0 && empty(noLines(selected, reader.log)),
     );
   const whole = previous ? shell`jaco logs -p ${target}` : shell`jaco logs -f ${target}`;
   return [
@@ -79,6 +80,18 @@ export function logsView(overview) {
       "Only matching lines": shell`jaco logs --grep ${needle ? `(?i)${literally(needle)}` : "PATTERN"} ${target}`,
     }),
   ];
+}
+
+/**
+ * Only a log of which all was asked for is called empty.
+ * @param {Selection} selected
+ * @param {Log} log
+ */
+function noLines({ since, until, grep }, { hasEnded }) {
+  const when = since === undefined && until === undefined ? "" : " in this time";
+  if (grep) return `No line${when} contains “${filter("text")}”`;
+  if (when) return `No lines${when}`;
+  return hasEnded ? "The log is empty" : "No lines yet";
 }
 
 /** @param {OverviewView} overview */

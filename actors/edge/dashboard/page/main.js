@@ -11,6 +11,7 @@ import { deploymentView } from "./deployment.js";
 import { diskView } from "./disk/view.js";
 import { announce, h, patch } from "./dom.js";
 import { eventsView } from "./events.js";
+import { keepFocus } from "./focus.js";
 import { clock } from "./format.js";
 import { historyView } from "./history.js";
 import { jobsView } from "./jobs.js";
@@ -21,6 +22,7 @@ import { nodesView, nodeView } from "./nodes.js";
 import { overviewView } from "./overview.js";
 import { commandLine, glyph, heading, link, loaded, prose } from "./parts.js";
 import { worstTone } from "./problems.js";
+import { recoveryView } from "./recovery/view.js";
 import { replicaView } from "./replicas.js";
 import { routesView, routeView } from "./routes.js";
 
@@ -31,6 +33,7 @@ const VIEWS = [
   [/^\/$/, "overview", "Overview", overviewView],
   [/^\/deployments\/([^/]+)$/, "deployment", "Overview", deploymentView],
   [/^\/deployments\/([^/]+)\/history$/, "history", "Overview", historyView],
+  [/^\/deployments\/([^/]+)\/backups$/, "backups", "Overview", recoveryView],
   [/^\/replicas\/([^/]+)$/, "replica", "Overview", replicaView],
   [/^\/nodes$/, "nodes", "Nodes", nodesView],
   [/^\/nodes\/([^/]+)$/, "node", "Nodes", nodeView],
@@ -42,6 +45,8 @@ const VIEWS = [
   [/^\/logs$/, "logs", "Logs", logsView],
 ];
 const TABS = [...new Set(VIEWS.map(([, , tab]) => tab))];
+/** @type {Record<string, string | undefined>} The words before the subject, by the name of a view. */
+const TITLES = { history: "History of ", backups: "Backups of " };
 /** Texts such as "5 min ago" are renewed this often. */
 const TICK_MS = 10_000;
 
@@ -51,13 +56,7 @@ let refusal;
 let shownPath = path();
 
 function draw() {
-  const focused = document.activeElement;
-  patch(app, refusal ? loggedOut(refusal) : loggedIn());
-  // An element loses the focus when it moves among its siblings or is replaced.
-  if (focused instanceof HTMLElement && document.activeElement === document.body) {
-    if (focused.matches("h1")) focusHeading();
-    else focused.focus({ preventScroll: true });
-  }
+  keepFocus(app, () => patch(app, refusal ? loggedOut(refusal) : loggedIn()));
   app.querySelector("main")?.setAttribute("aria-busy", String(!!app.querySelector(".loading")));
 }
 
@@ -78,7 +77,7 @@ function loggedIn() {
   const { name, tab, subject, view } = route();
   const { problems = [], cluster: clusterName = "JACO" } = cluster.data ?? {};
   const alarm = problems.length > 0 ? `(${problems.length}) ` : "";
-  const what = name === "history" ? `History of ${subject}` : subject || tab || "Not found";
+  const what = `${TITLES[name] ?? ""}${subject || tab || "Not found"}`;
   document.title = `${alarm}${what} · ${clusterName}`;
   const stale = staleness(cluster);
   const connection = status(cluster, !!stale, visit?.login === "token");

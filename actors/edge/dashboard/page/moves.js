@@ -61,7 +61,7 @@ function figures({ pass, done_bytes, total_bytes, bytes_per_second }) {
   if (pass > 1) parts.unshift(`pass ${pass}`);
   if (bytes_per_second > 0 && done_bytes < total_bytes) {
     const leftMs = ((total_bytes - done_bytes) / bytes_per_second) * 1000;
-    parts.push(`${bytes(bytes_per_second)}/s`, `${duration(leftMs)} left`);
+    parts.push(`${bytes(bytes_per_second)}/s`, `${duration(leftMs, Math.ceil)} left`);
   }
   return parts.join(" · ");
 }

@@ -96,7 +96,7 @@ export function nodeView(overview, name) {
     movesOf(overview, name),
     nodeCharts(name),
     h("div.board", {}, diagnosis({ node: name }, overview), section("Details", details)),
-    serviceCharts("Use by service", { node: name }),
+    serviceCharts("Use by service", overview, { node: name }),
     replicaTable({ node: name }, overview),
     standbysOf(overview, name),
     commands({

@@ -4,7 +4,7 @@
 /** @import { Child } from "./dom.js" */
 /** @import { Resource } from "./live.js" */
 import { announce, h } from "./dom.js";
-import { relative, words } from "./format.js";
+import { fullTime, relative, words } from "./format.js";
 import { keep, redraw } from "./live.js";
 
 /** @typedef {"ok" | "busy" | "waiting" | "warn" | "bad" | "done" | "off"} Tone */
@@ -63,6 +63,19 @@ export function ago(time) {
 }
 
 /**
+ * The time of a backup to the second, and its age, which is rounded up.
+ * @param {string} time RFC 3339.
+ */
+export function backupTime(time) {
+  return [exactly(time), note(relative(time, Math.ceil))];
+}
+
+/** @param {string} time RFC 3339. */
+export function exactly(time) {
+  return h("time", { datetime: time }, fullTime(time));
+}
+
+/**
  * Shows a message of the daemon, in which backticks enclose commands.
  * @param {string | null | undefined} text
  */
@@ -101,7 +114,8 @@ export function heading(title, { above, beside, below, actions } = {}) {
  * @param {Child} [tools] Shown beside the title.
  */
 export function section(title, body, tools) {
-  const head = h("div.head", {}, h("h2", {}, title), tools && h("div.tools", {}, tools));
+  const name = h("h2", { tabindex: -1 }, title);
+  const head = h("div.head", {}, name, tools && h("div.tools", {}, tools));
   return h("section", { key: title }, head, h("div.panel", {}, body));
 }
 
@@ -195,7 +209,9 @@ export function command(plain) {
   const onclick = (/** @type {Event} */ event) => void copy(event);
   const name = `${state.label} ${text}`;
   const button = h("button", { type: "button", "aria-label": name, onclick }, state.label);
-  return h("div.command", {}, h("code", {}, text), button);
+  // A narrow screen would otherwise break a flag or a time at its hyphens.
+  const parts = text.split(/( +)/).map((part, index) => (index % 2 ? part : h("span", {}, part)));
+  return h("div.command", {}, h("code", {}, parts), button);
 }
 
 /**
@@ -203,8 +219,13 @@ export function command(plain) {
  * @param {Record<string, string | false | undefined>} purposes
  */
 export function commands(purposes) {
+  return h("section.commands", {}, h("h2", {}, "In a terminal"), commandList(purposes));
+}
+
+/** @param {Record<string, string | false | undefined>} purposes */
+export function commandList(purposes) {
   const items = Object.entries(purposes).map(
     ([key, text]) => text && h("li", { key }, note(key), command(text)),
   );
-  return h("section.commands", {}, h("h2", {}, "In a terminal"), h("ul", {}, items));
+  return h("ul.command-list", {}, items);
 }

@@ -2,6 +2,7 @@
 
 /** @import { CertificateView, OverviewView, RouteRow, RouteUsage, UsageView } from "jaco-api" */
 /** @import { Resource } from "./live.js" */
+/** @import { Columns } from "./table.js" */
 import { matches, to } from "./address.js";
 import { LATENCY, PERCENT } from "./charts/scales.js";
 import { h } from "./dom.js";
@@ -22,7 +23,7 @@ import {
   section,
 } from "./parts.js";
 import { problems } from "./problems.js";
-import { search, table } from "./table.js";
+import { matching, search, table } from "./table.js";
 import { LINES_MAX, readPeriod, readUsage, routeCharts } from "./usage.js";
 
 /** The owner of the dashboard's own route, which is no deployment. */
@@ -47,9 +48,9 @@ export function routesView(overview) {
   const [routed, certified] = [routes, certificates].map(
     ({ data }) => data?.find((it) => matches(it.domain))?.domain ?? "DOMAIN",
   );
-  const rows = (routes.data ?? []).filter((it) =>
-    matches(addressOf(it), it.deployment, it.service),
-  );
+  // The figures change all the time, so the filter leaves them out.
+  const fixed = { Address: addressOf, Target: target, TLS: (/** @type {RouteRow} */ it) => it.tls };
+  const rows = matching(routes.data ?? [], fixed, (it) => [`${it.deployment}/${it.service}`]);
   const list = loaded(routes, (all) => {
     if (all.length === 0) return empty("No routes", "Add `routes` to a deployment's `jaco.yaml`.");
     if (rows.length === 0) return empty("No route matches");
@@ -202,20 +203,23 @@ function figuresOf(row, view) {
   };
 }
 
+/** @type {Columns<CertificateView>} */
+const CERTIFICATE_COLUMNS = {
+  Domain: (it) => [it.domain, it.served_by && note(`served by ${it.served_by}`)],
+  State: (it) => [
+    badge(it.state),
+    [it.alarm, it.message].map((text) => text && note(prose(text))),
+    it.next_attempt_at && note("next attempt ", ago(it.next_attempt_at)),
+  ],
+  Expires: (it) => ago(it.not_after),
+  Issuer: (it) => it.issuer,
+  Source: (it) => (it.source === "auto" ? `ACME (${it.environment})` : `secret ${it.source}`),
+};
+
 /** @param {CertificateView[]} all */
 function certificateTable(all) {
   if (all.length === 0) return empty("No certificates", "A route with TLS gets one by itself.");
-  const rows = all.filter((it) => matches(it.domain, ...(it.deployments ?? [])));
+  const rows = matching(all, CERTIFICATE_COLUMNS, (it) => it.deployments ?? []);
   if (rows.length === 0) return empty("No certificate matches");
-  return table(rows, (it) => it.domain, {
-    Domain: (it) => [it.domain, it.served_by && note(`served by ${it.served_by}`)],
-    State: (it) => [
-      badge(it.state),
-      [it.alarm, it.message].map((text) => text && note(prose(text))),
-      it.next_attempt_at && note("next attempt ", ago(it.next_attempt_at)),
-    ],
-    Expires: (it) => ago(it.not_after),
-    Issuer: (it) => it.issuer,
-    Source: (it) => (it.source === "auto" ? `ACME (${it.environment})` : `secret ${it.source}`),
-  });
+  return table(rows, (it) => it.domain, CERTIFICATE_COLUMNS);
 }

@@ -3,6 +3,7 @@
 /** @import { StandbyView, SyncView } from "jaco-api" */
 /** @import { Tone } from "./parts.js" */
 import { to } from "./address.js";
+import { h } from "./dom.js";
 import { duration } from "./format.js";
 import { badge, link, note, prose, section } from "./parts.js";
 import { table } from "./table.js";
@@ -28,7 +29,9 @@ export function standbys(all = []) {
     Age: age,
     "Takes over": takeover,
   });
-  return section("Standbys", list);
+  const limit =
+    "A standby covers the loss of a node. It copies each deletion too, so only a backup undoes one.";
+  return section("Standbys", [list, h("p.remarks", {}, limit)]);
 }
 
 /** @param {StandbyView} standby */
@@ -56,8 +59,9 @@ function age(standby) {
   if (state === "filling") {
     return typeof filled_percent === "number" ? `${filled_percent} % copied` : null;
   }
-  const files = typeof age_ms === "number" ? duration(age_ms) : "unknown";
-  const log = typeof log_age_ms === "number" && `The database is ${duration(log_age_ms)} old.`;
+  const files = typeof age_ms === "number" ? duration(age_ms, Math.ceil) : "unknown";
+  const log =
+    typeof log_age_ms === "number" && `The database is ${duration(log_age_ms, Math.ceil)} old.`;
   const ages = sync?.in_sync
     ? ["has each commit", sync.has_other_files && note(`Other files: ${files}`)]
     : [files, log && note(log)];
@@ -75,7 +79,10 @@ function takeover({ group, state, failover, auto_off, sync }) {
   if (state === "absent" || state === "filling") return "not yet";
   const isAutomatic = sync?.in_sync || (sync?.acts_as ?? failover) === "auto";
   if (isAutomatic && !auto_off) {
-    return ["by itself", sync?.takeover_ms ? note(`in about ${duration(sync.takeover_ms)}`) : null];
+    return [
+      "by itself",
+      sync?.takeover_ms ? note(`in about ${duration(sync.takeover_ms, Math.ceil)}`) : null,
+    ];
   }
   const command = prose(`with \`jaco promote ${groupArgument(group)}\``);
   return [command, auto_off && note(prose(`\`auto\` is off: ${auto_off}`))];

@@ -1,8 +1,14 @@
 // Tables, and the controls that filter them through the address.
 
 /** @import { Child } from "./dom.js" */
-import { filter, filtered, setFilter } from "./address.js";
-import { h } from "./dom.js";
+import { filter, filtered, matches, setFilter } from "./address.js";
+import { h, textOf } from "./dom.js";
+
+/**
+ * The cells of a row, by the titles of their columns.
+ * @template T
+ * @typedef {Record<string, (row: T) => Child>} Columns
+ */
 
 const PAGE_ROWS = 50;
 
@@ -11,7 +17,7 @@ const PAGE_ROWS = 50;
  * @template T
  * @param {T[]} rows
  * @param {(row: T) => string} keyOf
- * @param {Record<string, (row: T) => Child>} columns By title.
+ * @param {Columns<T>} columns
  */
 export function table(rows, keyOf, columns) {
   const titles = Object.keys(columns).map((title) => h("th", { scope: "col" }, title));
@@ -22,6 +28,19 @@ export function table(rows, keyOf, columns) {
     return h("tr", { key: keyOf(row), "data-key": keyOf(row) }, cells);
   });
   return h("table", {}, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, body));
+}
+
+/**
+ * Returns the rows that show the text of the filter `q`.
+ * @template T
+ * @param {T[]} rows
+ * @param {Columns<T>} columns
+ * @param {(row: T) => (string | null | undefined)[]} [names] Finds a row too, although no cell has it.
+ */
+export function matching(rows, columns, names = () => []) {
+  if (!filter("q")) return rows;
+  const cells = Object.values(columns);
+  return rows.filter((row) => matches(...cells.map((cell) => textOf(cell(row))), ...names(row)));
 }
 
 /**

@@ -1,6 +1,6 @@
 // The past use of nodes, services and routes, as sections of charts.
 
-/** @import { NodeUsage, RouteUsage, ServiceUsage, UsageView } from "jaco-api" */
+/** @import { NodeUsage, OverviewView, RouteUsage, ServiceUsage, UsageView } from "jaco-api" */
 /** @import { Chart, Line } from "./charts/chart.js" */
 /** @import { Child } from "./dom.js" */
 /** @import { Resource } from "./live.js" */
@@ -132,10 +132,11 @@ export function nodeCharts(name) {
 
 /**
  * @param {string} title
+ * @param {OverviewView} overview
  * @param {{ deployment: string } | { node: string }} owner
  * @param {string} [only] The name of one service.
  */
-export function serviceCharts(title, owner, only) {
+export function serviceCharts(title, overview, owner, only) {
   /** @param {ServiceUsage} usage */
   const label = ({ deployment, service }) => ({
     name: "deployment" in owner ? service : `${deployment}/${service}`,
@@ -144,6 +145,7 @@ export function serviceCharts(title, owner, only) {
   const cpu = (/** @type {ServiceUsage} */ usage) => usage.cpu_percent;
   const memory = (/** @type {ServiceUsage} */ usage) => usage.memory_bytes;
   const usage = readPeriod({ of: "services", ...owner });
+  const node = "node" in owner ? owner.node : undefined;
   return charts(title, usage, "service", { ...owner, service: only }, (view) => {
     const services = view.services.filter((usage) => !only || usage.service === only);
     const shown = busiest(services, [cpu, memory]);
@@ -158,11 +160,24 @@ export function serviceCharts(title, owner, only) {
         title: "Memory",
         detail: "of all replicas",
         unit: BYTES,
-        lines: linesOf(shown, label, memory),
+        lines: linesOf(shown, label, memory, (usage) => memoryLimit(overview, usage, node)),
       },
     ];
     return { list, total: services.length };
   });
+}
+
+/**
+ * Returns the sum of the present limits of a service's replicas, since its line is their sum too.
+ * @param {OverviewView} overview
+ * @param {ServiceUsage} usage
+ * @param {string} [node] Counts only the replicas there.
+ */
+function memoryLimit({ deployments }, { deployment, service }, node) {
+  const services = deployments.find(({ status }) => status.name === deployment)?.services;
+  const { memory_limit_bytes, replicas = [] } = services?.find((it) => it.name === service) ?? {};
+  const placed = replicas.filter(({ host }) => host && (!node || host === node));
+  return (memory_limit_bytes ?? 0) * new Set(placed.map(({ id }) => id)).size || undefined;
 }
 
 /**
@@ -244,12 +259,13 @@ export function busiest(subjects, measures) {
  * @param {T[]} subjects
  * @param {(subject: T) => { name: string, href: string }} label
  * @param {(subject: T) => Values} values
+ * @param {(subject: T) => number | undefined} [limit]
  * @returns {Line[]}
  */
-function linesOf(subjects, label, values) {
+function linesOf(subjects, label, values, limit) {
   return subjects.map((subject, colour) => {
     const { name, href } = label(subject);
-    return { name, href: inPeriod(href), values: values(subject), colour };
+    return { name, href: inPeriod(href), values: values(subject), colour, limit: limit?.(subject) };
   });
 }
 
@@ -275,6 +291,8 @@ function charts(title, usage, noun, owner, describe) {
       axis.partial.includes(true) && "In the shaded time, the share of some nodes is missing.",
       axis.stepMs > STEP_MS && `A point is the peak of ${duration(axis.stepMs)}.`,
       axis.stepMs > STEP_MS && noun === "route" && "Latencies are of all its requests.",
+      list.some(({ lines }) => lines.some(({ limit }) => limit)) &&
+        "A dashed line is the present memory limit of all replicas, once the use comes near it.",
       "Click a moment for its events and logs.",
     ].filter(Boolean);
     return [

@@ -12,7 +12,14 @@ import { readMarks } from "./marks.js";
 import { period } from "./period.js";
 import { outline, peak, runs, spanOf, timeTicks, topOf } from "./scales.js";
 
-/** @typedef {{ name: string, values: Values, colour: string | number, href?: string }} Line */
+/**
+ * @typedef {object} Line
+ * @property {string} name
+ * @property {Values} values
+ * @property {string | number} colour
+ * @property {string} [href]
+ * @property {number | undefined} [limit] The most that the values may reach.
+ */
 
 /**
  * `top` fixes the end of the axis, such as the size of a disk.
@@ -59,9 +66,9 @@ export function axisOf({ end, step_seconds, reporting_nodes, asked_nodes }, hasS
   };
   // A time, so that the choice stays on its values when newer ones arrive.
   const cursor = keep("cursor", () => ({ ms: Number.NaN }));
-  const pinned = pointAt(time("at") ?? Number.NaN);
   const startMs = timeOf(-1);
   // The last point of the present may end before the latest deploy.
+  const pinned = pointAt(Math.min(time("at") ?? Number.NaN, until ? Infinity : endMs));
   const isShown = (/** @type {Mark} */ mark) =>
     mark.endMs > startMs && (!until || mark.startMs <= endMs);
   return {
@@ -101,12 +108,13 @@ function nameOf({ stepMs, timeOf }, index) {
  */
 export function chart(axis, { title, detail, unit, lines: whole, top: fixedTop }) {
   const lines = whole.map((line) => ({ ...line, values: line.values.slice(-axis.points) }));
-  const top = fixedTop || topOf(peak(lines.map((line) => peak(line.values))), unit);
+  const top = fixedTop || topOf(peak(lines.map(heightOf)), unit);
   const index = axis.chosen ?? axis.points - 1;
   const when = nameOf(axis, index);
-  const textOf = (/** @type {Line} */ { values }) => {
+  const textOf = (/** @type {Line} */ { values, limit }) => {
     const value = values[index];
-    return typeof value === "number" ? unit.format(value) : undefined;
+    if (typeof value !== "number") return undefined;
+    return limit ? `${unit.format(value)} of ${unit.format(limit)}` : unit.format(value);
   };
   const spoken = lines.map((line) => `${line.name} ${textOf(line) ?? "unknown"}`).join(", ");
   const slider = {
@@ -140,6 +148,15 @@ export function chart(axis, { title, detail, unit, lines: whole, top: fixedTop }
     h("div.plot", { ...slider, ...controls(axis, index) }, plot(axis, lines, top, unit)),
     h("ul.readout", {}, entries),
   );
+}
+
+/**
+ * Returns the value up to which the axis must reach for a line. A distant limit would flatten it.
+ * @param {Line} line
+ */
+function heightOf({ values, limit = 0 }) {
+  const highest = peak(values);
+  return highest >= limit / 4 ? Math.max(highest, limit) : highest;
 }
 
 /**
@@ -217,10 +234,16 @@ function plot({ points, timeOf, ticks, marks, partial, chosen, pinned }, lines, 
     const x = Math.max(0, from - 0.5);
     return h("rect.partial", { x, width: Math.min(last, to + 0.5) - x, height: 100 });
   });
-  const paths = lines.map(({ name, values, colour }) => {
+  const paths = lines.map(({ name, values, colour, limit = Infinity }) => {
     const { line, dots } = outline(values, top);
-    const both = [h("path", { d: line }), h("path.dots", { d: dots })];
-    return h("g", { key: name, "data-line": colour }, both);
+    return h(
+      "g",
+      { key: name, "data-line": colour },
+      h("path", { d: line }),
+      h("path.dots", { d: dots }),
+      limit <= top &&
+        h("path.limit", { d: `M0 ${(100 - (100 * limit) / top).toFixed(1)}H${last}` }),
+    );
   });
   const box = { viewBox: `0 0 ${last} 100`, preserveAspectRatio: "none" };
   return h(

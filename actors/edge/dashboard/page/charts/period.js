@@ -61,30 +61,36 @@ export function moment({ pinned, stepMs, timeOf, marks }, target) {
   const marginMs = 3 * stepMs;
   const since = Math.floor((at - stepMs - marginMs) / MINUTE_MS) * MINUTE_MS;
   const until = Math.ceil((at + marginMs) / MINUTE_MS) * MINUTE_MS;
+  const near = marks.filter(({ startMs, endMs }) => startMs <= until && endMs >= since);
+  const starts = near.map(({ startMs }) => startMs).filter((ms) => ms >= since);
   const links = [
     link(withQuery("#/events", { target, since, until }), "Events"),
     link(withQuery("#/logs", { target, since, until }), "Logs"),
-    zoomLink(at - stepMs / 2),
+    zoomLink(at - stepMs / 2, starts),
     link(filtered({ at: "" }), "Close"),
   ];
   return h(
     "div.moment",
     {},
     h("p", {}, h("strong", {}, `${dayAndMinute(since)} to ${hourAndMinute(until)}`), links),
-    markList(marks.filter(({ startMs, endMs }) => startMs <= until && endMs >= since)),
+    markList(near),
   );
 }
 
 /**
- * Leads to a shorter period around a moment, unless this is the shortest.
+ * Leads to a shorter period around a moment, unless this is the shortest. The points are shorter
+ * there, so the nearest mark becomes the chosen moment, or else it would drop out of the list.
  * @param {number} ms
+ * @param {number[]} starts Of the marks that begin near the moment.
  */
-function zoomLink(ms) {
+function zoomLink(ms, starts) {
   const { minutes = 60 } = period();
   if (minutes === 60) return null;
   const shorter = minutes > 1440 ? 360 : 60;
-  const until = Math.round(ms / MINUTE_MS + shorter / 2) * MINUTE_MS;
+  const [at = ms] = starts.toSorted((a, b) => Math.abs(a - ms) - Math.abs(b - ms));
+  const until = Math.round((ms + at) / 2 / MINUTE_MS + shorter / 2) * MINUTE_MS;
   const changes = {
+    at,
     minutes: shorter === 60 ? "" : shorter,
     until: until < Date.now() ? until : "",
   };

@@ -20,9 +20,10 @@ const BYTES_MIN = 2 ** 20;
 export function diskView(_overview, name) {
   const { resource, measure } = measurement(name);
   const { data, fault, isBusy, at } = resource;
+  // A button that is really disabled would lose the focus.
   const again = h(
     "button",
-    { type: "button", disabled: isBusy, onclick: measure },
+    { type: "button", "aria-disabled": String(isBusy), onclick: isBusy ? null : measure },
     "Measure again",
   );
   return [
