@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod bank;
 pub(crate) mod database;
+pub mod frequent_backups;
 pub mod moves;
 pub(crate) mod prune;
 pub mod sites;

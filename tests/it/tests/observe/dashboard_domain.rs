@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
-use jaco_lab::{Pebble, PebbleOptions, until, until_true};
+use jaco_lab::{Browser as Chromium, Pebble, PebbleOptions, until, until_true};
 use serde_json::{Value, json};
 
 const DOMAIN: &str = "jaco.test";
@@ -105,6 +105,30 @@ fn every_node_serves_the_page_to_those_who_log_in() -> Result<()> {
         ensure!(plain(c.node(1))? == "404 ");
         ensure!(pebble.log()?.matches("Added order").count() == 1, "{}", pebble.log()?);
         Ok(())
+    })
+}
+
+/// `actors/edge/dashboard/tools/browser/login.js` looks at the page.
+#[test]
+fn a_token_logs_in_on_a_desktop_and_a_phone() -> Result<()> {
+    with_cluster("dashboard-login", 2, 0, |c| {
+        let pebble = form_with_acme(c)?;
+        let (shop, blog) = (stack("shop", "shop.test")?, stack("blog", "blog.test")?);
+        c.node(0).apply(&shop)?;
+        c.node(0).apply(&blog)?;
+        c.node(0).ok(&["cluster", "set", &format!("dashboard.domain={DOMAIN}")])?;
+        fs::write(shop.dir().join("root.pem"), pebble.issuing_root()?)?;
+        Browser(shop.dir().to_owned()).wait_for_page(c, 200)?;
+
+        let token = c.node(0).issue_token("shop-team", &["--scope", "deploy:shop"])?;
+        let mut chromium = Chromium::start(c.node(0).host(), "login.js")?;
+        chromium.call("open", json!([format!("https://{DOMAIN}/#/deployments/shop")]))?;
+        chromium.call("refusesAWrongToken", json!([]))?;
+        chromium.call("logsIn", json!([token]))?;
+        chromium.call("logsOut", json!([]))?;
+        chromium.call("logsIn", json!([token]))?;
+        c.node(1).ok(&["token", "revoke", "shop-team", "--yes"])?;
+        chromium.call("asksForAnotherToken", json!([])).map(drop)
     })
 }
 

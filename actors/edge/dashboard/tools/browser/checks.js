@@ -6,6 +6,7 @@ import * as charts from "./charts.js";
 import { findAlert } from "./events.js";
 import * as guards from "./guards.js";
 import { searchKeptLog } from "./logs.js";
+import { checkRules } from "./rules.js";
 import { DESKTOP, eventually, PHONE, Tab } from "./tab.js";
 import { checkVerdicts } from "./verdicts.js";
 
@@ -58,6 +59,8 @@ export async function open(address) {
 export function showsVerdicts() {
   return checkVerdicts(tab.page);
 }
+
+export const followsItsRules = () => checkRules(tab.page);
 
 export function afterEach() {
   assert.deepEqual(tab.faults, []);

@@ -13,6 +13,16 @@ export async function findAlert(tab) {
   await tab.shows("tbody", "service_down began");
   const began = (await times()).at(-1) ?? "";
 
+  // A replica's row has only the name of its instance, and the type is no part of any message.
+  for (const [q, text] of [
+    ["mail/relay", "mail-relay-0"],
+    ["mail-relay-0.g1", "mail-relay-0.g1"],
+    ["deployment", "revision 1 applied"],
+  ]) {
+    await tab.show(`#/events?target=mail&q=${q}`, "events");
+    await tab.shows("tbody", text);
+  }
+
   // The alert was recorded 20 seconds later, after other events.
   const since = Date.parse(began);
   await tab.show(`#/events?since=${since}&until=${since}`, "events");
@@ -26,7 +36,7 @@ export async function findAlert(tab) {
   await page.getByRole("button", { name: "Show", exact: true }).click();
   await tab.shows(".empty", "No events");
 
-  await tab.show("#/events?since=yesterday", "events");
+  await tab.show("#/events?until=2020-01-01 12:00%2B25:00&since=yesterday", "events");
   await eventually(async () => assert.ok(new Set(await times()).size > 1));
   const shown = await times();
   assert.deepEqual(shown, [...shown].sort().reverse());

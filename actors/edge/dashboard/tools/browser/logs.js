@@ -17,11 +17,13 @@ export async function searchKeptLog(tab) {
   const orders = Array.from({ length: 9 }, (_, tens) => `order ${tens * 10 + 1} is paid`);
   await eventually(async () => assert.deepEqual(await lines(), orders));
   await tab.shows(".command code", "--grep '(?i)1 IS PAID'");
+  // The link names the same moment in each zone.
+  assert.match(page.url(), new RegExp(`since=${Date.parse("2020-01-01T00:00+05:30")}&`));
   await tab.keepScreenshot("kept-logs");
 
   await page.getByLabel("To", { exact: true }).fill("2020-01-02T00:00");
   await show();
-  await tab.shows("#log", "The log is empty");
+  await tab.shows("#log", "No line in this time contains “1 IS PAID”");
   await page.goBack();
   await eventually(async () => assert.deepEqual(await lines(), orders));
   assert.equal(await page.getByLabel("To", { exact: true }).inputValue(), "");

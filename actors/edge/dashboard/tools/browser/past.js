@@ -50,7 +50,13 @@ export async function findsTheCauseOfAPeak(line) {
     assert.match(await page.locator("[data-chart=Memory] .unseen").innerText(), /highest 6\d MiB/);
     assert.doesNotMatch(await page.locator(".remarks").innerText(), /peak/);
   });
+  await tab.shows(".moment [data-mark=deploy]", "shop: revision 2 applied");
+  await tab.shows("[data-chart=Memory] .value", " of 128 MiB");
+  assert.equal(await page.locator("[data-chart=Memory] .limit").count(), 1);
   await tab.keepScreenshot("night");
+  await momentLink("Close").press("Enter");
+  await page.locator(".moment").waitFor({ state: "detached" });
+  assert.equal(await page.locator(".charts:focus-within").count(), 1, "the focus is lost");
 }
 
 /** No lab runs for 14 days. The tab is in India, 5:30 ahead of UTC. */
@@ -87,6 +93,13 @@ export async function drawsAFortnight() {
   await tab.shows(".moment [data-mark=alert]", "until 11 Jan 23:30:00 web is down");
   const range = `since=${endMs - 106 * HOUR_MS}&until=${endMs - 99 * HOUR_MS}`;
   assert.equal(await momentLink("Logs").getAttribute("href"), `#/logs?target=shop&${range}`);
+  // The mark is two points before the moment, and would be hours outside of a shorter point's list.
+  await chart.getByRole("slider").click({ position: { x: (width * 137) / 335, y: 20 } });
+  await tab.shows(".moment [data-mark=deploy]", "revision 7 applied");
+  assert.match(
+    (await momentLink("Zoom in").getAttribute("href")) ?? "",
+    new RegExp(`at=${endMs - 200 * HOUR_MS}`),
+  );
   for (const size of [PHONE, DESKTOP]) {
     for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
       await page.setViewportSize(size);

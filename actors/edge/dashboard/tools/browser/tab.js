@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
-/** @import { Page, Route } from "playwright-core" */
+/** @import { BrowserContextOptions, Page, Route } from "playwright-core" */
 
 const TIMEOUT_MS = 90_000;
 /** Half an hour off UTC, so that a time in the wrong zone shows. */
@@ -32,7 +32,7 @@ export const browser = await chromium.launch({
     "--disable-quic",
     "--disable-sync",
     "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--host-resolver-rules=MAP jaco.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
   ],
 });
 
@@ -87,12 +87,16 @@ export class Tab {
     });
   }
 
-  /** @param {string} address */
-  static async open(address) {
+  /**
+   * @param {string} address
+   * @param {BrowserContextOptions} [options]
+   */
+  static async open(address, options) {
     const context = await browser.newContext({
       viewport: DESKTOP,
       reducedMotion: "reduce",
       timezoneId: TIME_ZONE,
+      ...options,
     });
     context.setDefaultTimeout(TIMEOUT_MS);
     // This tries a change of the scripts and styles without a build.

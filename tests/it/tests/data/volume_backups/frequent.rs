@@ -2,21 +2,17 @@
 //! the second and then to the minute. Then a new host takes the site over from the target.
 
 use std::fs;
-use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Runbook, list, now, with_cluster};
-use jaco_lab::{Release, SftpServer, until_every, until_true};
-use jaco_model::WallMs;
+use jaco_it::data::frequent_backups::{await_backup, await_next_second};
+use jaco_it::{Cluster, Node, Runbook, list, with_cluster};
+use jaco_lab::{Release, SftpServer, until_true};
 
 use super::TIMEOUT;
 use super::database::sql;
 
 const FIRST: usize = 0;
 const SECOND: usize = 1;
-
-/// The next frequent backup begins within a minute, unless a slow pause has stretched the interval.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 const PROJECT: &str = r#"
 name: shop
@@ -53,7 +49,7 @@ fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() ->
         output(c, &manual, "jaco exec web sh -c 'echo tea > /uploads/tea.txt'")?;
         let before = await_backup(c.node(FIRST))?;
         sql(c, "shop", "INSERT INTO orders VALUES (20)")?;
-        let last_good_second = await_next_second()?;
+        let last_good_second = await_next_second()?.to_string();
         sql(c, "shop", "DELETE FROM orders")?;
         output(c, &manual, "jaco exec web sh -c 'echo lost > /uploads/tea.txt'")?;
 
@@ -92,29 +88,6 @@ fn error(c: &mut Cluster, manual: &Runbook, line: &str) -> Result<String> {
     let run = manual.shell(c, FIRST, line)?;
     ensure!(run.code != Some(0), "{line} has succeeded: {}", run.stdout);
     Ok(run.stderr)
-}
-
-fn wall_time() -> Result<WallMs> {
-    Ok(WallMs(now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?))
-}
-
-/// Returns a whole second after all commits so far, once it has passed.
-fn await_next_second() -> Result<String> {
-    let second = WallMs((wall_time()?.0 + 1).next_multiple_of(1_000));
-    until_true("the next second", TIMEOUT, || Ok(wall_time()? > second))?;
-    Ok(second.to_string())
-}
-
-/// Waits until `status` says that the target has all writes so far, and returns that time.
-fn await_backup(node: &Node) -> Result<String> {
-    let called_at = wall_time()?;
-    let mut view = serde_json::Value::Null;
-    until_every("a frequent backup", BACKUP_TIMEOUT, Duration::from_secs(1), || {
-        view = node.api().get("/v1/status")?["deployments"][0]["frequent_backups"][0].take();
-        let until = view["saved_until"].as_str().and_then(WallMs::parse_rfc3339);
-        Ok(until.filter(|until| *until > called_at).map(|until| until.to_string()))
-    })
-    .with_context(|| format!("{view:#}"))
 }
 
 fn the_past_is_read_beside_production(c: &mut Cluster, manual: &Runbook, time: &str) -> Result<()> {

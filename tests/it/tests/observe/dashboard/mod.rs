@@ -1,9 +1,11 @@
 //! The dashboard in Chromium, through `jaco ui`. This file changes the cluster, and
 //! `actors/edge/dashboard/tools/browser/checks.js` looks at the page, which stays open throughout.
 
+mod bad_day;
 mod past;
 mod picture;
 mod stacks;
+mod way_back;
 
 use std::fs;
 
@@ -26,6 +28,7 @@ fn the_page_shows_a_changing_cluster_to_its_user_alone() -> Result<()> {
         let address = ui.address()?;
         browser.call("open", json!([address]))?;
         browser.call("showsVerdicts", json!([]))?;
+        browser.call("followsItsRules", json!([]))?;
         browser.call("showsReplicas", json!(["shop", 5, "running"]))?;
         let ingresses = [0, 1].map(|node| c.node(node).host().address().to_string());
         browser.call("sendRequests", json!([ingresses]))?;

@@ -65,6 +65,7 @@ fn shop(version: &str) -> Value {
     let web = json!({
         "image": IMAGE,
         "environment": { "PROBE_VERSION": version },
+        "mem_limit": "128m",
         "ports": [format!("{PORT}:8080")],
     });
     json!({ "services": { "web": web } })
