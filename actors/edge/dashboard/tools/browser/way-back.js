@@ -24,7 +24,7 @@ export function showsTheRanges() {
   return screens.each(async (tab, press) => {
     const { page } = tab;
     await press(page.locator("[data-deployment=shop] h3 a"));
-    const row = page.locator('tr[data-key="shop/@project"]');
+    const row = page.locator("tr", { hasText: "Choose a time" });
     await row.filter({ hasText: new RegExp(`${TIME}.*from ${TIME} on`) }).waitFor();
     assert.match(await row.innerText(), /a directory of node-1/);
     await screens.look("way-back-deployment");
