@@ -38,7 +38,7 @@ fn shop(image: &str) -> Value {
 
 fn fail_a_rollout(c: &Cluster, browser: &mut Browser) -> Result<()> {
     let mut broken = shop("shop/web:2");
-    broken["web"]["command"] = json!(["job", "0", "1"]);
+    broken["web"]["entrypoint"] = json!(["/missing"]);
     apply(c, "shop", &broken, &["--detach"])?;
     browser.call("explainsAFailedRollout", json!([])).map(drop)
 }
