@@ -10,6 +10,7 @@ mod audit;
 mod broken_path;
 mod certificate;
 mod cluster_backup;
+mod crashes;
 mod data;
 mod data_choice;
 mod data_operation;
@@ -56,6 +57,7 @@ pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };
 pub use cluster_backup::{ClusterBackup, FailedBackup};
+pub use crashes::{Crash, Crashes};
 pub use data::{
     Backup, BackupTarget, Contents, CopyKey, Divergence, Failures, ForgottenBackup, GroupKey,
     GroupOwner, GroupRecord, Marker, Part, PartKind, Role, Takeover, Unsaved, VolumeCopy,

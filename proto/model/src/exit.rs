@@ -97,6 +97,11 @@ impl Exit {
     }
 }
 
+/// Returns true for the fault of an exit with code 0.
+pub fn is_success(fault: &Fault) -> bool {
+    fault.detail(EXIT_CODE) == Some("0")
+}
+
 /// Returns true for the error of a process that SIGKILL has ended.
 pub fn is_kill(fault: &Fault) -> bool {
     fault.detail(SIGNAL) == Some("9")

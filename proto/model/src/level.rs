@@ -425,6 +425,9 @@ pub const UNCLEAN_BOOTS: u32 = 10;
 /// secret along with other changes.
 pub const STRICT_ROLLBACKS: u32 = 10;
 
+/// Enables [`crate::entity::Replica::crashes`].
+pub const CRASHES: u32 = 10;
+
 /// Enables [`crate::spec::PortOptions::is_private`].
 pub const PRIVATE_PORTS: u32 = 10;
 

@@ -1,6 +1,6 @@
 //! Replicas (stable slots) and instances (one container generation in a slot).
 
-use super::{RoutePorts, Volatility, WritableMount};
+use super::{Crashes, RoutePorts, Volatility, WritableMount};
 use crate::exit::is_for_memory;
 use crate::lease::DataLease;
 use crate::spec::{DeploymentSpec, ServiceSpec};
@@ -31,6 +31,9 @@ pub struct Replica {
     /// placement, that of its retired volumes, or the removed node of a database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_on: Option<NodeId>,
+    /// `None` before its first crash, for a job, and below [`crate::level::CRASHES`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crashes: Option<Box<Crashes>>,
 }
 
 impl Replica {

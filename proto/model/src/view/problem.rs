@@ -41,7 +41,7 @@ pub enum ProblemKind {
     PathBroken,
     /// The Docker Engine of a node that is up does not respond.
     EngineDown,
-    /// No replica of a service serves.
+    /// No replica of a service serves, except between the crashes of a crash loop.
     ServiceDown,
     /// A proxy mostly answers the routes of a service itself, with 502, 503 or 504.
     RouteFailing,
@@ -82,7 +82,7 @@ pub enum ProblemKind {
     BackupMaintenanceFailed,
     /// A tag with `follow_image: notify` has another image than the one that runs.
     ImageOutdated,
-    /// Some replicas of a service are stuck or failed while others serve. It raises no alert.
+    /// Some replicas of a service are stuck, failed or in a crash loop while others serve. It raises no alert.
     ServiceDegraded,
 }
 

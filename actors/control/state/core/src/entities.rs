@@ -158,10 +158,15 @@ impl Entity for RevisionRecord {
 impl Entity for Replica {
     fn visit_times(&mut self, visit: Visit<'_>) {
         self.past.iter_mut().for_each(|ended| ended.visit_times(visit));
+        if let Some(crashes) = &mut self.crashes {
+            visit(&mut crashes.last.at);
+            crashes.serving_since.iter_mut().for_each(visit);
+        }
     }
     fn digest(&self, level: u32) -> DigestSum {
         DigestSum::with_errors(self, level, |replica| {
-            replica.waiting.iter_mut().for_each(keep_facts(Facts::Replica, level));
+            let crash = replica.crashes.iter_mut().map(|crashes| &mut crashes.last.fault);
+            replica.waiting.iter_mut().chain(crash).for_each(keep_facts(Facts::Replica, level));
             replica.past.iter_mut().for_each(|instance| forget_texts_of_instance(instance, level));
         })
     }

@@ -62,6 +62,7 @@ pub use rules::deploy::assessment::{
     Assessment, Verdict, assess, assess_instance, with_node_reasons,
 };
 pub use rules::deploy::converged::is_left_over;
+pub use rules::deploy::crashes::RecentCrashes;
 pub use rules::deploy::deleted::being_deleted;
 pub use rules::deploy::dependency::dependency_met;
 pub use rules::deploy::deployment_status::{

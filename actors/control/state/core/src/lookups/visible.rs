@@ -7,10 +7,11 @@ use crate::{AuditLine, DeletedDeployment, State};
 use jaco_model::access::Rights;
 use jaco_model::entity::{
     AcmeOrder, AddressStatus, AuditEvent, BackupTarget, Block, Certificate, ClusterNetwork,
-    DataOperation, Deployment, Entry, EntryNode, Follow, GroupRecord, ImageFollow, Instance, Node,
-    Object, Replica, RevisionRecord, Rollout, Run, ScheduleRecord, Scope, ScopeRecord, SlotAddress,
-    Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
+    DataOperation, Deployment, Entry, EntryNode, Follow, GroupRecord, ImageFollow, Incident,
+    Instance, Node, Object, Replica, RevisionRecord, Rollout, Run, ScheduleRecord, Scope,
+    ScopeRecord, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
+use jaco_model::view::Problem;
 use jaco_model::{ContentId, DeploymentName, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,6 +61,7 @@ impl State {
         view.copy(self, |run: &Run| is_own(&run.deployment));
         view.copy(self, |schedule: &ScheduleRecord| is_own(&schedule.key.deployment));
         view.copy_follows(self, is_own);
+        view.copy_incidents(self, is_own);
         view.copy_backups(self, is_own);
         view.copy_used(self, is_own);
         view.free_blocks = self.free_blocks.clone();
@@ -99,6 +101,19 @@ impl State {
                 HIDDEN.clone_into(cause);
             }
             self.entry_nodes.insert(id.clone(), Arc::new(record));
+        }
+    }
+
+    /// Adds the open incidents of the view's deployments, without their causes, which may name others.
+    fn copy_incidents(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
+        for (id, incident) in &whole.incidents {
+            let Incident { problem, since, end, .. } = &**incident;
+            let deployment = problem.deployment.as_deref();
+            if end.is_none() && deployment.is_some_and(|name| is_own(&name.into())) {
+                let problem = Problem { summary: String::new(), hint: None, ..problem.clone() };
+                let incident = Incident::new(id.clone(), problem, *since);
+                self.incidents.insert(id.clone(), Arc::new(incident));
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod assessment;
 pub(crate) mod converged;
+pub(crate) mod crashes;
 pub(crate) mod deleted;
 pub(crate) mod dependency;
 pub(crate) mod deployment_status;

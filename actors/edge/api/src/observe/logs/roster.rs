@@ -329,6 +329,7 @@ mod tests {
             waiting,
             past,
             restored_on: None,
+            crashes: None,
         };
         let mut state = State::default();
         state.replicas.insert(replica.id.clone(), Arc::new(replica));

@@ -78,8 +78,10 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     {
         crate::apply::events::unclean_stop(tx, &instance, &cause);
     }
+    let old = instance;
     let mut instance =
-        Instance { status: next_status(&instance.status, report, fault), ..(*instance).clone() };
+        Instance { status: next_status(&old.status, report, fault), ..(*old).clone() };
+    record_crashes(tx, &old.status, &instance);
     if tx.state.feature_level() >= level::MEMORY_KILLS {
         instance.status.memory_killed_at = report.memory_killed_at;
     }
@@ -107,6 +109,18 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
         project_members::gather(tx, &reported, &to);
     }
     Ok(())
+}
+
+fn record_crashes(tx: &mut Tx<'_>, old: &InstanceStatus, instance: &Instance) {
+    if tx.state.feature_level() < level::CRASHES {
+        return;
+    }
+    let Some(replica) = tx.state.replicas.get(&instance.id.replica) else { return };
+    let crashes = tx.state.crashes_after_report(replica, old, instance, tx.now).map(Box::new);
+    if crashes != replica.crashes {
+        let replica = Replica { crashes, ..Replica::clone(replica) };
+        tx.state.put(replica);
+    }
 }
 
 fn next_status(

@@ -136,6 +136,7 @@ fn add_replica(
         waiting: None,
         past: Vec::new(),
         restored_on: retired_on.or(restored_on),
+        crashes: None,
     });
     tx.mark_changed(deployment);
     Ok(())
