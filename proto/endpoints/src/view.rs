@@ -92,8 +92,8 @@ pub use rekey::{
     RekeyMember, RekeyPlanView, RekeyProgress, RekeyRemoval, RekeyRequest, RekeyStep, RekeyView,
 };
 pub use replica::{
-    DependencyCondition, DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState,
-    TransitionView,
+    CrashesView, DependencyCondition, DependencyView, PlacementView, ReplicaDetail, ReplicaRow,
+    ReplicaState, TransitionView,
 };
 pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, MountedFileView, NetworkView, ObjectRequest,

@@ -5,13 +5,13 @@ use super::seconds;
 use jaco_model::WallMs;
 use jaco_model::entity::{GroupKey, InstanceState, NodeStatus, RunState, Trigger};
 use jaco_scheduler::Survey;
-use jaco_state::{ServiceKey, State, assess, deployment_status};
+use jaco_state::{ServiceKey, State, assess};
 use metrics::gauge;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn record(state: &Arc<State>, now: WallMs) {
-    for problem in jaco_why::problems(state, now) {
+    for problem in jaco_why::shown_problems(state, now) {
         let labels = [
             ("code", problem.kind.as_str().to_owned()),
             ("subject", problem.subject),
@@ -28,7 +28,7 @@ pub(super) fn record(state: &Arc<State>, now: WallMs) {
         }
     }
     for deployment in state.deployments.values() {
-        let summary = deployment_status(state, deployment);
+        let summary = jaco_why::deployment_health(state, deployment, now);
         gauge!("jaco_deployment_active", "deployment" => deployment.name.to_string())
             .set(u8::from(summary.status == jaco_state::DeploymentStatus::Active));
         for service in summary.services {

@@ -464,7 +464,8 @@ impl Backend for TestDaemon {
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
         let diagnosis = jaco_why::Diagnosis::new(state, &question);
-        Box::pin(ready(diagnosis.map(|diagnosis| diagnosis.explain(&Default::default()))))
+        let observed = jaco_why::Observations { now: self.cluster_time(), ..Default::default() };
+        Box::pin(ready(diagnosis.map(|diagnosis| diagnosis.explain(&observed))))
     }
 
     fn listeners(

@@ -33,7 +33,7 @@ open_enum! {
         Pending = "pending",
         Active = "active",
         Updating = "updating",
-        /// Has lost a replica, or serves with fewer replicas than desired.
+        /// Has lost a replica, serves with fewer replicas than desired, or has a service with a problem.
         Degraded = "degraded",
         /// A rollout has failed and waits for an operator.
         Paused = "paused",

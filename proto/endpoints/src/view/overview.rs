@@ -1,8 +1,8 @@
 //! The cluster at a glance, as the dashboard shows it.
 
 use super::{
-    BackupRow, DeploymentRow, EntryView, FrequentBackupsView, NodeCondition, NodeState,
-    OperationKind, OperationPhase, Problem, ReplicaState, ServiceMode, Warning,
+    BackupRow, CrashesView, DeploymentRow, EntryView, FrequentBackupsView, NodeCondition,
+    NodeState, OperationKind, OperationPhase, Problem, ReplicaState, ServiceMode, Warning,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -115,6 +115,9 @@ pub struct OverviewReplica {
     /// Error code that explains the state, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
+    /// As in `ps`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crashes: Option<CrashesView>,
 }
 
 /// A member of the cluster.

@@ -38,7 +38,7 @@ pub struct ReplicaRow {
     /// Error code that explains the state, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
-    /// Message of that error. Without one, the last kill for lack of memory in the container.
+    /// Message of that error. Without one, the recent crashes, or the last kill for lack of memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// Details of that error.
@@ -63,6 +63,21 @@ pub struct ReplicaRow {
     /// Published ports, such as `8080->80/tcp`.
     #[serde(default)]
     pub ports: Vec<String>,
+    /// Omitted once the replica has stayed up for long enough, and for an instance that is replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crashes: Option<CrashesView>,
+}
+
+/// The crashes from which a replica has not recovered yet, also those of its earlier instances.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CrashesView {
+    pub count: u32,
+    /// True if they are a crash loop, which is a problem even while the container runs.
+    pub is_loop: bool,
+    /// The instance of the last crash.
+    pub instance: String,
+    /// The time of the last crash in that instance's log, in milliseconds since the Unix epoch.
+    pub last_at_ms: u64,
 }
 
 open_enum! {

@@ -105,7 +105,7 @@ pub struct DeploymentRow {
     pub status_details: BTreeMap<String, String>,
     /// Desired replica count.
     pub wanted: u32,
-    /// Ready replicas.
+    /// Ready replicas that are not in a crash loop.
     pub running: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutView>,

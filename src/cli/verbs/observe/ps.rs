@@ -66,9 +66,10 @@ fn reasons(rows: &[ReplicaRow], all: bool) -> Vec<String> {
     let mut affected: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for row in rows.iter().filter(|row| is_held_up(row) && !is_for_memory(&row.details)) {
         let Some(message) = &row.message else { continue };
-        let reason = if is_in_crash_loop(row) {
+        let reason = if is_in_crash_loop(row) || is_restarting(row) {
+            let lead = if is_in_crash_loop(row) { "crash loop" } else { "restarting" };
             let service = format!("{}/{}", row.deployment, row.service);
-            format!("crash loop: {}; see `jaco logs {service}`", one_line(message))
+            format!("{lead}: {}; see `jaco logs {service}`", one_line(message))
         } else {
             one_line(message)
         };
@@ -83,19 +84,26 @@ fn is_held_up(row: &ReplicaRow) -> bool {
         row.state,
         ReplicaState::Running | ReplicaState::Completed | ReplicaState::Stopped
     );
-    row.code.is_some() && !is_settled
+    (row.code.is_some() && !is_settled) || is_in_crash_loop(row)
+}
+
+fn is_in_crash_loop(row: &ReplicaRow) -> bool {
+    row.crashes.as_ref().is_some_and(|crashes| crashes.is_loop)
 }
 
 /// Returns true if the process has exited, and is being started again.
-fn is_in_crash_loop(row: &ReplicaRow) -> bool {
+fn is_restarting(row: &ReplicaRow) -> bool {
     matches!(row.state, ReplicaState::Pending | ReplicaState::Starting)
         && row.code.as_deref() == Some(ErrorCode::ContainerExited.as_str())
 }
 
-/// Formats the state. A terminal shows a crash loop as Docker does.
+/// Formats the state. A terminal shows a restart as Docker does, and a run between two crashes in red.
 pub(crate) fn state_cell(globals: &Globals, row: &ReplicaRow) -> String {
-    if globals.width().is_some() && is_in_crash_loop(row) {
+    if globals.width().is_some() && is_restarting(row) {
         return coloured(globals, "restarting", Tone::Bad);
+    }
+    if row.state == ReplicaState::Running && is_in_crash_loop(row) {
+        return coloured(globals, "running", Tone::Bad);
     }
     state(globals, &row.state)
 }
@@ -162,6 +170,7 @@ fn up(row: &ReplicaRow, now: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_endpoints::view::CrashesView;
 
     #[test]
     fn a_replica_shows_how_long_it_runs() {
@@ -219,11 +228,15 @@ shop-web-0  web      LOST   a     web    -   0         -      shop-web-0.g2
             state: ReplicaState::Pending,
             code: Some("container_exited".into()),
             message: Some("process ended with code 3".into()),
+            crashes: Some(CrashesView { is_loop: true, ..CrashesView::default() }),
             ..ReplicaRow::default()
         };
-        let recovered = ReplicaRow { state: ReplicaState::Running, ..crashing(2) };
+        let running = ReplicaRow { state: ReplicaState::Running, ..crashing(1) };
+        let recovered = ReplicaRow { state: ReplicaState::Running, crashes: None, ..crashing(2) };
         let wanted = "shop-web-0, shop-web-1: crash loop: process ended with code 3; see \
                       `jaco logs shop/web`";
-        assert_eq!(reasons(&[crashing(0), crashing(1), recovered], false), [wanted]);
+        assert_eq!(reasons(&[crashing(0), running, recovered], false), [wanted]);
+        let first_crash = ReplicaRow { crashes: None, ..crashing(0) };
+        assert!(reasons(&[first_crash], false)[0].starts_with("shop-web-0: restarting: "));
     }
 }

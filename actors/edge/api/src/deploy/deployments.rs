@@ -31,7 +31,7 @@ impl Handle for ListDeployments {
         let state = api.state()?;
         let ports = api.known_port_problems(&state, None).await;
         let shown =
-            |name: &DeploymentName| with_ports(deployment_state(&state, name), name, &ports);
+            |name: &DeploymentName| with_ports(deployment_state(&api, &state, name), name, &ports);
         let summaries = state.deployments.values().map(|deployment| DeploymentSummary {
             name: deployment.name.to_string(),
             revision: deployment.revision.0,
@@ -62,7 +62,7 @@ impl Handle for GetDeployment {
         let (compose_yaml, compose_masked) = redact(&record.documents.compose, query.reveal);
         let (jaco_yaml, jaco_masked) = redact(&record.documents.jaco, query.reveal);
         let ports = api.known_port_problems(&state, Some(&name)).await;
-        let shown = with_ports(deployment_state(&state, &name), &name, &ports);
+        let shown = with_ports(deployment_state(&api, &state, &name), &name, &ports);
         Ok(DeploymentView {
             name: name.to_string(),
             revision: number.0,
@@ -154,7 +154,7 @@ pub(crate) fn applied(
         }
         _ => return Err(unexpected_reply()),
     };
-    let status = deployment_state(&state, deployment);
+    let status = deployment_state(api, &state, deployment);
     if changed {
         warnings.extend(jaco_api_core::follows::hold_warning(&state, deployment));
     }
@@ -184,9 +184,14 @@ pub(crate) fn applied(
     })
 }
 
-pub(crate) fn deployment_state(state: &State, name: &DeploymentName) -> DeploymentState {
+pub(crate) fn deployment_state(
+    api: &Cluster,
+    state: &State,
+    name: &DeploymentName,
+) -> DeploymentState {
+    let now = api.backend.cluster_time();
     match state.deployments.get(name) {
-        Some(deployment) => shown_state(jaco_state::deployment_status(state, deployment).status),
+        Some(deployment) => shown_state(jaco_why::deployment_health(state, deployment, now).status),
         None => DeploymentState::Deleted,
     }
 }

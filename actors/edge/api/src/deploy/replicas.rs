@@ -9,17 +9,18 @@ use crate::server::target::{Target, find_deployment};
 use jaco_api_core::restart_warnings;
 use jaco_endpoints::PlanRestart;
 use jaco_endpoints::view::{
-    DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState, RestartedView,
-    TransitionView,
+    CrashesView, DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState,
+    RestartedView, TransitionView,
 };
 use jaco_endpoints::{GetReplica, ListReplicas, ReplicasQuery, Restart};
 use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{Desired, Instance, InstanceState, Replica, Slot, Transition};
 use jaco_model::spec::{PortSpec, Protocol};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs};
 use jaco_queries::{stopped_services, unreachable_by_routes};
 use jaco_reports::waiver_of;
 use jaco_state::{State, Verdict, assess, assess_instance};
+use jaco_why::{CRASH_LOOP, describe_crashes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ impl Handle for ListReplicas {
             find_deployment(&state, deployment)?;
         }
         let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
-        let mut found = rows(&state, target.as_ref(), query.all);
+        let mut found = rows(&state, target.as_ref(), query.all, api.backend.cluster_time());
         found.retain(|row| matches(&query, row));
         Ok(found)
     }
@@ -53,7 +54,7 @@ impl Handle for GetReplica {
             Some(wanted) => instances.iter().find(|instance| instance.id == wanted).copied(),
             None => assess(&state, replica).instance,
         };
-        Ok(detail(&state, replica, shown))
+        Ok(detail(&state, replica, shown, api.backend.cluster_time()))
     }
 }
 
@@ -121,7 +122,12 @@ fn matches(query: &ReplicasQuery, row: &ReplicaRow) -> bool {
 }
 
 /// Lists the replicas of a target, sorted by deployment, service and slot.
-pub(crate) fn rows(state: &State, target: Option<&Target>, with_past: bool) -> Vec<ReplicaRow> {
+pub(crate) fn rows(
+    state: &State,
+    target: Option<&Target>,
+    with_past: bool,
+    now: WallMs,
+) -> Vec<ReplicaRow> {
     let mut replicas: Vec<_> = state.replicas.values().collect();
     replicas.retain(|replica| {
         target.is_none_or(|target| {
@@ -136,18 +142,43 @@ pub(crate) fn rows(state: &State, target: Option<&Target>, with_past: bool) -> V
         }
         let mut instances = state.instances_of(&replica.id).peekable();
         if instances.peek().is_none() {
-            rows.push(waiting_row(state, replica));
+            rows.push(row(state, replica, None, now));
         }
-        rows.extend(instances.map(|instance| instance_row(state, instance)));
+        rows.extend(instances.map(|instance| row(state, replica, Some(instance), now)));
     }
     rows
 }
 
-fn detail(state: &State, replica: &Replica, instance: Option<&Instance>) -> ReplicaDetail {
-    let row = match instance {
+/// Returns the row of an instance or of an empty slot, with the crashes of the replica.
+fn row(state: &State, replica: &Replica, instance: Option<&Instance>, now: WallMs) -> ReplicaRow {
+    let mut row = match instance {
         Some(instance) => instance_row(state, instance),
         None => waiting_row(state, replica),
     };
+    let Some(crashes) = state.recent_crashes(replica, now) else { return row };
+    if instance.is_some_and(|instance| instance.desired == Desired::Stop) {
+        return row;
+    }
+    if row.code.is_none() && (crashes.is_loop() || row.message.is_none()) {
+        row.code = crashes.is_loop().then(|| CRASH_LOOP.to_owned());
+        row.message = Some(format!("it {}", describe_crashes(state, &crashes)));
+    }
+    row.crashes = Some(CrashesView {
+        count: crashes.count,
+        is_loop: crashes.is_loop(),
+        instance: crashes.last.instance.to_string(),
+        last_at_ms: crashes.last.at.0,
+    });
+    row
+}
+
+fn detail(
+    state: &State,
+    replica: &Replica,
+    instance: Option<&Instance>,
+    now: WallMs,
+) -> ReplicaDetail {
+    let row = row(state, replica, instance, now);
     let rejected = if instance.is_none() { replica.waiting.as_ref() } else { None };
     let history = instance.map(|instance| instance.status.history.as_slice()).unwrap_or_default();
     let past = replica.past.iter().rev();
@@ -253,6 +284,7 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
         ip: status.addresses.values().next().cloned(),
         ips: status.addresses.clone(),
         ports: ports.filter_map(port).collect(),
+        crashes: None,
     }
 }
 

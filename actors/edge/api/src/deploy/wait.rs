@@ -21,7 +21,7 @@ use jaco_model::entity::{Deployment, RevisionStatus};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_reports::{Goal, awaits_route_rollout, route_port_warnings, unawaited_notices};
 use jaco_state::State;
-use jaco_why::{PortCheck, PortReport};
+use jaco_why::{PortCheck, PortReport, service_of};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -133,7 +133,7 @@ impl Watcher {
         }
         self.has_seen_deletion |= !is_live;
         let Some(deployment) = deployment else { return self.check_gone(state) };
-        let status = deployment_state(state, &deployment.name);
+        let status = deployment_state(&self.api, state, &deployment.name);
         let mut services = service_progress(&self.api, state, self.goal(), stale.as_ref());
         if stale.is_none() {
             if let Some(error) = self.failure(state, deployment) {
@@ -219,7 +219,7 @@ impl Watcher {
         ports: &PortReport,
     ) -> Progress {
         let revision = deployment.revision.0;
-        let status = with_ports(deployment_state(state, &self.name), &self.name, ports);
+        let status = with_ports(deployment_state(&self.api, state, &self.name), &self.name, ports);
         let failure = ports.failure(&self.name);
         let others = ports.problems.iter().filter(|problem| Some(&problem.fault) != failure);
         let mut warnings = self.warnings(state);
@@ -294,7 +294,7 @@ impl Watcher {
         let restored_revision = rolled_back.then_some(deployment.revision.0);
         let warnings = if rolled_back { self.rollback_warnings(state) } else { Vec::new() };
         let revision = deployment.revision.0;
-        let status = deployment_state(state, &self.name);
+        let status = deployment_state(&self.api, state, &self.name);
         let state = status.clone();
         Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
     }
@@ -312,6 +312,12 @@ impl Watcher {
         let mut warnings = self.rollback_warnings(state);
         warnings.extend(unawaited_notices(state, &self.name));
         warnings.extend(route_port_warnings(state, &self.name));
+        // The replicas run, but may have yet to show that a crash loop is over.
+        let problems =
+            jaco_why::service_problems(state, &self.name, self.api.backend.cluster_time());
+        warnings.extend(problems.iter().map(|problem| {
+            Fault::new(ErrorCode::Unhealthy, &problem.summary).with_service(service_of(problem))
+        }));
         let service = self.service.as_ref().map(ServiceName::as_str);
         warnings.retain(|warning| service.is_none() || warning.service() == service);
         warnings

@@ -25,7 +25,7 @@ use jaco_endpoints::view::{
 };
 use jaco_model::entity::{ClusterMeta, Deployment, PartKind};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::{DataGroup, State};
 use jaco_why::PortReport;
 use std::collections::BTreeSet;
@@ -166,15 +166,16 @@ async fn overview(api: &Api, caller: &Caller, stored: Arc<State>) -> OverviewVie
         let replicas = nodes::replica_count(&state, node);
         nodes.insert(at, OverviewNode { name, status, is_leader, replicas, conditions });
     }
-    let mut deployments =
-        Vec::from_iter(state.deployments.values().map(|stored| deployment(&state, stored, &ports)));
+    let now = api.backend.cluster_time();
+    let shown = state.deployments.values().map(|stored| deployment(&state, stored, &ports, now));
+    let mut deployments = Vec::from_iter(shown);
     let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
     add_progress_of_moves(api, &state, rows).await;
     let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
     standbys::complete_rows(api, &state, rows).await;
     let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
     survival::complete_rows(api, unfiltered, rows).await;
-    let entry = jaco_api_core::entry::view(&state, api.backend.cluster_time(), stale.is_some());
+    let entry = jaco_api_core::entry::view(&state, now, stale.is_some());
     OverviewView {
         cluster: state.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default(),
         node: host,
@@ -195,7 +196,12 @@ fn cluster_backup(api: &Api, state: &State, caller: &Caller) -> Option<OverviewB
     Some(OverviewBackup { last_backup, schedules: backup_rows(api, state, caller) })
 }
 
-fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> OverviewDeployment {
+fn deployment(
+    state: &State,
+    deployment: &Deployment,
+    ports: &PortReport,
+    now: WallMs,
+) -> OverviewDeployment {
     let specs = state
         .current(&deployment.name)
         .into_iter()
@@ -207,7 +213,8 @@ fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> Ove
         memory_limit_bytes: memory_limit(spec),
         replicas: Vec::new(),
     }));
-    for row in replicas::rows(state, Some(&Target::Deployment(deployment.name.clone())), false) {
+    let target = Target::Deployment(deployment.name.clone());
+    for row in replicas::rows(state, Some(&target), false, now) {
         let at = services.partition_point(|service| service.name < row.service);
         // A service that the current revision lacks is shown until its replicas are gone.
         if services.get(at).is_none_or(|service| service.name != row.service) {
@@ -228,6 +235,7 @@ fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> Ove
             host: row.host,
             revision: row.revision,
             code: row.code,
+            crashes: row.crashes,
         });
     }
     let data = state
@@ -237,7 +245,8 @@ fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> Ove
         .map(|data_group| group(state, data_group))
         .collect();
     let follows = state.follow_views(&deployment.name, state.cluster_time());
-    OverviewDeployment { status: deployment_row(state, deployment, ports), services, data, follows }
+    let status = deployment_row(state, deployment, ports, now);
+    OverviewDeployment { status, services, data, follows }
 }
 
 fn memory_limit(service: &ServiceSpec) -> Option<u64> {

@@ -16,7 +16,7 @@ const CUT_OFF_HINT: &str = "this node's view is out of date; run `jaco cluster s
 /// is no problem.
 pub(crate) fn list(api: &Api, state: Arc<State>, stale: Option<&Fault>) -> Vec<Problem> {
     let state = api.with_own_defects(state);
-    let mut problems = jaco_why::problems(&state, api.backend.cluster_time());
+    let mut problems = jaco_why::shown_problems(&state, api.backend.cluster_time());
     if let Some(problem) = stale.and_then(|cause| lack_of_leader(api, &state, cause)) {
         problems.insert(0, problem);
     }

@@ -22,6 +22,7 @@ use jaco_endpoints::view::{
     AddressRow, DeploymentRow, OperationView, ProblemRow, RolloutView, StatusView,
 };
 use jaco_endpoints::{GetStatus, ListAddresses, RunsQuery};
+use jaco_model::WallMs;
 use jaco_model::entity::{Deployment, RolloutState};
 use jaco_queries::{scale_overrides, stopped_services};
 use jaco_state::State;
@@ -152,9 +153,9 @@ fn status_view(
     let port_warnings = ports.problems.iter().map(crate::traffic::ports::warning);
     StatusView {
         deployments: deployments()
-            .map(|deployment| deployment_row(state, deployment, ports))
+            .map(|deployment| deployment_row(state, deployment, ports, now))
             .collect(),
-        replicas: replicas::rows(state, target, all),
+        replicas: replicas::rows(state, target, all, now),
         routes: ingress_routes::rows(state, of.as_ref()),
         written_files: crate::deploy::files::written(state, of.as_ref()),
         certs: certificates::visible_rows(api, of.as_ref()),
@@ -177,8 +178,9 @@ pub(crate) fn deployment_row(
     state: &State,
     deployment: &Deployment,
     ports: &PortReport,
+    now: WallMs,
 ) -> DeploymentRow {
-    let status = jaco_state::deployment_status(state, deployment);
+    let status = jaco_why::deployment_health(state, deployment, now);
     let mut details = status.details.clone();
     let mut row = DeploymentRow {
         name: deployment.name.to_string(),

@@ -177,6 +177,11 @@ impl Chain {
         self.view.ok
     }
 
+    /// Returns true if a link that rests on the state alone is broken, and is more than a warning.
+    pub(crate) fn has_fault_in_state(&self) -> bool {
+        self.view.chain.iter().any(|step| step.source == "state" && step.is_broken())
+    }
+
     /// Returns the explanation. `summary` is used only if no link is broken.
     pub(crate) fn end(mut self, summary: impl Into<String>) -> WhyView {
         if self.view.ok {

@@ -3,6 +3,8 @@
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
+use crate::crashes::{self, crash_loop};
+use crate::health::{add_deployment_problems, deployment_health};
 use crate::replica::{broken_by, in_progress, is_failing, stopped};
 use crate::{
     backup, failing_route, follow, job, maintenance, route, route_port, surroundings, unclean_boot,
@@ -11,9 +13,7 @@ use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_reports::lacks_auth_service;
-use jaco_state::{
-    Assessment, DeploymentStatus, ServiceCount, assess, deployment_status, stopped_fault,
-};
+use jaco_state::{Assessment, DeploymentStatus, ServiceCount, assess, stopped_fault};
 use jaco_views::{SubjectKind, WhyView};
 
 pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
@@ -22,7 +22,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     else {
         return chain.end("");
     };
-    let summary = deployment_status(cx.state, deployment);
+    let summary = deployment_health(cx.state, deployment, cx.observed.now);
     if summary.status == DeploymentStatus::Deleting {
         let fix = format!("`jaco ps {name}` shows the replicas that are left");
         chain.add("manifest", "state", broken("deleting", "it is being deleted", fix));
@@ -57,6 +57,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     }
     failing_route::links(cx.state, &mut chain, name, |_| true);
     route_port::links(cx.state, &mut chain, name, &record.spec.routes);
+    add_deployment_problems(cx, &mut chain, name);
     let caveat = maintenance::links(&mut chain, &record.spec.routes);
     for service in record.spec.services.values() {
         job::schedule_links(cx, &mut chain, name, service);
@@ -139,6 +140,10 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
     }
     if cx.state.is_stopped(name, &service.name) {
         return Err(stopped(&stopped_fault(name, Some(&service.name))));
+    }
+    if let Some(looping) = replicas.iter().find_map(|assessed| crash_loop(cx, assessed.replica)) {
+        let link = crashes::link(cx.state, &looping);
+        return Err(BrokenLink { detail: format!("{count}; {}", link.detail), ..link });
     }
     // A run that goes on matters more than one that has ended.
     let first = replicas.iter().min_by_key(|assessed| assessed.state.has_ended());

@@ -6,8 +6,9 @@
 //! facts to collect, the daemon collects them, and [`Diagnosis::explain`] builds the chain. A node
 //! that does not respond becomes a broken link.
 //!
-//! [`problems`] lists everything that is wrong, from the state alone. [`PortCheck`] judges whether
-//! the nodes listen on the ports of a deployment.
+//! [`problems`] lists everything that is wrong, from the state alone, and [`deployment_health`]
+//! derives the status that users see from that. [`PortCheck`] judges whether the nodes listen on the
+//! ports of a deployment.
 //!
 //! Covered by the golden files in `tests/testdata`.
 
@@ -21,7 +22,7 @@ mod unclean_boot;
 
 mod chain;
 mod checks;
-mod crash_loop;
+mod crashes;
 mod endpoint;
 mod fixes;
 
@@ -49,23 +50,28 @@ mod route_port;
 mod standby;
 mod surroundings;
 
+mod health;
 mod ports;
 mod problems;
 
+pub use crashes::{CRASH_LOOP, describe_crashes};
 pub use data_move::shown_moves;
 pub use facts::{
     BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, DnsQuery, Facts, FactsRequest,
     FirewallFacts, Flow, IngressFacts, MeshStatus, Observations, PeerFacts, Resolved, TableFacts,
     UpstreamResolver,
 };
+pub use health::{deployment_health, service_of};
 pub use listener::{BindFailure, ClosedSocket, Listener, ListenerAnswers, ListenerStatus};
 pub use ports::{PortCheck, PortProblem, PortReport};
 pub use problems::{
     Cause, backup_problems, cause_of, diverged_copies, ended_at, ending, forecast, incident_causes,
-    killed_at, lost_host_behind, no_leader, problems, stalled, superseding,
+    killed_at, lost_host_behind, no_leader, problems, service_problems, shown_problems, stalled,
+    superseding,
 };
 
 use chain::{BrokenLink, Chain};
+use jaco_model::entity::Replica;
 use jaco_model::{Fault, NodeId};
 use jaco_state::State;
 use jaco_views::{WhyQuestion, WhyView};
@@ -175,7 +181,14 @@ impl Diagnosis {
                 let replica = self.state.replicas.get(&slot.replica);
                 let failure = replica
                     .map(|replica| jaco_reports::last_failure(&self.state, &replica.deployment));
-                WhyView { failure: failure.unwrap_or_default(), ..replica::explain(cx, slot) }
+                let view = replica::explain(cx, slot);
+                let summary = view.summary.clone();
+                let mut chain = Chain::of(view);
+                if let Some(replica) = replica {
+                    let Replica { deployment, service, .. } = &**replica;
+                    health::add_service_problems(cx, &mut chain, deployment, service);
+                }
+                WhyView { failure: failure.unwrap_or_default(), ..chain.end(summary) }
             }
             Subject::Deployment(name) => {
                 let failure = jaco_reports::last_failure(&self.state, name);

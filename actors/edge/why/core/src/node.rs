@@ -84,6 +84,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     if let Some(link) = backup_link(cx, node) {
         chain.add("backups", "state", link.map_err(BrokenLink::into_warning));
     }
+    if node.has_condition(WITNESS_MISSING) {
+        chain.add("witness", "state", Err(missing_witness(&host)));
+    }
     // Raft stops when it cannot write, and would hide that cause with its remedy.
     let has_bad_disk = node.has_defect(Defect::DiskFailing);
     cx.children_links(&mut chain, |child| !(has_bad_disk && child == "raft"));
@@ -170,6 +173,15 @@ pub(crate) fn disk_fix(node: &Node) -> String {
     format!("`jaco why disk {}` shows what fills the disk, and how to free it", node.name)
 }
 
+fn missing_witness(host: &str) -> BrokenLink {
+    let detail = format!(
+        "{host} reaches no witness, so it cannot tell the loss of the other node from that of its \
+         own network"
+    );
+    let fix = "add a third node, or set `witness: [HOST:PORT]` in jacod.yaml to a third machine";
+    BrokenLink::new(WITNESS_MISSING, detail, fix).into_warning()
+}
+
 /// Returns a broken link if the node's proxy keeps failing.
 pub(crate) fn failing_proxy_link(node: &Node) -> Option<Link> {
     node.has_condition(PROXY_FAILING).then(|| {
@@ -221,7 +233,7 @@ pub(crate) fn engine_down_link(node: &Node) -> Link {
     broken(Node::ENGINE_UNAVAILABLE, detail, fix)
 }
 
-/// Returns the conditions that have no link of their own. A missing witness breaks nothing.
+/// Returns the conditions that have no link of their own.
 pub(crate) fn faulty_conditions(node: &Node) -> Vec<&String> {
     let is_fault = |word: &&String| {
         !matches!(

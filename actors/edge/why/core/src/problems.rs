@@ -1,11 +1,13 @@
 //! Finds everything that is wrong from the state alone, with the sentence of `jaco why` for each.
 //!
-//! `status`, `doctor`, the dashboard, the alerts and the metric `jaco_alarm` all use this list.
+//! The alerts follow [`problems`]. `status`, `doctor`, the dashboard and the metric `jaco_alarm` use
+//! [`shown_problems`], which also has each alert that still fires.
 
 mod causes;
 mod certificates;
 mod cluster_backup;
 mod ending;
+mod firing;
 mod forecast;
 mod heartbeat;
 mod images;
@@ -41,7 +43,22 @@ use std::sync::Arc;
 /// The longest sentence, in bytes.
 const SUMMARY_MAX: usize = 600;
 
-/// Returns the problems, the most severe first and then by subject.
+/// The kinds of problems with which a service is not well. Jobs and backups have their own.
+const SERVICE_KINDS: [ProblemKind; 4] = [
+    ProblemKind::ServiceDown,
+    ProblemKind::RouteFailing,
+    ProblemKind::OomKilled,
+    ProblemKind::ServiceDegraded,
+];
+
+/// Returns [`problems`], and one for each further alert that fires.
+pub fn shown_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
+    let mut found = problems(state, now);
+    firing::add(state, &mut found, firing::announced(state));
+    found
+}
+
+/// Returns the problems that are present, the most severe first and then by subject.
 pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     let observed = Observations { now, ..Observations::default() };
     let cx = Context { state, observed: &observed };
@@ -89,18 +106,23 @@ pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     search.found.into_values().collect()
 }
 
-/// Returns those of [`problems`] that say that a service of the deployment is down.
-pub(crate) fn services_down(cx: Context<'_>, name: &DeploymentName) -> Vec<Problem> {
-    let observed = Observations { now: cx.observed.now, ..Observations::default() };
-    let cx = Context { state: cx.state, observed: &observed };
+/// Returns those of [`shown_problems`] that make a service of the deployment unwell.
+pub fn service_problems(state: &State, name: &DeploymentName, now: WallMs) -> Vec<Problem> {
+    let observed = Observations { now, ..Observations::default() };
+    let cx = Context { state, observed: &observed };
     let mut search = Search { cx, found: BTreeMap::new(), waits: Vec::new() };
-    if let Some(deployment) = cx.state.deployments.get(name)
+    if let Some(deployment) = state.deployments.get(name)
         && deployment.deleting.is_none()
-        && !cx.state.is_paused()
+        && !state.is_paused()
     {
         search.deployment(deployment);
+        search.failing_routes_of(name);
     }
-    search.found.into_values().filter(|problem| problem.kind == ProblemKind::ServiceDown).collect()
+    let mut found = Vec::from_iter(search.found.into_values());
+    let is_own = |problem: &&Problem| problem.deployment.as_deref() == Some(name.as_str());
+    firing::add(state, &mut found, firing::announced(state).filter(is_own));
+    found.retain(|problem| SERVICE_KINDS.contains(&problem.kind));
+    found
 }
 
 /// Returns a problem for each diverged copy, even if the cluster is paused.

@@ -1,13 +1,13 @@
 //! `jaco why <replica>`: explains the state of a replica, from its manifest to its DNS record.
 //!
 //! manifest → restore or move → scheduling → node → engine → dependencies → isolation → pull →
-//! start → health → earlier exits → addresses → firewall → bridge → DNS → failing routes → troubles
+//! start → health → earlier crashes → addresses → firewall → bridge → DNS → failing routes → troubles
 //! of the node → update → schedules. The replica's [`Verdict`] decides whether its current stage is
 //! in progress or broken.
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
-use crate::crash_loop::{is_crash_looping, last_exit};
+use crate::crashes::{self, crash_loop};
 use crate::endpoint::Endpoint;
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
 use crate::fixes::{fix_for, fix_of};
@@ -20,7 +20,7 @@ use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState
 use jaco_model::prose::list;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
 use jaco_queries::is_delayed_by_node;
-use jaco_state::{State, Verdict, assess, assess_instance};
+use jaco_state::{RecentCrashes, State, Verdict, assess, assess_instance};
 use jaco_views::{SubjectKind, WhyView};
 use std::collections::BTreeMap;
 
@@ -99,13 +99,14 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     }
     let pull = container.and_then(|container| container.pull.as_deref());
     stages(cx, &mut chain, instance, &verdict, pull);
-    runs(cx, &mut chain, instance, &verdict);
+    let looping = if is_current { crash_loop(cx, replica) } else { None };
+    runs(cx, &mut chain, instance, &verdict, looping.as_ref());
     if shown.has_process() {
         engine_link(cx, &mut chain, "container", &endpoint);
         network(cx, &mut chain, &endpoint);
     }
     failing_route::replica_links(cx.state, &mut chain, instance);
-    if is_failing(&verdict) || is_crash_looping(instance, cx.observed.now) {
+    if is_failing(&verdict) || looping.is_some() {
         unclean_boot::add(cx, &mut chain, instance);
         surroundings::add(cx, &mut chain, &instance.node);
     }
@@ -113,11 +114,15 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
         let detail = format!("{id} is not replaced: {}", fault.message);
         chain.add("update", "state", Err(broken_by(fault, detail, &replica.id)));
     }
+    schedules(cx, &mut chain, replica);
+    chain.end(format!("{id} is {} on {host}", shown.as_str()))
+}
+
+fn schedules(cx: Context<'_>, chain: &mut Chain, replica: &Replica) {
     let current = cx.state.current(&replica.deployment);
     if let Some(service) = current.and_then(|record| record.spec.services.get(&replica.service)) {
-        job::schedule_links(cx, &mut chain, &replica.deployment, service);
+        job::schedule_links(cx, chain, &replica.deployment, service);
     }
-    chain.end(format!("{id} is {} on {host}", shown.as_str()))
 }
 
 /// Adds the restore, promotion or move that keeps the replica stopped.
@@ -161,14 +166,19 @@ fn loss_link(
     }
 }
 
-/// Adds the earlier troubles of an instance that has no error now.
-fn runs(cx: Context<'_>, chain: &mut Chain, instance: &Instance, verdict: &Verdict) {
-    if verdict.obstacle().is_some() {
-        return;
-    }
-    if is_crash_looping(instance, cx.observed.now) {
-        chain.add_overriding("restarts", "state", Err(crash_loop_link(instance)));
-    } else if let Some(kill) = cx.state.memory_kill_in(instance) {
+/// Adds the crash loop of the replica, or else the earlier troubles of an instance without an error.
+fn runs(
+    cx: Context<'_>,
+    chain: &mut Chain,
+    instance: &Instance,
+    verdict: &Verdict,
+    looping: Option<&RecentCrashes>,
+) {
+    if let Some(looping) = looping {
+        chain.add_urgent("restarts", "state", crashes::link(cx.state, looping));
+    } else if verdict.obstacle().is_none()
+        && let Some(kill) = cx.state.memory_kill_in(instance)
+    {
         let link = if has_recent_memory_kill(instance, cx.observed.now) {
             let remedy = kill.detail("hint").unwrap_or_default();
             broken("memory_kill", kill.message.as_str(), remedy)
@@ -183,15 +193,6 @@ fn runs(cx: Context<'_>, chain: &mut Chain, instance: &Instance, verdict: &Verdi
 pub(crate) fn has_recent_memory_kill(instance: &Instance, now: WallMs) -> bool {
     let last = instance.status.last_memory_kill();
     last.is_some_and(|time| time.0.abs_diff(now.0) <= KILL_MATTERS_FOR.0)
-}
-
-fn crash_loop_link(instance: &Instance) -> BrokenLink {
-    let detail = format!("it keeps exiting, and was restarted {} times", instance.status.restarts);
-    let fix = fix_for(ErrorCode::ContainerExited, &instance.id.replica);
-    let exit = last_exit(instance);
-    let last = exit.map(|exit| format!("; last: {}", exit.message)).unwrap_or_default();
-    let fix = exit.and_then(|exit| exit.detail("hint")).unwrap_or(&fix);
-    BrokenLink::new("crash_loop", detail + &last, fix)
 }
 
 fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Option<&Instance>) {

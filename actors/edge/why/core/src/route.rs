@@ -7,9 +7,10 @@ use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::failing_route;
 use crate::fixes::fix_for;
+use crate::health;
 use crate::ingress::{dns_link, listener_links};
 use crate::maintenance;
-use crate::problems::services_down;
+use crate::problems::service_problems;
 use crate::replica::stopped;
 use crate::route_port;
 use crate::subject::domains;
@@ -17,6 +18,7 @@ use jaco_model::entity::{Defect, Replica};
 use jaco_model::prose::list;
 use jaco_model::spec::{DeploymentSpec, ForwardAuth, RouteSpec};
 use jaco_model::suggest::closest;
+use jaco_model::view::ProblemKind;
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::{
     DeploymentRoute, Verdict, assess, domain_owner, route_of_path, routed_specs, routes_of_host,
@@ -65,6 +67,9 @@ pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
     let to = route.target.as_ref().map_or("the ingress itself".to_owned(), |target| {
         format!("{}/{} port {}", spec.name, target.service, target.port)
     });
+    if let Some(target) = &route.target {
+        health::add_service_problems(cx, &mut chain, &spec.name, &target.service);
+    }
     let caveat = route
         .target
         .as_ref()
@@ -84,16 +89,13 @@ fn warn_of_outages(
         return None;
     }
     let own = format!("{deployment}/{target}");
-    let mut outages = services_down(cx, deployment);
-    outages.retain(|problem| problem.subject != own);
+    let mut outages = service_problems(cx.state, deployment, cx.observed.now);
+    outages.retain(|problem| problem.kind == ProblemKind::ServiceDown && problem.subject != own);
     if outages.is_empty() {
         return None;
     }
     for problem in &outages {
-        let detail =
-            format!("{}: {}; see `{}`", problem.kind.as_str(), problem.summary, problem.command);
-        chain.add("deployment", "state", Ok(detail));
-        chain.warn_if(true);
+        health::add_warning(chain, "deployment", problem);
     }
     let services = list(outages.iter().map(|problem| problem.subject.as_str()));
     Some(format!(", which may fail without {services}"))

@@ -149,11 +149,15 @@ fn split_port(text: &str) -> Result<(&str, Option<Port>), Fault> {
 }
 
 /// Interprets `text` as a replica, a run, a node, a domain or a deployment, in that order. A
-/// service stands for a replica that is held up, if it has one.
+/// service stands for a replica that is held up, or else for one that has crashed, if it has one.
 fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
     let held_up =
         replicas_of(state, text).find(|replica| assess(state, replica).obstacle().is_some());
-    if let Some(replica) = held_up {
+    let crashed = || {
+        let now = state.cluster_time();
+        replicas_of(state, text).find(|replica| state.recent_crashes(replica, now).is_some())
+    };
+    if let Some(replica) = held_up.or_else(crashed) {
         return Ok(Subject::Replica(slot_of(state, replica)));
     }
     if let Some(slot) = find_slot(state, text) {

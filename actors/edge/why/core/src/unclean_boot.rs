@@ -4,7 +4,7 @@
 
 use crate::chain::{BrokenLink, Chain};
 use crate::checks::Context;
-use crate::crash_loop::is_crash_looping;
+use crate::crashes::crash_loop;
 use crate::replica::is_failing;
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Instance, Role};
@@ -26,7 +26,7 @@ pub(crate) fn add_for_deployment(cx: Context<'_>, chain: &mut Chain, name: &Depl
     let replicas = cx.state.replicas.values().filter(|replica| replica.deployment == *name);
     for assessed in replicas.map(|replica| assess(cx.state, replica)) {
         if let Some(instance) = assessed.instance
-            && (is_failing(&assessed.verdict) || is_crash_looping(instance, cx.observed.now))
+            && (is_failing(&assessed.verdict) || crash_loop(cx, assessed.replica).is_some())
         {
             add(cx, chain, instance);
         }

@@ -20,6 +20,7 @@ fn is_explained(row: &DeploymentRow, listed: &[ProblemRow]) -> bool {
     row.moves.is_empty()
         && own.any(|problem| {
             matches!(problem.kind, ProblemCode::ServiceDown | ProblemCode::ServiceDegraded)
+                || row.code.as_deref() == Some(problem.kind.as_str())
         })
 }
 

@@ -63,6 +63,7 @@ impl Production {
         of_voters.any(|finding| finding.result == AdviceResult::Notice)
     }
 
+    /// Says the same as `ready`, and then what is left to look at.
     fn verdict(&self, checks: &[Check]) -> &'static str {
         let has_work = self.advice.iter().any(|finding| finding.result == AdviceResult::ToDo);
         if checks.iter().any(Check::has_failed) {
@@ -72,13 +73,13 @@ impl Production {
         } else if !self.ready {
             "It is not known whether this is ready for production, because not all was checked."
         } else if checks.iter().any(|check| check.result == Grade::Warn) {
-            "The voters, alerts and backups are set up, but the warnings above need attention."
+            "The voters, alerts and backups are ready for production, but the warnings above need attention."
         } else if checks.iter().any(|check| check.result == Grade::NotChecked) {
-            "The voters, alerts and backups are set up, but not every check was made."
+            "The voters, alerts and backups are ready for production, but not every check was made."
         } else if self.is_single_host() {
             "This is as ready for production as a single host can be. The notes say what that leaves open."
         } else if self.advice.iter().any(|finding| finding.result == AdviceResult::Notice) {
-            "The voters, alerts and backups are set up. Decide whether you accept the gaps in the notes."
+            "The voters, alerts and backups are ready for production, with the gaps in the notes."
         } else {
             "The voters, alerts and backups of this cluster are ready for production."
         }
@@ -170,6 +171,32 @@ This cluster is not ready for
         for advice in [unchecked("too old"), vec![newer]] {
             let (is_ready, line) = last_line(advice, &[]);
             assert!(!is_ready && line.contains("not known"), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_last_sentence_says_ready_exactly_if_the_json_does() {
+        let advice = [
+            fine(),
+            Advice::notice(AdviceTopic::Voters, "One."),
+            Advice::notice(AdviceTopic::Entry, "None."),
+            Advice::to_do(AdviceTopic::Alerts, "None."),
+            Advice::not_checked(AdviceTopic::Alerts, "Unknown."),
+        ];
+        let checks = [
+            Check::ok("disk", "room"),
+            Check::warn("disk", "low", "free"),
+            Check::fail("disk", "full", "free"),
+            Check::not_checked("disk", "unknown"),
+        ];
+        for finding in &advice {
+            for check in checks.chunks(1) {
+                let (is_ready, line) = last_line(vec![finding.clone()], check);
+                let says_so = line.contains("ready for production")
+                    && !line.contains("not ready")
+                    && !line.contains("not known");
+                assert_eq!(is_ready, says_so, "{line}");
+            }
         }
     }
 

@@ -151,8 +151,7 @@ fn a_bad_target_fails_it(c: &Cluster, shop: &Shop) -> Result<()> {
     }
     ensure!(has_problem(node, "backup_failed")? && backups(node, GROUP)? == before);
     node.ok(&["volume", "backup", GROUP])?;
-    ensure!(!has_problem(node, "backup_failed")?);
-    Ok(())
+    until_true("the end of the alert", TIMEOUT, || Ok(!has_problem(node, "backup_failed")?))
 }
 
 fn a_smaller_one_stops_the_forgetting(node: &Node, shop: &Shop) -> Result<()> {
@@ -172,7 +171,7 @@ fn a_smaller_one_stops_the_forgetting(node: &Node, shop: &Shop) -> Result<()> {
     ensure!(accepted["warnings"].to_string().contains(&scheduled), "{accepted:#}");
     // Only a scheduled backup displaces another, and none displaces a requested one.
     ensure!(sizes_after_a_backup()? == json!([100_000, 100_000, 3, 3, 3]));
-    ensure!(!has_problem(node, "backup_shrank")?);
+    until_true("the end of the alert", TIMEOUT, || Ok(!has_problem(node, "backup_shrank")?))?;
     let backup = json!({ "to": "offsite", "schedule": soon(), "keep": { "last": 1 } });
     shop.apply(node, json!({ "backup": backup }))?;
     until_true("the event", TIMEOUT, || {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, list};
-use jaco_lab::{GitRepository, GitServer, until_every};
+use jaco_lab::{GitRepository, GitServer, until_every, until_true};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -159,6 +159,11 @@ impl Project<'_> {
             self.ok(&format!("events {}", self.name))?
         );
         Ok(())
+    }
+
+    /// Waits until the problem `follow_stuck` is gone, which is listed for as long as its alert fires.
+    pub(crate) fn await_end_of_alert(&self) -> Result<()> {
+        until_true("the end of follow_stuck", TIMEOUT, || Ok(!self.is_stuck()?))
     }
 
     /// Returns true if the cluster lists the problem `follow_stuck`.

@@ -120,7 +120,8 @@ fn a_force_push_renames_and_removes(shop: &Project<'_>) -> Result<()> {
     }
     shop.git.checkout.git(&["reset", "--hard", "HEAD~4"])?;
     let head = shop.push(&json!({ "name": "other", "services": { "front": front() } }))?;
-    ensure!(shop.reaches("current", &head)?["running"] == head && !shop.is_stuck()?);
+    ensure!(shop.reaches("current", &head)?["running"] == head);
+    shop.await_end_of_alert()?;
     shop.settles_on(&["front"])?;
     let url = format!("http://{}:8090/file?path=/config.yaml", shop.node.host().address());
     ensure!(shop.node.get(&url)?.trim() == "second");

@@ -56,7 +56,7 @@ fn an_outage_passes(shop: &Project<'_>) -> Result<()> {
         head = shop.push(&version("second"))?;
         is_retrying("state retrying")?;
     }
-    ensure!(!shop.is_stuck()?);
+    shop.await_end_of_alert()?;
     server.behave(GitBehaviour::Sound)?;
     shop.reaches("current", &head)?;
     shop.serves("web", VERSION, "second")

@@ -100,6 +100,12 @@ impl Cluster {
             ["rollout", "fails"] => self.roll_back(),
             ["events"] => return self.list_alert_events(),
             ["web", state] => self.report_web(state),
+            ["crashes", count, "up", uptime, "down", delay] => {
+                for _ in 0..count.parse().unwrap() {
+                    let cycle = [&format!("wait {uptime}"), "web exits", &format!("wait {delay}")];
+                    cycle.into_iter().chain(["web serves"]).for_each(|line| self.run(line));
+                }
+            }
             ["remove", name] => _ = self.state.nodes.remove(name),
             ["level", level] => self.meta().feature_level = level.parse().unwrap(),
             ["paused", is_paused] => self.meta().paused = is_paused.parse().unwrap(),

@@ -86,6 +86,20 @@ fn nothing_is_written_without_a_channel_or_while_all_is_well() {
 }
 
 #[test]
+fn the_end_of_a_crash_loop_writes_only_its_alert() {
+    let mut cluster = started();
+    for line in ["level 10", "channels", "deploy", "web serves", "crashes 4 up 600 down 0"] {
+        cluster.run(line);
+    }
+    let before = cluster.written;
+    cluster.run("wait 1799");
+    assert_eq!((cluster.written, cluster.state.incidents.len()), (before, 1));
+    cluster.run("wait 86400");
+    // The end of the incident, and the removal of its record.
+    assert_eq!((cluster.written, cluster.state.incidents.len()), (before + 2, 0));
+}
+
+#[test]
 fn a_member_that_has_its_leader_back_sends_only_the_end() {
     let mut cluster = started();
     let outage = ["channels chat", "reject chat", "leader none", "wait 62"];

@@ -2,6 +2,7 @@
 
 mod dashboard;
 mod events;
+mod health;
 mod kept_logs;
 mod logs_and_stats;
 mod monitoring;

@@ -21,7 +21,7 @@ impl Search<'_> {
         }
     }
 
-    fn failing_routes_of(&mut self, name: &DeploymentName) {
+    pub(super) fn failing_routes_of(&mut self, name: &DeploymentName) {
         let state = self.cx.state;
         let mut services: BTreeMap<String, Vec<BrokenLink>> = BTreeMap::new();
         for (route, nodes) in reports(state, name) {

@@ -1,18 +1,19 @@
 //! The problems of a deployment: its rollout, services, jobs and schedules.
 
-use super::{Search, conclude, sentence};
+use super::{Search, conclude, firing, sentence};
 use crate::checks::Context;
-use crate::crash_loop::{exits, is_crash_looping};
 use crate::rollout::{self, Failure};
 use crate::subject::Slot;
-use crate::{data_move, job, replica};
-use jaco_model::entity::{Deployment, Instance, InstanceState, Run, RunState, ScheduleKey};
+use crate::{crashes, data_move, job, replica};
+use jaco_model::entity::{
+    Deployment, Instance, InstanceState, Replica, Run, RunState, ScheduleKey,
+};
 use jaco_model::exit::is_for_memory;
 use jaco_model::spec::{DeploymentSpec, Schedule, ServiceSpec};
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis};
 use jaco_reports::{schedule_failure, shown_run};
-use jaco_state::{Assessment, State, Verdict, assess, shown_state, wanted_count};
+use jaco_state::{Assessment, RecentCrashes, State, Verdict, assess, shown_state, wanted_count};
 use jaco_views::WhyView;
 
 /// A scheduled run that has waited this long for its start is overdue.
@@ -121,15 +122,15 @@ impl Search<'_> {
         let slots = cx.state.replicas_of(&(name.clone(), service.name.clone()));
         let replicas: Vec<Assessment<'_>> =
             slots.map(|replica| assess(cx.state, replica)).collect();
-        let is_looping = |assessed: &Assessment<'_>| {
-            assessed.instance.is_some_and(|instance| is_crash_looping(instance, cx.observed.now))
-        };
+        let subject = format!("{name}/{}", service.name);
+        let crashes_of = |assessed: &Assessment<'_>| unsteady(cx, assessed.replica, &subject);
         let serving = replicas
             .iter()
-            .filter(|assessed| assessed.verdict.is_available() && !is_looping(assessed));
+            .filter(|assessed| assessed.verdict.is_available() && crashes_of(assessed).is_none());
         let serving = serving.count();
         let held_up = replicas.iter().find(|assessed| assessed.verdict.obstacle().is_some());
-        let held_up = held_up.or_else(|| replicas.iter().find(|assessed| is_looping(assessed)));
+        let held_up =
+            held_up.or_else(|| replicas.iter().find(|assessed| crashes_of(assessed).is_some()));
         let held_up = held_up
             .or_else(|| replicas.iter().find(|assessed| waits_for_overdue_move(cx, assessed)));
         let (kind, culprit) = if cx.state.job(name, &service.name).is_some() {
@@ -160,14 +161,23 @@ impl Search<'_> {
             replica: id.clone(),
             instance: culprit.instance.map(|instance| instance.id.clone()),
         };
-        let subject = format!("{name}/{}", service.name);
+        let is_any_running = replicas.iter().any(|assessed| assessed.verdict.is_available());
         let lead = match kind {
             ProblemKind::JobFailed => format!("the job {subject} has failed: "),
             ProblemKind::JobOverdue => format!("the job {subject} is stuck: "),
+            ProblemKind::ServiceDown if is_any_running => {
+                format!("no replica of {subject} stays up: ")
+            }
             ProblemKind::ServiceDown => format!("no replica of {subject} serves: "),
             _ => format!("a replica of {subject} does not serve: "),
         };
-        let view = sentence(&lead, replica::explain(cx, &slot));
+        let view = match crashes_of(culprit) {
+            // The lead would be untrue of a replica that runs between two crashes.
+            Some(unsteady) if culprit.verdict.obstacle().is_none() => {
+                sentence("", crashes::explain(cx, culprit, &unsteady))
+            }
+            _ => sentence(&lead, replica::explain(cx, &slot)),
+        };
         self.note_wait(&subject, name, culprit.verdict.obstacle());
         self.add(kind, (&subject, Some(name)), id.as_str(), view);
     }
@@ -203,13 +213,26 @@ impl Search<'_> {
     }
 }
 
+/// Returns the crashes because of which a replica does not count as serving, even while it runs. Once
+/// the alert about its service fires, one crash is enough: with a long restart delay, the alert would
+/// otherwise end and begin again before the crashes are a loop.
+fn unsteady(cx: Context<'_>, replica: &Replica, service: &str) -> Option<RecentCrashes> {
+    let crashes = cx.state.recent_crashes(replica, cx.observed.now)?;
+    let is_outage =
+        |problem: &Problem| problem.kind == ProblemKind::ServiceDown && problem.subject == service;
+    (crashes.is_loop() || firing::announced(cx.state).any(is_outage)).then_some(crashes)
+}
+
 /// Returns true if a replica is starting because it has crashed or lost its node, and not because a
 /// user has asked for that.
 fn is_recovering(state: &State, assessed: &Assessment<'_>) -> bool {
     let is_lost = |instance: &Instance| shown_state(state, instance) == InstanceState::Lost;
-    let last_exit = assessed.instance.and_then(|instance| exits(instance).next());
-    let is_restarting = last_exit.zip(assessed.instance).is_some_and(|(exit, instance)| {
-        !instance.status.history.iter().any(|step| step.ts > exit && step.to.is_ready())
+    let is_restarting = assessed.instance.is_some_and(|instance| {
+        let latest_first = instance.status.history.iter().rev();
+        let mut since_ready = latest_first.take_while(|step| !step.to.is_ready());
+        since_ready.any(|step| {
+            step.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::ContainerExited)
+        })
     });
     is_restarting || state.instances_of(&assessed.replica.id).any(|instance| is_lost(instance))
 }

@@ -7,6 +7,7 @@
 
 mod backups;
 mod broken_paths;
+mod crashes;
 mod entry;
 mod failing_routes;
 mod fake_facts;

@@ -128,6 +128,7 @@ impl World {
             ["standby", words @ ..] => self.run_standby_command(words),
             ["follow", words @ ..] => self.run_follow_command(words),
             ["data", words @ ..] => self.run_data_command(words),
+            ["replica", replica, words @ ..] => self.run_replica_command(replica, words),
             ["jobs", words @ ..] => self.run_job_command(words),
             _ if self.run_problem_command(&words) => {}
             _ => assert!(self.run_ingress_command(&words), "unknown command: {line}"),
