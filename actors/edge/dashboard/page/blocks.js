@@ -1,31 +1,41 @@
 // The services of a deployment with a block for each replica, and the progress of its rollout.
 
 /** @import { DeploymentRow, OverviewDeployment, OverviewReplica, OverviewService } from "jaco-api" */
+/** @import { Problem } from "jaco-api" */
 /** @import { Tone } from "./parts.js" */
 import { to } from "./address.js";
 import { h } from "./dom.js";
 import { words } from "./format.js";
 import { keep, redraw } from "./live.js";
-import { glyph, note, toneOf } from "./parts.js";
+import { badge, glyph, note, toneOf } from "./parts.js";
+import { serviceBadge } from "./problems.js";
 
 /** @type {[Tone, string][]} */
 const LEGEND = [
   ["ok", "running"],
   ["busy", "starting or stopping"],
   ["waiting", "waiting"],
-  ["warn", "degraded or stuck"],
+  ["warn", "degraded, stuck or crashing"],
   ["bad", "failed or lost"],
   ["done", "completed"],
 ];
 
 /**
- * Returns the tone of the state, unless an error keeps the replica from getting further.
- * @param {Pick<OverviewReplica, "state" | "code">} replica
+ * Returns the tone of the state, unless an error keeps the replica from getting further, or it has
+ * not recovered from a crash.
+ * @param {Pick<OverviewReplica, "state" | "code" | "crashes">} replica
  * @returns {Tone}
  */
-export function replicaTone({ state, code }) {
+export function replicaTone({ state, code, crashes }) {
+  if (state === "running" && crashes) return "warn";
   const isStarting = ["pending", "pulling", "starting"].includes(state);
   return isStarting && code && code !== "depends_on_unmet" ? "warn" : toneOf(state);
+}
+
+/** @param {Pick<OverviewReplica, "state" | "code" | "crashes">} replica */
+export function replicaBadge(replica) {
+  const isBetweenCrashes = replica.state === "running" && replica.crashes?.is_loop;
+  return badge(isBetweenCrashes ? "crash_loop" : replica.state, replicaTone(replica));
 }
 
 /**
@@ -33,8 +43,9 @@ export function replicaTone({ state, code }) {
  * @param {OverviewDeployment} deployment
  * @param {OverviewService[]} shown
  * @param {"brief" | "detailed"} form
+ * @param {Problem[]} problems
  */
-export function services({ status }, shown, form) {
+export function services({ status }, shown, form, problems) {
   const focus = keep(`blocks ${status.name}`, () => ({ key: "" }));
   const keys = shown.flatMap((service) => service.replicas.map(keyOf));
   const stop = keys.includes(focus.key) ? focus.key : keys[0];
@@ -50,10 +61,11 @@ export function services({ status }, shown, form) {
       };
       return h("a.block", { key, tabindex: key === stop ? 0 : -1, onfocus, ...of(replica, isOld) });
     });
+    const problem = serviceBadge(problems, status.name, service.name);
     return h(
       "li",
       { key: service.name, "data-service": service.name },
-      h("p", {}, h("strong", {}, service.name), " ", note(tally(status, service))),
+      h("p", {}, h("strong", {}, service.name), " ", note(tally(status, service)), " ", problem),
       h("div.blocks", {}, blocks),
       form === "detailed" && h("code.image", {}, service.image),
     );
@@ -101,7 +113,8 @@ function tally(status, { name, mode, replicas }) {
   if (mode === "scheduled") return "scheduled";
   const slots = new Set(replicas.map((it) => it.id)).size;
   if (slots > 0 && replicas.every((it) => it.state === "completed")) return "completed";
-  return `${new Set(replicas.filter((it) => it.ready).map((it) => it.id)).size}/${slots}`;
+  const ready = replicas.filter((it) => it.ready && !it.crashes?.is_loop);
+  return `${new Set(ready.map((it) => it.id)).size}/${slots}`;
 }
 
 /** @param {KeyboardEvent} event */

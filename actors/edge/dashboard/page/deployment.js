@@ -42,7 +42,7 @@ export function deploymentView(overview, name) {
     own.length === 0 && status.message && h("p.outdated", {}, prose(status.message)),
     rollout(status),
     moves(status.moves),
-    services(deployment, deployment.services, "detailed"),
+    services(deployment, deployment.services, "detailed", own),
   ]);
   const addressList = addresses(name, overview);
   return [

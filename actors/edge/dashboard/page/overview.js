@@ -94,6 +94,9 @@ export function judge({ problems, warnings, deployments, nodes, entry }) {
   if (warnings.length > 0 || followCluster().fault) return ["warn", "The current state is unknown"];
   const tones = [...deployments.map((it) => it.status), ...nodes].map((it) => toneOf(it.status));
   if (tones.includes("warn") || tones.includes("bad")) return ["warn", "Not everything is ready"];
+  const replicas = deployments.flatMap(({ services = [] }) => services.flatMap((it) => it.replicas));
+  const crashed = replicas.find((it) => it.crashes);
+  if (crashed) return ["warn", `${crashed.id} has crashed recently`];
   const conditions = nodes.flatMap((node) => node.conditions ?? []);
   if (conditions.some((word) => !INTENDED.includes(word)))
     return ["warn", "A node needs attention"];
@@ -157,7 +160,7 @@ function row(deployment, problems) {
     h(
       "div",
       {},
-      services(deployment, shown, "brief"),
+      services(deployment, shown, "brief", problems),
       rollout(status),
       moves(status.moves),
       survivalLine(status),

@@ -8,7 +8,7 @@ import { h } from "./dom.js";
 import { words } from "./format.js";
 import { excerptsFor, leadsToLastLines } from "./last-lines.js";
 import { keep, read, redraw } from "./live.js";
-import { ago, command, glyph, link, loaded, prose, section } from "./parts.js";
+import { ago, badge, command, glyph, link, loaded, prose, section } from "./parts.js";
 
 /** More problems than this are folded, so that they leave room for the deployments. */
 const UNFOLDED = 4;
@@ -28,6 +28,22 @@ const OUTAGES = [
   "restore_failed",
   "rollout_failed",
 ];
+
+/** The problems with which a service is not well. */
+const OF_SERVICES = ["service_down", "route_failing", "oom_killed", "service_degraded"];
+
+/**
+ * Names the worst problem of a service, wherever its replicas alone may look well.
+ * @param {Problem[]} problems
+ * @param {string} deployment
+ * @param {string} service
+ */
+export function serviceBadge(problems, deployment, service) {
+  const problem = problems.find(
+    ({ kind, subject }) => OF_SERVICES.includes(kind) && subject === `${deployment}/${service}`,
+  );
+  return problem && badge(titleOf(problem).toLowerCase(), worstTone([problem]));
+}
 
 /** @param {Problem} problem */
 export function titleOf({ kind }) {

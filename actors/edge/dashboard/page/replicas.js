@@ -4,11 +4,11 @@
 /** @import { Resource } from "./live.js" */
 import { filter, matches, to } from "./address.js";
 import { withQuery } from "./api.js";
-import { replicaTone } from "./blocks.js";
+import { replicaBadge, replicaTone } from "./blocks.js";
 import { h } from "./dom.js";
 import { bytes, clock, shell } from "./format.js";
-import { isFailing, output, readLastLines } from "./last-lines.js";
-import { keep, read } from "./live.js";
+import { output, readLastLines, sourceOf } from "./last-lines.js";
+import { read } from "./live.js";
 import {
   ago,
   badge,
@@ -82,7 +82,7 @@ export function replicaTable(owner, overview) {
     const use = measure(rows);
     const list = table(rows, (it) => it.instance || it.id, {
       Replica: (it) => link(to.replica(it.id), it.id),
-      State: (it) => [badge(it.state, replicaTone(it)), it.message && note(prose(it.message))],
+      State: (it) => [replicaBadge(it), it.message && note(prose(it.message))],
       ...("deployment" in owner && { Node: (it) => it.host && link(to.node(it.host), it.host) }),
       Revision: (it) => it.revision || null,
       Since: (it) => ago(it.since),
@@ -116,7 +116,7 @@ export function replicaView(overview, id) {
       " / ",
       link(to.deployment(data.deployment, data.service), data.service),
     ],
-    beside: data && badge(data.state, replicaTone(data)),
+    beside: data && replicaBadge(data),
     actions: data && [link(to.logs(id), "Logs"), link(to.events(id), "Events")],
   });
   if (!data && fault) return [top, h("div.panel", {}, failure(fault))];
@@ -142,18 +142,14 @@ export function replicaView(overview, id) {
   ];
 }
 
-/**
- * Shows the last lines from the moment at which the replica fails. They stay while the view is open,
- * because a replica that keeps crashing has no error while it runs.
- * @param {ReplicaDetail} replica
- */
+/** @param {ReplicaDetail} replica */
 function endOfLog(replica) {
-  const seen = keep(`failed ${replica.id}`, () => ({ hasFailed: false }));
-  seen.hasFailed ||= isFailing(replica) || replica.restart_count > 0;
-  if (!seen.hasFailed) return null;
-  const { data = [] } = readLastLines(replica.id, LAST_LINES);
+  const source = sourceOf(replica);
+  if (!source) return null;
+  const { data = [] } = readLastLines(source, LAST_LINES);
   if (data.length === 0) return null;
-  return section("Last lines", output(data), link(to.logs(replica.id), "Whole log"));
+  const title = source.until ? "Last lines before its crash" : "Last lines";
+  return section(title, output(data), link(to.logs(replica.id), "Whole log"));
 }
 
 /** @param {ReplicaDetail} replica */

@@ -22,7 +22,7 @@ import {
   prose,
   section,
 } from "./parts.js";
-import { problems } from "./problems.js";
+import { problems, serviceBadge } from "./problems.js";
 import { matching, search, table } from "./table.js";
 import { LINES_MAX, readPeriod, readUsage, routeCharts } from "./usage.js";
 
@@ -54,7 +54,7 @@ export function routesView(overview) {
   const list = loaded(routes, (all) => {
     if (all.length === 0) return empty("No routes", "Add `routes` to a deployment's `jaco.yaml`.");
     if (rows.length === 0) return empty("No route matches");
-    return routeTable(rows, certificates.data ?? [], recent.fault ? undefined : recent.data);
+    return routeTable(rows, certificates.data ?? [], recent.fault ? undefined : recent.data, overview);
   });
   return [
     heading("Routes and certificates", { actions: search("Filter") }),
@@ -106,7 +106,7 @@ export function routeView(overview, address) {
   const details = facts({
     Address: outsideLink(url, address),
     Target: target(route),
-    Serving: serving(route),
+    Serving: serving(route, overview),
     TLS: route.tls,
   });
   return [
@@ -126,12 +126,13 @@ export function routeView(overview, address) {
  * @param {RouteRow[]} rows
  * @param {CertificateView[]} certificates
  * @param {UsageView | undefined} recent
+ * @param {OverviewView} overview
  */
-function routeTable(rows, certificates, recent) {
+function routeTable(rows, certificates, recent, overview) {
   return table(rows, (it) => `${addressOf(it)} ${it.deployment}/${it.service}`, {
     Address: (it) => outsideLink(urlOf(it, certificates), addressOf(it)),
     Target: target,
-    Serving: serving,
+    Serving: (it) => serving(it, overview),
     TLS: (it) => it.tls,
     Requests: (it) => figuresOf(it, recent)?.Requests,
     Errors: (it) => figuresOf(it, recent)?.Errors,
@@ -165,9 +166,14 @@ function target({ deployment, service, port }) {
   return [link(to.deployment(deployment, service), name), port ? ` port ${port}` : null];
 }
 
-/** @param {RouteRow} route */
-function serving({ service, ready_replicas: ready, total_replicas: total }) {
+/**
+ * @param {RouteRow} route
+ * @param {OverviewView} overview
+ */
+function serving({ deployment, service, ready_replicas: ready, total_replicas: total }, overview) {
   if (!service) return "by the ingress itself";
+  const problem = ready === total && serviceBadge(overview.problems, deployment, service);
+  if (problem) return problem;
   return badge(`${ready} of ${total}`, ready === 0 ? "bad" : ready < total ? "warn" : "ok");
 }
 

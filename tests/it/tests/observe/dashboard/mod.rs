@@ -2,6 +2,7 @@
 //! `actors/edge/dashboard/tools/browser/checks.js` looks at the page, which stays open throughout.
 
 mod bad_day;
+mod crash_loop;
 mod past;
 mod picture;
 mod stacks;
