@@ -3,6 +3,9 @@
 import assert from "node:assert/strict";
 import { DESKTOP, eventually, PHONE, Tab } from "./tab.js";
 
+/** The lab prints this after a restart. */
+const LATER_LINE = "listening again";
+
 /** @type {Tab} */
 let tab;
 
@@ -32,17 +35,17 @@ export async function showsVerdict(title) {
  * @param {object} expected
  * @param {string} expected.name Of the deployment.
  * @param {string} expected.summary A part of the problem's sentence.
- * @param {string} expected.line The last line before the crash.
+ * @param {string} expected.line A line from just before the crash.
  * @param {string} expected.picture Names the screenshots.
  */
 export async function showsOutage({ name, summary, line, picture }) {
   const { page } = tab;
   const card = `[data-problem=service_down]:has-text("${name}/web")`;
   /** @param {string} selector */
-  const endsWithTheCrash = (selector) =>
+  const showsTheCrash = (selector) =>
     eventually(async () => {
       const lines = await page.locator(`${selector} .output p`).allTextContents();
-      assert.equal(lines.at(-1), line);
+      assert.ok(lines.includes(line) && !lines.includes(LATER_LINE), lines.join("\n"));
     });
   for (const size of [DESKTOP, PHONE]) {
     await page.setViewportSize(size);
@@ -54,7 +57,7 @@ export async function showsOutage({ name, summary, line, picture }) {
 
     await tab.show("#/", "overview");
     await tab.shows(card, summary);
-    await endsWithTheCrash(card);
+    await showsTheCrash(card);
     assert.deepEqual(await tab.attributes(".verdict", "data-tone"), ["bad"]);
     await tab.shows(`[data-deployment=${name}] .badge`, "degraded");
     await looksUnwell(`[data-deployment=${name}]`);
@@ -62,14 +65,14 @@ export async function showsOutage({ name, summary, line, picture }) {
 
     await tab.show(`#/deployments/${name}`, "deployment");
     await tab.shows(card, summary);
-    await endsWithTheCrash(card);
+    await showsTheCrash(card);
     await tab.shows(".heading .badge", "degraded");
     await tab.shows("td .badge", "");
     await looksUnwell("main");
     await audit("deployment");
 
     await tab.show(`#/replicas/${name}-web-0`, "replica");
-    await endsWithTheCrash("main");
+    await showsTheCrash("main");
     await tab.shows(".conclusion[data-tone=bad]", "");
     await looksUnwell(".heading");
     await audit("replica");

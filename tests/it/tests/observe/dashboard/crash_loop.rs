@@ -13,6 +13,8 @@ use super::print_in;
 /// Longer than a restart delay of the tests, and than any recovery.
 const TIMEOUT: Duration = Duration::from_mins(15);
 
+const PORT: u16 = 18_080;
+
 /// The host of the browser and of `jaco ui`. It is no member.
 const LAPTOP: usize = 1;
 
@@ -67,7 +69,7 @@ fn a_crash_loop_with_a_restart_delay_of_minutes_is_one_problem() -> Result<()> {
         let (_ui, mut browser) = open_dashboard(c)?;
         let outage = |summary, line, picture| json!([{ "name": "mail", "summary": summary, "line": line, "picture": picture }]);
         crash(c, "mail", "panic: the first")?;
-        browser.call("showsOutage", outage("no replica of", "panic: the first", "delay"))?;
+        browser.call("showsOutage", outage("ended with code 3", "panic: the first", "delay"))?;
         await_running(c.node(0), "mail")?;
         is_down_in_the_terminal(c.node(0), "mail")?;
         // An alert would have ended by then if a running container were enough.
@@ -88,6 +90,7 @@ fn compose(name: &str, version: &str, restart_delay: &str) -> Value {
     let web = json!({
         "image": IMAGE,
         "environment": { "PROBE_VERSION": version },
+        "ports": [format!("{PORT}:8080")],
         "deploy": { "restart_policy": { "condition": "any", "delay": restart_delay } },
         "x-jaco": { "routes": [{ "domain": format!("{name}.test"), "port": 8080, "tls": "off" }] },
     });
@@ -111,24 +114,25 @@ fn await_running(node: &Node, name: &str) -> Result<()> {
     })
 }
 
-/// Writes a line to the log of the replica, and returns the id of its container.
-fn print(c: &Cluster, name: &str, line: &str) -> Result<String> {
+/// Writes a line to the log of the replica.
+fn print(c: &Cluster, name: &str, line: &str) -> Result<()> {
     let replica = replica(c.node(0), name)?;
     let container = replica["container_id"].as_str().context("no container")?;
     print_in(c, 0, container, line)?;
     until("the line in the log", TIMEOUT, || {
         let log = c.node(0).jaco(&["logs", &format!("{name}/web")])?.exits(0)?.stdout;
         Ok(log.contains(line).then_some(()))
-    })?;
-    Ok(container.to_owned())
+    })
 }
 
-/// Kills the process after a last line, and waits until the crash is recorded.
+/// Makes the process exit after a last line, and waits until the crash is recorded.
 fn crash(c: &Cluster, name: &str, last_line: &str) -> Result<()> {
     await_running(c.node(0), name)?;
-    let container = print(c, name, last_line)?;
+    print(c, name, last_line)?;
     let before = replica(c.node(0), name)?["crashes"].take();
-    c.node(0).host().run_docker(&["kill", &container])?;
+    until("the port to lead to the replica", TIMEOUT, || {
+        Ok(c.node(0).post(PORT, "/exit?code=3").ok())
+    })?;
     until("the record of the crash", TIMEOUT, || {
         let crashes = replica(c.node(0), name)?["crashes"].take();
         Ok((!crashes.is_null() && crashes != before).then_some(()))
