@@ -384,10 +384,11 @@ mod tests {
     #[test]
     fn a_guest_cannot_write_the_path_of_an_owner_in_another_way() {
         let spec = |name: &str, path: &str, guests: &[&str]| DeploymentSpec {
-            routes: vec![RouteSpec {
+            routes: [RouteSpec {
                 shared_with: guests.iter().map(|name| DeploymentName::new(*name)).collect(),
                 ..fixtures::route("a.test", path, TlsMode::Off)
-            }],
+            }]
+            .into(),
             ..fixtures::deployment(name, &[])
         };
         let owner = spec("a", "/k%C3%A4se", &["b"]);

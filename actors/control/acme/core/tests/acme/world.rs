@@ -372,5 +372,5 @@ pub(crate) fn deployment(routes: &[(&str, Challenge)]) -> Command {
         ..fixtures::route(domain, "", TlsMode::Auto)
     };
     let routes = routes.iter().map(route).collect();
-    fixtures::apply(DeploymentSpec { routes: routes.into(), ..fixtures::deployment("shop", &[]) })
+    fixtures::apply(DeploymentSpec { routes, ..fixtures::deployment("shop", &[]) })
 }

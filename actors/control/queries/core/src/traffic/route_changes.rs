@@ -138,7 +138,7 @@ mod tests {
             route
         };
         let routes = routes.split(',').filter(|text| !text.is_empty()).map(route).collect();
-        DeploymentSpec { routes: routes.into(), ..fixtures::deployment("shop", &[]) }
+        DeploymentSpec { routes, ..fixtures::deployment("shop", &[]) }
     }
 
     /// Parses `SERVICE/PATH`.
